@@ -209,19 +209,26 @@ export class ShardLayout {
     return this.#searchFor(compileSlots({ ...rules, learners: filled }, present));
   }
 
-  /**
-   * Whether a store may get a voter. While voters are misplaced anyway, a store without the required labels
-   * qualifies if it takes the data to no new region, and to no other new value that the policy rules out.
-   */
+  /** Whether a store may get a voter. While voters are misplaced anyway, it need not have the labels. */
   mayVoteOn(store: StoreRecord): boolean {
-    const { slots, current } = this;
-    if (mayHold(slots, 'voter', store)) return true;
-    if (this.fit.misplacedVoters === 0) return false;
+    return mayHold(this.slots, 'voter', store) || (this.fit.misplacedVoters > 0 && this.#isNoFarther('voter', store));
+  }
+
+  #mayLearnOn(store: StoreRecord, from: number): boolean {
+    if (mayHold(this.slots, 'learner', store) || this.slots.pinned.includes(store.storeId)) return true;
+    return (
+      from !== 0 && this.listStandIns().some(({ storeId }) => storeId === from) && this.#isNoFarther('learner', store)
+    );
+  }
+
+  /** Whether the store takes the data to no new region, and to no new value that the policy rules out. */
+  #isNoFarther(role: SlotRole, store: StoreRecord): boolean {
+    const holders = role === 'voter' ? this.current.voters : this.current.learners;
     const isKnown = (key: string): boolean =>
-      current.voters.some((voter) => labelValue(voter, key) === labelValue(store, key));
+      holders.some((holder) => labelValue(holder, key) === labelValue(store, key));
     const permits = (rule: LabelRule): boolean =>
       rule.key === hostLabelKey || isKnown(rule.key) || allowsValue(rule, labelValue(store, rule.key));
-    return isKnown('region') && slots.all.every(({ role, on }) => role === 'learner' || on.every(permits));
+    return isKnown('region') && this.slots.all.every((slot) => slot.role !== role || slot.on.every(permits));
   }
 
   #searchFor(slots: Slots): Layout | null {
@@ -268,10 +275,7 @@ export class ShardLayout {
   #rejectStore({ role, from }: NewReplica, load: StoreLoad): RejectionKind | null {
     const { view } = this.context;
     const { store } = load;
-    const isAllowed =
-      role === 'voter'
-        ? this.mayVoteOn(store)
-        : mayHold(this.slots, role, store) || this.slots.pinned.includes(store.storeId);
+    const isAllowed = role === 'voter' ? this.mayVoteOn(store) : this.#mayLearnOn(store, from);
     if (!isAllowed) return 'labels';
     if (!load.acceptsReplicas) return findRejection(view, load);
     const { voters, learners } = this.without(from, store.storeId);

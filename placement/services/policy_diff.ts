@@ -10,6 +10,8 @@ import { type ResolvedPolicy, resolvePolicy } from '../planning/rules/resolved_p
 import { toKeySpan } from '../state/hex_spans.js';
 import type { KeyspaceRecord, RangeRecord } from '../state/state_records.js';
 import { toRangeId } from '../view/shard_census.js';
+import { identifyFields } from '../planning/rules/rule_ids.js';
+import { compileSlots } from '../planning/rules/slots.js';
 
 /** Identifies and compares the contents of policies. */
 
@@ -29,20 +31,13 @@ export interface PolicyDifference {
   readonly after: PlacementRules;
 }
 
-const digests = new WeakMap<object, string>();
-
-function digest(rules: object, encode: () => string | Uint8Array): string {
-  return getOrInsert(digests, rules, () => createHash('sha256').update(encode()).digest('hex'));
-}
-
-function digestRules(rules: PlacementRules): string {
-  return digest(rules, () => PlacementPolicy.encode(rules).finish());
+function areEqual(one: PlacementRules, other: PlacementRules): boolean {
+  return compileSlots(one).id === compileSlots(other).id;
 }
 
 /** Covers only the fields that the range names. */
 function digestRange({ ranges }: ResolvedPolicy, range: RangeRecord): string {
-  const named = ranges?.rules[range.rules] ?? {};
-  return digest(named, () => JSON.stringify(named));
+  return identifyFields(ranges?.rules[range.rules]);
 }
 
 /**
@@ -51,7 +46,7 @@ function digestRange({ ranges }: ResolvedPolicy, range: RangeRecord): string {
  */
 export function* computeRevision(keyspace: KeyspaceRecord): Steps<string> {
   const policy = resolvePolicy(keyspace);
-  const hash = createHash('sha256').update(digestRules(policy.base));
+  const hash = createHash('sha256').update(PlacementPolicy.encode(policy.base).finish());
   for (const range of policy.ranges?.list ?? []) {
     hash.update(`${range.start} ${range.end} ${digestRange(policy, range)}`);
     yield 1;
@@ -64,7 +59,7 @@ export function* comparePolicies(old: ResolvedPolicy, next: ResolvedPolicy): Ste
   const found: PolicyDifference[] = [];
   const rulesAt = (policy: ResolvedPolicy, range: RangeRecord): PlacementRules =>
     policy.segment(policy.locate(range)[0]).rules;
-  if (digestRules(old.base) !== digestRules(next.base))
+  if (!areEqual(old.base, next.base))
     found.push({ kind: 'changed', range: undefined, before: old.base, after: next.base });
   const remaining = new Map(old.ranges?.list.map((range) => [toRangeId(range), range]));
   yield remaining.size;
@@ -74,7 +69,7 @@ export function* comparePolicies(old: ResolvedPolicy, next: ResolvedPolicy): Ste
     const before = earlier === undefined ? rulesAt(old, range) : old.rulesOf(earlier);
     const after = next.rulesOf(range);
     if (earlier === undefined) found.push({ kind: 'added', range, before, after });
-    else if (digestRules(before) !== digestRules(after) || digestRange(old, earlier) !== digestRange(next, range))
+    else if (!areEqual(before, after) || digestRange(old, earlier) !== digestRange(next, range))
       found.push({ kind: 'changed', range, before, after });
     yield 2;
   }
@@ -106,7 +101,7 @@ export function describeDifferences(
     const lines = all.slice(0, listedMax).map(({ range, before, after }) => {
       const subject = range === undefined ? "the keyspace's rules" : name(range);
       const [from, to] = [summarizeRules(before), summarizeRules(after)];
-      return `${kind} ${subject}: ${digestRules(before) === digestRules(after) ? `still ${to}` : `${from} -> ${to}`}`;
+      return `${kind} ${subject}: ${areEqual(before, after) ? `still ${to}` : `${from} -> ${to}`}`;
     });
     return all.length > listedMax ? [...lines, `${kind} ${plural(all.length - listedMax, 'more range')}`] : lines;
   });

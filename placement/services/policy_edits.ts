@@ -16,7 +16,7 @@ import type { PlacementRules } from '../planning/rules/placement_rules.js';
 import { planPolicy } from '../planning/rules/policy_plan.js';
 import { resolvePolicy } from '../planning/rules/resolved_policy.js';
 import type { ClusterState } from '../state/cluster_state.js';
-import { toHexSpan, toKeySpan } from '../state/hex_spans.js';
+import { type HexSpan, toHexSpan, toKeySpan } from '../state/hex_spans.js';
 import { listRanges } from '../state/policy_export.js';
 import type { KeyspaceRecord, RangeRecord, RangeSet } from '../state/state_records.js';
 import { rejectArgument, rejectPrecondition, TypedFailure } from '../typed_failure.js';
@@ -45,6 +45,8 @@ type EditRequest = Pick<SetKeyspacePolicyRequest, 'keyspace' | 'plan' | 'expecte
 type Edit = (keyspace: KeyspaceRecord) => {
   readonly rules?: PlacementRules;
   readonly ranges: Iterable<RangePolicy> | undefined;
+  /** The only keys whose rules can change. Previewing all shards would make a series of edits quadratic. */
+  readonly span?: HexSpan;
 };
 
 interface EditResult {
@@ -61,15 +63,17 @@ export function setPolicy(ctx: ChangeContext<EditResult>, request: SetKeyspacePo
 }
 
 export function setRange(ctx: ChangeContext<EditResult>, request: SetKeyspaceRangeRequest): Promise<EditResult> {
-  return enqueueEdit(ctx, request, (keyspace) => ({
-    ranges: spliceRanges(keyspace, findRange(keyspace, request.range).position, request.range),
-  }));
+  return enqueueEdit(ctx, request, (keyspace) => {
+    const { position, span } = findRange(keyspace, request.range);
+    return { ranges: spliceRanges(keyspace, position, request.range), span };
+  });
 }
 
 export function removeRange(ctx: ChangeContext<EditResult>, request: RemoveKeyspaceRangeRequest): Promise<EditResult> {
   return enqueueEdit(ctx, request, (keyspace) => {
-    const { position, name } = findRange(keyspace, request.range);
-    if (position !== -1) return { ranges: spliceRanges(keyspace, position) };
+    const { position, span } = findRange(keyspace, request.range);
+    if (position !== -1) return { ranges: spliceRanges(keyspace, position), span };
+    const name = nameRange(toKeySpan(span));
     const remedy = `see skerry keyspace policy get ${keyspace.name}`;
     return rejectPrecondition('RANGE_NOT_FOUND', `the policy of keyspace ${keyspace.name} has no ${name}: ${remedy}`);
   });
@@ -83,13 +87,13 @@ export async function checkRevisionVersion({ expectedRevision }: EditRequest, ct
 }
 
 /** The position is -1 if no range has exactly these keys. */
-function findRange({ ranges }: KeyspaceRecord, range: RangePolicy | undefined): { position: number; name: string } {
+function findRange({ ranges }: KeyspaceRecord, range: RangePolicy | undefined): { position: number; span: HexSpan } {
   if (range === undefined) rejectArgument('range', 'RANGE_INVALID', 'a range is required');
   const span = checkKeys(range, 'the range');
   const { start, end } = toHexSpan(span);
   return {
     position: ranges?.list.findIndex((one) => one.start === start && one.end === end) ?? -1,
-    name: nameRange(span),
+    span: { start, end },
   };
 }
 
@@ -136,7 +140,7 @@ async function applyEdit(ctx: ChangeContext<EditResult>, request: EditRequest, e
     rejectPrecondition('POLICY_CHANGED', `${problem}: read it again, and repeat your change`);
   }
   const old = resolvePolicy(keyspace);
-  const { rules = old.base, ranges: requested } = edit(keyspace);
+  const { rules = old.base, ranges: requested, span } = edit(keyspace);
   const ranges = requested ? await paced.run(checkRanges(requested, partitioning)) : keyspace.ranges;
   const resolved = await paced.run(checkRangeRules(member, name, rules, ranges));
   const contradiction = await paced.run(findNewContradiction(name, resolved, old));
@@ -145,7 +149,7 @@ async function applyEdit(ctx: ChangeContext<EditResult>, request: EditRequest, e
   const differences = describeDifferences(found);
   const changes = [
     ...(contradiction === null ? [] : [`the policy would be rejected, because ${contradiction}`]),
-    ...(await paced.run(planPolicy(work.planner.context(), keyspace, resolved))),
+    ...(await paced.run(planPolicy(work.planner.context(), keyspace, resolved, span))),
     ...describeKept(member.state, keyspace, requested === undefined ? 'kept' : ranges),
     ...listWildcards(found),
   ];

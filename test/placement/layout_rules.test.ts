@@ -91,6 +91,14 @@ t.test('stored rules that contradict each other do not prevent other edits', asy
   );
 });
 
+t.test('the edit of one range previews only its own shards', async (t) => {
+  const { admin, setPolicy } = await setUp(t, 'eu eu us', 'voters: 3');
+  await admin((a) => a.setSettings({ 'pause.policy_moves': true }));
+  t.strictSame(await setPolicy('voters: 1'), ['2 shards: remove-extra-replica']);
+  const { changes } = await admin((a) => a.setKeyspaceRange(keyspaceName, { start: 'm', voters: 2 }));
+  t.strictSame(changes, ['1 shard: remove-extra-replica']);
+});
+
 t.test('a manual change is rejected only if placement would undo it', async (t) => {
   const policy = '{ voters: 3, on: { region: eu }, learners: [{ on: { region: us } }] }';
   const { admin, find, shard, layout, clock } = await setUp(t, 'eu eu eu us us', policy);

@@ -4,7 +4,7 @@ import { formatBoundary } from '../../../src/model/range_policy.js';
 import { listedIssuesMax } from '../../limits.js';
 import { computePlanEffect } from '../../operators/operator.js';
 import type { Steps } from '../../paced_work.js';
-import { toHexSpan, toKeySpan } from '../../state/hex_spans.js';
+import { type HexSpan, toHexSpan, toKeySpan } from '../../state/hex_spans.js';
 import type { KeyspaceRecord, ShardRecord } from '../../state/state_records.js';
 import { addInFlight } from '../../view/store_loads.js';
 import { describeBlockingReason } from '../blocking_reason.js';
@@ -30,14 +30,17 @@ const previewedChangesMax = 16_384;
 /** More than the changes that replace every voter and learner of a shard. */
 const changesPerShardMax = 32;
 
-/** Previews a policy by running the checkers on each shard of the keyspace until they have no more to do. */
+/** Previews a policy by running the checkers on the shards of a span until they have no more to do. */
 export function* planPolicy(
   context: PlanningContext,
   keyspace: KeyspaceRecord,
   policy: ResolvedPolicy,
+  span: HexSpan = { start: '', end: '' },
 ): Steps<string[]> {
+  const { startKey, endKey } = toKeySpan(span);
   const preview = new PolicyPreview(context, policy);
-  for (const shard of context.view.state.shards.in(keyspace.keyspaceId)) yield* preview.add(shard);
+  for (const shard of context.view.state.shards.in(keyspace.keyspaceId, startKey, endKey))
+    yield* preview.add(shard, span);
   return [...preview.describe(), ...(yield* findShortages(context, keyspace, policy))];
 }
 
@@ -63,14 +66,16 @@ class PolicyPreview {
     this.#policy = policy;
   }
 
-  *add(shard: ShardRecord): Steps {
+  *add(shard: ShardRecord, changed: HexSpan): Steps {
     const { view } = this.#context;
     const { shardId } = shard;
     const span = toHexSpan(shard);
     const [first, last] = this.#policy.locate(span);
     if (last > first) count(this.#kinds, boundarySplitKind);
     let copies = 0;
-    for (let at = first; at <= last; at++) {
+    // The segment after the changed ones begins with a split too.
+    const [from, to] = this.#policy.locate(changed);
+    for (let at = Math.max(first, from); at <= Math.min(last, to + 1); at++) {
       const start = at === first ? span.start : this.#policy.segment(at).start;
       const end = at === last ? span.end : this.#policy.segment(at + 1).start;
       if (at > first && this.#splits++ < listedIssuesMax)
