@@ -26,6 +26,7 @@ const lastingPlacementRows = new Map([
   ['s', 'the stores'],
   ['p', 'the members'],
   ['o', 'the bounded history of operators'],
+  ['q', 'the bounded history of administrative requests'],
 ]);
 /** The histories and caches in memory that may name a shard that no longer exists. Each has a limit. */
 const lastingTables: readonly string[] = [
@@ -37,6 +38,8 @@ const lastingTables: readonly string[] = [
   'StaleReplicas.#dropped',
   // It has the ids of keyspaces, which can equal those of shards if both counters start near 2^31.
   'KeyColumns.all',
+  // Its sequence numbers can equal the ids of shards.
+  'RequestTable.#bySequence',
 ];
 
 const kindNames: Readonly<Record<string, string>> = {
