@@ -15,6 +15,7 @@ const boundaryFiles = [
   'src/base/real_time.ts',
   'src/base/replace_file.ts',
   'src/base/resident_memory.ts',
+  'src/base/text_digest.ts',
   'src/tools/dashboard/vendor/*.d.ts',
 ];
 

@@ -6,7 +6,7 @@ import { parsePolicy } from '../../src/tools/cli/placement_policy.js';
 import { keyspaceName } from '../sim/workload.js';
 import { startWholeCluster } from './support/whole_cluster.js';
 import { AdminClient } from '../../src/client/index.js';
-import { assertRejects } from '../support/assertions.js';
+import { assertMatch, assertRejects } from '../support/assertions.js';
 
 /** `regions` has the region of each store. The keyspace has two shards. */
 async function setUp(t: Test, regions: string, policy: string) {
@@ -52,7 +52,11 @@ t.test('voters follow their locations and exclusions, and a drain does not break
     admin((a) => a.drainStore(find('us', true))),
     /needs 1 host with region=us .* only 0 would be left/,
   );
-  t.match((await setPolicy('{ voters: 3, on: { region: { not: EU } } }', true)).join(), /exclusion has no effect yet/);
+  assertMatch(
+    t,
+    (await setPolicy('{ voters: 3, on: { region: { not: EU } } }', true)).join(),
+    /exclusion has no effect yet/,
+  );
   await setPolicy('{ voters: 3, on: { region: { not: eu } } }');
   await clock.advance(8_000);
   t.equal(layout(), 'ap ap us');
@@ -66,7 +70,7 @@ t.test('a policy may wait for its stores, and says why once, but may not contrad
   const { findings, warnings } = await admin((a) => a.clusterStatus());
   for (const lines of [changes, [...findings, ...warnings.map(({ problem }) => problem)]]) {
     t.equal(lines.length, 1, lines.join('\n'));
-    t.match(lines[0], cause);
+    assertMatch(t, lines[0], cause);
   }
   for (const rules of [
     'on: { region: eu }, leader: { region: us }',
@@ -76,7 +80,7 @@ t.test('a policy may wait for its stores, and says why once, but may not contrad
     'leader: { region: us }, ranges: [{ prefix: a, on: { region: eu } }]',
   ]) {
     await assertRejects(t, setPolicy(`{ voters: 3, ${rules} }`), { details: { reason: 'RULES_CONFLICT' } }, rules);
-    t.match((await setPolicy(`{ voters: 3, ${rules} }`, true))[0], /would be rejected/);
+    assertMatch(t, (await setPolicy(`{ voters: 3, ${rules} }`, true))[0], /would be rejected/);
   }
   await assertRejects(t, setPolicy('{ voters: 1, locations: [{ count: 2, on: { region: eu } }] }'), /ask for 2 voters/);
 });
@@ -116,13 +120,13 @@ t.test('a manual change is rejected only if placement would undo it', async (t) 
     undone,
   );
   const forced = await admin((a) => a.moveReplica({ ...out, force: true }));
-  t.match(forced.warnings?.values, [/placement would undo .* does not have region=eu/]);
+  assertMatch(t, forced.warnings?.values, [/placement would undo .* does not have region=eu/]);
   await clock.advance(4_000);
   await admin((a) => a.moveReplica({ ...ids, fromStoreId: find('us', true), toStoreId }));
   await clock.advance(4_000);
   t.strictSame([layout(), find('us', true)], ['eu eu eu us?', toStoreId], 'the moved learner stays');
   const added = await admin((a) => a.addReplica({ ...ids, storeId: find('us', false) }));
-  t.match(added.warnings?.values, [/would not meet its policy/], 'no store in eu could take a fourth voter');
+  assertMatch(t, added.warnings?.values, [/would not meet its policy/], 'no store in eu could take a fourth voter');
 });
 
 t.test('shards with learners are merged, and a learner replaces a lost voter until it returns', async (t) => {

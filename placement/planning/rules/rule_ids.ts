@@ -1,6 +1,6 @@
-import { createHash } from 'node:crypto';
 import { getOrInsert } from '../../../src/base/maps.js';
 import type { RangeRules } from '../../../src/model/range_policy.js';
+import { digestText } from '../../../src/base/text_digest.js';
 
 const digests = new WeakMap<object, string>();
 
@@ -20,5 +20,5 @@ export function identifyRules(rules: RangeRules): string {
 
 function digest(field: object): string {
   if (Array.isArray(field) && field.length === 0) return '';
-  return getOrInsert(digests, field, () => createHash('sha256').update(JSON.stringify(field)).digest('base64'));
+  return getOrInsert(digests, field, () => digestText(JSON.stringify(field)));
 }
