@@ -82,8 +82,9 @@ export class AdminChanges {
   }
 
   /**
-   * An earlier release makes a changed override durable only for a call that waits itself. Such a call does not
-   * survive a crash of placement, so the move of a voter, which is long and changes no override, is polled.
+   * An earlier release makes a changed override durable only for a call that waits itself. Such a call does
+   * not survive a crash of placement, so the move of a voter, which is long and changes no override, is
+   * polled.
    */
   async #mustWaitInCall({ shardId = 0, fromStoreId }: OperatorRequest, deadlineMs: number): Promise<boolean> {
     if (await this.#hasRequestIds(deadlineMs)) return false;

@@ -8,9 +8,9 @@ import type { SavedKeyspace } from './manifest.js';
 import { loadRanges } from './saved_ranges.js';
 
 /**
- * Chooses the policy of a restored keyspace. If the cluster rejects the saved one, the keyspace and each range
- * keep as much of their confinement (`on`, `locations` and `voters`) as it accepts. A missing zone for the
- * leader, or the missing region of one tenant, therefore lets no other data leave its region.
+ * Chooses the policy of a restored keyspace. If the cluster rejects the saved one, the keyspace and each
+ * range keep as much of their confinement (`on`, `locations` and `voters`) as it accepts. A missing zone for
+ * the leader, or the missing region of one tenant, therefore lets no other data leave its region.
  */
 
 export interface PolicyWishes {
@@ -86,8 +86,8 @@ function isConfined({ voters, votersOn, locations }: RangeRules): boolean {
 }
 
 /**
- * Adds the groups of ranges that the cluster accepts, and finds the others by bisection. The ranges of a group
- * have equal rules, so the checks depend on the number of different rules, which placement limits.
+ * Adds the groups of ranges that the cluster accepts, and finds the others by bisection. The ranges of a
+ * group have equal rules, so the checks depend on the number of different rules, which placement limits.
  */
 async function addRanges(
   base: KeyspacePolicy,
