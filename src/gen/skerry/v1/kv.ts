@@ -790,6 +790,18 @@ export interface SessionRecord {
    * until an AgeEvictionsCommand has dated them (cluster version 10).
    */
   droppedIndex?: number | undefined;
+  /** The writes that those evictions may have lost. If it is absent, they may have lost any (cluster version 12). */
+  droppedBound?: EvictionBound | undefined;
+  /**
+   * From a split or merge until the next use: the position in the former shard's order of use, where 1 is the
+   * most recent. It orders the sessions that have the same last_index (cluster version 12).
+   */
+  idleRank?: number | undefined;
+}
+
+/** EvictionBound has, for each range of keys, a sequence above all those of the evicted sessions. */
+export interface EvictionBound {
+  watermarks: KeyWatermark[];
 }
 
 /** RollbackRecord makes a primary shard reject the commit of a transaction. */
@@ -6121,6 +6133,8 @@ function createBaseSessionRecord(): SessionRecord {
     mirror: undefined,
     timelines: [],
     droppedIndex: undefined,
+    droppedBound: undefined,
+    idleRank: undefined,
   };
 }
 
@@ -6205,6 +6219,12 @@ export const SessionRecord: MessageFns<SessionRecord> = {
     }
     if (message.droppedIndex !== undefined) {
       writer.uint32(160).uint64(message.droppedIndex);
+    }
+    if (message.droppedBound !== undefined) {
+      EvictionBound.encode(message.droppedBound, writer.uint32(170).fork()).join();
+    }
+    if (message.idleRank !== undefined) {
+      writer.uint32(176).uint32(message.idleRank);
     }
     return writer;
   },
@@ -6432,6 +6452,22 @@ export const SessionRecord: MessageFns<SessionRecord> = {
             message.droppedIndex = longToNumber(reader.uint64());
             continue;
           }
+          case 21: {
+            if (tag !== 170) {
+              break;
+            }
+
+            message.droppedBound = EvictionBound.decode(reader, reader.uint32());
+            continue;
+          }
+          case 22: {
+            if (tag !== 176) {
+              break;
+            }
+
+            message.idleRank = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -6471,6 +6507,66 @@ export const SessionRecord: MessageFns<SessionRecord> = {
       object.mirror !== undefined && object.mirror !== null ? ShardMirror.fromPartial(object.mirror) : undefined;
     message.timelines = object.timelines?.map((e) => TimelineSpan.fromPartial(e)) || [];
     message.droppedIndex = object.droppedIndex ?? undefined;
+    message.droppedBound =
+      object.droppedBound !== undefined && object.droppedBound !== null
+        ? EvictionBound.fromPartial(object.droppedBound)
+        : undefined;
+    message.idleRank = object.idleRank ?? undefined;
+    return message;
+  },
+};
+
+function createBaseEvictionBound(): EvictionBound {
+  return { watermarks: [] };
+}
+
+export const EvictionBound: MessageFns<EvictionBound> = {
+  encode(message: EvictionBound, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.watermarks) {
+      KeyWatermark.encode(v!, writer.uint32(10).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): EvictionBound {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseEvictionBound();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.watermarks.push(KeyWatermark.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<EvictionBound>): EvictionBound {
+    return EvictionBound.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<EvictionBound>): EvictionBound {
+    const message = createBaseEvictionBound();
+    message.watermarks = object.watermarks?.map((e) => KeyWatermark.fromPartial(e)) || [];
     return message;
   },
 };
