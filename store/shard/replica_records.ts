@@ -75,6 +75,8 @@ export function encodeSessionRecord(record: SessionRecord): Buffer {
     record.history !== undefined ||
     record.mirror !== undefined ||
     record.droppedIndex !== undefined ||
+    record.droppedBound !== undefined ||
+    record.idleRank !== undefined ||
     record.keyWatermarks.length + record.rollbacks.length + record.timelines.length > 0
   )
     return Buffer.from(SessionRecord.encode(record).finish());

@@ -1,7 +1,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import fc from 'fast-check';
 import t from 'tap';
-import { ReplicaRecord, ReplicaState, SessionRecord } from '../../../src/gen/skerry/v1/kv.js';
+import { EvictionBound, ReplicaRecord, ReplicaState, SessionRecord } from '../../../src/gen/skerry/v1/kv.js';
 import {
   decodeReplicaRecord,
   encodeReplicaRecord,
@@ -29,6 +29,8 @@ t.test('the session encoder writes every field exactly as the generated code doe
     refused: fc.array(number, { maxLength: 5 }),
     droppedBefore: fc.boolean(),
     droppedIndex: fc.option(number, { nil: undefined, freq: 2 }),
+    droppedBound: fc.constantFrom(undefined, EvictionBound.decode(Buffer.of(0x0a, 2, 0x10, 1))),
+    idleRank: fc.constantFrom(undefined, 3),
     revisions: fc.array(number, { maxLength: 5 }),
     reports: fc.array(report, { maxLength: 2 }),
     clock: number,
