@@ -412,6 +412,23 @@ export interface CommitStep {
    * needs cluster version 11.
    */
   prepared?: PreparedFindings | undefined;
+  /** Set if the transaction combines writes that have tickets or report results. It needs cluster version 12. */
+  group?: CommitMembers | undefined;
+}
+
+/** The writes of a group commit, in their order. The shard refuses the commit unless all their tickets are unused. */
+export interface CommitMembers {
+  members: CommitMember[];
+}
+
+export interface CommitMember {
+  /** The ticket, under which the shard records this write's own result. See WriteCommand. Session 0 means none. */
+  sessionId: number;
+  sequence: number;
+  ackedBelow: number;
+  isRecent: boolean;
+  /** With `report`, what this write adds to each counter of the transaction, as signed 64-bit big-endian integers. */
+  operands: Uint8Array;
 }
 
 /** The results of the mutations that a transaction has prepared in other shards. */
@@ -3470,6 +3487,7 @@ function createBaseCommitStep(): CommitStep {
     lifetimeMs: undefined,
     span: undefined,
     prepared: undefined,
+    group: undefined,
   };
 }
 
@@ -3498,6 +3516,9 @@ export const CommitStep: MessageFns<CommitStep> = {
     }
     if (message.prepared !== undefined) {
       PreparedFindings.encode(message.prepared, writer.uint32(66).fork()).join();
+    }
+    if (message.group !== undefined) {
+      CommitMembers.encode(message.group, writer.uint32(74).fork()).join();
     }
     return writer;
   },
@@ -3579,6 +3600,14 @@ export const CommitStep: MessageFns<CommitStep> = {
             message.prepared = PreparedFindings.decode(reader, reader.uint32());
             continue;
           }
+          case 9: {
+            if (tag !== 74) {
+              break;
+            }
+
+            message.group = CommitMembers.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3608,6 +3637,166 @@ export const CommitStep: MessageFns<CommitStep> = {
       object.prepared !== undefined && object.prepared !== null
         ? PreparedFindings.fromPartial(object.prepared)
         : undefined;
+    message.group =
+      object.group !== undefined && object.group !== null ? CommitMembers.fromPartial(object.group) : undefined;
+    return message;
+  },
+};
+
+function createBaseCommitMembers(): CommitMembers {
+  return { members: [] };
+}
+
+export const CommitMembers: MessageFns<CommitMembers> = {
+  encode(message: CommitMembers, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.members) {
+      CommitMember.encode(v!, writer.uint32(10).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CommitMembers {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCommitMembers();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.members.push(CommitMember.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<CommitMembers>): CommitMembers {
+    return CommitMembers.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<CommitMembers>): CommitMembers {
+    const message = createBaseCommitMembers();
+    message.members = object.members?.map((e) => CommitMember.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseCommitMember(): CommitMember {
+  return { sessionId: 0, sequence: 0, ackedBelow: 0, isRecent: false, operands: new Uint8Array(0) };
+}
+
+export const CommitMember: MessageFns<CommitMember> = {
+  encode(message: CommitMember, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.sessionId !== 0) {
+      writer.uint32(8).uint64(message.sessionId);
+    }
+    if (message.sequence !== 0) {
+      writer.uint32(16).uint64(message.sequence);
+    }
+    if (message.ackedBelow !== 0) {
+      writer.uint32(24).uint64(message.ackedBelow);
+    }
+    if (message.isRecent !== false) {
+      writer.uint32(32).bool(message.isRecent);
+    }
+    if (message.operands.length !== 0) {
+      writer.uint32(42).bytes(message.operands);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CommitMember {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCommitMember();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.sessionId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.sequence = longToNumber(reader.uint64());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.ackedBelow = longToNumber(reader.uint64());
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.isRecent = reader.bool();
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.operands = reader.bytes();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<CommitMember>): CommitMember {
+    return CommitMember.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<CommitMember>): CommitMember {
+    const message = createBaseCommitMember();
+    message.sessionId = object.sessionId ?? 0;
+    message.sequence = object.sequence ?? 0;
+    message.ackedBelow = object.ackedBelow ?? 0;
+    message.isRecent = object.isRecent ?? false;
+    message.operands = object.operands ?? new Uint8Array(0);
     return message;
   },
 };

@@ -273,8 +273,28 @@ class ClusterVersion(_message.Message):
     required: int
     def __init__(self, active: _Optional[int] = ..., required: _Optional[int] = ...) -> None: ...
 
+class CommitMember(_message.Message):
+    __slots__ = ("session_id", "sequence", "acked_below", "is_recent", "operands")
+    SESSION_ID_FIELD_NUMBER: _ClassVar[int]
+    SEQUENCE_FIELD_NUMBER: _ClassVar[int]
+    ACKED_BELOW_FIELD_NUMBER: _ClassVar[int]
+    IS_RECENT_FIELD_NUMBER: _ClassVar[int]
+    OPERANDS_FIELD_NUMBER: _ClassVar[int]
+    session_id: int
+    sequence: int
+    acked_below: int
+    is_recent: bool
+    operands: bytes
+    def __init__(self, session_id: _Optional[int] = ..., sequence: _Optional[int] = ..., acked_below: _Optional[int] = ..., is_recent: _Optional[bool] = ..., operands: _Optional[bytes] = ...) -> None: ...
+
+class CommitMembers(_message.Message):
+    __slots__ = ("members",)
+    MEMBERS_FIELD_NUMBER: _ClassVar[int]
+    members: _containers.RepeatedCompositeFieldContainer[CommitMember]
+    def __init__(self, members: _Optional[_Iterable[_Union[CommitMember, _Mapping]]] = ...) -> None: ...
+
 class CommitStep(_message.Message):
-    __slots__ = ("id", "primary_key", "earliest", "latest", "keys", "lifetime_ms", "span", "prepared")
+    __slots__ = ("id", "primary_key", "earliest", "latest", "keys", "lifetime_ms", "span", "prepared", "group")
     ID_FIELD_NUMBER: _ClassVar[int]
     PRIMARY_KEY_FIELD_NUMBER: _ClassVar[int]
     EARLIEST_FIELD_NUMBER: _ClassVar[int]
@@ -283,6 +303,7 @@ class CommitStep(_message.Message):
     LIFETIME_MS_FIELD_NUMBER: _ClassVar[int]
     SPAN_FIELD_NUMBER: _ClassVar[int]
     PREPARED_FIELD_NUMBER: _ClassVar[int]
+    GROUP_FIELD_NUMBER: _ClassVar[int]
     id: TransactionId
     primary_key: bytes
     earliest: int
@@ -291,7 +312,8 @@ class CommitStep(_message.Message):
     lifetime_ms: int
     span: EncodedRange
     prepared: PreparedFindings
-    def __init__(self, id: _Optional[_Union[TransactionId, _Mapping]] = ..., primary_key: _Optional[bytes] = ..., earliest: _Optional[int] = ..., latest: _Optional[int] = ..., keys: _Optional[_Iterable[bytes]] = ..., lifetime_ms: _Optional[int] = ..., span: _Optional[_Union[EncodedRange, _Mapping]] = ..., prepared: _Optional[_Union[PreparedFindings, _Mapping]] = ...) -> None: ...
+    group: CommitMembers
+    def __init__(self, id: _Optional[_Union[TransactionId, _Mapping]] = ..., primary_key: _Optional[bytes] = ..., earliest: _Optional[int] = ..., latest: _Optional[int] = ..., keys: _Optional[_Iterable[bytes]] = ..., lifetime_ms: _Optional[int] = ..., span: _Optional[_Union[EncodedRange, _Mapping]] = ..., prepared: _Optional[_Union[PreparedFindings, _Mapping]] = ..., group: _Optional[_Union[CommitMembers, _Mapping]] = ...) -> None: ...
 
 class CopyOp(_message.Message):
     __slots__ = ("start_key", "end_key", "view", "sha256")
