@@ -30,8 +30,8 @@ export const sessionSweepMs = 10_000;
  */
 export const sessionExpiriesPerSweepMax = 256;
 /**
- * Applied sequences kept per session, far more than a client has in flight. Above this, the session's low
- * watermark rises.
+ * The writes that a client may number for a shard from its oldest unfinished one on. A shard keeps so many
+ * sequences per session, or twice as many from cluster version 12. Above that, the low watermark rises.
  */
 export const sessionSequencesMax = 4_096;
 /**

@@ -59,7 +59,7 @@ export function applyWrite(shard: WriteTarget, index: number, write: ShardWrite,
   const reason = findMirrorRejection(mirror, write, ctx.stamp.clusterVersion);
   if (reason !== null) {
     // A delayed copy of this write must not be applied after a promotion.
-    sessions.record(command, index, null);
+    sessions.record(command, index, null, ctx.stamp.clusterVersion);
     return { kind: 'mirrored', reason };
   }
   if (step !== null || !locks.isEmpty) {
@@ -68,7 +68,7 @@ export function applyWrite(shard: WriteTarget, index: number, write: ShardWrite,
   }
   const rejection = checkConditions(write, clock.timeUs, ctx);
   if (rejection !== null) {
-    sessions.record(command, index, null);
+    sessions.record(command, index, null, ctx.stamp.clusterVersion);
     const isFence = rejection.kind === 'conflict' && command.checks?.[0]?.revision === fenceRevision;
     return isFence ? { ...rejection, wasUnseen: verdict === 'apply' } : rejection;
   }
@@ -79,7 +79,7 @@ export function applyWrite(shard: WriteTarget, index: number, write: ShardWrite,
     shard.state.setMirror(recordProgress(mirror, command.mirror, clock.timeMs, ctx.stamp.clusterVersion));
   }
   const written = { kind: 'written', revision: clock.revision, findings } as const;
-  sessions.record(command, index, written);
+  sessions.record(command, index, written, ctx.stamp.clusterVersion);
   return written;
 }
 

@@ -1,9 +1,11 @@
 import { assert } from '../../src/base/assert.js';
-import type { SessionRecord } from '../../src/gen/skerry/v1/kv.js';
+import type { EvictionBound, SessionRecord } from '../../src/gen/skerry/v1/kv.js';
+import { boundedEvictionVersion } from '../../src/model/cluster_version.js';
 import { sessionKeyWatermarksMax, sessionResultsMax, sessionSequencesMax } from '../limits.js';
+import { joinBounds, nothingEvicted } from './eviction_bounds.js';
 import { findWatermark, joinWatermarks, type MergeBoundary } from './key_watermarks.js';
 import { SessionOwners } from './session_owners.js';
-import { emptyRecord, SessionTable } from './session_table.js';
+import { countKeptWindows, emptyRecord, SessionTable } from './session_table.js';
 
 /**
  * Merges the sessions of a source into those of its target, at a log index of the target. The result may
@@ -18,7 +20,9 @@ import { emptyRecord, SessionTable } from './session_table.js';
  * merge, so the shard rejects the writes that were routed before it (merge_rules.ts, isRoutedBeforeMerge).
  *
  * A session may be known to only one shard. If its id shows that the other may have evicted it
- * (session_table.ts), only the retries that are recorded are safe.
+ * (session_table.ts), its unrecorded retries are in doubt. From cluster version 12, that affects only the
+ * other shard's keys (eviction_bounds.ts). The two orders of use are then interleaved, so that the idle
+ * sessions of one shard do not displace the busy ones of the other.
  *
  * `boundary` is null before cluster version 5. The higher watermark then applies to all keys, and a session
  * that either shard may have evicted is evicted.
@@ -28,12 +32,16 @@ export function mergeSessions(
   source: SessionTable,
   index: number,
   boundary: MergeBoundary | null = null,
+  clusterVersion = 0,
 ): SessionTable {
-  const ours = new Map(target.rows());
-  const theirs = new Map(source.rows());
+  const ours = new Map(target.exportRows(clusterVersion));
+  const theirs = new Map(source.exportRows(clusterVersion));
   const [ourIds, theirIds] = [target.forgottenIds(), source.forgottenIds()];
   const [dropped, theirDropped] = [new SessionOwners(ourIds.droppedUpTo), new SessionOwners(theirIds.droppedUpTo)];
   const [expired, theirExpired] = [new SessionOwners(ourIds.expiredUpTo), new SessionOwners(theirIds.expiredUpTo)];
+  const isBounded = boundary !== null && clusterVersion >= boundedEvictionVersion;
+  const ourBound = dropped.hasDropped ? ourIds.droppedBound : nothingEvicted;
+  const theirBound = theirDropped.hasDropped ? theirIds.droppedBound : nothingEvicted;
   const merged = new Map<number, SessionRecord>();
   const lost = [...ourIds.droppedUpTo, ...theirIds.droppedUpTo];
   for (const sessionId of new Set([...ours.keys(), ...theirs.keys()])) {
@@ -49,37 +57,71 @@ export function mergeSessions(
       lost.push(sessionId);
       continue;
     }
-    const session = mergeSession(existing ?? emptyRecord, other ?? emptyRecord, boundary);
+    const session = mergeSession(existing ?? emptyRecord, other ?? emptyRecord, boundary, clusterVersion);
     // The source's log indexes mean nothing in this log.
-    const lastIndex = other === undefined ? session.lastIndex : index;
+    const lastIndex = other === undefined && !isBounded ? session.lastIndex : index;
+    const idleRank = isBounded ? Math.min(existing?.idleRank ?? Infinity, other?.idleRank ?? Infinity) : undefined;
     const droppedBefore = session.droppedBefore || isLost;
+    const droppedBound =
+      isBounded && droppedBefore
+        ? joinBounds(
+            findBound(sessionId, existing, dropped, ourBound),
+            findBound(sessionId, other, theirDropped, theirBound),
+            boundary,
+          )
+        : undefined;
     // The source's evictions may be younger than the target's date, so all are dated again.
-    merged.set(sessionId, { ...session, lastIndex, expiredBefore, droppedBefore, droppedIndex: undefined });
+    merged.set(sessionId, {
+      ...session,
+      lastIndex,
+      idleRank,
+      expiredBefore,
+      droppedBefore,
+      droppedBound,
+      droppedIndex: undefined,
+    });
   }
   const expiredUpTo = new SessionOwners([...ourIds.expiredUpTo, ...theirIds.expiredUpTo]).droppedIds();
-  return SessionTable.load(merged, { droppedUpTo: new SessionOwners(lost).droppedIds(), expiredUpTo });
+  const droppedBound = isBounded && lost.length > 0 ? joinBounds(ourBound, theirBound, boundary) : undefined;
+  return SessionTable.load(merged, { droppedUpTo: new SessionOwners(lost).droppedIds(), droppedBound, expiredUpTo });
+}
+
+/** Returns what one shard may have lost of a session. */
+function findBound(
+  sessionId: number,
+  record: SessionRecord | undefined,
+  dropped: SessionOwners,
+  shardBound: EvictionBound | undefined,
+): EvictionBound | undefined {
+  if (record === undefined) return dropped.mayHaveDropped(sessionId) ? shardBound : nothingEvicted;
+  return record.droppedBefore ? record.droppedBound : nothingEvicted;
 }
 
 function mayHaveExpired(sessionId: number, record: SessionRecord | undefined, expired: SessionOwners): boolean {
   return record === undefined ? expired.mayHaveDropped(sessionId) : record.expiredBefore === true;
 }
 
-function mergeSession(target: SessionRecord, source: SessionRecord, boundary: MergeBoundary | null): SessionRecord {
+function mergeSession(
+  target: SessionRecord,
+  source: SessionRecord,
+  boundary: MergeBoundary | null,
+  clusterVersion: number,
+): SessionRecord {
   if (boundary !== null) {
     const [left, right] = boundary.isSourceLeft ? [source, target] : [target, source];
     const keyWatermarks = joinWatermarks(left, right, boundary.key);
     const lowest = Math.min(...keyWatermarks.map(({ ackedBelow }) => ackedBelow));
     const session = { ...mergeAbove(lowest, target, source), keyWatermarks };
     if (keyWatermarks.length === 1) return { ...session, keyWatermarks: [] };
-    if (isWithinLimits(session)) return session;
+    if (isWithinLimits(session, clusterVersion)) return session;
   }
   return mergeAbove(Math.max(findWatermark(target), findWatermark(source)), target, source);
 }
 
-function isWithinLimits({ keyWatermarks, applied, refused, reports }: SessionRecord): boolean {
+function isWithinLimits({ keyWatermarks, applied, refused, reports }: SessionRecord, clusterVersion: number): boolean {
   return (
     keyWatermarks.length <= sessionKeyWatermarksMax &&
-    Math.max(applied.length, refused.length) <= sessionSequencesMax &&
+    Math.max(applied.length, refused.length) <= sessionSequencesMax * countKeptWindows(clusterVersion) &&
     reports.reduce((sum, { findings }) => sum + findings.length, 0) <= sessionResultsMax
   );
 }

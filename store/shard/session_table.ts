@@ -2,9 +2,11 @@ import { assert, must } from '../../src/base/assert.js';
 import { markReached } from '../../src/base/coverage_marks.js';
 import { countLeading } from '../../src/base/first_index.js';
 import { appendCompact } from '../../src/base/short_list.js';
-import { type Finding as StoredFinding, SessionRecord } from '../../src/gen/skerry/v1/kv.js';
+import { type EvictionBound, type Finding as StoredFinding, SessionRecord } from '../../src/gen/skerry/v1/kv.js';
+import { boundedEvictionVersion } from '../../src/model/cluster_version.js';
 import type { MutationResult, WriteCommand } from '../../src/net/wire/kv_codec.js';
 import { sessionResultsMax, sessionSequencesMax, shardSessionsMax } from '../limits.js';
+import { copyBound, isWithinBound, nothingEvicted, raiseBound } from './eviction_bounds.js';
 import { findWatermark, type WriteKeys } from './key_watermarks.js';
 import { SessionOwners } from './session_owners.js';
 import type { ClockRecord } from './shard_clock.js';
@@ -39,6 +41,8 @@ import type { ClockRecord } from './shard_clock.js';
  * - A first attempt is applied and recreates the session. The earlier history is lost, so any later retry
  *   that is not recorded is also `expired` (`droppedBefore`).
  *
+ * Both rules apply only to the keys and sequences that an evicted session can have had (eviction_bounds.ts).
+ *
  * Placement assigns increasing ids, so a new session is never mistaken for an evicted one. A client that
  * invents ids affects only the sessions of its own user.
  *
@@ -61,7 +65,7 @@ import type { ClockRecord } from './shard_clock.js';
 type WriteVerdict = 'apply' | 'duplicate' | 'refused' | 'expired';
 
 /** The highest id of each user's evicted sessions, and of each user's expired ones. */
-export type ForgottenIds = Pick<SessionRecord, 'droppedUpTo' | 'droppedIndex' | 'expiredUpTo'>;
+export type ForgottenIds = Pick<SessionRecord, 'droppedUpTo' | 'droppedIndex' | 'droppedBound' | 'expiredUpTo'>;
 
 /** The evictions that still affect recent retries. */
 export interface EvictionDates {
@@ -107,6 +111,11 @@ const undated = { droppedIndex: undefined } as const;
 /** The default record. Its empty lists are shared too. */
 export const emptyRecord = { ...SessionRecord.create(), reports: [] } satisfies SessionRecord;
 
+/** The number of a client's full windows that a session holds. With two, a merge loses no outcome. */
+export function countKeptWindows(clusterVersion: number): number {
+  return clusterVersion >= boundedEvictionVersion ? 2 : 1;
+}
+
 export class SessionTable {
   /** The sessions are ordered by lastIndex, so the least recently used one is first. */
   #sessions = noSessions;
@@ -121,6 +130,7 @@ export class SessionTable {
   #expired: SessionOwners | null = null;
   /** A log index after the latest eviction, or undefined until ageEvictions() has dated it. */
   #droppedIndex: number | undefined;
+  #droppedBound: EvictionBound | undefined;
 
   constructor(limits: SessionLimits = defaultLimits) {
     this.#limits = limits;
@@ -132,8 +142,8 @@ export class SessionTable {
     if (forgotten.droppedUpTo.length > 0) table.#owners = new SessionOwners(forgotten.droppedUpTo);
     if (forgotten.expiredUpTo.length > 0) table.#expired = new SessionOwners(forgotten.expiredUpTo);
     table.#droppedIndex = forgotten.droppedIndex;
-    const sorted = [...rows].sort((a, b) => a[1].lastIndex - b[1].lastIndex || a[0] - b[0]);
-    for (const [sessionId, record] of sorted) table.#begin(sessionId, record);
+    table.#droppedBound = copyBound(forgotten.droppedBound);
+    for (const [sessionId, record] of [...rows].sort(compareUse)) table.#begin(sessionId, record);
     return table;
   }
 
@@ -141,9 +151,18 @@ export class SessionTable {
    * Copies the table for the new shard of a split. That shard has its own log, so all sessions get
    * `firstIndex` as their last use, and evictions lose their dates.
    */
-  copyFor(firstIndex: number): SessionTable {
-    const rows = [...this.rows()].map(([id, row]) => [id, { ...row, ...undated, lastIndex: firstIndex }] as const);
+  copyFor(firstIndex: number, clusterVersion = 0): SessionTable {
+    const rows = this.exportRows(clusterVersion).map(
+      ([id, row]) => [id, { ...row, ...undated, lastIndex: firstIndex }] as const,
+    );
     return SessionTable.load(rows, { ...this.forgottenIds(), ...undated }, this.#limits);
+  }
+
+  /** Returns the rows for another log, in which their ranks keep the order of use. */
+  exportRows(clusterVersion: number): ShardStateRow[] {
+    const rows = [...this.rows()];
+    if (clusterVersion < boundedEvictionVersion) return rows;
+    return rows.sort(compareUse).map(([id, row], at) => [id, { ...row, idleRank: rows.length - at }]);
   }
 
   /** Decides whether to apply a write. Session id 0 means no session, and such writes are always applied. */
@@ -151,17 +170,18 @@ export class SessionTable {
     if (sessionId === 0) return 'apply';
     const session = this.#sessions.get(sessionId);
     if (session === undefined) {
-      const mayBeForgotten =
-        retry && (this.#mayHaveDropped(sessionId) || (!isRecent && this.#mayHaveExpired(sessionId)));
+      const mayBeDropped =
+        this.#mayHaveDropped(sessionId) &&
+        [sequence, ...partOf].some((one) => isWithinBound(this.#droppedBound, one, keys));
+      const mayBeForgotten = retry && (mayBeDropped || (!isRecent && this.#mayHaveExpired(sessionId)));
       return mayBeForgotten ? 'expired' : 'apply';
     }
-    const mayHaveForgotten = session.droppedBefore || (!isRecent && session.expiredBefore === true);
     const watermark = findWatermark(session, keys);
     for (const whole of partOf) {
-      const verdict = deduplicateIn(session, watermark, whole, mayHaveForgotten);
+      const verdict = deduplicateIn(session, watermark, whole, mayHaveForgotten(session, whole, isRecent, keys));
       if (verdict === 'duplicate' || verdict === 'expired') return verdict;
     }
-    return deduplicateIn(session, watermark, sequence, retry && mayHaveForgotten);
+    return deduplicateIn(session, watermark, sequence, retry && mayHaveForgotten(session, sequence, isRecent, keys));
   }
 
   /** Whether the table has recorded that a write was applied or refused. */
@@ -183,7 +203,7 @@ export class SessionTable {
   }
 
   /** Records the result of a write at a log index. `outcome` is null if one of its conditions failed. */
-  record(write: SessionWrite, index: number, outcome: AppliedWrite | null): void {
+  record(write: SessionWrite, index: number, outcome: AppliedWrite | null, clusterVersion = 0): void {
     const { sessionId } = write;
     if (sessionId === 0) return;
     let session = this.#sessions.get(sessionId);
@@ -191,6 +211,7 @@ export class SessionTable {
       const droppedBefore = this.#mayHaveDropped(sessionId);
       const expiredBefore = this.#mayHaveExpired(sessionId) || undefined;
       session = this.#begin(sessionId, { ...emptyRecord, lastIndex: index, droppedBefore, expiredBefore });
+      if (droppedBefore) session.droppedBound = this.#droppedBound;
     } else {
       assert(index >= session.lastIndex, 'log indexes of one shard do not go back');
       if (sessionId !== this.#newest) {
@@ -199,12 +220,14 @@ export class SessionTable {
       }
     }
     session.lastIndex = index;
+    session.idleRank = undefined;
+    const sequencesMax = this.#limits.sequences * countKeptWindows(clusterVersion);
     raiseWatermark(session, write.ackedBelow);
-    for (const whole of write.partOf) this.#note(session, session.refused, whole);
-    if (outcome === null) this.#note(session, session.refused, write.sequence);
-    else this.#noteApplied(session, write.sequence, outcome);
+    for (const whole of write.partOf) this.#note(session, session.refused, whole, sequencesMax);
+    if (outcome === null) this.#note(session, session.refused, write.sequence, sequencesMax);
+    else this.#noteApplied(session, write.sequence, outcome, sequencesMax);
     this.#changed(sessionId);
-    if (this.#sessions.size > this.#limits.sessions) this.#evict();
+    if (this.#sessions.size > this.#limits.sessions) this.#evict(clusterVersion);
   }
 
   /** The log index at which the least recently used session was last used, or null if there is none. */
@@ -251,6 +274,7 @@ export class SessionTable {
       if (areAllOld || (session.droppedIndex ?? Infinity) <= lastIndex) {
         session.droppedBefore = false;
         session.droppedIndex = undefined;
+        session.droppedBound = undefined;
         session.expiredBefore = true;
       } else if (session.droppedIndex === undefined) session.droppedIndex = index;
       else continue;
@@ -258,6 +282,7 @@ export class SessionTable {
     }
     this.#droppedIndex = areAllOld ? undefined : (this.#droppedIndex ?? index);
     if (!areAllOld) return;
+    this.#droppedBound = undefined;
     for (const sessionId of this.#owners.takeDroppedIds())
       (this.#expired ??= new SessionOwners()).noteDropped(sessionId);
   }
@@ -266,20 +291,20 @@ export class SessionTable {
     return this.#expired?.mayHaveDropped(sessionId) ?? false;
   }
 
-  #noteApplied(session: Session, sequence: number, { revision, findings }: AppliedWrite): void {
+  #noteApplied(session: Session, sequence: number, { revision, findings }: AppliedWrite, sequencesMax: number): void {
     if (sequence < session.ackedBelow) return;
     insert(session.revisions, findIndex(session.applied, sequence), revision);
     if (findings.length > 0)
       session.reports = appendCompact(session.reports, { sequence, findings: copyResults(findings) });
-    this.#note(session, session.applied, sequence);
+    this.#note(session, session.applied, sequence, sequencesMax);
     if (findings.length > 0) boundReports(session);
   }
 
-  #note(session: Session, list: number[], sequence: number): void {
+  #note(session: Session, list: number[], sequence: number, sequencesMax: number): void {
     if (sequence < session.ackedBelow) return;
     const at = findIndex(list, sequence);
     if (list[at] !== sequence) insert(list, at, sequence);
-    const surplus = list.length - this.#limits.sequences;
+    const surplus = list.length - sequencesMax;
     if (surplus > 0) raiseWatermark(session, (list[surplus - 1] ?? 0) + 1);
   }
 
@@ -296,6 +321,8 @@ export class SessionTable {
       lastIndex,
       droppedBefore,
       droppedIndex: record.droppedIndex,
+      droppedBound: copyBound(record.droppedBound),
+      idleRank: record.idleRank,
       expiredBefore: record.expiredBefore,
       // The keys are copied, because they may be views of a row.
       keyWatermarks:
@@ -338,6 +365,7 @@ export class SessionTable {
     return {
       droppedUpTo: this.#owners?.droppedIds() ?? emptyRecord.droppedUpTo,
       droppedIndex: this.#droppedIndex,
+      droppedBound: this.#droppedBound,
       expiredUpTo: this.#expired?.droppedIds() ?? emptyRecord.expiredUpTo,
     };
   }
@@ -346,8 +374,8 @@ export class SessionTable {
     return this.#owners?.mayHaveDropped(sessionId) ?? false;
   }
 
-  /** Evicts the least recently used session of the user with the most sessions. The lowest id breaks ties. */
-  #evict(): void {
+  /** Evicts the least recently used session of the user with the most sessions (compareUse). */
+  #evict(clusterVersion: number): void {
     const owners = must(this.#owners, 'the owner of a session');
     const evictionFilter = owners.evictionFilter();
     let oldest = 0;
@@ -357,7 +385,12 @@ export class SessionTable {
       if (oldest === 0) oldestIndex = session.lastIndex;
       if (session.lastIndex > oldestIndex) break;
       if (oldest === 0 || sessionId < oldest) oldest = sessionId;
+      // Sessions with a rank are still in the order in which load() has put them.
+      if (session.idleRank !== undefined) break;
     }
+    const evicted = must(this.#sessions.get(oldest), 'the evicted session');
+    const bound = owners.hasDropped ? this.#droppedBound : nothingEvicted;
+    this.#droppedBound = clusterVersion >= boundedEvictionVersion ? raiseBound(bound, evicted) : undefined;
     this.#sessions.delete(oldest);
     if (oldest === this.#newest) this.#newest = 0;
     owners.remove(oldest);
@@ -380,6 +413,8 @@ function toRecord(session: Session): SessionRecord {
     lastIndex,
     droppedBefore,
     droppedIndex: session.droppedIndex,
+    droppedBound: session.droppedBound,
+    idleRank: session.idleRank,
     expiredBefore: session.expiredBefore,
     expiredUpTo: emptyRecord.expiredUpTo,
     clock,
@@ -400,6 +435,16 @@ function copyResults(findings: readonly StoredFinding[]): MutationResult[] {
     const copy = { found, counter: Buffer.from(counter) };
     return expiresAtMs === undefined ? copy : { ...copy, expiresAtMs };
   });
+}
+
+/** Sorts the least recently used session first. */
+function compareUse([aId, a]: ShardStateRow, [bId, b]: ShardStateRow): number {
+  return a.lastIndex - b.lastIndex || (b.idleRank ?? 0) - (a.idleRank ?? 0) || aId - bId;
+}
+
+function mayHaveForgotten(session: Session, sequence: number, isRecent: boolean, keys?: WriteKeys): boolean {
+  if (!isRecent && session.expiredBefore === true) return true;
+  return session.droppedBefore && isWithinBound(session.droppedBound, sequence, keys);
 }
 
 function deduplicateIn(session: Session, watermark: number, sequence: number, mayBeForgotten: boolean): WriteVerdict {

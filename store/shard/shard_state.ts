@@ -146,13 +146,17 @@ export class ShardState {
    * copy of the clock and of all sessions, because a session does not record its keys. The caller must write
    * all rows of the new state, and the lock rows that are returned with it.
    */
-  split(shardId: number, engineKey: Buffer): Omit<LockSplit, 'right'> & { readonly right: ShardState } {
+  split(
+    shardId: number,
+    engineKey: Buffer,
+    clusterVersion = 0,
+  ): Omit<LockSplit, 'right'> & { readonly right: ShardState } {
     // The history depends on the locks before they are divided.
     const history = splitHistory(this.#history, this.#progress(shardId));
     const { right: locks, leftRows, boundaryRow } = this.locks.splitAt(engineKey);
     if (!locks.isEmpty) markReached('split-inherits-locks');
     const right = new ShardState([[headerRowId, this.#header()]], locks);
-    right.#sessions = this.#sessions.copyFor(initialPosition.index);
+    right.#sessions = this.#sessions.copyFor(initialPosition.index, clusterVersion);
     right.setHistory(history);
     const splitKey = Buffer.from(toEncodedKey(engineKey));
     right.setTimelines(clipTimelines(this.#timelines, { startKey: splitKey, endKey: noKey }));
@@ -170,6 +174,7 @@ export class ShardState {
     sourceId: number,
     index: number,
     boundary: MergeBoundary | null,
+    clusterVersion = 0,
   ): RowChange[] {
     assert(source !== this && sourceId !== shardId, 'a shard is not merged into itself');
     const earlierRows = [...this.takeChanges(), ...this.rows()];
@@ -181,7 +186,7 @@ export class ShardState {
     this.#storedRevision = this.#clock.revision;
     this.#mayExpire ||= source.#mayExpire;
     this.#mirror = mergeMirrors(this.#mirror, source.#mirror);
-    this.#sessions = mergeSessions(this.#sessions, source.#sessions, index, boundary);
+    this.#sessions = mergeSessions(this.#sessions, source.#sessions, index, boundary, clusterVersion);
     if (!source.locks.isEmpty) markReached('merge-inherits-locks');
     this.locks.take(source.locks);
     this.rollbacks.take(source.rollbacks, this.#clock.revision);
@@ -197,12 +202,13 @@ export class ShardState {
 
   #header(): SessionRecord {
     const { clock, timeMs, timeEpoch } = this.#clock.toRecord();
-    const { droppedUpTo, droppedIndex, expiredUpTo } = this.#sessions.forgottenIds();
+    const { droppedUpTo, droppedIndex, droppedBound, expiredUpTo } = this.#sessions.forgottenIds();
     const rollbacks = [...this.rollbacks.list(clock)];
     return {
       ...emptyRecord,
       droppedUpTo,
       droppedIndex,
+      droppedBound,
       expiredUpTo,
       clock,
       timeMs,

@@ -498,7 +498,17 @@ export class ShardStateMachine implements StateMachine<WriteOutcome>, Required<S
     const source = this.#host.merges.takeSource(merge.source, merge.into);
     const boundary =
       ctx.stamp.clusterVersion >= mergedSessionsVersion ? findBoundary(merge.source, this.#current) : null;
-    this.#writeState(ctx, this.#state.merge(this.shardId, source.state, source.shardId, this.#appliedIndex, boundary));
+    this.#writeState(
+      ctx,
+      this.#state.merge(
+        this.shardId,
+        source.state,
+        source.shardId,
+        this.#appliedIndex,
+        boundary,
+        ctx.stamp.clusterVersion,
+      ),
+    );
     tombstoneReplica(ctx.batch, source.shard, source.replicaId);
     ctx.after(() => this.#host.merges.done(this.shardId, source));
     return this.#changeTo(merge.shard);
@@ -510,7 +520,11 @@ export class ShardStateMachine implements StateMachine<WriteOutcome>, Required<S
     if (split.kind === 'refused') return split;
     const { left, right } = split;
     this.#setShard(left);
-    const { right: state, leftRows, boundaryRow } = this.#state.split(left.shardId, this.shardKeys.end);
+    const {
+      right: state,
+      leftRows,
+      boundaryRow,
+    } = this.#state.split(left.shardId, this.shardKeys.end, ctx.stamp.clusterVersion);
     for (const { key, row } of leftRows)
       this.changes.apply({ kind: 'internal', key: lockKey(key), value: row }, ctx.batch);
     const own = right.replicas.find((r) => r.storeId === this.#host.storeId);
