@@ -309,7 +309,7 @@ export class ClientCore implements RouterPort, TransactionPort {
   /** Aborts the operation when the signal fires. */
   followSignal(operation: Operation, signal: AbortSignal): void {
     if (signal.aborted) {
-      operation.state = 'done';
+      operation.markDone();
       operation.reject(abortedError(signal.reason));
       return;
     }

@@ -15,7 +15,7 @@ t.test(
     const write = new WriteOperation(init, [], [], () => undefined);
     const codeAfter = (reason: string): string => finalError(write, 'INVALID_ARGUMENT', invalid(reason), reason).code;
     t.equal(codeAfter('REVISION_TOO_LATE'), 'INVALID_ARGUMENT', 'nothing was sent before');
-    write.maybeApplied = true;
+    write.markMaybeApplied();
     t.equal(codeAfter('KEY_TOO_LARGE'), 'INVALID_ARGUMENT');
     t.equal(codeAfter('REVISION_TOO_LATE'), 'UNDETERMINED');
   },

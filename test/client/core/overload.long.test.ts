@@ -495,14 +495,16 @@ t.test('a possibly applied write is sent even without retry budget, to learn its
   const write = (): WriteOperation => {
     const init = { key: Buffer.from('k'), consistency: 0, deadlineMs: 1_000, bytes: 1, reject: () => undefined };
     const operation = new WriteOperation(init, noKeys, [], () => undefined);
-    operation.storeId = 1;
+    const span = { startKey: init.key, endKey: Buffer.alloc(0) };
+    const shard = { shardId: 1, ...span, confVer: 1, version: 1, replicas: [], leaderStoreId: 1, term: 1, lastUse: 0 };
+    operation.beginAttempt(shard, 1);
     return operation;
   };
   load.recordRejection(write(), { limit: 'write_delay', retryAfterMs: 1 }, 0);
   for (let i = 0; i < overloadTriesMax; i++) load.checkOverload(1, write(), 0);
   const [fresh, part] = [write(), write()];
   // This simulates a part of a split batch whose first attempt got no response.
-  part.maybeApplied = true;
+  part.markMaybeApplied();
   assertMatch(t, load.checkOverload(1, fresh, 0), { limit: 'write_delay' });
   t.equal(load.checkOverload(1, part, 0), null);
 });

@@ -200,7 +200,8 @@ class World {
 
   #flush(): void {
     for (const { storeId, operation } of this.#queued.splice(0)) {
-      if (operation.storeId !== storeId || !this.#router.prepare(operation, 1, this.nowMs)) continue;
+      if (operation.storeId !== storeId || operation.written) continue;
+      if (!this.#router.prepare(operation, 1, this.nowMs)) continue;
       const { shardId, version, body } = operation;
       // One of the stores simulates an older release, which ignores the followers of a run.
       const following = operation instanceof WriteOperation && storeId !== 3 ? operation.followingWrites : [];

@@ -17,27 +17,12 @@ import { mayBeInRun } from '../../../net/wire/write_run_rules.js';
 import type { SkerryError } from '../../errors.js';
 import { writeFramingBytesMax } from '../../limits.js';
 import { KeyQueueEntry } from './key_queues.js';
+import { OperationState } from './operation_state.js';
 import type { FailureKind } from './retry_table.js';
 import { type Session, SessionEntry } from './session.js';
 import type { CachedShard, ShardCache } from './shard_cache.js';
 import type { Ticket } from './ticket.js';
 import type { WheelEntry } from '../../../base/timing_wheel.js';
-
-/**
- * An Operation represents one call from submission to completion, across all attempts. To allocate only one
- * object and one promise per read, it also serves as the wire message (BatchOp) and the timing wheel entry.
- *
- *     waiting ─▶ routing ⇄ sent ─▶ done
- *                   ▲         │
- *                   └ backoff ┘
- *
- *     waiting   for an in-flight slot, the session id, or an earlier write to its key
- *     routing   waiting for a route lookup
- *     backoff   backing off before the next attempt
- *
- * A write that does not fit into one shard can be `suspended` instead of `sent` (suspendable_write.ts).
- */
-type OperationState = 'waiting' | 'routing' | 'backoff' | 'sent' | 'suspended' | 'done';
 
 /**
  * How an operation passes the queues of its own client.
@@ -82,7 +67,11 @@ export interface WriteOwner {
   abandonedPartFinished(): void;
 }
 
-export abstract class Operation implements WireOp, WheelEntry {
+/**
+ * An Operation represents one call from submission to completion, across all attempts. To allocate only one
+ * object and one promise per read, it also serves as the wire message (BatchOp) and the timing wheel entry.
+ */
+export abstract class Operation extends OperationState implements WireOp, WheelEntry {
   abstract readonly kind: OpKind;
 
   // Wire fields, which are set for each attempt.
@@ -106,7 +95,6 @@ export abstract class Operation implements WireOp, WheelEntry {
   readonly bytes: number;
   readonly reject: (error: SkerryError) => void;
 
-  state: OperationState = 'waiting';
   lane: Lane = 'queued';
   /** When it was submitted. */
   queuedMs = 0;
@@ -125,23 +113,7 @@ export abstract class Operation implements WireOp, WheelEntry {
   pinnedStoreId = 0;
   /** True if a stale read goes to a healthy leader instead of the nearest replica. */
   prefersLeader = false;
-  /** The number of attempts so far. */
-  attempts = 0;
-  /** The route of the current attempt. */
-  shard: CachedShard | null = null;
-  storeId = 0;
-  /** True from the time the attempt is written to a stream until its response arrives. */
-  written = false;
-  /** When the current attempt was written, on the runtime's monotonic clock. */
-  writtenMs = 0;
-  /** True once an attempt has ended with an unknown outcome. */
-  maybeApplied = false;
-  /** The number of backoffs so far. */
-  backoffs = 0;
-  /** The number of attempts since the last backoff. */
-  attemptsSinceBackoff = 0;
-  /** Whether to look up the route after the backoff, even if one is cached. */
-  needsRouteLookup = false;
+  #maybeApplied = false;
   lastFailure: LastFailure | null = null;
   /** The stores that have failed to serve this follower or stale read, the latest last. */
   failedStoreIds: readonly number[] = noStoreIds;
@@ -154,6 +126,7 @@ export abstract class Operation implements WireOp, WheelEntry {
   divide: ((groups: readonly (readonly number[])[], shards: readonly CachedShard[]) => Operation[]) | null = null;
 
   constructor(init: OperationInit) {
+    super();
     this.key = init.key;
     this.consistency = init.consistency;
     this.maxStalenessMs = init.maxStalenessMs;
@@ -165,8 +138,20 @@ export abstract class Operation implements WireOp, WheelEntry {
   /** Encoded keys besides `key`. The operation is sent whole only if all keys are in one shard. */
   moreKeys: readonly Buffer[] = noKeys;
 
-  get done(): boolean {
-    return this.state === 'done';
+  /** True once an attempt has ended with an unknown outcome. */
+  get maybeApplied(): boolean {
+    return this.#maybeApplied;
+  }
+
+  /** An attempt, or the write that this one is a part of, has ended with an unknown outcome. */
+  markMaybeApplied(): void {
+    this.#maybeApplied = true;
+  }
+
+  /** The caller must have proof that no attempt was applied, and that none can be applied later. */
+  protected markUnapplied(): void {
+    assert(this.#maybeApplied, 'only an unknown outcome is resolved');
+    this.#maybeApplied = false;
   }
 
   /** Returns the target shard, or null if it is not in the cache. */
@@ -215,25 +200,46 @@ export interface AttemptRun {
   separate(): void;
 }
 
-/** A write. Its session and its per-key queues keep their state in separate entries. */
+/**
+ * A write. Its session and its per-key queues keep their state in separate entries. Only the methods in this
+ * diagram change what is known about its outcome:
+ *
+ *                  markWritten, joinRun
+ *     unapplied ─────────────────────────▶ in flight ── a result ──▶ known
+ *      ▲  ▲  │  ◀───── a rejection ───────     │                       ▲
+ *      │  │  │                                 │ no response:          │ a retry or a fence
+ *      │  │  │                                 ▼ markMaybeApplied      │ finds the result
+ *      │  │  └──── beginCommit ─────────▶ maybe applied ───────────────┘
+ *      │  └─────── commitRefused ──────────┘   │ a split separates its keys: beginFence
+ *      │                                       ▼
+ *      └─ restartAfterFence ── refused ◀── fencing
+ *
+ * A write that fails while it is unapplied may be repeated by its caller. Any other is UNDETERMINED. These
+ * mechanisms let a retry find the result:
+ *
+ *     sequence  identifies the write in its shard's session table (session.ts)
+ *     run       carries several writes in one attempt, each with its own sequence (write_run.ts)
+ *     part      continues a non-atomic batch after a split, and also names the batch's sequence
+ *     fence     asks for the result of an atomic write after a split, and bars the write if there is none
+ *     ticket    is a sequence of a gateway's caller, which holds across gateways (ticket.ts)
+ *
+ * An idempotency record of the gateway is an ordinary row of the write, of which the router knows nothing.
+ */
 export class WriteOperation extends Operation {
   readonly kind = OpKind.write;
   readonly sessionEntry: SessionEntry<WriteOperation> = new SessionEntry(this);
   readonly queueEntry: KeyQueueEntry<WriteOperation> = new KeyQueueEntry(this);
-  /** The writes that follow it in the attempt that is in flight. */
-  run: AttemptRun | null = null;
-  /** True while it is in flight in the run of an earlier write. */
-  isBatched = false;
-  /** If true, this write does not start a run. */
-  isSentAlone = false;
+  #run: AttemptRun | null = null;
+  #isBatched = false;
+  #isSentAlone = false;
   /** True if it was in a run with an unknown outcome, so that later writes may have been applied. */
-  wasInLostRun = false;
+  #wasInLostRun = false;
   /**
    * A fence (write_codec.ts) takes the place of an atomic write whose keys a split has separated while its
    * outcome was unknown. Both halves have the session table, so either can tell. `refused` means that it was
    * not applied.
    */
-  fence: 'none' | 'sending' | 'refused' = 'none';
+  #fence: 'none' | 'sending' | 'refused' = 'none';
   /** Whether it joins the queues of `key` and `moreKeys`. */
   readonly usesKeyQueues: boolean = true;
   readonly owner: WriteOwner | undefined;
@@ -265,13 +271,84 @@ export class WriteOperation extends Operation {
     return this.#conditions;
   }
 
+  /** The writes that follow it in the attempt that is in flight. */
+  get run(): AttemptRun | null {
+    return this.#run;
+  }
+
+  /** True while it is in flight in the run of an earlier write. */
+  get isBatched(): boolean {
+    return this.#isBatched;
+  }
+
+  /** If true, this write does not start a run. */
+  get isSentAlone(): boolean {
+    return this.#isSentAlone;
+  }
+
+  get isFenceRefused(): boolean {
+    return this.#fence === 'refused';
+  }
+
+  leadRun(run: AttemptRun): void {
+    assert(this.state === 'sent' && this.#run === null, 'an attempt has at most one run');
+    this.#run = run;
+  }
+
+  /** Detaches the run of the attempt that has just ended. `isUncertain` means that it may have been applied. */
+  takeRun(isUncertain: boolean): AttemptRun | null {
+    const run = this.#run;
+    this.#run = null;
+    if (run !== null && isUncertain) this.#wasInLostRun = true;
+    return run;
+  }
+
+  joinRun(first: WriteOperation): void {
+    assert(this.state === 'waiting' && !this.#isBatched, 'a write joins one run at a time, while it waits');
+    this.#isBatched = true;
+    this.shardId = first.shardId;
+    this.version = first.version;
+    this.countAttempt();
+  }
+
+  /** `isUncertain` means that the run may have been applied. */
+  leaveRun(isUncertain: boolean): void {
+    assert(this.#isBatched || this.done, 'a write leaves a run that it has joined');
+    this.#isBatched = false;
+    if (!isUncertain || this.done) return;
+    this.markMaybeApplied();
+    this.#wasInLostRun = true;
+  }
+
+  sendAlone(): void {
+    this.#isSentAlone = true;
+  }
+
+  beginFence(): void {
+    assert(this.maybeApplied && this.#fence === 'none', 'a fence resolves an unknown outcome');
+    this.#fence = 'sending';
+  }
+
+  /**
+   * Makes the write unapplied again. Returns false if its condition may have failed in a run whose later
+   * writes were applied, because it would now come after them.
+   */
+  restartAfterFence(): boolean {
+    assert(this.#fence === 'refused', 'a write restarts only after its fence has barred the earlier attempts');
+    const { checks = [] } = this.conditions;
+    if (this.#wasInLostRun && (checks.length > 0 || this.mutations.some(({ kind }) => kind === 'fold'))) return false;
+    this.#fence = 'none';
+    this.markUnapplied();
+    return true;
+  }
+
   get followingWrites(): readonly Buffer[] | undefined {
-    return this.run?.batchedWrites.map(({ body }) => body);
+    return this.#run?.batchedWrites.map(({ body }) => body);
   }
 
   /** See write_run_rules.ts. */
   get mayJoinRun(): boolean {
-    if (this.sessionEntry.partOf.length > 0 || this.fence !== 'none' || this.conditions.ticket !== undefined)
+    if (this.sessionEntry.partOf.length > 0 || this.#fence !== 'none' || this.conditions.ticket !== undefined)
       return false;
     return mayBeInRun(this.mutations, this.conditions);
   }
@@ -283,7 +360,7 @@ export class WriteOperation extends Operation {
   }
 
   override fitsInto(shard: CachedShard, cache: ShardCache): boolean {
-    return this.fence === 'sending' || super.fitsInto(shard, cache);
+    return this.#fence === 'sending' || super.fitsInto(shard, cache);
   }
 
   /** An upper bound for the size of the encoded command. */
@@ -317,7 +394,7 @@ export class WriteOperation extends Operation {
       const { sessionId, sequence, ackedBelow } = ticket;
       return { ...command, sessionId, sequence, ackedBelow, retry: true, isRecent: ticket.isRecent() };
     }
-    if (this.fence === 'none') return command;
+    if (this.#fence === 'none') return command;
     const checks = [{ key: must(this.fenceKey, 'the key of a fence'), revision: fenceRevision }];
     const fence = { ...command, mutations: [], checks };
     delete fence.transaction;
@@ -327,15 +404,15 @@ export class WriteOperation extends Operation {
   override accept(kind: ResultKind, body: Buffer): boolean {
     if (kind !== ResultKind.write) return false;
     const result = decodeWriteResult(body);
-    if (this.fence === 'sending' && !result.applied) {
-      this.fence = 'refused';
+    if (this.#fence === 'sending' && !result.applied) {
+      this.#fence = 'refused';
       // No later write of a run is applied before this one has an outcome.
-      if (result.wasUnseen === true) this.wasInLostRun = false;
+      if (result.wasUnseen === true) this.#wasInLostRun = false;
       return true;
     }
-    if (this.run !== null && result.followingRevisions !== undefined) {
+    if (this.#run !== null && result.followingRevisions !== undefined) {
       const applied = { applied: true, current: null, failedChecks: [], findings: [] };
-      this.run.outcomes = result.followingRevisions.map((revision) => ({ revision, ...applied }));
+      this.#run.outcomes = result.followingRevisions.map((revision) => ({ revision, ...applied }));
     }
     this.resolve(result.current === null ? result : { ...result, current: detached(result.current) });
     return true;

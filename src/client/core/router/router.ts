@@ -14,14 +14,7 @@ import type { OverloadRejection } from '../load/overload_budget.js';
 import { RouteEviction } from './route_eviction.js';
 import { RouteLookups } from './route_lookups.js';
 import { type Operation, WriteOperation } from './operation.js';
-import {
-  busyError,
-  type CloseCode,
-  finalError,
-  abandonedError,
-  isUncertain,
-  keysInSeveralShardsError,
-} from './operation_errors.js';
+import { busyError, type CloseCode, finalError, abandonedError, isUncertain } from './operation_errors.js';
 import { idempotentPolicy, type OperationPolicy } from './operation_policy.js';
 import { type FailureKind, classifyFailure, retryTable } from './retry_table.js';
 import { learnRoutes, canRetryImmediately, namesUnknownLeader, settleDisputes } from './route_updates.js';
@@ -31,8 +24,7 @@ import { SessionWrites } from './session_writes.js';
 import { type CachedShard, ShardCache } from './shard_cache.js';
 import { isReplicaRead, StoreChoice } from './store_choice.js';
 import { StrandedOperations } from './stranded_operations.js';
-import { SuspendableWrite, type SuspendingRouter } from './suspendable_write.js';
-import { ticketExpiredError } from './ticket.js';
+import type { SuspendableWrite, SuspendingRouter } from './suspendable_write.js';
 import { UnresponsiveShards } from './unresponsive_shards.js';
 import { WritePolicy } from './write_policy.js';
 import { TimingWheel } from '../../../base/timing_wheel.js';
@@ -106,6 +98,7 @@ export class Router implements SuspendingRouter {
     );
     this.#idempotentPolicy = idempotentPolicy((operation) => admissionControl.leave(operation));
     this.#writePolicy = new WritePolicy({
+      router: this,
       admissionControl,
       writes: this.#writes,
       load: this.#load,
@@ -169,7 +162,7 @@ export class Router implements SuspendingRouter {
     }
     const rejection = this.#closedError?.() ?? this.#admissionControl.enter(operation);
     if (rejection === null) return;
-    operation.state = 'done';
+    operation.markDone();
     operation.detach?.();
     this.#port.nextTurn(() => operation.reject(rejection));
   }
@@ -229,13 +222,8 @@ export class Router implements SuspendingRouter {
     }
     this.#admissionControl.admission.unpark(operation);
     this.cache.recordUse(shard);
-    operation.shard = shard;
-    operation.storeId = storeId;
-    operation.state = 'sent';
-    operation.written = false;
     if (operation.attempts > 0) this.#retries++;
-    operation.attempts++;
-    operation.attemptsSinceBackoff++;
+    operation.beginAttempt(shard, storeId);
     if (isReplicaRead(operation)) this.#wakeAt(operation, this.#runtime.nowMs() + replicaStallMs);
     this.#port.send(storeId, operation);
   }
@@ -255,13 +243,9 @@ export class Router implements SuspendingRouter {
     }
     const indexes = [...groups.values()];
     if (operation.divide === null) {
-      if (operation instanceof SuspendableWrite && !operation.maybeApplied) {
-        this.#writePolicy.suspend(operation);
-        operation.onSuspended(indexes, this);
-      } else if (operation instanceof WriteOperation && operation.maybeApplied && operation.fenceKey !== undefined) {
-        operation.fence = 'sending';
-        this.#dispatch(operation);
-      } else this.#fail(operation, keysInSeveralShardsError(operation));
+      const verdict = this.#policyFor(operation).onIndivisible(operation, indexes);
+      if (verdict === 'resend') this.#dispatch(operation);
+      else if (verdict !== 'suspended') this.#fail(operation, verdict);
       return;
     }
     const parts = operation.divide(indexes, [...groups.keys()]);
@@ -283,17 +267,15 @@ export class Router implements SuspendingRouter {
   }
 
   resume(write: SuspendableWrite): void {
-    assert(write.isSuspended, 'only a suspended write is resumed');
     if (write.done) this.finishSuspended(write);
     else {
-      write.isSuspended = false;
+      write.endSuspension();
       this.#dispatch(write);
     }
   }
 
   finishSuspended(write: SuspendableWrite, error?: SkerryError): void {
-    assert(write.isSuspended, 'a suspended write is returned once');
-    write.isSuspended = false;
+    write.endSuspension();
     if (write.done) {
       this.#admissionControl.leaveKeyQueues(write);
       this.#admissionControl.admitQueued();
@@ -324,15 +306,14 @@ export class Router implements SuspendingRouter {
     operation.timeoutMs = Math.max(1, Math.ceil(operation.deadlineMs - nowMs));
     this.#policyFor(operation).beginAttempt(operation, nowMs);
     operation.encode(this.session);
-    operation.written = true;
-    operation.writtenMs = nowMs;
+    operation.markWritten(nowMs);
     return true;
   }
 
   /** Handles a store's response to the current attempt. */
   handleResponse(operation: Operation, kind: ResultKind, body: Buffer): void {
     if (operation.state !== 'sent') return;
-    operation.written = false;
+    operation.endAttempt();
     let reply: ErrorReply | null = null;
     let problem = 'the client cannot decode the response';
     try {
@@ -344,10 +325,10 @@ export class Router implements SuspendingRouter {
       else if (operation.accept(kind, body)) {
         this.#load.recordServed(operation, this.#admissionControl.admission, this.#runtime.nowMs());
         this.#learnFromSuccess(operation);
-        this.#policyFor(operation).attemptSucceeded(operation);
-        if (!(operation instanceof WriteOperation) || operation.fence !== 'refused') this.#finish(operation);
-        else if (this.#writePolicy.restartAfterFence(operation)) this.#dispatch(operation);
-        else this.#fail(operation, keysInSeveralShardsError(operation));
+        const verdict = this.#policyFor(operation).attemptSucceeded(operation);
+        if (verdict === 'finish') this.#finish(operation);
+        else if (verdict === 'resend') this.#dispatch(operation);
+        else this.#fail(operation, verdict);
         return;
       }
     } catch (error) {
@@ -361,7 +342,7 @@ export class Router implements SuspendingRouter {
   /** Handles an attempt that gets no response because the connection was lost or could not be opened. */
   handleFailure(operation: Operation, kind: 'connectionLost' | 'unreachable', message: string): void {
     if (operation.state !== 'sent') return;
-    operation.written = false;
+    operation.endAttempt();
     this.#handle(operation, kind, null, message);
   }
 
@@ -378,16 +359,13 @@ export class Router implements SuspendingRouter {
     this.#failures[kind] = (this.#failures[kind] ?? 0) + 1;
     operation.lastFailure = { kind, storeId: operation.storeId, message };
     if (kind === 'serverIsBusy' || kind === 'keyLocked') this.#unresponsive?.recordResponse(operation);
-    const hasTicket = operation instanceof WriteOperation && operation.conditions.ticket !== undefined;
-    if (hasTicket && kind === 'sessionExpired' && !operation.maybeApplied) {
-      this.#fail(operation, ticketExpiredError());
+    const verdict = this.#policyFor(operation).attemptFailed(operation, kind, reply);
+    if (verdict !== 'useRetryTable') {
+      if (verdict === 'resend') this.#backOff(operation, 0, false);
+      else this.#fail(operation, verdict);
       return;
     }
-    if (this.#policyFor(operation).attemptFailed(operation, kind, reply)) {
-      this.#backOff(operation, 0, false);
-      return;
-    }
-    if (!certain) operation.maybeApplied = true;
+    if (!certain) operation.markMaybeApplied();
     learnRoutes(this.cache, this.#writes, operation, kind, reply);
     if (isReplicaRead(operation)) this.stores.learnFromFailure(operation, reply, this.cache, this.#runtime.nowMs());
     switch (action) {
@@ -430,10 +408,7 @@ export class Router implements SuspendingRouter {
    */
   #backOff(operation: Operation, atLeastMs: number, needsRouteLookup: boolean): void {
     const pauseMs = Math.max(atLeastMs, backoffMs(operation.backoffs, retryDelays, this.#runtime.random()));
-    operation.backoffs++;
-    operation.attemptsSinceBackoff = 0;
-    operation.needsRouteLookup = needsRouteLookup;
-    operation.state = 'backoff';
+    operation.backOff(needsRouteLookup);
     this.#wakeAt(operation, this.#runtime.nowMs() + pauseMs);
     // An operation that a busy store asked to retry later stays in the window, because it is still load on
     // that store. One that is waiting for a leader or a route leaves the window.
@@ -461,8 +436,7 @@ export class Router implements SuspendingRouter {
   }
 
   #lookUp(operation: Operation): void {
-    operation.state = 'routing';
-    operation.needsRouteLookup = false;
+    operation.awaitRoute();
     this.#policyFor(operation).onRouteLost(operation);
     this.#admissionControl.admission.park(operation);
     this.#routeLookups.enqueue(operation);
@@ -562,12 +536,11 @@ export class Router implements SuspendingRouter {
     if (operation.state === 'backoff') {
       this.#stranded.backoffEnded(operation);
       this.#wakeAt(operation, operation.deadlineMs);
-      operation.needsRouteLookup = false;
       this.#dispatch(operation);
     } else if (operation.state === 'sent' && operation.written) {
       // The old leader's attempt may still commit. A retried write has the same sequence number.
       this.#port.withdraw(operation.storeId, operation);
-      operation.written = false;
+      operation.endAttempt();
       this.#handle(operation, 'undetermined', null, 'the store lost the leadership before it responded');
     } else if (operation.state === 'sent') this.#dispatch(operation);
   }
@@ -582,7 +555,7 @@ export class Router implements SuspendingRouter {
     this.#admissionControl.close();
     for (const operation of this.#wheel.clear()) {
       operation.reject(abandonedError(operation, code, message, undefined));
-      operation.state = 'done';
+      operation.markDone();
       operation.detach?.();
     }
   }
@@ -596,7 +569,7 @@ export class Router implements SuspendingRouter {
   /** `isAbandoned` means that the operation is a write that may still reach a store. */
   #finish(operation: Operation, isAbandoned = false): void {
     if (operation.written) this.#port.withdraw(operation.storeId, operation);
-    operation.state = 'done';
+    operation.markDone();
     operation.detach?.();
     this.#wheel.remove(operation);
     this.#routeLookups.forget(operation);

@@ -1,3 +1,4 @@
+import { assert } from '../../../base/assert.js';
 import type { SkerryError } from '../../errors.js';
 import { WriteOperation } from './operation.js';
 import type { KeyGroups } from './operation_policy.js';
@@ -22,8 +23,35 @@ export interface SuspendingRouter {
  * starts when the owner calls finishSuspended().
  */
 export abstract class SuspendableWrite extends WriteOperation {
+  #isSuspended = false;
+
   /** True until the owner returns the write, even if its caller has already received an error. */
-  isSuspended = false;
+  get isSuspended(): boolean {
+    return this.#isSuspended;
+  }
+
+  suspend(): void {
+    assert(!this.#isSuspended && !this.maybeApplied, 'an owner takes over only an unapplied write');
+    this.moveTo('suspended');
+    this.#isSuspended = true;
+  }
+
+  endSuspension(): void {
+    assert(this.#isSuspended, 'a suspended write is returned once');
+    this.#isSuspended = false;
+  }
+
+  /** The owner is about to send the command at the commit point. */
+  beginCommit(): void {
+    assert(this.#isSuspended, 'only the owner of a write commits it');
+    this.markMaybeApplied();
+  }
+
+  /** That command was not applied, and cannot be applied later. */
+  commitRefused(): void {
+    assert(this.#isSuspended, 'only the owner of a write learns the outcome of its commit');
+    this.markUnapplied();
+  }
 
   /** Takes the write over. Each group belongs to one shard. */
   abstract onSuspended(groups: KeyGroups, router: SuspendingRouter): void;

@@ -5,16 +5,24 @@ import type { LoadControl } from '../load/load_control.js';
 import type { AdmissionControl } from './admission_control.js';
 import { findNextInQueue } from './key_queues.js';
 import type { AttemptRun, WriteOperation } from './operation.js';
-import { deadlineError, finalError, blockedError, noSessionError } from './operation_errors.js';
-import type { KeyGroups, OperationPolicy } from './operation_policy.js';
+import {
+  deadlineError,
+  finalError,
+  blockedError,
+  keysInSeveralShardsError,
+  noSessionError,
+} from './operation_errors.js';
+import type { KeyGroups, OperationPolicy, Verdict } from './operation_policy.js';
 import { classifyFailure, type FailureKind, retryTable } from './retry_table.js';
 import type { SessionWrites } from './session_writes.js';
 import type { CachedShard } from './shard_cache.js';
-import type { SuspendableWrite } from './suspendable_write.js';
+import { SuspendableWrite, type SuspendingRouter } from './suspendable_write.js';
+import { ticketExpiredError } from './ticket.js';
 import { WriteRun } from './write_run.js';
 
 /** The parts of the router that the write policy uses. */
 interface WritePolicyContext {
+  readonly router: SuspendingRouter;
   readonly writes: SessionWrites;
   readonly admissionControl: AdmissionControl;
   readonly load: LoadControl;
@@ -59,12 +67,18 @@ export class WritePolicy implements OperationPolicy<WriteOperation> {
     if (write.sessionEntry.sequence > 0) this.#writes.assign(write);
   }
 
-  /** The owner's own operations take sequence numbers and count towards the window instead of the write. */
-  suspend(write: SuspendableWrite): void {
-    this.#writes.renumber(write);
-    write.state = 'suspended';
-    write.isSuspended = true;
-    this.#admissionControl.admission.park(write);
+  onIndivisible(write: WriteOperation, groups: KeyGroups): Verdict<'suspended' | 'resend'> {
+    if (write instanceof SuspendableWrite && !write.maybeApplied) {
+      // The owner's own operations take sequence numbers and count towards the window instead of the write.
+      this.#writes.renumber(write);
+      write.suspend();
+      this.#admissionControl.admission.park(write);
+      write.onSuspended(groups, this.#context.router);
+      return 'suspended';
+    }
+    if (!write.maybeApplied || write.fenceKey === undefined) return keysInSeveralShardsError(write);
+    write.beginFence();
+    return 'resend';
   }
 
   onDivided(original: WriteOperation, groups: KeyGroups, parts: readonly WriteOperation[]): void {
@@ -75,7 +89,7 @@ export class WritePolicy implements OperationPolicy<WriteOperation> {
     const { partOf, sequence } = original.sessionEntry;
     for (const part of parts) {
       part.sessionEntry.partOf = [...partOf, sequence];
-      part.maybeApplied = true;
+      part.markMaybeApplied();
       this.#writes.session.number(part.sessionEntry);
     }
   }
@@ -88,7 +102,8 @@ export class WritePolicy implements OperationPolicy<WriteOperation> {
   }
 
   beginAttempt(write: WriteOperation, nowMs: number): void {
-    if (findNextInQueue(write.queueEntry) !== null) write.run = this.#beginRun(write, nowMs);
+    const run = findNextInQueue(write.queueEntry) === null ? null : this.#beginRun(write, nowMs);
+    if (run !== null) write.leadRun(run);
   }
 
   #beginRun(first: WriteOperation, nowMs: number): WriteRun | null {
@@ -97,50 +112,46 @@ export class WritePolicy implements OperationPolicy<WriteOperation> {
     return WriteRun.begin(first, this.#admissionControl.successors(first), mayChain, this.#writes, nowMs);
   }
 
-  /**
-   * Makes a write new again, after its fence has shown that it was not applied. Returns false if its
-   * condition may have failed in a run whose later writes were applied, because it would now come after them.
-   */
-  restartAfterFence(write: WriteOperation): boolean {
-    const { checks = [] } = write.conditions;
-    if (write.wasInLostRun && (checks.length > 0 || write.mutations.some(({ kind }) => kind === 'fold'))) return false;
-    write.fence = 'none';
-    write.maybeApplied = false;
-    this.#writes.renumber(write);
-    return true;
-  }
-
   unpackRun(write: WriteOperation, body: Buffer): WireResult | null {
     return write.run?.unpack(body) ?? null;
   }
 
-  attemptSucceeded(write: WriteOperation): void {
-    const run = takeRun(write);
-    if (run === null) return;
-    this.#completeBatchedWrites(run);
-    if (run.outcomes.length === 0) run.separate();
-    run.end(false);
+  attemptSucceeded(write: WriteOperation): Verdict<'finish' | 'resend'> {
+    const run = write.takeRun(false);
+    if (run !== null) {
+      this.#completeBatchedWrites(run);
+      if (run.outcomes.length === 0) run.separate();
+      run.end(false);
+    }
+    if (!write.isFenceRefused) return 'finish';
+    if (!write.restartAfterFence()) return keysInSeveralShardsError(write);
+    this.#writes.renumber(write);
+    return 'resend';
   }
 
-  attemptFailed(write: WriteOperation, kind: FailureKind, reply: ErrorReply | null): boolean {
+  attemptFailed(
+    write: WriteOperation,
+    kind: FailureKind,
+    reply: ErrorReply | null,
+  ): Verdict<'useRetryTable' | 'resend'> {
     const { action, certain } = retryTable[kind];
     const isExpiredUnapplied = kind === 'sessionExpired' && !write.maybeApplied;
-    const run = takeRun(write);
+    if (isExpiredUnapplied && write.conditions.ticket !== undefined) return ticketExpiredError();
+    const run = write.takeRun(!certain);
     if (run !== null) {
       this.#completeBatchedWrites(run);
       run.end(!certain);
-      write.wasInLostRun ||= !certain;
       if (action === 'fail' && !isExpiredUnapplied && run.outcomes.length === 0) run.separate();
       if (reply?.detail?.$case === 'invalidArgument' && reply.detail.value.field === 'following_writes') {
         // A store of an earlier release accepts only sets and deletes in a run, and has applied nothing.
-        write.isSentAlone = true;
-        return true;
+        write.sendAlone();
+        return 'resend';
       }
     }
     // No attempt can have been applied, but the shard has evicted the sequence number because too many later
     // writes were applied meanwhile. The retry needs a new one.
     if (isExpiredUnapplied) this.#writes.renumber(write);
-    return isExpiredUnapplied;
+    return isExpiredUnapplied ? 'resend' : 'useRetryTable';
   }
 
   /** Completes the batched writes for which the store has returned an outcome. */
@@ -148,7 +159,7 @@ export class WritePolicy implements OperationPolicy<WriteOperation> {
     for (const [at, outcome] of outcomes.entries()) {
       const batched = batchedWrites[at];
       if (batched === undefined || batched.done) continue;
-      batched.isBatched = false;
+      batched.leaveRun(false);
       if ('applied' in outcome) batched.resolve(outcome);
       else batched.reject(finalError(batched, retryTable[classifyFailure(outcome)].code, outcome, outcome.message));
       this.#context.load.recordCompleted(batched);
@@ -160,7 +171,7 @@ export class WritePolicy implements OperationPolicy<WriteOperation> {
    * An abandoned write keeps its in-flight slot and its queue positions until it can no longer be applied.
    */
   release(write: WriteOperation, isAbandoned: boolean): void {
-    takeRun(write)?.end(true);
+    write.takeRun(true)?.end(true);
     this.#writes.forget(write);
     if (isAbandoned) {
       this.#admissionControl.admission.park(write);
@@ -171,11 +182,4 @@ export class WritePolicy implements OperationPolicy<WriteOperation> {
       this.#admissionControl.leaveWrite(write);
     }
   }
-}
-
-/** Detaches the run of the attempt that has just ended. */
-function takeRun(write: WriteOperation): AttemptRun | null {
-  const { run } = write;
-  write.run = null;
-  return run;
 }

@@ -51,10 +51,7 @@ export class WriteRun implements AttemptRun {
     let previous = first;
     let isChained = false;
     for (const batched of batchedWrites) {
-      batched.isBatched = true;
-      batched.shardId = first.shardId;
-      batched.version = first.version;
-      batched.attempts++;
+      batched.joinRun(first);
       isChained ||= !writesSameKeys(batched.mutations, first.mutations);
       batched.encode(writes.session, isChained ? previous.sessionEntry.sequence : 0);
       previous = batched;
@@ -77,11 +74,8 @@ export class WriteRun implements AttemptRun {
    */
   end(isUncertain: boolean): void {
     for (const batched of this.batchedWrites) {
-      batched.isBatched = false;
-      if (batched.done) continue;
-      batched.maybeApplied ||= isUncertain;
-      batched.wasInLostRun ||= isUncertain;
-      if (!batched.maybeApplied) this.#writes.renumber(batched);
+      batched.leaveRun(isUncertain);
+      if (!batched.done && !batched.maybeApplied) this.#writes.renumber(batched);
     }
   }
 
@@ -91,7 +85,7 @@ export class WriteRun implements AttemptRun {
    * bytes.
    */
   separate(): void {
-    for (const batched of this.batchedWrites) batched.isSentAlone = true;
+    for (const batched of this.batchedWrites) batched.sendAlone();
   }
 }
 

@@ -10,6 +10,7 @@ import { forEachBounded } from '../bounded.js';
 import { SkerryError } from '../../errors.js';
 import { largePreparesMax, retryDelays, resolveTimeoutMs, shardSilenceMs } from '../../limits.js';
 import { WriteOperation } from '../router/operation.js';
+import type { SuspendableWrite } from '../router/suspendable_write.js';
 import { mayHaveApplied } from '../router/operation_errors.js';
 import { failFastSignal } from '../router/unresponsive_shards.js';
 import {
@@ -60,7 +61,7 @@ const retry: AttemptOutcome = Object.freeze({ kind: 'retry', clock: 0 });
 export class CommitAttempt {
   readonly #port: TransactionPort;
   readonly #locks: LockReleaser;
-  readonly #write: WriteOperation;
+  readonly #write: SuspendableWrite;
   readonly #content: WriteContent;
   readonly #plan: CommitPlan;
   /** The fields that all steps share. A lifetime is sent only if it differs from the default. */
@@ -79,7 +80,7 @@ export class CommitAttempt {
   constructor(
     port: TransactionPort,
     locks: LockReleaser,
-    write: WriteOperation,
+    write: SuspendableWrite,
     content: WriteContent,
     plan: CommitPlan,
     clock: number,
@@ -206,13 +207,13 @@ export class CommitAttempt {
     const { ticket, report } = this.#content;
     const prepared = ticket !== undefined && report ? this.#listPrepared() : undefined;
     const value = { ...this.#head, earliest: this.#earliest, latest: this.#latest, prepared, ...this.#recordedKeys() };
-    this.#write.maybeApplied = true;
+    this.#write.beginCommit();
     let result: WriteResult;
     try {
       result = await this.#sendPart(primary, { $case: 'commit', value });
     } catch (error) {
       if (mayHaveApplied(error)) return this.#findOutcome(primary, error);
-      this.#write.maybeApplied = false;
+      this.#write.commitRefused();
       return this.#rollBack(classifyError(error));
     }
     const commit = commitFromResult(result);
@@ -228,7 +229,7 @@ export class CommitAttempt {
       this.#results.push({ part: primary, result });
       return this.#committed(commit.revision);
     }
-    this.#write.maybeApplied = false;
+    this.#write.commitRefused();
     return this.#rollBack(
       commit.kind === 'late' ? { kind: 'retry', clock: commit.clock } : conflict([{ part: primary, result }]),
     );
