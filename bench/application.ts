@@ -9,7 +9,16 @@ import { formatTable } from './support/report.js';
 import { parseSelection, UsageError, workload } from './support/workload.js';
 import { mixes } from './support/ycsb.js';
 
-const scenarioNames = ['uncontended', 'connections', 'scan', 'transfer', 'update', 'increment', 'ycsb'] as const;
+const scenarioNames = [
+  'uncontended',
+  'connections',
+  'scan',
+  'shared',
+  'transfer',
+  'update',
+  'increment',
+  'ycsb',
+] as const;
 type ScenarioName = (typeof scenarioNames)[number];
 
 const lengths = {
@@ -37,6 +46,8 @@ interface Setup {
   readonly etcd: (System & { readonly name: string }) | null;
   readonly keys: number;
   readonly mixNames: readonly string[];
+  /** Starts further clusters of both builds, with a hash keyspace if `shards` is set. */
+  readonly start: (layout: { shards?: number }) => Promise<Pick<Setup, 'skerry' | 'baseline'>>;
 }
 
 /** Cases that are measured in the same rounds, and the goals for the ratios of their rates. */
@@ -68,13 +79,16 @@ export const run = workload('application', specs, async (options, report) => {
     await requireEtcd();
     buildGoPrograms('load');
   }
-  const needsBaseline = options.against !== '' && runsAny('uncontended', 'connections', 'scan', 'transfer');
+  const needsBaseline = options.against !== '' && runsAny('uncontended', 'connections', 'scan', 'shared', 'transfer');
   const root = needsBaseline ? prepareCheckout(options.against) : null;
 
   await using systems = new Systems();
-  const skerry = await systems.startSkerry();
-  const baseline = root === null ? null : await systems.startSkerry({ root });
-  const setup = { skerry, baseline, etcd: needsEtcd ? await systems.startEtcd() : null, keys, mixNames };
+  const start = async (layout: { shards?: number }): Promise<Pick<Setup, 'skerry' | 'baseline'>> => ({
+    skerry: await systems.startSkerry(layout),
+    baseline: root === null ? null : await systems.startSkerry({ ...layout, root }),
+  });
+  const { skerry, baseline } = await start({});
+  const setup = { skerry, baseline, etcd: needsEtcd ? await systems.startEtcd() : null, keys, mixNames, start };
   for (const system of runsAny('uncontended', 'connections', 'scan', 'increment', 'ycsb') ? [skerry, baseline] : []) {
     if (system !== null) await must(system.generators[0], 'a load generator').fill('fill', { keys, valueBytes });
   }
@@ -133,6 +147,13 @@ const scenarios: Readonly<Record<ScenarioName, (setup: Setup) => Scenario | Prom
     compareWithBaseline(setup, [
       { name: `list() of ${listedRows} rows`, operation: 'list', callers: 4, atLeast: 1 },
       { name: 'short scans (YCSB E)', operation: 'YCSB E', callers: 64, atLeast: 1 },
+    ]),
+
+  // Most rows are in another shard than the shared key. The goals apply to release 0.5.0.
+  shared: async (setup) =>
+    compareWithBaseline({ ...setup, ...(await setup.start({ shards: 8 })) }, [
+      { name: 'transactions with a shared read', operation: 'shared read', callers: 64, atLeast: 5 },
+      { name: 'writes with a shared total', operation: 'shared total', callers: 64, atLeast: 5 },
     ]),
 
   transfer({ skerry, baseline, etcd }) {

@@ -17,7 +17,7 @@
  *      evictions of sessions count as expiries
  *  11  the gateway commits with the tickets of its callers; write runs with different keys
  *  12  the bounds of shards have marks; placement keeps the versions of gaps; recovery by key range;
- *      request ids of administrative changes; evictions of sessions have bounds
+ *      request ids of administrative changes; group commits with tickets; evictions of sessions have bounds
  *
  * Placement raises the version in two steps (placement/leader/version_upgrade.ts). First it makes the version
  * required, and every server records that on disk in a form that older binaries refuse to open. When all
@@ -125,6 +125,9 @@ export const lostVoterVersion = 12;
 
 /** The first version in which evictions of sessions have bounds, and splits and merges keep their order. */
 export const boundedEvictionVersion = 12;
+
+/** The first version in which a commit step can record the tickets and results of several writes. */
+export const groupCommitVersion = 12;
 
 /** The version of a cluster that has never been raised. */
 export const initialClusterVersion: ClusterVersion = Object.freeze({ active: 1, required: 1 });

@@ -107,7 +107,8 @@ function mayRunStep(permissions: Permissions, shard: Shard, { content }: KeyedSt
     case 'prepare':
       return mayUse(content.value.id);
     case 'commit': {
-      const { id, primaryKey, keys } = content.value;
+      const { id, primaryKey, keys, group } = content.value;
+      if (group?.members.some(({ sessionId }) => !mayUseSession(sessionId, permissions)) === true) return false;
       const mayDecide = mayWrite(primaryKey) || read.has(Buffer.from(primaryKey));
       return mayUse(id) && mayDecide && keys.every(mayWrite);
     }

@@ -2,6 +2,7 @@ import { must } from '../../src/base/assert.js';
 import {
   chainedRunVersion,
   type ClusterVersion,
+  groupCommitVersion,
   interactiveTransactionVersion,
   keepExpiryVersion,
   ticketVersion,
@@ -111,7 +112,7 @@ export function checkWrite(
 
 /** Rejects a write that the replicas of an earlier release could not apply. */
 export function checkVersion(write: ShardWrite, { active, required }: ClusterVersion): TypedError | null {
-  if (active >= Math.max(chainedRunVersion, ticketVersion)) return null;
+  if (active >= groupCommitVersion) return null;
   const needed = findNewestFeature(write);
   if (needed === null || active >= needed.version) return null;
   const { feature, version } = needed;
@@ -122,6 +123,9 @@ export function checkVersion(write: ShardWrite, { active, required }: ClusterVer
 }
 
 function findNewestFeature({ command, mutations, step }: ShardWrite): { feature: string; version: number } | null {
+  if (step?.content.$case === 'commit' && step.content.value.group !== undefined) {
+    return { feature: 'a group commit', version: groupCommitVersion };
+  }
   if (command.follows !== undefined) return { feature: 'a chained write run', version: chainedRunVersion };
   if (step?.content.$case === 'commit' && step.content.value.prepared !== undefined) {
     return { feature: 'a commit with a ticket', version: ticketVersion };

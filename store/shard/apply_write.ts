@@ -1,6 +1,5 @@
 import { must } from '../../src/base/assert.js';
 import { chainedRunVersion, mergedSessionsVersion, ticketVersion } from '../../src/model/cluster_version.js';
-import type { PreparedFindings } from '../../src/gen/skerry/v1/kv.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import { noKey } from '../../src/model/encoded_key.js';
 import { lockKey, type RowRange } from '../../src/storage/keys.js';
@@ -9,6 +8,7 @@ import { fenceRevision, type MutationResult } from '../../src/net/wire/kv_codec.
 import { clockLeadUsMax, revisionLeadUsMax } from '../limits.js';
 import { findMirrorRejection, recordProgress } from '../mirror/shard_mirror.js';
 import { applyIdempotentStep, lockRanges, prepare, recordCommit, type StepTarget } from '../transactions/apply_step.js';
+import { findGroupStep, insertPrepared, recordMembers } from '../transactions/group_commit.js';
 import { highestStepRevision, isIdempotent, takesLocks } from '../transactions/keyed_step.js';
 import { findWriteBlocker } from '../transactions/lock_conflicts.js';
 import type { AppliedChanges } from './applied_changes.js';
@@ -62,6 +62,9 @@ export function applyWrite(shard: WriteTarget, index: number, write: ShardWrite,
     sessions.record(command, index, null, ctx.stamp.clusterVersion);
     return { kind: 'mirrored', reason };
   }
+  const group = findGroupStep(write, ctx);
+  // Each member may need a revision. The commit deadline applies to the last one.
+  if (group !== null) clock.advancePast(clock.revision + group.members.length - 1);
   if (step !== null || !locks.isEmpty) {
     const blocker = findWriteBlocker(write, ranges, shard.state, ctx);
     if (blocker !== null) return blocker;
@@ -74,6 +77,10 @@ export function applyWrite(shard: WriteTarget, index: number, write: ShardWrite,
   }
   // The client may already have been told that this write failed.
   if (verdict === 'refused') return { kind: 'sessionExpired', sessionId: command.sessionId };
+  if (group !== null && !recordMembers(write, group, shard.state, index, ctx)) {
+    sessions.record(command, index, null, ctx.stamp.clusterVersion);
+    return { kind: 'conflict', failedChecks: [], current: null };
+  }
   const findings = applyMutations(shard, write, ranges, ctx);
   if (mirror !== null && command.mirror !== undefined && !takesLocks(step)) {
     shard.state.setMirror(recordProgress(mirror, command.mirror, clock.timeMs, ctx.stamp.clusterVersion));
@@ -114,12 +121,6 @@ function applyMutations(
   const { prepared } = step.content.value;
   if (prepared !== undefined && ctx.stamp.clusterVersion >= ticketVersion) insertPrepared(findings, prepared);
   return findings;
-}
-
-function insertPrepared(into: MutationResult[], { findings, indexes }: PreparedFindings): void {
-  for (const [at, { found, counter }] of findings.entries()) {
-    into.splice(indexes[at] ?? into.length, 0, { found, counter: Buffer.from(counter) });
-  }
 }
 
 /** Applies row changes with one revision. It is a class because closures would be allocated for every put. */

@@ -35,6 +35,10 @@ export function checkStep(
   if (findings?.some(({ counter }) => counter.length > counterBytes) === true) {
     return invalidStep('MALFORMED', `a counter must have ${counterBytes} bytes`);
   }
+  const members = content.$case === 'commit' ? (content.value.group?.members ?? []) : [];
+  if (members.reduce((sum, { operands }) => sum + Math.max(1, operands.length / counterBytes), 0) > commandOpsMax) {
+    return invalidStep('BATCH_TOO_LARGE', `the writes of a group commit can have at most ${commandOpsMax} results`);
+  }
   if (!revisions.allows(highestStepRevision(step), clockAheadMsMax)) {
     return invalidStep('REVISION_TOO_LATE', 'a revision is more than a year ahead of the clock');
   }

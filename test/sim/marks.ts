@@ -48,6 +48,9 @@ export const scenarioOfMark = {
   'lock-from-the-future': 'locksFromTheFuture',
   'orphan-rolled-back': 'coordinatorStalls',
   'orphaned-record-resolved': 'commitAcrossPartition',
+  // Group commits
+  'group-committed': 'additionsShareCommit',
+  'group-divided': 'additionsShareCommit',
   // Placement
   'former-member-notified': 'memberMissesRemoval',
   'leaving-member-hands-over': 'soleMemberRestarts',

@@ -48,6 +48,8 @@ export class Transactors {
   readonly #transactions: RecordedTransaction[] = [];
   /** The commit revision of each appended element. */
   readonly #revisions = new Map<number, number>();
+  /** The bounds of the counters. */
+  readonly #counted = { certain: 0, possible: 0 };
   #lastElement = 0;
   #lastClient = 0;
   readonly #alive = new Set<SimClient>();
@@ -82,10 +84,12 @@ export class Transactors {
     const scanner = { scan: (options = {}) => skerry.scan({ ...options, timeoutMs: lastReadMs }) };
     const ranges = await this.#around.clock.resolve(Promise.all(rangeLists.map((one) => readRangeList(scanner, one))));
     reader.kill();
-    const [one, ...others] = counts.map((count) => count?.readBigInt64BE() ?? 0n);
+    const [one = 0n, ...others] = counts.map((count) => count?.readBigInt64BE() ?? 0n);
     if (others.some((other) => other !== one)) {
       throw new SafetyError(`counters that are counted up together have ${[one, ...others].join()}`);
     }
+    const { certain, possible } = this.#counted;
+    if (one < certain || one > possible) throw new SafetyError(`${certain} to ${possible} increments gave ${one}`);
     const problem = findAnomaly(
       this.#transactions.filter(({ hadNoEffect }) => !hadNoEffect),
       new Map([
@@ -116,7 +120,7 @@ export class Transactors {
       await client.pause(this.#pauseOf(client));
       if (client.prng.chance(0.08)) this.#killSoon(client);
       else if (client.prng.chance(0.04)) this.#stopSoon(client);
-      if (client.prng.chance(0.3)) await this.#count(client, skerry);
+      if (client.prng.chance(0.3)) await this.#countInBurst(client, skerry);
       else if (client.prng.chance(0.35)) await this.#transactOnRanges(client, skerry);
       else await this.#transact(client, skerry);
     }
@@ -149,14 +153,23 @@ export class Transactors {
     });
   }
 
+  /** The writes of a burst wait for each other, so the client commits them in groups. */
+  async #countInBurst(client: SimClient, skerry: SkerryClient): Promise<void> {
+    const report = client.prng.chance(0.5);
+    await Promise.all(Array.from({ length: client.prng.int(1, 4) }, () => this.#count(client, skerry, report)));
+  }
+
   /** Increments the counters without reading, so that only a lock can block the transaction. */
-  async #count(client: SimClient, skerry: SkerryClient): Promise<void> {
+  async #count(client: SimClient, skerry: SkerryClient, report: boolean): Promise<void> {
     const mutations = counters.map((key) => ({ type: 'fold', key, by: 'sum', operand: 1n }) as const);
+    this.#counted.possible++;
     try {
-      await skerry.write({ mutations }, { timeoutMs: writeTimeoutMs });
+      await skerry.write({ mutations, report }, { timeoutMs: writeTimeoutMs });
+      this.#counted.certain++;
       this.committed++;
     } catch (error) {
       if (!(error instanceof SkerryError)) throw error;
+      if (error.code !== 'UNDETERMINED') this.#counted.possible--;
       this.#around.log(`${client.name} counts ${error.code}`);
     }
   }

@@ -65,6 +65,10 @@ export class Operations {
         return () => kv.update<number>(['updated'], (old) => (old ?? 0) + 1);
       case 'increment':
         return () => kv.increment(['incremented']);
+      case 'shared read':
+        return (key) => kv.transaction(async (tx) => void tx.set(['row', key], [(await tx.get(['settings'])).value]));
+      case 'shared total':
+        return (key) => kv.atomic().set(['row', key], record).sum(['total'], 1).commit();
       case 'transfer':
         return (from) => this.#transferInTransaction(chooseAccounts(from, request.keys));
       case 'transfer with atomic':

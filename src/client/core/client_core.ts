@@ -302,6 +302,10 @@ export class ClientCore implements RouterPort, TransactionPort {
     return this.#placement.activeVersion(requested, deadlineMs);
   }
 
+  hasClusterVersion(version: number): boolean {
+    return this.#placement.hasVersion(version, this.runtime.nowMs());
+  }
+
   get knownClusterVersion(): number {
     return this.#placement.knownVersion;
   }

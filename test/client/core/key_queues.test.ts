@@ -1,12 +1,16 @@
 import fc from 'fast-check';
 import t from 'tap';
 import type { KeyNode, QueuedWrite } from '../../../src/client/core/router/key_queues.js';
-import { KeyQueues } from '../../../src/client/core/router/key_queues.js';
+import { KeyQueueEntry, KeyQueues, sharedChecksMax } from '../../../src/client/core/router/key_queues.js';
+import { keyQueueSlots } from '../../../src/client/limits.js';
 import { must } from '../../../src/base/assert.js';
 
 class Write implements QueuedWrite {
   readonly key: Buffer;
   readonly moreKeys: readonly Buffer[];
+  readonly isShared = false;
+  readonly checksFrom = -1;
+  isBlocked = false;
   readonly holder = this;
   keyHash = -1;
   nextKey: KeyNode | null = null;
@@ -101,4 +105,70 @@ t.test('writes to ranges and writes to their keys start in call order, and none 
       });
     }),
   );
+});
+
+t.test('a write runs exactly when no earlier one conflicts with it, and checks do not conflict', (t) => {
+  const step = fc.record({
+    keys: fc.array(fc.nat(3), { minLength: 1, maxLength: 3 }),
+    changed: fc.nat(2),
+    leaves: fc.nat(12),
+  });
+  const property = fc.property(fc.array(step, { minLength: 20, maxLength: 60 }), (steps) => {
+    const queues = new KeyQueues<QueuedWrite>();
+    const live: { readonly entry: QueuedWrite; readonly keys: number[]; readonly changed: number }[] = [];
+    const started = new Set<QueuedWrite>();
+    const changesKeyOf = (one: (typeof live)[number], other: typeof one): boolean =>
+      one.keys.slice(0, one.changed).some((key) => other.keys.includes(key));
+    return steps.every(({ keys, changed, leaves }) => {
+      const [key, ...moreKeys] = keys.map((one) => Buffer.of(one));
+      const entry = new KeyQueueEntry({ key: must(key, 'a key'), moreKeys });
+      entry.checksFrom = changed;
+      live.push({ entry, keys, changed });
+      if (queues.enter(entry)) started.add(entry);
+      for (const left of live.splice(leaves, 1)) queues.leave(left.entry);
+      for (let next = queues.next(); next !== null; next = queues.next()) started.add(next);
+      return live.every(
+        (one, at) =>
+          started.has(one.entry) !== live.slice(0, at).some((old) => changesKeyOf(one, old) || changesKeyOf(old, one)),
+      );
+    });
+  });
+  t.doesNotThrow(() => fc.assert(property, { seed: 1 }));
+  t.end();
+});
+
+t.test('a check above the limit starts when any running one has finished', (t) => {
+  const queues = new KeyQueues<QueuedWrite>();
+  const checks = Array.from(
+    { length: sharedChecksMax + 2 },
+    () => new KeyQueueEntry({ key: Buffer.of(1), moreKeys: [] }),
+  );
+  for (const check of checks) check.checksFrom = 0;
+  t.equal(checks.filter((check) => queues.enter(check)).length, sharedChecksMax);
+  for (const [at, finished] of [5, 0].entries()) {
+    queues.leave(must(checks[finished], 'a check'));
+    t.ok(queues.next() === checks[sharedChecksMax + at]);
+    t.equal(queues.next(), null);
+  }
+  t.end();
+});
+
+t.test('the queues keep their order while the table grows and shrinks', (t) => {
+  const queues = new KeyQueues<QueuedWrite>();
+  const create = (): QueuedWrite[] =>
+    Array.from(
+      { length: 5 * keyQueueSlots },
+      (_, at) => new KeyQueueEntry({ key: Buffer.from(String(at)), moreKeys: [] }),
+    );
+  const [first, second] = [create(), create()];
+  t.ok(first.every((write) => queues.enter(write)));
+  t.notOk(second.some((write) => queues.enter(write)));
+  const startsNext = (write: QueuedWrite, at: number): boolean => {
+    queues.leave(write);
+    const next = must(queues.next(), 'the second write');
+    queues.leave(next);
+    return next === second[at];
+  };
+  t.ok(first.every(startsNext));
+  t.end();
 });

@@ -30,6 +30,7 @@ import {
 import { createStage } from './stage.js';
 import { leaderClockLags, repairAfterWrongTime, restartDuringRepair, revisionRunsAhead } from './time_scenarios.js';
 import {
+  additionsShareCommit,
   commitAcrossPartition,
   coordinatorStalls,
   frontendCloses,
@@ -48,6 +49,7 @@ import {
  */
 
 const scenarios = {
+  additionsShareCommit,
   appendsAreDuplicated,
   laggardCampaigns,
   leaderIsCutOff,

@@ -89,6 +89,21 @@ export async function transactionsCross(stage: Stage): Promise<void> {
   }
 }
 
+/** A burst adds to counters in two shards. Only the write whose check fails is left out. */
+export async function additionsShareCommit(stage: Stage): Promise<void> {
+  const { clock } = stage.cluster;
+  await splitInTwo(stage);
+  const skerry = await clock.resolve(connectRaw(stage.client));
+  const counters = ['a-count', 'z-count'];
+  const additions = counters.map((key) => ({ type: 'fold', key, by: 'sum', operand: 1n }) as const);
+  const writes = [0, 0, 0, 1, 0, 0].map((revision, at) =>
+    skerry.write({ mutations: additions, checks: [{ key: `absent-${at}`, revision }] }),
+  );
+  const failed = (await clock.resolve(Promise.all(writes))).flatMap(({ ok }, at) => (ok ? [] : at)).join();
+  const counts = (await clock.resolve(skerry.batchGet(counters))).map((count) => count?.readBigInt64BE()).join();
+  if (failed !== '3' || counts !== '5,5') throw new SafetyError(`writes ${failed} failed, and the sums are ${counts}`);
+}
+
 /** All stores restart with their clocks set back while the locks of a crashed coordinator remain. */
 export async function locksFromTheFuture(stage: Stage): Promise<void> {
   const { left, right } = await splitInTwo(stage);

@@ -45,6 +45,7 @@ export class PlacementClient {
   readonly #runtime: Runtime;
   readonly #reportsVersion: boolean;
   #activeVersion: number;
+  #nextVersionCheckMs = 0;
   #closed = false;
   #cancelWatch: (() => void) | null = null;
 
@@ -90,6 +91,18 @@ export class PlacementClient {
   /** The active cluster version, as of the last request for it. */
   get knownVersion(): number {
     return this.#activeVersion;
+  }
+
+  /** Whether the known version is at least `requested`. If not, it asks placement in the background. */
+  hasVersion(requested: number, nowMs: number): boolean {
+    if (this.#activeVersion >= requested) return true;
+    if (nowMs < this.#nextVersionCheckMs) return false;
+    this.#nextVersionCheckMs = nowMs + placementCallTimeoutMs;
+    this.activeVersion(requested, this.#nextVersionCheckMs).catch((error: unknown) => {
+      // The caller does without the feature, and its next call asks again.
+      if (!(error instanceof SkerryError)) throw error;
+    });
+    return false;
   }
 
   /**

@@ -1,14 +1,19 @@
 import { assert, must } from '../../../base/assert.js';
 import { keyQueueSlots } from '../../limits.js';
 
-const slotMask = keyQueueSlots - 1;
+/** The checks of one key that run at a time. A store rewrites all read locks of a key when one changes. */
+export const sharedChecksMax = 128;
 
-/** A write's node in the queue of one key. All fields except `key` and `holder` are private to the queue. */
+/** A write's node in the queue of one key. Its mutable fields are private to the queue. */
 export interface KeyNode {
   /** The encoded key. */
   readonly key: Buffer;
   /** The write that owns this node. */
   readonly holder: QueuedWrite;
+  /** True if the write only checks the key. */
+  readonly isShared: boolean;
+  /** True while it waits for an earlier node. */
+  isBlocked: boolean;
   /** The hash of the key, or -1 if the node is not in a queue. */
   keyHash: number;
   /** The head node of the next key in the same hash slot. */
@@ -22,10 +27,12 @@ export interface KeyNode {
 export interface QueuedWrite extends KeyNode {
   readonly moreKeys: readonly Buffer[];
   moreKeyNodes: readonly KeyNode[] | null;
-  /** The number of queues in which another write is ahead of this one. */
+  /** The number of queues in which it waits for another write. */
   blockedQueues: number;
   /** A key whose queue the write does not join. */
   readonly unorderedKey?: Buffer | null;
+  /** The index in [key, ...moreKeys] from which the keys are those of checks, or -1. */
+  readonly checksFrom: number;
 }
 
 /** Whether an encoded key is in a range. */
@@ -44,6 +51,8 @@ export class KeyQueueEntry<
   readonly write: W;
   readonly key: Buffer;
   readonly holder = this;
+  isBlocked = false;
+  checksFrom = -1;
   keyHash = -1;
   nextKey: KeyNode | null = null;
   previous: KeyNode | null = null;
@@ -61,6 +70,10 @@ export class KeyQueueEntry<
     return this.write.moreKeys;
   }
 
+  get isShared(): boolean {
+    return this.checksFrom === 0;
+  }
+
   get isQueued(): boolean {
     return this.keyHash >= 0;
   }
@@ -71,6 +84,9 @@ export class KeyQueueEntry<
  * write therefore cannot overtake an earlier one, even if an attempt backs off, is redirected, or is delayed
  * in the network.
  *
+ * Consecutive writes that only check a key run concurrently. A check that enters behind a waiting change of
+ * the key waits too, so checks cannot starve it.
+ *
  * This is a hash table of intrusive linked lists. A write joins the queues of all its keys in one step, so
  * writes cannot deadlock.
  *
@@ -78,9 +94,10 @@ export class KeyQueueEntry<
  * that enter later.
  */
 export class KeyQueues<T extends QueuedWrite> {
-  /** The head nodes of the queues, by hash slot. */
-  readonly #heads: (KeyNode | null)[] = new Array<KeyNode | null>(keyQueueSlots).fill(null);
-  /** Queued writes that can start now. They share no key, so they may start in any order. */
+  /** The head nodes of the queues, by hash slot. There are at least as many slots as queues. */
+  #heads: (KeyNode | null)[] = new Array<KeyNode | null>(keyQueueSlots).fill(null);
+  #queueCount = 0;
+  /** Queued writes that can start now. They do not conflict, so they may start in any order. */
   readonly #ready: T[] = [];
   readonly #ranges = new Map<QueuedWrite, QueuedRange<T>>();
 
@@ -91,7 +108,10 @@ export class KeyQueues<T extends QueuedWrite> {
   enter(write: T): boolean {
     this.#queue(write);
     if (write.moreKeys.length > 0) {
-      write.moreKeyNodes = write.moreKeys.map((key) => createNode(key, write));
+      const { checksFrom } = write;
+      write.moreKeyNodes = write.moreKeys.map((key, at) =>
+        createNode(key, write, checksFrom >= 0 && at + 1 >= checksFrom),
+      );
       for (const node of write.moreKeyNodes) this.#queue(node);
     }
     if (this.#ranges.size > 0) this.#waitForRanges(write);
@@ -162,9 +182,9 @@ export class KeyQueues<T extends QueuedWrite> {
    */
   *successors(write: T): Generator<T, void> {
     const earlier = new Set<QueuedWrite>([write]);
-    // The `previous` of a head node is the tail of its queue.
-    const isNext = ({ previous }: KeyNode): boolean =>
-      (previous?.following ?? null) === null || (previous !== null && earlier.has(previous.holder));
+    // A node behind a check may also wait for the checks before that one.
+    const isNext = ({ isBlocked, previous }: KeyNode): boolean =>
+      !isBlocked || (previous !== null && !previous.isShared && earlier.has(previous.holder));
     for (let node = findNextInQueue(write); node !== null; node = node.following) {
       const holder = node.holder as T;
       if (this.#ranges.has(holder) || this.waitsForRange(holder)) return;
@@ -203,20 +223,32 @@ export class KeyQueues<T extends QueuedWrite> {
     const first = this.#findHead(hash, node.key);
     const last = first?.previous ?? null;
     if (first === null || last === null) {
-      const slot = hash & slotMask;
+      const slot = hash & (this.#heads.length - 1);
       node.keyHash = hash;
       node.nextKey = this.#heads[slot] ?? null;
       node.previous = node;
       this.#heads[slot] = node;
+      if (++this.#queueCount > this.#heads.length) this.#resize(2 * this.#heads.length);
       return;
     }
-    // An atomic batch may contain the same key twice.
+    // An atomic batch may contain the same key twice. Its mutations come before its checks.
     if (last.holder === node.holder) return;
     node.keyHash = hash;
     last.following = node;
     node.previous = last;
     first.previous = node;
-    node.holder.blockedQueues++;
+    node.isBlocked = !node.isShared || !last.isShared || last.isBlocked || countNodes(first) > sharedChecksMax;
+    if (node.isBlocked) node.holder.blockedQueues++;
+  }
+
+  /** Unblocks the head of a queue, and the checks that can run together with it. */
+  #unblock(head: KeyNode): void {
+    let node: KeyNode | null = head;
+    for (let count = 0; node !== null && count < sharedChecksMax; count++) {
+      if (node.isBlocked && --node.holder.blockedQueues === 0) this.#ready.push(node.holder as T);
+      node.isBlocked = false;
+      node = node.isShared && node.following?.isShared === true ? node.following : null;
+    }
   }
 
   #dequeue(node: KeyNode): void {
@@ -224,7 +256,7 @@ export class KeyQueues<T extends QueuedWrite> {
     if (keyHash < 0 || previous === null) return;
     if (previous.following === null) {
       this.#replaceHead(node, following);
-      if (following !== null && --following.holder.blockedQueues === 0) this.#ready.push(following.holder as T);
+      if (following !== null) this.#unblock(following);
       return;
     }
     previous.following = following;
@@ -232,12 +264,14 @@ export class KeyQueues<T extends QueuedWrite> {
     assert(next !== null, 'a queue with a waiting write has a head');
     next.previous = previous;
     clear(node);
+    if (following === null || !previous.isShared || previous.isBlocked) return;
+    this.#unblock(must(this.#findHead(keyHash, node.key), 'the head of a queue'));
   }
 
   /** Replaces the head node of a key by a new node, by its successor, or by nothing. */
   #replaceHead(node: KeyNode, by: KeyNode | null): void {
     const { keyHash, nextKey, previous, following } = node;
-    const slot = keyHash & slotMask;
+    const slot = keyHash & (this.#heads.length - 1);
     let before = this.#heads[slot] ?? null;
     if (before === node) this.#heads[slot] = by ?? nextKey;
     else {
@@ -246,7 +280,12 @@ export class KeyQueues<T extends QueuedWrite> {
       before.nextKey = by ?? nextKey;
     }
     clear(node);
-    if (by === null) return;
+    if (by === null) {
+      // A range write visits every slot, so the table does not stay large after a burst.
+      const slots = this.#heads.length;
+      if (--this.#queueCount < slots / 8 && slots > keyQueueSlots) this.#resize(slots / 2);
+      return;
+    }
     by.keyHash = keyHash;
     by.nextKey = nextKey;
     by.previous = previous === node ? by : previous;
@@ -255,23 +294,44 @@ export class KeyQueues<T extends QueuedWrite> {
     if (following !== null) following.previous = by;
   }
 
+  #resize(slots: number): void {
+    const heads = new Array<KeyNode | null>(slots).fill(null);
+    for (let head of this.#heads) {
+      while (head !== null) {
+        const { nextKey, keyHash } = head;
+        head.nextKey = heads[keyHash & (slots - 1)] ?? null;
+        heads[keyHash & (slots - 1)] = head;
+        head = nextKey;
+      }
+    }
+    this.#heads = heads;
+  }
+
   #findHead(hash: number, key: Buffer): KeyNode | null {
-    let first = this.#heads[hash & slotMask] ?? null;
+    let first = this.#heads[hash & (this.#heads.length - 1)] ?? null;
     while (first !== null && (first.keyHash !== hash || !first.key.equals(key))) first = first.nextKey;
     return first;
   }
 }
 
-/** Returns the node behind a write in the first of its queues that has one. */
-export function findNextInQueue({ following, moreKeyNodes }: QueuedWrite): KeyNode | null {
-  return following ?? moreKeyNodes?.find((node) => node.following !== null)?.following ?? null;
+/** Returns the node behind a write in the first queue that has one, of the keys that it changes. */
+export function findNextInQueue({ isShared, following, moreKeyNodes }: QueuedWrite): KeyNode | null {
+  if (isShared) return null;
+  return following ?? moreKeyNodes?.find((node) => !node.isShared && node.following !== null)?.following ?? null;
 }
 
-function createNode(key: Buffer, holder: QueuedWrite): KeyNode {
-  return { key, holder, keyHash: -1, nextKey: null, previous: null, following: null };
+function countNodes(head: KeyNode): number {
+  let count = 0;
+  for (let node: KeyNode | null = head; node !== null; node = node.following) count++;
+  return count;
+}
+
+function createNode(key: Buffer, holder: QueuedWrite, isShared = false): KeyNode {
+  return { key, holder, isShared, isBlocked: false, keyHash: -1, nextKey: null, previous: null, following: null };
 }
 
 function clear(node: KeyNode): void {
+  node.isBlocked = false;
   node.keyHash = -1;
   node.nextKey = null;
   node.previous = null;

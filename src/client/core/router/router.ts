@@ -266,6 +266,10 @@ export class Router implements SuspendingRouter {
     this.#admissionControl.narrowRange(write);
   }
 
+  successors(write: SuspendableWrite): Iterable<WriteOperation> {
+    return this.#admissionControl.successors(write);
+  }
+
   resume(write: SuspendableWrite): void {
     if (write.done) this.finishSuspended(write);
     else {

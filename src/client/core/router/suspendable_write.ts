@@ -7,6 +7,8 @@ import type { KeyGroups } from './operation_policy.js';
 export interface SuspendingRouter {
   /** Starts the later writes to the keys that a RangeWrite no longer contains. */
   narrow(write: SuspendableWrite): void;
+  /** Yields the writes that wait only for this one and for each other, in order. */
+  successors(write: SuspendableWrite): Iterable<WriteOperation>;
   /** Routes the write again, which may suspend it again. Nothing of it may have been applied. */
   resume(write: SuspendableWrite): void;
   /** Finishes the write. `error` goes to the caller, unless it already has a result. */
@@ -39,6 +41,13 @@ export abstract class SuspendableWrite extends WriteOperation {
   endSuspension(): void {
     assert(this.#isSuspended, 'a suspended write is returned once');
     this.#isSuspended = false;
+  }
+
+  /** Ends the suspension of a write that was taken over while it waited for an earlier one. */
+  returnToQueue(): void {
+    assert(this.queueEntry.blockedQueues > 0, 'the key queues will start the write');
+    this.endSuspension();
+    this.moveTo('waiting');
   }
 
   /** The owner is about to send the command at the commit point. */

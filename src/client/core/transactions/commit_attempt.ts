@@ -1,4 +1,4 @@
-import { assert } from '../../../base/assert.js';
+import { assert, must } from '../../../base/assert.js';
 import { backoffMs } from '../../../base/backoff.js';
 import { lastKeyBelow } from '../../../model/encoded_key.js';
 import { commandOpsMax, transactionMsMax } from '../../../base/limits.js';
@@ -10,7 +10,6 @@ import { forEachBounded } from '../bounded.js';
 import { SkerryError } from '../../errors.js';
 import { largePreparesMax, retryDelays, resolveTimeoutMs, shardSilenceMs } from '../../limits.js';
 import { WriteOperation } from '../router/operation.js';
-import type { SuspendableWrite } from '../router/suspendable_write.js';
 import { mayHaveApplied } from '../router/operation_errors.js';
 import { failFastSignal } from '../router/unresponsive_shards.js';
 import {
@@ -36,8 +35,25 @@ import {
 export type AttemptOutcome =
   | { readonly kind: 'completed'; readonly result: WriteResult }
   | { readonly kind: 'failed'; readonly error: SkerryError }
-  /** The attempt had no effect. If the primary rejected the commit as late, `clock` is its revision. */
-  | { readonly kind: 'retry'; readonly clock: number };
+  /**
+   * The attempt had no effect. If the primary rejected the commit as late, `clock` is its revision.
+   * `silentKeys` are those whose shards did not respond within `patienceMs`.
+   */
+  | { readonly kind: 'retry'; readonly clock: number; readonly silentKeys?: readonly Buffer[] };
+
+/** The suspended write, or the group of writes (commit_group.ts), that an attempt commits. */
+export interface CommitCallers {
+  readonly deadlineMs: number;
+  readonly failsFast: boolean;
+  /** True once no caller waits for the outcome. */
+  readonly done: boolean;
+  /** True if one write of a group has failed, and must therefore not be committed. */
+  readonly hasLostMember?: boolean;
+  /** If set, the attempt is rolled back unless it has all its locks after this time. */
+  readonly patienceMs?: number;
+  beginCommit(): void;
+  commitRefused(): void;
+}
 
 interface PartResult {
   readonly part: CommitPart;
@@ -61,7 +77,7 @@ const retry: AttemptOutcome = Object.freeze({ kind: 'retry', clock: 0 });
 export class CommitAttempt {
   readonly #port: TransactionPort;
   readonly #locks: LockReleaser;
-  readonly #write: SuspendableWrite;
+  readonly #write: CommitCallers;
   readonly #content: WriteContent;
   readonly #plan: CommitPlan;
   /** The fields that all steps share. A lifetime is sent only if it differs from the default. */
@@ -71,6 +87,8 @@ export class CommitAttempt {
   readonly #sentParts: CommitPart[] = [];
   readonly #sentRanges: PrefixedSpan[] = [];
   readonly #results: PartResult[] = [];
+  /** The prepare steps that have no result yet. */
+  readonly #preparing = new Map<CommitPart, Promise<WriteResult>>();
   /** The lowest and the highest revision of the locks. */
   #earliest = Infinity;
   #latest = 0;
@@ -80,7 +98,7 @@ export class CommitAttempt {
   constructor(
     port: TransactionPort,
     locks: LockReleaser,
-    write: SuspendableWrite,
+    write: CommitCallers,
     content: WriteContent,
     plan: CommitPlan,
     clock: number,
@@ -102,9 +120,12 @@ export class CommitAttempt {
     try {
       if (checkVersion !== undefined) await checkVersion();
       if (rangeLocks !== undefined && !(await this.#lockRanges(rangeLocks))) return await this.#rollBack(conflict([]));
-      const rejected = await (this.#write.failsFast ? this.#prepareAndCheckPrimary() : this.#prepare());
+      const { failsFast, patienceMs } = this.#write;
+      const prepared = failsFast ? this.#prepareAndCheckPrimary() : this.#prepare();
+      const rejected = await (patienceMs === undefined ? prepared : within(this.#port.runtime, patienceMs, prepared));
+      if (rejected === null) return this.#leaveSilentShards();
       if (rejected.length > 0) return await this.#rollBack(conflict(rejected));
-      if (this.#write.done) return await this.#rollBack(retry);
+      if (this.#write.done || this.#write.hasLostMember === true) return await this.#rollBack(retry);
       if (primary === null) {
         await whileLocked?.();
         // No lock resolver can have removed a lock of a transaction that may still commit.
@@ -124,6 +145,8 @@ export class CommitAttempt {
    */
   async #confirmCounterError(primary: CommitPart, error: SkerryError): Promise<AttemptOutcome> {
     const failed = { kind: 'failed', error } as const;
+    // A group reports no error to its members.
+    if (this.#write.patienceMs !== undefined) return this.#rollBack(failed);
     if (primary.checks.length === 0 && this.#content.ticket === undefined) return this.#rollBack(failed);
     // The checks may wait for a lock.
     await this.#rollBack(retry);
@@ -177,7 +200,10 @@ export class CommitAttempt {
       await this.#forEach(this.#plan.secondaries, async (part) => {
         if (rejected.length > 0 || this.#write.done) return;
         this.#sentParts.push(part);
-        const result = await this.#sendPart(part, { $case: 'prepare', value });
+        const sent = this.#sendPart(part, { $case: 'prepare', value });
+        this.#preparing.set(part, sent);
+        const result = await sent;
+        this.#preparing.delete(part);
         (result.applied ? this.#results : rejected).push({ part, result });
         if (result.applied) this.#locked(result);
       });
@@ -185,6 +211,15 @@ export class CommitAttempt {
       if (rejected.length === 0) throw error;
     }
     return rejected;
+  }
+
+  /** Rolls each part back in the background, as soon as the rollback cannot overtake its prepare step. */
+  #leaveSilentShards(): AttemptOutcome {
+    for (const part of this.#sentParts) {
+      const release = (): Promise<boolean> => this.#locks.resolveLocks(this.#head.id, [listKeys(part)], 0);
+      void (this.#preparing.get(part)?.then(release, release) ?? release());
+    }
+    return { kind: 'retry', clock: 0, silentKeys: [...this.#preparing.keys()].flatMap(listKeys) };
   }
 
   /**
@@ -204,9 +239,17 @@ export class CommitAttempt {
 
   async #commit(primary: CommitPart): Promise<AttemptOutcome> {
     assert(this.#latest > 0, 'a two-phase commit has taken a lock');
-    const { ticket, report } = this.#content;
-    const prepared = ticket !== undefined && report ? this.#listPrepared() : undefined;
-    const value = { ...this.#head, earliest: this.#earliest, latest: this.#latest, prepared, ...this.#recordedKeys() };
+    const { ticket, report, members } = this.#content;
+    const group = members && { members };
+    const prepared = (ticket ?? group) !== undefined && report ? this.#listPrepared() : undefined;
+    const value = {
+      ...this.#head,
+      earliest: this.#earliest,
+      latest: this.#latest,
+      prepared,
+      group,
+      ...this.#recordedKeys(),
+    };
     this.#write.beginCommit();
     let result: WriteResult;
     try {
@@ -217,7 +260,7 @@ export class CommitAttempt {
       return this.#rollBack(classifyError(error));
     }
     const commit = commitFromResult(result);
-    if (commit.kind === 'committed' && ticket !== undefined) {
+    if (commit.kind === 'committed' && (ticket ?? group) !== undefined) {
       const outcome = applied(commit.revision, copyFindings(result));
       // Another attempt with the ticket may have committed. It wrote the same keys, so a write lock of this
       // one was either rolled back before that commit, or taken after it and has a higher revision.
@@ -313,7 +356,7 @@ export class CommitAttempt {
   }
 
   #sendPart(part: CommitPart, step: ProtocolStep | null): Promise<WriteResult> {
-    const keys = [...part.writtenKeys, ...part.checkedKeys].map((key) => this.#port.encodedKey(key));
+    const keys = listKeys(part).map((key) => this.#port.encodedKey(key));
     return this.#send(keys, part, step);
   }
 
@@ -324,7 +367,7 @@ export class CommitAttempt {
   #send(keys: readonly Buffer[], part: CommitPart | null, step: ProtocolStep | null): Promise<WriteResult> {
     const { report, reservation, writer, mirror } = this.#content;
     const ticket = step === null || step.$case === 'commit' ? this.#content.ticket : undefined;
-    const [key = this.#write.key, ...moreKeys] = keys;
+    const [key, ...moreKeys] = keys;
     return new Promise((resolve, reject) => {
       const conditions = {
         checks: part?.checks ?? [],
@@ -335,7 +378,7 @@ export class CommitAttempt {
         ticket,
         ...(step === null ? {} : { transaction: encodeStep(step) }),
       };
-      const init = stepInit(key, this.#write.deadlineMs, reject);
+      const init = stepInit(must(key, 'the key of a step'), this.#write.deadlineMs, reject);
       this.#lastStep = new WriteOperation(init, moreKeys, part?.mutations ?? [], resolve, conditions);
       this.#lastStep.failsFast = this.#write.failsFast;
       this.#port.submit(this.#lastStep, undefined, step?.$case === 'commit' ? 'commit' : 'noWait');
@@ -348,7 +391,8 @@ export class CommitAttempt {
     const read = this.#releaseReadLocks(0, clock);
     if (outcome.kind !== 'retry') return outcome;
     const released = Promise.all([written, read]);
-    await (this.#write.failsFast ? within(this.#port.runtime, shardSilenceMs, released) : released);
+    const waitMs = this.#write.failsFast ? shardSilenceMs : this.#write.patienceMs;
+    await (waitMs === undefined ? released : within(this.#port.runtime, waitMs, released));
     return outcome;
   }
 
@@ -369,6 +413,10 @@ export class CommitAttempt {
     const groups = this.#sentParts.map((part) => part[kind]).filter((keys) => keys.length > 0);
     return this.#content.isLarge === true || groups.length === 0 ? groups : [groups.flat()];
   }
+}
+
+function listKeys({ writtenKeys, checkedKeys }: CommitPart): Buffer[] {
+  return [...writtenKeys, ...checkedKeys];
 }
 
 function applied(revision: number, findings: readonly MutationResult[]): AttemptOutcome {

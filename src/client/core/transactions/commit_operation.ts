@@ -3,20 +3,23 @@ import { additionalKeys, type BatchContext, type BatchItem, createInit } from '.
 import type { OperationInit, WriteConditions } from '../router/operation.js';
 import type { KeyGroups } from '../router/operation_policy.js';
 import type { CachedShard, ShardCache } from '../router/shard_cache.js';
-import { SuspendableWrite, type SuspendingRouter } from '../router/suspendable_write.js';
-import type { CommitExtras } from './commit_plan.js';
+import type { SuspendingRouter } from '../router/suspendable_write.js';
+import { GroupableWrite } from './commit_group.js';
+import type { CommitExtras, WriteContent } from './commit_plan.js';
 import { Coordinator, type CoordinatorPort } from './coordinator.js';
 
 const noExtras: CommitExtras = Object.freeze({});
+const defaults = { checks: [], report: false, after: 0, reservation: 0 } as const;
 
 /**
  * An atomic write. If it fits into one command for one shard, the router sends it like any other write.
  * Otherwise the router suspends it, and a coordinator commits it in two phases. Either way it has the same
  * place among the client's writes to its keys.
  */
-export class CommitOperation extends SuspendableWrite {
+export class CommitOperation extends GroupableWrite {
   readonly #port: CoordinatorPort;
   readonly #extras: CommitExtras;
+  #content: WriteContent | null = null;
   #coordinator: Coordinator | null = null;
 
   constructor(
@@ -34,6 +37,11 @@ export class CommitOperation extends SuspendableWrite {
     const { ticket } = conditions;
     // The ticket's key needs no key queue: gateway calls are unordered, and that key is never locked.
     if (ticket !== undefined) this.queueEntry.unorderedKey = port.encodedKey(ticket.key);
+    this.queueEntry.checksFrom = mutations.length;
+  }
+
+  override get content(): WriteContent {
+    return (this.#content ??= { ...defaults, ...this.conditions, ...this.#extras, mutations: this.mutations });
   }
 
   /** A large write and one with range locks need two-phase commit even in one shard. */
@@ -50,11 +58,7 @@ export class CommitOperation extends SuspendableWrite {
   }
 
   override onSuspended(groups: KeyGroups, router: SuspendingRouter): void {
-    if (this.#coordinator === null) {
-      const defaults = { checks: [], report: false, after: 0, reservation: 0 };
-      const content = { ...defaults, ...this.conditions, ...this.#extras, mutations: this.mutations };
-      this.#coordinator = new Coordinator(this.#port, router, this, content);
-    }
+    this.#coordinator ??= new Coordinator(this.#port, router, this);
     void this.#coordinator.attempt(groups);
   }
 }

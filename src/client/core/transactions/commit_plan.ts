@@ -1,3 +1,5 @@
+import { appendTo } from '../../../base/maps.js';
+import type { CommitMember } from '../../../gen/skerry/v1/kv.js';
 import { keyAfter, type KeySpan } from '../../../model/encoded_key.js';
 import type { FootprintRange } from '../../../model/footprint.js';
 import {
@@ -55,6 +57,10 @@ export interface WriteContent extends CommitExtras {
   /** See WriteCommand. A shard stores the record only at the commit point. */
   readonly mirror?: Buffer | undefined;
   readonly ticket?: Ticket | undefined;
+  /** A written key whose shard must be the primary. By default, it is that of the ticket. */
+  readonly commitKey?: Buffer | undefined;
+  /** See CommitStep.group. */
+  readonly members?: CommitMember[] | undefined;
 }
 
 /** One command of a write, with the indexes of its mutations and checks in the whole write. */
@@ -83,8 +89,12 @@ export function planCommit(content: WriteContent, groups: readonly (readonly num
   }
   const chunks = content.isLarge === true ? groups.flatMap((group) => splitGroup(content, group)) : groups;
   const parts = chunks.map((chunk) => buildPart(content, chunk));
-  const written = parts.filter(({ writtenKeys }) => writtenKeys.some((key) => content.ticket?.key.equals(key) ?? true));
-  const candidates = written.length > 0 ? written : parts;
+  const { commitKey = content.ticket?.key } = content;
+  const written = parts.filter(({ writtenKeys }) => writtenKeys.some((key) => commitKey?.equals(key) ?? true));
+  // Other writers probably share a counter, so it should not be locked.
+  const counting =
+    content.isLarge === true ? [] : written.filter(({ mutations }) => mutations.some(({ kind }) => kind === 'fold'));
+  const candidates = [counting, written].find(({ length }) => length > 0) ?? parts;
   // Every lock stores the primary key, so a large transaction takes the shortest one. Otherwise the part with
   // the most mutations is the best choice, because the primary's mutations need no locks.
   const primary = candidates.reduce((best, part) => {
@@ -94,6 +104,15 @@ export function planCommit(content: WriteContent, groups: readonly (readonly num
   const primaryKey = shortestKey(primary);
   if (content.whileLocked !== undefined) return { primary: null, primaryKey, secondaries: parts };
   return { primary, primaryKey, secondaries: parts.filter((part) => part !== primary) };
+}
+
+/** Groups the items of a write by their cached shards. A key without a route gets a group of its own. */
+export function groupByShard(routes: TransactionPort, { mutations, checks }: WriteContent): number[][] {
+  const groups = new Map<string, number[]>();
+  for (const [at, { key }] of [...mutations, ...checks].entries()) {
+    appendTo(groups, routes.findShardStart(routes.encodedKey(key)).toString('latin1'), at);
+  }
+  return [...groups.values()];
 }
 
 /** Returns a valid user key. In an ordered keyspace, it is in the shard where the span starts. */

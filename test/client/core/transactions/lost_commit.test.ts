@@ -39,11 +39,16 @@ t.test('a commit with a lost response is not retried after a lock resolver has r
       submit: answer,
     };
     const init = { key: Buffer.from('a'), consistency: 0, deadlineMs: Infinity, bytes: 0, reject: () => undefined };
-    const core = { ...port, locks: new LockReleaser(port) };
+    const core = {
+      ...port,
+      hasClusterVersion: () => true,
+      locks: new LockReleaser(port),
+    };
     const write = new CommitOperation(core, init, [Buffer.from('b')], [set('a'), set('b')], () => undefined, {});
     write.suspend();
     write.onSuspended([[0], [1]], {
       narrow: () => undefined,
+      successors: () => [],
       resume: () => resolve('again'),
       finishSuspended: (_write, error) => resolve(error?.code ?? 'written'),
     });

@@ -1,0 +1,136 @@
+import { must } from '../../../base/assert.js';
+import { markReached } from '../../../base/coverage_marks.js';
+import { toMapKey } from '../../../model/encoded_key.js';
+import { divideResult } from '../../../net/wire/commit_members.js';
+import type { WriteResult } from '../../../net/wire/kv_codec.js';
+import type { SkerryError } from '../../errors.js';
+import { preparedKeysMax, shardSilenceMs } from '../../limits.js';
+import { isUncertain } from '../router/operation_errors.js';
+import { SuspendableWrite, type SuspendingRouter } from '../router/suspendable_write.js';
+import { CombinedWrite } from './combined_write.js';
+import type { CommitCallers } from './commit_attempt.js';
+import type { WriteContent } from './commit_plan.js';
+
+/** A group waits this long for its locks. It exceeds a Raft round between continents. */
+const patienceMsMax = 2 * shardSilenceMs;
+
+/** A write that a group commit can include. */
+export abstract class GroupableWrite extends SuspendableWrite {
+  #groupSizeMax = preparedKeysMax;
+
+  abstract get content(): WriteContent;
+
+  /** The size of the largest group that it may begin. At 1, it does not join a group either. */
+  get groupSizeMax(): number {
+    return this.#groupSizeMax;
+  }
+
+  limitGroup(size: number): void {
+    this.#groupSizeMax = Math.min(this.#groupSizeMax, Math.max(1, size));
+  }
+}
+
+/**
+ * One attempt to commit a write together with those that wait behind it for a counter. Otherwise each would
+ * need a two-phase commit of its own, one after the other (docs/internals/protocol.md, "Group commits").
+ *
+ * The followers keep their queue positions, deadlines and signals, and are suspended only for the commit
+ * step. A group that was not applied gives no member a result. It limits their next groups instead, until the
+ * member that caused the failure runs alone and gets its own error.
+ */
+export class CommitGroup implements CommitCallers {
+  readonly content: WriteContent;
+  readonly deadlineMs: number;
+  readonly patienceMs: number;
+  readonly failsFast = false;
+  readonly #router: SuspendingRouter;
+  readonly #members: readonly GroupableWrite[];
+  readonly #followers: readonly GroupableWrite[];
+
+  /** Returns null if no write can follow `first`, which must be suspended. */
+  static form(first: GroupableWrite, router: SuspendingRouter, nowMs: number): CommitGroup | null {
+    const combined = new CombinedWrite();
+    const tryAdd = (write: GroupableWrite): boolean =>
+      !write.done &&
+      !write.failsFast &&
+      !isUncertain(write) &&
+      write.groupSizeMax > 1 &&
+      combined.tryAdd(write.content);
+    if (!tryAdd(first)) return null;
+    const members = [first];
+    for (const write of router.successors(first)) {
+      if (members.length === first.groupSizeMax || !(write instanceof GroupableWrite) || !tryAdd(write)) break;
+      members.push(write);
+    }
+    return members.length === 1 ? null : new CommitGroup(router, members, combined.toContent(), nowMs);
+  }
+
+  private constructor(router: SuspendingRouter, members: GroupableWrite[], content: WriteContent, nowMs: number) {
+    this.#router = router;
+    this.#members = members;
+    this.#followers = members.slice(1);
+    this.content = content;
+    const deadlines = members.map(({ deadlineMs }) => deadlineMs);
+    this.deadlineMs = Math.max(...deadlines);
+    // Every member keeps enough time for the two rounds of an attempt without the slow shard.
+    this.patienceMs = Math.min(patienceMsMax, Math.max(0, Math.min(...deadlines) - nowMs) / 3);
+  }
+
+  get done(): boolean {
+    return this.#members.every(({ done }) => done);
+  }
+
+  get hasLostMember(): boolean {
+    return this.#members.some(({ done }) => done);
+  }
+
+  beginCommit(): void {
+    for (const follower of this.#followers) follower.suspend();
+    for (const member of this.#members) member.beginCommit();
+  }
+
+  commitRefused(): void {
+    for (const member of this.#members) member.commitRefused();
+    for (const follower of this.#followers) {
+      if (follower.done) this.#router.finishSuspended(follower);
+      else follower.returnToQueue();
+    }
+  }
+
+  /** Gives each member its own result. */
+  resolve(whole: WriteResult): void {
+    markReached('group-committed');
+    const { members = [] } = this.content;
+    const results = must(divideResult(members, whole), 'the results that the primary shard has accepted');
+    for (const [at, member] of this.#members.entries()) if (!member.done) member.resolve({ ...whole, ...results[at] });
+    this.finish();
+  }
+
+  /** Returns the members to the router. `error` says that the outcome is unknown. */
+  finish(error?: SkerryError): void {
+    // While the first member heads its queue, the router starts none of the others.
+    for (const member of [...this.#followers, ...this.#members.slice(0, 1)])
+      this.#router.finishSuspended(member, error);
+  }
+
+  /** Makes the members with a failed check run alone. If there is none, it halves the group. */
+  divide(failedChecks: readonly number[] = []): void {
+    markReached('group-divided');
+    const failed = new Set(failedChecks.map((at) => toMapKey(must(this.content.checks[at], 'a check').key)));
+    for (const member of this.#members) {
+      if (failed.size === 0) member.limitGroup(Math.ceil(this.#members.length / 2));
+      else if (member.content.checks.some(({ key }) => failed.has(toMapKey(key)))) member.limitGroup(1);
+    }
+  }
+
+  /** Ends the next groups before the first member that uses one of these keys. */
+  avoid(keys: readonly Buffer[]): void {
+    const names = new Set(keys.map(toMapKey));
+    const end = this.#members.findIndex(({ content }) =>
+      [...content.mutations, ...content.checks].some(({ key }) => names.has(toMapKey(key))),
+    );
+    for (const [at, member] of this.#members.slice(0, end + 1).entries()) member.limitGroup(end - at);
+    // The size of the group may be what made it slow.
+    if (end <= 0) this.divide();
+  }
+}

@@ -1,0 +1,196 @@
+import t from 'tap';
+import { must } from '../../../../src/base/assert.js';
+import { Prng } from '../../../../src/base/prng.js';
+import { KeyspaceClient } from '../../../../src/client/core/keyspace_client.js';
+import { connect, type Kv, SkerryError } from '../../../../src/client/index.js';
+import { moveLeader } from '../../../sim/scenarios/stage.js';
+import { rounds } from '../../../support/rounds.js';
+import { SimWorld } from '../../support/sim_world.js';
+import { times } from './support.js';
+
+/* Writes that share only checks and counters do not commit one at a time. All times are virtual. */
+
+const world = await SimWorld.start({ splitKeys: ['g', 'm'] });
+const { clock, cluster } = world;
+for (const [at, shard] of cluster.shards().entries())
+  await moveLeader(cluster, shard, must(cluster.stores[at], 'a store'));
+cluster.net.setConditions(0, 0, 2);
+
+function toOutcome(write: Promise<{ readonly ok: boolean }>): Promise<string> {
+  return write.then(
+    ({ ok }) => (ok ? 'ok' : 'conflict'),
+    (error: unknown) => {
+      if (!(error instanceof SkerryError)) throw error;
+      return error.code;
+    },
+  );
+}
+
+async function readNumbers(kv: Kv, keys: readonly string[]): Promise<number[]> {
+  return (await kv.transaction((tx) => tx.getMany(keys), { timeoutMs: 60_000 })).map(({ value }) => Number(value));
+}
+
+await world.test(t, 'an unreachable shard of a later member does not fail the earlier ones', async (t, other) => {
+  await using kv = await connect(world.options(undefined, 'cut-off'));
+  cluster.net.cut('cut-off', world.leaderOf(must(world.shardIds()[1], 'a shard')).name);
+  const rows = ['a-cut1', 'a-cut2', 'h-cut', 'a-cut3'];
+  const writes = rows.map((row, at) =>
+    toOutcome(
+      kv
+        .atomic()
+        .set(row, 1)
+        .sum('z-cut', 1)
+        .commit({ timeoutMs: at < 3 ? 600 : 30_000 }),
+    ),
+  );
+  t.strictSame(await Promise.all(writes.slice(0, 3)), ['ok', 'ok', 'DEADLINE_EXCEEDED']);
+  cluster.net.healAll();
+  t.equal(await writes[3], 'ok');
+  t.strictSame(await readNumbers(other, [...rows, 'z-cut']), [1, 1, 0, 1, 3]);
+});
+
+await world.test(t, 'bursts of several clients on counters in two shards take few rounds', async (t, kv) => {
+  await using other = await connect(world.options());
+  await times(1_200, (at) =>
+    (at % 2 === 0 ? kv : other).atomic().set(`h${at}`, 1).sum('a-sum', 2).max('z-max', at).commit({ timeoutMs: 1_000 }),
+  );
+  t.strictSame(await readNumbers(kv, ['a-sum', 'z-max', 'h1199']), [2_400, 1_199, 1]);
+});
+
+await world.test(t, 'checks share a key, and starve no writer of any client', async (t, kv) => {
+  await using other = await connect(world.options());
+  const save = (at: number): Promise<void> =>
+    kv.transaction(async (tx) => void tx.set(`a${at}`, [(await tx.get('settings')).value]), { timeoutMs: 1_000 });
+  await times(200, save);
+  const over = new AbortController();
+  const readers = times(16, async (at) => {
+    await world.pass(at);
+    while (!over.signal.aborted) await save(at);
+  });
+  for (const writer of [other, kv]) {
+    for (const second of ['settings2', 'h-settings']) {
+      await world.pass(50);
+      t.equal(await toOutcome(writer.atomic().set(second, 1).set('settings', 1).commit({ timeoutMs: 300 })), 'ok');
+    }
+  }
+  over.abort();
+  await readers;
+});
+
+await world.test(t, 'each ticket keeps its own result, whichever gateways repeat it', async (t, kv) => {
+  const gateways = await times(2, () => KeyspaceClient.connect(world.options()));
+  const keys = ['a-ticket', 'z-ticket'];
+  const add = async (gateway: number, sequence: number, operand = 1n) => {
+    const ticket = {
+      sessionId: 1_000_000,
+      sequence,
+      ackedBelow: 1,
+      key: Buffer.from('a-ticket'),
+      isRecent: () => true,
+    };
+    const mutations = keys.map((key) => ({ type: 'fold', key, by: 'sum', operand }) as const);
+    const request = { mutations, report: true, ticket, writerId: 0 };
+    const { revision, findings } = await must(gateways[gateway], 'a gateway').writeWithTicket(request, {});
+    return {
+      ok: true,
+      revision,
+      found: findings[0]?.found,
+      values: findings.map(({ counter }) => Number(counter.readBigInt64BE())),
+    };
+  };
+  const beganMs = clock.nowMs;
+  const first = await times(30, (at) => add(0, at + 1));
+  t.ok(clock.nowMs - beganMs < 100, 'they commit together');
+  t.strictSame(
+    first.map(({ found, values }) => [found, ...values]),
+    first.map((_, at) => [at > 0, at + 1, at + 1]),
+  );
+  t.ok(first.every(({ revision }, at) => revision > (first[at - 1]?.revision ?? 0)));
+  t.equal((await kv.raw.getEntry('z-ticket'))?.revision, first.at(-1)?.revision);
+  const [one = [], ...others] = await times(3, (copy) => times(20, (at) => add(copy % 2, at + 21)));
+  t.strictSame(others, [one, one]);
+  t.strictSame(one.slice(0, 10), first.slice(20));
+  t.strictSame(await readNumbers(kv, keys), [40, 40]);
+  const operands = [2n ** 63n - 41n, 1n, -1n];
+  const outcomes = await Promise.all(operands.map((operand, at) => toOutcome(add(0, 41 + at, operand))));
+  t.strictSame(outcomes, ['ok', 'FAILED_PRECONDITION', 'ok'], 'an overflow in the middle is noticed');
+  for (const gateway of gateways) gateway.close();
+});
+
+interface Addition {
+  readonly row: string;
+  readonly amount: number;
+  readonly client: number;
+  outcome?: string;
+}
+
+/**
+ * Each write stores its amount in a row and adds it to two totals. Such writes commute, so the history is
+ * strictly serializable if every read sees whole writes, including all that were acknowledged or seen before.
+ */
+async function checkRandomHistory(reader: Kv, seed: number): Promise<string[]> {
+  const prng = new Prng(seed);
+  const clients = await times(2, (at) => connect(world.options(undefined, `writer-${seed}-${at}`)));
+  const totals = [`a-total${seed}`, `z-total${seed}`];
+  const additions: Addition[] = [];
+  const problems: string[] = [];
+  const write = async (addition: Addition): Promise<void> => {
+    const atomic = must(clients[addition.client], 'a client').atomic().set(addition.row, addition.amount);
+    for (const total of totals) atomic.sum(total, addition.amount);
+    const kind = ['conflict', 'FAILED_PRECONDITION', 'ABORTED', 'DEADLINE_EXCEEDED'][prng.int(0, 24)] ?? 'ok';
+    const abort = new AbortController();
+    if (kind === 'conflict' || prng.chance(0.3))
+      atomic.check({ key: kind === 'conflict' ? 'h-text' : 'h-absent', revision: null });
+    if (kind === 'FAILED_PRECONDITION') atomic.sum('h-text', 1);
+    if (kind === 'ABORTED') clock.addTimer(prng.int(0, 40), () => abort.abort());
+    const timeoutMs = kind === 'DEADLINE_EXCEEDED' ? prng.int(5, 80) : 60_000;
+    addition.outcome = await toOutcome(atomic.commit({ signal: abort.signal, timeoutMs }));
+    const allowed = kind === 'ABORTED' || kind === 'DEADLINE_EXCEEDED' ? [kind, 'ok', 'UNDETERMINED'] : [kind];
+    if (!allowed.includes(addition.outcome)) problems.push(`${addition.row}: ${addition.outcome} instead of ${kind}`);
+  };
+  let seen: readonly Addition[] = [];
+  const read = async (): Promise<void> => {
+    const required = [...seen, ...additions.filter(({ outcome }) => outcome === 'ok')];
+    const [one, other, ...rows] = await readNumbers(reader, [...totals, ...additions.map(({ row }) => row)]);
+    const sum = rows.reduce((all, amount) => all + amount, 0);
+    if (one !== sum || other !== sum) problems.push(`the rows have ${sum}, and the totals ${[one, other].join()}`);
+    const before = seen;
+    seen = additions.filter((_, at) => rows[at] !== 0);
+    for (const lost of required) if (!seen.includes(lost)) problems.push(`${lost.row} is missing`);
+    for (const addition of seen) {
+      const { row, client, outcome = 'ok' } = addition;
+      if (!['ok', 'UNDETERMINED', 'ABORTED'].includes(outcome)) problems.push(`${row} was applied after ${outcome}`);
+      const isLater = (old: Addition): boolean =>
+        old.client === client && additions.indexOf(old) > additions.indexOf(addition);
+      if (!before.includes(addition) && before.some(isLater)) problems.push(`${row} was overtaken`);
+    }
+  };
+  const writes: Promise<void>[] = [];
+  for (let burst = 0; burst < 8; burst++) {
+    for (let left = prng.int(1, 20); left > 0; left--) {
+      const row = `${'ahz'.charAt(prng.int(0, 2))}/${seed}/${additions.length}`;
+      const addition = { row, amount: prng.int(-50, 100) || 1, client: prng.int(0, 1) };
+      additions.push(addition);
+      writes.push(write(addition));
+    }
+    await world.pass(prng.int(0, 30));
+    if (prng.chance(0.25)) {
+      world.dropResponses(`writer-${seed}-${prng.int(0, 1)}`);
+      await world.pass(prng.int(1, 1_500));
+      cluster.net.healAll();
+    }
+    await read();
+  }
+  await Promise.all(writes);
+  await read();
+  for (const client of clients) await client.close();
+  return problems;
+}
+
+const firstSeed = Number(process.env['NIGHTLY_SEED'] ?? 1);
+for (let seed = firstSeed; seed < firstSeed + rounds(10); seed++) {
+  await world.test(t, `random bursts keep their order and their own outcomes, seed ${seed}`, async (t, kv) => {
+    await kv.set('h-text', 'not a counter');
+    t.strictSame(await checkRandomHistory(kv, seed), []);
+  });
+}
