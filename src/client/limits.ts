@@ -87,7 +87,7 @@ export const timeoutMsMax = 24 * 60 * 60 * 1000;
 
 /** An upper bound for the encoding overhead of a mutation or check, excluding its key and value. */
 export const writeFramingBytesMax = 128;
-/** The size of the hash table of per-key write queues. It is a power of two. */
+/** The initial size of the hash table of per-key write queues. It is a power of two. */
 export const keyQueueSlots: number = inFlightOpsMax;
 
 /** The retry backoff, from about one round trip up to a small fraction of an election. */
