@@ -25,7 +25,7 @@
  * - transactions/: optimistic transactions (runner.ts) and two-phase commit (commit_operation.ts).
  * - locks/: leases, locks and leader election, built on entries whose TTL the client keeps renewing.
  * - queue/: durable message queues, built on ordered keys and checked writes (queue_consumer.ts).
- * - load/: admission control, which limits the operations in flight and sheds excess load.
+ * - load/: the queues of the shards, the windows of the stores, and load shedding.
  *
  * client_core.ts provides the router with connections and timers.
  *
@@ -46,9 +46,12 @@
  * - A deleteRange is ordered like a write to every key of its range (router/range_write.ts).
  * - There is no other ordering. A read or a write to another key may overtake a write that was not awaited,
  *   and the operations of different clients are not ordered.
- * - At most inFlightOps operations and inFlightBytes bytes are in flight, and fewer at startup or while
- *   stores are slow. Further operations are queued. They are rejected if the queue exceeds waitingBytes or if
- *   they are unlikely to meet their deadline (load/load_control.ts).
+ * - Each shard has its own queue, and its share of a window that follows the latency of its store. A dead
+ *   shard or a hot key therefore holds up no other shard. inFlightOps, inFlightBytes and waitingBytes bound
+ *   all shards together (load/client_admission.ts).
+ * - A call is refused only at those bounds, or for a backlog that it would wait behind (load/load_control.ts).
+ * - Retries go first, and new writes wait before they would evict an outcome that a retry needs from the
+ *   shard. router/operation.ts has the diagram of a write's outcomes.
  *
  * Not implemented: the case in which a merge brings two parts of a split batch into one shard while their
  * outcome is unknown.

@@ -48,9 +48,21 @@ export const refusalErrorsMax = 16;
  * target, because an operation that is queued here can be rejected before a store has spent work on it.
  */
 export const serviceTargetMs = 300;
+/** For a distant store, the target is instead this multiple of its latency without load. */
+export const serviceBaseFactor = 1.5;
+/**
+ * A shard or store holds at most this multiple of the slots or bytes that are still free. One that does not
+ * respond thus leaves a fifth to the others.
+ */
+export const heldPerFreeMax = 4;
+/**
+ * The writes that are numbered for a shard since its oldest unfinished one. A shard of any release remembers
+ * 4,096. The rest is for renewals and the steps of commits, which cannot wait.
+ */
+export const sequenceSpanMax = 3_072;
 /** How often the latency is compared with serviceTargetMs. */
 export const serviceIntervalMs = 100;
-/** The minimum in-flight window of each client (half a frame), however slow the store is. */
+/** The minimum in-flight window for each store (half a frame), however slow the store is. */
 export const inFlightOpsMin: number = 64;
 /** The initial in-flight window. It doubles in each interval while responses are fast (slow start). */
 export const inFlightOpsInitial: number = 256;

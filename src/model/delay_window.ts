@@ -3,6 +3,8 @@ import { assert } from '../base/assert.js';
 export interface DelayWindowLimits {
   /** The target latency, in milliseconds. The window shrinks while latency stays above it. */
   readonly targetMs: number;
+  /** If given, the target is at least this multiple of the latency without load. */
+  readonly baseFactor?: number;
   /** How often the window is adjusted, in milliseconds. */
   readonly intervalMs: number;
   /** The minimum window. This many operations in flight are never treated as a queue. */
@@ -36,6 +38,9 @@ export class DelayWindow {
   #stepsMs = 0;
   #steps = 0;
   #delayMs = 0;
+  /** The latency without load. Only a lightly loaded interval raises it, because a queue would too. */
+  #baseMs: number | null = null;
+  #hasTimeout = false;
   /** Operations that started before this time are not measured. */
   #countedFromMs = -Infinity;
   #decidedMs = -Infinity;
@@ -81,16 +86,16 @@ export class DelayWindow {
     return this.#ops < this.#opsMax;
   }
 
-  /** Counts an operation as in flight, even if the window is full. */
-  enter(): void {
-    this.#ops++;
+  /** Counts operations as in flight, even if the window is full. */
+  enter(count = 1): void {
+    this.#ops += count;
     if (this.#ops > this.#opsPeak) this.#opsPeak = this.#ops;
   }
 
-  /** Counts an operation as finished. If its latency is a valid sample, also call observe(). */
-  leave(): void {
-    assert(this.#ops > 0, 'an operation that completes was admitted');
-    this.#ops--;
+  /** Counts operations as finished. If their latency is a valid sample, also call observe(). */
+  leave(count = 1): void {
+    assert(this.#ops >= count, 'an operation that completes was admitted');
+    this.#ops -= count;
   }
 
   /** `isStep` says that the operation is one of several that a call waits for. */
@@ -105,10 +110,18 @@ export class DelayWindow {
     if (nowMs - this.#decidedMs >= this.#limits.intervalMs) this.#decide(nowMs);
   }
 
+  /** Like observe(), for an operation that got no response. It says nothing about the latency without load. */
+  observeTimeout(beganMs: number, nowMs: number): void {
+    this.#hasTimeout = true;
+    this.observe(beganMs, nowMs);
+  }
+
   #decide(nowMs: number): void {
-    const { targetMs, opsMax, growthOps } = this.#limits;
+    const { targetMs, baseFactor = 0, opsMin, opsMax, growthOps } = this.#limits;
     this.#delayMs = this.#steps > 0 ? this.#stepsMs / this.#steps : this.#fastestMs;
-    if (this.#delayMs > targetMs) {
+    const isBase = this.#opsPeak < opsMin || this.#fastestMs < (this.#baseMs ?? Infinity);
+    if (isBase && !this.#hasTimeout) this.#baseMs = this.#fastestMs;
+    if (this.#delayMs > Math.max(targetMs, baseFactor * (this.#baseMs ?? 0))) {
       this.#shrink(nowMs);
       return;
     }
@@ -128,6 +141,7 @@ export class DelayWindow {
 
   #begin(nowMs: number): void {
     this.#fastestMs = Infinity;
+    this.#hasTimeout = false;
     this.#stepsMs = this.#steps = 0;
     this.#opsPeak = this.#ops;
     this.#decidedMs = nowMs;

@@ -62,7 +62,7 @@ export class SimCluster extends MachineCluster {
   async begin(keyspace: CreateKeyspaceOptions): Promise<void> {
     for (const machine of this.machines) machine.boot();
     await this.clock.until(() => this.machines.every((m) => m.state === 'running'), 'the cluster starts');
-    await this.createKeyspace(keyspaceName, { ...keyspace, replicas: 3 });
+    await this.createKeyspace(keyspaceName, { replicas: 3, ...keyspace });
     this.keyspaceId = must(this.shards()[0], 'a shard of the new keyspace').keyspaceId;
   }
 

@@ -64,6 +64,8 @@ export class ClientCore implements RouterPort, TransactionPort {
   isDropped = false;
   /** True once the keyspace is known not to exist. Its id may return for another one, after a restore. */
   isRetired = false;
+  /** True while a call that may be shed submits its first operations. Its later ones are not refused. */
+  isStartingRefusableCall = false;
   /** Called each time placement reports that the keyspace does not exist. */
   onDropped: () => void = () => undefined;
   readonly #placement: PlacementClient;
@@ -289,7 +291,7 @@ export class ClientCore implements RouterPort, TransactionPort {
     if (signal !== undefined) this.followSignal(operation, signal);
     if (operation.done) return;
     operation.lane = lane;
-    this.#router.submit(operation);
+    this.#router.submit(operation, this.isStartingRefusableCall);
     this.#armTimer();
   }
 

@@ -23,9 +23,9 @@ export interface ConnectOptions extends ClusterOptions {
   readonly locality?: Locality | undefined;
   /** The timeout of connect() in milliseconds. Default: 10 s. */
   readonly connectTimeoutMs?: number | undefined;
-  /** The maximum number of operations in flight. Further operations are queued. Default: 4,096. */
+  /** The maximum number of operations in flight, of which one store gets up to four fifths. Default: 4,096. */
   readonly inFlightOps?: number | undefined;
-  /** The maximum key and value bytes in flight. Default: 64 MiB. */
+  /** The maximum key and value bytes in flight, which the last operation may exceed. Default: 64 MiB. */
   readonly inFlightBytes?: number | undefined;
   /**
    * The maximum bytes of queued operations, including 1 KiB of overhead each. Above this limit, operations

@@ -69,12 +69,16 @@ export class Invoker implements CallTarget {
   }
 
   #start<I, O extends object, R, T>(call: Call<I, O, R, Promise<T>>, input: I, options: O): Promise<T> {
-    if (call.isRefusable === true && !this.core.admits(options)) return this.core.refuse();
+    const { core } = this;
+    if (call.isRefusable === true && !core.admits(options)) return core.refuse();
+    core.isStartingRefusableCall = call.isRefusable === true;
     try {
       const request = this.#check(call, input, options);
       return this.#binding.isStale ? this.#runAfterRebind(call, request, options) : call.run(this, request, options);
     } catch (error) {
       return Promise.reject(toError(error));
+    } finally {
+      core.isStartingRefusableCall = false;
     }
   }
 

@@ -1,5 +1,6 @@
 import t from 'tap';
-import { LoadControl } from '../../../src/client/core/load/load_control.js';
+import { LoadShedder } from '../../../src/client/core/load/load_shedder.js';
+import { waitingOpsMin } from '../../../src/client/limits.js';
 
 const timeoutMs = 10_000;
 
@@ -7,29 +8,29 @@ const timeoutMs = 10_000;
 function createLoad() {
   let nowMs = 0;
   const ticks: (() => void)[] = [];
-  const load = new LoadControl(4_096, { nowMs: () => nowMs, nextTurn: (fn) => void ticks.push(fn) });
+  const shedder = new LoadShedder({ nowMs: () => nowMs, nextTurn: (fn) => void ticks.push(fn) }, waitingOpsMin);
   const stall = (ms: number): void => void (nowMs += ms);
   const tick = (): void => ticks.splice(0).forEach((fn) => fn());
   const serve = (): void => {
     for (let at = 0; at < 100; at++) {
       stall(1);
-      load.shedder.recordServed();
+      shedder.recordServed();
     }
     tick();
   };
-  const admits = (waiting: number, continued = 0): boolean => {
-    const isAdmitted = load.admits(timeoutMs, { waiting, continued, inFlight: load.window.ops });
-    if (!isAdmitted) load.shedder.refuse(() => undefined);
+  const admits = (waiting: number): boolean => {
+    const isAdmitted = shedder.admits(timeoutMs, waiting);
+    if (!isAdmitted) shedder.refuse(() => undefined);
     return isAdmitted;
   };
-  return { load, stall, serve, admits, tick };
+  return { shedder, stall, serve, admits, tick };
 }
 
 void t.test('an overload outlasts the time that the process needs to drop its backlog', (t) => {
-  const { load, stall, serve, admits } = createLoad();
+  const { shedder, stall, serve, admits } = createLoad();
   for (let waiting = 1_000; admits(waiting); waiting += 1_000) serve();
   serve();
-  load.shedder.refuse(() => stall(1_500));
+  shedder.refuse(() => stall(1_500));
   stall(1_500);
   serve();
   t.equal(admits(1_000), false);
@@ -64,36 +65,9 @@ void t.test('shedding begins on time in an iteration that the callers keep from 
 });
 
 void t.test('the pause between two bursts does not get the second one refused', (t) => {
-  const { load, serve } = createLoad();
-  t.ok(load.shedder.admits(2_000, 300));
+  const { shedder, serve } = createLoad();
+  t.ok(shedder.admits(2_000, 300));
   for (let at = 0; at < 6; at++) serve();
-  t.ok(load.shedder.admits(2_000, 1_000));
-  t.end();
-});
-
-void t.test('after an earlier stall, calls for an unavailable shard still do not count as waiting', (t) => {
-  let nowMs = 0;
-  const load = new LoadControl(4_096, { nowMs: () => nowMs, nextTurn: (fn) => fn() });
-  const serve = (tookMs: number): void =>
-    load.recordCompleted({ lane: 'queued', isBackground: false, queuedMs: ++nowMs - tookMs });
-  for (let at = 0; at < 400; at++) serve(500);
-  let parked = 0;
-  for (; parked < 4_000 && load.admits(timeoutMs, { waiting: 0, continued: 0, inFlight: parked }); parked++) serve(100);
-  t.equal(parked, 4_000);
-  t.end();
-});
-
-void t.test('transactions that queue at the stores count as waiting', (t) => {
-  const findRefusal = (areTransactions: boolean): boolean => {
-    const { load, serve, admits } = createLoad();
-    while (load.window.ops < 12_000) {
-      for (let at = 0; at < 100; at++) load.window.enter();
-      if (!admits(0, areTransactions ? load.window.ops : 0)) return true;
-      serve();
-    }
-    return false;
-  };
-  t.equal(findRefusal(true), true);
-  t.equal(findRefusal(false), false, 'single operations may be waiting for one frozen store');
+  t.ok(shedder.admits(2_000, 1_000));
   t.end();
 });

@@ -12,6 +12,7 @@ import { LoadControl } from '../../../src/client/core/load/load_control.js';
 import type { Operation } from '../../../src/client/core/router/operation.js';
 import { noKeys, WriteOperation } from '../../../src/client/core/router/operation.js';
 import { Router } from '../../../src/client/core/router/router.js';
+import { ShardCache } from '../../../src/client/core/router/shard_cache.js';
 import { must } from '../../../src/base/assert.js';
 import { serverIsBusy } from '../../../src/model/wire_errors.js';
 import { Keyspace, Partitioning, ReplicaRole, ShardRoute } from '../../../src/gen/skerry/v1/meta.js';
@@ -109,7 +110,7 @@ class World {
     }
     const write = new WriteOperation(init, noKeys, [{ kind: 'delete', key: init.key }], () => ended('done'));
     if (!this.mayJoinRuns) Object.defineProperty(write, 'mayJoinRun', { value: false });
-    router.submit(write);
+    router.submit(write, true);
   }
 
   count(outcome: string): number {
@@ -491,7 +492,8 @@ t.test('temporarily rejected operations succeed once the store recovers', async 
 });
 
 t.test('a possibly applied write is sent even without retry budget, to learn its outcome', async (t) => {
-  const load = new LoadControl(10, { nowMs: () => 0, nextTurn: (fn) => fn() });
+  const limits = { inFlightOps: 10, inFlightBytes: 1e9, waitingBytes: 1e9 };
+  const load = new LoadControl(new ShardCache(1), limits, { nowMs: () => 0, nextTurn: (fn) => fn() }, () => false);
   const write = (): WriteOperation => {
     const init = { key: Buffer.from('k'), consistency: 0, deadlineMs: 1_000, bytes: 1, reject: () => undefined };
     const operation = new WriteOperation(init, noKeys, [], () => undefined);

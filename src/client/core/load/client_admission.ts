@@ -1,50 +1,60 @@
-import { Fifo } from '../../../base/fifo.js';
-import type { DelayWindow } from '../../../model/delay_window.js';
-import { waitingOpBytes } from '../../limits.js';
-import type { Operation } from '../router/operation.js';
+import { heldPerFreeMax, waitingOpBytes } from '../../limits.js';
+import type { Operation, OperationQueue } from '../router/operation.js';
+import type { RouterLimits } from '../router/router_port.js';
+import { Rotation } from './rotation.js';
+import type { ShardQueues } from './shard_queues.js';
+import type { StoreWindow } from './store_window.js';
 
-/** The fields that admission uses. `parked` marks an operation that is admitted but is not at any store. */
-type Admitted = Pick<Operation, 'bytes' | 'admitted' | 'parked' | 'deferred' | 'done'> &
-  Partial<Pick<Operation, 'lane'>>;
+/** The queues that wait for one window. `continued` has those with a transaction that has begun. */
+interface Turns {
+  readonly store: StoreWindow;
+  readonly continued: Rotation<OperationQueue>;
+  readonly all: Rotation<OperationQueue>;
+}
 
 /**
- * Limits the operations that a client has in flight, by count (an adaptive window that follows latency) and
- * by bytes. Further operations wait in a FIFO queue, and are rejected when the queue exceeds its byte limit.
- * An operation larger than the whole byte limit is admitted when nothing else is in flight.
+ * Gives slots to the queues of the shards, and bounds the memory of all of them together.
  *
- * The window counts only operations that are waiting for a store's response. Operations that are waiting for
- * a leader or a route are counted separately, so that they do not block operations on healthy shards. The
- * maximum window size bounds them.
- *
- * An operation that must wait for something slow is deferred: it returns its slot and counts as queued, but
- * does not hold up the queue. When it can run, it is admitted ahead of the queue.
+ * - The shards of a store take turns while its window has capacity.
+ * - A shard below an equal share of that window need not wait for it, because others may never free it.
+ * - No shard or store takes all of `inFlightOps` or `inFlightBytes` (heldPerFreeMax).
+ * - One queue may fill `waitingBytes`, but loses its newest operations when another one needs memory.
  */
-export class ClientAdmission<T extends Admitted> {
-  readonly #window: DelayWindow;
-  readonly #bytesMax: number;
-  readonly #waitingBytesMax: number;
-  readonly #waitingOpsMax: number;
-  #bytes = 0;
-  #parked = 0;
+export class ClientAdmission {
+  readonly #queues: ShardQueues;
+  readonly #limits: RouterLimits;
+  /** Whether a write must wait until an older one of the shard has finished. */
+  readonly lacksSequence: (operation: Operation, shardId: number) => boolean;
+  readonly #turns = new Map<StoreWindow, Turns>();
+  readonly #backlogged = new Rotation<Turns>();
+  /** The queues that may have fallen below their share. */
+  readonly #changed: OperationQueue[] = [];
+  #longest: OperationQueue;
+  #inFlight = 0;
+  /**
+   * The part of `inFlightOps` that is free. The steps of a commit use the slot of their write. They cannot
+   * wait, so counting them would let those for a dead shard take every slot.
+   */
+  #freeSlots: number;
+  #inFlightBytes = 0;
   #continued = 0;
-  readonly #queue = new Fifo<T>();
-  /** The items of the `continued` lane, which are admitted first. */
-  readonly #ahead = new Fifo<T>();
   #waiting = 0;
   #waitingBytes = 0;
-  #deferred = 0;
-  /** The deferred items that can run now. */
-  readonly #resumed: T[] = [];
 
-  constructor(window: DelayWindow, bytesMax: number, waitingBytesMax: number, waitingOpsMax = Infinity) {
-    this.#window = window;
-    this.#bytesMax = bytesMax;
-    this.#waitingBytesMax = waitingBytesMax;
-    this.#waitingOpsMax = waitingOpsMax;
+  constructor(
+    queues: ShardQueues,
+    limits: RouterLimits,
+    lacksSequence: (operation: Operation, shardId: number) => boolean,
+  ) {
+    this.#queues = queues;
+    this.#limits = limits;
+    this.#freeSlots = limits.inFlightOps;
+    this.lacksSequence = lacksSequence;
+    this.#longest = queues.unrouted;
   }
 
   get inFlight(): number {
-    return this.#window.ops + this.#parked;
+    return this.#inFlight;
   }
 
   /** The operations in flight of transactions that have had their first response, or are committing. */
@@ -52,141 +62,153 @@ export class ClientAdmission<T extends Admitted> {
     return this.#continued;
   }
 
-  get inFlightBytes(): number {
-    return this.#bytes;
-  }
-
   get waiting(): number {
     return this.#waiting;
   }
 
-  get deferred(): number {
-    return this.#deferred;
+  /** True if no shard can get a slot. */
+  get isExhausted(): boolean {
+    return this.#freeSlots <= 0 || this.#inFlightBytes >= this.#limits.inFlightBytes;
   }
 
-  /** True if the number of waiting operations has reached its limit. */
-  get isQueueFull(): boolean {
-    return this.#waiting + this.#deferred >= this.#waitingOpsMax;
+  /** Whether the operation could take a slot of this queue, if it were the first to wait there. */
+  hasCapacity(queue: OperationQueue, operation: Operation): boolean {
+    if (this.isExhausted) return false;
+    const { store } = queue;
+    const opsMax = this.#findOpsMax(store);
+    const shards = store.activeShards + (queue.isActive ? 0 : 1);
+    // Only an attempt can tell whether a shard without a known leader is available.
+    const isProbe = store === this.#queues.unavailable && queue.inFlight === 0 && store.window.ops < this.#heldOpsMax;
+    if (store.window.ops >= opsMax && (queue.inFlight + 1) * shards > opsMax && !isProbe) return false;
+    return this.#hasBytes(queue, operation) && !this.lacksSequence(operation, queue.shardId);
   }
 
-  enter(item: T): 'admitted' | 'waiting' | 'refused' {
-    if (this.#waiting === 0 && this.#hasCapacity(item)) {
-      this.add(item);
-      return 'admitted';
+  get #heldOpsMax(): number {
+    return heldPerFreeMax * this.#freeSlots;
+  }
+
+  #findOpsMax({ window }: StoreWindow): number {
+    return Math.min(window.opsMax, this.#heldOpsMax);
+  }
+
+  /** The first operation of a shard may exceed the free bytes, or a large one would wait for other shards. */
+  #hasBytes(queue: OperationQueue, { bytes }: Operation): boolean {
+    const leftBytes = this.#limits.inFlightBytes - this.#inFlightBytes - bytes;
+    return queue.inFlight === 0 || queue.inFlightBytes + bytes <= heldPerFreeMax * leftBytes;
+  }
+
+  /** Gives the operation a slot of this queue in place of what it has, even if there is no capacity. */
+  occupy(operation: Operation, queue: OperationQueue): void {
+    this.leave(operation);
+    queue.occupy(operation);
+    this.#countSlot(operation, 1);
+  }
+
+  /** Makes the operation wait in this queue in place of what it has. */
+  wait(operation: Operation, queue: OperationQueue): void {
+    this.leave(operation);
+    queue.push(operation);
+    this.#countWaiter(operation, 1);
+    this.#schedule(queue);
+  }
+
+  /** Frees the operation's slot or position. The call is idempotent. */
+  leave(operation: Operation): void {
+    const { queue } = operation;
+    if (queue === null) return;
+    if (operation.hasSlot) this.#countSlot(operation, -1);
+    else this.#countWaiter(operation, -1);
+    queue.remove(operation);
+    this.#markChanged(queue);
+  }
+
+  /** Returns the limit that the waiting operations exceed, or null. A single one may have any size. */
+  findExceededLimit(): 'waitingOpsMax' | 'waitingBytesMax' | null {
+    if (this.#waiting > (this.#limits.waitingOps ?? Infinity)) return 'waitingOpsMax';
+    return this.#waiting > 1 && this.#waitingBytes > this.#limits.waitingBytes ? 'waitingBytesMax' : null;
+  }
+
+  /** Returns the newest operation of the longest queue, if that is much longer than this one. */
+  findVictim(queue: OperationQueue): Operation | null {
+    return this.#longest.waitingBytes > 2 * queue.waitingBytes ? this.#longest.last : null;
+  }
+
+  /** Returns a waiting operation that can take a slot, or null. The caller must remove it from its queue. */
+  next(): Operation | null {
+    if (this.isExhausted) return null;
+    const operation = this.#nextInTurn('continued') ?? this.#nextInTurn('all');
+    if (operation !== null) return operation;
+    for (let queue = this.#changed.pop(); queue !== undefined; queue = this.#changed.pop()) {
+      if (queue.first === null) continue;
+      if (this.hasCapacity(queue, queue.first)) return queue.first;
+      this.#schedule(queue);
     }
-    if (!this.#reserveQueueBytes(item)) return 'refused';
-    (item.lane === 'continued' ? this.#ahead : this.#queue).push(item);
-    this.#waiting++;
-    return 'waiting';
+    return null;
   }
 
-  /** Takes the slot from an admitted item until resume(). Returns false if the queue is full. */
-  defer(item: T): boolean {
-    if (!this.#reserveQueueBytes(item)) return false;
-    this.leave(item);
-    item.deferred = true;
-    this.#deferred++;
-    return true;
+  /** Must be called at intervals of serviceIntervalMs while there are operations. */
+  sweep(): void {
+    this.#changed.length = 0;
+    this.#queues.sweep((queue) => {
+      this.#schedule(queue);
+      this.#markChanged(queue);
+    });
   }
 
-  /** Lets nextResumed() return a deferred item. */
-  resume(item: T): void {
-    this.#resumed.push(item);
-  }
-
-  /**
-   * Admits and returns a resumed item, or null if there is none or it does not fit. Parked items cannot keep
-   * it out, because they may be waiting for it.
-   */
-  nextResumed(): T | null {
-    while (this.#resumed.at(-1)?.done === true) this.#resumed.pop();
-    const item = this.#resumed.at(-1);
-    if (item === undefined || (this.#window.ops > 0 && !this.#fitsIntoWindow(item))) return null;
-    this.#resumed.pop();
-    this.#removeFromWaiting(item);
-    this.add(item);
-    return item;
-  }
-
-  #reserveQueueBytes(item: T): boolean {
-    const bytes = this.#waitingBytes + item.bytes + waitingOpBytes;
-    if (this.isQueueFull || (this.#waitingBytes > 0 && bytes > this.#waitingBytesMax)) return false;
-    this.#waitingBytes = bytes;
-    return true;
-  }
-
-  #removeFromWaiting(item: T): void {
-    if (item.deferred) this.#deferred--;
-    else this.#waiting--;
-    item.deferred = false;
-    this.#waitingBytes -= item.bytes + waitingOpBytes;
-  }
-
-  /** Admits an item unconditionally, because it is a part of one that was already admitted. */
-  add(item: T): void {
-    item.admitted = true;
-    if (continuesTransaction(item)) this.#continued++;
-    this.#window.enter();
-    this.#bytes += item.bytes;
-  }
-
-  /**
-   * Removes the item from the window while it is not at any store, for example while it waits for a route.
-   */
-  park(item: T): void {
-    if (!item.admitted || item.parked) return;
-    item.parked = true;
-    this.#parked++;
-    this.#window.leave();
-  }
-
-  /** Returns the item to the window when it is sent again, even if the window is full. */
-  unpark(item: T): void {
-    if (!item.parked) return;
-    item.parked = false;
-    this.#parked--;
-    this.#window.enter();
-  }
-
-  /** Must be called once for each item that entered, when it has finished. */
-  leave(item: T): void {
-    if (item.admitted) {
-      item.admitted = false;
-      if (continuesTransaction(item)) this.#continued--;
-      if (item.parked) this.#parked--;
-      else this.#window.leave();
-      item.parked = false;
-      this.#bytes -= item.bytes;
-    } else {
-      // The item stays in the queue, marked as done, until next() skips it.
-      this.#removeFromWaiting(item);
+  #nextInTurn(kind: 'continued' | 'all'): Operation | null {
+    for (let left = this.#backlogged.size; left > 0; left--) {
+      const turns = this.#backlogged.current;
+      if (turns === undefined) break;
+      const operation = this.#nextOfStore(turns, kind);
+      if (turns.all.size + turns.continued.size === 0) this.#backlogged.dropCurrent();
+      else this.#backlogged.rotate();
+      if (operation !== null) return operation;
     }
+    return null;
   }
 
-  /** Admits and returns the next queued item. Returns null if there is none or it does not fit. */
-  next(): T | null {
-    for (;;) {
-      const queue = this.#ahead.length > 0 ? this.#ahead : this.#queue;
-      const item = queue.first;
-      if (item === undefined || (!item.done && !this.#hasCapacity(item))) return null;
-      queue.shift();
-      if (item.done) continue;
-      this.#removeFromWaiting(item);
-      this.add(item);
-      return item;
+  /** A queue that cannot use its turn is scheduled again when it changes, or by the next sweep. */
+  #nextOfStore({ store, continued, all }: Turns, kind: 'continued' | 'all'): Operation | null {
+    if (store.window.ops >= this.#findOpsMax(store)) return null;
+    const queues = kind === 'all' ? all : continued;
+    for (let queue = queues.current; queue !== undefined; queue = queues.current) {
+      const { first } = queue;
+      const isDue = first !== null && queue.store === store && (kind === 'all' || first.lane === 'continued');
+      if (isDue && this.hasCapacity(queue, first)) {
+        queues.rotate();
+        return first;
+      }
+      queues.dropCurrent();
     }
+    return null;
   }
 
-  #hasCapacity(item: T): boolean {
-    if (this.#resumed.length > 0) return false;
-    return this.inFlight === 0 || (this.inFlight < this.#window.opsLimit && this.#fitsIntoWindow(item));
+  #schedule(queue: OperationQueue): void {
+    if (queue.waitingBytes > this.#longest.waitingBytes) this.#longest = queue;
+    if (queue.keyShedder !== null) return;
+    let turns = this.#turns.get(queue.store);
+    if (turns === undefined) {
+      turns = { store: queue.store, continued: new Rotation(), all: new Rotation() };
+      this.#turns.set(queue.store, turns);
+    }
+    turns.all.add(queue);
+    if (queue.first?.lane === 'continued') turns.continued.add(queue);
+    this.#backlogged.add(turns);
   }
 
-  #fitsIntoWindow(item: T): boolean {
-    return this.#window.hasCapacity && this.#bytes + item.bytes <= this.#bytesMax;
+  #markChanged(queue: OperationQueue): void {
+    if (queue.waiting > 0 && queue.keyShedder === null && this.#changed.at(-1) !== queue) this.#changed.push(queue);
   }
-}
 
-function continuesTransaction({ lane }: Admitted): boolean {
-  return lane === 'continued' || lane === 'noWait' || lane === 'commit';
+  #countSlot({ lane, bytes }: Operation, change: 1 | -1): void {
+    this.#inFlight += change;
+    if (lane === 'queued' || lane === 'continued') this.#freeSlots -= change;
+    this.#inFlightBytes += change * bytes;
+    if (lane === 'continued' || lane === 'noWait' || lane === 'commit') this.#continued += change;
+  }
+
+  #countWaiter({ bytes }: Operation, change: 1 | -1): void {
+    this.#waiting += change;
+    this.#waitingBytes += change * (bytes + waitingOpBytes);
+  }
 }

@@ -1,92 +1,126 @@
 import type { Runtime } from '../../../base/runtime.js';
-import { DelayWindow } from '../../../model/delay_window.js';
 import { isOverloadLimit } from '../../../model/overload_limits.js';
 import { OpKind } from '../../../net/wire/kv_codec.js';
 import type { SkerryError } from '../../errors.js';
-import {
-  inFlightGrowthOps,
-  inFlightOpsInitial,
-  inFlightOpsMin,
-  overloadGapMs,
-  sendTimeMsMin,
-  serviceIntervalMs,
-  serviceSamplesMin,
-  serviceTargetMs,
-  waitingOpsMin,
-} from '../../limits.js';
-import { type Operation, WriteOperation } from '../router/operation.js';
+import { inFlightOpsMin, overloadGapMs, sendTimeMsMin, serviceTargetMs, waitingOpsMin } from '../../limits.js';
+import { type Operation, type OperationQueue, WriteOperation } from '../router/operation.js';
 import { tooLateError } from '../router/operation_errors.js';
-import type { ClientAdmission } from './client_admission.js';
+import type { RouterLimits } from '../router/router_port.js';
+import type { ShardCache } from '../router/shard_cache.js';
+import { ClientAdmission } from './client_admission.js';
 import { LoadShedder } from './load_shedder.js';
 import { OverloadBudgets, type OverloadRejection } from './overload_budget.js';
 import { ServiceTime } from './service_time.js';
+import { ShardQueues } from './shard_queues.js';
 
-type Completed = Pick<Operation, 'lane' | 'isBackground' | 'queuedMs'>;
-type Backlog = Pick<ClientAdmission<Operation>, 'waiting' | 'inFlight' | 'continued'>;
+/** The client is saturated only if this share of the shards, or more than a window holds, have a backlog. */
+const saturatedShardsShare = 0.75;
 
 /**
  * Keeps an overloaded client doing useful work:
  *
- *     call   ─▶ is the queue overloaded and full?          load_shedder
- *            ─▶ wait for a slot in the adaptive window     src/model/delay_window
+ *     call   ─▶ is its queue overloaded and full?          load_shedder
+ *            ─▶ wait for a slot of its shard               client_admission
  *            ─▶ does it have enough time left?             service_time
  *            ─▶ send
  *     a store rejects it ─▶ is there retry budget left?    overload_budget
+ *
+ * A call is shed only for a backlog that it would wait behind: that of its shard's keys, or of its store.
+ * When the process or the whole cluster is saturated, the backlogs of all stores count as one. Calls are then
+ * refused before their keys are encoded, which is much cheaper. Stalled shards and hot keys never count for it.
  */
 export class LoadControl {
-  /** Limits the operations in flight. */
-  readonly window: DelayWindow;
+  readonly queues: ShardQueues;
+  readonly admission: ClientAdmission;
+  /** Sheds for all stores together. */
   readonly shedder: LoadShedder;
   readonly #reads = new ServiceTime();
   readonly #writes = new ServiceTime();
   readonly #budgets = new OverloadBudgets();
+  readonly #cache: ShardCache;
   readonly #runtime: Pick<Runtime, 'nowMs'>;
-  /** The average latency of recent calls, including their wait in this client, and when it was last high. */
-  #callMs = 0;
-  #slowAtMs: number | null = null;
-  /** Whether a call was refused since the last one finished. */
-  #hasRefused = false;
+  readonly #shedsLoad: boolean;
+  /** When the client was last found saturated, or null if that was more than overloadGapMs ago. */
+  #saturatedAtMs: number | null = null;
+  /** The number of stores that lead a cached shard, as of this value of the cache's `leaderUpdates`. */
+  #leaders = { count: 0, updates: -1 };
 
-  constructor(inFlightOps: number, runtime: Pick<Runtime, 'nowMs' | 'nextTurn'>) {
+  constructor(
+    cache: ShardCache,
+    limits: RouterLimits,
+    runtime: Pick<Runtime, 'nowMs' | 'nextTurn'>,
+    lacksSequence: (operation: Operation, shardId: number) => boolean,
+  ) {
+    this.#cache = cache;
     this.#runtime = runtime;
+    this.#shedsLoad = limits.shedLoad ?? true;
     this.shedder = new LoadShedder(runtime, waitingOpsMin);
-    this.window = new DelayWindow({
-      targetMs: serviceTargetMs,
-      intervalMs: serviceIntervalMs,
-      opsMin: Math.min(inFlightOpsMin, inFlightOps),
-      opsFirst: Math.min(inFlightOpsInitial, inFlightOps),
-      opsMax: inFlightOps,
-      growthOps: inFlightGrowthOps,
-    });
+    this.queues = new ShardQueues(cache, runtime, limits.inFlightOps);
+    this.admission = new ClientAdmission(this.queues, limits, lacksSequence);
   }
 
-  /** Whether a new call may join the queue of operations. */
-  admits(timeoutMs: number, backlog: Backlog): boolean {
-    const excess = this.#countExcess(backlog);
-    const waiting = backlog.waiting + excess;
-    // While the window is still large, the queue forms at the stores.
-    const isCongested = waiting >= waitingOpsMin || !this.window.isUncongested;
-    if (!isCongested || this.shedder.admits(timeoutMs, waiting, backlog.inFlight - excess)) return true;
-    this.#hasRefused = true;
-    return false;
+  /** Whether a new call may begin, whatever its keys are. */
+  admits(timeoutMs: number): boolean {
+    if (!this.#shedsLoad || this.admission.waiting === 0) return true;
+    // The shedder must see the growth that precedes the saturation.
+    const countedMs = this.#saturatedAtMs === null ? Infinity : timeoutMs;
+    return this.shedder.admits(countedMs, this.#countWaiting(), this.admission.inFlight);
   }
 
-  /** Whether an operation that has not been sent must be dropped. */
-  hasWaitedTooLong({ lane, queuedMs, deadlineMs }: Operation, backlog: Backlog, nowMs: number): boolean {
-    const waiting = backlog.waiting + this.#countExcess(backlog);
-    return lane === 'queued' && this.shedder.hasWaitedTooLong(deadlineMs - queuedMs, nowMs - queuedMs, waiting);
+  /** Records that a new operation has joined this queue. Returns the shedder that refuses it, or null. */
+  findRefusing({ queuedMs, deadlineMs }: Operation, queue: OperationQueue, mayRefuse: boolean): LoadShedder | null {
+    const shedder = this.#findShedder(queue);
+    if (shedder === null || shedder === this.shedder) return null;
+    const { store, keyShedder, waiting } = queue;
+    const timeoutMs = mayRefuse ? Math.round(deadlineMs - queuedMs) : Infinity;
+    if (keyShedder !== null) return shedder.admits(timeoutMs, waiting) ? null : shedder;
+    if (isShort(queue)) return null;
+    return shedder.admits(timeoutMs, store.waiting, store.window.ops) ? null : shedder;
   }
 
-  /**
-   * Returns the operations in flight that count as waiting. The window bounds the latency of one request, but
-   * a transaction makes several, and a write may first wait for its keys. Operations also pile up for an
-   * unavailable shard, but then the calls that finish are fast.
-   */
-  #countExcess({ inFlight, continued }: Backlog): number {
-    if (this.#slowAtMs !== null && this.#runtime.nowMs() - this.#slowAtMs > overloadGapMs) this.#slowAtMs = null;
-    if (this.#slowAtMs === null && continued <= inFlightOpsMin) return 0;
-    const runningMax = Math.max(2 * inFlightOpsMin, (this.shedder.servedPerMs * serviceTargetMs) / 2);
-    return Math.max(0, (this.#slowAtMs === null ? this.window.ops : inFlight) - runningMax);
+  /** Returns the shedder that drops an operation which has waited in this queue for too long, or null. */
+  findDropping({ lane, queuedMs, deadlineMs }: Operation, queue: OperationQueue, nowMs: number): LoadShedder | null {
+    const shedder = lane === 'queued' ? this.#findShedder(queue) : null;
+    if (shedder === null || (shedder === queue.store.shedder && isShort(queue))) return null;
+    const own = queue.keyShedder === null ? queue.store : queue;
+    const waiting = shedder === this.shedder ? this.#countWaiting() : own.waiting;
+    return shedder.hasWaitedTooLong(deadlineMs - queuedMs, nowMs - queuedMs, waiting) ? shedder : null;
+  }
+
+  #findShedder(queue: OperationQueue | null): LoadShedder | null {
+    if (queue === null || !this.#shedsLoad) return null;
+    const { keyShedder, store } = queue;
+    if (store.shedder === null) return keyShedder;
+    const isSeparate = this.#saturatedAtMs === null || store.isStalled || store === this.queues.unavailable;
+    return isSeparate ? store.shedder : this.shedder;
+  }
+
+  #countWaiting(): number {
+    let waiting = this.queues.replicas.waiting;
+    for (const store of this.queues.stores) if (!store.isStalled) waiting += store.waiting;
+    return waiting;
+  }
+
+  /** See ClientAdmission.sweep(). */
+  sweep(nowMs: number): void {
+    this.admission.sweep();
+    if (this.#isSaturated()) this.#saturatedAtMs = nowMs;
+    else if (nowMs - (this.#saturatedAtMs ?? nowMs) > overloadGapMs) this.#saturatedAtMs = null;
+  }
+
+  /** Whether any call would wait, because no slot is free or most stores have a backlog. */
+  #isSaturated(): boolean {
+    const backlogged = this.queues.stores.filter((store) => store.waiting > 0 && !store.isStalled);
+    if (backlogged.length === 0) return false;
+    if (this.admission.isExhausted) return true;
+    const { shards, leaderUpdates: updates } = this.#cache;
+    // A few hot shards leave the others their shares of the windows.
+    const busyShards = backlogged.reduce((sum, store) => sum + store.backloggedShards, 0);
+    if (busyShards < Math.min(saturatedShardsShare * shards.length, inFlightOpsMin)) return false;
+    if (this.#leaders.updates !== updates) {
+      this.#leaders = { count: new Set(shards.map(({ leaderStoreId }) => leaderStoreId)).size, updates };
+    }
+    return 2 * backlogged.length > this.#leaders.count;
   }
 
   /** Returns an error if the operation has less time left than a response takes, or else null. */
@@ -94,29 +128,33 @@ export class LoadControl {
     const leftMs = operation.deadlineMs - nowMs;
     const neededMs = Math.max(sendTimeMsMin, this.#serviceTimeFor(operation).fastestMs(nowMs));
     if (leftMs >= neededMs) return null;
-    this.shedder.recordDropped();
+    this.recordDropped(operation);
     return tooLateError(operation, leftMs, neededMs);
   }
 
   /** Records an operation that has its result. The later requests of a call that has begun do not count. */
-  recordCompleted({ lane, isBackground, queuedMs }: Completed, nowMs = this.#runtime.nowMs()): void {
+  recordCompleted({ lane, isBackground, queue }: Operation, nowMs = this.#runtime.nowMs()): void {
     if (lane !== 'queued' || isBackground) return;
-    this.shedder.recordServed();
-    this.#callMs += (nowMs - queuedMs - this.#callMs) / serviceSamplesMin;
-    // Shedding keeps the latency just below the target, which must not end it.
-    const isShedding = this.#hasRefused && this.#slowAtMs !== null;
-    if (this.#callMs > (isShedding ? serviceTargetMs / 4 : serviceTargetMs)) this.#slowAtMs = nowMs;
-    this.#hasRefused = false;
+    this.shedder.recordServed(nowMs);
+    (queue?.keyShedder ?? queue?.store.shedder)?.recordServed(nowMs);
+  }
+
+  /** Records an operation that has timed out or was rejected for a limit. */
+  recordDropped({ queue }: Operation): void {
+    this.#findShedder(queue)?.recordDropped();
   }
 
   /** Records a successful response. */
-  recordServed(operation: Operation, { continued }: Backlog, nowMs: number): void {
-    if (operation.isBackground) return;
+  recordServed(operation: Operation, nowMs: number): void {
+    const { queue } = operation;
+    if (queue === null) return;
+    queue.recordResponse();
+    queue.store.recordResponse();
     this.recordCompleted(operation, nowMs);
-    const hasTransactions = continued > inFlightOpsMin;
+    const hasTransactions = this.admission.continued > inFlightOpsMin;
     // The quick reads with which transactions begin would hide the queue of their commits at the stores.
     const hidesCommits = hasTransactions && operation.lane === 'queued' && operation.kind !== OpKind.write;
-    if (!hidesCommits) this.window.observe(operation.writtenMs, nowMs, hasTransactions);
+    if (!hidesCommits) queue.store.window.observe(operation.writtenMs, nowMs, hasTransactions);
     this.#serviceTimeFor(operation).observe(nowMs - operation.writtenMs, nowMs);
     this.#budgets.find(operation.storeId, operation instanceof WriteOperation, nowMs)?.recordServed();
   }
@@ -124,9 +162,9 @@ export class LoadControl {
   /** Records a timeout, which counts as a latency sample of that length. */
   recordTimeout(operation: Operation, nowMs: number): void {
     if (operation.isBackground) return;
-    this.shedder.recordDropped();
+    this.recordDropped(operation);
     if (operation.written && nowMs - operation.writtenMs > serviceTargetMs) {
-      this.window.observe(operation.writtenMs, nowMs);
+      operation.queue?.store.window.observeTimeout(operation.writtenMs, nowMs);
     }
   }
 
@@ -151,4 +189,9 @@ export class LoadControl {
   #serviceTimeFor(operation: Operation): ServiceTime {
     return operation instanceof WriteOperation ? this.#writes : this.#reads;
   }
+}
+
+/** Shards take turns, so a queue of less than half the average length does not wait for its store's backlog. */
+function isShort({ waiting, store }: OperationQueue): boolean {
+  return 2 * waiting * store.backloggedShards < store.waiting;
 }

@@ -2,7 +2,7 @@ import type { Runtime } from '../../../base/runtime.js';
 import type { SkerryError } from '../../errors.js';
 import * as limits from '../../limits.js';
 import { approximatePowerOfTwo } from '../power_of_two.js';
-import { overloadedError } from '../router/operation_errors.js';
+import { overloadedError } from './overloaded_error.js';
 
 type Reject = (error: SkerryError) => void;
 
@@ -61,13 +61,10 @@ export class LoadShedder {
     this.#waitingMin = waitingMin;
   }
 
-  get servedPerMs(): number {
-    return this.#servedPerMs;
-  }
-
   /**
    * Returns false if refuse() must be called for a new call. `waiting` calls are queued, and `running` ones
    * have left the queue. It may be asked twice for a call, and need not be asked while nothing is congested.
+   * With an infinite timeout, it only records the arrival.
    */
   admits(timeoutMs: number, waiting: number, running = 0): boolean {
     if (this.#retriesExpected > 0 && this.#dropped > 0) {
@@ -113,9 +110,9 @@ export class LoadShedder {
     });
   }
 
-  recordServed(): void {
+  recordServed(nowMs = this.#runtime.nowMs()): void {
     this.#servedInInterval++;
-    this.#endIntervalIfDue();
+    this.#endIntervalIfDue(nowMs);
   }
 
   /** Records a call that has timed out or was rejected for another limit. */
@@ -126,7 +123,7 @@ export class LoadShedder {
 
   #countDrops(count: number): void {
     this.#droppedInInterval += count;
-    if (this.#droppedInInterval >= limits.overloadDropsMin) this.#endIntervalIfDue();
+    if (this.#droppedInInterval >= limits.overloadDropsMin) this.#endIntervalIfDue(this.#runtime.nowMs());
   }
 
   #isOverloaded(timeoutMs: number, waiting: number): boolean {
@@ -163,8 +160,7 @@ export class LoadShedder {
     }
   }
 
-  #endIntervalIfDue(): void {
-    const nowMs = this.#runtime.nowMs();
+  #endIntervalIfDue(nowMs: number): void {
     const elapsedMs = nowMs - this.#intervalStartMs;
     if (elapsedMs < limits.overloadIntervalMs) return;
     const kept = approximatePowerOfTwo(-elapsedMs / limits.serviceRateHalfLifeMs);

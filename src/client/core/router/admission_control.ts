@@ -1,41 +1,47 @@
+import { must } from '../../../base/assert.js';
 import type { Runtime } from '../../../base/runtime.js';
 import type { TimingWheel } from '../../../base/timing_wheel.js';
 import type { SkerryError } from '../../errors.js';
-import { ClientAdmission } from '../load/client_admission.js';
+import type { ClientAdmission } from '../load/client_admission.js';
 import type { LoadControl } from '../load/load_control.js';
+import type { LoadShedder } from '../load/load_shedder.js';
+import { overloadedError } from '../load/overloaded_error.js';
 import { type KeyQueueEntry, KeyQueues } from './key_queues.js';
-import { type Operation, WriteOperation } from './operation.js';
-import { isUncertain, overloadedError } from './operation_errors.js';
+import { type Operation, type OperationQueue, WriteOperation } from './operation.js';
+import { isUncertain } from './operation_errors.js';
 import { RangeWrite } from './range_write.js';
-import type { RouterLimits } from './router_port.js';
+import type { CachedShard, ShardCache } from './shard_cache.js';
+import { isReplicaRead } from './store_choice.js';
 import { SuspendableWrite } from './suspendable_write.js';
 
 /** The router's callbacks for admission control. */
 interface RouterCallbacks {
-  /** Starts an operation that has an in-flight slot and, if it is a write, heads the queues of its keys. */
+  /** Routes an operation that waits for no earlier write, and calls acquire(). */
   start(operation: Operation): void;
   fail(operation: Operation, error: SkerryError): void;
   /** Fails an operation that had no effect and that the caller may retry immediately. */
   reject(operation: Operation, error: SkerryError): void;
   /** Fails an operation that the overloaded queue has dropped. */
-  shed(operation: Operation): void;
+  shed(operation: Operation, shedder: LoadShedder): void;
 }
 
 /**
  * Client-side admission control. It limits the operations in flight, and sends writes to the same key one at
  * a time.
  *
- *     enter() ─▶ in-flight slot ─▶ per-key queue ─▶ start ... leaveWrite() ─▶ admitQueued()
+ *     enter() ─▶ key queues ─▶ acquire(): the shard's queue ─▶ slot ... leave() ─▶ admitQueued()
+ *
+ * An operation keeps its slot between attempts, so retries go before new operations. It has none while it
+ * waits for a key.
  */
 export class AdmissionControl {
   readonly #router: RouterCallbacks;
   readonly #runtime: Pick<Runtime, 'nowMs'>;
   readonly #load: LoadControl;
-  readonly #shedsLoad: boolean;
+  readonly #cache: ShardCache;
   /** Times out each operation at its deadline. */
   readonly #wheel: TimingWheel<Operation>;
-  /** Tracks the in-flight slots. The router reports when an operation waits for anything but a response. */
-  readonly admission: ClientAdmission<Operation>;
+  readonly #admission: ClientAdmission;
   readonly #keyQueues = new KeyQueues<KeyQueueEntry<WriteOperation>>();
   /** True while admitQueued() runs. Slots that are freed meanwhile are filled by the same loop. */
   #isAdmitting = false;
@@ -45,32 +51,96 @@ export class AdmissionControl {
     runtime: Pick<Runtime, 'nowMs'>,
     load: LoadControl,
     wheel: TimingWheel<Operation>,
-    { inFlightBytes, waitingBytes, waitingOps = Infinity, shedLoad = true }: RouterLimits,
+    cache: ShardCache,
   ) {
     this.#router = router;
     this.#runtime = runtime;
     this.#load = load;
-    this.#shedsLoad = shedLoad;
+    this.#cache = cache;
     this.#wheel = wheel;
-    this.admission = new ClientAdmission(load.window, inFlightBytes, waitingBytes, waitingOps);
+    this.#admission = load.admission;
   }
 
-  /** Whether a new call may begin. It is asked once for all operations of the call. */
-  admits(timeoutMs: number): boolean {
-    return !this.#shedsLoad || this.#load.admits(timeoutMs, this.admission);
+  /** Starts, queues or rejects a new operation. `isRefusable` means that it begins a call that may be shed. */
+  enter(operation: Operation, isRefusable: boolean): void {
+    this.add(operation);
+    if (operation instanceof WriteOperation && this.#queueWrite(operation)) this.awaitKey(operation);
+    else this.#router.start(operation);
+    const { queue } = operation;
+    if (queue === null || operation.hasSlot) return;
+    const mayRefuse = isRefusable && operation.lane === 'queued' && !mayHaveSiblings(operation);
+    const shedder = this.#load.findRefusing(operation, queue, mayRefuse);
+    if (shedder !== null) this.#router.shed(operation, shedder);
+    else this.#boundMemory(operation, queue);
   }
 
-  /** Admits or queues an operation. Returns an error if neither is possible. */
-  enter(operation: Operation): SkerryError | null {
-    const entry = this.admission.enter(operation);
-    if (entry === 'refused') {
-      this.#load.shedder.recordDropped();
-      return this.#queueFullError();
+  #boundMemory(newest: Operation, queue: OperationQueue): void {
+    while (!newest.done && !newest.hasSlot) {
+      const limit = this.#admission.findExceededLimit();
+      if (limit === null) return;
+      const other = this.#admission.findVictim(queue);
+      const mayEvict = other !== null && other.state !== 'suspended' && !other.skipsQueues && !isUncertain(other);
+      const victim = mayEvict ? other : newest;
+      this.#load.recordDropped(victim);
+      this.#router.reject(victim, overloadedError(limit));
     }
-    this.#wheel.add(operation, operation.deadlineMs);
-    operation.queuedMs = this.#runtime.nowMs();
-    if (entry === 'admitted') this.#begin(operation);
-    return null;
+  }
+
+  /**
+   * Returns true if the operation has or gets a slot for its next attempt. Otherwise it is started again when
+   * its turn comes. `shard` is null if its route is unknown.
+   */
+  acquire(operation: Operation, shard: CachedShard | null): boolean {
+    if (operation.isBackground || (shard === null && operation.hasSlot)) return true;
+    const queue = shard === null ? this.#load.queues.unrouted : this.#chooseQueue(operation, shard);
+    // A write that a busy store has rejected may need a new sequence number (write_policy.ts).
+    const wasBusy = operation.lastFailure?.kind === 'serverIsBusy';
+    if (wasBusy && this.#admission.lacksSequence(operation, queue.shardId)) this.#admission.leave(operation);
+    if (operation.hasSlot && operation.queue === queue) return true;
+    const isRetry = operation.maybeApplied || (operation.hasSlot && operation.attempts > 0);
+    this.#admission.leave(operation);
+    if (isRetry || operation.skipsQueues || (queue.waiting === 0 && this.#admission.hasCapacity(queue, operation))) {
+      this.#admission.occupy(operation, queue);
+      return true;
+    }
+    operation.awaitSlot();
+    this.#admission.wait(operation, queue);
+    return false;
+  }
+
+  /**
+   * An operation on several shards waits for the busiest one that is full, because its parts or steps will
+   * not wait. Once it has had its turn, it waits again only for a much busier one.
+   */
+  #chooseQueue(operation: Operation, first: CachedShard): OperationQueue {
+    const { queues } = this.#load;
+    const usesReplica = isReplicaRead(operation);
+    const own = queues.find(first, usesReplica);
+    if (operation.moreKeys.length === 0 || operation.skipsQueues) return own;
+    const all = new Set([own]);
+    for (const key of operation.moreKeys) all.add(queues.find(this.#cache.find(key) ?? first, usesReplica));
+    const held = operation.hasSlot && operation.queue !== null && all.has(operation.queue) ? operation.queue : null;
+    let chosen = held ?? own;
+    let inFlightMin = held === null ? 0 : 2 * held.inFlight;
+    for (const queue of all) {
+      if (queue.inFlight < inFlightMin || (queue.waiting === 0 && this.#admission.hasCapacity(queue, operation)))
+        continue;
+      chosen = queue;
+      inFlightMin = queue.inFlight + 1;
+    }
+    return chosen;
+  }
+
+  /** Counts an operation as waiting for an earlier write or a lock, which holds up no other key. */
+  awaitKey(operation: Operation): void {
+    this.#admission.wait(operation, this.#load.queues.findForKeys(operation.locate(this.#cache)?.shardId ?? 0));
+  }
+
+  /** Takes a two-phase commit out of its window. A range deletion stays, because its requests begin later. */
+  suspend(write: SuspendableWrite): void {
+    if (write instanceof RangeWrite) return;
+    if (write.lane === 'queued') write.queue?.store.shedder?.recordServed();
+    this.#admission.occupy(write, this.#load.queues.suspended);
   }
 
   /** Fails the operation and returns true if it has too little time left. */
@@ -80,11 +150,10 @@ export class AdmissionControl {
     return error !== null;
   }
 
-  /** Admits a part of an already admitted operation, without waiting for a slot. */
-  add(part: Operation): void {
-    part.queuedMs = this.#runtime.nowMs();
-    if (!part.isBackground) this.admission.add(part);
-    this.#wheel.add(part, part.deadlineMs);
+  /** Begins to enforce the deadline of an operation. */
+  add(operation: Operation): void {
+    operation.queuedMs = this.#runtime.nowMs();
+    this.#wheel.add(operation, operation.deadlineMs);
   }
 
   /** Replaces a write by its parts in the queues of its keys. */
@@ -123,35 +192,35 @@ export class AdmissionControl {
 
   /** Frees a finished operation's slot. The caller must then call admitQueued(). */
   leave(operation: Operation): void {
-    if (!operation.isBackground) this.admission.leave(operation);
+    this.#admission.leave(operation);
   }
 
   /** Starts the queued operations that can run now. Those with too little time left fail instead. */
   admitQueued(): void {
     if (this.#isAdmitting) return;
     this.#isAdmitting = true;
-    const nowMs = this.#runtime.nowMs();
+    let nowMs: number | undefined;
     for (;;) {
-      const write = this.#nextUnblocked();
-      const next = write ?? this.admission.next();
+      const next = this.#keyQueues.next()?.write ?? this.#admission.next();
       if (next === null) break;
+      nowMs ??= this.#runtime.nowMs();
       if (next.done || this.wouldMissDeadline(next, nowMs)) continue;
-      // A write that has waited for its keys may have been sent with another one, or be a part of a batch.
-      const mayShed = write === null || (write.divide === null && !isUncertain(write));
-      if (mayShed && this.#load.hasWaitedTooLong(next, this.admission, nowMs)) this.#router.shed(next);
-      else if (write !== null) this.#router.start(write);
-      else this.#begin(next);
+      this.#endWait(next, must(next.queue, 'the queue of a waiting operation'), nowMs);
     }
     this.#isAdmitting = false;
   }
 
-  /** Returns a write that has a slot and no longer waits for another write, or null. */
-  #nextUnblocked(): Operation | null {
-    for (let entry = this.#keyQueues.next(); entry !== null; entry = this.#keyQueues.next()) {
-      if (!entry.write.deferred) return entry.write;
-      this.admission.resume(entry.write);
+  #endWait(operation: Operation, queue: OperationQueue, nowMs: number): void {
+    // A write that has waited for its keys may have been sent with another one, or be a part of a batch.
+    const mayShed = queue.keyShedder === null || (operation.divide === null && !isUncertain(operation));
+    const shedder = mayShed ? this.#load.findDropping(operation, queue, nowMs) : null;
+    if (shedder !== null) {
+      this.#router.shed(operation, shedder);
+      return;
     }
-    return this.admission.nextResumed();
+    if (queue.keyShedder === null) this.#admission.occupy(operation, queue);
+    else queue.keyShedder.recordServed(nowMs);
+    this.#router.start(operation);
   }
 
   /** Stops starting queued operations. */
@@ -159,20 +228,14 @@ export class AdmissionControl {
     this.#isAdmitting = true;
   }
 
-  #begin(operation: Operation): void {
-    if (!(operation instanceof WriteOperation && this.#queueWrite(operation))) this.#router.start(operation);
-    else if (!this.#keyQueues.waitsForRange(operation.queueEntry)) this.admission.park(operation);
-    // One unavailable shard holds up the writes to a whole range, which would soon occupy every slot.
-    else if (!this.admission.defer(operation)) this.#router.reject(operation, this.#queueFullError());
-  }
-
-  #queueFullError(): SkerryError {
-    return overloadedError(this.admission.isQueueFull ? 'waitingOpsMax' : 'waitingBytesMax');
-  }
-
   /** Returns true if the write must wait for an earlier one. */
   #queueWrite(operation: WriteOperation): boolean {
     if (operation.usesKeyQueues) return !this.#keyQueues.enter(operation.queueEntry);
     return operation instanceof RangeWrite && !this.#keyQueues.enterRange(operation.queueEntry, operation.contains);
   }
+}
+
+/** Whether its call may have other writes, so that refusing this one could leave the call half applied. */
+function mayHaveSiblings(operation: Operation): boolean {
+  return operation instanceof WriteOperation && (operation.divide !== null || !operation.usesKeyQueues);
 }

@@ -16,6 +16,7 @@ import {
 import { mayBeInRun } from '../../../net/wire/write_run_rules.js';
 import type { SkerryError } from '../../errors.js';
 import { writeFramingBytesMax } from '../../limits.js';
+import type { ShardQueue } from '../load/shard_queue.js';
 import { KeyQueueEntry } from './key_queues.js';
 import { OperationState } from './operation_state.js';
 import type { FailureKind } from './retry_table.js';
@@ -41,6 +42,8 @@ export interface LastFailure {
   readonly storeId: number;
   readonly message: string;
 }
+
+export type OperationQueue = ShardQueue<Operation>;
 
 export const noKeys: readonly Buffer[] = [];
 export const noStoreIds: readonly number[] = [];
@@ -90,6 +93,12 @@ export abstract class Operation extends OperationState implements WireOp, WheelE
   wheelPrevious: WheelEntry | null = null;
   dueTick = -1;
 
+  // Queue fields, which belong to ShardQueue.
+  queue: OperationQueue | null = null;
+  hasSlot = false;
+  queuePrevious: Operation | null = null;
+  queueNext: Operation | null = null;
+
   readonly key: Buffer;
   readonly deadlineMs: number;
   readonly bytes: number;
@@ -98,11 +107,8 @@ export abstract class Operation extends OperationState implements WireOp, WheelE
   lane: Lane = 'queued';
   /** When it was submitted. */
   queuedMs = 0;
-  /** True while it counts as in flight. */
-  admitted = false;
-  parked = false;
-  /** True while it waits for a range deletion, or for a slot after that. */
-  deferred = false;
+  /** True if it continues an operation that had a slot, and so need not wait for one. */
+  isPart = false;
   /** True if a store may hold it for long. It then takes no in-flight slot and is no latency sample. */
   isBackground = false;
   /** True if it fails instead of waiting for an unresponsive shard (unresponsive_shards.ts). */
@@ -137,6 +143,11 @@ export abstract class Operation extends OperationState implements WireOp, WheelE
 
   /** Encoded keys besides `key`. The operation is sent whole only if all keys are in one shard. */
   moreKeys: readonly Buffer[] = noKeys;
+
+  /** Whether it never waits in the queues of its client. */
+  get skipsQueues(): boolean {
+    return this.isPart || (this.lane !== 'queued' && this.lane !== 'continued');
+  }
 
   /** True once an attempt has ended with an unknown outcome. */
   get maybeApplied(): boolean {

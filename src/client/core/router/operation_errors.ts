@@ -2,22 +2,12 @@ import type { Error as ErrorReply } from '../../../gen/skerry/v1/error.js';
 import { flattenDetails, SkerryError, type SkerryErrorCode } from '../../errors.js';
 import { type LastFailure, type Operation, WriteOperation } from './operation.js';
 import type { OverloadRejection } from '../load/overload_budget.js';
+import { withoutStack } from '../load/overloaded_error.js';
 import { retryTable } from './retry_table.js';
 import { plural } from '../../../base/plural.js';
 import { keyspaceRateLimit } from '../../../model/wire_errors.js';
 
 /** Builds the errors that callers receive for failed operations. */
-
-/** Omits the stack trace, which would show only the router and costs 30 times as much as the rest. */
-function withoutStack(make: () => SkerryError): SkerryError {
-  const { stackTraceLimit } = Error;
-  Error.stackTraceLimit = 0;
-  try {
-    return make();
-  } finally {
-    Error.stackTraceLimit = stackTraceLimit;
-  }
-}
 
 /** Whether an attempt of a write was sent and its outcome is unknown. */
 export function isUncertain(operation: Operation): boolean {
@@ -160,16 +150,4 @@ export function blockedError(): SkerryError {
     'being retried; await or abort that write';
   const details = { limit: 'unsettledWrites' };
   return withoutStack(() => new SkerryError('CLIENT_OVERLOADED', message, { retryable: true, details }));
-}
-
-/**
- * The error for a call that is not started, because too many others are queued. Programs may compare the
- * limit, so that of load shedding keeps its released name `waitingMarginMs`.
- */
-export function overloadedError(limit: 'waitingBytesMax' | 'waitingOpsMax' | 'waitingMarginMs'): SkerryError {
-  const message =
-    limit === 'waitingMarginMs'
-      ? 'calls keep arriving faster than they are served, so this one was refused: make fewer at a time, or retry later'
-      : 'too many operations are queued in this client; await some of them';
-  return withoutStack(() => new SkerryError('CLIENT_OVERLOADED', message, { retryable: true, details: { limit } }));
 }

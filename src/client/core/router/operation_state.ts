@@ -14,6 +14,7 @@ import type { CachedShard } from './shard_cache.js';
  *     backoff    backing off before the next attempt
  *     suspended  instead of `sent`, for a write that does not fit into one shard (suspendable_write.ts)
  *
+ * A retry that has lost its slot is `waiting` again.
  * Every stage can lead to `done`, which is final. WriteOperation adds what is known about a write's outcome.
  */
 type Stage = 'waiting' | 'routing' | 'backoff' | 'sent' | 'suspended' | 'done';
@@ -72,6 +73,10 @@ export class OperationState {
   /** Whether to look up the route after the backoff, even if one is cached. */
   get needsRouteLookup(): boolean {
     return this.#needsRouteLookup;
+  }
+
+  awaitSlot(): void {
+    this.moveTo('waiting');
   }
 
   awaitRoute(): void {

@@ -8,8 +8,9 @@ import { backoffMs } from '../../../base/backoff.js';
 import { consistencyLinearizable } from './consistency.js';
 import { SkerryError, withKeyspaceName } from '../../errors.js';
 import { AdmissionControl } from './admission_control.js';
-import { redirectsMax, replicaStallMs, replicaTimeoutMsMin, retryDelays } from '../../limits.js';
+import { redirectsMax, replicaStallMs, replicaTimeoutMsMin, retryDelays, serviceIntervalMs } from '../../limits.js';
 import { LoadControl } from '../load/load_control.js';
+import type { LoadShedder } from '../load/load_shedder.js';
 import type { OverloadRejection } from '../load/overload_budget.js';
 import { RouteEviction } from './route_eviction.js';
 import { RouteLookups } from './route_lookups.js';
@@ -34,7 +35,7 @@ import { TimingWheel } from '../../../base/timing_wheel.js';
  * schedules retries and enforces the deadline. It is a state machine without I/O, promises or timers. Events
  * arrive as method calls, and it acts through a RouterPort, which client_core.ts or a simulator implements.
  *
- *     submit ─▶ admission ─▶ key queue ─▶ dispatch ─▶ port.send ─▶ response / failure ─▶ update routes
+ *     submit ─▶ key queue ─▶ admission ─▶ dispatch ─▶ port.send ─▶ response / failure ─▶ update routes
  *                                            │           ─▶ retry table ─▶ dispatch, back off or fail
  *                                            └ no route: port.lookUp ─▶ lookUpDone
  *
@@ -63,6 +64,7 @@ export class Router implements SuspendingRouter {
   /** Creates the error for new operations. It is null while the router is open. */
   #closedError: (() => SkerryError) | null = null;
   #retries = 0;
+  #nextSweepMs = 0;
   readonly #failures: Partial<Record<FailureKind, number>> = {};
 
   constructor(keyspace: Keyspace, runtime: Pick<Runtime, 'nowMs' | 'random'>, port: RouterPort, limits: RouterLimits) {
@@ -70,23 +72,23 @@ export class Router implements SuspendingRouter {
     this.#keyspace = keyspace;
     this.#port = port;
     this.#runtime = runtime;
-    this.#load = new LoadControl(limits.inFlightOps, {
-      nowMs: () => runtime.nowMs(),
-      nextTurn: (fn) => port.nextTurn(fn),
-    });
+    const clock = { nowMs: () => runtime.nowMs(), nextTurn: (fn: () => void) => port.nextTurn(fn) };
+    this.#load = new LoadControl(this.cache, limits, clock, (operation, shardId) =>
+      this.#writes.lacksSequence(operation, shardId),
+    );
     this.stores = new StoreChoice(port);
     this.#stranded = new StrandedOperations(this.cache, this.stores, port);
     this.#wheel = new TimingWheel(runtime.nowMs());
     const callbacks = {
-      start: (operation: Operation) => this.#start(operation),
+      start: (operation: Operation) => this.#dispatch(operation),
       fail: (operation: Operation, error: SkerryError) => this.#fail(operation, error),
       reject: (operation: Operation, error: SkerryError) => this.#rejectRetryable(operation, error),
-      shed: (operation: Operation) => {
-        this.refuse(operation.reject);
+      shed: (operation: Operation, shedder: LoadShedder) => {
+        shedder.refuse(operation.reject);
         this.#finish(operation);
       },
     };
-    this.#admissionControl = new AdmissionControl(callbacks, runtime, this.#load, this.#wheel, limits);
+    this.#admissionControl = new AdmissionControl(callbacks, runtime, this.#load, this.#wheel, this.cache);
     const admissionControl = this.#admissionControl;
     this.#writes = new SessionWrites(
       this.cache,
@@ -102,7 +104,7 @@ export class Router implements SuspendingRouter {
       admissionControl,
       writes: this.#writes,
       load: this.#load,
-      // Abandoned writes may use half of the in-flight slots. The rest is kept for shards that respond.
+      // Abandoned writes have no slots, so their memory needs a bound of its own.
       abandonedMax: Math.ceil(limits.inFlightOps / 2),
       finish: (write) => this.#finish(write),
       mayChain: (write, shard) =>
@@ -120,10 +122,10 @@ export class Router implements SuspendingRouter {
   }
 
   stats(): RouterStats {
-    const { inFlight, waiting, deferred } = this.#admissionControl.admission;
+    const { inFlight, waiting } = this.#load.admission;
     return {
       inFlight,
-      waiting: waiting + deferred,
+      waiting,
       retries: this.#retries,
       lookUps: this.#routeLookups.count,
       failures: { ...this.#failures },
@@ -137,6 +139,7 @@ export class Router implements SuspendingRouter {
   unresponsiveShards(): ReadonlyMap<number, number> {
     this.#unresponsive ??= new UnresponsiveShards({
       listOperations: () => this.#wheel.list(),
+      findShard: (shardId) => this.cache.byId(shardId),
       submit: (operation) => this.submit(operation),
       fail: (operation, error) => this.#fail(operation, error),
     });
@@ -145,7 +148,7 @@ export class Router implements SuspendingRouter {
 
   /** Whether a new call may submit its operations. If not, it must be refused. */
   admits(timeoutMs: number): boolean {
-    return this.#closedError !== null || this.#admissionControl.admits(timeoutMs);
+    return this.#closedError !== null || this.#load.admits(timeoutMs);
   }
 
   /** Fails a call with CLIENT_OVERLOADED on the next tick. */
@@ -153,22 +156,20 @@ export class Router implements SuspendingRouter {
     this.#load.shedder.refuse(reject);
   }
 
-  /** Submits an operation. It is settled exactly once, at its deadline at the latest. */
-  submit(operation: Operation): void {
-    if (operation.lane !== 'queued' && operation.lane !== 'continued' && this.#closedError === null) {
+  /**
+   * Submits an operation. It is settled exactly once, at its deadline at the latest. `isRefusable` means that
+   * it begins a call, which is refused if the operation's queue is overloaded.
+   */
+  submit(operation: Operation, isRefusable = false): void {
+    if (this.#closedError !== null) {
+      const error = this.#closedError();
+      operation.markDone();
+      operation.detach?.();
+      this.#port.nextTurn(() => operation.reject(error));
+    } else if (operation.skipsQueues) {
       this.#admissionControl.add(operation);
-      this.#start(operation);
-      return;
-    }
-    const rejection = this.#closedError?.() ?? this.#admissionControl.enter(operation);
-    if (rejection === null) return;
-    operation.markDone();
-    operation.detach?.();
-    this.#port.nextTurn(() => operation.reject(rejection));
-  }
-
-  #start(operation: Operation): void {
-    if (!this.#policyFor(operation).hold(operation)) this.#dispatch(operation);
+      this.#dispatch(operation);
+    } else this.#admissionControl.enter(operation, isRefusable);
   }
 
   #policyFor(operation: Operation): OperationPolicy {
@@ -185,7 +186,7 @@ export class Router implements SuspendingRouter {
   }
 
   sessionOpened(sessionId: number): void {
-    for (const operation of this.#writes.completeOpen(sessionId)) if (!operation.done) this.#start(operation);
+    for (const operation of this.#writes.completeOpen(sessionId)) if (!operation.done) this.#dispatch(operation);
   }
 
   /** Fails the writes that are waiting for a session that could not be opened. The next write tries again. */
@@ -196,6 +197,7 @@ export class Router implements SuspendingRouter {
   /** Sends the operation to the store that should serve it, or looks up its route first. */
   #dispatch(operation: Operation): void {
     const shard = operation.locate(this.cache);
+    if (!this.#admissionControl.acquire(operation, shard) || this.#policyFor(operation).hold(operation)) return;
     if (shard === null) {
       this.#lookUp(operation);
       return;
@@ -220,7 +222,6 @@ export class Router implements SuspendingRouter {
       this.#waitForStore(operation, rejection);
       return;
     }
-    this.#admissionControl.admission.unpark(operation);
     this.cache.recordUse(shard);
     if (operation.attempts > 0) this.#retries++;
     operation.beginAttempt(shard, storeId);
@@ -251,6 +252,7 @@ export class Router implements SuspendingRouter {
     const parts = operation.divide(indexes, [...groups.keys()]);
     this.#policyFor(operation).onDivided(operation, indexes, parts);
     for (const part of parts) {
+      part.isPart = true;
       this.#admissionControl.add(part);
       // If one signal aborts several batches, this one can start before its abort is processed. Its parts are
       // then already done.
@@ -327,7 +329,7 @@ export class Router implements SuspendingRouter {
       }
       if (kind === ResultKind.error) reply = withKeyspaceName(decodeErrorResult(body), this.#keyspace);
       else if (operation.accept(kind, body)) {
-        this.#load.recordServed(operation, this.#admissionControl.admission, this.#runtime.nowMs());
+        this.#load.recordServed(operation, this.#runtime.nowMs());
         this.#learnFromSuccess(operation);
         const verdict = this.#policyFor(operation).attemptSucceeded(operation);
         if (verdict === 'finish') this.#finish(operation);
@@ -392,7 +394,8 @@ export class Router implements SuspendingRouter {
           this.#fail(operation, finalError(operation, code, reply, message));
           return;
         }
-        if (reply?.detail?.$case !== 'serverIsBusy') this.#backOff(operation, 0, false);
+        if (kind === 'keyLocked' || kind === 'diskFull') this.#backOffWithoutSlot(operation);
+        else if (reply?.detail?.$case !== 'serverIsBusy') this.#backOff(operation, 0, false);
         else {
           this.#load.recordRejection(operation, reply.detail.value, this.#runtime.nowMs());
           this.#waitForStore(operation, reply.detail.value);
@@ -414,10 +417,12 @@ export class Router implements SuspendingRouter {
     const pauseMs = Math.max(atLeastMs, backoffMs(operation.backoffs, retryDelays, this.#runtime.random()));
     operation.backOff(needsRouteLookup);
     this.#wakeAt(operation, this.#runtime.nowMs() + pauseMs);
-    // An operation that a busy store asked to retry later stays in the window, because it is still load on
-    // that store. One that is waiting for a leader or a route leaves the window.
-    if (atLeastMs > 0) return;
-    this.#admissionControl.admission.park(operation);
+  }
+
+  /** For a rejection that does not apply to the shard's other operations, which must not wait for this one. */
+  #backOffWithoutSlot(operation: Operation): void {
+    this.#backOff(operation, 0, false);
+    if (!operation.isBackground) this.#admissionControl.awaitKey(operation);
     this.#admissionControl.admitQueued();
   }
 
@@ -442,9 +447,7 @@ export class Router implements SuspendingRouter {
   #lookUp(operation: Operation): void {
     operation.awaitRoute();
     this.#policyFor(operation).onRouteLost(operation);
-    this.#admissionControl.admission.park(operation);
     this.#routeLookups.enqueue(operation);
-    this.#admissionControl.admitQueued();
   }
 
   /**
@@ -464,6 +467,7 @@ export class Router implements SuspendingRouter {
       }
     }
     this.#routeLookups.startNext();
+    this.#admissionControl.admitQueued();
   }
 
   /**
@@ -508,6 +512,10 @@ export class Router implements SuspendingRouter {
     });
     for (const operation of this.#stranded.find(nowMs)) this.#retryAtNewLeader(operation);
     this.#unresponsive?.advance(nowMs);
+    if (nowMs >= this.#nextSweepMs) {
+      this.#nextSweepMs = nowMs + serviceIntervalMs;
+      this.#load.sweep(nowMs);
+    }
     if (this.isOnDemand) this.refreshRoutes(this.#stranded.findStalledShards(nowMs));
     this.#writes.unassign(this.#eviction.evict());
     // New routes may have released an abandoned write, which unblocks the next write to its key.

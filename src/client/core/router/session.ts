@@ -60,6 +60,8 @@ export interface WriteNode {
   readonly write: SequencedWrite;
   readonly sequence: number;
   readonly list: OutstandingList;
+  /** The list's `numbered` before this write, or a lower bound if it was numbered for another shard. */
+  readonly position: number;
   previous: WriteNode | null;
   next: WriteNode | null;
 }
@@ -71,9 +73,11 @@ class OutstandingList {
   abandoned = 0;
   /** True once the shard's range has changed and the writes in this list are being reassigned. */
   isDropped = false;
+  /** The total weight of the writes that have joined the list. */
+  numbered = 0;
 
-  insert(write: SequencedWrite, sequence: number): WriteNode {
-    const node: WriteNode = { write, sequence, list: this, previous: this.last, next: null };
+  insert(write: SequencedWrite, sequence: number, position: number): WriteNode {
+    const node: WriteNode = { write, sequence, list: this, position, previous: this.last, next: null };
     // New writes are appended. Only reassigned writes have to search the list.
     while (node.previous !== null && node.previous.sequence > sequence) {
       node.next = node.previous;
@@ -143,12 +147,15 @@ export class Session {
     return this.#ages?.isRecent(partOf[0] ?? sequence) ?? false;
   }
 
-  /** Assigns a numbered write to the shard that contains all its keys, replacing any earlier assignment. */
-  assignToShard(write: SequencedWrite, shardId: number): void {
+  /**
+   * Assigns a numbered write to the shard that contains all its keys, replacing any earlier assignment. It
+   * takes the space of `weight` plain writes in the shard's session table.
+   */
+  assignToShard(write: SequencedWrite, shardId: number, weight = 1): void {
     const { node, moreNodes } = write;
     write.node = null;
     write.moreNodes = null;
-    this.#insert(write, shardId);
+    this.#insert(write, shardId, node, weight);
     this.#leave(node, moreNodes);
   }
 
@@ -157,23 +164,27 @@ export class Session {
     const { node, moreNodes } = write;
     write.node = null;
     write.moreNodes = null;
-    for (const shardId of new Set(shardIds)) this.#insert(write, shardId ?? noShardId);
+    for (const shardId of new Set(shardIds)) this.#insert(write, shardId ?? noShardId, node, 1);
     this.#leave(node, moreNodes);
     if (write.isAbandoned) this.#passAll(write);
   }
 
-  #insert(write: SequencedWrite, shardId: number): void {
+  #insert(write: SequencedWrite, shardId: number, old: WriteNode | null, weight: number): void {
     assert(write.sequence > 0, 'a write is numbered before it is assigned to a shard');
     let list = this.#shards.get(shardId);
     if (list === undefined) {
       list = new OutstandingList();
       this.#shards.set(shardId, list);
     }
-    const node = list.insert(write, write.sequence);
+    const [oldest] = write.partOf;
+    // After a split or merge, the shard may have inherited any write that was numbered since this one.
+    const later = this.#nextSequence - 1 - (oldest ?? write.sequence);
+    const position = old?.list === list ? old.position : list.numbered - later;
+    if (old?.list !== list) list.numbered += weight;
+    const node = list.insert(write, write.sequence, position);
     if (write.node === null) write.node = node;
     else (write.moreNodes ??= []).push(node);
-    const [oldest] = write.partOf;
-    if (oldest !== undefined) (write.moreNodes ??= []).push(list.insert(write, oldest));
+    if (oldest !== undefined) (write.moreNodes ??= []).push(list.insert(write, oldest, position));
   }
 
   /** Removes a write that has a response or was replaced by its parts. The call is idempotent. */
@@ -232,6 +243,12 @@ export class Session {
       this.#abandoned--;
       this.#onFinished(write);
     }
+  }
+
+  /** Returns the weight of the writes that a shard must remember, which are those from its low watermark on. */
+  span(shardId: number): number {
+    const first = this.#shards.get(shardId)?.first ?? null;
+    return first === null ? 0 : first.list.numbered - first.position;
   }
 
   /** Returns the low watermark. Every earlier write to this shard has a response or was abandoned. */

@@ -1,5 +1,6 @@
 import { assert } from '../../../base/assert.js';
-import { WriteOperation } from './operation.js';
+import { sequenceSpanMax } from '../../limits.js';
+import { type Operation, WriteOperation } from './operation.js';
 import { type SequencedWrite, Session } from './session.js';
 import type { CachedShard, ShardCache } from './shard_cache.js';
 
@@ -58,6 +59,11 @@ export class SessionWrites {
     sessionEntry.sequence = 0;
   }
 
+  /** Like renumber(), but only if so many writes have followed that new ones may soon have to wait. */
+  renumberIfLagging(write: WriteOperation): void {
+    if (this.session.span(write.shardId) > sequenceSpanMax / 4) this.renumber(write);
+  }
+
   /**
    * Numbers a write and assigns it to its shard. If the shard has changed, its low watermark may be above the
    * old sequence number, so the write gets a new one unless it may already have been applied.
@@ -67,7 +73,25 @@ export class SessionWrites {
     if (entry.sequence > 0 && entry.shardId !== shardId && !write.maybeApplied) this.renumber(write);
     if (entry.sequence === 0) this.session.number(entry);
     entry.shardId = shardId;
-    this.session.assignToShard(entry, shardId);
+    this.session.assignToShard(entry, shardId, weigh(write));
+  }
+
+  /** Whether a write must wait, because its outcome could evict that of an unfinished one from the shard. */
+  lacksSequence(operation: Operation, shardId: number): boolean {
+    const isNew = operation instanceof WriteOperation && operation.sessionEntry.sequence === 0;
+    return isNew && shardId !== 0 && this.session.span(shardId) >= sequenceSpanMax;
+  }
+
+  /** Yields the first of these writes, for which the shard has sequences left. */
+  *limitRun(writes: Iterable<WriteOperation>, shardId: number): Generator<WriteOperation, void> {
+    let left = sequenceSpanMax - this.session.span(shardId);
+    for (const write of writes) {
+      if (write.sessionEntry.sequence === 0) {
+        left -= weigh(write);
+        if (left < 0) return;
+      }
+      yield write;
+    }
   }
 
   /** Reassigns the writes of shards whose ranges have changed. */
@@ -81,6 +105,13 @@ export class SessionWrites {
     const shardIds = [write.key, ...write.moreKeys].map((key) => this.#cache.find(key)?.shardId ?? null);
     this.session.assignToShards(write.sessionEntry, shardIds);
   }
+}
+
+/** A shard remembers at least this many results of mutations for each sequence. */
+const resultsPerSequence = 8;
+
+function weigh(write: WriteOperation): number {
+  return write.conditions.report === true ? Math.max(1, Math.ceil(write.mutations.length / resultsPerSequence)) : 1;
 }
 
 function owningWrite(entry: SequencedWrite): WriteOperation {

@@ -18,6 +18,7 @@ const unresponsiveReason = 'SHARD_UNRESPONSIVE';
 /** The parts of the router that the detection uses. */
 interface RouterAccess {
   listOperations(): readonly Operation[];
+  findShard(shardId: number): CachedShard | null;
   submit(operation: Operation): void;
   fail(operation: Operation, error: SkerryError): void;
 }
@@ -55,7 +56,9 @@ export class UnresponsiveShards {
       if (nowMs - sinceMs >= shardSilenceMs) this.sinceMs.set(shardId, sinceMs);
     }
     for (const operation of this.#router.listOperations()) {
-      const { shard, state } = operation;
+      const { state, queue } = operation;
+      // An operation may wait for a slot of the shard before its first attempt.
+      const shard = operation.shard ?? (queue?.keyShedder === null ? this.#router.findShard(queue.shardId) : null);
       if (shard === null || state === 'done' || state === 'suspended' || operation.isBackground) continue;
       if (this.sinceMs.has(shard.shardId) && mayFailEarly(operation)) {
         this.#router.fail(operation, unresponsiveShardError(shard.shardId));

@@ -72,7 +72,7 @@ export class WritePolicy implements OperationPolicy<WriteOperation> {
       // The owner's own operations take sequence numbers and count towards the window instead of the write.
       this.#writes.renumber(write);
       write.suspend();
-      this.#admissionControl.admission.park(write);
+      this.#admissionControl.suspend(write);
       write.onSuspended(groups, this.#context.router);
       return 'suspended';
     }
@@ -109,7 +109,8 @@ export class WritePolicy implements OperationPolicy<WriteOperation> {
   #beginRun(first: WriteOperation, nowMs: number): WriteRun | null {
     const { shard } = first;
     const mayChain = (write: WriteOperation): boolean => shard !== null && this.#context.mayChain(write, shard);
-    return WriteRun.begin(first, this.#admissionControl.successors(first), mayChain, this.#writes, nowMs);
+    const queued = this.#writes.limitRun(this.#admissionControl.successors(first), first.shardId);
+    return WriteRun.begin(first, queued, mayChain, this.#writes, nowMs);
   }
 
   unpackRun(write: WriteOperation, body: Buffer): WireResult | null {
@@ -151,6 +152,11 @@ export class WritePolicy implements OperationPolicy<WriteOperation> {
     // No attempt can have been applied, but the shard has evicted the sequence number because too many later
     // writes were applied meanwhile. The retry needs a new one.
     if (isExpiredUnapplied) this.#writes.renumber(write);
+    // These rejections can recur for long while other writes succeed, which its sequence would soon hold up.
+    const mayRecur = kind === 'keyLocked' || kind === 'serverIsBusy' || kind === 'diskFull';
+    // A coordinator takes a step without a sequence for one that has ended.
+    const isStep = write.lane === 'noWait' || write.lane === 'commit';
+    if (mayRecur && !write.maybeApplied && !isStep) this.#writes.renumberIfLagging(write);
     return isExpiredUnapplied ? 'resend' : 'useRetryTable';
   }
 
@@ -167,14 +173,12 @@ export class WritePolicy implements OperationPolicy<WriteOperation> {
     }
   }
 
-  /**
-   * An abandoned write keeps its in-flight slot and its queue positions until it can no longer be applied.
-   */
+  /** An abandoned write keeps its positions in the key queues until it can no longer be applied. */
   release(write: WriteOperation, isAbandoned: boolean): void {
     write.takeRun(true)?.end(true);
     this.#writes.forget(write);
     if (isAbandoned) {
-      this.#admissionControl.admission.park(write);
+      this.#admissionControl.leave(write);
       write.owner?.partAbandoned();
       this.#writes.session.abandon(write.sessionEntry);
     } else {
