@@ -110,7 +110,7 @@ export class DelayWindow {
     if (nowMs - this.#decidedMs >= this.#limits.intervalMs) this.#decide(nowMs);
   }
 
-  /** Like observe(), for an operation that got no response. It says nothing about the latency without load. */
+  /** Like observe(), for an operation without a response. It does not show the latency without load. */
   observeTimeout(beganMs: number, nowMs: number): void {
     this.#hasTimeout = true;
     this.observe(beganMs, nowMs);

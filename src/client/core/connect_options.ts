@@ -23,7 +23,7 @@ export interface ConnectOptions extends ClusterOptions {
   readonly locality?: Locality | undefined;
   /** The timeout of connect() in milliseconds. Default: 10 s. */
   readonly connectTimeoutMs?: number | undefined;
-  /** The maximum number of operations in flight, of which one store gets up to four fifths. Default: 4,096. */
+  /** The maximum number of operations in flight. One store gets up to four fifths. Default: 4,096. */
   readonly inFlightOps?: number | undefined;
   /** The maximum key and value bytes in flight, which the last operation may exceed. Default: 64 MiB. */
   readonly inFlightBytes?: number | undefined;

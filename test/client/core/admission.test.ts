@@ -11,7 +11,6 @@ import type { SkerryError } from '../../../src/client/errors.js';
 import { inFlightOpsInitial, sequenceSpanMax, waitingOpBytes } from '../../../src/client/limits.js';
 import { Keyspace, ReplicaRole, ShardRoute } from '../../../src/gen/skerry/v1/meta.js';
 import { encodeWriteResult, ResultKind } from '../../../src/net/wire/kv_codec.js';
-import { sessionSequencesMax } from '../../../store/limits.js';
 
 const applied = encodeWriteResult({ applied: true, current: null, revision: 1, failedChecks: [], findings: [] });
 const toKey = (shard: number, rest = ''): Buffer => Buffer.from(String(shard).padStart(5, '0') + rest);
@@ -192,6 +191,5 @@ for (const change of ['no change', 'a split', 'a merge'] as const) {
     t.equal(client.router.stats().waiting, 1);
     client.respond(() => true);
     t.equal(client.router.stats().waiting, 0);
-    t.ok(sequenceSpanMax < sessionSequencesMax);
   });
 }

@@ -96,7 +96,7 @@ export async function checkIsolation(t: Test, seed: number, flood: Load): Promis
 }
 
 /**
- * No needless refusal: a load that succeeds without shedding also succeeds with it, even while the same client
+ * No needless refusal: a load that succeeds without shedding also succeeds with it, even while its client
  * overloads two keys. servable_loads.test.ts has the loads that need almost their whole timeout.
  */
 export async function checkNoNeedlessRefusal(t: Test, seed: number): Promise<void> {

@@ -27,7 +27,7 @@ const saturatedShardsShare = 0.75;
  *
  * A call is shed only for a backlog that it would wait behind: that of its shard's keys, or of its store.
  * When the process or the whole cluster is saturated, the backlogs of all stores count as one. Calls are then
- * refused before their keys are encoded, which is much cheaper. Stalled shards and hot keys never count for it.
+ * refused before their keys are encoded, which is much cheaper. Stalled shards and hot keys never count.
  */
 export class LoadControl {
   readonly queues: ShardQueues;
@@ -191,7 +191,7 @@ export class LoadControl {
   }
 }
 
-/** Shards take turns, so a queue of less than half the average length does not wait for its store's backlog. */
+/** Shards take turns, so a queue below half the average length does not wait for its store's backlog. */
 function isShort({ waiting, store }: OperationQueue): boolean {
   return 2 * waiting * store.backloggedShards < store.waiting;
 }

@@ -8,7 +8,7 @@ import type { LoadShedder } from './load_shedder.js';
  */
 export class StoreWindow {
   readonly window: DelayWindow;
-  /** It is null if the operations wait for something other than a busy store. */
+  /** It is null if the operations wait for a route or a key. */
   readonly shedder: LoadShedder | null;
   #waiting = 0;
   #activeShards = 0;

@@ -61,7 +61,7 @@ export class AdmissionControl {
     this.#admission = load.admission;
   }
 
-  /** Starts, queues or rejects a new operation. `isRefusable` means that it begins a call that may be shed. */
+  /** Starts, queues or rejects a new operation. `isRefusable` marks the start of a call that may be shed. */
   enter(operation: Operation, isRefusable: boolean): void {
     this.add(operation);
     if (operation instanceof WriteOperation && this.#queueWrite(operation)) this.awaitKey(operation);

@@ -306,7 +306,7 @@ export class WriteOperation extends Operation {
     this.#run = run;
   }
 
-  /** Detaches the run of the attempt that has just ended. `isUncertain` means that it may have been applied. */
+  /** Detaches the run of the attempt that has ended. `isUncertain` means that it may have been applied. */
   takeRun(isUncertain: boolean): AttemptRun | null {
     const run = this.#run;
     this.#run = null;

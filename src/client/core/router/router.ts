@@ -419,7 +419,7 @@ export class Router implements SuspendingRouter {
     this.#wakeAt(operation, this.#runtime.nowMs() + pauseMs);
   }
 
-  /** For a rejection that does not apply to the shard's other operations, which must not wait for this one. */
+  /** For a rejection that does not affect the shard's other operations, which must not wait for this one. */
   #backOffWithoutSlot(operation: Operation): void {
     this.#backOff(operation, 0, false);
     if (!operation.isBackground) this.#admissionControl.awaitKey(operation);

@@ -245,7 +245,7 @@ export class Session {
     }
   }
 
-  /** Returns the weight of the writes that a shard must remember, which are those from its low watermark on. */
+  /** Returns the weight of the writes that a shard must remember: those from its low watermark on. */
   span(shardId: number): number {
     const first = this.#shards.get(shardId)?.first ?? null;
     return first === null ? 0 : first.list.numbered - first.position;
