@@ -320,6 +320,26 @@ const operations: Readonly<Record<string, readonly [kind: OpKind, body: Buffer, 
       step({ $case: 'commit', value: { id, primaryKey: bb, earliest: 0, latest: 0, keys: [a] } }, [setB]),
       'UD+DDD+',
     ],
+    'group commit with the ticket of another user': [
+      OpKind.write,
+      step(
+        {
+          $case: 'commit',
+          value: {
+            id,
+            primaryKey: bb,
+            earliest: 0,
+            latest: 0,
+            keys: [],
+            group: {
+              members: [{ sessionId: 1_022, sequence: 1, ackedBelow: 0, isRecent: true, operands: Buffer.of() }],
+            },
+          },
+        },
+        [setB],
+      ),
+      'UDDDDDD',
+    ],
     'question about a transaction of the writer': [OpKind.write, ask(writersSession), 'UD+DDDD'],
     'question about one of nobody in particular': [OpKind.write, ask(1_024), 'UDDDDDD'],
     'end of a transaction of the writer': [OpKind.write, settle(writersSession), 'UD+DDDD'],

@@ -65,6 +65,10 @@ export function checkLoad<Counts extends WriteCounts>(
       return checkTotal(name, () => sumTallies(keys), run);
     case 'increment':
       return checkTotal(name, () => readNumber('incremented'), run);
+    case 'shared read':
+      return checkWrites({ ...users, order: 'random', read: (key) => read('saved', key) }, run);
+    case 'shared total':
+      return checkTotal(name, () => readNumber('total'), run);
     case 'transfer':
       return checkTransfers(name, () => readNumbers('account', keys), run);
     default:

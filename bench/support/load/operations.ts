@@ -66,7 +66,11 @@ export class Operations {
       case 'increment':
         return () => kv.increment(['incremented']);
       case 'shared read':
-        return (key) => kv.transaction(async (tx) => void tx.set(['row', key], [(await tx.get(['settings'])).value]));
+        return (key) =>
+          kv.transaction(async (tx) => {
+            await tx.get(['settings']);
+            tx.set(['saved', key], record);
+          });
       case 'shared total':
         return (key) => kv.atomic().set(['row', key], record).sum(['total'], 1).commit();
       case 'transfer':

@@ -2,7 +2,7 @@ import t from 'tap';
 import type { TypedError } from '../../../src/model/wire_errors.js';
 import { TransactionStep } from '../../../src/gen/skerry/v1/kv.js';
 import type { Mutation, WriteCommand } from '../../../src/net/wire/kv_codec.js';
-import { keyBytesMax, fullEntryReadsMax } from '../../../src/base/limits.js';
+import { commandOpsMax, keyBytesMax, fullEntryReadsMax } from '../../../src/base/limits.js';
 import { checkWrite } from '../../../store/kv/kv_checks.js';
 import { deletedRangesMax } from '../../../store/limits.js';
 import { ShardKeys } from '../../../store/shard/shard_keys.js';
@@ -38,6 +38,25 @@ t.test('a commit may list only valid keys, because others could never be resolve
   t.equal(outcome('b'.repeat(keyBytesMax)), null);
   assertMatch(t, outcome('b'.repeat(keyBytesMax + 1)), { detail: { value: { reason: 'KEY_TOO_LARGE' } } });
   assertMatch(t, outcome(''), { detail: { value: { reason: 'KEY_EMPTY' } } });
+});
+
+t.test('a group commit has a limited number of members', async (t) => {
+  const outcome = (length: number): TypedError | null => {
+    const member = { sessionId: 1, ackedBelow: 0, isRecent: true, operands: Buffer.of() };
+    const group = { members: Array.from({ length }, (_, at) => ({ ...member, sequence: at + 1 })) };
+    const value = {
+      id: { sessionId: 1, number: 1 },
+      primaryKey: Buffer.from('a'),
+      earliest: 0,
+      latest: 0,
+      keys: [],
+      group,
+    };
+    const transaction = Buffer.from(TransactionStep.encode({ step: { $case: 'commit', value } }).finish());
+    return validate([set('a', '1')], { transaction });
+  };
+  t.equal(outcome(commandOpsMax), null);
+  assertMatch(t, outcome(commandOpsMax + 1), { detail: { value: { reason: 'BATCH_TOO_LARGE' } } });
 });
 
 t.test('a write may touch a limited number of entries, each only once', async (t) => {
