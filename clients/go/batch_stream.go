@@ -19,6 +19,8 @@ const batchMethod = "/skerry.v1.Kv/Batch"
 // batchStream carries the operations for one store. Those that arrive while it is sending share the next
 // message. It lasts as long as its connection, or until it is idle once that is retired.
 //
+// The lanes bound what each shard has here, so this queue sheds only if many shards overload the store together.
+//
 // From submit until it completes an attempt, the stream owns the operation.
 type batchStream struct {
 	conn               *connection
@@ -38,6 +40,8 @@ type batchStream struct {
 	shedder  loadShedder
 	lastID   uint64
 	isClosed bool
+	// stalled counts the operations in sent that have isStalled.
+	stalled int
 }
 
 // shedFailure ends an operation that an overloaded stream has refused.
@@ -100,7 +104,7 @@ func (s *batchStream) enqueue(op *operation) bool {
 	}
 	if s.queue.Len() >= waitingCallsMin && !op.isContinued {
 		op.queuedAt = time.Now()
-		s.shedder.observeProcess(op.pendingCalls)
+		s.shedder.observeProcess(op.lane.budget.countFlood(nil))
 		if timeout := op.deadline.Sub(op.queuedAt); !s.shedder.admits(timeout, s.queue.Len(), len(s.sent), op.queuedAt) {
 			s.shedder.recordDropped(op.queuedAt)
 			// Calls with the same timeout have slightly different times left.
@@ -133,7 +137,8 @@ func (s *batchStream) wakeSender() {
 
 // withdraw ends an attempt without a response, unless it has already ended. The caller holds the mutex.
 func (s *batchStream) withdraw(op *operation, reason string) {
-	if op.queued != nil || op.id != 0 {
+	// An operation that found no queue has waited for its shard, which says nothing about the store.
+	if (op.queued != nil || op.id != 0) && !op.queuedAt.IsZero() {
 		s.shedder.recordDropped(time.Now())
 	}
 	if op.queued != nil {
@@ -152,6 +157,10 @@ func (s *batchStream) complete(op *operation, f *failure) {
 			s.wakeSender()
 		}
 		delete(s.sent, op.id)
+		if op.isStalled {
+			op.isStalled = false
+			s.stalled--
+		}
 	}
 	if s.refusedTimeout.Load() != 0 {
 		s.refusedTimeout.Store(0)
@@ -186,7 +195,7 @@ func (s *batchStream) nextMessage(sizeHint int) []byte {
 	defer s.mutex.Unlock()
 	now := time.Now()
 	s.dropStale(now)
-	count := min(s.queue.Len(), s.shedder.limitRunning(streamOpsMin, streamOpsMax)-len(s.sent), batchOpsMax)
+	count := min(s.queue.Len(), s.shedder.limitRunning(streamOpsMin, streamOpsMax)+s.stalled-len(s.sent), batchOpsMax)
 	if count <= 0 {
 		return nil
 	}
@@ -220,16 +229,17 @@ func (s *batchStream) receive() {
 func (s *batchStream) deliver(response []byte) error {
 	s.mutex.Lock()
 	defer s.mutex.Unlock()
-	served := 0
+	served, now := 0, time.Now()
 	err := forEachResult(response, func(id uint64, result field) {
 		if op := s.sent[id]; op != nil {
+			op.respondedAt = now
 			f := decodeResult(op, result)
 			if s.complete(op, f); f == nil {
 				served++
 			}
 		}
 	})
-	s.shedder.recordServed(served, time.Now())
+	s.shedder.recordServed(served, now)
 	return err
 }
 
@@ -242,6 +252,11 @@ func (s *batchStream) supervise() {
 		case <-ticker.C:
 			now := time.Now()
 			s.forEach(false, func(op *operation) {
+				if op.id != 0 && !op.isStalled && s.stalled < streamOpsMax && now.Sub(op.sentAt) >= stalledAfter {
+					op.isStalled = true
+					s.stalled++
+					s.wakeSender()
+				}
 				if now.After(op.deadline) {
 					s.withdraw(op, "no response yet")
 				} else if op.id == 0 || now.Sub(op.sentAt) < strandedAfter {

@@ -141,17 +141,34 @@ func (g *callGate) checkProgress() {
 	g.admitWaiters(now)
 }
 
+type gatedAttempt = func(target *store, conn *connection, leave func(isServed bool)) error
+
+// failOverQueued is like failOverGated, but first waits in the call's lane.
+func (c *Client) failOverQueued(ctx context.Context, dependencies []string, hotKey []byte, attempt gatedAttempt) (*Error, bool) {
+	pass, e := c.gatewayLanes.enter(ctx, dependencies, hotKey)
+	if e != nil {
+		return e, false
+	}
+	defer pass.leave(false)
+	return c.failOverGated(ctx, pass, attempt)
+}
+
 // failOverGated is like failOver, but each attempt first passes a gate of its store. An attempt may call leave
 // early, when the store has done its part. A call that two stores shed fails, because retries add to an overload.
-func (c *Client) failOverGated(ctx context.Context, isContended bool, attempt func(target *store, conn *connection, leave func(isServed bool)) error) (*Error, bool) {
+func (c *Client) failOverGated(ctx context.Context, pass gatewayPass, attempt gatedAttempt) (*Error, bool) {
 	refusals := 0
 	e, mayBeApplied := c.failOver(ctx, 0, func(target *store, conn *connection) error {
 		gate := target.gate
-		if isContended {
+		if pass.isContended {
 			gate = target.contendedGate
 		}
-		leave, e := gate.enter(ctx, conn)
+		leaveGate, e := gate.enter(ctx, conn)
 		if e == nil {
+			leave := func(isServed bool) {
+				if leaveGate(isServed); isServed {
+					pass.leave(true)
+				}
+			}
 			defer leave(false)
 			err := attempt(target, conn, leave)
 			if err == nil {

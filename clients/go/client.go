@@ -44,7 +44,7 @@ type Config struct {
 	// seconds. It does not limit a watch, the change feed, a consumer or the wait for a lock.
 	Timeout time.Duration
 	// MaxPendingCalls limits the concurrent gets and writes that go directly to a leader. Further ones fail with
-	// [ErrClientOverloaded]. The default is 250,000.
+	// [ErrClientOverloaded], or displace a call of a shard with a longer queue. The default is 250,000.
 	MaxPendingCalls int
 	// MaxCachedRoutes bounds the route cache. Above it, the least recently used routes are evicted. The default is
 	// 131,072.
@@ -74,10 +74,11 @@ type Client struct {
 	sessionID atomic.Uint64
 	// sessionRequest is full while a goroutine requests the session's id.
 	sessionRequest chan struct{}
-	pendingCalls   atomic.Int64
+	budget         callBudget
+	gatewayLanes   gatewayLanes
 	updates        keyCounts
 	contended      contendedKeys
-	tickets        ticketSession
+	tickets        ticketIssuer
 	// locks has a *Lock as a key for each lock that is held.
 	locks sync.Map
 	// leases has a *Lease as a key for each lease that is open.
@@ -97,6 +98,9 @@ func Connect(ctx context.Context, config Config) (*Client, error) {
 	options := []grpc.DialOption{grpc.WithTransportCredentials(transport), grpc.WithPerRPCCredentials(metadata)}
 	dialer := &dialer{append(options, config.DialOptions...), config.Dialer, config.Logger}
 	c := &Client{config: config, sessionRequest: make(chan struct{}, 1), updates: keyCounts{counts: map[string]int{}}}
+	c.budget = callBudget{callsMax: config.MaxPendingCalls}
+	c.gatewayLanes = gatewayLanes{running: map[string]int{}, lanes: map[string]*gatewayLane{}}
+	c.gatewayLanes.budget = callBudget{callsMax: max(config.MaxPendingCalls, pendingCallsDefault)}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	c.placement = newPlacement(c.ctx, config.Placement, dialer, metadata)
 	c.stores = storeSet{ctx: c.ctx, dialer: dialer, byID: map[uint64]*store{}}

@@ -127,15 +127,23 @@ func (c *Client) commitAtLeader(ctx context.Context, w *commit) (*gatewaypb.Writ
 }
 
 func (c *Client) commitWithTicket(ctx context.Context, w *commit) (*gatewaypb.WriteResponse, error) {
-	issued, finish := c.issueTicket(ctx, w.chooseTicketKey())
-	defer finish()
-	if issued == nil {
+	ctx, cancel := c.withTimeout(ctx)
+	defer cancel()
+	if c.awaitTicketSession(ctx) == nil {
 		return nil, nil
 	}
 	request := &gatewaypb.WriteRequest{Keyspace: c.config.Keyspace, Checks: w.checks, Mutations: w.mutations}
+	pass, e := c.gatewayLanes.enter(ctx, c.listDependencies(request), nil)
+	if e != nil {
+		return nil, e
+	}
+	defer pass.leave(false)
+	// A ticket that was issued before the wait could be older than the shard remembers.
+	issued, finish := c.issueTicket(ctx, w.chooseTicketKey())
+	defer finish()
 	request.ReservedKeys, request.Ticket, request.IsTransaction = true, issued, &w.isTransaction
 	response := new(gatewaypb.WriteResponse)
-	switch e, mayBeApplied := c.callGateway(ctx, "Write", request, response); {
+	switch e, mayBeApplied := c.failOverGated(ctx, pass, unaryAttempt(ctx, "Write", request, response)); {
 	case mayBeApplied:
 		return nil, afterUncertainAttempt(e)
 	case e != nil && e.Details["reason"] != ticketExpired:

@@ -37,8 +37,8 @@ func startClusterWithTickets(t *testing.T) (*fakeCluster, *Client) {
 		return method == "GetClusterInfo" && stream.SendMsg(info) == nil
 	}))
 	db := cluster.connect(Config{})
-	db.requestTicketSession()
-	eventually(t, func() bool { return db.tickets.id.Load() != 0 })
+	db.requestTicketSession(nil)
+	eventually(t, func() bool { return db.tickets.current.Load() != nil })
 	return cluster, db
 }
 

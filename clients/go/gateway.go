@@ -143,17 +143,21 @@ func attemptAt(ctx context.Context, target *store, attempt func(*store, *connect
 func (c *Client) callGateway(ctx context.Context, method string, request, response any) (_ *Error, mayBeApplied bool) {
 	ctx, cancel := c.withTimeout(ctx)
 	defer cancel()
+	attempt := unaryAttempt(ctx, method, request, response)
+	if method == "RenewLease" || method == "ReleaseLease" {
+		return c.failOver(ctx, 0, func(target *store, conn *connection) error { return attempt(target, conn, nil) })
+	}
+	return c.failOverQueued(ctx, c.listDependencies(request), nil, attempt)
+}
+
+func unaryAttempt(ctx context.Context, method string, request, response any) gatedAttempt {
 	deadline, _ := ctx.Deadline()
-	attempt := func(_ *store, conn *connection) error {
+	return func(_ *store, conn *connection, _ func(bool)) error {
 		// A store that is cut off from the others must not use up all the time.
 		ctx, cancel := context.WithTimeout(ctx, min(max(gatewayAttemptMin, time.Until(deadline)/2), gatewayAttemptMax))
 		defer cancel()
 		return conn.Invoke(ctx, gatewayService+method, request, response)
 	}
-	if method == "RenewLease" || method == "ReleaseLease" {
-		return c.failOver(ctx, 0, attempt)
-	}
-	return c.failOverGated(ctx, false, func(target *store, conn *connection, _ func(bool)) error { return attempt(target, conn) })
 }
 
 // followGateway passes the responses of a stream to receive, until that returns false. begin is called for each

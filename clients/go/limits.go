@@ -12,6 +12,9 @@ const (
 	// longStreamsMax bounds the long streams of a connection. A store allows 10,000 streams on it, and
 	// the others are left for short calls and for locks that move.
 	longStreamsMax = 9900
+	// A shard remembers sessionSequencesMax writes of a session, and sequenceResultsMax mutation results for each.
+	sessionSequencesMax = 4096
+	sequenceResultsMax  = 32
 	// attemptTimeoutMax is the longest time for which a store works on one attempt.
 	attemptTimeoutMax = time.Minute
 	// recentRetryMax is the age up to which a retry may claim that its record in the shard has not expired.
@@ -43,6 +46,18 @@ const (
 	timeoutDefault = 10 * time.Second
 	// pendingCallsDefault bounds the concurrent single-key calls. Each of them occupies a goroutine.
 	pendingCallsDefault = 250_000
+	// The window of a shard's lane begins at laneCallsFirst, and follows the latency within the other two.
+	laneCallsMin   = 64
+	laneCallsFirst = 512
+	laneCallsMax   = 4096
+	// A lane accepts a higher latency as normal after about fastestDriftDivisor slow calls at its smallest window.
+	fastestDriftDivisor = 256
+	// A shard with busyCallsMin running calls of the Gateway service is busy. Of a long list of keys, the first
+	// dependencyKeysMax decide the shards of a call.
+	busyCallsMin      = 16
+	dependencyKeysMax = 64
+	// After stalledAfter, an attempt is waiting for its shard, and no longer counts towards the limit of its stream.
+	stalledAfter = 500 * time.Millisecond
 	// streamOpsMax bounds the operations that await a response from one store. The others wait in the client.
 	streamOpsMax = 4096
 	// While its queue grows, a stream sends only what the store serves within runningMax, but at least streamOpsMin.
@@ -83,7 +98,7 @@ const (
 	gateCallsMin      = 64
 	gateCallsMax      = 4096
 	gateLatencyTarget = 500 * time.Millisecond
-	// contendedCallsMin replaces gateCallsMin for the updates of hot keys, which run one after another.
+	// contendedCallsMin replaces laneCallsMin for the updates of a hot key, which run one after another.
 	contendedCallsMin = 8
 
 	// The retry backoff grows from about one round trip to a small fraction of an election.

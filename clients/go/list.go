@@ -120,7 +120,7 @@ func (c *Client) DeleteRange(ctx context.Context, r Range) error {
 	defer cancel()
 	request := &gatewaypb.DeleteRangeRequest{Keyspace: c.config.Keyspace, Range: keyRange}
 	var uncertain *Error
-	e, _ := c.failOverGated(ctx, false, func(_ *store, conn *connection, _ func(bool)) error {
+	e, _ := c.failOverQueued(ctx, c.listDependencies(request), nil, func(_ *store, conn *connection, _ func(bool)) error {
 		ctx, cancel := context.WithTimeout(ctx, gatewayAttemptMax)
 		defer cancel()
 		err := conn.Invoke(ctx, gatewayService+"DeleteRange", request, new(gatewaypb.DeleteRangeResponse))

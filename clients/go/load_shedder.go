@@ -42,7 +42,12 @@ func (s *loadShedder) admits(timeout time.Duration, waiting, running int, now ti
 	}
 	s.lastArrival, s.unserved = now, waiting+running+s.dropped
 	s.high = max(s.high, s.unserved)
-	return !s.isOverloaded(timeout, waiting) || float64(waiting) <= s.servedPerSecond*allowedWait(timeout).Seconds()
+	return !s.isOverloaded(timeout, waiting) || waiting <= s.countAllowed(timeout)
+}
+
+// countAllowed returns the length up to which a call may join an overloaded queue.
+func (s *loadShedder) countAllowed(timeout time.Duration) int {
+	return int(s.servedPerSecond * allowedWait(timeout).Seconds())
 }
 
 // hasWaitedTooLong says whether a call must be dropped. timeout is the time that it had when it joined the queue.

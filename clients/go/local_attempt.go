@@ -175,7 +175,7 @@ func (l *localAttempt) commit(writes *gatewaypb.TransactionRequest) (*gatewaypb.
 // handOver opens a stream, and repeats the reads and writes of the local attempt on it.
 func (tx *ReadTx) handOver() error {
 	l := tx.local
-	if e, _ := l.client.failOverGated(l.ctx, false, func(target *store, conn *connection, _ func(bool)) (err error) {
+	if e, _ := l.client.failOverQueued(l.ctx, nil, nil, func(target *store, conn *connection, _ func(bool)) (err error) {
 		tx.stream, _, err = tx.transaction.open(l.ctx, target, conn)
 		return err
 	}); e != nil {

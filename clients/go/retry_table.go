@@ -22,6 +22,7 @@ const (
 	unreachable    failureKind = "unreachable"
 	undetermined   failureKind = "undetermined"
 	sessionExpired failureKind = "sessionExpired"
+	keyLocked      failureKind = "keyLocked"
 	quotaExceeded  failureKind = "quotaExceeded"
 	// unknownFailure is a response that this client cannot interpret.
 	unknownFailure failureKind = "unknown"
@@ -55,7 +56,7 @@ var retryTable = map[failureKind]retryRule{
 	"keyNotInShard":        {refresh, true, "STALE_ROUTE"},
 	"storeNotMatch":        {refresh, true, "STALE_ROUTE"},
 	"serverIsBusy":         {backOff, true, ErrServerBusy},
-	"keyLocked":            {backOff, true, "KEY_LOCKED"},
+	keyLocked:              {backOff, true, "KEY_LOCKED"},
 	"diskFull":             {backOff, true, "DISK_FULL"},
 	"deadlineExceeded":     {backOff, true, ErrDeadlineExceeded},
 	undetermined:           {redirect, false, ErrUndetermined},

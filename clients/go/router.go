@@ -1,7 +1,6 @@
 package skerry
 
 import (
-	"bytes"
 	"container/list"
 	"context"
 	"fmt"
@@ -27,8 +26,9 @@ type operation struct {
 	keyspace   *keyspace
 	// isContinued marks a later request of a transaction. It is not shed, because that would waste the earlier ones.
 	isContinued bool
-	// pendingCalls is the number of calls in the client when this one began.
-	pendingCalls int64
+	// lane is where the operation has had a slot since enteredAt, or nil.
+	lane      *lane
+	enteredAt time.Time
 
 	sessionID uint64
 	ticket    ticket
@@ -38,13 +38,15 @@ type operation struct {
 	// The route and the store of the current attempt.
 	route   *route
 	storeID uint64
-	// The batch stream's mutex guards the following four fields.
-	queued *list.Element
-	id     uint64
-	sentAt time.Time
+	// The batch stream's mutex guards the following six fields.
+	queued    *list.Element
+	id        uint64
+	sentAt    time.Time
+	isStalled bool
 	// queuedAt is set if the operation has joined a long queue.
-	queuedAt time.Time
-	outcome  chan *failure
+	queuedAt    time.Time
+	respondedAt time.Time
+	outcome     chan *failure
 
 	// The result of a get and of a write.
 	entry   Entry
@@ -72,11 +74,23 @@ func (op *operation) fitsRoute() bool {
 	buffer := make([]byte, hashBytes, 64)
 	for _, key := range op.atomicKeys[1:] {
 		buffer = append(buffer[:hashBytes], key...)
-		if sortKey := op.keyspace.sortKey(buffer); !op.route.endsAfter(sortKey) || bytes.Compare(sortKey, op.route.start) < 0 {
+		if !op.route.contains(op.keyspace.sortKey(buffer)) {
 			return false
 		}
 	}
 	return true
+}
+
+func (op *operation) leaveLane(isServed bool) {
+	if op.lane != nil {
+		// A smaller window would not shorten the time for which this goroutine has waited to run.
+		latency := op.respondedAt.Sub(op.enteredAt)
+		if latency <= 0 {
+			latency = time.Since(op.enteredAt)
+		}
+		op.lane.leave(latency, isServed)
+		op.lane = nil
+	}
 }
 
 // becomeFence replaces an atomic write with an unknown outcome by one that has its sequence number and always
@@ -88,13 +102,24 @@ func (op *operation) becomeFence() {
 
 // execute runs an operation until it succeeds, fails permanently or runs out of time.
 func (c *Client) execute(ctx context.Context, op *operation) error {
-	defer c.pendingCalls.Add(-1)
-	if op.pendingCalls = c.pendingCalls.Add(1); op.pendingCalls > int64(c.config.MaxPendingCalls) {
-		message := fmt.Sprintf("%d calls are in progress: wait for some, or raise Config.MaxPendingCalls", c.config.MaxPendingCalls)
-		return &Error{Code: ErrClientOverloaded, Message: message, Retryable: true}
+	e := c.budget.take(func() *lane {
+		k := c.keyspace.Load()
+		if r := k.find(k.sortKey(op.key)); r != nil {
+			return r.lanes.open(&c.budget, op.mutation != nil)
+		}
+		return nil
+	})
+	if e == nil {
+		e = c.retry(ctx, op)
 	}
-	defer c.session.finish(&op.ticket)
-	switch e := c.retry(ctx, op); {
+	c.session.finish(&op.ticket)
+	// A final rejection, such as a failed precondition, is a service too.
+	op.leaveLane(e == nil || !e.Retryable && ctx.Err() == nil && time.Now().Before(op.deadline))
+	c.budget.calls.Add(-1)
+	if e.isShed() && rand.IntN(shedPauseDivisor) == 0 {
+		sleep(ctx, c.ctx.Done(), min(shedPause, time.Until(op.deadline)))
+	}
+	switch {
 	case e == nil:
 		return nil
 	case op.mayBeApplied:
@@ -121,14 +146,27 @@ func (c *Client) retry(ctx context.Context, op *operation) *Error {
 		if e := c.prepare(ctx, op); e != nil {
 			return e
 		}
-		f := c.attempt(ctx, op, now)
+		if op.route = op.keyspace.find(op.sortKey); op.route == nil {
+			op.route, now = op.keyspace.fetchRoute(ctx, op.sortKey, op.deadline), time.Now()
+		}
+		if op.route != nil {
+			if op.atomicKeys != nil && !op.fitsRoute() {
+				if !op.mayBeApplied {
+					return nil
+				}
+				op.becomeFence()
+			}
+			if isReady, e := c.admit(ctx, op, now); e != nil {
+				return e
+			} else if !isReady {
+				continue
+			}
+		}
+		f := c.attempt(ctx, op)
 		if f == nil {
 			return nil
 		}
 		if f == shedFailure {
-			if rand.IntN(shedPauseDivisor) == 0 {
-				sleep(ctx, c.ctx.Done(), min(shedPause, op.deadline.Sub(now)))
-			}
 			return shedError()
 		}
 		rule := retryTable[f.kind]
@@ -148,6 +186,10 @@ func (c *Client) retry(ctx context.Context, op *operation) *Error {
 		op.mayBeApplied = op.mutation != nil && (op.mayBeApplied || !rule.certain)
 		if !op.mayBeApplied {
 			c.session.finish(&op.ticket)
+		}
+		if f.kind == keyLocked && !op.mayBeApplied {
+			// The shard serves its other keys meanwhile.
+			op.leaveLane(true)
 		}
 		if rule.action == fail {
 			return f.toError()
@@ -229,25 +271,38 @@ func (c *Client) allocateSession(ctx context.Context) (uint64, *Error) {
 	return response.FirstId, nil
 }
 
+// admit gives an operation a slot in the lane of its route, and a write its sequence number. It returns false after
+// a wait, during which the route may have changed.
+func (c *Client) admit(ctx context.Context, op *operation, now time.Time) (isReady bool, e *Error) {
+	// A numbered write must not queue again, because the writes ahead of it may be waiting for its outcome.
+	if l := op.route.lanes.open(&c.budget, op.mutation != nil); l != op.lane && !op.mayBeApplied {
+		if !op.isContinued && l.refusesAtOnce(now, op.deadline) || c.stores.refusesAtOnce(op, now) {
+			return false, shedError()
+		}
+		op.leaveLane(true)
+		if op.enteredAt, e = l.enter(ctx, now, op.deadline, op.isContinued); e != nil {
+			return false, e
+		}
+		if op.lane = l; op.enteredAt.After(now) {
+			return false, nil
+		}
+	}
+	if op.mutation == nil {
+		return true, nil
+	}
+	results := 0
+	if op.wantsReport {
+		results = len(op.atomicKeys)
+	}
+	isReady, blocker := c.session.beginAttempt(&op.ticket, op.route.writes, op.sortKey, results, now)
+	if blocker != nil {
+		sleep(ctx, blocker, op.deadline.Sub(now))
+	}
+	return isReady, nil
+}
+
 // attempt sends the operation to the store that should serve it. The result is nil if it has succeeded.
-func (c *Client) attempt(ctx context.Context, op *operation, now time.Time) *failure {
-	for {
-		if op.route = op.keyspace.find(op.sortKey); op.route == nil {
-			op.route, now = op.keyspace.fetchRoute(ctx, op.sortKey, op.deadline), time.Now()
-		}
-		if op.route != nil && c.stores.refusesAtOnce(op, now) {
-			return shedFailure
-		}
-		if op.route == nil || op.mutation == nil || c.session.beginAttempt(&op.ticket, op.route.writes, now) {
-			break
-		}
-	}
-	if op.route != nil && op.atomicKeys != nil && !op.fitsRoute() {
-		if !op.mayBeApplied {
-			return nil
-		}
-		op.becomeFence()
-	}
+func (c *Client) attempt(ctx context.Context, op *operation) *failure {
 	var target *store
 	if op.route != nil {
 		target = c.stores.chooseFor(op.route, op.storeID)

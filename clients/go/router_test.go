@@ -166,22 +166,31 @@ func TestBusyStoreFailsACallThatCannotWait(t *testing.T) {
 
 func TestQueuesAreBounded(t *testing.T) {
 	cluster := startFakeCluster(t)
-	client := cluster.connect(Config{MaxPendingCalls: streamOpsMax + 2})
+	client := cluster.connect(Config{MaxPendingCalls: 4})
 	var results []<-chan error
 	var sent []fakeOp
-	for range streamOpsMax {
+	for range 2 {
 		results = append(results, startDelete(t.Context(), client, "a"))
 	}
-	for range streamOpsMax {
+	for range 2 {
 		sent = append(sent, cluster.nextOp())
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancelled, queued := startDelete(ctx, client, "b"), startDelete(t.Context(), client, "c")
-	conn := client.stores.byID[1].openConnection()
-	eventually(t, func() bool { return conn.calls.Load() == streamOpsMax+2 })
+	eventually(t, func() bool {
+		return client.budget.longest.Load() != nil && client.budget.longest.Load().length.Load() == 2
+	})
 	expectError(t, client.Delete(t.Context(), "d"), ErrClientOverloaded)
 	cancel()
 	expect(t, expectError(t, <-cancelled, ErrAborted).MayBeApplied, false)
+
+	// A call for another shard displaces the newest one.
+	displaced := startDelete(t.Context(), client, "e")
+	eventually(t, func() bool { return client.budget.longest.Load().length.Load() == 2 })
+	other := startDelete(t.Context(), client, "z")
+	cluster.nextOp().succeed()
+	check(t, <-other)
+	expect(t, expectError(t, <-displaced, ErrClientOverloaded).MayBeApplied, false)
 
 	for _, op := range sent {
 		op.succeed()
@@ -191,6 +200,18 @@ func TestQueuesAreBounded(t *testing.T) {
 	last.succeed()
 	for _, result := range append(results, queued) {
 		check(t, <-result)
+	}
+}
+
+func TestStalledAttemptsLeaveTheBoundOfTheirStream(t *testing.T) {
+	s := &batchStream{sent: map[uint64]*operation{}}
+	for range streamOpsMax + 2 {
+		s.queue.PushBack(&operation{key: make([]byte, hashBytes+1), route: new(route)})
+	}
+	for s.stalled = range 2 {
+		for s.nextMessage(0) != nil {
+		}
+		expect(t, len(s.sent), streamOpsMax+s.stalled)
 	}
 }
 

@@ -17,6 +17,8 @@ type span struct{ start, end []byte }
 
 func (s span) endsAfter(key []byte) bool { return len(s.end) == 0 || bytes.Compare(key, s.end) < 0 }
 
+func (s span) contains(key []byte) bool { return bytes.Compare(s.start, key) <= 0 && s.endsAfter(key) }
+
 func (s span) overlaps(other span) bool { return s.endsAfter(other.start) && other.endsAfter(s.start) }
 
 // route is what the client knows of a shard. It is never modified.
@@ -26,8 +28,9 @@ type route struct {
 	voters                    []uint64
 	// leader is a store id, or 0 if it is unknown.
 	leader, term uint64
-	// writes is shared by all routes with this shard and version.
+	// writes and lanes are shared by all routes with this shard and version.
 	writes *shardWrites
+	lanes  *shardLanes
 	// lastUse is the cache's clock when the route was last used. The copies of a route share it.
 	lastUse *atomic.Uint64
 	// disputedAt is when a lookup first contradicted the route, or zero.
@@ -126,7 +129,7 @@ func (c *routeCache) applyShard(shard *kvpb.Shard) {
 			return
 		}
 		if isSameRange {
-			fresh.writes = old.writes
+			fresh.writes, fresh.lanes = old.writes, old.lanes
 		}
 		if old.shardID == fresh.shardID {
 			fresh.term = old.term
@@ -137,7 +140,7 @@ func (c *routeCache) applyShard(shard *kvpb.Shard) {
 		}
 	}
 	if fresh.writes == nil {
-		fresh.writes = &shardWrites{span: fresh.span}
+		fresh.writes, fresh.lanes = &shardWrites{span: fresh.span}, new(shardLanes)
 		for _, old := range c.routes[from:to] {
 			c.session.retire(old.writes)
 		}

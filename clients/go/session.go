@@ -14,6 +14,9 @@ import (
 // range. This watermark is per shard, so that a stuck write does not hold back the other shards. A write that
 // the caller has abandoned is finished too. Once the watermark has passed it, the shard rejects it however
 // late it arrives.
+//
+// A shard remembers only its latest sessionSequencesMax writes, so a new write waits if it would make the shard
+// forget an unfinished one.
 type session struct {
 	mutex        sync.Mutex
 	lastSequence uint64
@@ -28,6 +31,8 @@ type shardWrites struct {
 	span
 	sequences list.List
 	isRetired bool
+	// numbered counts the sequence numbers that its writes have used.
+	numbered uint64
 }
 
 // ticket is the session's record of one write.
@@ -38,20 +43,31 @@ type ticket struct {
 	numberedAt time.Time
 	writes     *shardWrites
 	element    *list.Element
+	sortKey    []byte
+	// position is writes.numbered before this write.
+	position uint64
+	// finished is nil unless a write waits for this one.
+	finished chan struct{}
 }
 
 // beginAttempt numbers a write unless it has a number, and sets its watermark for a shard. It returns false if
-// the shard's range has changed, in which case the caller must find the new route.
-func (s *session) beginAttempt(t *ticket, writes *shardWrites, now time.Time) bool {
+// the caller must find the route again, because the shard's range has changed or after waiting for blocker.
+func (s *session) beginAttempt(t *ticket, writes *shardWrites, sortKey []byte, results int, now time.Time) (ok bool, blocker <-chan struct{}) {
 	s.mutex.Lock()
 	defer s.mutex.Unlock()
 	if writes.isRetired {
-		return false
+		return false, nil
 	}
 	if t.sequence == 0 {
-		s.lastSequence++
-		*t = ticket{sequence: s.lastSequence, numberedAt: now, writes: writes}
-		t.element = writes.sequences.PushBack(t)
+		weight := weighWrite(results)
+		if oldest := s.findEndangered(writes, weight); oldest != nil {
+			if oldest.finished == nil {
+				oldest.finished = make(chan struct{})
+			}
+			return false, oldest.finished
+		}
+		s.number(t, writes, weight)
+		t.sortKey, t.numberedAt = sortKey, now
 	}
 	t.ackedBelow = writes.lowest(t.sequence)
 	for _, old := range s.retired {
@@ -59,7 +75,42 @@ func (s *session) beginAttempt(t *ticket, writes *shardWrites, now time.Time) bo
 			t.ackedBelow = old.lowest(t.ackedBelow)
 		}
 	}
-	return true
+	return true, nil
+}
+
+// weighWrite returns how many sequence numbers a write uses. It uses several if it has many mutation results.
+func weighWrite(results int) uint64 {
+	return uint64(max(1, (results+sequenceResultsMax-1)/sequenceResultsMax))
+}
+
+// number requires the mutex.
+func (s *session) number(t *ticket, writes *shardWrites, weight uint64) {
+	*t = ticket{sequence: s.lastSequence + 1, writes: writes, position: writes.numbered}
+	t.element = writes.sequences.PushBack(t)
+	s.lastSequence += weight
+	writes.numbered += weight
+}
+
+// findEndangered returns an unfinished write that a shard could forget after one more, or nil.
+func (s *session) findEndangered(writes *shardWrites, weight uint64) *ticket {
+	if first := writes.sequences.Front(); first != nil {
+		if t := first.Value.(*ticket); writes.numbered+weight-t.position > sessionSequencesMax {
+			return t
+		}
+	}
+	// Any write since one from before a split or merge may have gone to this range.
+	for _, old := range s.retired {
+		for element := old.sequences.Front(); element != nil && old.overlaps(writes.span); element = element.Next() {
+			t := element.Value.(*ticket)
+			if s.lastSequence+weight-t.sequence < sessionSequencesMax {
+				break
+			}
+			if writes.contains(t.sortKey) {
+				return t
+			}
+		}
+	}
+	return nil
 }
 
 func (w *shardWrites) lowest(limit uint64) uint64 {
@@ -79,6 +130,9 @@ func (s *session) finish(t *ticket) {
 	t.writes.sequences.Remove(t.element)
 	if t.writes.isRetired && t.writes.sequences.Len() == 0 {
 		s.retired = slices.DeleteFunc(s.retired, func(w *shardWrites) bool { return w == t.writes })
+	}
+	if t.finished != nil {
+		close(t.finished)
 	}
 	*t = ticket{}
 }

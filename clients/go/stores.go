@@ -19,7 +19,7 @@ type store struct {
 	id          uint64
 	stream      atomic.Pointer[batchStream]
 	streamMutex sync.Mutex
-	// contendedGate has the updates that wait for another one of their key, so that a hot key harms no other.
+	// contendedGate has the calls that come from a lane, so that they do not hold up the others.
 	gate, contendedGate *callGate
 }
 
@@ -86,7 +86,7 @@ func (s *storeSet) learn(stores []*kvpb.Store) {
 		}
 		if s.byID[named.StoreId] == nil && !isRemoved {
 			greet := func(c *connection) error { return c.greetStore(s.clusterID, named.StoreId) }
-			s.byID[named.StoreId] = &store{gate: newCallGate(gateCallsMin), contendedGate: newCallGate(contendedCallsMin), server: newServer(s.ctx, named.Address, s.dialer, greet), id: named.StoreId}
+			s.byID[named.StoreId] = &store{gate: newCallGate(gateCallsMin), contendedGate: newCallGate(gateCallsMin), server: newServer(s.ctx, named.Address, s.dialer, greet), id: named.StoreId}
 		}
 	}
 }

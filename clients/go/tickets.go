@@ -19,10 +19,16 @@ const (
 // ticketSession numbers the commits that gateways make for this client (docs/internals/protocol.md, "Tickets").
 // They can take long, so in the session of the direct writes they would hold back the watermarks.
 type ticketSession struct {
-	id      atomic.Uint64
-	session session
+	id uint64
+	session
 	// unfinished covers all shards, so the watermark of a ticket does not depend on a route.
 	unfinished shardWrites
+}
+
+// ticketIssuer changes to a new session before the shards could forget an unfinished ticket. Waiting for that
+// ticket instead would let a dead shard stop the commits to all others.
+type ticketIssuer struct {
+	current atomic.Pointer[ticketSession]
 
 	mutex       sync.Mutex
 	requestedAt time.Time
@@ -33,27 +39,36 @@ type ticketSession struct {
 // issueTicket returns nil if the cluster is too old or placement is unavailable. After finish, the shards may
 // forget the outcome.
 func (c *Client) issueTicket(ctx context.Context, key []byte) (_ *gatewaypb.Ticket, finish func()) {
-	s := &c.tickets
-	if s.id.Load() == 0 {
+	s, t := c.awaitTicketSession(ctx), new(ticket)
+	if s == nil {
+		return nil, func() {}
+	}
+	s.mutex.Lock()
+	s.number(t, &s.unfinished, 1)
+	t.ackedBelow = s.unfinished.lowest(t.sequence)
+	s.mutex.Unlock()
+	if t.sequence-t.ackedBelow >= sessionSequencesMax/2 {
+		c.requestTicketSession(s)
+	}
+	issued := &gatewaypb.Ticket{SessionId: s.id, Sequence: t.sequence, AckedBelow: t.ackedBelow, Key: key, IssuedAtMs: uint64(time.Now().UnixMilli())}
+	return issued, func() { s.finish(t) }
+}
+
+func (c *Client) awaitTicketSession(ctx context.Context) *ticketSession {
+	if c.tickets.current.Load() == nil {
 		select {
-		case <-c.requestTicketSession():
+		case <-c.requestTicketSession(nil):
 		case <-ctx.Done():
 		}
 	}
-	id, t, now := s.id.Load(), new(ticket), time.Now()
-	if id == 0 {
-		return nil, func() {}
-	}
-	s.session.beginAttempt(t, &s.unfinished, now)
-	issued := &gatewaypb.Ticket{SessionId: id, Sequence: t.sequence, AckedBelow: t.ackedBelow, Key: key, IssuedAtMs: uint64(now.UnixMilli())}
-	return issued, func() { s.session.finish(t) }
+	return c.tickets.current.Load()
 }
 
-func (c *Client) requestTicketSession() <-chan struct{} {
+func (c *Client) requestTicketSession(replaced *ticketSession) <-chan struct{} {
 	s := &c.tickets
 	s.mutex.Lock()
 	defer s.mutex.Unlock()
-	if time.Since(s.requestedAt) < ticketRequestInterval {
+	if s.current.Load() != replaced || time.Since(s.requestedAt) < ticketRequestInterval {
 		return s.firstRequest.Done()
 	}
 	waiting, stopWaiting := context.WithTimeout(c.ctx, ticketWaitMax)
@@ -63,7 +78,7 @@ func (c *Client) requestTicketSession() <-chan struct{} {
 	go func() {
 		defer stopWaiting()
 		if e := c.openTicketSession(); e != nil {
-			c.config.Logger.Debug("skerry: commits use idempotency records until placement responds", "error", e)
+			c.config.Logger.Debug("skerry: placement has not provided a session for tickets", "error", e)
 		}
 	}()
 	return s.firstRequest.Done()
@@ -78,6 +93,11 @@ func (c *Client) openTicketSession() *Error {
 		return e
 	}
 	id, e := c.allocateSession(ctx)
-	c.tickets.id.CompareAndSwap(0, id)
+	if e == nil {
+		c.tickets.mutex.Lock()
+		defer c.tickets.mutex.Unlock()
+		c.tickets.current.Store(&ticketSession{id: id})
+		c.tickets.requestedAt = time.Time{}
+	}
 	return e
 }

@@ -82,7 +82,11 @@ func (c *Client) transact(ctx context.Context, declared []byte, body func(contex
 	run := func(target *store, conn *connection, leaveGate func(bool)) error {
 		return t.endAtDeadline(t.runAt(ctx, target, conn, leaveGate))
 	}
-	if e, _ := c.failOverGated(ctx, updates > 1, run); e != nil {
+	dependencies, hotKey := c.nameShards("", declared), []byte(nil)
+	if updates > 1 {
+		dependencies, hotKey = nil, declared
+	}
+	if e, _ := c.failOverQueued(ctx, dependencies, hotKey, run); e != nil {
 		e.MayBeApplied = false
 		return 0, e
 	}

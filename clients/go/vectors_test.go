@@ -14,6 +14,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -27,7 +28,15 @@ type keyVector struct {
 	Parts       []keyVector
 }
 
+type windowStep struct {
+	Calls, Ms       int
+	Served, Waiters bool
+	Size            float64
+}
+
 type vector struct {
+	Steps                                         []windowStep
+	Results, Writes                               int
 	Key                                           keyVector
 	Encoded, Reason, Failure, Error, Action, Code string
 	Rows                                          []string
@@ -97,6 +106,16 @@ func TestSharedVectors(t *testing.T) {
 			}
 		},
 		"aliases": encodes,
+		"spans":   func(t *testing.T, v vector) { expect(t, int(sessionSequencesMax/weighWrite(v.Results)), v.Writes) },
+		"windows": func(t *testing.T, v vector) {
+			w := new(shardLanes).open(&callBudget{callsMax: pendingCallsDefault}, false).window
+			for _, step := range v.Steps {
+				for range step.Calls {
+					w.observe(time.Duration(step.Ms)*time.Millisecond, step.Served, step.Waiters)
+				}
+				expect(t, w.size, step.Size)
+			}
+		},
 		"names": func(t *testing.T, v vector) {
 			name, message := must(appendKey(nil, v.Key.toKey())), &gatewaypb.NewMessage{Value: []byte("v"), Tag: uint32(TagText), DelayMs: 5}
 			held := planCommit(&gatewaypb.WriteRequest{Holding: []*gatewaypb.HeldLock{{Name: name}}}, nil)

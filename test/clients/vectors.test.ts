@@ -13,6 +13,7 @@ import { Queue } from '../../src/client/recipes/queue/queue.js';
 import { type Key, KeyCodec } from '../../src/client/kv/key_codec.js';
 import { computeHashToken } from '../../src/model/slot.js';
 import { Error as ErrorReply } from '../../src/gen/skerry/v1/error.js';
+import { sessionResultsMax, sessionSequencesMax } from '../../store/limits.js';
 import { assertThrows } from '../support/assertions.js';
 
 /* Checks the JavaScript client against the vectors that the Go and Python clients also have to pass. */
@@ -38,6 +39,7 @@ const vectors = z
     unreadable_keys: z.array(z.object({ encoded: text })).nonempty(),
     hashes: z.array(encoding.extend({ hash: z.number() })).nonempty(),
     names: z.array(z.object({ key: keyVector, rows: z.array(text), ttl: z.number() })).nonempty(),
+    spans: z.array(z.object({ results: z.number(), writes: z.number() })).nonempty(),
     retries: z.array(
       z.object({ failure: text, error: text, action: text, code: text, read: decision, write: decision }),
     ),
@@ -127,4 +129,9 @@ t.test('the vectors have every row of the retry table', async (t) => {
   for (const { failure, error } of vectors.retries.filter(({ error }) => error !== '')) {
     t.equal(toSnakeCase(classifyFailure(ErrorReply.decode(Buffer.from(error, 'hex')))), failure);
   }
+});
+
+t.test('a shard remembers the spans of the clients, and the results of two after a merge', async (t) => {
+  for (const { results, writes } of vectors.spans)
+    t.ok(writes <= sessionSequencesMax && 2 * writes * results <= sessionResultsMax, `${results} results`);
 });

@@ -9,7 +9,8 @@ from clusters import eventually, raises
 from fake_cluster import FakeCluster
 
 from skerry import _limits as limits
-from skerry._load import CallGates, LoadShedder, Refusals, WaitQueue
+from skerry._gateway_lanes import GatewayLanes
+from skerry._load import LoadShedder, Refusals, WaitQueue
 from skerry._proto import kv_pb2 as kv
 from skerry._runtime import now
 
@@ -61,6 +62,18 @@ def test_a_flood_is_shed_however_long_the_iterations_of_the_loop_take() -> None:
     assert find_refusing_iterations([2500, 5000, 10_000, 30_000, 30_000]) == [False, False, False, True, True]
     assert not any(find_refusing_iterations([5000] * 6))
     assert not any(find_refusing_iterations([100_000]))
+    assert find_refusing_iterations([6000, 7000, 8000, 9000]) == [False, False, False, True]
+
+
+def test_an_overload_outlasts_a_long_iteration_in_which_calls_only_end() -> None:
+    shedder = LoadShedder(limits.WAITING_CALLS_MIN)
+    for step in range(20):
+        shedder.admits(10, 1000 * step, 0, step / 5)
+        shedder.record_served(1, step / 5)
+    shedder.tick_scheduled_at = 4
+    for step in range(20, 40):
+        shedder.record_served(1, step / 5)
+    assert not shedder.admits(10, 1000, 0, 8)
 
 
 async def test_refusals_spare_the_loop_and_a_transaction_that_has_read(
@@ -73,7 +86,7 @@ async def test_refusals_spare_the_loop_and_a_transaction_that_has_read(
     monkeypatch.setattr(LoadShedder, "admits", lambda *_: False)
 
     # The last value is refused before its encoding could fail.
-    values = [*range(limits.REFUSALS_IN_A_ROW), object()]
+    values = [0, object()]
     for put in [asyncio.create_task(fake.client.put("c", value)) for value in values]:
         with raises("CLIENT_OVERLOADED"):
             await put
@@ -89,9 +102,8 @@ async def test_refusals_spare_the_loop_and_a_transaction_that_has_read(
     await blocking
 
 
-async def test_a_hot_key_waits_at_a_gate_of_its_own(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(limits, "GATE_LATENCY_TARGET", 3600)
-    gates, entered, finish = CallGates(Refusals()), list[int](), asyncio.Event()
+async def test_a_hot_key_waits_in_a_lane_of_its_own() -> None:
+    gates, entered, finish = GatewayLanes(Refusals()), list[int](), asyncio.Event()
 
     async def call(number: int, key: bytes, timeout: float = 60) -> None:
         async with gates.entered(now() + timeout, [key]):
@@ -103,11 +115,11 @@ async def test_a_hot_key_waits_at_a_gate_of_its_own(monkeypatch: pytest.MonkeyPa
         await asyncio.create_task(call(201, b"hot", timeout=0.05))
     assert entered == [*range(limits.CONTENDED_CALLS_MIN + 1), 200]
     calls.pop(100).cancel()
-    monkeypatch.setattr(limits, "GATE_LATENCY_TARGET", 0.01)
+    finish.set()
     await eventually(lambda: len(entered) == 200)
     assert [number for number in entered if number != 200] == [number for number in range(200) if number != 100]
-    finish.set()
     await asyncio.gather(*calls)
+    assert not gates._lanes
 
 
 async def test_later_writes_do_not_evict_a_retry(fake: FakeCluster, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -87,8 +87,8 @@ class AsyncClient:
 
     async def get(self, key: Key, *, timeout: Duration | None = None) -> Entry | None:
         """Returns the entry, or None if the key does not exist. The read is linearizable."""
-        if (seconds := self._gateway.to_timeout(timeout)) <= self._router.refusals.timeout:
-            await self._router.refusals.refuse()
+        if (seconds := self._gateway.to_timeout(timeout)) <= self._router.read_refusals.timeout:
+            await self._router.read_refusals.refuse()
         encoded = encode_key(key)
         row = (await self._router.execute(encoded, None, 0, seconds)).get.row
         return entry_from_row(encoded, row) if row else None
@@ -113,8 +113,8 @@ class AsyncClient:
         timeout: Duration | None = None,
     ) -> int:
         """Writes a value and returns its revision. Bytes are stored as they are, and other values as JSON."""
-        if (seconds := self._gateway.to_timeout(timeout)) <= self._router.refusals.timeout:
-            await self._router.refusals.refuse()
+        if (seconds := self._gateway.to_timeout(timeout)) <= self._router.write_refusals.timeout:
+            await self._router.write_refusals.refuse()
         encoded, (data, tag) = encode_key(key), encode_value(value)
         write = WriteCommand()
         write.mutations.add(key=encoded, set=data, tag=tag, expire_in_ms=to_expiry_ms(self._gateway, ttl, lease))
@@ -130,8 +130,8 @@ class AsyncClient:
 
     async def delete(self, key: Key, *, timeout: Duration | None = None) -> bool:
         """Removes an entry, and returns whether it existed."""
-        if (seconds := self._gateway.to_timeout(timeout)) <= self._router.refusals.timeout:
-            await self._router.refusals.refuse()
+        if (seconds := self._gateway.to_timeout(timeout)) <= self._router.write_refusals.timeout:
+            await self._router.write_refusals.refuse()
         encoded, write = encode_key(key), WriteCommand(report=True)
         write.mutations.add(key=encoded, delete=True)
         check_write(self._cluster, [encoded])
@@ -150,8 +150,8 @@ class AsyncClient:
 
         With `keep_expiry`, the TTL applies only if the counter is created, as for the window of a rate limit.
         """
-        if (seconds := self._gateway.to_timeout(timeout)) <= self._router.refusals.timeout:
-            await self._router.refusals.refuse()
+        if (seconds := self._gateway.to_timeout(timeout)) <= self._router.write_refusals.timeout:
+            await self._router.write_refusals.refuse()
         encoded, write = encode_key(key), WriteCommand(report=True)
         mutation = write.mutations.add(key=encoded, expire_in_ms=to_ttl_ms(ttl))
         fold = mutation.fold_keeping_expiry if keep_expiry else mutation.fold
@@ -308,8 +308,8 @@ class AsyncClient:
                 return replace_later(tx, value)
             return tx._replace(key, value, ttl, keep_expiry, lease)
 
-        if self._gateway.to_timeout(timeout) <= self._router.refusals.timeout:
-            await self._router.refusals.refuse()
+        if self._gateway.to_timeout(timeout) <= self._router.read_refusals.timeout:
+            await self._router.read_refusals.refuse()
         run = self._begin_update(key, change, timeout)
         return await run_transaction(run, body, is_update=True), run.revision
 

@@ -107,8 +107,8 @@ class AtomicBuilder:
         raise invalid_argument("atomic", "NOT_COMMITTED", "an atomic write has no outcome until you call commit()")
 
     async def _commit(self, timeout: Duration | None) -> AtomicResult:
-        if (seconds := self._gateway.to_timeout(timeout)) <= self._gateway.router.refusals.timeout:
-            await self._gateway.router.refusals.refuse()
+        if (seconds := self._gateway.to_timeout(timeout)) <= self._gateway.router.write_refusals.timeout:
+            await self._gateway.router.write_refusals.refuse()
         deadline = now() + min(seconds, ATOMIC_TIMEOUT_MAX)
         request = WriteRequest()
         request.MergeFrom(self._request)

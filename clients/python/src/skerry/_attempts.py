@@ -16,6 +16,7 @@ from skerry._arguments import Duration
 from skerry._duplex import Duplex
 from skerry._errors import SkerryError, closed_error, final_error, invalid_argument, timeout_error
 from skerry._gateway import Failover, Gateway
+from skerry._gateway_lanes import find_shards
 from skerry._lease import LeasedPut, write_leased
 from skerry._local_attempt import LocalAttempt, Write, conflict_error
 from skerry._nested_writes import ReadSet
@@ -209,7 +210,7 @@ class Run:
 
     async def open_stream(self) -> tuple[_Stream, pb.TransactionAttempt]:
         """The function runs outside the gate, because it may take long or make calls of its own."""
-        async with self.gateway.gates.entered(self.deadline, self._keys):
+        async with self.gateway.lanes.entered(self.deadline, self._keys, find_shards(self.gateway.cluster, self._keys)):
             return await self._open()
 
     async def _open(self) -> tuple[_Stream, pb.TransactionAttempt]:

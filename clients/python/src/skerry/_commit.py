@@ -93,22 +93,27 @@ class Commit:
         return response
 
     async def _send_with_ticket(self, deadline: float) -> pb.WriteResponse | None:
+        if not await self._gateway.tickets.open_session(deadline):
+            return None
         gateway, checked = self._gateway, {one.key for one in self._checks}
         # The key of a ticket is never locked, so it should be one that other writers may share.
         key = max(self._mutations, key=lambda one: (one.HasField("increment"), one.key in checked)).key
-        async with gateway.tickets.issued(key, deadline) as ticket:
+        request = pb.WriteRequest(
+            keyspace=gateway.cluster.keyspace,
+            checks=self._checks,
+            mutations=self._mutations,
+            reserved_keys=True,
+            is_transaction=self._write.is_transaction,
+        )
+        # A ticket that was issued before the wait could be older than the shard remembers.
+        async with gateway.entered(request, deadline), gateway.tickets.issued(key, deadline) as ticket:
             if ticket is None:
                 return None
-            request = pb.WriteRequest(
-                keyspace=gateway.cluster.keyspace,
-                checks=self._checks,
-                mutations=self._mutations,
-                reserved_keys=True,
-                ticket=ticket,
-                is_transaction=self._write.is_transaction,
-            )
+            request.ticket.CopyFrom(ticket)
             try:
-                response = await gateway.call("Write", request, pb.WriteResponse, deadline - now(), is_write=True)
+                response = await gateway.call(
+                    "Write", request, pb.WriteResponse, deadline - now(), is_write=True, has_entered=True
+                )
             except SkerryError as error:
                 if error.may_be_applied or error.reason != TICKET_EXPIRED:
                     raise

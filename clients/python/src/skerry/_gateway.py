@@ -3,7 +3,7 @@
 import math
 import random
 from collections.abc import AsyncGenerator
-from contextlib import closing, nullcontext
+from contextlib import AbstractAsyncContextManager, closing, nullcontext
 from typing import TypeVar, cast
 
 import grpc
@@ -15,8 +15,9 @@ from skerry._arguments import Duration, to_seconds
 from skerry._cluster import Cluster
 from skerry._contention import Contention
 from skerry._errors import ErrorCode, SkerryError, final_error, invalid_argument, timeout_error
+from skerry._gateway_lanes import GatewayLanes, list_dependencies
 from skerry._liveness import GuardedCall
-from skerry._load import SHED_LIMIT, CallGates
+from skerry._load import SHED_LIMIT, Refusals
 from skerry._proto.gateway_pb2 import ChangesResponse, WatchLockResponse, WatchResponse
 from skerry._router import Router
 from skerry._runtime import back_off, logger, now
@@ -38,7 +39,7 @@ class Gateway:
         """It serves the commits and reads that need no gateway."""
         self.tickets = Tickets(cluster)
         self.contention = Contention()
-        self.gates = CallGates(router.refusals)
+        self.lanes = GatewayLanes(Refusals())
         # Clients start at different stores, and each stays at its store until a call fails there.
         self._position = random.getrandbits(32)
 
@@ -74,6 +75,9 @@ class Gateway:
         self.cluster.look_up(b"")
         raise SkerryError("STORE_UNAVAILABLE", problem, retryable=True)
 
+    def entered(self, request: Message, deadline: float) -> AbstractAsyncContextManager[None]:
+        return self.lanes.entered(deadline, dependencies=list_dependencies(self.cluster, request))
+
     async def call(
         self,
         method: str,
@@ -84,14 +88,16 @@ class Gateway:
         *,
         each: float = math.inf,
         is_repeatable: bool = True,
+        has_entered: bool = False,
     ) -> Response:
         """Makes a unary call, and gives one store at most `each` seconds.
 
         A repeatable write must have a ticket or an idempotency key, because it is retried like a read.
+        With `has_entered`, the caller is already within entered().
         """
         deadline = now() + timeout
         await self.cluster.open(deadline)
-        async with nullcontext() if method in _URGENT_METHODS else self.gates.entered(deadline):
+        async with nullcontext() if has_entered or method in _URGENT_METHODS else self.entered(request, deadline):
             call = self._call(method, request, deadline, is_write, each, is_repeatable)
             return response_type.FromString(await self.cluster.tasks.run(call, is_write))
 

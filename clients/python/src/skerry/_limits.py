@@ -56,15 +56,30 @@ REDIRECTS_MAX = 3
 # The memory of unfinished operations, including their overhead. It allows about 250,000 small ones.
 QUEUED_BYTES_MAX = 256 * 1024 * 1024
 OPERATION_OVERHEAD_BYTES = 1024
-# What may be in flight to one store. It is below the 4,096 sequences that a shard keeps for a session.
+# What may be in flight to one store.
 IN_FLIGHT_OPERATIONS_MAX = 2048
 # While the calls for a store keep growing, it gets only those that it serves within RUNNING_MAX, but at least
 # the minimum.
 IN_FLIGHT_OPERATIONS_MIN = 256
 RUNNING_MAX = 0.25
 IN_FLIGHT_BYTES_MAX = 32 * 1024 * 1024
-# While a write with an unknown outcome is retried, no write to its shard may be numbered this much later.
+# After this time, an attempt is waiting for its shard, and no longer counts towards the limits of its store.
+STALLED_AFTER = 0.5
+# The window of a shard's lane begins at LANE_CALLS_FIRST, and follows the latency within the other two.
+LANE_CALLS_MIN = 64
+LANE_CALLS_FIRST = 512
+LANE_CALLS_MAX = IN_FLIGHT_OPERATIONS_MAX
+# A running call cannot be displaced, so those of one lane must not fill QUEUED_BYTES_MAX.
+LANE_BYTES_MAX = IN_FLIGHT_BYTES_MAX
+# How far each slow call at the smallest window raises the latency that a lane accepts as normal.
+FASTEST_DRIFT_SHARE = 1 / 256
+# A shard with this many running calls of the Gateway service is busy.
+BUSY_CALLS_MIN = 16
+# Of a long list of keys, the first ones decide the shards of a call.
+DEPENDENCY_KEYS_MAX = 64
+# The writes of a session that a shard remembers, and the mutation results that it keeps for each.
 SESSION_SEQUENCES_MAX = 4096
+SEQUENCE_RESULTS_MAX = 32
 # An overloaded queue has been growing for a share of a call's timeout, by more than a share of the
 # served calls. The overload ends after the gap without growth.
 OVERLOAD_TIMEOUT_SHARE = 1 / 5
@@ -86,13 +101,14 @@ WAITING_DROP_FACTOR = 5
 # The callers saturate the event loop once the growth has increased by this factor in so many late ticks.
 FLOOD_TICKS = 2
 FLOOD_FACTOR = 1.5
-# After this many refusals in a row, the other calls of that iteration of the event loop are refused at once.
-REFUSALS_IN_A_ROW = 16
+# A smaller increase suffices once a tick takes so long that renewals are at risk.
+SATURATED_TICK = 0.25
+SATURATED_FLOOD_FACTOR = 1.1
 # The running calls of the Gateway service follow the latency target, within these bounds.
 GATE_CALLS_MIN = 64
 GATE_CALLS_MAX = 4096
 GATE_LATENCY_TARGET = 0.5
-# The minimum for the updates of hot keys, which run one after another.
+# The smallest window for the updates of a hot key, which run one after another.
 CONTENDED_CALLS_MIN = 8
 # The size of a message of the batch stream. One large operation may exceed it.
 BATCH_OPERATIONS_MAX = 256

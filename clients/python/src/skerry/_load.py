@@ -2,8 +2,8 @@
 
 import asyncio
 import math
-from collections import Counter, deque
-from collections.abc import AsyncIterator, Sequence
+from collections import deque
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import NoReturn
 
@@ -91,7 +91,8 @@ class LoadShedder:
         if rise <= 0:
             return
         if self._flood_ticks < limits.FLOOD_TICKS:
-            self._flood_ticks = self._flood_ticks + 1 if rise > self._busy_rise * limits.FLOOD_FACTOR else 0
+            factor = limits.FLOOD_FACTOR if busy < limits.SATURATED_TICK else limits.SATURATED_FLOOD_FACTOR
+            self._flood_ticks = self._flood_ticks + 1 if rise > self._busy_rise * factor else 0
         self._busy_rise = rise
         # A saturated process reads few responses, which must not look like a stall.
         self._end_interval_if_due(time)
@@ -126,7 +127,8 @@ class LoadShedder:
 
     def _end_interval_if_due(self, time: float) -> None:
         elapsed = time - self._interval_start
-        if elapsed < limits.OVERLOAD_INTERVAL:
+        # Within one long iteration of the loop, calls end in a bunch and none arrives. That is no sample.
+        if elapsed < limits.OVERLOAD_INTERVAL or time - self.tick_scheduled_at > limits.LATE_TICK:
             return
         kept = 0.5 ** (elapsed / limits.SERVICE_RATE_HALF_LIFE)
         self._served_per_second = kept * self._served_per_second + (1 - kept) * self._served_in_interval / elapsed
@@ -147,32 +149,29 @@ class LoadShedder:
 class Refusals:
     """Refuses calls before they are encoded, because encoding the excess would saturate the event loop.
 
-    No queue moves while new calls run one after another. After several refusals in a row, the other calls of
-    that iteration of the loop would therefore be refused too.
+    No queue moves while new calls run one after another. Once the queues of all shards, or of all stores,
+    have refused a call, the other calls of that iteration of the loop would therefore be refused too.
     """
 
     def __init__(self) -> None:
         self.timeout = -math.inf
         """A new call with at most this timeout must await refuse()."""
-        self._in_a_row = self._unrecorded = 0
-        self._shedders: set[LoadShedder] = set()
+        self._unrecorded = 0
+        self._refusing: dict[str, dict[LoadShedder, float]] = {}
         self._last_task: asyncio.Task[object] | None = None
 
-    def record_admitted(self) -> None:
-        self._in_a_row = 0
-
-    def record_refused(self, shedder: LoadShedder, timeout: float) -> None:
-        if not self._shedders:
+    def record_refused(self, shedder: LoadShedder, timeout: float, kind: str, queues: int) -> None:
+        """`queues` is the number of queues of this kind, one of which every call must pass."""
+        if not self._refusing:
             asyncio.get_running_loop().call_soon(self._end_iteration)
-        self._shedders.add(shedder)
-        self._in_a_row += 1
-        self._unrecorded -= 1
-        if self._in_a_row >= limits.REFUSALS_IN_A_ROW:
-            # The call has used a little of its time.
-            self.timeout = timeout + _allowed_wait(timeout)
+        refusing = self._refusing.setdefault(kind, {})
+        # The call has used a little of its time.
+        refusing[shedder] = timeout + _allowed_wait(timeout)
+        if len(refusing) >= queues:
+            self.timeout = min(refusing.values())
 
     async def refuse(self) -> NoReturn:
-        self._unrecorded += 1
+        self._unrecorded += self.timeout > 0
         task, self._last_task = self._last_task, asyncio.current_task()
         if task is self._last_task:
             # A caller that retries at once must not block the event loop.
@@ -180,10 +179,11 @@ class Refusals:
         raise shed_error()
 
     def _end_iteration(self) -> None:
-        for shedder in self._shedders:
-            shedder.record_dropped(now(), self._unrecorded // len(self._shedders))
-        self._shedders.clear()
-        self.timeout, self._in_a_row, self._unrecorded, self._last_task = -math.inf, 0, 0, None
+        shedders = [shedder for refusing in self._refusing.values() for shedder in refusing]
+        for shedder in shedders:
+            shedder.record_dropped(now(), self._unrecorded // len(shedders))
+        self._refusing.clear()
+        self.timeout, self._unrecorded, self._last_task = -math.inf, 0, None
 
 
 class WaitQueue:
@@ -268,9 +268,7 @@ class CallGate:
             self._progress_at = time
             return
         if not queue.shedder.admits(deadline - time, len(queue.waiters), self._running, time):
-            self._refusals.record_refused(queue.shedder, deadline - time)
             await self._refusals.refuse()
-        self._refusals.record_admitted()
         turn = queue.join(0, deadline, time)
         self._admit_waiters()
         try:
@@ -319,25 +317,3 @@ class CallGate:
         elif now() - self._progress_at >= limits.GATE_LATENCY_TARGET:
             self._limit, self._progress_at = 2 * self._running, now()
         self._admit_waiters()
-
-
-class CallGates:
-    """Updates that follow another one of their key have their own gate, so a hot key harms no other."""
-
-    def __init__(self, refusals: Refusals) -> None:
-        self._ordinary = CallGate(limits.GATE_CALLS_MIN, refusals)
-        self._contended = CallGate(limits.CONTENDED_CALLS_MIN, Refusals())
-        self._entering: Counter[bytes] = Counter()
-
-    @asynccontextmanager
-    async def entered(self, deadline: float, keys: Sequence[bytes] = ()) -> AsyncIterator[None]:
-        gate = self._contended if any(key in self._entering for key in keys) else self._ordinary
-        self._entering.update(keys)
-        try:
-            async with gate.entered(deadline):
-                yield
-        finally:
-            for key in keys:
-                self._entering[key] -= 1
-                if self._entering[key] == 0:
-                    del self._entering[key]

@@ -7,12 +7,13 @@ from skerry import _limits as limits
 from skerry._cluster import Cluster
 from skerry._errors import SkerryError, closed_error, final_error, timeout_error
 from skerry._keys import hash_prefix
+from skerry._lanes import Budget, Lane
 from skerry._load import Refusals
 from skerry._proto.kv_pb2 import BatchResult, Check, WriteCommand
 from skerry._retry import RULES, Failure, classify
 from skerry._routes import Shard
 from skerry._runtime import Process, back_off, now
-from skerry._session import Session
+from skerry._session import Session, weigh_write
 from skerry._store import Store
 
 FENCE_REVISION = 2**53 - 2
@@ -35,11 +36,11 @@ _FIRST_ATTEMPT = Retries()
 
 class Router:
     def __init__(self, cluster: Cluster) -> None:
-        self.refusals = Refusals()
+        self.read_refusals, self.write_refusals = Refusals(), Refusals()
         self._cluster = cluster
         self._session = Session()
         self._allocation: asyncio.Task[None] | None = None
-        self._queued_bytes = 0
+        self._budget = Budget()
 
     async def execute(
         self,
@@ -58,17 +59,20 @@ class Router:
         A later request of a transaction `is_continued`. Shedding it would waste the earlier ones.
         """
         cluster, session = self._cluster, self._session
-        deadline = now() + timeout
+        deadline = (entered_at := now()) + timeout
         if not cluster.is_open or cluster.tasks.loop is not asyncio.get_running_loop() or Process.is_forked:
             await cluster.open(deadline)
         size += len(key) + limits.OPERATION_OVERHEAD_BYTES
-        if self._queued_bytes + size > limits.QUEUED_BYTES_MAX:
-            message = "too many operations are queued in this client: await some of them"
-            raise SkerryError("CLIENT_OVERLOADED", message, retryable=True)
         sort_key = hash_prefix(key) + key if cluster.is_hashed else key
+        refusals = self.read_refusals if write is None else self.write_refusals
+        if self._budget.used_bytes + size > limits.QUEUED_BYTES_MAX:
+            await self._reclaim(sort_key, write is not None, size, timeout)
+        weight = weigh_write(len(write.mutations)) if atomic_keys and write is not None and write.report else 1
+        lane: Lane | None = None
+        is_served = False
         state, admitted_at = _FIRST_ATTEMPT, None
         sequence, numbered_at, is_fence = 0, 0.0, False
-        self._queued_bytes += size
+        self._budget.used_bytes += size
         try:
             if write is not None and session.id == 0:
                 await self._open_session(deadline)
@@ -81,6 +85,22 @@ class Router:
                     # the write, or else records that it must never be applied.
                     write = WriteCommand(checks=[Check(key=key, revision=FENCE_REVISION)])
                     atomic_keys, is_fence = (), True
+                # A numbered write does not queue again, because those ahead may be waiting for its outcome.
+                if (
+                    shard is not None
+                    and not sequence
+                    and (own := self._open_lane(shard, write is not None)) is not lane
+                ):
+                    if lane is not None:
+                        lane.leave(size, entered_at, is_served=True)
+                    if (lane := own if own.try_enter(size) else None) is None:
+                        if not is_continued and not own.admits(deadline - now()):
+                            refusals.record_refused(own.queue.shedder, deadline - now(), "shard", len(cluster.routes))
+                            await refusals.refuse()
+                        await own.wait(size, deadline, is_continued)
+                        lane, entered_at = own, now()
+                        await self._check_usable(state, deadline)
+                        continue
                 store = None if shard is None else cluster.stores.get(shard.leader)
                 if shard is not None and (store is None or store.problem is not None):
                     store = self._choose_store(shard, state.attempts)
@@ -89,23 +109,23 @@ class Router:
                     await self._wait_for_route(sort_key, state, deadline)
                 # A retry does not queue, because its shard remembers only a limited number of later writes.
                 elif store.is_full() and store is not admitted_at and not state.may_be_applied:
-                    if not is_continued and not store.admits(deadline, self.refusals):
-                        await self.refusals.refuse()
-                    self.refusals.record_admitted()
+                    if not is_continued and not store.admits(deadline - now()):
+                        refusals.record_refused(store.shedder, deadline - now(), "store", len(cluster.stores))
+                        await refusals.refuse()
                     admitted_at = store if await store.wait_for_capacity(size, deadline, is_continued) else None
-                elif sequence == 0 and session.retried and write is not None and session.would_evict_retry(shard):
+                elif write is not None and not (sequence := sequence or session.begin(shard, sort_key, weight)):
                     admitted_at = None
-                    await back_off(0, deadline, at_least=limits.TICK)
+                    await session.wait_for_oldest(shard, deadline)
                 else:
-                    self.refusals.record_admitted()
                     if write is not None:
-                        if sequence == 0:
-                            sequence, numbered_at = session.begin(shard, sort_key), now()
+                        if not state.may_be_applied:
+                            numbered_at = now()
                         self._stamp(write, shard, sequence, numbered_at, state.may_be_applied)
                     outcome = await store.send(shard, key if write is None else write, size, deadline)
                     if not isinstance(outcome, Failure) and outcome.HasField("get" if write is None else "write"):
                         if shard.leader == 0:
                             shard.leader = store.id
+                        is_served = True
                         return BatchResult() if is_fence and not outcome.write.applied else outcome
                     state, admitted_at = Retries() if state is _FIRST_ATTEMPT else state, None
                     failure = _record_failure(outcome, state, is_write=write is not None, can_fence=bool(atomic_keys))
@@ -113,23 +133,48 @@ class Router:
                         # The next attempt may go to a shard whose acked_below has passed this sequence.
                         session.finish(sequence)
                         sequence = 0
-                    else:
-                        session.retried.add(sequence)
+                        if failure.kind == "key_locked" and lane is not None:
+                            # The shard serves its other keys meanwhile.
+                            lane.leave(size, entered_at, is_served=True)
+                            lane = None
                     await self._recover(failure, sort_key, shard, store, state, deadline)
-                if not cluster.is_open:
-                    await cluster.open(deadline)
-                if now() >= deadline:
-                    raise timeout_error(state.failure and state.failure.to_error(), state.may_be_applied)
+                await self._check_usable(state, deadline)
         except SkerryError as error:
+            # A final rejection, such as a failed precondition, is a service too.
+            is_served = not (error.retryable or state.may_be_applied)
             if error.may_be_applied or not state.may_be_applied:
                 raise
             if error.code == "CLIENT_CLOSED":
                 raise closed_error(may_be_applied=True) from None
             raise final_error(error, may_be_applied=True) from error.__cause__
         finally:
-            self._queued_bytes -= size
+            self._budget.used_bytes -= size
             if sequence:
                 session.finish(sequence)
+            if lane is not None:
+                lane.leave(size, entered_at, is_served)
+
+    async def _reclaim(self, sort_key: bytes, is_write: bool, size: int, timeout: float) -> None:
+        """The lane decides first, because it must see an overload, and its refusals cost less."""
+        routes, refusals = self._cluster.routes, self.write_refusals if is_write else self.read_refusals
+        lane = None if (shard := routes.find(sort_key)) is None else self._open_lane(shard, is_write)
+        if lane is not None and not lane.admits(timeout):
+            refusals.record_refused(lane.queue.shedder, timeout, "shard", len(routes))
+            await refusals.refuse()
+        self._budget.reclaim(size, lane)
+
+    def _open_lane(self, shard: Shard, is_write: bool) -> Lane:
+        if (lane := shard.writes if is_write else shard.reads) is None:
+            lane = Lane(self._budget, limits.LANE_CALLS_MIN, limits.LANE_CALLS_FIRST)
+            shard.reads, shard.writes = (shard.reads, lane) if is_write else (lane, shard.writes)
+        return lane
+
+    async def _check_usable(self, state: Retries, deadline: float) -> None:
+        """Raises an error if the client has closed or the time has run out during a wait."""
+        if not self._cluster.is_open:
+            await self._cluster.open(deadline)
+        if now() >= deadline:
+            raise timeout_error(state.failure and state.failure.to_error(), state.may_be_applied)
 
     def _can_send(self, keys: Sequence[bytes], shard: Shard, state: Retries) -> bool:
         # A shard also reports an expired session if an attempt has failed a check that would now pass.

@@ -9,6 +9,7 @@ from collections import deque
 from dataclasses import dataclass
 
 from skerry import _limits as limits
+from skerry._lanes import Lane
 from skerry._proto import kv_pb2
 
 
@@ -26,8 +27,12 @@ class Shard:
     leader: int = 0
     """The store of the leader, or 0 if it is unknown."""
     term: int = 0
-    sequences: deque[int] | None = None
-    """It belongs to the Session."""
+    sequences: deque[tuple[int, int]] | None = None
+    numbered: int = 0
+    """These two belong to the Session."""
+    reads: Lane | None = None
+    writes: Lane | None = None
+    """Reads have their own lane, because they do not wait for the disk."""
     last_use: int = 0
     """The clock of the cache when the shard was last used."""
     disputed_at: float | None = None

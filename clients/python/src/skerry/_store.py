@@ -3,6 +3,7 @@
 import asyncio
 import math
 from collections import deque
+from itertools import takewhile
 from typing import TypeAlias
 
 import grpc
@@ -10,7 +11,7 @@ from google.protobuf.message import Message
 
 from skerry import _limits as limits
 from skerry._liveness import Liveness
-from skerry._load import Refusals, WaitQueue
+from skerry._load import LoadShedder, WaitQueue
 from skerry._proto.kv_pb2 import BatchOp, BatchRequest, BatchResponse, BatchResult, WriteCommand
 from skerry._retry import Failure
 from skerry._routes import Shard
@@ -61,7 +62,7 @@ class Store:
         self._attempts: dict[int, Attempt] = {}
         self._unsent: deque[int] = deque()
         self._attempts_max = limits.IN_FLIGHT_OPERATIONS_MAX
-        self._bytes = 0
+        self._bytes = self._stalled_bytes = 0
         self._has_unsent = asyncio.Event()
         self._queue = WaitQueue(limits.WAITING_CALLS_MIN)
         self._is_ticking = False
@@ -93,17 +94,20 @@ class Store:
     def is_full(self) -> bool:
         return (
             len(self._attempts) >= self._attempts_max
-            or self._bytes >= limits.IN_FLIGHT_BYTES_MAX
+            or self._bytes >= limits.IN_FLIGHT_BYTES_MAX + self._stalled_bytes
             or bool(self._queue.waiters)
         )
 
-    def admits(self, deadline: float, refusals: Refusals) -> bool:
-        """Whether an operation may wait for capacity. If not, it must be refused."""
-        time, shedder = now(), self._queue.shedder
-        if shedder.admits(deadline - time, len(self._queue.waiters), len(self._attempts), time):
-            return True
-        refusals.record_refused(shedder, deadline - time)
-        return False
+    @property
+    def shedder(self) -> LoadShedder:
+        return self._queue.shedder
+
+    def admits(self, timeout: float) -> bool:
+        """Whether an operation may wait for capacity. If not, it must be refused.
+
+        The lanes bound what each shard has here, so that happens only if many overload the store together.
+        """
+        return self._queue.shedder.admits(timeout, len(self._queue.waiters), len(self._attempts), now())
 
     def wait_for_capacity(self, size: int, deadline: float, is_continued: bool) -> asyncio.Future[bool]:
         """The result is true in the caller's turn, and false after the deadline or a lost connection."""
@@ -227,7 +231,7 @@ class Store:
 
     def _admit_waiters(self) -> None:
         count, size, time = len(self._attempts), self._bytes, now()
-        while count < self._attempts_max and size < limits.IN_FLIGHT_BYTES_MAX:
+        while count < self._attempts_max and size < limits.IN_FLIGHT_BYTES_MAX + self._stalled_bytes:
             if (admitted_size := self._queue.admit(time)) is None:
                 return
             count, size = count + 1, size + admitted_size
@@ -254,19 +258,22 @@ class Store:
         if len(self._unsent) > len(self._attempts):
             self._unsent = deque(one for one in self._unsent if one in self._attempts)
         self._queue.expire(time)
-        self._adjust_capacity(time)
+        self._adjust_capacity(time, scheduled_at)
         self._admit_waiters()
         self._is_ticking = False
         if self._attempts or self._queue.waiters:
             self._schedule_tick()
 
-    def _adjust_capacity(self, time: float) -> None:
+    def _adjust_capacity(self, time: float, scheduled_at: float) -> None:
         shedder, least = self._queue.shedder, limits.IN_FLIGHT_OPERATIONS_MIN
         # An overload begins before any call has to wait.
         if len(self._attempts) >= least:
             shedder.record_pending(len(self._attempts) + len(self._queue.waiters), time)
         shedder.record_tick(time)
-        self._attempts_max = shedder.limit_running(least, limits.IN_FLIGHT_OPERATIONS_MAX)
+        sent_before, most = scheduled_at - limits.STALLED_AFTER, limits.IN_FLIGHT_OPERATIONS_MAX
+        stalled = [one.size for one in takewhile(lambda one: 0 < one.sent_at < sent_before, self._attempts.values())]
+        self._attempts_max = shedder.limit_running(least, most) + min(len(stalled), most)
+        self._stalled_bytes = min(sum(stalled), limits.IN_FLIGHT_BYTES_MAX)
 
     def _disconnect(self, problem: str) -> None:
         self.is_connected, self.problem = False, f"no connection to the store at {self.address}: {problem}"

@@ -1,6 +1,9 @@
 """Numbers the commits that gateways make for this client. See "Tickets" in docs/internals/protocol.md.
 
 They can take long, so in the session of the direct writes they would hold back the watermarks.
+
+The client changes to a new session before the shards could forget an outstanding ticket. Waiting for that
+ticket instead would let a dead shard stop the commits to all others.
 """
 
 import asyncio
@@ -31,32 +34,37 @@ class Tickets:
     @asynccontextmanager
     async def issued(self, key: bytes | None, deadline: float) -> AsyncIterator[Ticket | None]:
         """Yields None without a key, or if the cluster is too old or placement is unavailable."""
-        if key is None or not (self._session_id or await self._open_session(deadline)):
+        if key is None or not await self.open_session(deadline):
             yield None
             return
         sequence = self._last_sequence = self._last_sequence + 1
-        self._outstanding[sequence] = None
+        outstanding = self._outstanding
+        outstanding[sequence] = None
+        if sequence - (acked_below := next(iter(outstanding))) >= limits.SESSION_SEQUENCES_MAX // 2:
+            self._request_session()
         try:
             yield Ticket(
                 session_id=self._session_id,
                 sequence=sequence,
-                acked_below=next(iter(self._outstanding)),
+                acked_below=acked_below,
                 key=key,
                 issued_at_ms=int(time.time() * 1000),
             )
         finally:
-            del self._outstanding[sequence]
+            del outstanding[sequence]
 
-    async def _open_session(self, deadline: float) -> bool:
-        placement = self._cluster.placement
+    async def open_session(self, deadline: float) -> bool:
+        """Returns whether tickets are available."""
+        if self._session_id == 0 and self._cluster.placement.cluster_version >= _TICKET_VERSION:
+            self._wait_deadline = min(self._wait_deadline, now() + limits.TICKET_WAIT_MAX)
+            await wait_until(min(deadline, self._wait_deadline), self._request_session())
+        return self._session_id != 0
 
+    def _request_session(self) -> asyncio.Task[None]:
         async def allocate() -> None:
-            self._session_id = await placement.allocate_session(now() + limits.TIMEOUT_DEFAULT)
+            self._session_id = await self._cluster.placement.allocate_session(now() + limits.TIMEOUT_DEFAULT)
+            self._outstanding = OrderedDict()
 
-        if placement.cluster_version < _TICKET_VERSION:
-            return False
         if self._allocation is None or self._allocation.done():
             self._allocation = self._cluster.tasks.spawn(allocate())
-        self._wait_deadline = min(self._wait_deadline, now() + limits.TICKET_WAIT_MAX)
-        await wait_until(min(deadline, self._wait_deadline), self._allocation)
-        return self._session_id != 0
+        return self._allocation
