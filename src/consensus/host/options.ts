@@ -3,23 +3,26 @@ import type { RaftTiming } from '../../model/raft_timing.js';
 import { hostLimits, type HostLimits } from './limits.js';
 
 const defaultCompaction = {
-  /** Milliseconds between checks. */
+  /** Milliseconds between checks. A log that grows fast is also checked after each segment. */
   checkMs: 5_000,
   /** A group is compacted once it has this many applied entries beyond its tail. */
   entriesMin: 4_096,
-  /** A group is also compacted once its log has this many bytes. */
-  bytesMin: 8 * 1024 * 1024,
+  /** Entries are also compacted once the shared log has grown by this many segments after them. */
+  horizonSegments: 4,
+  /** The bounds of that horizon. The lower one applies while the disk is full. */
+  horizonBytesMin: 8 * 1024 * 1024,
+  horizonBytesMax: 256 * 1024 * 1024,
   /** A group is also compacted after it has been idle this long with entries beyond the idle tail. */
   idleMs: 60_000,
   /** The tail: applied entries that are retained for slightly lagging followers. */
   tailEntries: 1_024,
   /** The tail for a group that is compacted because it is idle. */
   idleTailEntries: 16,
-  /** The most applied entries that a leader retains for a follower. A slower follower gets a snapshot. */
+  /** The most applied entries that are retained for a follower. A slower follower gets a snapshot. */
   followerEntriesMax: 65_536,
   /** How long entries are retained for a disconnected follower, so that a restart needs no snapshot. */
   followerGraceMs: 300_000,
-  /** Above this log size for one group, entries are not retained for followers or snapshots in flight. */
+  /** Above this log size for one group, nothing beyond the horizon is retained for followers or snapshots. */
   groupBytesMax: 256 * 1024 * 1024,
   /** The same limit for the combined log of all groups. */
   logBytesMax: 4 * 1024 * 1024 * 1024,

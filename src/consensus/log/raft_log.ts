@@ -100,6 +100,7 @@ function recordBytesMax(entries: readonly LogEntry[]): number {
 
 /** The Raft log that all groups of a store share. See index.ts for an overview. */
 export class RaftLog {
+  readonly segmentBytes: number;
   readonly #groups: Map<number, SegmentedGroup>;
   readonly #marked = new Set<number>();
   /**
@@ -125,7 +126,8 @@ export class RaftLog {
     this.#groups = groups;
     this.#files = files;
     this.#hardMaxBytes = options.logBytesHardMax ?? logBytesHardMaxDefault;
-    this.#entriesMaxBytes = this.#hardMaxBytes - reserveSegments * (options.segmentBytes ?? segmentBytesDefault);
+    this.segmentBytes = options.segmentBytes ?? segmentBytesDefault;
+    this.#entriesMaxBytes = this.#hardMaxBytes - reserveSegments * this.segmentBytes;
     this.#syncedSequence = recovered.nextSequence - 1;
     this.#writer = new LogWriter(host, recovered.nextSequence, {
       files,
@@ -286,6 +288,11 @@ export class RaftLog {
       syncMsP50: writer.syncTimes.percentile(0.5),
       syncMsP99: writer.syncTimes.percentile(0.99),
     };
+  }
+
+  /** The address of the next record. It grows by the bytes that are written. */
+  get endAddress(): number {
+    return this.#host.buffer.address;
   }
 
   /** Deletes the spare segment files. */

@@ -230,6 +230,15 @@ export class SegmentedGroup {
     return this.#slots.address(this.#slotAt(index));
   }
 
+  /** Returns the last entry that lies before an address, or 0. Earlier entries may have been relocated. */
+  lastIndexBefore(address: number): number {
+    if (address <= this.#host.table.first.base) return 0;
+    for (let index = this.lastIndex(); index > this.baseIndex; index--) {
+      if (this.#slots.address(this.#slotAt(index)) < address) return index;
+    }
+    return 0;
+  }
+
   dataLength(index: number): number {
     return this.#slots.length(this.#slotAt(index));
   }
@@ -380,5 +389,8 @@ export class SegmentedGroup {
 
 /** A group's part of the log, including records that are not yet durable. */
 export type GroupLog = Readonly<
-  Pick<SegmentedGroup, 'hardState' | 'firstIndex' | 'lastIndex' | 'term' | 'entries' | 'load' | 'bytes'>
+  Pick<
+    SegmentedGroup,
+    'hardState' | 'firstIndex' | 'lastIndex' | 'term' | 'entries' | 'load' | 'bytes' | 'lastIndexBefore'
+  >
 >;

@@ -9,9 +9,13 @@ import type { AnyPeer } from '../replica/peer.js';
  *
  *     record applied indexes ─▶ one engine.sync() for all groups ─▶ compact records in one log write
  *
- * The compaction index never exceeds the index that was applied before the sync started. Within limits, it
- * retains entries that followers may need: a tail for slightly lagging followers, the entries that an active
- * follower lacks, and those after a snapshot in flight.
+ * The compaction index never exceeds the index that was applied before the sync started. Two rules set it:
+ *
+ * - Age bounds the disk space. Only the oldest segment of the shared log can be freed, so whatever a group
+ *   keeps there must be copied. All groups therefore discard their entries beyond a common horizon.
+ * - The number of a group's entries bounds the memory of the index. A tail stays for lagging followers.
+ *
+ * Within limits, both retain the entries that a follower lacks, and those after a snapshot in flight.
  */
 export class Compactor {
   readonly #host: HostContext;
@@ -19,16 +23,22 @@ export class Compactor {
   readonly #peers: ReadonlyMap<number, AnyPeer>;
   readonly #checkTicks: number;
   #running: Promise<void> | null = null;
+  #checkedAddress: number;
 
   constructor(host: HostContext, liveness: HostLiveness, peers: ReadonlyMap<number, AnyPeer>) {
     this.#host = host;
     this.#liveness = liveness;
     this.#peers = peers;
+    this.#checkedAddress = host.log.endAddress;
     this.#checkTicks = Math.max(1, Math.round(host.options.compaction.checkMs / host.options.tickMs));
   }
 
   tick(): void {
-    if (this.#running !== null || this.#host.tick % this.#checkTicks !== 0) return;
+    const { log, tick, options } = this.#host;
+    // The log reuses segments that are freed one by one, whereas it must fill new ones with zeros.
+    const hasGrown = log.endAddress - this.#checkedAddress >= this.#horizonBytes() / options.compaction.horizonSegments;
+    if (this.#running !== null || (tick % this.#checkTicks !== 0 && !hasGrown)) return;
+    this.#checkedAddress = log.endAddress;
     this.#running = this.#run()
       .catch((error: unknown) => this.#host.fail(error))
       .finally(() => (this.#running = null));
@@ -82,38 +92,47 @@ export class Compactor {
     // A leader may have applied entries that its log has not synced, or not even accepted (INV-28).
     const applied = Math.min(peer.appliedIndex, peer.core.stableIndex, peer.log.lastIndex());
     if (log.underPressure) return applied;
-    const first = peer.log.firstIndex();
+    const aged = Math.min(applied, peer.log.lastIndexBefore(this.#host.log.endAddress - this.#horizonBytes()));
+    const wanted = Math.max(aged, this.#indexBeforeTail(peer, applied, nowMs));
+    if (wanted < peer.log.firstIndex()) return 0;
+    // Above these sizes, a follower that lags beyond the horizon gets a snapshot.
+    const isTooLarge = log.liveBytes >= options.logBytesMax || peer.log.bytes() >= options.groupBytesMax;
+    return Math.max(isTooLarge ? aged : 0, Math.min(wanted, this.#neededByFollowers(peer, nowMs)));
+  }
+
+  #horizonBytes(): number {
+    const { horizonSegments, horizonBytesMin, horizonBytesMax } = this.#host.options.compaction;
+    const bytes = this.#host.diskSpaceLevel === 'enough' ? horizonSegments * this.#host.log.segmentBytes : 0;
+    return Math.min(horizonBytesMax, Math.max(horizonBytesMin, bytes));
+  }
+
+  /** Returns 0 unless the group has many entries or is idle, or the disk is full. */
+  #indexBeforeTail(peer: AnyPeer, applied: number, nowMs: number): number {
+    const { tailEntries, entriesMin, idleTailEntries, idleMs } = this.#host.options.compaction;
     if (applied !== peer.observedApplied) {
       peer.observedApplied = applied;
       peer.observedAppliedMs = nowMs;
     }
-    const kept = applied - first + 1;
-    if (kept <= options.idleTailEntries) return 0;
-    const bytes = peer.log.bytes();
-    const isBig = kept >= options.tailEntries + options.entriesMin || bytes >= options.bytesMin;
-    const isLogBig = log.liveBytes >= options.logBytesMax;
-    const isNeeded = isBig || isLogBig || this.#host.diskSpaceLevel !== 'enough';
-    if (!isNeeded && nowMs - peer.observedAppliedMs < options.idleMs) return 0;
-    const bytesPerEntry = Math.max(1, bytes / (peer.log.lastIndex() - first + 1));
-    const tailByBytes = Math.floor(options.bytesMin / 2 / bytesPerEntry);
-    const tail = isBig ? Math.min(options.tailEntries, tailByBytes) : options.idleTailEntries;
-    const index = applied - tail;
-    // Above these sizes, nothing is retained for followers. A lagging follower gets a snapshot instead.
-    if (isLogBig || bytes >= options.groupBytesMax) return index;
-    return Math.min(index, this.#neededByFollowers(peer, nowMs));
+    if (applied - peer.log.firstIndex() + 1 >= tailEntries + entriesMin) return applied - tailEntries;
+    const isDue = this.#host.diskSpaceLevel !== 'enough' || nowMs - peer.observedAppliedMs >= idleMs;
+    return isDue ? applied - idleTailEntries : 0;
   }
 
   /** Returns the highest index that can be compacted without discarding entries that a follower needs. */
   #neededByFollowers(peer: AnyPeer, nowMs: number): number {
-    if (!peer.isLeader()) return peer.pins.lowest(nowMs, () => true);
     const { followerEntriesMax, followerGraceMs } = this.#host.options.compaction;
-    const { progress } = peer.core.status();
-    let needed = peer.pins.lowest(nowMs, (replicaId, index) => (progress.get(replicaId)?.match ?? Infinity) >= index);
-    for (const member of progress.values()) {
-      if (member.replicaId === peer.replicaId || member.match === 0) continue;
-      if (peer.appliedIndex - member.match > followerEntriesMax) continue;
-      if (!this.#liveness.wasUpWithin(peer.findHost(member.replicaId), followerGraceMs)) continue;
-      needed = Math.min(needed, member.match);
+    const progress = peer.isLeader() ? peer.core.status().progress : undefined;
+    let needed = peer.pins.lowest(nowMs, (replicaId, index) => (progress?.get(replicaId)?.match ?? Infinity) >= index);
+    const { voters, votersOutgoing, learners } = peer.confState;
+    for (const replicaId of [...voters, ...votersOutgoing, ...learners]) {
+      const hostId = peer.findHost(replicaId);
+      if (replicaId === peer.replicaId || !this.#liveness.wasUpWithin(hostId, followerGraceMs)) continue;
+      const match = progress?.get(replicaId)?.match ?? 0;
+      // A new leader does not know where an absent member stopped, and any follower may become that leader.
+      const mayLackAll = progress !== undefined || !this.#liveness.isAlive(hostId);
+      if (match === 0 && (!mayLackAll || this.#host.diskSpaceLevel !== 'enough')) continue;
+      const position = match === 0 ? peer.log.firstIndex() - 1 : match;
+      if (peer.appliedIndex - position <= followerEntriesMax) needed = Math.min(needed, position);
     }
     return needed;
   }
