@@ -1,6 +1,7 @@
 import { assert, must } from '../base/assert.js';
 import type { EngineBatch } from './engine.js';
 import { engineKeyBytesMax, engineValueBytesMax, freeSlabsMax, rowSlabBytes } from './limits.js';
+import { copyShared } from './shared_copy.js';
 
 export const putOp = 0;
 export const deleteOp = 1;
@@ -97,7 +98,7 @@ export class OpBatch implements EngineBatch {
     slab.bytes.set(key, at);
     at += key.length;
     if (head.length > 0) slab.bytes.set(head, at);
-    if (value.length > 0) slab.bytes.set(value, at + head.length);
+    if (value.length > 0) copyShared(value, slab.bytes, at + head.length);
     this.count++;
     this.bytes += bytes;
   }

@@ -9,6 +9,7 @@ import {
   cacheSlabBytesMax,
   cacheSlabsMin,
 } from './limits.js';
+import { copyShared } from './shared_copy.js';
 
 /**
  * A cache of values by key, on the main thread. It also caches the absence of a key. All of its memory counts
@@ -191,7 +192,7 @@ export class ValueCache {
     slab.words[word + 2] = key.length;
     slab.words[word + 3] = value === null ? absent : value.length;
     slab.bytes.set(key, at + headerBytes);
-    if (value !== null) slab.bytes.set(value, at + headerBytes + key.length);
+    if (value !== null) copyShared(value, slab.bytes, at + headerBytes + key.length);
     this.#hashes[slot] = hash;
     this.#offsets[slot] = this.#encodePosition(this.#head, at);
   }
