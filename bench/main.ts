@@ -30,6 +30,7 @@ const workloads: Readonly<Record<string, string>> = {
   'slow-disk': 'reads and conditional writes of a store with 1 ms per disk read',
   rebalance: 'adding one store and draining another',
   growth: 'throughput, latency, memory and restart time as a store fills',
+  'large-values': 'CPU time, written bytes and disk space by engine settings, compared with another revision',
   memory: "a store's peak memory under all loads that take much of it",
   overload: 'three times the load that the cluster can sustain',
   watch: 'the delay of watch events and the cost of idle watches',

@@ -1,5 +1,6 @@
 import type { DiskSpaceLevel } from '../src/base/disk.js';
 import type { TimerHandle } from '../src/base/runtime.js';
+import { blobFileVersion } from '../src/model/cluster_version.js';
 import { diskWatchMs, reclaimSpaceMs, snapshotPauseMs } from './limits.js';
 import type { StoreParts } from './store_parts.js';
 
@@ -19,6 +20,7 @@ export class DiskWatch {
   #reclaimTimer: TimerHandle | null = null;
   #level: DiskSpaceLevel = 'enough';
   #pausedUntilMs = 0;
+  #allowsBlobFiles = false;
 
   constructor(parts: StoreParts, setLevel: (level: DiskSpaceLevel) => void) {
     this.#parts = parts;
@@ -63,7 +65,19 @@ export class DiskWatch {
     return fits;
   }
 
+  /** Blob files need the periodic reclaiming of this class, which an earlier release would not continue. */
+  #allowBlobFiles(): void {
+    const { engine, clusterVersion, logger } = this.#parts;
+    if (this.#allowsBlobFiles || clusterVersion.current.active < blobFileVersion) return;
+    this.#allowsBlobFiles = true;
+    engine.allowBlobFiles().catch((error: unknown) => {
+      this.#allowsBlobFiles = false;
+      if (this.#timer !== null) logger.warn({ err: error }, 'cannot enable blob files');
+    });
+  }
+
   async #check(): Promise<void> {
+    this.#allowBlobFiles();
     const { disk, engine, raftLog, logger, dataDirectory, diskReserveBytes } = this.#parts;
     const { freeBytes, totalBytes } = await disk.space(dataDirectory);
     this.totalBytes = totalBytes;

@@ -1,7 +1,7 @@
 import { z } from 'zod';
 import { securityProblems, serverSettings } from '../src/server/tls_settings.js';
 import { isWildcard, parseHostPort, wildcardProblem } from '../src/net/transport/port/host_port.js';
-import { cacheBytesMin } from '../src/storage/limits.js';
+import { blobBytesMinDefault, blobBytesMinLowest, cacheBytesMin } from '../src/storage/limits.js';
 import { engineSelectionSchema } from '../src/storage/open_engine.js';
 import { slowRequestMsDefault } from './activity/limits.js';
 import { processesMax } from './limits.js';
@@ -146,8 +146,17 @@ export const storeConfigSchema = z.object({
       compression: z
         .boolean()
         .default(false)
-        .describe('compress the lower RocksDB levels (all levels with the harper binding)'),
-      accelerator: z.boolean().default(true).describe('use the native addon for snapshots and scans, if it was built'),
+        .describe('compress blob files and the lower RocksDB levels (all levels with the harper binding)'),
+      accelerator: z
+        .boolean()
+        .default(true)
+        .describe('use the native addon for snapshots, scans and blob files, if it was built'),
+      blobBytesMin: amount
+        .refine((size) => size === 0 || size >= blobBytesMinLowest, `must be 0 or at least ${blobBytesMinLowest}`)
+        .optional()
+        .describe(
+          `size from which the accelerator keeps values in blob files, in bytes; 0 disables it; defaults to ${blobBytesMinDefault}`,
+        ),
       backgroundJobs: integer
         .min(1)
         .max(64)

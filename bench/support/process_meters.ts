@@ -50,8 +50,19 @@ function readStatusBytes(pid: number, field: string): number {
 
 /** Returns the bytes that a process has read from the disk, or NaN if /proc or the process does not exist. */
 export function diskReadBytes(pid: number): number {
+  return readIoBytes(pid, 'read_bytes');
+}
+
+/** Like diskReadBytes(), but returns the bytes of all write calls, including those to sockets. */
+export function writtenBytes(pid: number): number {
+  return readIoBytes(pid, 'wchar');
+}
+
+function readIoBytes(pid: number, field: string): number {
   const file = `/proc/${pid}/io`;
-  return existsSync(file) ? Number(/^read_bytes: (\d+)$/m.exec(readFileSync(file, 'utf8'))?.[1] ?? NaN) : NaN;
+  return existsSync(file)
+    ? Number(new RegExp(`^${field}: (\\d+)$`, 'm').exec(readFileSync(file, 'utf8'))?.[1] ?? NaN)
+    : NaN;
 }
 
 /** Returns the total size of the files in a directory and its subdirectories. */

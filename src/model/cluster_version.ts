@@ -129,6 +129,9 @@ export const boundedEvictionVersion = 12;
 /** The first version in which a commit step can record the tickets and results of several writes. */
 export const groupCommitVersion = 12;
 
+/** Stores keep large values in blob files. Earlier releases read those, but do not collect their garbage. */
+export const blobFileVersion = 12;
+
 /** The version of a cluster that has never been raised. */
 export const initialClusterVersion: ClusterVersion = Object.freeze({ active: 1, required: 1 });
 

@@ -252,6 +252,10 @@ export class CachedEngine implements Engine, EngineCache, PageEncoder {
     return this.#inner.diskBytes();
   }
 
+  allowBlobFiles(): Promise<void> {
+    return this.#inner.allowBlobFiles();
+  }
+
   reclaimSpace(isSpaceLow: boolean): Promise<void> {
     return this.#inner.reclaimSpace(isSpaceLow);
   }

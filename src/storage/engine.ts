@@ -61,10 +61,12 @@ export interface Engine {
    */
   approximateSize(start: Buffer, end: Buffer, thorough?: boolean): Promise<RangeSize>;
   diskBytes(): Promise<number>;
+  /** Lets the engine keep large values in blob files until it closes. Only reclaimSpace() collects them. */
+  allowBlobFiles(): Promise<void>;
   /**
-   * Reclaims the disk space of deleted rows in the background. Call it periodically. It writes up to one
-   * write buffer, and is nearly free if there is nothing to reclaim. With `isSpaceLow`, it also reclaims
-   * small amounts.
+   * Reclaims the disk space of deleted and replaced rows in the background. Call it periodically, even if an
+   * earlier call is still collecting blob files. It is nearly free if there is nothing to reclaim. With
+   * `isSpaceLow`, it also reclaims small amounts.
    */
   reclaimSpace(isSpaceLow: boolean): Promise<void>;
   close(): Promise<void>;

@@ -53,6 +53,7 @@ export function withHoles(engine: Engine, holes: readonly RowRange[]): Engine {
     openLoader: (targets) => engine.openLoader(targets),
     approximateSize: (start, end, thorough) => engine.approximateSize(start, end, thorough),
     diskBytes: () => engine.diskBytes(),
+    allowBlobFiles: () => engine.allowBlobFiles(),
     reclaimSpace: (isSpaceLow) => engine.reclaimSpace(isSpaceLow),
     close: () => engine.close(),
   };

@@ -99,6 +99,37 @@ export const ingestPollMs = 50;
 /** The longest such wait for one file. Compactions that have failed would otherwise block a load forever. */
 export const ingestWaitMsMax = 10_000;
 
+/** Values from this size go to blob files. A scan needs one read for each, and two would fill a block. */
+export const blobBytesMinDefault = 2_048;
+/** The lowest such setting. A blob has about 50 bytes of overhead, and a second copy of its key. */
+export const blobBytesMinLowest = 512;
+/** The maximum size of a blob file. Collecting one needs free space for its live values. */
+export const blobFileBytes = 64 * 1024 * 1024;
+/** The thresholds of blob_collector.ts. Shares refer to the bytes of all table and blob files. */
+export const blobCollection = {
+  /**
+   * Relocation runs from `startShare` of known garbage down to `stopShare`. A push runs once the known and the
+   * suspected garbage reach `deadShare`, of which `hiddenShare` must be suspected. Neither runs for less than
+   * `bytesMin`. The files then stay below 1.5 times the live data.
+   */
+  ample: { startShare: 0.25, stopShare: 0.2, deadShare: 0.3, hiddenShare: 0.05, bytesMin: 8 * 1024 * 1024 },
+  /** The same on a full disk, where space matters more than the cost of copying. */
+  scarce: { startShare: 0.02, stopShare: 0.01, deadShare: 0.02, hiddenShare: 0.01, bytesMin: 1024 * 1024 },
+  /** After smaller changes, pushes are this far apart, and rewrite table files at no more than this rate. */
+  pushIntervalMsMin: 300_000,
+  pushBytesPerMs: 256,
+  /** One compaction relocates this much, or this share of the blob files if that is less. */
+  stepBytes: 256 * 1024 * 1024,
+  stepShare: 1 / 8,
+  /** It relocates more if it would otherwise spend its time on rewriting table files. */
+  stepBytesPerTableByte: 4,
+  /** Blob files are merged if there are this many, plus one for each `smallFileBytes` of the database. */
+  smallFilesMax: 256,
+  smallFileBytes: 8 * 1024 * 1024,
+  /** The interval at which work in progress is checked. */
+  pollMs: 250,
+} as const;
+
 /** Keys that the harper binding deletes in one background step: a few milliseconds of the storage thread. */
 export const harperDeleteSliceKeys = 512;
 /** Ranges that the harper binding deletes in the background. Above this, a write waits until one is done. */
@@ -225,7 +256,9 @@ export const unsyncedBatchesMax = 10_000;
  * few thousand. Above this limit, the remaining gaps are dropped, so that the rebuild ends soon.
  */
 export const rebuildProbesMax = 65_536;
-/** How many bytes such a seek adds to the common prefix of a gap. It covers a row's kind, ids and token. */
+/** The steps in which each gap is bisected before that search. They do not count against its limit. */
+export const rebuildBisectionsMax = 24;
+/** How many bytes a probe adds to the common prefix of a gap. It covers a row's kind, ids and token. */
 export const rebuildProbeBytesMax = 16;
 
 assert(keyBytesMax + 64 <= engineKeyBytesMax, 'a user key with its prefix fits an engine key');

@@ -3,6 +3,7 @@ import { firstIndex } from '../base/first_index.js';
 import { Prng } from '../base/prng.js';
 import type { RangeSize } from './engine.js';
 import {
+  blobBytesMinLowest,
   sizeBucketGrowthBytes,
   sizeBucketsMax,
   sizeSampleStride,
@@ -127,6 +128,8 @@ const middleShareMax = 0.65;
 export class SizeMap {
   /** An estimate of the bytes of all rows that were deleted, individually or in ranges. */
   deletedBytes = 0;
+  /** An estimate of the bytes of all large values that puts have replaced. */
+  replacedBytes = 0;
   #buckets: Bucket[];
   readonly #source: SizeSource;
   readonly #budget: CountBudget;
@@ -189,6 +192,7 @@ export class SizeMap {
     if (oldLength === null) return;
     const bucket = this.#findBucket(key);
     if (oldLength === undefined) bucket.addedKeys += weight;
+    else if (oldLength >= blobBytesMinLowest) this.replacedBytes += weight * oldLength;
     bucket.addedBytes += weight * (oldLength === undefined ? key.length + value.length : value.length - oldLength);
     if (bucket.addedBytes <= sizeBucketGrowthBytes) return;
     if (this.#buckets.length >= sizeBucketsMax) this.#coarsen();

@@ -39,6 +39,11 @@ export abstract class UncachedEngine {
     return new OpBatch(this.slabs);
   }
 
+  /** Only the RocksDB engine has blob files. */
+  allowBlobFiles(): Promise<void> {
+    return Promise.resolve();
+  }
+
   close(): Promise<void> {
     return (this.closing ??= this.finish());
   }

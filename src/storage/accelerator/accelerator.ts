@@ -4,7 +4,7 @@ import type { PackOptions } from '../engine.js';
 import type { StorageReply } from '../rocksdb/rocksdb_protocol.js';
 
 /**
- * The accelerator is an optional native addon for the nxtedition binding. It does four things that the
+ * The accelerator is an optional native addon for the nxtedition binding. It does five things that the
  * binding cannot:
  *
  * - It reads single keys from a snapshot in native threads (get_threads.h). The binding has no snapshots, and
@@ -15,9 +15,10 @@ import type { StorageReply } from '../rocksdb/rocksdb_protocol.js';
  *   buffers for each row.
  * - It writes table files and ingests them (ingesting_loader.ts). The rows of a snapshot then bypass the WAL,
  *   the write buffer and most compactions, and so do not stall other writes.
+ * - It keeps large values in blob files, which compactions do not copy (blob_collector.ts).
  *
- * It changes no format. Its pages have the same bytes as those of the JavaScript code, and its files are
- * ordinary table files, so a store can run with it or without it at any start.
+ * Its pages have the same bytes as those of the JavaScript code, and the binding reads all its files, so a
+ * store can run with it or without it at any start.
  *
  * An instance belongs to one thread. Any thread that has the database can create its own.
  */
@@ -37,6 +38,25 @@ export interface Accelerator {
   /** Opens a view of the database as it is now. */
   openView(): PackingView;
   openTable(path: string): TableFile;
+  /** From now on, values of at least `bytesMin` go to blob files. With 0, none do. */
+  useBlobFiles(bytesMin: number, compression: boolean): BlobStore;
+}
+
+/** Controls the garbage collection of blob files. Only one call may be in progress. */
+export interface BlobStore {
+  hasFiles(): boolean;
+  listFiles(): Promise<DataFiles>;
+  /** Schedules the compaction of each level into the next. With `flushes`, it includes the write buffer. */
+  pushDown(flushes: boolean): Promise<unknown>;
+  /** Makes RocksDB copy the live values of this share of the files, again and again until the share is 0. */
+  relocateOldest(share: number): Promise<unknown>;
+}
+
+export interface DataFiles {
+  /** Oldest first. */
+  readonly blobs: readonly { readonly number: number; readonly bytes: number; readonly garbageBytes: number }[];
+  /** By ascending level. `oldestBlob` is the number of the oldest file to which a table refers, or 0. */
+  readonly tables: readonly { readonly level: number; readonly bytes: number; readonly oldestBlob: number }[];
 }
 
 export interface AcceleratedPage extends EncodedPage {

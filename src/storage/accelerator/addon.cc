@@ -6,6 +6,7 @@
 
 #include <fcntl.h>
 #include <node_api.h>
+#include <rocksdb/convenience.h>
 #include <rocksdb/db.h>
 #include <rocksdb/sst_file_writer.h>
 #include <rocksdb/version.h>
@@ -21,6 +22,7 @@
 #include <optional>
 #include <stdexcept>
 #include <string>
+#include <unordered_map>
 #include <vector>
 
 #ifdef __GLIBC__
@@ -304,13 +306,6 @@ char* putValue(char* out, std::optional<Slice> value) {
   const uint32_t length = value ? static_cast<uint32_t>(value->size()) : UINT32_MAX;
   out = std::copy_n(reinterpret_cast<const char*>(&length), sizeof length, out);
   return value ? std::copy_n(value->data(), value->size(), out) : out;
-}
-
-napi_value filterMemtables(const Call& call) {
-  // 1% of a memtable is about 25 bits for a row of 300 bytes, and 5 for the smallest rows.
-  check(call.attachment().db->SetOptions(
-      {{"memtable_prefix_bloom_size_ratio", "0.01"}, {"memtable_whole_key_filtering", "true"}}));
-  return nullptr;
 }
 
 Output packValues(const Get& get, size_t threads) {
@@ -606,6 +601,51 @@ napi_value ingest(const Call& call) {
   });
 }
 
+// Options and compactions
+
+void applyOptions(rocksdb::DB& db, const string& text) {
+  std::unordered_map<string, string> options;
+  check(rocksdb::StringToMap(text, &options));
+  check(db.SetOptions(options));
+}
+
+napi_value setOptions(const Call& call) {
+  applyOptions(*call.attachment().db, call.bytes(1).ToString());
+  return nullptr;
+}
+
+napi_value setOptionsLater(const Call& call) {
+  return startJob(call, nullptr,
+                  [db = call.attachment().db, text = call.bytes(1).ToString()](Output&) { applyOptions(*db, text); });
+}
+
+napi_value listFiles(const Call& call) {
+  return startJob(call, nullptr, [db = call.attachment().db](Output& list) {
+    const auto put = [&list](std::initializer_list<uint64_t> numbers) {
+      list.bytes.append(reinterpret_cast<const char*>(numbers.begin()), numbers.size() * sizeof(uint64_t));
+    };
+    rocksdb::ColumnFamilyMetaData files;
+    db->GetColumnFamilyMetaData(&files);
+    for (const auto& blob : files.blob_files) put({blob.blob_file_number, blob.blob_file_size, blob.garbage_blob_bytes});
+    for (const auto& level : files.levels) {
+      const auto number = static_cast<uint64_t>(level.level);
+      for (const auto& table : level.files) put({number, table.size, table.oldest_blob_file_number});
+    }
+    list.numbers[0] = files.blob_files.size();
+  });
+}
+
+napi_value pushDown(const Call& call) {
+  return startJob(call, nullptr, [db = call.attachment().db, flushes = call.flag(1)](Output&) {
+    if (flushes) check(db->Flush(rocksdb::FlushOptions()));
+    rocksdb::ColumnFamilyMetaData files;
+    db->GetColumnFamilyMetaData(&files);
+    // A suggestion skips the last level that has files. If that is level 0, the database is small.
+    if (files.levels.at(0).files.size() == files.file_count) check(db->CompactRange({}, nullptr, nullptr));
+    else check(db->SuggestCompactRange(db->DefaultColumnFamily(), nullptr, nullptr));
+  });
+}
+
 // The allocator
 
 napi_value limitAllocator([[maybe_unused]] const Call& call) {
@@ -624,7 +664,10 @@ NAPI_MODULE_INIT() {
       {"attach", exported<attach>},
       {"detach", exported<detach>},
       {"close", exported<closeResource>},
-      {"filterMemtables", exported<filterMemtables>},
+      {"setOptions", exported<setOptions>},
+      {"setOptionsLater", exported<setOptionsLater>},
+      {"listFiles", exported<listFiles>},
+      {"pushDown", exported<pushDown>},
       {"startGet", exported<startGet>},
       {"encodePage", exported<encodePage>},
       {"openView", exported<openView>},

@@ -16,8 +16,13 @@ export interface Addon {
   /** Closes all views and tables. It must precede the closing of the database. */
   detach(db: Attachment): void;
   close(db: Attachment, viewOrTable: number): void;
-  /** Gives each later memtable a Bloom filter, so that a get of a flushed key does not search it. */
-  filterMemtables(db: Attachment): void;
+  /** Changes mutable options of RocksDB, given as `name=value;name=value`. It syncs several files. */
+  setOptions(db: Attachment, options: Buffer): void;
+  setOptionsLater(db: Attachment, options: Buffer): Promise<unknown>;
+  /** The list has three 64-bit numbers for each file, in the order of DataFiles. */
+  listFiles(db: Attachment): Promise<[list: Buffer, blobs: number]>;
+  /** See BlobStore. */
+  pushDown(db: Attachment, flushes: boolean): Promise<unknown>;
   /**
    * Reads the keys as they are now, in the addon's own threads. Returns undefined if no thread can start. The
    * values have the layout of packBuffers() in rocksdb_protocol.ts.

@@ -4,6 +4,7 @@ import { rowBounds } from '../keys.js';
 import {
   acceleratedGetThreadsMax,
   acceleratedReadAheadBytes,
+  blobFileBytes,
   readAheadRowsMin,
   scanCheckpointStride,
   tableDictionaryBufferBytes,
@@ -13,7 +14,7 @@ import { inSharedPool } from '../pool_share.js';
 import { rethrow, translateErrors } from '../rocksdb/nxtedition_errors.js';
 import type { NativeDatabase } from '../rocksdb/nxtedition_module.js';
 import { unpackBuffers } from '../rocksdb/rocksdb_protocol.js';
-import type { AcceleratedPage, Accelerator, PackingView, TableFile } from './accelerator.js';
+import type { AcceleratedPage, Accelerator, BlobStore, DataFiles, PackingView, TableFile } from './accelerator.js';
 import type { Addon, Attachment } from './addon.js';
 
 /** Implements Accelerator with addon.cc. */
@@ -21,11 +22,16 @@ export class NativeAccelerator implements Accelerator {
   getThreads = 0;
   readonly #addon: Addon;
   readonly #db: Attachment;
+  readonly #getProperty: (name: string) => string;
 
-  constructor(addon: Addon, db: NativeDatabase) {
+  constructor(addon: Addon, db: NativeDatabase, getProperty: (name: string) => string) {
+    this.#getProperty = getProperty;
     this.#addon = addon;
     this.#db = addon.attach(db, acceleratedGetThreadsMax);
-    translateErrors(() => addon.filterMemtables(this.#db));
+    // With a Bloom filter, a get of a flushed key does not search the memtable. 1% of a memtable is about 25
+    // bits for a row of 300 bytes, and 5 for the smallest rows.
+    const options = encodeOptions({ memtable_prefix_bloom_size_ratio: 0.01, memtable_whole_key_filtering: true });
+    translateErrors(() => addon.setOptions(this.#db, options));
   }
 
   getMany(keys: readonly Buffer[], bytesMax: number): Promise<(Buffer | null)[] | null> | undefined {
@@ -86,8 +92,45 @@ export class NativeAccelerator implements Accelerator {
     };
   }
 
+  useBlobFiles(bytesMin: number, compression: boolean): BlobStore {
+    const [addon, db] = [this.#addon, this.#db];
+    const options = encodeOptions({
+      enable_blob_files: bytesMin > 0,
+      min_blob_size: bytesMin,
+      blob_file_size: blobFileBytes,
+      blob_compression_type: compression ? 'kZSTD' : 'kNoCompression',
+      blob_compaction_readahead_size: acceleratedReadAheadBytes,
+      blob_garbage_collection_force_threshold: 0,
+    });
+    translateErrors(() => addon.setOptions(db, options));
+    return {
+      hasFiles: () => Number(this.#getProperty('rocksdb.num-blob-files')) > 0,
+      listFiles: () => inSharedPool(() => addon.listFiles(db)).then(decodeFiles),
+      pushDown: (flushes) => inSharedPool(() => addon.pushDown(db, flushes)).catch(rethrow),
+      relocateOldest: (share) => {
+        const changed = { enable_blob_garbage_collection: share > 0, blob_garbage_collection_age_cutoff: share };
+        return inSharedPool(() => addon.setOptionsLater(db, encodeOptions(changed))).catch(rethrow);
+      },
+    };
+  }
+
   /** No call may be in progress. */
   close(): void {
     this.#addon.detach(this.#db);
   }
+}
+
+function encodeOptions(options: Readonly<Record<string, string | number | boolean>>): Buffer {
+  const pairs = Object.entries(options).map((pair) => pair.join('='));
+  return Buffer.from(pairs.join(';'));
+}
+
+function decodeFiles([list, blobs]: [Buffer, number]): DataFiles {
+  let fields = 0;
+  const next = (): number => Number(list.readBigUInt64LE(8 * fields++));
+  const tables = list.length / (3 * 8) - blobs;
+  return {
+    blobs: Array.from({ length: blobs }, () => ({ number: next(), bytes: next(), garbageBytes: next() })),
+    tables: Array.from({ length: tables }, () => ({ level: next(), bytes: next(), oldestBlob: next() })),
+  };
 }

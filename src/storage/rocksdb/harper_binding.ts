@@ -26,6 +26,7 @@ import {
   type RowCursor,
   type StorageSettings,
   type ViewCursor,
+  isMissingBlobFile,
   withDefaults,
 } from './rocksdb_binding.js';
 
@@ -427,7 +428,8 @@ function translateErrors<T>(call: () => T): T {
 /** Not all of the package's errors have a code. */
 function translateError(cause: unknown): Error {
   const message = errorMessage(cause);
-  const isCorruption = hasCode(cause, 'ERR_CORRUPTION') || /(^|: )Corruption: /.test(message);
+  const isCorruption =
+    hasCode(cause, 'ERR_CORRUPTION') || /(^|: )Corruption: /.test(message) || isMissingBlobFile(message);
   return isCorruption ? new DatabaseError('corruption', message, { cause }) : toError(cause);
 }
 

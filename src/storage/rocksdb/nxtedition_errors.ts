@@ -1,5 +1,5 @@
 import { errorMessage, hasCode } from '../../base/thrown.js';
-import { DatabaseError } from './rocksdb_binding.js';
+import { DatabaseError, isMissingBlobFile } from './rocksdb_binding.js';
 
 export function translateErrors<T>(call: () => T): T {
   try {
@@ -12,6 +12,7 @@ export function translateErrors<T>(call: () => T): T {
 /** The package derives an error's `code` from the RocksDB status. */
 export function rethrow(cause: unknown): never {
   if (hasCode(cause, 'LEVEL_LOCKED')) throw new DatabaseError('locked', errorMessage(cause), { cause });
-  if (hasCode(cause, 'LEVEL_CORRUPTION')) throw new DatabaseError('corruption', errorMessage(cause), { cause });
+  if (hasCode(cause, 'LEVEL_CORRUPTION') || isMissingBlobFile(errorMessage(cause)))
+    throw new DatabaseError('corruption', errorMessage(cause), { cause });
   throw cause;
 }

@@ -1,6 +1,12 @@
 import { keyAfter } from '../../model/encoded_key.js';
 import { afterAllKeys, type RowRange } from '../keys.js';
-import { mergedBatchBytesMax, rebuildProbeBytesMax, rebuildProbesMax } from '../limits.js';
+import {
+  engineKeyBytesMax,
+  mergedBatchBytesMax,
+  rebuildBisectionsMax,
+  rebuildProbeBytesMax,
+  rebuildProbesMax,
+} from '../limits.js';
 import { type Database, toErrorCode } from './rocksdb_binding.js';
 
 /**
@@ -10,14 +16,19 @@ import { type Database, toErrorCode } from './rocksdb_binding.js';
  * end. The gap that remains may have intact rows between several corrupt blocks. The bindings do not reveal
  * where a block ends, so such a row is found by probing, and the ranges on both sides are copied in the same
  * way. A gap in which no probe succeeds is returned, without the intact kinds of rows at its ends.
+ *
+ * An unreadable blob file leaves thousands of gaps of one row, which would use up the probes. Each gap is
+ * therefore bisected first, which takes few seeks.
  */
 export function copyReadableRows(from: Database, to: Database, probesMax = rebuildProbesMax): RowRange[] {
   let probes = 0;
   const findReadableKey = (gap: RowRange): Buffer | null => {
+    const bisected = bisectGap(from, gap, Math.min(probesMax, rebuildBisectionsMax));
+    if (bisected !== null) return bisected;
     for (const start of generateProbeKeys(gap)) {
       if (++probes > probesMax) break;
       const key = readFirstKey(from, { start, end: gap.end });
-      if (key !== null) return key;
+      if (typeof key !== 'string') return key;
     }
     return null;
   };
@@ -33,7 +44,38 @@ export function copyReadableRows(from: Database, to: Database, probesMax = rebui
     if (key === null) unreadable.push(trimGap({ start, end }, (part) => copyRows(from, to, part, false) !== null));
     else ranges.push({ start, end: key }, { start: key, end });
   }
+  to.newBatch().write(true);
   return unreadable;
+}
+
+/** Looks for an intact row on both sides of a gap's middle, and then in each half that is not empty. */
+function bisectGap(db: Database, gap: RowRange, stepsMax: number): Buffer | null {
+  const parts = [gap];
+  for (const [step, { start, end }] of parts.entries()) {
+    if (step >= stepsMax) break;
+    const middle = findMiddleKey({ start, end });
+    if (middle === null) continue;
+    for (const half of [
+      { start, end: middle },
+      { start: middle, end },
+    ]) {
+      const key = readFirstKey(db, half, half.end === middle);
+      if (key === 'corrupt') parts.push(half);
+      else if (key !== 'empty') return key;
+    }
+  }
+  return null;
+}
+
+/** Averages the bounds as binary fractions. Returns null if that gives no key between them. */
+function findMiddleKey({ start, end }: RowRange): Buffer | null {
+  const digits = 2 * (Math.max(start.length, end.length) + 1);
+  const toNumber = (key: Buffer): bigint => BigInt(`0x${key.toString('hex').padEnd(digits, '0')}`);
+  const middle = Buffer.from(
+    ((toNumber(start) + toNumber(end)) / 2n).toString(16).padStart(digits, '0'),
+    'hex',
+  ).subarray(0, engineKeyBytesMax);
+  return start.compare(middle) < 0 && middle.compare(end) < 0 ? middle : null;
 }
 
 /**
@@ -62,20 +104,19 @@ function* generateProbeKeys({ start, end }: RowRange): Iterable<Buffer> {
   }
 }
 
-/** Returns null if the range is empty or its first row is corrupt. */
-function readFirstKey(db: Database, range: RowRange): Buffer | null {
-  const cursor = db.openCursor({ ...range, reverse: false, values: true, stepBytes: mergedBatchBytesMax });
+function readFirstKey(db: Database, range: RowRange, reverse = false): Buffer | 'empty' | 'corrupt' {
+  const cursor = db.openCursor({ ...range, reverse, values: true, stepBytes: mergedBatchBytesMax });
   try {
-    return cursor.read(1).rows[0] ?? null;
+    return cursor.read(1).rows[0] ?? 'empty';
   } catch (error) {
     if (toErrorCode(error) !== 'corruption') throw error;
-    return null;
+    return 'corrupt';
   } finally {
     cursor.close();
   }
 }
 
-/** Copies a range in one direction. Returns where corruption stopped it, or null. */
+/** Copies a range in one direction, without a sync. Returns where corruption stopped it, or null. */
 function copyRows(from: Database, to: Database, range: RowRange, reverse: boolean): Buffer | null {
   const batch = to.newBatch();
   let bytes = 0;
@@ -98,6 +139,6 @@ function copyRows(from: Database, to: Database, range: RowRange, reverse: boolea
     return edge;
   } finally {
     cursor.close();
-    batch.write(true);
+    batch.write(false);
   }
 }

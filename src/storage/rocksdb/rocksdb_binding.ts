@@ -103,6 +103,8 @@ export interface StorageSettings {
   readonly writeBufferBytes?: number | undefined;
   /** Enables zstd below the upper levels. Default false. */
   readonly compression?: boolean;
+  /** The size from which values go to blob files, or 0. It needs the accelerator (Engine.allowBlobFiles). */
+  readonly blobBytesMin?: number | undefined;
   /** Threads for flushes and compactions. Default 2. */
   readonly backgroundJobs?: number;
   /** Uses the accelerator, which must be available (selectAccelerator). Default false. */
@@ -131,6 +133,11 @@ export class DatabaseError extends Error {
     this.name = 'DatabaseError';
     this.code = code;
   }
+}
+
+/** RocksDB opens a blob file only to read from it, and reports a missing one like a failing disk. */
+export function isMissingBlobFile(message: string): boolean {
+  return /\d\.blob: No such file or directory/.test(message);
 }
 
 export function toErrorCode(error: unknown): EngineErrorCode {

@@ -1,3 +1,4 @@
+import { setTimeout as sleep } from 'node:timers/promises';
 import { Worker } from 'node:worker_threads';
 import { assert, must } from '../../base/assert.js';
 import { DirectoryFault } from '../../model/only_copy.js';
@@ -15,6 +16,7 @@ import {
   type Row,
 } from '../engine.js';
 import {
+  blobCollection,
   engineKeyBytesMax,
   getManyBytesMax,
   getManyKeysMax,
@@ -27,6 +29,7 @@ import {
 import { OpBatch } from '../op_batch.js';
 import { assertScan } from '../scan_options.js';
 import { UncachedEngine } from '../uncached_engine.js';
+import { copyShared } from '../shared_copy.js';
 import type { BindingName } from './load_binding.js';
 import type { StorageSettings } from './rocksdb_binding.js';
 import {
@@ -74,6 +77,7 @@ export async function openRocksdbEngine(options: RocksdbEngineOptions): Promise<
       alwaysUsesReaders,
       readerThreadsMax: options.readerThreadsMax,
       accelerator,
+      blobBytesMin: options.blobBytesMin,
       clock: options.clock ?? 'real',
       avoidsPool: options.avoidsPool,
       releasesWalSpace: options.releasesWalSpace,
@@ -137,6 +141,8 @@ class RocksdbEngine extends UncachedEngine implements Engine, PageEncoder {
   #readBacklog = 0;
   #idle: () => void = noop;
   #hasDied = false;
+  #isSpaceLow = false;
+  #isCollectingBlobs = false;
 
   constructor(worker: Worker, options: RocksdbEngineOptions) {
     super(rowSlabBytes, true, (error) => options.onFatal(error));
@@ -239,8 +245,22 @@ class RocksdbEngine extends UncachedEngine implements Engine, PageEncoder {
     );
   }
 
+  override allowBlobFiles(): Promise<void> {
+    return this.#request({ kind: 'allowBlobFiles' }, null, noop);
+  }
+
   async reclaimSpace(isSpaceLow: boolean): Promise<void> {
-    while (await this.#request({ kind: 'reclaim', isSpaceLow }, null, ({ numbers }) => numbers?.[0] === 1));
+    this.#isSpaceLow = isSpaceLow;
+    const step = (kind: 'reclaim' | 'collectBlobs'): Promise<boolean> =>
+      this.#request({ kind, isSpaceLow: this.#isSpaceLow }, null, ({ numbers }) => numbers?.[0] === 1);
+    while (await step('reclaim'));
+    if (this.#isCollectingBlobs) return;
+    this.#isCollectingBlobs = true;
+    try {
+      while (this.usable && (await step('collectBlobs'))) await sleep(blobCollection.pollMs);
+    } finally {
+      this.#isCollectingBlobs = false;
+    }
   }
 
   /** Waits for all pending requests, so that nothing uses the database while it is being closed. */
@@ -260,7 +280,7 @@ class RocksdbEngine extends UncachedEngine implements Engine, PageEncoder {
   #load(loader: number, chunk: Buffer): Promise<void> {
     const part = this.slabs.begin(chunk.length, rowSlabBytes);
     const { slab, start, end } = part;
-    slab.bytes.set(chunk, start);
+    copyShared(chunk, slab.bytes, start);
     const call = { kind: 'load', loader, parts: [{ memory: slab.bytes.buffer, start, end }] } as const;
     const loaded = this.#request(call, null, noop, { writeBytes: chunk.length, isRead: false });
     return loaded.finally(() => this.slabs.release([part]));

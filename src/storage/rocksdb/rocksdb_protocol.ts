@@ -50,7 +50,8 @@ export type StorageCall =
   | { readonly kind: 'closeLoader'; readonly loader: number }
   | { readonly kind: 'closeView'; readonly view: number }
   /** Returns numbers [more], which is 1 if there is more to do. */
-  | { readonly kind: 'reclaim'; readonly isSpaceLow: boolean }
+  | { readonly kind: 'reclaim' | 'collectBlobs'; readonly isSpaceLow: boolean }
+  | { readonly kind: 'allowBlobFiles' }
   /** Returns numbers [bytes, debtBytes, level0Files]. */
   | { readonly kind: 'diskBytes' }
   /** The id of an openView request becomes the view's id. */

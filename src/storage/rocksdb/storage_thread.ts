@@ -3,12 +3,20 @@ import { parentPort, workerData } from 'node:worker_threads';
 import { AssertionError, must } from '../../base/assert.js';
 import { errorMessage } from '../../base/thrown.js';
 import { blockingCalls, pooledCalls } from '../../base/file_calls.js';
+import { BlobCollector } from '../accelerator/blob_collector.js';
 import type { IngestedRange } from '../accelerator/ingesting_loader.js';
 import { removeAbandonedTables, TableFiles } from '../accelerator/table_files.js';
 import { directoryBytes, freeBytes } from '../directory_space.js';
 import { EmptySpans } from '../empty_spans.js';
 import { EngineError, type RangeScan, type RangeSize } from '../engine.js';
-import { getManyKeysMax, openViewsMax, slowGetMs, slowSeekMs, storageGarbageBytes } from '../limits.js';
+import {
+  blobBytesMinDefault,
+  getManyKeysMax,
+  openViewsMax,
+  slowGetMs,
+  slowSeekMs,
+  storageGarbageBytes,
+} from '../limits.js';
 import { putOp, visitAll } from '../op_batch.js';
 import { SizeMap } from '../size_map.js';
 import { SpaceReclaimer } from '../space_reclaimer.js';
@@ -73,6 +81,8 @@ class Storage {
   readonly #gets: PointReads;
   readonly #scans: LiveScans;
   readonly #reclaimer: SpaceReclaimer;
+  readonly #openBlobs: () => BlobCollector | undefined;
+  #blobs: BlobCollector | undefined;
   readonly #views = new Map<number, RocksdbView>();
   readonly #loaders: OpenLoaders;
   #replies: StorageReply[] = [];
@@ -89,13 +99,9 @@ class Storage {
   #mustReleaseWalSpace: boolean;
   readonly #avoidsPool: boolean;
 
-  constructor(
-    db: Database,
-    readers: ReaderPool,
-    clock: StorageClock,
-    { path: directory, alwaysUsesReaders = false, releasesWalSpace = false, avoidsPool = false }: ThreadSettings,
-    isNew: boolean,
-  ) {
+  constructor(db: Database, readers: ReaderPool, clock: StorageClock, settings: ThreadSettings, isNew: boolean) {
+    const { path: directory, alwaysUsesReaders = false, releasesWalSpace = false, avoidsPool = false } = settings;
+    const { blobBytesMin = blobBytesMinDefault, compression = false } = settings;
     this.#db = db;
     this.#directory = directory;
     this.#readers = readers;
@@ -108,6 +114,14 @@ class Storage {
     this.#sizeSaver = new SizeSaver(this.#sizes, directory, clock.nowMs);
     this.#applier = new BatchApplier(db, this.#sizes, this.#emptySpans, clock);
     this.#reclaimer = new SpaceReclaimer(db, this.#applier, () => freeBytes(directory));
+    this.#openBlobs = () =>
+      db.accelerator &&
+      new BlobCollector(db.accelerator.useBlobFiles(blobBytesMin, compression), {
+        releasedBytes: () => this.#sizes.deletedBytes + this.#sizes.replacedBytes,
+        freeBytes: () => freeBytes(directory),
+        isBusy: () => db.compactionState().isBusy,
+        nowMs: clock.nowMs,
+      });
     const tables = db.accelerator && new TableFiles(db.accelerator, directory, () => db.compactionState().level0Files);
     this.#loaders = new OpenLoaders({ tables, put: this.#loadRow, onIngested: this.#noteIngested });
     removeAbandonedTables(directory);
@@ -185,6 +199,15 @@ class Storage {
         return;
       case 'reclaim':
         this.#handleReclaim(id, call.isSpaceLow);
+        return;
+      case 'allowBlobFiles':
+        this.#read(id, () => {
+          this.#blobs ??= this.#openBlobs();
+          return done;
+        });
+        return;
+      case 'collectBlobs':
+        this.#read(id, () => this.#collectBlobs(id, call.isSpaceLow));
         return;
       case 'sync':
         this.#syncs.push(id);
@@ -285,6 +308,13 @@ class Storage {
     let more = false;
     if (this.#failure === null) this.#guard(() => (more = this.#reclaimer.step(isSpaceLow)));
     this.#finish(id, { numbers: [Number(more)] });
+  }
+
+  #collectBlobs(id: number, isSpaceLow: boolean): ReplyBody | null {
+    const body = this.#blobs?.step(isSpaceLow).then((more) => ({ numbers: [Number(more)] }));
+    if (body === undefined) return done;
+    this.#replyAsync(id, body);
+    return null;
   }
 
   #flushWrites(): void {

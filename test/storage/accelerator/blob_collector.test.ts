@@ -1,0 +1,121 @@
+import t from 'tap';
+import { Prng } from '../../../src/base/prng.js';
+import type { BlobStore } from '../../../src/storage/accelerator/accelerator.js';
+import { BlobCollector } from '../../../src/storage/accelerator/blob_collector.js';
+import { blobCollection, blobFileBytes, reclaimHeadroomBytes } from '../../../src/storage/limits.js';
+
+const MiB = 2 ** 20;
+const sum = (numbers: readonly number[]): number => numbers.reduce((a, b) => a + b, 0);
+
+/** Models RocksDB's accounting. Hidden garbage shows once the later writes have reached the last level. */
+class Model implements BlobStore {
+  blobs: { number: number; bytes: number; garbageBytes: number; hiddenBytes: number }[] = [];
+  tableBytes = MiB;
+  /** The levels between the later writes and the last level. */
+  depth = 1;
+  capacityBytes = Infinity;
+  releasedBytes = 0;
+  copiedBytes = 0;
+  nowMs = 0;
+  share = 0;
+  #lastFile = 0;
+  readonly #collector = new BlobCollector(this, {
+    releasedBytes: () => this.releasedBytes,
+    freeBytes: () => this.capacityBytes - this.bytes,
+    isBusy: () => this.share > 0,
+    nowMs: () => this.nowMs,
+  });
+
+  get bytes(): number {
+    return this.tableBytes + sum(this.blobs.map(({ bytes }) => bytes));
+  }
+
+  get liveBytes(): number {
+    return this.bytes - sum(this.blobs.map((blob) => blob.garbageBytes + blob.hiddenBytes));
+  }
+
+  add(bytes: number, hiddenShare = 0): void {
+    this.blobs.push({ number: ++this.#lastFile, bytes, garbageBytes: 0, hiddenBytes: bytes * hiddenShare });
+  }
+
+  hasFiles(): boolean {
+    return this.blobs.length > 0;
+  }
+
+  async listFiles() {
+    const upper = Array.from({ length: this.depth }, (_, at) => ({
+      level: 6 - this.depth + at,
+      bytes: 0,
+      oldestBlob: 0,
+    }));
+    const last = { level: 6, bytes: this.tableBytes, oldestBlob: this.blobs[0]?.number ?? 0 };
+    return { blobs: this.blobs, tables: [...upper, last] };
+  }
+
+  async pushDown(): Promise<void> {
+    this.depth = Math.max(0, this.depth - 1);
+    if (this.depth > 0) return;
+    for (const blob of this.blobs) [blob.garbageBytes, blob.hiddenBytes] = [blob.garbageBytes + blob.hiddenBytes, 0];
+  }
+
+  async relocateOldest(share: number): Promise<void> {
+    this.share = share;
+  }
+
+  async runUntilRest(isSpaceLow = false): Promise<void> {
+    for (let steps = 0; await this.#collector.step(isSpaceLow); steps++) {
+      if (steps > 2_000) throw new Error('the collector does not rest');
+      const count = Math.floor(this.share * this.blobs.length);
+      const liveBytes = sum(this.blobs.slice(0, count).map((blob) => blob.bytes - blob.garbageBytes));
+      for (let left = liveBytes; left > 0; left -= blobFileBytes) this.add(Math.min(left, blobFileBytes));
+      if (this.bytes > this.capacityBytes) throw new Error('a relocation has filled the disk');
+      this.blobs.splice(0, count);
+      this.copiedBytes += liveBytes;
+    }
+    if (this.share !== 0) throw new Error('RocksDB keeps relocating');
+  }
+}
+
+t.test('space returns wherever the garbage is, with little free space and at most one copy', async (t) => {
+  const failures: string[] = [];
+  for (let seed = 1; seed <= 400; seed++) {
+    const prng = new Prng(seed);
+    const model = new Model();
+    const [files, deadShare, isSpaceLow] = [prng.int(30, 200), 0.9 * prng.random(), prng.chance(0.3)];
+    const firstDead = prng.chance(0.5) ? 0 : prng.int(0, files);
+    for (let at = 0; at < files; at++) model.add(prng.int(1, 64) * MiB, at >= firstDead ? deadShare : 0);
+    model.tableBytes = model.bytes * prng.random() ** 4;
+    model.depth = prng.int(1, 4);
+    model.capacityBytes = model.bytes + reclaimHeadroomBytes + blobFileBytes * (prng.chance(0.5) ? 2.01 : 1_000);
+    // After a restart, or among many small rows, the estimate misses what was released.
+    if (prng.chance(0.7)) model.releasedBytes = model.bytes - model.liveBytes;
+    else model.nowMs = blobCollection.pushIntervalMsMin + model.tableBytes / blobCollection.pushBytesPerMs;
+    await model.runUntilRest(isSpaceLow);
+    const [size, copies] = [model.bytes / model.liveBytes, model.copiedBytes / model.liveBytes];
+    if (size > (isSpaceLow ? 1.03 : 1.5) || copies > 1.01)
+      failures.push(`seed ${seed}: size ${size}, ${copies} copies`);
+  }
+  t.strictSame(failures, []);
+});
+
+t.test('many small files are merged once', async (t) => {
+  const model = new Model();
+  for (let at = 0; at < 1_000; at++) model.add(10_000);
+  await model.runUntilRest();
+  t.ok(model.blobs.length < 10, `${model.blobs.length} files`);
+  model.copiedBytes = 0;
+  await model.runUntilRest();
+  t.equal(model.copiedBytes, 0);
+});
+
+t.test('nothing is copied while not even one file fits', async (t) => {
+  const model = new Model();
+  for (let at = 0; at < 10; at++) model.add(blobFileBytes, 0.5);
+  model.releasedBytes = model.bytes / 2;
+  model.capacityBytes = model.bytes + reclaimHeadroomBytes + MiB;
+  await model.runUntilRest(true);
+  t.equal(model.copiedBytes, 0);
+  model.capacityBytes += blobFileBytes;
+  await model.runUntilRest(true);
+  t.equal(model.bytes, model.liveBytes);
+});
