@@ -42,7 +42,7 @@ const specs = {
   clients: { kind: 'text', about: "Skerry's clients, which may include python", default: 'bytes,json,go,gateway' },
   against: {
     kind: 'text',
-    about: 'a git revision or a built checkout whose Go and Python clients to add',
+    about: 'a git revision or a built checkout to add, with its own clients',
     default: '',
   },
   uncached: { kind: 'text', about: 'also measure gets without the value cache', default: 'yes', among: ['yes', 'no'] },
@@ -165,9 +165,9 @@ async function startContenders(
     label: string,
     operations: readonly string[],
     clients: readonly string[],
-    ...storeFlags: string[]
+    build: { readonly storeFlags?: string[]; readonly root?: string } = {},
   ): Promise<Contender[]> => {
-    const skerry = await systems.startSkerry({ shards, storeFlags });
+    const skerry = await systems.startSkerry({ shards, ...build });
     if (clients.some((client) => client !== 'json')) await fill(skerry, 'fill bytes');
     if (clients.includes('json')) await fill(skerry, 'fill');
     console.log(`${label} is loaded`);
@@ -178,7 +178,7 @@ async function startContenders(
     const contenders = [
       ...(clients.includes('bytes') ? [{ ...common, name: `${label} bytes`, suffix: ' bytes' }] : []),
       ...(clients.includes('json') ? [{ ...common, name: `${label} JSON` }] : []),
-      ...(await startLibraries(skerry, label, operations)),
+      ...(await startLibraries(skerry, label, operations, build.root)),
       ...(gateway === null ? [] : [gateway]),
       ...(gateway !== null && operations.includes('put')
         ? [{ ...gateway, name: `${label} idempotent gateway`, operations: ['put'], suffix: ' once' }]
@@ -196,15 +196,14 @@ async function startContenders(
   const starts = [startSkerry('Skerry', operationNames, clients)];
   const fewerClients = clients.length === 1 ? clients : clients.filter((client) => client !== 'bytes');
   if (measuresGets && options.uncached === 'yes') {
-    starts.push(startSkerry('Skerry uncached', ['get'], fewerClients, '--engine-value-cache-bytes', '0'));
+    starts.push(
+      startSkerry('Skerry uncached', ['get'], fewerClients, { storeFlags: ['--engine-value-cache-bytes', '0'] }),
+    );
   }
   if (measuresGets && options.quorum === 'yes') {
-    starts.push(startSkerry('Skerry quorum', ['get'], fewerClients, '--raft-leases=false'));
+    starts.push(startSkerry('Skerry quorum', ['get'], fewerClients, { storeFlags: ['--raft-leases=false'] }));
   }
-  if (baseline !== null) {
-    const started = systems.startSkerry({ shards, root: baseline });
-    starts.push(started.then((skerry) => startLibraries(skerry, 'baseline', conditionalOperations, baseline)));
-  }
+  if (baseline !== null) starts.push(startSkerry('baseline', operationNames, clients, { root: baseline }));
   starts.push(...peers.map(startPeer));
   // Let every start finish before reporting a failure, so that all processes are known and can be stopped.
   await Promise.allSettled(starts);
