@@ -66,6 +66,17 @@ export const sparedBytesMax = 64 * 1024;
 export const sparedPendingBytesMax: number = pendingRequestBytesMax + 2 * valueBytesMax;
 /** The commands that are batched into one write. */
 export const sharedCommandsMax = 128;
+/** When the pipelines of several connections share a commit (bulk_gate.ts). */
+export const bulkLimits = {
+  /** A pipeline with fewer shards is cheap, and its connection may not use the shards of the others at all. */
+  shardsMin: 8,
+  valueBytesMax: 4_096,
+  commandsMax: 512,
+  waitMsMax: 100,
+  /** A commit that takes this long stops the sharing for `pauseMs`. */
+  slowMs: 1_000,
+  pauseMs: 5_000,
+} as const;
 /** The commands of a read-only batch that run concurrently. Each may hold a page of rows in memory. */
 export const concurrentReadsMax = 16;
 /** The total time of a command, including a script's run time and the retries after conflicts. */

@@ -4,7 +4,7 @@ import { must } from '../../base/assert.js';
 import type { Runtime } from '../../base/runtime.js';
 import type { KeyspaceClient } from '../../client/core/keyspace_client.js';
 import { keyRowIn, slots as slotCount } from './data/rows.js';
-import { readRunCommandsMax, readRunMsMax, redisKeyBytesMax, sharedCommandsMax } from './limits.js';
+import { bulkLimits, readRunCommandsMax, readRunMsMax, redisKeyBytesMax, sharedCommandsMax } from './limits.js';
 import { replyToRead, type SlotQueues, type Task, toErrorReply } from './slot_queues.js';
 import type { BlockedClients } from './waiters.js';
 
@@ -100,7 +100,7 @@ export class PipelineQueue {
       this.#waiting.shift();
     }
     if (run.length > 0) void this.#read(run);
-    else while (this.#waiting.length > 0 && this.#submitted < sharedCommandsMax) this.#submitNext();
+    else this.#submitNext();
   }
 
   async #read(run: WaitingTask[]): Promise<void> {
@@ -142,7 +142,27 @@ export class PipelineQueue {
   }
 
   #submitNext(): void {
-    const { task, onSubmitted } = must(this.#waiting.shift(), 'a waiting command');
+    const length = Math.min(this.#waiting.length, sharedCommandsMax - this.#submitted);
+    const next = Array.from({ length }, () => must(this.#waiting.shift(), 'a waiting command'));
+    const isBulk = this.#isBulk(next);
+    for (const waiting of next) this.#submit(waiting, isBulk);
+  }
+
+  /** Whether these are small SETs without options, for many shards. A TTL could be throttled. */
+  #isBulk(run: readonly WaitingTask[]): boolean {
+    if (run.length < bulkLimits.shardsMin) return false;
+    const shardIds = new Set<number>();
+    for (const { task } of run) {
+      const [key, value, option] = task.single?.command.put === undefined ? [] : task.single.args;
+      if (key === undefined || value === undefined || option !== undefined) return false;
+      if (key.length > redisKeyBytesMax || value.length > bulkLimits.valueBytesMax) return false;
+      if (shardIds.size === bulkLimits.shardsMin) continue;
+      shardIds.add(this.#host.client.shardOf(keyRowIn(task.slots[0] ?? 0, key, task.database ?? 0)));
+    }
+    return shardIds.size === bulkLimits.shardsMin;
+  }
+
+  #submit({ task, onSubmitted }: WaitingTask, isBulk: boolean): void {
     this.#submitted++;
     const settle: Task['settle'] = (reply) => {
       this.#submitted--;
@@ -150,7 +170,7 @@ export class PipelineQueue {
       this.#advanceSoon();
     };
     const slots = [...task.slots, this.#slot];
-    this.#host.queues.submit({ ...task, slots, isOrdered: true, single: undefined, settle });
+    this.#host.queues.submit({ ...task, slots, isOrdered: true, isBulk, single: undefined, settle });
     onSubmitted();
   }
 }

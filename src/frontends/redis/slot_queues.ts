@@ -12,11 +12,19 @@ import { keyspaceRateLimit } from '../../model/wire_errors.js';
 import type { CheckedWrite } from '../../client/core/transactions/checked_write.js';
 import { SkerryError, type SkerryErrorCode } from '../../client/index.js';
 import { type BatchOptions, type BatchTask, knownRows, runBatch } from './batch_run.js';
+import { BulkGate } from './bulk_gate.js';
 import type { RedisCommand } from './commands/command.js';
 import { commandMemoryLimit } from './data/memory_budget.js';
 import { keyRowIn, type RedisRow } from './data/rows.js';
 import { checkWritable } from './data/version_checks.js';
-import { commandMsMax, parkingCheckMs, redisKeyBytesMax, requestMsMax, sharedCommandsMax } from './limits.js';
+import {
+  bulkLimits,
+  commandMsMax,
+  parkingCheckMs,
+  redisKeyBytesMax,
+  requestMsMax,
+  sharedCommandsMax,
+} from './limits.js';
 import { ok, RedisError, type Reply } from './protocol/reply.js';
 import type { Request } from './protocol/request_parser.js';
 import { type ParkableTask, ParkedTasks } from './parked_tasks.js';
@@ -51,6 +59,8 @@ interface Put {
 export interface Task extends BatchTask, ParkableTask {
   /** True if the task must not be batched with others. */
   readonly isExclusive?: boolean;
+  /** True if the task may share a batch with such tasks of other connections, whatever their slots are. */
+  isBulk?: boolean;
   /** Set for a command on the single row of its first argument, which may take the fast path. */
   readonly single?: SingleRow | undefined;
   /** Set for an EXEC with watched keys. */
@@ -68,7 +78,8 @@ export interface Task extends BatchTask, ParkableTask {
  * While a slot waits for the cluster, further commands for it queue up and then run as one batch. Each sees
  * the effects of the earlier ones, one write commits them all, and they reply once it is durable. A counter
  * that a thousand clients increment therefore takes only a few writes. Commands with the same several slots
- * are batched too, and so are the commands of a pipeline, and scripts that have a slot in common.
+ * are batched too, and so are the commands of a pipeline, scripts that have a slot in common, and the bulk
+ * writes of different connections.
  *
  * A batch is one transaction of the client. If another store has changed one of its keys, the batch reserves
  * those keys at their leaders and runs again. Commands for the same keys that arrive while it
@@ -86,6 +97,7 @@ export class SlotQueues {
   readonly #sharedRows = new SharedRows();
   readonly #running = new Set<Batch>();
   readonly #parked: ParkedTasks<Task>;
+  readonly #bulk: BulkGate;
   #checkTimer: TimerHandle | null = null;
   #nextSequence = 0;
   #puts: Put[] = [];
@@ -93,6 +105,7 @@ export class SlotQueues {
   constructor(options: BatchOptions) {
     this.#options = options;
     this.#parked = new ParkedTasks(options.client, options.runtime);
+    this.#bulk = new BulkGate(options.runtime, (slots) => this.#startBulk(slots));
   }
 
   submit(task: Task): void {
@@ -236,11 +249,57 @@ export class SlotQueues {
   #start(slot: number): void {
     const first = this.#waiting.get(slot)?.[0];
     if (first === undefined) return;
+    if (this.#isShared(first)) {
+      this.#bulk.add(slot);
+      return;
+    }
     const batch: Batch = { tasks: [], slots: new Set() };
     if (!this.#tryAdd(batch, first)) return;
     this.#fill(batch, () => true);
+    this.#finishAfter(
+      batch,
+      this.#run(batch.tasks, false, () => this.#extendBatch(batch)),
+    );
+  }
+
+  #isShared({ isBulk }: Task): boolean {
+    return isBulk === true && !this.#parked.isActive && !this.#bulk.isPaused;
+  }
+
+  /** Starts the bulk writes on these slots, and those behind them, in as few batches as possible. */
+  #startBulk(slots: readonly number[]): void {
+    let batch: Batch = { tasks: [], slots: new Set() };
+    const pending = slots.toReversed();
+    for (let slot = pending.pop(); slot !== undefined; slot = pending.pop()) {
+      const next = this.#waiting.get(slot)?.[0];
+      if (next === undefined) continue;
+      if (!this.#isShared(next)) this.#start(slot);
+      else if (this.#tryAdd(batch, next)) pending.push(...next.slots);
+      if (batch.tasks.length < bulkLimits.commandsMax) continue;
+      this.#finishAfter(batch, this.#runBulk(batch.tasks));
+      batch = { tasks: [], slots: new Set() };
+    }
+    if (batch.tasks.length > 0) this.#finishAfter(batch, this.#runBulk(batch.tasks));
+  }
+
+  /** If the batch was not applied, each connection runs its commands again, and so gets only its own errors. */
+  async #runBulk(tasks: readonly Task[]): Promise<Reply[]> {
+    const end = this.#bulk.begin();
+    for (const task of tasks) task.isBulk = false;
+    try {
+      const replies = await this.#transact(tasks, false);
+      end(true);
+      return replies;
+    } catch (error) {
+      end(false);
+      const isUnapplied = error instanceof SkerryError && error.code !== 'UNDETERMINED';
+      return isUnapplied ? [] : tasks.map(() => toErrorReply(error));
+    }
+  }
+
+  #finishAfter(batch: Batch, running: Promise<Reply[]>): void {
     this.#running.add(batch);
-    void this.#run(batch.tasks, false, () => this.#extendBatch(batch)).then((replies) => {
+    void running.then((replies) => {
       for (const one of batch.slots) this.#busy.delete(one);
       this.#running.delete(batch);
       if (replies.length < batch.tasks.length) this.#readmit(batch.tasks.slice(replies.length));
