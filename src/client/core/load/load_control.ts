@@ -15,6 +15,10 @@ import { ShardQueues } from './shard_queues.js';
 
 /** The client is saturated only if this share of the shards, or more than a window holds, have a backlog. */
 const saturatedShardsShare = 0.75;
+/** With this many ends of a wait for a key between two sweeps, the waits are not for a few hot keys. */
+const spreadKeyTurnsMin = 256;
+/** An iteration of the event loop in which single queues refuse this much leaves no time for responses. */
+const refusalsPerTurn = { count: 2_048, durationMs: 250 } as const;
 
 /**
  * Keeps an overloaded client doing useful work:
@@ -27,7 +31,8 @@ const saturatedShardsShare = 0.75;
  *
  * A call is shed only for a backlog that it would wait behind: that of its shard's keys, or of its store.
  * When the process or the whole cluster is saturated, the backlogs of all stores count as one. Calls are then
- * refused before their keys are encoded, which is much cheaper. Stalled shards and hot keys never count.
+ * refused before their keys are encoded, which is much cheaper. Stalled shards and a few hot keys count only
+ * if refusing their calls saturates the process.
  */
 export class LoadControl {
   readonly queues: ShardQueues;
@@ -38,10 +43,15 @@ export class LoadControl {
   readonly #writes = new ServiceTime();
   readonly #budgets = new OverloadBudgets();
   readonly #cache: ShardCache;
-  readonly #runtime: Pick<Runtime, 'nowMs'>;
+  readonly #runtime: Pick<Runtime, 'nowMs' | 'nextTurn'>;
   readonly #shedsLoad: boolean;
   /** When the client was last found saturated, or null if that was more than overloadGapMs ago. */
   #saturatedAtMs: number | null = null;
+  /** The same for a backlog at many keys, where it forms if the load has fewer keys than pending writes. */
+  #keysSaturatedAtMs: number | null = null;
+  #keyTurns = 0;
+  /** The refusals by single queues in this iteration of the event loop. */
+  #refusals: { count: number; readonly beganMs: number; isExcessive: boolean } | null = null;
   /** The number of stores that lead a cached shard, as of this value of the cache's `leaderUpdates`. */
   #leaders = { count: 0, updates: -1 };
 
@@ -62,6 +72,7 @@ export class LoadControl {
   /** Whether a new call may begin, whatever its keys are. */
   admits(timeoutMs: number): boolean {
     if (!this.#shedsLoad || this.admission.waiting === 0) return true;
+    if (this.#refusals?.isExcessive === true) return false;
     // The shedder must see the growth that precedes the saturation.
     const countedMs = this.#saturatedAtMs === null ? Infinity : timeoutMs;
     return this.shedder.admits(countedMs, this.#countWaiting(), this.admission.inFlight);
@@ -73,9 +84,26 @@ export class LoadControl {
     if (shedder === null || shedder === this.shedder) return null;
     const { store, keyShedder, waiting } = queue;
     const timeoutMs = mayRefuse ? Math.round(deadlineMs - queuedMs) : Infinity;
-    if (keyShedder !== null) return shedder.admits(timeoutMs, waiting) ? null : shedder;
-    if (isShort(queue)) return null;
-    return shedder.admits(timeoutMs, store.waiting, store.window.ops) ? null : shedder;
+    const isAdmitted =
+      keyShedder === null
+        ? isShort(queue) || shedder.admits(timeoutMs, store.waiting, store.window.ops)
+        : shedder.admits(timeoutMs, waiting);
+    if (isAdmitted) return null;
+    this.#countRefusal(queuedMs);
+    return shedder;
+  }
+
+  #countRefusal(nowMs: number): void {
+    if (this.#refusals === null) this.#runtime.nextTurn(() => (this.#refusals = null));
+    const refusals = (this.#refusals ??= { count: 0, beganMs: nowMs, isExcessive: false });
+    refusals.isExcessive =
+      ++refusals.count >= refusalsPerTurn.count && nowMs - refusals.beganMs >= refusalsPerTurn.durationMs;
+  }
+
+  /** Records that an operation of this queue no longer waits for its keys. */
+  recordKeyTurn({ keyShedder }: OperationQueue, nowMs: number): void {
+    keyShedder?.recordServed(nowMs);
+    this.#keyTurns++;
   }
 
   /** Returns the shedder that drops an operation which has waited in this queue for too long, or null. */
@@ -90,13 +118,13 @@ export class LoadControl {
   #findShedder(queue: OperationQueue | null): LoadShedder | null {
     if (queue === null || !this.#shedsLoad) return null;
     const { keyShedder, store } = queue;
-    if (store.shedder === null) return keyShedder;
-    const isSeparate = this.#saturatedAtMs === null || store.isStalled || store === this.queues.unavailable;
-    return isSeparate ? store.shedder : this.shedder;
+    const own = keyShedder ?? store.shedder;
+    const saturatedAtMs = keyShedder === null ? this.#saturatedAtMs : this.#keysSaturatedAtMs;
+    return own === null || saturatedAtMs === null || this.queues.isStalled(queue) ? own : this.shedder;
   }
 
   #countWaiting(): number {
-    let waiting = this.queues.replicas.waiting;
+    let waiting = this.queues.replicas.waiting + (this.#keysSaturatedAtMs === null ? 0 : this.queues.keyWaiters);
     for (const store of this.queues.stores) if (!store.isStalled) waiting += store.waiting;
     return waiting;
   }
@@ -104,8 +132,17 @@ export class LoadControl {
   /** See ClientAdmission.sweep(). */
   sweep(nowMs: number): void {
     this.admission.sweep();
-    if (this.#isSaturated()) this.#saturatedAtMs = nowMs;
-    else if (nowMs - (this.#saturatedAtMs ?? nowMs) > overloadGapMs) this.#saturatedAtMs = null;
+    const update = (atMs: number | null, holds: boolean): number | null =>
+      holds ? nowMs : atMs !== null && nowMs - atMs <= overloadGapMs ? atMs : null;
+    const areKeysSaturated =
+      this.#keyTurns >= spreadKeyTurnsMin && this.#areManyShards(this.queues.shardsWithKeyWaiters);
+    this.#keyTurns = 0;
+    this.#keysSaturatedAtMs = update(this.#keysSaturatedAtMs, areKeysSaturated);
+    this.#saturatedAtMs = update(this.#saturatedAtMs, areKeysSaturated || this.#isSaturated());
+  }
+
+  #areManyShards(count: number): boolean {
+    return count >= Math.min(saturatedShardsShare * this.#cache.shards.length, inFlightOpsMin);
   }
 
   /** Whether any call would wait, because no slot is free or most stores have a backlog. */
@@ -116,7 +153,7 @@ export class LoadControl {
     const { shards, leaderUpdates: updates } = this.#cache;
     // A few hot shards leave the others their shares of the windows.
     const busyShards = backlogged.reduce((sum, store) => sum + store.backloggedShards, 0);
-    if (busyShards < Math.min(saturatedShardsShare * shards.length, inFlightOpsMin)) return false;
+    if (!this.#areManyShards(busyShards)) return false;
     if (this.#leaders.updates !== updates) {
       this.#leaders = { count: new Set(shards.map(({ leaderStoreId }) => leaderStoreId)).size, updates };
     }

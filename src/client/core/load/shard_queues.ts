@@ -28,6 +28,9 @@ export class ShardQueues {
   readonly #forLeader = new Map<number, OperationQueue>();
   readonly #forReplicas = new Map<number, OperationQueue>();
   readonly #forKeys = new Map<number, OperationQueue>();
+  /** As of the last sweep, the queues for keys whose shard does not respond, and their total length. */
+  readonly #stalledForKeys = new Set<OperationQueue>();
+  #stalledKeyWaiters = 0;
   readonly #cache: ShardCache;
   readonly #runtime: Pick<Runtime, 'nowMs' | 'nextTurn'>;
   readonly #opsMax: number;
@@ -46,6 +49,20 @@ export class ShardQueues {
   /** The windows of the leader stores. */
   get stores(): readonly StoreWindow[] {
     return this.#storeList;
+  }
+
+  /** The operations that wait for a key of a shard that responds. */
+  get keyWaiters(): number {
+    return Math.max(0, this.#unlimited.waiting - this.#stalledKeyWaiters);
+  }
+
+  get shardsWithKeyWaiters(): number {
+    return this.#unlimited.backloggedShards - this.#stalledForKeys.size;
+  }
+
+  isStalled(queue: OperationQueue): boolean {
+    const { keyShedder, store } = queue;
+    return keyShedder === null ? store.isStalled || store === this.unavailable : this.#stalledForKeys.has(queue);
   }
 
   find(shard: CachedShard, isReplicaRead: boolean): OperationQueue {
@@ -80,6 +97,14 @@ export class ShardQueues {
       }
     }
     if (this.unrouted.waiting > 0) visit(this.unrouted);
+    this.#stalledForKeys.clear();
+    this.#stalledKeyWaiters = 0;
+    for (const queue of this.#forKeys.values()) {
+      const leader = this.#forLeader.get(queue.shardId);
+      if (queue.waiting === 0 || (leader !== undefined && !this.isStalled(leader))) continue;
+      this.#stalledForKeys.add(queue);
+      this.#stalledKeyWaiters += queue.waiting;
+    }
   }
 
   /**

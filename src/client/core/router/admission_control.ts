@@ -219,7 +219,7 @@ export class AdmissionControl {
       return;
     }
     if (queue.keyShedder === null) this.#admission.occupy(operation, queue);
-    else queue.keyShedder.recordServed(nowMs);
+    else this.#load.recordKeyTurn(queue, nowMs);
     this.#router.start(operation);
   }
 
