@@ -7,10 +7,12 @@ import { must } from '../../../src/base/assert.js';
 import { noKeys, type Operation, WriteOperation } from '../../../src/client/core/router/operation.js';
 import { Router } from '../../../src/client/core/router/router.js';
 import type { RouterLimits } from '../../../src/client/core/router/router_port.js';
+import { SuspendableWrite } from '../../../src/client/core/router/suspendable_write.js';
 import type { SkerryError } from '../../../src/client/errors.js';
 import { inFlightOpsInitial, sequenceSpanMax, waitingOpBytes } from '../../../src/client/limits.js';
+import { Error as ErrorReply } from '../../../src/gen/skerry/v1/error.js';
 import { Keyspace, ReplicaRole, ShardRoute } from '../../../src/gen/skerry/v1/meta.js';
-import { encodeWriteResult, ResultKind } from '../../../src/net/wire/kv_codec.js';
+import { encodeErrorResult, encodeWriteResult, ResultKind } from '../../../src/net/wire/kv_codec.js';
 
 const applied = encodeWriteResult({ applied: true, current: null, revision: 1, failedChecks: [], findings: [] });
 const toKey = (shard: number, rest = ''): Buffer => Buffer.from(String(shard).padStart(5, '0') + rest);
@@ -49,8 +51,8 @@ class Client {
     this.router.applyRoutes([ShardRoute.create({ shard, leaderStoreId: storeId, term: 1 })]);
   }
 
-  write(shard: number, bytes = 1, timeoutMs = 10_000): Operation {
-    const key = toKey(shard, `/${this.#writes++}`);
+  write(shard: number, bytes = 1, timeoutMs = 10_000, name = `/${this.#writes++}`): Operation {
+    const key = toKey(shard, name);
     const reject = ({ code }: SkerryError): void => void this.failures.push({ shard, code });
     const init = { key, consistency: 0, deadlineMs: this.nowMs + timeoutMs, bytes, reject };
     const write = new WriteOperation(init, noKeys, [{ kind: 'delete', key }], () => undefined);
@@ -69,6 +71,12 @@ class Client {
     this.sent = this.sent.filter((operation) => !selected.has(operation));
     for (const operation of selected) this.router.handleResponse(operation, ResultKind.write, applied);
     return selected.size;
+  }
+
+  /** Rejects all operations that have been sent. */
+  reject(detail: ErrorReply['detail']): void {
+    const body = encodeErrorResult(ErrorReply.create({ detail }));
+    for (const operation of this.sent.splice(0)) this.router.handleResponse(operation, ResultKind.error, body);
   }
 
   pass(ms: number): void {
@@ -98,9 +106,9 @@ for (const limits of [{ inFlightOps: 50 }, { inFlightBytes: 50 }]) {
   t.test(`a silent shard leaves memory to another one, with ${JSON.stringify(limits)}`, async (t) => {
     const client = new Client({ ...limits, waitingBytes: capacityFor(200) });
     client.writeMany(1_000, 0);
-    t.equal(client.router.stats().waiting, 200);
+    t.equal(client.router.pending, 250);
     const writes = client.writeMany(50, 1);
-    t.equal(client.router.stats().waiting, 200);
+    t.equal(client.router.pending, 250);
     while (client.respond(({ shardId }) => shardId === 2) > 0);
     t.ok(writes.every(({ done }) => done));
     t.ok(client.failures.every(({ shard }) => shard === 0));
@@ -121,7 +129,7 @@ t.test('counts and limits hold for any sequence of events, and every operation f
         known = known.filter(({ done }) => !done);
         const sizes = known.filter(({ state }) => state === 'sent').map(({ bytes }) => bytes);
         const { inFlight, waiting } = client.router.stats();
-        if (inFlight > 5 || waiting > 20 || sizes.reduce((a, b) => a + b, 0) - Math.max(0, ...sizes) > 100)
+        if (inFlight > 5 || inFlight + waiting > 25 || sizes.reduce((a, b) => a + b, 0) - Math.max(0, ...sizes) > 100)
           return false;
         if (inFlight !== sizes.length || waiting !== known.length - inFlight) return false;
       }
@@ -192,4 +200,55 @@ for (const change of ['no change', 'a split', 'a merge'] as const) {
     client.respond(() => true);
     t.equal(client.router.stats().waiting, 0);
   });
+}
+
+t.test('a write that has met a lock does not deadlock with the burst that it queues behind', async (t) => {
+  const client = new Client({});
+  client.write(0);
+  client.reject({ $case: 'keyLocked', value: {} });
+  client.writeMany(sequenceSpanMax + 100, 0);
+  client.pass(100);
+  while (client.respond(() => true) > 0);
+  t.equal(client.router.pending, 0);
+  t.strictSame(client.failures, []);
+});
+
+for (const limit of ['clock_unverified', 'clock_step']) {
+  t.test(`writes with a TTL that wait for ${limit} hold up no other call`, async (t) => {
+    const client = new Client({});
+    client.writeMany(2 * inFlightOpsInitial, 0);
+    while (client.sent.length > 0) client.reject({ $case: 'serverIsBusy', value: { limit, retryAfterMs: 1_000 } });
+    t.equal(client.write(0).state, 'sent');
+    client.pass(500);
+    t.equal(client.sent.length, 1, 'the retry delay is respected');
+    client.pass(600);
+    while (client.respond(() => true) > 0);
+    t.equal(client.router.pending, 0);
+  });
+}
+
+t.test('the next attempt of a two-phase commit goes before new operations', async (t) => {
+  let attempts = 0;
+  class Commit extends SuspendableWrite {
+    override onSuspended(): void {
+      attempts++;
+    }
+  }
+  const client = new Client({});
+  const init = { key: toKey(0), consistency: 0, deadlineMs: 10_000, bytes: 1, reject: () => t.fail('rejected') };
+  const commit = new Commit(init, [toKey(1)], [], () => undefined);
+  client.router.submit(commit);
+  client.writeMany(2 * inFlightOpsInitial, 0);
+  client.router.resume(commit);
+  t.equal(attempts, 2);
+});
+
+for (const limits of [{ waitingOps: 10 }, { waitingBytes: capacityFor(10) }]) {
+  for (const name of [undefined, 'one key']) {
+    t.test(`inFlightOps adds to ${JSON.stringify(limits)} for writes of ${name ?? 'distinct keys'}`, async (t) => {
+      const client = new Client({ inFlightOps: 100, ...limits });
+      for (let at = 0; at < 120; at++) client.write(0, 1, 10_000, name);
+      t.equal(client.router.pending, 110);
+    });
+  }
 }

@@ -122,10 +122,19 @@ export class ClientAdmission {
     this.#markChanged(queue);
   }
 
-  /** Returns the limit that the waiting operations exceed, or null. A single one may have any size. */
-  findExceededLimit(): 'waitingOpsMax' | 'waitingBytesMax' | null {
-    if (this.#waiting > (this.#limits.waitingOps ?? Infinity)) return 'waitingOpsMax';
-    return this.#waiting > 1 && this.#waitingBytes > this.#limits.waitingBytes ? 'waitingBytesMax' : null;
+  /**
+   * Returns the limit that the waiting operations exceed, or null. A single one may have any size.
+   *
+   * With `mayBorrow`, they also get the memory of the free slots. Programs count on the sum of the limits,
+   * although a single shard or key cannot use all slots.
+   */
+  findExceededLimit(mayBorrow: boolean): 'waitingOpsMax' | 'waitingBytesMax' | null {
+    const { waitingOps = Infinity, waitingBytes, inFlightBytes } = this.#limits;
+    const meanBytes = this.#waitingBytes / this.#waiting;
+    const fitting = Math.floor((inFlightBytes - this.#inFlightBytes) / Math.max(1, meanBytes - waitingOpBytes));
+    const waiting = this.#waiting - (mayBorrow ? Math.max(0, Math.min(this.#freeSlots, fitting)) : 0);
+    if (waiting > waitingOps) return 'waitingOpsMax';
+    return waiting > 1 && Math.round(waiting * meanBytes) > waitingBytes ? 'waitingBytesMax' : null;
   }
 
   /** Returns the newest operation of the longest queue, if that is much longer than this one. */

@@ -2,11 +2,12 @@ import { must } from '../../../base/assert.js';
 import type { Runtime } from '../../../base/runtime.js';
 import type { TimingWheel } from '../../../base/timing_wheel.js';
 import type { SkerryError } from '../../errors.js';
+import { waitingOpsMin } from '../../limits.js';
 import type { ClientAdmission } from '../load/client_admission.js';
 import type { LoadControl } from '../load/load_control.js';
 import type { LoadShedder } from '../load/load_shedder.js';
 import { overloadedError } from '../load/overloaded_error.js';
-import { type KeyQueueEntry, KeyQueues } from './key_queues.js';
+import { type KeyQueueEntry, KeyQueues, waitsBehind } from './key_queues.js';
 import { type Operation, type OperationQueue, WriteOperation } from './operation.js';
 import { isUncertain } from './operation_errors.js';
 import { RangeWrite } from './range_write.js';
@@ -69,14 +70,26 @@ export class AdmissionControl {
     const { queue } = operation;
     if (queue === null || operation.hasSlot) return;
     const mayRefuse = isRefusable && operation.lane === 'queued' && !mayHaveSiblings(operation);
-    const shedder = this.#load.findRefusing(operation, queue, mayRefuse);
+    const shedder = this.#load.findRefusing(operation, queue, mayRefuse && this.#joinsBacklog(operation, queue));
     if (shedder !== null) this.#router.shed(operation, shedder);
     else this.#boundMemory(operation, queue);
   }
 
+  /** The keys of a shard share a shedder, but the backlog of one key does not delay the writes of another. */
+  #joinsBacklog(operation: Operation, queue: OperationQueue): boolean {
+    if (queue.keyShedder === null || !(operation instanceof WriteOperation)) return true;
+    const shard = this.#cache.byId(queue.shardId);
+    if (shard === null || this.#load.queues.find(shard, false).waiting > 0) return true;
+    return this.#waitsForRange(operation) || waitsBehind(operation.queueEntry, waitingOpsMin);
+  }
+
+  #waitsForRange(operation: Operation): boolean {
+    return operation instanceof WriteOperation && this.#keyQueues.waitsForRange(operation.queueEntry);
+  }
+
   #boundMemory(newest: Operation, queue: OperationQueue): void {
     while (!newest.done && !newest.hasSlot) {
-      const limit = this.#admission.findExceededLimit();
+      const limit = this.#admission.findExceededLimit(!this.#waitsForRange(newest));
       if (limit === null) return;
       const other = this.#admission.findVictim(queue);
       const mayEvict = other !== null && other.state !== 'suspended' && !other.skipsQueues && !isUncertain(other);
@@ -97,7 +110,8 @@ export class AdmissionControl {
     const wasBusy = operation.lastFailure?.kind === 'serverIsBusy';
     if (wasBusy && this.#admission.lacksSequence(operation, queue.shardId)) this.#admission.leave(operation);
     if (operation.hasSlot && operation.queue === queue) return true;
-    const isRetry = operation.maybeApplied || (operation.hasSlot && operation.attempts > 0);
+    const hasBegun = operation.attempts > 0 || operation.state === 'suspended';
+    const isRetry = operation.maybeApplied || (operation.hasSlot && hasBegun);
     this.#admission.leave(operation);
     if (isRetry || operation.skipsQueues || (queue.waiting === 0 && this.#admission.hasCapacity(queue, operation))) {
       this.#admission.occupy(operation, queue);

@@ -320,6 +320,16 @@ export function findNextInQueue({ isShared, following, moreKeyNodes }: QueuedWri
   return following ?? moreKeyNodes?.find((node) => !node.isShared && node.following !== null)?.following ?? null;
 }
 
+/** Whether at least `count` writes, including this one, wait in the queue of one of its keys. */
+export function waitsBehind(write: QueuedWrite, count: number): boolean {
+  const isLong = (last: KeyNode): boolean => {
+    let left = count;
+    for (let node: KeyNode | null = last; left > 0 && node?.isBlocked === true; node = node.previous) left--;
+    return left === 0;
+  };
+  return isLong(write) || write.moreKeyNodes?.some(isLong) === true;
+}
+
 function countNodes(head: KeyNode): number {
   let count = 0;
   for (let node: KeyNode | null = head; node !== null; node = node.following) count++;

@@ -16,6 +16,8 @@ export type Verdict<Step extends string> = Step | SkerryError;
  * stages of an operation, in about this order.
  */
 export interface OperationPolicy<T extends Operation = Operation> {
+  /** The operation has begun to wait for a slot. No attempt of it may have been applied. */
+  onQueued(operation: T): void;
   /** Returns true if the policy holds the operation back, and will start it later. */
   hold(operation: T): boolean;
   /** The operation has no route and is about to wait for a lookup. */
@@ -41,6 +43,7 @@ export interface OperationPolicy<T extends Operation = Operation> {
 /** The policy of reads and other idempotent operations, which keep no state between attempts. */
 export function idempotentPolicy(release: (operation: Operation) => void): OperationPolicy {
   return {
+    onQueued: () => undefined,
     hold: () => false,
     onRouteLost: () => undefined,
     onIndivisible: keysInSeveralShardsError,

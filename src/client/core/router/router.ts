@@ -30,6 +30,9 @@ import { UnresponsiveShards } from './unresponsive_shards.js';
 import { WritePolicy } from './write_policy.js';
 import { TimingWheel } from '../../../base/timing_wheel.js';
 
+/** At these limits, a store still serves all operations that do not depend on its clock. */
+const clockLimits: ReadonlySet<string> = new Set(['clock_unverified', 'clock_step']);
+
 /**
  * The router manages an operation from submission to completion: it chooses the store, handles failures,
  * schedules retries and enforces the deadline. It is a state machine without I/O, promises or timers. Events
@@ -197,7 +200,11 @@ export class Router implements SuspendingRouter {
   /** Sends the operation to the store that should serve it, or looks up its route first. */
   #dispatch(operation: Operation): void {
     const shard = operation.locate(this.cache);
-    if (!this.#admissionControl.acquire(operation, shard) || this.#policyFor(operation).hold(operation)) return;
+    if (!this.#admissionControl.acquire(operation, shard)) {
+      this.#policyFor(operation).onQueued(operation);
+      return;
+    }
+    if (this.#policyFor(operation).hold(operation)) return;
     if (shard === null) {
       this.#lookUp(operation);
       return;
@@ -420,8 +427,8 @@ export class Router implements SuspendingRouter {
   }
 
   /** For a rejection that does not affect the shard's other operations, which must not wait for this one. */
-  #backOffWithoutSlot(operation: Operation): void {
-    this.#backOff(operation, 0, false);
+  #backOffWithoutSlot(operation: Operation, atLeastMs = 0): void {
+    this.#backOff(operation, atLeastMs, false);
     if (!operation.isBackground) this.#admissionControl.awaitKey(operation);
     this.#admissionControl.admitQueued();
   }
@@ -431,7 +438,8 @@ export class Router implements SuspendingRouter {
    */
   #waitForStore(operation: Operation, rejection: OverloadRejection): void {
     if (operation.maybeApplied || this.#runtime.nowMs() + rejection.retryAfterMs < operation.deadlineMs) {
-      this.#backOff(operation, rejection.retryAfterMs, false);
+      if (clockLimits.has(rejection.limit)) this.#backOffWithoutSlot(operation, rejection.retryAfterMs);
+      else this.#backOff(operation, rejection.retryAfterMs, false);
       return;
     }
     this.#rejectRetryable(operation, busyError(operation, rejection));

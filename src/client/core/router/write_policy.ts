@@ -54,6 +54,11 @@ export class WritePolicy implements OperationPolicy<WriteOperation> {
     this.#admissionControl = context.admissionControl;
   }
 
+  /** The writes ahead of it in the queue could otherwise wait for its sequence, which would deadlock. */
+  onQueued(write: WriteOperation): void {
+    this.#writes.renumber(write);
+  }
+
   hold(write: WriteOperation): boolean {
     return this.#writes.waitForSession(write);
   }
