@@ -49,8 +49,9 @@ export interface CommitCallers {
   readonly done: boolean;
   /** True if one write of a group has failed, and must therefore not be committed. */
   readonly hasLostMember?: boolean;
-  /** If set, the attempt is rolled back unless it has all its locks after this time. */
+  /** If set, the attempt asks keepsWaiting() at this interval until it has all its locks. */
   readonly patienceMs?: number;
+  keepsWaiting?(silentKeys: readonly Buffer[], waitedMs: number): boolean;
   beginCommit(): void;
   commitRefused(): void;
 }
@@ -122,7 +123,7 @@ export class CommitAttempt {
       if (rangeLocks !== undefined && !(await this.#lockRanges(rangeLocks))) return await this.#rollBack(conflict([]));
       const { failsFast, patienceMs } = this.#write;
       const prepared = failsFast ? this.#prepareAndCheckPrimary() : this.#prepare();
-      const rejected = await (patienceMs === undefined ? prepared : within(this.#port.runtime, patienceMs, prepared));
+      const rejected = await (patienceMs === undefined ? prepared : this.#awaitLocks(prepared, patienceMs));
       if (rejected === null) return this.#leaveSilentShards();
       if (rejected.length > 0) return await this.#rollBack(conflict(rejected));
       if (this.#write.done || this.#write.hasLostMember === true) return await this.#rollBack(retry);
@@ -213,13 +214,25 @@ export class CommitAttempt {
     return rejected;
   }
 
+  /** Returns null if the callers have stopped waiting. */
+  async #awaitLocks(prepared: Promise<PartResult[]>, patienceMs: number): Promise<PartResult[] | null> {
+    for (let waitedMs = patienceMs; ; waitedMs += patienceMs) {
+      const rejected = await within(this.#port.runtime, patienceMs, prepared);
+      if (rejected !== null || this.#write.keepsWaiting?.(this.#listSilentKeys(), waitedMs) !== true) return rejected;
+    }
+  }
+
+  #listSilentKeys(): Buffer[] {
+    return [...this.#preparing.keys()].flatMap(listKeys);
+  }
+
   /** Rolls each part back in the background, as soon as the rollback cannot overtake its prepare step. */
   #leaveSilentShards(): AttemptOutcome {
     for (const part of this.#sentParts) {
       const release = (): Promise<boolean> => this.#locks.resolveLocks(this.#head.id, [listKeys(part)], 0);
       void (this.#preparing.get(part)?.then(release, release) ?? release());
     }
-    return { kind: 'retry', clock: 0, silentKeys: [...this.#preparing.keys()].flatMap(listKeys) };
+    return { kind: 'retry', clock: 0, silentKeys: this.#listSilentKeys() };
   }
 
   /**

@@ -8,21 +8,33 @@ import { preparedKeysMax, shardSilenceMs } from '../../limits.js';
 import { isUncertain } from '../router/operation_errors.js';
 import { SuspendableWrite, type SuspendingRouter } from '../router/suspendable_write.js';
 import { CombinedWrite } from './combined_write.js';
-import type { CommitCallers } from './commit_attempt.js';
+import type { AttemptOutcome, CommitCallers } from './commit_attempt.js';
 import type { WriteContent } from './commit_plan.js';
 
 /** A group waits this long for its locks. It exceeds a Raft round between continents. */
 const patienceMsMax = 2 * shardSilenceMs;
+/** A member that is about to time out must not make healthy shards look silent. */
+const patienceMsMin = 20;
 
 /** A write that a group commit can include. */
 export abstract class GroupableWrite extends SuspendableWrite {
   #groupSizeMax = preparedKeysMax;
+  #bindsGroup = false;
 
   abstract get content(): WriteContent;
 
   /** The size of the largest group that it may begin. At 1, it does not join a group either. */
   get groupSizeMax(): number {
     return this.#groupSizeMax;
+  }
+
+  /** Whether its last group was rolled back because a member had left. */
+  get bindsGroup(): boolean {
+    return this.#bindsGroup;
+  }
+
+  recordAttempt(hasLostMember: boolean): void {
+    this.#bindsGroup = hasLostMember;
   }
 
   limitGroup(size: number): void {
@@ -37,6 +49,10 @@ export abstract class GroupableWrite extends SuspendableWrite {
  * The followers keep their queue positions, deadlines and signals, and are suspended only for the commit
  * step. A group that was not applied gives no member a result. It limits their next groups instead, until the
  * member that caused the failure runs alone and gets its own error.
+ *
+ * A member that times out or is aborted before the commit step has had no effect, so its group rolls back. In
+ * a backlog that would happen to every group. The next group therefore binds its members: their outcome is
+ * unknown from the start, as in a write run, and it commits even if some of their callers leave.
  */
 export class CommitGroup implements CommitCallers {
   readonly content: WriteContent;
@@ -46,6 +62,7 @@ export class CommitGroup implements CommitCallers {
   readonly #router: SuspendingRouter;
   readonly #members: readonly GroupableWrite[];
   readonly #followers: readonly GroupableWrite[];
+  #stage: 'unapplied' | 'bound' | 'committing' = 'unapplied';
 
   /** Returns null if no write can follow `first`, which must be suspended. */
   static form(first: GroupableWrite, router: SuspendingRouter, nowMs: number): CommitGroup | null {
@@ -73,7 +90,7 @@ export class CommitGroup implements CommitCallers {
     const deadlines = members.map(({ deadlineMs }) => deadlineMs);
     this.deadlineMs = Math.max(...deadlines);
     // Every member keeps enough time for the two rounds of an attempt without the slow shard.
-    this.patienceMs = Math.min(patienceMsMax, Math.max(0, Math.min(...deadlines) - nowMs) / 3);
+    this.patienceMs = Math.min(patienceMsMax, Math.max(patienceMsMin, (Math.min(...deadlines) - nowMs) / 3));
   }
 
   get done(): boolean {
@@ -81,15 +98,34 @@ export class CommitGroup implements CommitCallers {
   }
 
   get hasLostMember(): boolean {
-    return this.#members.some(({ done }) => done);
+    return this.#stage === 'unapplied' && this.#members.some(({ done }) => done);
+  }
+
+  beginAttempt(): void {
+    if (!this.#members.some(({ bindsGroup }) => bindsGroup)) return;
+    this.#takeOverMembers();
+    this.#stage = 'bound';
+  }
+
+  /** The next group does not bind its members while a shard is silent, because it would not commit anyway. */
+  endAttempt(outcome: AttemptOutcome): void {
+    const binds = this.hasLostMember && outcome.kind === 'retry' && outcome.silentKeys === undefined;
+    for (const member of this.#members) member.recordAttempt(binds);
+    if (this.#stage === 'bound') this.commitRefused();
   }
 
   beginCommit(): void {
+    if (this.#stage === 'unapplied') this.#takeOverMembers();
+    this.#stage = 'committing';
+  }
+
+  #takeOverMembers(): void {
     for (const follower of this.#followers) follower.suspend();
     for (const member of this.#members) member.beginCommit();
   }
 
   commitRefused(): void {
+    this.#stage = 'unapplied';
     for (const member of this.#members) member.commitRefused();
     for (const follower of this.#followers) {
       if (follower.done) this.#router.finishSuspended(follower);
@@ -125,12 +161,23 @@ export class CommitGroup implements CommitCallers {
 
   /** Ends the next groups before the first member that uses one of these keys. */
   avoid(keys: readonly Buffer[]): void {
-    const names = new Set(keys.map(toMapKey));
-    const end = this.#members.findIndex(({ content }) =>
-      [...content.mutations, ...content.checks].some(({ key }) => names.has(toMapKey(key))),
-    );
+    const end = findFirstUser(this.#members, keys);
     for (const [at, member] of this.#members.slice(0, end + 1).entries()) member.limitGroup(end - at);
     // The size of the group may be what made it slow.
     if (end <= 0) this.divide();
   }
+
+  /** A smaller group is no use while the earliest member that has a caller needs a silent shard too. */
+  keepsWaiting(silentKeys: readonly Buffer[], waitedMs: number): boolean {
+    const first = this.#members.find(({ done }) => !done);
+    const hasTime = waitedMs + this.patienceMs <= patienceMsMax;
+    return hasTime && first !== undefined && findFirstUser([first], silentKeys) === 0;
+  }
+}
+
+function findFirstUser(writes: readonly GroupableWrite[], keys: readonly Buffer[]): number {
+  const names = new Set(keys.map(toMapKey));
+  return writes.findIndex(({ content }) =>
+    [...content.mutations, ...content.checks].some(({ key }) => names.has(toMapKey(key))),
+  );
 }

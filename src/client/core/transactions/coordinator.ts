@@ -86,7 +86,9 @@ export class Coordinator {
     const groups = groupByShard(this.#port, group.content);
     // The shards have just merged.
     if (groups.length === 1) return retry;
+    group.beginAttempt();
     const outcome = await this.#run(group, group.content, groups);
+    group.endAttempt(outcome);
     if (outcome.kind === 'retry') {
       this.#clock = Math.max(this.#clock, outcome.clock);
       if (outcome.silentKeys !== undefined) group.avoid(outcome.silentKeys);

@@ -57,6 +57,36 @@ await world.test(t, 'bursts of several clients on counters in two shards take fe
   t.strictSame(await readNumbers(kv, ['a-sum', 'z-max', 'h1199']), [2_400, 1_199, 1]);
 });
 
+/** Starts one addition per millisecond, and returns their outcomes. */
+function addSteadily(kv: Kv, name: string, count: number, timeoutMs: number): Promise<string[]> {
+  return times(count, async (at) => {
+    await world.pass(at);
+    return toOutcome(kv.atomic().set(`a-${name}${at}`, 1).sum(`z-${name}`, 1).commit({ timeoutMs }));
+  });
+}
+
+await world.test(t, 'a group with little time waits for a shard that all its members need', async (t) => {
+  await using kv = await connect({ ...world.options(), shedLoad: false });
+  await kv.atomic().set('a-warm', 1).set('z-warm', 1).commit();
+  // A commit now takes 160 ms, and a write waits for at most one other.
+  cluster.net.setConditions(0, 0, 20);
+  t.strictSame(new Set(await addSteadily(kv, 'brief', 400, 380)), new Set(['ok']));
+  cluster.net.setConditions(0, 0, 2);
+});
+
+await world.test(t, 'a backlog whose oldest writes keep timing out is worked off', async (t) => {
+  await using kv = await connect({ ...world.options(), shedLoad: false });
+  await kv.atomic().set('a-warm', 1).set('z-warm', 1).commit();
+  const store = world.leaderOf(must(world.shardIds()[2], 'a shard'));
+  store.pause();
+  clock.addTimer(250, () => store.resume());
+  const outcomes = await addSteadily(kv, 'late', 700, 200);
+  t.strictSame(new Set(outcomes.slice(400)), new Set(['ok']));
+  const [total, ...rows] = await readNumbers(kv, ['z-late', ...outcomes.map((_, at) => `a-late${at}`)]);
+  t.equal(total, rows.filter((row) => row === 1).length);
+  t.ok(outcomes.every((outcome, at) => outcome === 'UNDETERMINED' || rows[at] === Number(outcome === 'ok')));
+});
+
 await world.test(t, 'checks share a key, and starve no writer of any client', async (t, kv) => {
   await using other = await connect(world.options());
   const save = (at: number): Promise<void> =>
