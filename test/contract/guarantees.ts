@@ -4,6 +4,7 @@ import type { EmbeddedStage } from './embedded_stage.js';
 import { type EntryPointName, entryPointNames, entryPoints } from './entry_points.js';
 import { checkAccess } from './scenarios/access.js';
 import { checkLimits, checkValues } from './scenarios/arguments.js';
+import { checkIsolation, checkKnownOutcomes, checkNoNeedlessRefusal } from './scenarios/bursts.js';
 import { checkOtherDirectory, checkOwnerExit } from './scenarios/embedded.js';
 import { checkCancellations, checkSlowLink, checkUnreadStreams } from './scenarios/flow.js';
 import { checkClosing, checkFrozenHolder, playFrozenHolder } from './scenarios/locks.js';
@@ -139,6 +140,22 @@ export const guarantees: readonly Guarantee[] = [
     text: 'While one shard has no quorum, calls for other keys do not wait for it, and no call outlasts its timeout.',
     exceptions: { Embedded: noNetwork },
     check: checkLostQuorum,
+  },
+  {
+    text: 'A backlog of calls for a shard without a quorum makes no call for another shard fail.',
+    exceptions: { Embedded: noNetwork },
+    check: checkIsolation,
+  },
+  {
+    text: 'A burst or spike that can be served within its timeout is not refused.',
+    exceptions: {},
+    check: checkNoNeedlessRefusal,
+    checkEmbedded: checkNoNeedlessRefusal,
+  },
+  {
+    text: 'In a burst of writes, each has a known outcome after a failover, a split or a merge.',
+    exceptions: { Embedded: noNetwork },
+    check: checkKnownOutcomes,
   },
   // It comes last, because it enables access control.
   {

@@ -13,12 +13,28 @@ const timeoutMs = 10_000;
 /** The allowance for a busy machine. */
 const lateMsMax = 2_500;
 
-const keyspaces = ['halves', 'redis', 'deno'];
+export const keyspaces: readonly string[] = ['halves', 'redis', 'deno'];
 /** In each of the keyspaces, keys with the first prefix are in the first shard, and the others are not. */
-const [lostPrefix, healthyPrefix] = ['!a{06S}', '!z{a}'];
+export const lostPrefix = '!a{06S}';
+export const healthyPrefix = '!z{a}';
+
+export function checkLostQuorum(t: Test, stage: Stage, names: readonly EntryPointName[]): Promise<void> {
+  return withLostQuorum(t, stage, names, async (cast) => {
+    await cast.each('only the calls for the shard wait, until their timeouts', async (role) => {
+      // The commands of one Redis connection wait for each other.
+      const other = role.model === 'redis' ? new Actor(stage.startDriver(role.name)) : null;
+      await playLostQuorum(t, role, other ?? role.client).finally(() => other?.worker.close());
+    });
+  });
+}
 
 /** The first shard of each keyspace has two voters, and one of them is killed. */
-export async function checkLostQuorum(t: Test, stage: Stage, names: readonly EntryPointName[]): Promise<void> {
+export async function withLostQuorum(
+  t: Test,
+  stage: Stage,
+  names: readonly EntryPointName[],
+  play: (cast: Cast) => Promise<void>,
+): Promise<void> {
   const { cluster } = stage;
   const [first = 0, , third = 0] = cluster.stores.map(({ ready }) => ready.storeId);
   const victim = must(cluster.stores[2], 'a third store');
@@ -36,11 +52,7 @@ export async function checkLostQuorum(t: Test, stage: Stage, names: readonly Ent
         return others.flat().every((shard) => ![0, third].includes(leaderOf(shard))) || null;
       }),
     );
-    await cast.each('only the calls for the shard wait, until their timeouts', async (role) => {
-      // The commands of one Redis connection wait for each other.
-      const other = role.model === 'redis' ? new Actor(stage.startDriver(role.name)) : null;
-      await playLostQuorum(t, role, other ?? role.client).finally(() => other?.worker.close());
-    });
+    await play(cast);
   } finally {
     await victim.start();
     await cluster.withAdmin(restoreVoters);
@@ -88,18 +100,28 @@ async function playLostQuorum(t: Test, { name, client, hasRecipes, model, key }:
   assert.deepEqual((await Promise.all([...reads.map(expectFailure), useHealthyShard()])).flat(), []);
 }
 
-async function removeVoters(admin: AdminClient, storeId: number): Promise<void> {
+function changeFirst(admin: AdminClient, keyspace: string, change: (id: number) => Promise<unknown>): Promise<unknown> {
+  return changeShard(
+    admin,
+    keyspace,
+    ([shard]) => shard,
+    (shard) => change(shardId(shard)),
+  );
+}
+
+/** Separates the two prefixes, unless an earlier scenario has done so. */
+export async function divideKeyspaces(admin: AdminClient): Promise<void> {
+  if ((await admin.listKeyspaces()).some(({ name }) => name === 'halves')) return;
   await admin.createKeyspace('halves', { splitKeys: ['!m'], wait: true });
-  const changeFirst = (keyspace: string, change: (id: number) => Promise<unknown>): Promise<unknown> =>
-    changeShard(
-      admin,
-      keyspace,
-      ([shard]) => shard,
-      (shard) => change(shardId(shard)),
-    );
-  await changeFirst('deno', (id) => admin.splitShard({ shardId: id, splitKey: '\x02!m', wait: true }));
+  await changeFirst(admin, 'deno', (id) => admin.splitShard({ shardId: id, splitKey: '\x02!m', wait: true }));
+}
+
+async function removeVoters(admin: AdminClient, storeId: number): Promise<void> {
+  await divideKeyspaces(admin);
   await Promise.all(
-    keyspaces.map((name) => changeFirst(name, (id) => admin.removeReplica({ shardId: id, storeId, wait: true }))),
+    keyspaces.map((name) =>
+      changeFirst(admin, name, (id) => admin.removeReplica({ shardId: id, storeId, wait: true })),
+    ),
   );
 }
 
