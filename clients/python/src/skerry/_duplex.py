@@ -12,7 +12,7 @@ from skerry._errors import SkerryError
 from skerry._gateway import SERVICE, Gateway, to_error
 from skerry._liveness import GuardedCall
 from skerry._proto.gateway_pb2 import ConsumeResponse, LockResponse, TransactionResponse
-from skerry._runtime import wait_until
+from skerry._runtime import now, wait_until
 from skerry._store import Store
 from skerry._transport import serialize
 
@@ -38,6 +38,7 @@ class Duplex(Generic[Response]):
         self.store = store
         self.is_rejected = False
         """True if the store has ended the stream with an error that says that nothing was applied."""
+        self._is_closed = False
         self._guard = GuardedCall(store.liveness, is_long=True, is_urgent=is_urgent)
         self._call = store.channel.stream_stream(SERVICE + method, serialize, bytes)(metadata=gateway.metadata)
         self._responses: asyncio.Queue[Response] = asyncio.Queue()
@@ -47,10 +48,15 @@ class Duplex(Generic[Response]):
         )
 
     async def _read(self, response_type: type[Response], on_response: Callable[[Response], None]) -> None:
-        try:
-            while isinstance(encoded := await self._guard.wait(self._call.read()), bytes):
+        async def deliver() -> None:
+            while isinstance(encoded := await self._call.read(), bytes) and not self._is_closed:
+                self.store.liveness.heard_at = now()
                 if not (response := response_type.FromString(encoded)).heartbeat:
                     on_response(response)
+
+        try:
+            # Guarding each read would delay each response by several iterations of the event loop.
+            await self._guard.wait(deliver())
         except grpc.aio.AioRpcError as cause:
             self.is_rejected = not to_error(cause, is_write=True).may_be_applied
             raise to_error(cause) from None
@@ -59,12 +65,13 @@ class Duplex(Generic[Response]):
         with suppress(grpc.aio.AioRpcError, asyncio.InvalidStateError):  # The reader reports why it ended.
             await self._call.write(request)
 
-    async def _exchange(self, request: Message) -> Response:
+    async def exchange(self, request: Message) -> Response:
+        """Unlike send(), it notices neither a deadline nor the end of the stream."""
         await self.write(request)
         return await self._responses.get()
 
     async def send(self, request: Message, deadline: float, *interruptions: asyncio.Future[None]) -> Response:
-        exchange = self._tasks.spawn(self._exchange(request))
+        exchange = self._tasks.spawn(self.exchange(request))
         try:
             await wait_until(deadline, exchange, self.ended, *interruptions)
             if exchange.done() and not exchange.cancelled():
@@ -99,6 +106,7 @@ class Duplex(Generic[Response]):
         return SkerryError("STORE_UNAVAILABLE", f"the store at {self.store.address} did not respond", retryable=True)
 
     def close(self) -> None:
+        self._is_closed = True
         self.ended.cancel()
         self._call.cancel()
         self._guard.close()

@@ -39,7 +39,9 @@ class Tenure:
         self._released: asyncio.Future[None] = loop.create_future()
         self._gateway = gateway
         self._request = request
-        self._valid_until = math.inf
+        self._confirm_interval = request.ttl_ms / 1000 * limits.LOCK_CONFIRM_SHARE
+        self._confirm_timeout = request.ttl_ms / 1000 * limits.LOCK_CONFIRM_TIMEOUT_SHARE
+        self._valid_until = self._response_due = math.inf
         self._is_over = False
         self._unconfirmed_token = 0
         self.task = gateway.cluster.tasks.spawn(self._run())
@@ -117,27 +119,53 @@ class Tenure:
 
     async def _hold_at(self, store: Store) -> None:
         """Acquires or resumes the lock, and returns once it is released."""
-        ttl = self._request.ttl_ms / 1000
-        interval = ttl * limits.LOCK_CONFIRM_SHARE
         stream, token = Duplex(self._gateway, store, "Lock", LockResponse, is_urgent=self.acquired.done()), 0
         try:
             # A store releases an unconfirmed lock when its stream ends, so only a confirmed one is resumed.
             interruptions = [] if self.acquired.done() else [self._released]
             token = (await stream.send(LockRequest(acquire=self._request), self._valid_until, *interruptions)).token
-            # The first confirmation may take longer, or a lock would keep moving between slow stores.
-            timeout = max(ttl * limits.LOCK_CONFIRM_TIMEOUT_SHARE, limits.CONNECT_TIMEOUT)
-            while not self._released.done():
-                sent_at = now()
+            if not self._released.done():
+                # The first confirmation may take longer, or a lock would keep moving between slow stores.
+                sent_at, timeout = now(), max(self._confirm_timeout, limits.CONNECT_TIMEOUT)
                 response = await stream.send(LockRequest(confirm=True), min(self._valid_until, sent_at + timeout))
-                timeout = ttl * limits.LOCK_CONFIRM_TIMEOUT_SHARE
                 self._extend(token, sent_at + response.valid_for_ms / 1000)
-                await wait_until(min(self._valid_until, sent_at + interval), self._released, stream.ended)
-                if stream.ended.done():
-                    raise stream.to_error()
+                await self._supervise_confirmations(stream, token, sent_at)
             await stream.finish(self._valid_until, LockRequest(release=True))
         finally:
             stream.close()
             self._unconfirmed_token = 0 if self.acquired.done() else token
+
+    async def _supervise_confirmations(self, stream: Duplex[LockResponse], token: int, sent_at: float) -> None:
+        """Returns once the lock must be released, and raises an error if the store fails first."""
+        self._response_due = math.inf
+        confirming = self._gateway.cluster.tasks.spawn(self._keep_confirming(stream, token, sent_at))
+        try:
+            while not confirming.done():
+                if stream.ended.done() or now() >= (due := min(self._valid_until, self._response_due)):
+                    raise stream.to_error()
+                await wait_until(min(due, now() + self._confirm_timeout), confirming, stream.ended)
+                if now() >= self._response_due:
+                    # After a long iteration of the event loop, the response may only be waiting to be read.
+                    await asyncio.sleep(limits.TICK)
+            confirming.result()
+        finally:
+            confirming.cancel()
+
+    async def _keep_confirming(self, stream: Duplex[LockResponse], token: int, sent_at: float) -> None:
+        """An iteration of an overloaded event loop can take seconds, so a confirmation must need few of them.
+
+        This task therefore uses the stream directly, and leaves the deadlines to its supervisor.
+        """
+        while True:
+            if now() < sent_at + self._confirm_interval:
+                await wait_until(sent_at + self._confirm_interval, self._released)
+            if self._released.done():
+                return
+            sent_at = now()
+            self._response_due = sent_at + self._confirm_timeout
+            response = await stream.exchange(LockRequest(confirm=True))
+            self._response_due = math.inf
+            self._extend(token, sent_at + response.valid_for_ms / 1000)
 
     def _extend(self, token: int, valid_until: float) -> None:
         self.failover.succeeded()
