@@ -185,6 +185,9 @@ func (c *Client) failOverGated(ctx context.Context, pass gatewayPass, attempt ga
 	})
 	if e.isShed() {
 		e.Retryable = true
+	} else if e != nil && !e.Retryable && !mayBeApplied && ctx.Err() == nil {
+		// A final rejection is a service too. As an unserved call, it would look like a growing backlog.
+		pass.leave(true)
 	}
 	return e, mayBeApplied
 }

@@ -150,3 +150,16 @@ func TestAStuckTicketMakesTheClientChangeItsSession(t *testing.T) {
 	}
 	eventually(t, func() bool { return db.tickets.current.Load() != first })
 }
+
+func TestAFinalRejectionCountsAsServed(t *testing.T) {
+	client := startFakeCluster(t).connect(Config{})
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	var verdicts []bool
+	pass := gatewayPass{leave: func(isServed bool) { verdicts = append(verdicts, isServed) }}
+	e, _ := client.failOverGated(ctx, pass, func(*store, *connection, func(bool)) error {
+		return gatewayStatus(ErrFailedPrecondition, nil)
+	})
+	expectError(t, e, ErrFailedPrecondition)
+	expect(t, verdicts, []bool{true})
+}

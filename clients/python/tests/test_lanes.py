@@ -4,10 +4,13 @@ import asyncio
 
 import pytest
 from clusters import VECTORS, eventually, raises
-from fake_cluster import FakeCluster
+from fake_cluster import FakeCluster, shard
 
+from skerry import SkerryError
 from skerry import _limits as limits
+from skerry._gateway_lanes import GatewayLanes
 from skerry._lanes import Lane, Window
+from skerry._load import Refusals
 from skerry._proto import gateway_pb2 as pb
 from skerry._runtime import now
 from skerry._session import weigh_write
@@ -76,3 +79,37 @@ async def test_a_stuck_ticket_makes_the_client_change_its_session(fake: FakeClus
         async with tickets.issued(b"z", now()) as ticket:
             assert ticket is not None
             assert ticket.acked_below == ticket.sequence
+
+
+async def test_no_call_overtakes_the_backlog_after_a_replica_has_moved(
+    fake: FakeCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(limits, "LANE_CALLS_FIRST", 1)
+    await fake.client.connect()
+    gets = [asyncio.create_task(fake.client.get(key)) for key in "ab"]
+    first = await fake.next_op()
+    fake.client._cluster.routes.add_shard(shard(1, b"", b"m", conf_ver=2))
+    gets.append(asyncio.create_task(fake.client.get("c")))
+    fake.succeed(first)
+    for key in (b"b", b"c"):
+        fake.succeed(op := await fake.next_op())
+        assert op.get == key
+    await asyncio.gather(*gets)
+
+
+async def test_final_rejections_are_no_overload(monkeypatch: pytest.MonkeyPatch) -> None:
+    lanes, time = GatewayLanes(Refusals()), 0.0
+    for module in ("_gateway_lanes", "_lanes", "_load"):
+        monkeypatch.setattr(f"skerry.{module}.now", lambda: time)
+    monkeypatch.setattr(limits, "TICK", 0)
+
+    async def call_repeatedly() -> None:
+        nonlocal time
+        while time < 5:
+            with raises("FAILED_PRECONDITION"):
+                async with lanes.entered(time + 10, [b"hot"]):
+                    await asyncio.sleep(0)
+                    time += 0.002
+                    raise SkerryError("FAILED_PRECONDITION", "rejected")
+
+    await asyncio.gather(*(call_repeatedly() for _ in range(40)))

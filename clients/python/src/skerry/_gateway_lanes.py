@@ -13,6 +13,7 @@ from google.protobuf.message import Message
 
 from skerry import _limits as limits
 from skerry._cluster import Cluster
+from skerry._errors import SkerryError
 from skerry._keys import hash_prefix
 from skerry._lanes import Budget, Lane
 from skerry._load import CallGate, Refusals
@@ -58,6 +59,10 @@ class GatewayLanes:
             async with (self._ordinary if lane is None else self._contended).entered(deadline):
                 yield
             is_served = True
+        except SkerryError as error:
+            # A final rejection is a service too. As an unserved call, it would look like a growing backlog.
+            is_served = not (error.retryable or error.may_be_applied)
+            raise
         finally:
             self._budget.used_bytes -= size
             if entered_at is not None:

@@ -131,6 +131,9 @@ class Routes:
             # After a split, the leader is most likely on the same store. A wrong guess costs one redirect.
             parent = next((old for old in replaced if old.id == shard.id), replaced[0])
             shard.learn_leader(parent.leader, parent.term if parent.id == shard.id else 0)
+            if (parent.id, parent.version) == (shard.id, shard.version):
+                # Only the replicas have changed. With new lanes, later calls would overtake the backlog.
+                shard.reads, shard.writes = parent.reads, parent.writes
         shard.last_use = self._clock = self._clock + 1
         self._shards[overlapping] = [shard]
         self._starts[overlapping] = [start]
