@@ -23,7 +23,9 @@ const workloads: Readonly<Record<string, string>> = {
   compaction:
     'compare --operations put,get --callers 256 --clients go --peers etcd --uncached no --quorum no ' +
     '--keys 200000 --value 4096 --seconds 10 --compaction yes',
-  overload: 'overload --loads get,put,transaction --warmup 7 --peak 3 --seconds 8',
+  largeValues: 'large-values --variants default,baseline,no-accelerator,harper --phases scan,cold-scan',
+  largeStore: 'large-values --variants default --gb 5 --steps 10 --shards 256 --phases=',
+  overload: 'overload --through node,go,python --loads get,put,transaction --warmup 7 --peak 2 --seconds 4 --lock 15',
   slowStore: 'slow-store',
   failover: 'failover --shards 10000 --runs 1',
   idle: 'groups --active= --idle 16,10000 --warmup 15 --seconds 10 --runs 1',
