@@ -62,6 +62,7 @@ const bystanders = mix([
   (kv, at) => kv.set(`x${at}`, at),
   (kv, at) => kv.update(`x${at}`, () => at),
   (kv, at) => kv.getMany([`x${at}`, `y${at}`]),
+  (kv, at) => Promise.all([kv.set(`x${at}`, 1), kv.set(`x${at}`, 2)]),
 ]);
 
 /** Calls that need the first shard. */
@@ -87,7 +88,7 @@ export async function checkIsolation(t: Test, seed: number, flood: Load): Promis
   const store = must(dead, 'the store of the first shard');
   if (random.chance(0.5)) store.kill();
   else store.pause();
-  const flooding = trial.offer(kv, flood, random.int(2_500, 4_000), random.int(0, 3_000));
+  const flooding = trial.offer(kv, flood, random.int(3_000, 4_000), random.int(0, 3_000));
   const [flooded, others] = await world.resolve(Promise.all([flooding, trial.offer(kv, bystanders, 100, 4_000)]));
   t.ok(flooded.codes.includes('CLIENT_OVERLOADED'), 'the flood has exhausted the memory');
   t.strictSame(others.codes, [], `seed ${seed}`);
@@ -100,13 +101,16 @@ export async function checkIsolation(t: Test, seed: number, flood: Load): Promis
  * overloads two keys. servable_loads.test.ts has the loads that need almost their whole timeout.
  */
 export async function checkNoNeedlessRefusal(t: Test, seed: number): Promise<void> {
-  const hot: Load = (kv, at) => kv.atomic().set('a', at).set('z', at).commit();
+  const hot: Load = (kv, at) => kv.atomic().set('z', at).set('a', at).commit();
   for (const shedLoad of [false, true]) {
     using trial = new Trial(await SimWorld.startSingle({ splitKeys: ['m'] }), seed);
     const { world, random } = trial;
-    const kv = await world.resolve(trial.connect({ shedLoad, timeoutMs: random.int(600, 900) }));
+    // The backlog of the hot keys exceeds the slots.
+    const limits = { inFlightOps: random.int(100, 300), timeoutMs: random.int(600, 900) };
+    const kv = await world.resolve(trial.connect({ shedLoad, ...limits }));
     const heating = trial.offer(kv, hot, random.int(1_500, 3_000), 2_000);
-    const [, others] = await world.resolve(Promise.all([heating, trial.offer(kv, bystanders, 100, 2_000)]));
+    const [heated, others] = await world.resolve(Promise.all([heating, trial.offer(kv, bystanders, 100, 2_000)]));
+    t.equal(heated.codes.includes('CLIENT_OVERLOADED'), shedLoad, `seed ${seed}: the hot keys are overloaded`);
     t.strictSame(others.codes, [], `seed ${seed}, shedLoad: ${shedLoad}`);
     await world.resolve(kv.close());
   }
@@ -118,22 +122,24 @@ export const shardChanges = ['no other change', 'a split', 'a merge'] as const;
 export async function checkKnownOutcomes(t: Test, seed: number, change: (typeof shardChanges)[number]): Promise<void> {
   using trial = new Trial(await SimWorld.start({ splitKeys: ['m'] }), seed);
   const { world, random } = trial;
+  // Only on fast links can thousands of new writes overtake a retry during its backoff.
+  world.cluster.net.setConditions(0, 0, 1);
   const [shardId = 0, otherId = 0] = world.shardIds();
   const admin = await world.resolve(world.cluster.admin());
   const kv = await world.resolve(trial.connect({ timeoutMs: 60_000 }));
   const put: Load = (kv, at) => kv.set(`${at % 2 === 0 ? 'a' : change === 'a merge' ? 'n' : 'c'}${at}`, at);
   // This lets the windows grow.
-  await world.resolve(trial.offer(kv, put, 40, 800));
+  await world.resolve(trial.offer(kv, put, 300, 1_000));
   const disturb = async (): Promise<void> => {
     const leader = world.leaderOf(shardId);
     if (change === 'a split') await admin.splitShard({ shardId, splitKey: 'b' });
     if (change === 'a merge') await admin.mergeShards({ shardId: otherId, targetShardId: shardId });
-    await world.pass(random.int(2, 8) * trial.linkMs);
+    await world.pass(random.int(2, 12));
     leader.kill();
     await world.pass(random.int(1_000, 3_000));
     leader.boot();
   };
-  const writing = trial.offer(kv, put, random.int(14_000, 18_000), random.int(0, 100));
+  const writing = trial.offer(kv, put, random.int(14_000, 18_000), 0);
   const [{ codes }] = await world.resolve(Promise.all([writing, disturb()]));
   t.strictSame(codes, [], `seed ${seed}`);
   admin.close();
