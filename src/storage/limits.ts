@@ -108,7 +108,7 @@ export const blobFileBytes = 64 * 1024 * 1024;
 /** The thresholds of blob_collector.ts. Shares refer to the bytes of all table and blob files. */
 export const blobCollection = {
   /**
-   * Relocation runs from `startShare` of known garbage down to `stopShare`. A push runs once the known and the
+   * Relocation runs from `startShare` of known garbage down to `stopShare`. A push runs once known and
    * suspected garbage reach `deadShare`, of which `hiddenShare` must be suspected. Neither runs for less than
    * `bytesMin`. The files then stay below 1.5 times the live data.
    */

@@ -170,9 +170,9 @@ export class RangeRules {
     this.#note(
       `${isRemoval ? 'remove' : 'add'} a ${learner ? 'learner' : 'replica'} of shard ${shardId} on store ${storeId}`,
     );
-    const request = { shardId, storeId, learner, wait: true };
+    const request = { shardId, storeId, wait: true };
     const operator = await this.#track(shard, () =>
-      isRemoval ? admin.removeReplica(request) : admin.addReplica(request),
+      isRemoval ? admin.removeReplica(request) : admin.addReplica({ ...request, learner }),
     );
     // The operator may have waited for another one, which changed the shard. Each step raises `confVer` once.
     const after = this.#shards().find((one) => one.shardId === shardId);

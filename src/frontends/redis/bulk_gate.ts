@@ -5,7 +5,7 @@ import { bulkLimits } from './limits.js';
  * Gathers the bulk writes of several connections, so that they share a commit. A commit costs two Raft
  * entries for each of its shards, however many keys it has there.
  *
- * Writes wait only while an earlier bulk commit is running, and only briefly. A slow or failed commit suggests
+ * Writes wait only while an earlier bulk commit runs, and only briefly. A slow or failed commit suggests
  * a locked key or a failing shard, which must not affect other connections, so sharing then pauses.
  */
 export class BulkGate {

@@ -68,7 +68,7 @@ export const sparedPendingBytesMax: number = pendingRequestBytesMax + 2 * valueB
 export const sharedCommandsMax = 128;
 /** When the pipelines of several connections share a commit (bulk_gate.ts). */
 export const bulkLimits = {
-  /** A pipeline with fewer shards is cheap, and its connection may not use the shards of the others at all. */
+  /** A pipeline with fewer shards is cheap, and its connection may not use the shards of the others. */
   shardsMin: 8,
   valueBytesMax: 4_096,
   commandsMax: 512,

@@ -282,7 +282,7 @@ export class SlotQueues {
     if (batch.tasks.length > 0) this.#finishAfter(batch, this.#runBulk(batch.tasks));
   }
 
-  /** If the batch was not applied, each connection runs its commands again, and so gets only its own errors. */
+  /** If the batch was not applied, each connection runs its commands again and gets its own errors. */
   async #runBulk(tasks: readonly Task[]): Promise<Reply[]> {
     const end = this.#bulk.begin();
     for (const task of tasks) task.isBulk = false;

@@ -37,7 +37,7 @@ interface Relocation {
 export class BlobCollector {
   readonly #store: BlobStore;
   readonly #around: BlobSurroundings;
-  /** releasedBytes() at the last push. It starts below zero, because an earlier run may have released some. */
+  /** releasedBytes() at the last push. It starts below zero, to cover what an earlier run released. */
   #pushedBytes = -1;
   #pushedMs: number;
   /** The levels that the current push has yet to pass. */
@@ -54,7 +54,7 @@ export class BlobCollector {
     this.#pushedMs = around.nowMs();
   }
 
-  /** Starts or ends work in the background. If it returns true, call it again soon. Calls must not overlap. */
+  /** Starts or ends background work. If it returns true, call it again soon. Calls must not overlap. */
   async step(isSpaceLow: boolean): Promise<boolean> {
     if (this.#share === 0 && !this.#store.hasFiles()) return false;
     // Read first, so that the list includes the result of a compaction that ends in between.
