@@ -43,14 +43,14 @@ export class LoadControl {
   readonly #writes = new ServiceTime();
   readonly #budgets = new OverloadBudgets();
   readonly #cache: ShardCache;
-  readonly #runtime: Pick<Runtime, 'nowMs' | 'nextTurn'>;
+  readonly #runtime: Pick<Runtime, 'nowMs'>;
   readonly #shedsLoad: boolean;
   /** When the client was last found saturated, or null if that was more than overloadGapMs ago. */
   #saturatedAtMs: number | null = null;
   /** The same for a backlog at many keys, where it forms if the load has fewer keys than pending writes. */
   #keysSaturatedAtMs: number | null = null;
   #keyTurns = 0;
-  /** The refusals by single queues in this iteration of the event loop. */
+  /** The refusals by single queues since the last sweep, which a long iteration of the event loop delays. */
   #refusals: { count: number; readonly beganMs: number; isExcessive: boolean } | null = null;
   /** The number of stores that lead a cached shard, as of this value of the cache's `leaderUpdates`. */
   #leaders = { count: 0, updates: -1 };
@@ -94,7 +94,6 @@ export class LoadControl {
   }
 
   #countRefusal(nowMs: number): void {
-    if (this.#refusals === null) this.#runtime.nextTurn(() => (this.#refusals = null));
     const refusals = (this.#refusals ??= { count: 0, beganMs: nowMs, isExcessive: false });
     refusals.isExcessive =
       ++refusals.count >= refusalsPerTurn.count && nowMs - refusals.beganMs >= refusalsPerTurn.durationMs;
@@ -137,6 +136,7 @@ export class LoadControl {
     const areKeysSaturated =
       this.#keyTurns >= spreadKeyTurnsMin && this.#areManyShards(this.queues.shardsWithKeyWaiters);
     this.#keyTurns = 0;
+    this.#refusals = null;
     this.#keysSaturatedAtMs = update(this.#keysSaturatedAtMs, areKeysSaturated);
     this.#saturatedAtMs = update(this.#saturatedAtMs, areKeysSaturated || this.#isSaturated());
   }
