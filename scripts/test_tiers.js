@@ -73,6 +73,7 @@ export const nightlyParts = {
         (name) => `cluster/${name}.`,
       ),
       'cluster/admin_script.',
+      'cluster/blob_files.',
       'tools/salvage/salvage.',
     ],
   },

@@ -110,11 +110,26 @@ export const blobCollection = {
   /**
    * Relocation runs from `startShare` of known garbage down to `stopShare`. A push runs once known and
    * suspected garbage reach `deadShare`, of which `hiddenShare` must be suspected. Neither runs for less than
-   * `bytesMin`. The files then stay below 1.5 times the live data.
+   * `bytesMin`. The files then stay below 1.5 times the live data. `compactionBytes` limits one compaction of
+   * table files. The ample value is RocksDB's default.
    */
-  ample: { startShare: 0.25, stopShare: 0.2, deadShare: 0.3, hiddenShare: 0.05, bytesMin: 8 * 1024 * 1024 },
+  ample: {
+    startShare: 0.25,
+    stopShare: 0.2,
+    deadShare: 0.3,
+    hiddenShare: 0.05,
+    bytesMin: 8 * 1024 * 1024,
+    compactionBytes: 1_600 * 1024 * 1024,
+  },
   /** The same on a full disk, where space matters more than the cost of copying. */
-  scarce: { startShare: 0.02, stopShare: 0.01, deadShare: 0.02, hiddenShare: 0.01, bytesMin: 1024 * 1024 },
+  scarce: {
+    startShare: 0.02,
+    stopShare: 0.01,
+    deadShare: 0.02,
+    hiddenShare: 0.01,
+    bytesMin: 1024 * 1024,
+    compactionBytes: 64 * 1024 * 1024,
+  },
   /** After smaller changes, pushes are this far apart, and rewrite table files at no more than this rate. */
   pushIntervalMsMin: 300_000,
   pushBytesPerMs: 256,
@@ -257,7 +272,13 @@ export const unsyncedBatchesMax = 10_000;
  */
 export const rebuildProbesMax = 65_536;
 /** The steps in which each gap is bisected before that search. They do not count against its limit. */
-export const rebuildBisectionsMax = 24;
+export const gapSearch = {
+  stepsMax: 24,
+  /** A deep search passes a common prefix of about 60 bytes. */
+  deepStepsMax: 512,
+  /** Searches are deep until this many have failed among similar gaps (gap_search.ts). */
+  deepFailuresMax: 2,
+} as const;
 /** How many bytes a probe adds to the common prefix of a gap. It covers a row's kind, ids and token. */
 export const rebuildProbeBytesMax = 16;
 

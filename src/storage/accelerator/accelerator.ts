@@ -44,10 +44,14 @@ export interface Accelerator {
 
 /** Controls the garbage collection of blob files. Only one call may be in progress. */
 export interface BlobStore {
-  hasFiles(): boolean;
   listFiles(): Promise<DataFiles>;
-  /** Schedules the compaction of each level into the next. With `flushes`, it includes the write buffer. */
-  pushDown(flushes: boolean): Promise<unknown>;
+  /**
+   * Schedules the compaction of each level into the next, or returns false if one of these compactions would
+   * exceed `bytesMax`. With `flushes`, it includes the write buffer.
+   */
+  pushDown(flushes: boolean, bytesMax: number): Promise<boolean>;
+  /** Makes RocksDB cut new table files so that their later compactions have about this size at most. */
+  limitCompactions(bytes: number): Promise<unknown>;
   /** Makes RocksDB copy the live values of this share of the files, again and again until the share is 0. */
   relocateOldest(share: number): Promise<unknown>;
 }
@@ -56,7 +60,13 @@ export interface DataFiles {
   /** Oldest first. */
   readonly blobs: readonly { readonly number: number; readonly bytes: number; readonly garbageBytes: number }[];
   /** By ascending level. `oldestBlob` is the number of the oldest file to which a table refers, or 0. */
-  readonly tables: readonly { readonly level: number; readonly bytes: number; readonly oldestBlob: number }[];
+  readonly tables: readonly {
+    readonly level: number;
+    readonly bytes: number;
+    readonly oldestBlob: number;
+    /** True if it contains mostly large values, as after a snapshot, a rebuild or an upgrade. */
+    readonly hasLargeValues: boolean;
+  }[];
 }
 
 export interface AcceleratedPage extends EncodedPage {

@@ -629,17 +629,39 @@ napi_value listFiles(const Call& call) {
     for (const auto& blob : files.blob_files) put({blob.blob_file_number, blob.blob_file_size, blob.garbage_blob_bytes});
     for (const auto& level : files.levels) {
       const auto number = static_cast<uint64_t>(level.level);
-      for (const auto& table : level.files) put({number, table.size, table.oldest_blob_file_number});
+      for (const auto& table : level.files)
+        put({number, table.size, table.oldest_blob_file_number, table.num_entries});
     }
     list.numbers[0] = files.blob_files.size();
   });
 }
 
+/** Returns the input of the largest compaction that moves a file, or all of level 0, one level down. */
+uint64_t measureLargestCompaction(rocksdb::DB& db, const std::vector<rocksdb::LevelMetaData>& levels) {
+  uint64_t baseLevel = 1;
+  db.GetIntProperty("rocksdb.base-level", &baseLevel);
+  uint64_t largest = levels.at(0).files.empty() ? 0 : levels.at(0).size + levels.at(baseLevel).size;
+  for (size_t level = 1; level + 1 < levels.size(); level++) {
+    const auto& below = levels[level + 1].files;
+    auto first = below.begin();
+    for (const auto& file : levels[level].files) {
+      while (first != below.end() && first->largestkey < file.smallestkey) ++first;
+      uint64_t bytes = file.size;
+      for (auto at = first; at != below.end() && at->smallestkey <= file.largestkey; ++at) bytes += at->size;
+      largest = std::max(largest, bytes);
+    }
+  }
+  return largest;
+}
+
 napi_value pushDown(const Call& call) {
-  return startJob(call, nullptr, [db = call.attachment().db, flushes = call.flag(1)](Output&) {
+  const size_t bytesMax = call.count(2);
+  return startJob(call, nullptr, [db = call.attachment().db, flushes = call.flag(1), bytesMax](Output& output) {
     if (flushes) check(db->Flush(rocksdb::FlushOptions()));
     rocksdb::ColumnFamilyMetaData files;
     db->GetColumnFamilyMetaData(&files);
+    if (measureLargestCompaction(*db, files.levels) > bytesMax) return;
+    output.numbers[0] = 1;
     // A suggestion skips the last level that has files. If that is level 0, the database is small.
     if (files.levels.at(0).files.size() == files.file_count) check(db->CompactRange({}, nullptr, nullptr));
     else check(db->SuggestCompactRange(db->DefaultColumnFamily(), nullptr, nullptr));

@@ -19,10 +19,10 @@ export interface Addon {
   /** Changes mutable options of RocksDB, given as `name=value;name=value`. It syncs several files. */
   setOptions(db: Attachment, options: Buffer): void;
   setOptionsLater(db: Attachment, options: Buffer): Promise<unknown>;
-  /** The list has three 64-bit numbers for each file, in the order of DataFiles. */
+  /** The list has the fields of DataFiles as 64-bit numbers, with a table's row count as its last. */
   listFiles(db: Attachment): Promise<[list: Buffer, blobs: number]>;
   /** See BlobStore. */
-  pushDown(db: Attachment, flushes: boolean): Promise<unknown>;
+  pushDown(db: Attachment, flushes: boolean, bytesMax: number): Promise<[unused: Buffer, isScheduled: number]>;
   /**
    * Reads the keys as they are now, in the addon's own threads. Returns undefined if no thread can start. The
    * values have the layout of packBuffers() in rocksdb_protocol.ts.

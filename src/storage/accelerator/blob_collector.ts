@@ -15,6 +15,8 @@ interface Totals {
   readonly tableBytes: number;
   readonly blobBytes: number;
   readonly garbageBytes: number;
+  /** The bytes of all files with large values. A push moves those of table files into blob files. */
+  readonly largeBytes: number;
 }
 
 /** A relocation ends at the latest when `lastFile`, the newest file at its start, is gone. */
@@ -42,11 +44,14 @@ export class BlobCollector {
   #pushedMs: number;
   /** The levels that the current push has yet to pass. */
   #pushesLeft = 0;
+  /** True if the last step of that push did not fit on the disk, and must be repeated. */
+  #isPushRefused = false;
   #relocation: Relocation | null = null;
   /** The share of the files that RocksDB relocates, or NaN if a change of it has failed. */
   #share = 0;
   /** The number of files that the last complete relocation left. */
   #mergedFiles = 0;
+  #limitsCompactions = false;
 
   constructor(store: BlobStore, around: BlobSurroundings) {
     this.#store = store;
@@ -56,13 +61,14 @@ export class BlobCollector {
 
   /** Starts or ends background work. If it returns true, call it again soon. Calls must not overlap. */
   async step(isSpaceLow: boolean): Promise<boolean> {
-    if (this.#share === 0 && !this.#store.hasFiles()) return false;
     // Read first, so that the list includes the result of a compaction that ends in between.
     const isBusy = this.#around.isBusy();
     const files = await this.#store.listFiles();
+    const blobBytes = sum(files.blobs, (blob) => blob.bytes);
     const totals = {
       tableBytes: sum(files.tables, (table) => table.bytes),
-      blobBytes: sum(files.blobs, (blob) => blob.bytes),
+      blobBytes,
+      largeBytes: blobBytes + sum(files.tables, (table) => (table.hasLargeValues ? table.bytes : 0)),
       garbageBytes: sum(files.blobs, (blob) => blob.garbageBytes),
     };
     // The other half is for the writes that continue.
@@ -70,35 +76,48 @@ export class BlobCollector {
     this.#updateRelocation(files, totals, isSpaceLow);
     await this.#relocate(files, totals, roomBytes);
     if (roomBytes < 0) return false;
-    if (this.#pushesLeft === 0 && this.#isPushDue(totals, isSpaceLow)) await this.#startPush(files);
-    else if (this.#pushesLeft > 0 && !isBusy) await this.#continuePush(files);
-    return this.#pushesLeft > 0 || this.#share > 0;
+    await this.#limitCompactions(totals, roomBytes);
+    // A full disk takes no writes, so it needs no room for them.
+    const bytesMax = Math.floor(isSpaceLow ? 2 * roomBytes : roomBytes);
+    if (this.#pushesLeft === 0 && this.#isPushDue(totals, isSpaceLow)) await this.#startPush(files, bytesMax);
+    else if (this.#pushesLeft > 0 && !isBusy) await this.#continuePush(files, bytesMax);
+    return (this.#pushesLeft > 0 && !this.#isPushRefused) || this.#share > 0;
   }
 
-  #isPushDue({ tableBytes, blobBytes, garbageBytes }: Totals, isSpaceLow: boolean): boolean {
+  /** A small file of references can overlap the whole next level, which its compaction rewrites at once. */
+  async #limitCompactions({ tableBytes, largeBytes, blobBytes }: Totals, roomBytes: number): Promise<void> {
+    const { ample, scarce } = limits;
+    const mayPush = largeBytes >= scarce.deadShare * (tableBytes + blobBytes);
+    const isNeeded = mayPush && roomBytes < Math.min(tableBytes, ample.compactionBytes);
+    if (isNeeded === this.#limitsCompactions) return;
+    await this.#store.limitCompactions((isNeeded ? scarce : ample).compactionBytes);
+    this.#limitsCompactions = isNeeded;
+  }
+
+  #isPushDue({ tableBytes, blobBytes, garbageBytes, largeBytes }: Totals, isSpaceLow: boolean): boolean {
     const allBytes = tableBytes + blobBytes;
     const { hiddenShare, deadShare, bytesMin } = isSpaceLow ? limits.scarce : limits.ample;
-    const hiddenBytes = Math.min(this.#around.releasedBytes() - this.#pushedBytes, blobBytes - garbageBytes);
-    if (hiddenBytes <= 0 || blobBytes < deadShare * allBytes) return false;
+    const hiddenBytes = Math.min(this.#around.releasedBytes() - this.#pushedBytes, largeBytes - garbageBytes);
+    if (hiddenBytes <= 0 || largeBytes < deadShare * allBytes) return false;
     const isMuch = hiddenBytes >= Math.max(bytesMin, hiddenShare * allBytes, deadShare * allBytes - garbageBytes);
     // The estimate misses a few large values among many small ones.
     const intervalMs = Math.max(limits.pushIntervalMsMin, tableBytes / limits.pushBytesPerMs);
     return isMuch || this.#around.nowMs() - this.#pushedMs >= intervalMs;
   }
 
-  async #startPush({ tables }: DataFiles): Promise<void> {
+  async #startPush({ tables }: DataFiles, bytesMax: number): Promise<void> {
     this.#pushedBytes = this.#around.releasedBytes();
     this.#pushedMs = this.#around.nowMs();
     // Level 0 and the level into which it is compacted may be empty now.
     this.#pushesLeft = new Set(tables.map(({ level }) => level).filter((level) => level > 0)).size + 1;
-    await this.#store.pushDown(true);
+    this.#isPushRefused = !(await this.#store.pushDown(true, bytesMax));
   }
 
-  async #continuePush({ tables }: DataFiles): Promise<void> {
+  async #continuePush({ tables }: DataFiles, bytesMax: number): Promise<void> {
     const lastLevel = tables.at(-1)?.level ?? 0;
     const hasArrived = tables.every(({ level }) => level === 0 || level === lastLevel);
-    this.#pushesLeft = hasArrived ? 0 : this.#pushesLeft - 1;
-    if (this.#pushesLeft > 0) await this.#store.pushDown(false);
+    if (!this.#isPushRefused) this.#pushesLeft = hasArrived ? 0 : this.#pushesLeft - 1;
+    if (this.#pushesLeft > 0) this.#isPushRefused = !(await this.#store.pushDown(false, bytesMax));
   }
 
   #updateRelocation({ blobs }: DataFiles, { tableBytes, blobBytes, garbageBytes }: Totals, isSpaceLow: boolean): void {

@@ -22,10 +22,8 @@ export class NativeAccelerator implements Accelerator {
   getThreads = 0;
   readonly #addon: Addon;
   readonly #db: Attachment;
-  readonly #getProperty: (name: string) => string;
 
-  constructor(addon: Addon, db: NativeDatabase, getProperty: (name: string) => string) {
-    this.#getProperty = getProperty;
+  constructor(addon: Addon, db: NativeDatabase) {
     this.#addon = addon;
     this.#db = addon.attach(db, acceleratedGetThreadsMax);
     // With a Bloom filter, a get of a flushed key does not search the memtable. 1% of a memtable is about 25
@@ -104,9 +102,11 @@ export class NativeAccelerator implements Accelerator {
     });
     translateErrors(() => addon.setOptions(db, options));
     return {
-      hasFiles: () => Number(this.#getProperty('rocksdb.num-blob-files')) > 0,
-      listFiles: () => inSharedPool(() => addon.listFiles(db)).then(decodeFiles),
-      pushDown: (flushes) => inSharedPool(() => addon.pushDown(db, flushes)).catch(rethrow),
+      listFiles: () => inSharedPool(() => addon.listFiles(db)).then((list) => decodeFiles(list, bytesMin)),
+      pushDown: (flushes, bytesMax) =>
+        inSharedPool(() => addon.pushDown(db, flushes, bytesMax)).then(([, isScheduled]) => isScheduled === 1, rethrow),
+      limitCompactions: (bytes) =>
+        inSharedPool(() => addon.setOptionsLater(db, encodeOptions({ max_compaction_bytes: bytes }))).catch(rethrow),
       relocateOldest: (share) => {
         const changed = { enable_blob_garbage_collection: share > 0, blob_garbage_collection_age_cutoff: share };
         return inSharedPool(() => addon.setOptionsLater(db, encodeOptions(changed))).catch(rethrow);
@@ -125,12 +125,15 @@ function encodeOptions(options: Readonly<Record<string, string | number | boolea
   return Buffer.from(pairs.join(';'));
 }
 
-function decodeFiles([list, blobs]: [Buffer, number]): DataFiles {
+function decodeFiles([list, blobs]: [Buffer, number], bytesMin: number): DataFiles {
   let fields = 0;
   const next = (): number => Number(list.readBigUInt64LE(8 * fields++));
-  const tables = list.length / (3 * 8) - blobs;
+  const tables = (list.length / 8 - 3 * blobs) / 4;
   return {
     blobs: Array.from({ length: blobs }, () => ({ number: next(), bytes: next(), garbageBytes: next() })),
-    tables: Array.from({ length: tables }, () => ({ level: next(), bytes: next(), oldestBlob: next() })),
+    tables: Array.from({ length: tables }, () => {
+      const [level, bytes, oldestBlob, rows] = [next(), next(), next(), next()];
+      return { level, bytes, oldestBlob, hasLargeValues: bytesMin > 0 && rows > 0 && bytes >= rows * bytesMin };
+    }),
   };
 }

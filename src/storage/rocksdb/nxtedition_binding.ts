@@ -90,7 +90,7 @@ class NxteditionDatabase implements Database {
     if (!isAccelerated) return;
     const addon = loadAddon();
     if (typeof addon === 'string') throw new EngineError('unsupported', `cannot use the accelerator: ${addon}`);
-    this.accelerator = new NativeAccelerator(addon, db, (name) => native.db_get_property(db, name));
+    this.accelerator = new NativeAccelerator(addon, db);
   }
 
   get handle(): bigint {

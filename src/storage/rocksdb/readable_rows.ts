@@ -1,12 +1,7 @@
 import { keyAfter } from '../../model/encoded_key.js';
+import { countSharedBytes, GapSearch, type Probe, type ProbeResult } from '../gap_search.js';
 import { afterAllKeys, type RowRange } from '../keys.js';
-import {
-  engineKeyBytesMax,
-  mergedBatchBytesMax,
-  rebuildBisectionsMax,
-  rebuildProbeBytesMax,
-  rebuildProbesMax,
-} from '../limits.js';
+import { mergedBatchBytesMax, rebuildProbeBytesMax, rebuildProbesMax } from '../limits.js';
 import { type Database, toErrorCode } from './rocksdb_binding.js';
 
 /**
@@ -22,12 +17,16 @@ import { type Database, toErrorCode } from './rocksdb_binding.js';
  */
 export function copyReadableRows(from: Database, to: Database, probesMax = rebuildProbesMax): RowRange[] {
   let probes = 0;
+  const gaps = new GapSearch();
   const findReadableKey = (gap: RowRange): Buffer | null => {
-    const bisected = bisectGap(from, gap, Math.min(probesMax, rebuildBisectionsMax));
-    if (bisected !== null) return bisected;
+    if (probesMax === 0) return null;
+    const search = gaps.findKey(gap);
+    let step = search.next();
+    while (step.done !== true) step = search.next(readFirstKey(from, step.value));
+    if (step.value !== null) return step.value;
     for (const start of generateProbeKeys(gap)) {
       if (++probes > probesMax) break;
-      const key = readFirstKey(from, { start, end: gap.end });
+      const key = readFirstKey(from, { start, end: gap.end, reverse: false });
       if (typeof key !== 'string') return key;
     }
     return null;
@@ -48,36 +47,6 @@ export function copyReadableRows(from: Database, to: Database, probesMax = rebui
   return unreadable;
 }
 
-/** Looks for an intact row on both sides of a gap's middle, and then in each half that is not empty. */
-function bisectGap(db: Database, gap: RowRange, stepsMax: number): Buffer | null {
-  const parts = [gap];
-  for (const [step, { start, end }] of parts.entries()) {
-    if (step >= stepsMax) break;
-    const middle = findMiddleKey({ start, end });
-    if (middle === null) continue;
-    for (const half of [
-      { start, end: middle },
-      { start: middle, end },
-    ]) {
-      const key = readFirstKey(db, half, half.end === middle);
-      if (key === 'corrupt') parts.push(half);
-      else if (key !== 'empty') return key;
-    }
-  }
-  return null;
-}
-
-/** Averages the bounds as binary fractions. Returns null if that gives no key between them. */
-function findMiddleKey({ start, end }: RowRange): Buffer | null {
-  const digits = 2 * (Math.max(start.length, end.length) + 1);
-  const toNumber = (key: Buffer): bigint => BigInt(`0x${key.toString('hex').padEnd(digits, '0')}`);
-  const middle = Buffer.from(
-    ((toNumber(start) + toNumber(end)) / 2n).toString(16).padStart(digits, '0'),
-    'hex',
-  ).subarray(0, engineKeyBytesMax);
-  return start.compare(middle) < 0 && middle.compare(end) < 0 ? middle : null;
-}
-
 /**
  * Removes the kinds of rows (keys.ts) that read without an error from both ends of a gap. A gap reaches to
  * the nearest live rows, so one among the deleted rows of the TTL index would also condemn intact shards.
@@ -91,8 +60,7 @@ function trimGap(gap: RowRange, isCorrupt: (part: RowRange) => boolean): RowRang
 
 /** Yields the keys inside a range that consist of a prefix of a bound and one more byte, shortest first. */
 function* generateProbeKeys({ start, end }: RowRange): Iterable<Buffer> {
-  let shared = 0;
-  while (shared < start.length && start[shared] === end[shared]) shared++;
+  const shared = countSharedBytes({ start, end });
   for (let length = shared; length < shared + rebuildProbeBytesMax; length++) {
     for (const bound of length === shared ? [start] : [start, end]) {
       if (length > bound.length) continue;
@@ -104,8 +72,8 @@ function* generateProbeKeys({ start, end }: RowRange): Iterable<Buffer> {
   }
 }
 
-function readFirstKey(db: Database, range: RowRange, reverse = false): Buffer | 'empty' | 'corrupt' {
-  const cursor = db.openCursor({ ...range, reverse, values: true, stepBytes: mergedBatchBytesMax });
+function readFirstKey(db: Database, probe: Probe): ProbeResult {
+  const cursor = db.openCursor({ ...probe, values: true, stepBytes: mergedBatchBytesMax });
   try {
     return cursor.read(1).rows[0] ?? 'empty';
   } catch (error) {

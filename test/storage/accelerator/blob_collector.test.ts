@@ -18,6 +18,7 @@ class Model implements BlobStore {
   copiedBytes = 0;
   nowMs = 0;
   share = 0;
+  compactionBytes = blobCollection.ample.compactionBytes;
   #lastFile = 0;
   readonly #collector = new BlobCollector(this, {
     releasedBytes: () => this.releasedBytes,
@@ -38,8 +39,8 @@ class Model implements BlobStore {
     this.blobs.push({ number: ++this.#lastFile, bytes, garbageBytes: 0, hiddenBytes: bytes * hiddenShare });
   }
 
-  hasFiles(): boolean {
-    return this.blobs.length > 0;
+  async limitCompactions(bytes: number): Promise<void> {
+    this.compactionBytes = bytes;
   }
 
   async listFiles() {
@@ -49,13 +50,15 @@ class Model implements BlobStore {
       oldestBlob: 0,
     }));
     const last = { level: 6, bytes: this.tableBytes, oldestBlob: this.blobs[0]?.number ?? 0 };
-    return { blobs: this.blobs, tables: [...upper, last] };
+    return { blobs: this.blobs, tables: [...upper, last].map((table) => ({ ...table, hasLargeValues: false })) };
   }
 
-  async pushDown(): Promise<void> {
+  async pushDown(_flushes: boolean, bytesMax: number): Promise<boolean> {
+    if (Math.min(this.tableBytes, this.compactionBytes) > bytesMax) return false;
     this.depth = Math.max(0, this.depth - 1);
-    if (this.depth > 0) return;
+    if (this.depth > 0) return true;
     for (const blob of this.blobs) [blob.garbageBytes, blob.hiddenBytes] = [blob.garbageBytes + blob.hiddenBytes, 0];
+    return true;
   }
 
   async relocateOldest(share: number): Promise<void> {
@@ -116,6 +119,18 @@ t.test('nothing is copied while not even one file fits', async (t) => {
   await model.runUntilRest(true);
   t.equal(model.copiedBytes, 0);
   model.capacityBytes += blobFileBytes;
+  await model.runUntilRest(true);
+  t.equal(model.bytes, model.liveBytes);
+});
+
+t.test('a push that does not fit waits for space', async (t) => {
+  const model = new Model();
+  for (let at = 0; at < 10; at++) model.add(blobFileBytes, 0.5);
+  [model.tableBytes, model.depth, model.releasedBytes] = [500 * MiB, 3, 320 * MiB];
+  model.capacityBytes = model.bytes + reclaimHeadroomBytes + MiB;
+  for (let round = 0; round < 10; round++) await model.runUntilRest(true);
+  t.equal(model.depth, 3);
+  model.capacityBytes += 2 * blobFileBytes;
   await model.runUntilRest(true);
   t.equal(model.bytes, model.liveBytes);
 });

@@ -125,6 +125,16 @@ for (const [name, change] of Object.entries(changes)) {
   });
 }
 
+void t.test('space returns after deletes of large values that are in table files', { skip }, async (t) => {
+  const db = await new Database(t).open({}, false);
+  await db.write(scattered.toSorted((a, b) => a - b));
+  await db.engine.close();
+  await db.open();
+  while (!(await db.engine.approximateSize(toKey(0), toKey(rows), true)).complete);
+  await db.write(scattered.slice(0, rows / 2), 0);
+  await db.reclaim(t, 1.5);
+});
+
 void t.test('a full disk gets back the space of a small deletion', { skip }, async (t) => {
   const db = await new Database(t).open({ compression: false });
   await db.write(scattered);
@@ -210,6 +220,19 @@ for (const [name, damage] of Object.entries(damages)) {
     t.ok(wrong.every((row) => isLost({ start: toKey(row), end: Buffer.concat([toKey(row), Buffer.of(0)]) }, lost)));
   });
 }
+
+void t.test('a rebuild finds the rows between an unreadable first and last one', { skip }, async (t) => {
+  const db = await new Database(t).open();
+  await db.write([0, rows - 1]);
+  await db.write(scattered.filter((row) => row > 0 && row < rows - 1).slice(0, 2_000));
+  await db.engine.close();
+  flipBits(must(db.listFiles()[0], 'a blob file'), [0.0005, 0.9995]);
+  await db.open();
+  await rejectsWith(t, db.findWrongRows(), 'corruption');
+  await db.engine.close();
+  await db.open();
+  t.equal((await db.findWrongRows()).length, 2);
+});
 
 void t.test('a missing blob file, or a flipped bit in its header, counts as corruption', { skip }, async (t) => {
   const db = await new Database(t).open();
