@@ -421,6 +421,7 @@ export interface CommitMembers {
   members: CommitMember[];
 }
 
+/** One of the writes that a group commit combines. */
 export interface CommitMember {
   /** The ticket, under which the shard records this write's own result. See WriteCommand. Session 0 means none. */
   sessionId: number;
