@@ -2,6 +2,7 @@ import t from 'tap';
 import type { SkerryError } from '../../../src/client/errors.js';
 import {
   inFlightOpsInitial,
+  inFlightOpsMax,
   overloadTriesMax,
   overloadTriesPerSecond,
   serviceTargetMs,
@@ -457,7 +458,7 @@ t.test('above the queue byte limit, a client rejects operations and names the li
   const world = new World();
   const places = Math.floor(waitingBytesMax / (waitingOpBytes + 10));
   for (let i = 0; i < places + 10_000; i++) world.write(10_000);
-  t.equal(world.count('CLIENT_OVERLOADED'), 10_000 - inFlightOpsInitial);
+  t.equal(world.count('CLIENT_OVERLOADED'), 10_000 - inFlightOpsMax, 'waiting operations may also use the free slots');
   assertMatch(t, world.lastError?.details, { limit: 'waitingBytesMax' });
 });
 
