@@ -97,14 +97,14 @@ export class ClientAdmission {
     return queue.inFlight === 0 || queue.inFlightBytes + bytes <= heldPerFreeMax * leftBytes;
   }
 
-  /** Gives the operation a slot of this queue in place of what it has, even if there is no capacity. */
+  /** Moves the operation into a slot of this queue, even if there is no capacity. */
   occupy(operation: Operation, queue: OperationQueue): void {
     this.leave(operation);
     queue.occupy(operation);
     this.#countSlot(operation, 1);
   }
 
-  /** Makes the operation wait in this queue in place of what it has. */
+  /** Frees any slot or position of the operation, and makes it wait in this queue. */
   wait(operation: Operation, queue: OperationQueue): void {
     this.leave(operation);
     queue.push(operation);
