@@ -49,7 +49,8 @@
  * - Each shard has its own queue, and its share of a window that follows the latency of its store. A dead
  *   shard or a hot key therefore holds up no other shard. inFlightOps, inFlightBytes and waitingBytes bound
  *   all shards together (load/client_admission.ts).
- * - A call is refused only at those bounds, or for a backlog that is ahead of it (load/load_control.ts).
+ * - A call is refused only at those bounds, for a backlog that is ahead of it, or while the whole client is
+ *   saturated (load/load_control.ts).
  * - Retries go first, and new writes wait before they would evict an outcome that a retry needs from the
  *   shard. router/operation.ts has the diagram of a write's outcomes.
  *
