@@ -97,6 +97,25 @@ export interface AccessRules {
   /** Token ids are never reused. */
   lastTokenId: number;
   lastUserNumber: number;
+  /** Cluster version 12. */
+  sessions?: SessionOwnership | undefined;
+}
+
+/** SessionOwnership assigns each session id to one user. See docs/internals/protocol.md. */
+export interface SessionOwnership {
+  /** In ascending order. Before the first era, the stride is 1. */
+  eras: SessionEra[];
+  /** The names in certificates that have opened a session, but are not users yet. They keep their numbers. */
+  expectedUsers: User[];
+}
+
+/** SessionEra is a range of the session counter. The users that share a tag take turns in it. */
+export interface SessionEra {
+  firstId: number;
+  /** The number of users per tag, which is a power of two. */
+  stride: number;
+  /** No user with a higher number has a session of an earlier era. */
+  usersBefore: number;
 }
 
 /** AccessChange is one change of the rules. */
@@ -484,7 +503,16 @@ export const Token: MessageFns<Token> = {
 };
 
 function createBaseAccessRules(): AccessRules {
-  return { version: 0, required: false, roles: [], users: [], tokens: [], lastTokenId: 0, lastUserNumber: 0 };
+  return {
+    version: 0,
+    required: false,
+    roles: [],
+    users: [],
+    tokens: [],
+    lastTokenId: 0,
+    lastUserNumber: 0,
+    sessions: undefined,
+  };
 }
 
 export const AccessRules: MessageFns<AccessRules> = {
@@ -509,6 +537,9 @@ export const AccessRules: MessageFns<AccessRules> = {
     }
     if (message.lastUserNumber !== 0) {
       writer.uint32(56).uint32(message.lastUserNumber);
+    }
+    if (message.sessions !== undefined) {
+      SessionOwnership.encode(message.sessions, writer.uint32(66).fork()).join();
     }
     return writer;
   },
@@ -582,6 +613,14 @@ export const AccessRules: MessageFns<AccessRules> = {
             message.lastUserNumber = reader.uint32();
             continue;
           }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.sessions = SessionOwnership.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -606,6 +645,156 @@ export const AccessRules: MessageFns<AccessRules> = {
     message.tokens = object.tokens?.map((e) => Token.fromPartial(e)) || [];
     message.lastTokenId = object.lastTokenId ?? 0;
     message.lastUserNumber = object.lastUserNumber ?? 0;
+    message.sessions =
+      object.sessions !== undefined && object.sessions !== null
+        ? SessionOwnership.fromPartial(object.sessions)
+        : undefined;
+    return message;
+  },
+};
+
+function createBaseSessionOwnership(): SessionOwnership {
+  return { eras: [], expectedUsers: [] };
+}
+
+export const SessionOwnership: MessageFns<SessionOwnership> = {
+  encode(message: SessionOwnership, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.eras) {
+      SessionEra.encode(v!, writer.uint32(10).fork()).join();
+    }
+    for (const v of message.expectedUsers) {
+      User.encode(v!, writer.uint32(18).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): SessionOwnership {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseSessionOwnership();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.eras.push(SessionEra.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.expectedUsers.push(User.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<SessionOwnership>): SessionOwnership {
+    return SessionOwnership.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<SessionOwnership>): SessionOwnership {
+    const message = createBaseSessionOwnership();
+    message.eras = object.eras?.map((e) => SessionEra.fromPartial(e)) || [];
+    message.expectedUsers = object.expectedUsers?.map((e) => User.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseSessionEra(): SessionEra {
+  return { firstId: 0, stride: 0, usersBefore: 0 };
+}
+
+export const SessionEra: MessageFns<SessionEra> = {
+  encode(message: SessionEra, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.firstId !== 0) {
+      writer.uint32(8).uint64(message.firstId);
+    }
+    if (message.stride !== 0) {
+      writer.uint32(16).uint32(message.stride);
+    }
+    if (message.usersBefore !== 0) {
+      writer.uint32(24).uint32(message.usersBefore);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): SessionEra {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseSessionEra();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.firstId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.stride = reader.uint32();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.usersBefore = reader.uint32();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<SessionEra>): SessionEra {
+    return SessionEra.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<SessionEra>): SessionEra {
+    const message = createBaseSessionEra();
+    message.firstId = object.firstId ?? 0;
+    message.stride = object.stride ?? 0;
+    message.usersBefore = object.usersBefore ?? 0;
     return message;
   },
 };

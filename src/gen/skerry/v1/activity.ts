@@ -185,6 +185,8 @@ export interface RangeDeleteRecord {
   endKeyBytes: number;
   /** "ok", "conflict", or the kind of the error. */
   outcome: string;
+  /** The call of a frontend, such as "Redis.FLUSHDB". Such a record has no shard and no bounds. */
+  call?: string | undefined;
 }
 
 /** RequestRates are the fields of RequestCounts per second. */
@@ -1455,6 +1457,7 @@ function createBaseRangeDeleteRecord(): RangeDeleteRecord {
     startKeyBytes: 0,
     endKeyBytes: 0,
     outcome: '',
+    call: undefined,
   };
 }
 
@@ -1486,6 +1489,9 @@ export const RangeDeleteRecord: MessageFns<RangeDeleteRecord> = {
     }
     if (message.outcome !== '') {
       writer.uint32(74).string(message.outcome);
+    }
+    if (message.call !== undefined) {
+      writer.uint32(82).string(message.call);
     }
     return writer;
   },
@@ -1575,6 +1581,14 @@ export const RangeDeleteRecord: MessageFns<RangeDeleteRecord> = {
             message.outcome = reader.string();
             continue;
           }
+          case 10: {
+            if (tag !== 82) {
+              break;
+            }
+
+            message.call = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1601,6 +1615,7 @@ export const RangeDeleteRecord: MessageFns<RangeDeleteRecord> = {
     message.startKeyBytes = object.startKeyBytes ?? 0;
     message.endKeyBytes = object.endKeyBytes ?? 0;
     message.outcome = object.outcome ?? '';
+    message.call = object.call ?? undefined;
     return message;
   },
 };
