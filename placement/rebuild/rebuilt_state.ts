@@ -178,7 +178,7 @@ function nextMeta(
     nextMemberId: highest(before.nextMemberId, nextMemberIds),
     membersVersion: highest(before.membersVersion, listVersions),
   };
-  const skipped = skipCounters(known, generationsSince(input, source));
+  const skipped = skipCounters(known, source.access.rules, generationsSince(input, source));
   const { nextStoreId, nextKeyspaceId } = skipped;
   const unknownStoreIds = [...(before.skippedStoreIds ?? []), { first: before.nextStoreId, last: nextStoreId - 1 }];
   const oldAddresses = [...source.members.all(), ...lists.flatMap(({ members }) => members)].map((m) => m.address);

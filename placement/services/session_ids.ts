@@ -1,7 +1,7 @@
-import { sessionIdCounts, sessionIdFor, type SessionKind, sessionKindFor } from '../../src/access/session_owner.js';
-import { uniqueIdsVersion } from '../../src/model/cluster_version.js';
+import { sessionIdFor, sessionKindFor } from '../../src/access/session_owner.js';
+import { sessionOwnerVersion, uniqueIdsVersion } from '../../src/model/cluster_version.js';
 import type { PlacementMember } from '../group/placement_member.js';
-import { recoveryCounterIncrements, sessionClockOriginMs, sessionClockStepMs } from '../limits.js';
+import { lowestSessionId } from '../state/user_sessions.js';
 import type { KnownCaller } from './call_guard.js';
 
 /**
@@ -14,17 +14,16 @@ export async function allocateSession(
   { state, proposer, options }: PlacementMember,
   { userNumber, author }: KnownCaller,
 ): Promise<number> {
+  const wallMs = options.runtime.wallMs();
+  // The version may become active before the command is applied. Every member knows it once it is required.
+  if (state.clusterVersion.required >= sessionOwnerVersion && author.user !== '') {
+    return proposer.propose({ kind: 'allocateUserSession', user: author.user, wallMs });
+  }
   const sessionKind = sessionKindFor(userNumber, author.user);
   const id = await proposer.propose(
     state.clusterVersion.active >= uniqueIdsVersion
-      ? { kind: 'allocateSession', sessionKind, atLeast: lowestSessionId(sessionKind, options.runtime.wallMs()) }
+      ? { kind: 'allocateSession', sessionKind, atLeast: lowestSessionId(sessionKind, wallMs) }
       : { kind: 'allocateIds', count: 1 },
   );
   return sessionIdFor(id, userNumber, author.user);
-}
-
-export function lowestSessionId(kind: SessionKind, wallMs: number): number {
-  const id = Math.floor((wallMs - sessionClockOriginMs) / sessionClockStepMs[kind]);
-  // A clock that is decades ahead must not use up the ids.
-  return id > 0 && id < sessionIdCounts[kind] - recoveryCounterIncrements.ids ? id : 0;
 }

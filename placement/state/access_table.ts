@@ -5,6 +5,7 @@ import { AccessRules, Permission, type AccessChange, type Role, type Token } fro
 import { accessBytesMax } from '../limits.js';
 import { rejectArgument, TypedFailure } from '../typed_failure.js';
 import type { AccessAuthor } from './state_records.js';
+import { findUserNumber } from './user_sessions.js';
 
 type Change = NonNullable<AccessChange['change']>;
 /** The rules after a change. `value` is the id of a new token, and otherwise 0. */
@@ -89,10 +90,13 @@ export class AccessTable {
         checkName(user.name);
         const unknown = user.roles.find((name) => name !== adminRole && !roles.some((role) => role.name === name));
         if (unknown !== undefined) throw notFound('ROLE', unknown);
-        const before = users.find(({ name }) => name === user.name);
-        const number = before?.number ?? rules.lastUserNumber + 1;
+        const number = findUserNumber(rules, user.name) || rules.lastUserNumber + 1;
         const lastUserNumber = Math.max(rules.lastUserNumber, number);
-        return done({ users: [...without(users, user.name), { ...user, number }], lastUserNumber });
+        const sessions = rules.sessions && {
+          ...rules.sessions,
+          expectedUsers: without(rules.sessions.expectedUsers, user.name),
+        };
+        return done({ users: [...without(users, user.name), { ...user, number }], lastUserNumber, sessions });
       }
       case 'deleteUser': {
         const name = change.value;
@@ -165,7 +169,8 @@ function checkRole({ name, grants }: Role, isKeyspace: (id: number) => boolean):
 
 /** @throws TypedFailure if the new rules are too large or would lock their author out */
 function checkRules(rules: AccessRules, author: AccessAuthor, nowMs: number): void {
-  const bytes = AccessRules.encode(rules).finish().length;
+  // Connecting clients must not be able to fill the rules. Their part has its own limit.
+  const bytes = AccessRules.encode({ ...rules, sessions: undefined }).finish().length;
   if (bytes > accessBytesMax) {
     throw preconditionFailure(
       'ACCESS_FULL',

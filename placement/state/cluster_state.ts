@@ -6,7 +6,11 @@ import {
   rangePolicyVersion,
   versionConflict,
   versionHoldKey,
+  sessionOwnerVersion,
+  uniqueIdsVersion,
 } from '../../src/model/cluster_version.js';
+import { findOwnId, sessionIdFor, sessionKindFor } from '../../src/access/session_owner.js';
+import type { AccessRules } from '../../src/gen/skerry/v1/access.js';
 import { membersMax, reportedIdMax, inconsistenciesMax } from '../limits.js';
 import type { ScrubVerdict } from '../scrub/verdict.js';
 import { alreadyExists } from '../../src/model/wire_errors.js';
@@ -39,6 +43,7 @@ import { skipAccessCounters, skipCounters } from './skipped_ids.js';
 import { StateChanges } from './state_changes.js';
 import { storeRemoved, StoreTable } from './store_table.js';
 import { rejectPrecondition, TypedFailure } from '../typed_failure.js';
+import { expectUser, findStride, findUserNumber, lowestSessionId, widenStride } from './user_sessions.js';
 
 type CommandKind = PlacementCommand['kind'];
 type StateCommand<K extends CommandKind> = { [P in K]: Extract<PlacementCommand, { kind: P }> }[K];
@@ -160,6 +165,7 @@ export class ClusterState {
     updateShards: ({ shards }) => shards.filter((shard) => this.#updateShard(shard)).length,
     allocateIds: ({ count }) => this.#allocate(count),
     allocateSession: (command) => this.#allocateSession(command),
+    allocateUserSession: (command) => this.#allocateUserSession(command),
     skipIds: ({ restoredAtMs }) => this.#skipIds(restoredAtMs),
     startOperator: (command) => this.#overrideCommands.startOperator(command),
     recordOperators: ({ operators }) =>
@@ -501,7 +507,9 @@ export class ClusterState {
   }
 
   #changeAccess({ change, author, wallMs }: StateCommand<'changeAccess'>): number {
+    const { lastUserNumber } = this.access.rules;
     const tokenId = this.access.apply(change, author, wallMs, (id) => this.keyspaces.get(id) !== undefined);
+    this.#separateUsers(this.access.rules, lastUserNumber, wallMs);
     this.#changes.access = true;
     return tokenId;
   }
@@ -549,9 +557,37 @@ export class ClusterState {
     return id;
   }
 
+  #allocateUserSession({ user, wallMs }: StateCommand<'allocateUserSession'>): number {
+    this.#separateUsers(expectUser(this.access.rules, user), this.access.rules.lastUserNumber, wallMs);
+    const { rules } = this.access;
+    const number = findUserNumber(rules, user);
+    if (this.clusterVersion.active < uniqueIdsVersion) return sessionIdFor(this.#allocate(1), number, user);
+    const sessionKind = sessionKindFor(number, user);
+    const atLeast =
+      number === 0
+        ? lowestSessionId(sessionKind, wallMs)
+        : findOwnId(this.#findFreeSessionId(wallMs), number, findStride(rules));
+    return sessionIdFor(this.#allocateSession({ kind: 'allocateSession', sessionKind, atLeast }), number, user);
+  }
+
+  /** Adopts rules that may have new users, with the era that they need, if the cluster version allows it. */
+  #separateUsers(rules: AccessRules, usersBefore: number, wallMs: number): void {
+    if (this.clusterVersion.active < sessionOwnerVersion) return;
+    const widened = widenStride(rules, this.#findFreeSessionId(wallMs), usersBefore);
+    if (widened === this.access.rules) return;
+    this.access.restore({ ...widened, version: widened.version + 1 });
+    this.#changes.access = true;
+  }
+
+  #findFreeSessionId(wallMs: number): number {
+    const { nextId, nextSessionIds } = this.#meta;
+    const eraStart = this.access.rules.sessions?.eras.at(-1)?.firstId ?? 0;
+    return Math.max(nextSessionIds?.plain ?? nextId, eraStart, lowestSessionId('plain', wallMs));
+  }
+
   #skipIds(restoredAtMs: number): number {
     if (restoredAtMs <= (this.#meta.restoredAtMs ?? 0)) return 0;
-    this.#setMeta({ ...skipCounters(this.#meta, 1), restoredAtMs });
+    this.#setMeta({ ...skipCounters(this.#meta, this.access.rules, 1), restoredAtMs });
     this.access.restore(skipAccessCounters(this.access.rules, 1));
     this.#changes.access = true;
     // The version of the member list has changed.

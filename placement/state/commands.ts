@@ -119,6 +119,8 @@ type CommandBody =
   | { readonly kind: 'allocateIds'; readonly count: number }
   /** Result: the next id of that kind of session, or `atLeast` if that is higher. */
   | { readonly kind: 'allocateSession'; readonly sessionKind: SessionKind; readonly atLeast: number }
+  /** `wallMs` is the leader's clock. Result: a complete session id that belongs to the user. */
+  | { readonly kind: 'allocateUserSession'; readonly user: string; readonly wallMs: number }
   /** Skips the ids that may have been allocated before a restore, once for each restore. Result: 0. */
   | { readonly kind: 'skipIds'; readonly restoredAtMs: number }
   /**

@@ -1,6 +1,7 @@
 import type { AccessRules } from '../../src/gen/skerry/v1/access.js';
 import { recoveryCounterIncrements } from '../limits.js';
 import type { MetaRecord } from './state_records.js';
+import { findStride } from './user_sessions.js';
 
 /*
  * A recovered or restored state lacks its last changes, whose ids the stores and clients may still know.
@@ -8,7 +9,7 @@ import type { MetaRecord } from './state_records.js';
  */
 
 /** A skipped store can still register, and the replicas of a skipped keyspace are not deleted. */
-export function skipCounters(meta: MetaRecord, times: number): MetaRecord {
+export function skipCounters(meta: MetaRecord, rules: AccessRules, times: number): MetaRecord {
   const { ids, sessions, versions, records, members } = recoveryCounterIncrements;
   const { nextStoreId, nextKeyspaceId, nextSessionIds, skippedStoreIds = [], skippedKeyspaceIds = [] } = meta;
   const skip = (next: number, increment: number): number => next + increment * times;
@@ -17,7 +18,7 @@ export function skipCounters(meta: MetaRecord, times: number): MetaRecord {
     nextId: skip(meta.nextId, ids),
     ...(nextSessionIds && {
       nextSessionIds: {
-        plain: skip(nextSessionIds.plain, sessions),
+        plain: skip(nextSessionIds.plain, sessions * findStride(rules)),
         reserved: skip(nextSessionIds.reserved, sessions),
       },
     }),

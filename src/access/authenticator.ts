@@ -83,14 +83,16 @@ export class Authenticator {
   #resolvePermissions(name: string): Permissions {
     const cached = this.#users.get(name);
     if (cached?.resolvedFrom === this.#rules) return cached.permissions;
-    const { users, roles } = this.#rules;
+    const { users, roles, sessions } = this.#rules;
     const user = users.find((one) => one.name === name) ?? { name, roles: [], number: 0 };
     const names = user.roles;
     const userRoles = roles.filter((role) => names.includes(role.name));
-    const fingerprint = JSON.stringify([user.number, names.includes(adminRole), userRoles]);
+    const fingerprint = JSON.stringify([user.number, names.includes(adminRole), userRoles, sessions?.eras ?? []]);
     const isSame = cached?.fingerprint === fingerprint;
     const grants = userRoles.flatMap((role) => role.grants);
-    const permissions = isSame ? cached.permissions : new Permissions(user, grants, names.includes(adminRole));
+    const permissions = isSame
+      ? cached.permissions
+      : new Permissions(user, grants, names.includes(adminRole), sessions?.eras);
     this.#users.set(name, { resolvedFrom: this.#rules, fingerprint, permissions });
     return permissions;
   }

@@ -1,7 +1,7 @@
 import { must } from '../base/assert.js';
 import { endOfPrefix, hasPrefix } from '../model/encoded_key.js';
 import { firstIndex } from '../base/first_index.js';
-import { Permission, type Grant, type User } from '../gen/skerry/v1/access.js';
+import { Permission, type Grant, type SessionEra, type User } from '../gen/skerry/v1/access.js';
 
 /**
  * The permissions of one user. They are compiled once from the grants of the user's roles and checked on
@@ -12,15 +12,22 @@ export class Permissions {
   readonly user: string;
   /** The number from which the owner tag in the user's session ids is derived (session_owner.ts). */
   readonly userNumber: number;
+  readonly sessionEras: readonly SessionEra[];
   /** True if the user has the `admin` role, which allows everything. */
   readonly isAdmin: boolean;
   readonly #clusterPermissions = new Set<Permission>();
   readonly #defaultPermissions: KeyspacePermissions;
   readonly #byKeyspace = new Map<number, KeyspacePermissions>();
 
-  constructor({ name, number }: Pick<User, 'name' | 'number'>, grants: readonly Grant[], isAdmin = false) {
+  constructor(
+    { name, number }: Pick<User, 'name' | 'number'>,
+    grants: readonly Grant[],
+    isAdmin = false,
+    sessionEras: readonly SessionEra[] = [],
+  ) {
     this.user = name;
     this.userNumber = number;
+    this.sessionEras = sessionEras;
     this.isAdmin = isAdmin;
     for (const { permission } of grants) {
       this.#clusterPermissions.add(permission);

@@ -1,4 +1,5 @@
 import { crc32 } from 'node:zlib';
+import type { SessionEra } from '../gen/skerry/v1/access.js';
 
 /**
  * The number of distinct owner tags. A session id contains a tag that identifies the user who owns the
@@ -6,21 +7,28 @@ import { crc32 } from 'node:zlib';
  * another user's session id could therefore have that user's writes dropped as duplicates, or commit that
  * user's transactions.
  *
- * With more users than tags, some users share a tag and are not protected from each other. More tags would
- * make the ids larger and therefore more expensive.
+ *     id * ownerTags + tag
+ *
+ * More tags do not fit into 53 bits. From cluster version 12, the users that share a tag take turns instead:
+ * each gets only the ids with its own remainder modulo a stride. The stride doubles as users are created, and
+ * the access rules list the id from which each stride applies (an era). A session id thus names its whole
+ * user, and neither commands nor session tables need another field.
  */
 const ownerTags = 1_024;
 /** The tag of sessions whose caller was not a known user. */
 const unownedTag = 0;
 /** The tag of server sessions, which carry the writes of Redis and Deno KV clients. No user has this tag. */
 const serverTag = ownerTags - 1;
+const userTags = serverTag - 1;
+/** It separates over a million users, and leaves 2^32 sessions. */
+const strideMax = 1_024;
 /** The user number that represents a server. */
 export const serverNumber = -1;
 
 /**
  * A client can connect with a certificate before its user is created, and keeps its session when access
- * control is enabled. That user has no number yet, so the session is reserved for a hash of the certificate's
- * name:
+ * control is enabled. Placement gives such a name its user number in advance. Where it cannot
+ * (placement/state/user_sessions.ts), the session is reserved for a hash of the name:
  *
  *     reservedFrom + (id * nameHashes + hash of the name) * ownerTags + unownedTag
  *
@@ -51,13 +59,32 @@ export function sessionIdFor(id: number, userNumber: number, userName = ''): num
   return id * ownerTags + tagForUser(userNumber);
 }
 
+/**
+ * Returns a stride with space for twice as many users. Otherwise a user could write in future sessions just
+ * before they become those of a new user.
+ */
+export function chooseStride(lastUserNumber: number): number {
+  let stride = 1;
+  while (stride < strideMax && stride * userTags < 2 * lastUserNumber) stride *= 2;
+  return stride;
+}
+
+/** Returns the first id from `id` on that is the user's. It is also the user's with any smaller stride. */
+export function findOwnId(id: number, userNumber: number, stride: number): number {
+  const lap = Math.floor((userNumber - 1) / userTags);
+  return id + ((lap + stride - (id % stride)) % stride);
+}
+
+interface SessionUser {
+  readonly user: string;
+  readonly userNumber: number;
+  readonly sessionEras: readonly SessionEra[];
+}
+
 /** Any user may use a session that has no owner and is not reserved. */
-export function mayUseSession(
-  sessionId: number,
-  { user, userNumber }: { readonly user: string; readonly userNumber: number },
-): boolean {
-  if (ownerTag(sessionId) !== unownedTag) return isSessionOwner(sessionId, userNumber);
-  return sessionId < reservedFrom || (sessionId / ownerTags) % nameHashes === hashName(user);
+export function mayUseSession(sessionId: number, caller: SessionUser): boolean {
+  if (ownerTag(sessionId) !== unownedTag) return isSessionOwner(sessionId, caller);
+  return sessionId < reservedFrom || (sessionId / ownerTags) % nameHashes === hashName(caller.user);
 }
 
 function hashName(name: string): number {
@@ -67,8 +94,16 @@ function hashName(name: string): number {
 /**
  * Returns whether the user owns the session. It is false for unowned sessions and unknown or deleted users.
  */
-export function isSessionOwner(sessionId: number, userNumber: number): boolean {
-  return userNumber !== 0 && ownerTag(sessionId) === tagForUser(userNumber);
+export function isSessionOwner(sessionId: number, { userNumber, sessionEras }: SessionUser): boolean {
+  if (userNumber === 0 || ownerTag(sessionId) !== tagForUser(userNumber)) return false;
+  if (sessionEras.length === 0) return true;
+  const id = Math.floor(sessionId / ownerTags);
+  let stride = 1;
+  for (const era of sessionEras) {
+    if (id >= era.firstId) stride = era.stride;
+    else if (userNumber > era.usersBefore) return false;
+  }
+  return findOwnId(id, userNumber, stride) === id;
 }
 
 /** Returns the owner tag of a session. All sessions of one user have the same tag. */
@@ -79,5 +114,5 @@ export function ownerTag(sessionId: number): number {
 /** Maps a user number to its tag. User numbers start at 1, and 0 means no user. */
 function tagForUser(userNumber: number): number {
   if (userNumber === serverNumber) return serverTag;
-  return userNumber === 0 ? unownedTag : 1 + (userNumber % (serverTag - 1));
+  return userNumber === 0 ? unownedTag : 1 + (userNumber % userTags);
 }

@@ -17,7 +17,8 @@
  *      evictions of sessions count as expiries
  *  11  the gateway commits with the tickets of its callers; write runs with different keys
  *  12  the bounds of shards have marks; placement keeps the versions of gaps; recovery by key range;
- *      request ids of administrative changes; group commits with tickets; evictions of sessions have bounds
+ *      request ids of administrative changes; group commits with tickets; evictions of sessions have bounds;
+ *      session ids name their whole user; stores persist the limits of keyspaces
  *
  * Placement raises the version in two steps (placement/leader/version_upgrade.ts). First it makes the version
  * required, and every server records that on disk in a form that older binaries refuse to open. When all
@@ -128,6 +129,12 @@ export const boundedEvictionVersion = 12;
 
 /** The first version in which a commit step can record the tickets and results of several writes. */
 export const groupCommitVersion = 12;
+
+/** The first version in which no two users share a session id (src/access/session_owner.ts). */
+export const sessionOwnerVersion = 12;
+
+/** The first version in which a store keeps the limits of keyspaces across a restart. */
+export const storedLimitsVersion = 12;
 
 /** Stores keep large values in blob files. Earlier releases read those, but do not collect their garbage. */
 export const blobFileVersion = 12;

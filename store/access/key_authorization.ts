@@ -91,7 +91,6 @@ export function authorizeWrite(
  *   the stores do this.
  */
 function mayRunStep(permissions: Permissions, shard: Shard, { content }: KeyedStep): boolean {
-  const { userNumber } = permissions;
   const { read, write } = permissions.forKeyspace(shard.keyspaceId);
   const mayScan = ({ startKey, endKey, prefix }: EncodedRange): boolean =>
     authorizeScan(permissions, shard, {
@@ -101,7 +100,7 @@ function mayRunStep(permissions: Permissions, shard: Shard, { content }: KeyedSt
     }) === null;
   const userKey = (encoded: Uint8Array): Buffer => decodeKey(shard.partitioning, asBuffer(encoded));
   const mayUse = (id: TransactionId | undefined): boolean => mayUseSession(id?.sessionId ?? 0, permissions);
-  const hasStarted = (id: TransactionId | undefined): boolean => isSessionOwner(id?.sessionId ?? 0, userNumber);
+  const hasStarted = (id: TransactionId | undefined): boolean => isSessionOwner(id?.sessionId ?? 0, permissions);
   const mayWrite = (key: Uint8Array): boolean => write.has(Buffer.from(key));
   switch (content.$case) {
     case 'prepare':

@@ -1,3 +1,4 @@
+import { crc32 } from 'node:zlib';
 import t from 'tap';
 import type { Credentials } from '../../src/access/authenticator.js';
 import { sessionIdFor } from '../../src/access/session_owner.js';
@@ -413,7 +414,11 @@ t.test('a session from before the creation of its user is reserved for that user
   );
   t.equal(error, undefined);
   await world.resolve(admin.changeAccess({ $case: 'require', value: true }));
-  for (const user of ['web', 'report']) await guarded.user(user, [Permission.WRITE]);
+  const lookalike = must(
+    Array.from({ length: 10_000 }, (_, n) => `app${n}`).find((other) => crc32(other) % 1024 === crc32('web') % 1024),
+    'a name with the same hash',
+  );
+  for (const user of ['web', 'report', lookalike]) await guarded.user(user, [Permission.WRITE]);
   const shardId = must(world.shardIds()[0], 'the first shard');
   const store = must(world.leaderOf(shardId).store, 'a running store');
   const mutations = [{ kind: 'delete', key: Buffer.from('a') }] as const;
@@ -422,6 +427,7 @@ t.test('a session from before the creation of its user is reserved for that user
   const letterOfUser = (user: string): Promise<string> =>
     world.resolve(letterAt(store, op, { identity: { kind: 'user', name: user }, tokenHash: null }));
   t.equal(await letterOfUser('report'), 'D');
+  t.equal(await letterOfUser(lookalike), 'D');
   t.equal(await letterOfUser('web'), '+');
   admin.close();
 });

@@ -3,7 +3,7 @@ import { sessionIdCounts } from '../../src/access/session_owner.js';
 import { must } from '../../src/base/assert.js';
 import type { AdminClient, SkerryClient } from '../../src/client/index.js';
 import type { Machine, Storage } from '../../src/testing/machines/machine.js';
-import { lowestSessionId } from '../../placement/services/session_ids.js';
+import { lowestSessionId } from '../../placement/state/user_sessions.js';
 import { ClusterState } from '../../placement/state/cluster_state.js';
 import { furtherTest, variants } from '../support/rounds.js';
 import { startWholeCluster } from './support/whole_cluster.js';
