@@ -1,7 +1,6 @@
 import { formatSize } from '../../../src/base/format_size.js';
 import { freshSizesVersion } from '../../../src/model/cluster_version.js';
 import { replicaOn } from '../../../src/model/shard_rules.js';
-import { formatBoundary } from '../../../src/model/range_policy.js';
 import { Partitioning } from '../../../src/gen/skerry/v1/meta.js';
 import type { Step } from '../../operators/step.js';
 import type { ShardStatus } from '../../view/cluster_view.js';
@@ -58,8 +57,8 @@ export function checkBoundary(context: PlanningContext, shard: ShardRecord, boun
   const { view, operators } = context;
   const { shardId } = shard;
   const splitKey = Buffer.from(boundary, 'hex');
-  const key = shard.partitioning === Partitioning.HASH ? `0x${boundary}` : formatBoundary(splitKey);
-  const desired = { kind: boundarySplitKind, reason: `other rules begin at ${key}` };
+  // Reasons are logged, so they never name a key.
+  const desired = { kind: boundarySplitKind, reason: 'other rules begin within the shard' };
   if (context.isPaused('splits')) return { kind: 'deferred', desired, blocker: { kind: 'paused' } };
   const isReady = isReadyToSplit(context, {
     ...shard,
