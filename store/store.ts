@@ -101,6 +101,7 @@ export class Store {
     await store.replicas.leaderRanks.load();
     await store.replicas.contradictions.load();
     await store.replicas.tombstones.load();
+    await store.kv.limiters.load(parts);
     store.clock.update();
     await loadReplicas({ ...parts, replicas: store.replicas, holes });
     await store.#restored.load();
@@ -196,7 +197,10 @@ export class Store {
       addresses: this.addresses,
       catalog: this.catalog,
       leaderRanks: replicas.leaderRanks,
-      limiters: this.kv.limiters,
+      limiters: {
+        update: (allowances) => this.kv.limiters.update(allowances),
+        save: () => this.kv.limiters.save(parts),
+      },
       access,
       fatal,
     });

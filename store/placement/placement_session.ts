@@ -45,7 +45,7 @@ interface PlacementSessionOptions extends Pick<
   readonly ancestry: Pick<StoreParts['ancestry'], 'present' | 'check' | 'reportPosition' | 'members' | 'restoreName'>;
   readonly catalog: Pick<StoredCatalog, 'update' | 'digest'>;
   readonly leaderRanks: Pick<LeaderRanks, 'update'>;
-  readonly limiters: Pick<KeyspaceLimiters, 'update'>;
+  readonly limiters: Pick<KeyspaceLimiters, 'update'> & { save(): Promise<void> };
   readonly transport: Pick<StoreParts['transport'], 'setSnapshotRate'>;
   /** Called if the store has failed. */
   readonly fatal: (error: unknown) => void;
@@ -224,6 +224,8 @@ export class PlacementSession {
     if (response.memberList !== undefined) this.#reportWhenDurable(addresses.updateMembers(response.memberList));
     if (response.access !== undefined) this.#reportWhenDurable(access.update(response.access));
     if (response.allowances !== undefined) this.#options.limiters.update(response.allowances);
+    // A new cluster version can also make the limits due for saving.
+    this.#options.limiters.save().catch(fatal);
     if (response.leaderRankings !== undefined) this.#options.leaderRanks.update(response.leaderRankings).catch(fatal);
     if (response.snapshotBytesPerSecond !== undefined)
       this.#options.transport.setSnapshotRate(response.snapshotBytesPerSecond);

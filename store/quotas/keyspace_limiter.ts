@@ -1,12 +1,22 @@
 import type { Runtime } from '../../src/base/runtime.js';
 import { quotaExceeded, rateLimited, type TypedError } from '../../src/model/wire_errors.js';
-import type { Allowances, KeyspaceAllowance, KeyspaceRate, RateReport } from '../../src/gen/skerry/v1/placement.js';
+import {
+  Allowances,
+  type KeyspaceAllowance,
+  type KeyspaceRate,
+  type RateReport,
+} from '../../src/gen/skerry/v1/placement.js';
+import { storedLimitsVersion } from '../../src/model/cluster_version.js';
+import { storeKey } from '../../src/storage/keys.js';
 import { activityIntervalMsMin } from '../activity/limits.js';
 import type { Priority } from '../kv/write_priority.js';
 import { rateCreditMs } from '../limits.js';
 import type { ShardWrite } from '../shard/shard_write.js';
+import type { StoreParts } from '../store_parts.js';
 import { RequestBucket } from './request_bucket.js';
 import { mayGrow } from './write_growth.js';
+
+const rowKey = storeKey('allowances');
 
 /** Enforces the limits of one keyspace on this store. */
 export class KeyspaceLimiter {
@@ -35,6 +45,11 @@ export class KeyspaceLimiter {
 
   get hasQuota(): boolean {
     return this.#allowance.storageBytes > 0;
+  }
+
+  /** What this limiter enforces at present. */
+  get allowance(): KeyspaceAllowance {
+    return { ...this.#allowance, quotaReached: this.isQuotaReached };
   }
 
   update(allowance: KeyspaceAllowance): void {
@@ -102,11 +117,12 @@ export class KeyspaceLimiter {
 
 /**
  * The limiters of all keyspaces that have limits. Placement sends their allowances
- * (placement/leader/keyspace_allowances.ts). They are not stored: while placement is unreachable, a running
- * store keeps the last ones, and a restarted store enforces none.
+ * (placement/leader/keyspace_allowances.ts). They are persisted, so that a store enforces them even if it
+ * restarts while placement is unreachable.
  */
 export class KeyspaceLimiters {
   readonly #runtime: Pick<Runtime, 'nowMs'>;
+  #hasUnsavedLimits = false;
   #byKeyspace = new Map<number, KeyspaceLimiter>();
   #sampledAtMs: number;
   #lastReport: RateReport | undefined;
@@ -125,15 +141,39 @@ export class KeyspaceLimiters {
     return [...this.#byKeyspace.values()];
   }
 
+  async load({ engine }: Pick<StoreParts, 'engine'>): Promise<void> {
+    const [row = null] = await engine.getMany([rowKey]);
+    if (row !== null) this.update(Allowances.decode(Buffer.from(row)));
+    this.#hasUnsavedLimits = false;
+  }
+
+  /** Persists the limits if they have changed. Rejects only if the engine has failed. */
+  async save({ engine, clusterVersion }: Pick<StoreParts, 'engine' | 'clusterVersion'>): Promise<void> {
+    if (!this.#hasUnsavedLimits || clusterVersion.current.active < storedLimitsVersion) return;
+    this.#hasUnsavedLimits = false;
+    // A share follows the load of the moment, and an outdated one could starve the keyspace.
+    const keyspaces = this.all().map(({ allowance }) => ({ ...allowance, requestShare: allowance.requestsPerSecond }));
+    const batch = engine.newBatch();
+    batch.put(rowKey, Buffer.from(Allowances.encode(Allowances.create({ keyspaces })).finish()));
+    await Promise.all([engine.write(batch), engine.sync()]);
+  }
+
   update({ keyspaces, partial }: Allowances): void {
     const before = this.#byKeyspace;
+    const countBefore = before.size;
     if (partial === undefined) this.#byKeyspace = new Map();
     else for (const keyspaceId of partial.removedKeyspaceIds) before.delete(keyspaceId);
     for (const allowance of keyspaces) {
       const limiter = before.get(allowance.keyspaceId);
+      const previous = limiter?.allowance;
       limiter?.update(allowance);
+      this.#hasUnsavedLimits ||=
+        previous?.storageBytes !== allowance.storageBytes ||
+        previous.requestsPerSecond !== allowance.requestsPerSecond ||
+        previous.quotaReached !== limiter?.isQuotaReached;
       this.#byKeyspace.set(allowance.keyspaceId, limiter ?? new KeyspaceLimiter(this.#runtime, allowance));
     }
+    this.#hasUnsavedLimits ||= this.#byKeyspace.size !== countBefore;
   }
 
   /** Returns the request rates for the store's next report. */

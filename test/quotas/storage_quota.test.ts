@@ -151,3 +151,20 @@ furtherTest(t, 'the quota holds across a placement failover and a store restart,
     { code: 'KEYSPACE_NOT_FOUND' },
   );
 });
+
+t.test('stores that restart while placement is down enforce the last limits', async (t) => {
+  const { kv, run, fill, admin, clock, cluster, member } = await clusterWithQuota(t);
+  const restartAlone = async (): Promise<void> => {
+    for (const machine of cluster.machines) machine.kill();
+    for (const store of cluster.stores) store.boot();
+    await clock.advance(reactionMs);
+  };
+  await fill('a', 120);
+  await restartAlone();
+  await assertRejects(t, run(kv.set('b', 'v')), exceeded);
+  member(0).boot();
+  await admin((a) => a.setKeyspaceLimits('tenant', { storageBytes: 0 }));
+  await clock.advance(2 * reactionMs);
+  await restartAlone();
+  await t.resolves(run(kv.set('b', 'v')), 'a removed quota stays removed');
+});

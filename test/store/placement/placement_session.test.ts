@@ -84,7 +84,7 @@ function sessionOf(
     catalog: { update: unexpectedCall, digest: undefined },
     registration: { recorded: unexpectedCall },
     leaderRanks: { update: () => Promise.resolve() },
-    limiters: { update: () => undefined },
+    limiters: { update: () => undefined, save: () => Promise.resolve() },
     access: { update: () => Promise.resolve(false) },
     fatal,
   });
