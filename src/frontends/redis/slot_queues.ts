@@ -229,15 +229,17 @@ export class SlotQueues {
    */
   #sendPuts(): void {
     const { client } = this.#options;
-    const shards = new Map<number, Put[]>();
+    // A store may throttle the writes with a TTL, which must not fail the others.
+    const [lasting, expiring] = [new Map<number, Put[]>(), new Map<number, Put[]>()];
     for (const put of this.#puts) {
       const shardId = client.shardOf(put.key);
+      const shards = put.row.expiresAtMs === 0 ? lasting : expiring;
       const puts = shards.get(shardId);
       if (puts === undefined) shards.set(shardId, [put]);
       else puts.push(put);
     }
     this.#puts = [];
-    for (const puts of shards.values()) {
+    for (const puts of [...lasting.values(), ...expiring.values()]) {
       const end = (error: SkerryError | null): void => {
         for (const { done } of puts) done(error);
       };
@@ -372,6 +374,7 @@ export class SlotQueues {
       const isClusterError =
         error instanceof SkerryError &&
         !commandErrorCodes.has(error.code) &&
+        !(error.code === 'SERVER_BUSY' && error.details['limit'] === 'expiry_backlog') &&
         error.details['reason'] !== readOnlyReason;
       if (!isClusterError && tasks.length > 1) return this.#runEach(tasks);
       const isTooLarge = error instanceof SkerryError && error.details['reason'] === 'BATCH_TOO_LARGE';
