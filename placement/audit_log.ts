@@ -42,10 +42,18 @@ export function auditTo(target: string, logger: Logger): Audit {
 
 /** Converts the record of a range delete that a store has reported. */
 export function toAuditEntry(record: RangeDeleteRecord, storeId: number, keyspace: string): AuditEntry {
-  const { timeMs, user, tokenId, keyspaceId, shardId, startKeyBytes, endKeyBytes, outcome } = record;
+  const { timeMs, user, tokenId, keyspaceId, shardId, startKeyBytes, endKeyBytes, outcome, call } = record;
   const bounds = { startKey: `${startKeyBytes} bytes`, endKey: `${endKeyBytes} bytes` };
-  const request = { keyspace, keyspaceId, shardId, storeId, ...bounds };
-  return { time: new Date(timeMs).toISOString(), user, token: tokenId, call: 'Kv.DeleteRange', request, outcome };
+  const request =
+    call === undefined ? { keyspace, keyspaceId, shardId, storeId, ...bounds } : { keyspace, keyspaceId, storeId };
+  return {
+    time: new Date(timeMs).toISOString(),
+    user,
+    token: tokenId,
+    call: call ?? 'Kv.DeleteRange',
+    request,
+    outcome,
+  };
 }
 
 /** The fields that hold a key as text. */

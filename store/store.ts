@@ -67,6 +67,7 @@ export class Store {
   readonly session: PlacementSession;
   readonly checksums: Checksums;
   readonly access: StoreAccess;
+  readonly audit: AuditRecords;
   readonly clock: ClusterClock;
   /** The store's runtime, with the cluster time as its wall clock. */
   readonly clusterRuntime: Runtime;
@@ -161,7 +162,12 @@ export class Store {
     this.lockSweeper = new LockSweeper(parts, replicas, lockResolver);
     const locks = { lockConflict: lockResolver.conflict.bind(lockResolver), lockSweeper: this.lockSweeper };
     const meter = new RequestMeter(runtime, logger, parts.slowRequestMs ?? slowRequestMsDefault);
-    const audit = new AuditRecords({ runtime, logger, access, recorded: () => this.session.auditRecorded() });
+    const audit = (this.audit = new AuditRecords({
+      runtime,
+      logger,
+      access,
+      recorded: () => this.session.auditRecorded(),
+    }));
     const changeLogs = (): ReturnType<LogRetention['listLogs']> => this.logRetention.listLogs();
     this.activity = new ActivityReports({ ...parts, meter, roundTrips, changeLogs });
     const restored = (this.#restored = new RestoredReplicas({ ...parts, replicas, execute, forward, fatal }));

@@ -337,6 +337,7 @@ export class StoreServer {
       cluster: () => this.#describeCluster(store),
       clusterId: store.kv.clusterId,
       admit: (caller) => store.access.admit(caller),
+      audit: store.audit.beginDeletion.bind(store.audit),
       streams: await streams(),
       runtime: store.clusterRuntime,
       logger: this.#options.logger,
@@ -364,6 +365,7 @@ export class StoreServer {
     if (redis !== null && redisAddress !== undefined) {
       this.#redis = await redis.start({
         ...common,
+        audit: store.audit.beginDeletion.bind(store.audit),
         memory: { incoming, commands },
         address: redisAddress,
         cluster: { ...cluster, keyspace: config.redisKeyspace },

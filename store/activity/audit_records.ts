@@ -68,6 +68,16 @@ export class AuditRecords {
     });
   }
 
+  /** Identifies a frontend's caller now, because its token may be gone when the deletion has an outcome. */
+  beginDeletion(caller: Requester, call: string, keyspaceId: number): (outcome: string) => void {
+    const { runtime, access } = this.#sources;
+    const record = { ...access.identify(caller), call, keyspaceId, shardId: 0, startKeyBytes: 0, endKeyBytes: 0 };
+    return (outcome) => {
+      this.#records.push({ ...record, outcome, timeMs: Math.floor(runtime.wallMs()), sequence: ++this.#sequence });
+      this.#added();
+    };
+  }
+
   roleChanged(caller: Requester, machine: MeasuredShard, change: RoleChangeDetails): void {
     const { runtime, access } = this.#sources;
     const place = { keyspaceId: machine.shard.keyspaceId, shardId: machine.shardId };

@@ -1,3 +1,4 @@
+import type { Permissions } from '../../src/access/permissions.js';
 import { assert } from '../../src/base/assert.js';
 import type { WheelEntry } from '../../src/base/timing_wheel.js';
 import { deadlineExceeded, keyLocked, type TypedError, undetermined } from '../../src/model/wire_errors.js';
@@ -72,6 +73,8 @@ export class KvCall extends RequestTimer implements DeadlineEntry, MeasuredReque
   wheelNext: WheelEntry | null = null;
   wheelPrevious: WheelEntry | null = null;
   dueTick = -1;
+  /** The permissions with which a write was admitted, or null if its caller is unrestricted. */
+  permissions: Permissions | null = null;
   readonly op: WireOp;
   readonly caller: Caller;
   readonly machine: ShardStateMachine;

@@ -171,7 +171,13 @@ export class Reservations {
 
   /** Counts a failed check or swap, unless its client does that. `respond` may have to wait for a hold. */
   recordConflict(call: KvCall, write: ShardWrite, failedChecks: readonly number[], respond: () => void): void {
-    const attempt = isUnreportedLoss(write, failedChecks) ? toAttempt(call.op.shardId, write, failedChecks) : null;
+    const { shard, shardKeys } = call.machine;
+    // As for a reported loss, a user must be allowed to write the keys whose other writers it delays.
+    const mayHold = (key: Buffer): boolean =>
+      call.permissions?.forKeyspace(shard.keyspaceId).write.has(shardKeys.userKey(key)) ?? true;
+    const attempt = isUnreportedLoss(write, failedChecks)
+      ? toAttempt(call.op.shardId, write, failedChecks, mayHold)
+      : null;
     // The hold would wait behind the claims of its own call.
     this.#releaseClaims(call);
     if (attempt === null) respond();

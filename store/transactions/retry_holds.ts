@@ -219,10 +219,17 @@ export function writerName(shardId: number, writer: number): string {
 }
 
 /** Describes the checks and swaps of existing entries in a write. Returns null if there are none. */
-export function toAttempt(shardId: number, write: ShardWrite, failedChecks: readonly number[] = []): Attempt | null {
+export function toAttempt(
+  shardId: number,
+  write: ShardWrite,
+  failedChecks: readonly number[] = [],
+  mayHold: (engineKey: Buffer) => boolean = () => true,
+): Attempt | null {
   const { checks = [] } = write.command;
   const existing = write.checkKeys.filter((_, at) => checks[at]?.revision !== 0);
-  const keys = [...failedChecks.flatMap((at) => write.checkKeys[at] ?? []), ...existing];
+  const failed = failedChecks.flatMap((at) => write.checkKeys[at] ?? []);
+  if (failed.length > 0 && !failed.some(mayHold)) return null;
+  const keys = [...failed, ...existing].filter(mayHold);
   let version = Math.max(1, ...checks.map(({ revision }) => revision));
   for (const [at, mutation] of write.mutations.entries()) {
     if (mutation.kind !== 'swap' || mutation.expected === null) continue;

@@ -127,15 +127,15 @@ function declareWrite(lane: Lane): Call<WriteRequest, OperationOptions, CommitRe
   };
 }
 
-export function parseWrite(request: WriteRequest): CommitRequest {
-  const { report = false } = request;
+export function parseWrite(request: WriteRequest & Pick<CommitRequest, 'mayHold'>): CommitRequest {
+  const { report = false, mayHold } = request;
   const after = check.validateRevision(request.after ?? 0);
   const mutations = (request.mutations ?? []).map(toWireMutation);
   const checks = (request.checks ?? []).map(({ key, revision }) => ({
     key: check.validateKey(key),
     revision: check.validateRevision(revision),
   }));
-  if (mutations.length + checks.length > 0) return { mutations, checks, report, after };
+  if (mutations.length + checks.length > 0) return { mutations, checks, report, after, mayHold };
   throw invalidArgument('mutations', 'BATCH_EMPTY', 'a write needs a mutation or a check');
 }
 

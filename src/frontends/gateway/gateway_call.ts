@@ -11,7 +11,7 @@ import type { Scope } from '../../client/kv/entry.js';
 import { timeoutMsDefault, timeoutMsMax } from '../../client/limits.js';
 import type { PlainUnaryCall } from '../../net/transport/port/direct_calls.js';
 import { getCallIdentity } from '../../net/transport/port/tls_acceptor.js';
-import { type AccessNeed, type Admit, FrontendCaller, type OpenStreams } from '../shared/index.js';
+import { type AccessNeed, type Admit, type AuditDeletion, FrontendCaller, type OpenStreams } from '../shared/index.js';
 import type { KeyspacePool, PooledKeyspace } from './keyspace_pool.js';
 import { deadlineMarginMs, deadlineMarginShare } from './limits.js';
 
@@ -20,6 +20,7 @@ export interface GatewayOptions {
   readonly cluster: () => ConnectOptions;
   readonly clusterId: number;
   readonly admit: Admit;
+  readonly audit?: AuditDeletion | undefined;
   readonly streams: OpenStreams;
   readonly runtime: Runtime;
   readonly logger: Logger;
@@ -180,9 +181,12 @@ export class GatewayCall {
     throw new SkerryError('PERMISSION_DENIED', message, { details: { user: permissions.user } });
   }
 
-  /** Logs an event with the user and the keyspace of the call. */
-  log(message: string): void {
-    this.#options.logger.info({ user: this.user, keyspace: this.#keyspace.name }, message);
+  mayHold(key: Buffer): boolean {
+    return this.#caller.mayHold(this.#keyspace.id, key);
+  }
+
+  auditDeletion(run: () => Promise<void>): Promise<void> {
+    return this.#caller.auditDeletion(this.#options.audit, 'Gateway.DeleteRange', this.#keyspace.id, run);
   }
 
   /** Checks the caller and the required grants against the current rules. @throws SkerryError */

@@ -61,8 +61,9 @@ export async function writeOnce(
     ...failedChecks,
     ...lostLocks.map((at) => request.checks.length + at),
   ];
+  const mayHold = (key: Buffer): boolean => call.mayHold(key);
   const checked =
-    plan.checks.length === 0 ? undefined : { writerId: toWriterId(call), checks: plan.checks, listFailed };
+    plan.checks.length === 0 ? undefined : { writerId: toWriterId(call), checks: plan.checks, listFailed, mayHold };
   const options = { ...call.operationOptions(), keys: readKeys, isIndependent: true, checked };
   const { value: response, revision } = await client.transaction(body, options);
   return response.applied && response.revision === 0 ? { ...response, revision } : response;

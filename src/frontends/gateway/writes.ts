@@ -33,8 +33,9 @@ export async function write(
   call.require({ of: 'keys', grant: 'read', keys: read.map(toKey) });
   // A write of checks alone is safe to repeat, and its caller may lack the grant to store anything.
   if (request.idempotencyKey !== '' && mutations.length > 0) return writeOnce(call, client, request, messages, plan);
+  const mayHold = (key: Buffer): boolean => call.mayHold(key);
   // A report makes the store read each entry.
-  const content = { checks, mutations, report: reported.some(({ type }) => type !== 'set') };
+  const content = { checks, mutations, mayHold, report: reported.some(({ type }) => type !== 'set') };
   if (ticket !== undefined) {
     const writerId = isTransaction || checks.length === 0 ? 0 : toWriterId(call);
     const ticketed = { ...content, writerId, ticket: acceptTicket(call, client, ticket, mutations.map(toKey)) };
@@ -98,13 +99,13 @@ export async function deleteRange(
   request: wire.DeleteRangeRequest,
 ): Promise<wire.DeleteRangeResponse> {
   const { client } = await call.open(request.keyspace);
-  const { range } = selectRange((need) => call.check({ ...need, grant: 'write' }), client.isOrdered, request);
-  // The end that protects the reserved keys does not count as a bound from the caller.
-  const { prefix = [], start = [], end = [] } = request.range ?? {};
-  if (prefix.length + start.length + end.length === 0) throw unboundedError();
-  // The audit log names the store, whose client sends the deletion.
-  call.log('a caller of the gateway deletes a range');
-  await client.deleteRangeByShard(range, call.operationOptions());
+  await call.auditDeletion(() => {
+    const { range } = selectRange((need) => call.check({ ...need, grant: 'write' }), client.isOrdered, request);
+    // The end that protects the reserved keys does not count as a bound from the caller.
+    const { prefix = [], start = [], end = [] } = request.range ?? {};
+    if (prefix.length + start.length + end.length === 0) throw unboundedError();
+    return client.deleteRangeByShard(range, call.operationOptions());
+  });
   return {};
 }
 

@@ -5,7 +5,7 @@ import type { Logger } from '../../base/logger.js';
 import type { Runtime } from '../../base/runtime.js';
 import type { KeyspaceClient } from '../../client/core/keyspace_client.js';
 import type { AbsenceWatch } from '../../client/core/watch/absence_watch.js';
-import { type AccessNeed, type Admit, FrontendCaller, type OpenStreams } from '../shared/index.js';
+import { type AccessNeed, type Admit, type AuditDeletion, FrontendCaller, type OpenStreams } from '../shared/index.js';
 import { audiences, type Channels } from './channels.js';
 import type { RedisCaller, RedisCommand, Commands } from './commands/command.js';
 import type { Cursors } from './cursors.js';
@@ -56,6 +56,7 @@ export interface Frontend {
   /** The time at which the port opened, in milliseconds since the Unix epoch. */
   readonly sinceMs: number;
   readonly admit: Admit;
+  readonly audit?: AuditDeletion | undefined;
   readonly streams: OpenStreams;
   readonly memory: RedisMemory;
 }
@@ -171,6 +172,11 @@ export abstract class RedisSession implements RedisCaller {
   /** True for a subscribed RESP2 client. It may send few commands, because replies look like messages. */
   get isInSubscribedMode(): boolean {
     return this.protocol === 2 && this.isSubscribed;
+  }
+
+  auditDeletion(command: string, run: () => Promise<void>): Promise<void> {
+    const { audit, client } = this.frontend;
+    return this.caller.auditDeletion(audit, `Redis.${command}`, client.keyspaceId, run);
   }
 
   /** Restores the state of a new connection. */

@@ -8,7 +8,7 @@ import { withPort } from '../../net/transport/port/host_port.js';
 import { SocketServer } from '../../net/transport/port/socket_server.js';
 import { getSocketIdentity, checkPeerCertificate, type ServerTls } from '../../net/transport/port/tls_acceptor.js';
 import { TlsDialler } from '../../net/tls/tls_dialler.js';
-import type { Admit, OpenStreams } from '../shared/index.js';
+import type { Admit, AuditDeletion, OpenStreams } from '../shared/index.js';
 import { Channels } from './channels.js';
 import { commands } from './commands/index.js';
 import { keyspaceCommandsWithin } from './commands/keyspace.js';
@@ -50,6 +50,7 @@ export interface RedisServerOptions {
   /** Returns the active cluster version as the store knows it. It decides which formats may be written. */
   readonly clusterVersion: () => number;
   readonly admit: Admit;
+  readonly audit?: AuditDeletion | undefined;
   readonly streams: OpenStreams;
   readonly memory: RedisMemory;
   /** Expiry times are computed with its wall clock, which must be the cluster time. */
@@ -261,6 +262,7 @@ export class RedisServer {
       ordersPipelines: this.#options.ordersPipelines ?? true,
       sinceMs: runtime.wallMs(),
       admit,
+      audit: this.#options.audit,
       streams: this.#options.streams,
       memory: this.#options.memory,
       cursors: new Cursors(),

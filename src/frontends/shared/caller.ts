@@ -7,6 +7,9 @@ import { permissionDenied } from '../../model/wire_errors.js';
 /** Authenticates a caller by the store's current rules. */
 export type Admit = (caller: Credentials) => AuthResult;
 
+/** Begins an entry of the audit log, and returns the function that completes it. */
+export type AuditDeletion = (caller: Credentials, call: string, keyspaceId: number) => (outcome: string) => void;
+
 /** What a request needs in its keyspace. The rules are those of store/access/key_authorization.ts. */
 export type AccessNeed =
   /** With `either`, each key needs the read or the write grant. */
@@ -65,6 +68,30 @@ export class FrontendCaller {
   may(keyspaceId: number, need: AccessNeed): boolean {
     const permissions = this.authenticate();
     return permissions === null || isMet(need, permissions.forKeyspace(keyspaceId));
+  }
+
+  /** Whether the caller may have a retry hold, which delays the key's other writers. It never throws. */
+  mayHold(keyspaceId: number, key: Buffer): boolean {
+    return this.isAuthenticated && this.may(keyspaceId, { of: 'keys', grant: 'write', keys: [key] });
+  }
+
+  /** Runs a range deletion and records its caller, because the shards see only the store. */
+  async auditDeletion(
+    audit: AuditDeletion | undefined,
+    call: string,
+    keyspaceId: number,
+    run: () => Promise<void>,
+  ): Promise<void> {
+    const finish = audit?.(this.#credentials, call, keyspaceId);
+    try {
+      await run();
+    } catch (error) {
+      // The audit log spells the kinds of errors in camel case.
+      const code = error instanceof SkerryError ? error.code : 'INTERNAL';
+      finish?.(code.toLowerCase().replace(/_(.)/g, (_, letter: string) => letter.toUpperCase()));
+      throw error;
+    }
+    finish?.('ok');
   }
 
   /** @throws SkerryError PERMISSION_DENIED, which does not reveal whether the keyspace exists */

@@ -8,5 +8,5 @@
  *
  * Both report a SkerryError, which each frontend converts to the error of its protocol.
  */
-export { type AccessNeed, type Admit, FrontendCaller } from './caller.js';
+export { type AccessNeed, type Admit, type AuditDeletion, FrontendCaller } from './caller.js';
 export { type StreamAccount, OpenStreams, type StreamOwner } from './open_streams.js';

@@ -47,7 +47,8 @@ export function writeOperation(parts: WriteParts): ShardOperation<ShardWrite> {
       checkSpace(parts, machine, write),
     cost: (write) => (isUnthrottledStep(write) ? write.mutations.length : Math.max(1, write.mutations.length)),
     bypassesRateLimit: isUnthrottledStep,
-    run(write, call, _permissions, following) {
+    run(write, call, permissions, following) {
+      call.permissions = permissions;
       const step = write.step?.content;
       if (step?.$case === 'reserve') reservations.execute(call, step.value);
       else writes.start(call, write, following);

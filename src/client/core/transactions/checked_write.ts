@@ -15,6 +15,8 @@ export interface CheckedWrite<Result> {
   readonly checks: readonly Check[];
   /** Returns the indexes of the checks that have failed. */
   readonly listFailed: (result: Result) => readonly number[];
+  /** Whether a frontend's caller may delay the other writers of a key. By default, the leader decides. */
+  readonly mayHold?: ((key: Buffer) => boolean) | undefined;
   /** Called after a failure if the keys are held for the retry. */
   readonly onHeld?: () => void;
 }
@@ -27,7 +29,7 @@ export interface CheckedWrite<Result> {
 export async function runCheckedWrite<Result>(
   { core, deadlineMs, signal }: BatchContext,
   policy: ContentionPolicy | null,
-  { writerId = core.sessionId, checks, listFailed, onHeld }: CheckedWrite<Result>,
+  { writerId = core.sessionId, checks, listFailed, mayHold = () => true, onHeld }: CheckedWrite<Result>,
   attempt: (writerId: number) => Promise<Result>,
 ): Promise<Result> {
   const result = await attempt(writerId);
@@ -35,8 +37,11 @@ export async function runCheckedWrite<Result>(
   // Reading again does not help a write that requires the absence of a key.
   if (failed.length === 0 || failed.some((at) => checks[at]?.revision === 0)) return result;
 
+  const holdable = new Set(checks.filter(({ key }) => mayHold(key)));
+  const lost = failed.flatMap((at) => checks[at] ?? []).filter((check) => holdable.has(check));
+  if (lost.length === 0) return result;
   // A leader counts the loss under the first key, which must not be one that other writes check successfully.
-  const footprint = toCheckedFootprint(core, [...new Set([...failed.flatMap((at) => checks[at] ?? []), ...checks])]);
+  const footprint = toCheckedFootprint(core, [...new Set([...lost, ...holdable])]);
   const revision = checks.reduce((highest, check) => Math.max(highest, check.revision), 0);
   // A leader waits for half of this time.
   const wait = { deadlineMs: Math.min(deadlineMs, core.runtime.nowMs() + 2 * retryHoldWaitMsMax), signal };

@@ -24,6 +24,8 @@ export interface CommitRequest {
   readonly reservation?: number | undefined;
   /** The writer whose retry hold the commit may use. By default, it wants none. */
   readonly writerId?: number;
+  /** See CheckedWrite. */
+  readonly mayHold?: ((key: Buffer) => boolean) | undefined;
   /** See WriteCommand. */
   readonly mirror?: Buffer | undefined;
   readonly ticket?: Ticket | undefined;

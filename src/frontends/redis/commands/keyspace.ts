@@ -112,8 +112,11 @@ function flushCommand(scope: 'database' | 'all'): SessionCommand {
     if (!['', 'SYNC', 'ASYNC'].includes(args.map(toKeyword).join(' '))) throw syntaxError();
     const { client, settings } = session.frontend;
     const database = scope === 'all' ? undefined : session.database;
-    if (isNotified(settings.eventFlags, 'x')) await client.deleteRangeByShard({ prefix: expiryIndexPrefix(database) });
-    await flushRows(client, database === undefined ? allDatabaseRows : databaseRows(database));
+    await session.auditDeletion(scope === 'all' ? 'FLUSHALL' : 'FLUSHDB', async () => {
+      if (isNotified(settings.eventFlags, 'x'))
+        await client.deleteRangeByShard({ prefix: expiryIndexPrefix(database) });
+      await flushRows(client, database === undefined ? allDatabaseRows : databaseRows(database));
+    });
     return ok;
   };
   return { isExclusive: true, access: 'write', arity: -1, run };

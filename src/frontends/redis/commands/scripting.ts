@@ -24,7 +24,7 @@ async function script(session: RedisSession, [verb, ...args]: Request): Promise<
       throw new RedisError('ERR SCRIPT FLUSH only support SYNC|ASYNC option');
     }
     session.requireKeyspaceGrant('write');
-    await scripts.flush();
+    await session.auditDeletion('SCRIPT FLUSH', () => scripts.flush());
     return ok;
   }
   if (word === 'KILL') throw notBusyError();
@@ -48,7 +48,8 @@ async function functionCommand(session: RedisSession, [verb, ...args]: Request):
     return name;
   }
   if (word === 'DELETE' && args.length === 1) await functions.delete(first);
-  else if (word === 'FLUSH' && /^(a?sync)?$/i.test([first, ...more].join(' '))) await functions.flush();
+  else if (word === 'FLUSH' && /^(a?sync)?$/i.test([first, ...more].join(' ')))
+    await session.auditDeletion('FUNCTION FLUSH', () => functions.flush());
   else throw new RedisError(`ERR unknown subcommand or wrong number of arguments for '${word.slice(0, 128)}'`);
   return ok;
 }

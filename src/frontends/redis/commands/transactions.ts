@@ -131,10 +131,14 @@ async function commit(
     return replies;
   };
   const checks = watched.map(({ database, key, revision }) => ({ key: keyRow(key, database), revision }));
-  const { runtime } = session.frontend;
+  const { runtime, client } = session.frontend;
+  const holdable = new Set(
+    watched.flatMap(({ key }, at) => (session.caller.mayHold(client.keyspaceId, key) ? [checks[at]?.key] : [])),
+  );
+  const mayHold = (row: Buffer): boolean => holdable.has(row);
   const writerId = (session.writerId ||= Math.ceil(runtime.random() * Number.MAX_SAFE_INTEGER));
   const onHeld = (): void => void (session.heldUntilMs = runtime.nowMs() + retryHoldMsMax);
-  const checked = checks.length === 0 ? undefined : { writerId, checks, onHeld, listFailed: () => changed };
+  const checked = checks.length === 0 ? undefined : { writerId, checks, mayHold, onHeld, listFailed: () => changed };
   const hasRetryHold = checked !== undefined && session.hasRetryHold;
   session.heldUntilMs = null;
   const { database } = session;
