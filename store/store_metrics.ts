@@ -11,6 +11,7 @@ import {
   createMeter,
 } from '../src/net/transport/port/metrics.js';
 import type { StreamTransport } from '../src/net/transport/stream_transport.js';
+import type { CallCounts } from './activity/call_counts.js';
 import { EventLoopLag } from './event_loop_lag.js';
 import { lagWindowMs } from './limits.js';
 import type { Store } from './store.js';
@@ -18,13 +19,24 @@ import type { Store } from './store.js';
 /**
  * The store's Prometheus metrics. They are per store or per peer, never per shard, and are read on scrape.
  */
-export function storeMetrics(store: Store, raftLog: RaftLog, transport: StreamTransport): Registry {
+export function storeMetrics(
+  store: Store,
+  raftLog: RaftLog,
+  transport: StreamTransport,
+  gatewayCalls: CallCounts,
+): Registry {
   const registry = new Registry();
   const meter = createMeter(registry);
   hostMetrics(meter, store);
   logMetrics(meter, raftLog);
   serviceMetrics(meter, store);
   requestMetrics(meter, store);
+  meter.counter(
+    'gateway_calls_total',
+    'Finished calls of the gateway, with OK or the code of their error.',
+    () => gatewayCalls.list(),
+    ['method', 'outcome'],
+  );
   diskMetrics(meter, store);
   memoryMetrics(meter, store);
   limitMetrics(meter, store);
@@ -116,11 +128,16 @@ function diskMetrics({ gauge }: Meter, { diskWatch, kv }: Store): void {
   gauge('disk_full', '1 while writes are refused because the disk is nearly full.', () => (kv.diskFull ? 1 : 0));
 }
 
-function memoryMetrics({ gauge }: Meter, { memory }: Store): void {
+function memoryMetrics({ counter, gauge }: Meter, { memory }: Store): void {
   const byAccount = (field: 'bytes' | 'bytesMax') => (): LabelledValues =>
     Object.entries(memory).map(([account, counted]) => [{ account }, counted[field]]);
   gauge('memory_account_bytes', 'Bytes that are charged to a memory account.', byAccount('bytes'), ['account']);
   gauge('memory_account_max_bytes', 'Limit of a memory account.', byAccount('bytesMax'), ['account']);
+  counter(
+    'memory_refusals_total',
+    'Requests of gRPC and Redis that were refused on arrival for lack of memory.',
+    () => memory.incoming.refusals + memory.grpc_requests.refusals,
+  );
 }
 
 function limitMetrics({ counter }: Meter, { kv }: Store): void {

@@ -25,6 +25,7 @@ import { EventLoopLag, type LoopLag } from './event_loop_lag.js';
 import { ClientStreams } from './kv/client_streams.js';
 import { copiedStoreError, StoreDirectoryError } from './directory_errors.js';
 import { failedStartCloseMsMax } from './limits.js';
+import { CallCounts } from './activity/call_counts.js';
 import { chooseMemoryBytes, describeExcessBudget, measureMemory } from './memory/available_memory.js';
 import { countReaderThreads, watchProcessMemory } from './memory/process_memory.js';
 import { createStoreMemory, type StoreMemory } from './memory/store_memory.js';
@@ -62,6 +63,7 @@ type StoreServerOptions = Pick<OwnProcess<StoreConfig>, 'config' | 'logger' | 'f
 export class StoreServer {
   /** host:port that clients and other stores dial. */
   address = '';
+  readonly #gatewayCalls = new CallCounts();
   readonly #options: StoreServerOptions;
   readonly #runtime: Runtime;
   readonly #tls: ServerTlsSetup | null;
@@ -239,7 +241,7 @@ export class StoreServer {
     await this.#startFrontends(store, streams, frontends);
     // This port opens last, so readiness probes use it. The main port is already open during recovery.
     if (metrics !== null) {
-      registry = metrics.storeMetrics(store, this.#raftLog, transport);
+      registry = metrics.storeMetrics(store, this.#raftLog, transport, this.#gatewayCalls);
       this.#metrics = await metrics.startMetricsServer(config.metricsAddress, registry, logger, this.#tls?.accepting);
     }
     logger.info({ storeId, clusterId, address: this.address, replicas: store.multi.groupCount }, 'store is serving');
@@ -338,6 +340,7 @@ export class StoreServer {
       clusterId: store.kv.clusterId,
       admit: (caller) => store.access.admit(caller),
       audit: store.audit.beginDeletion.bind(store.audit),
+      countCall: (method, outcome) => this.#gatewayCalls.add(method, outcome),
       streams: await streams(),
       runtime: store.clusterRuntime,
       logger: this.#options.logger,

@@ -149,6 +149,25 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations: { summary: '{{ $labels.instance }} is overloaded and rejects operations' }
+      - alert: SkerryGatewayBusy
+        expr: >-
+          sum by (skerry_cluster, instance)
+          (rate(skerry_gateway_calls_total{outcome=~"SERVER_BUSY|CLIENT_OVERLOADED"}[5m])) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations: { summary: 'The gateway of {{ $labels.instance }} is overloaded and rejects calls' }
+      - alert: SkerryMemoryNearBudget
+        expr: >-
+          process_resident_memory_bytes
+          / ignoring (account) skerry_memory_account_max_bytes{account="total"} > 0.9
+        for: 10m
+        labels: { severity: warning }
+        annotations: { summary: '{{ $labels.instance }} uses more than 90% of its memory budget' }
+      - alert: SkerryRequestMemoryFull
+        expr: rate(skerry_memory_refusals_total[5m]) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations: { summary: '{{ $labels.instance }} rejects large requests for lack of memory' }
       - alert: SkerryEventLoopStalls
         expr: skerry_event_loop_lag_seconds{quantile="0.99"} > 0.5
         for: 5m

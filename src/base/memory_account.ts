@@ -29,6 +29,8 @@ export function describeMemoryLack(bytesMax: number): string {
 export class MemoryAccount {
   bytes = 0;
   count = 0;
+  /** How often admit() has returned false. */
+  refusals = 0;
   bytesMax: number;
   readonly #countMax: number;
   readonly #reservedBytes: number;
@@ -76,6 +78,12 @@ export class MemoryAccount {
    * as it grows, so large requests that compete cannot all fail.
    */
   admit(request: object, heldBytes: number): boolean {
+    const isAdmitted = this.#tryAdmit(request, heldBytes);
+    if (!isAdmitted) this.refusals++;
+    return isAdmitted;
+  }
+
+  #tryAdmit(request: object, heldBytes: number): boolean {
     if (this.isFairShare(heldBytes)) return true;
     // Siblings may have taken a part of what this account could otherwise hold.
     if (heldBytes > this.#limitRequest(this.bytes + this.freeBytes)) return false;

@@ -307,6 +307,38 @@ tests:
       - { expr: *firing, eval_time: 9m, exp_samples: [] }
       - { expr: *firing, eval_time: 12m, exp_samples: [{ labels: '{alertname="SkerryBusy"}', value: 1 }] }
 
+  - name: SkerryGatewayBusy
+    interval: 1m
+    input_series:
+      - {
+          series: 'skerry_gateway_calls_total{instance="s1",method="Put",outcome="CLIENT_OVERLOADED"}',
+          values: 0+60x30,
+        }
+      - { series: 'skerry_gateway_calls_total{instance="s2",method="Put",outcome="OK"}', values: 0+60x30 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 9m, exp_samples: [] }
+      - { expr: *firing, eval_time: 12m, exp_samples: [{ labels: '{alertname="SkerryGatewayBusy"}', value: 1 }] }
+
+  - name: SkerryMemoryNearBudget
+    interval: 1m
+    input_series:
+      - { series: 'process_resident_memory_bytes{instance="s1"}', values: 950+0x30 }
+      - { series: 'skerry_memory_account_max_bytes{instance="s1",account="total"}', values: 1000+0x30 }
+      - { series: 'process_resident_memory_bytes{instance="s2"}', values: 800+0x30 }
+      - { series: 'skerry_memory_account_max_bytes{instance="s2",account="total"}', values: 1000+0x30 }
+      - { series: 'skerry_memory_account_max_bytes{instance="s2",account="requests"}', values: 100+0x30 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 9m, exp_samples: [] }
+      - { expr: *firing, eval_time: 12m, exp_samples: [{ labels: '{alertname="SkerryMemoryNearBudget"}', value: 1 }] }
+
+  - name: SkerryRequestMemoryFull
+    interval: 1m
+    input_series:
+      - { series: 'skerry_memory_refusals_total{instance="s1"}', values: 0+60x30 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 9m, exp_samples: [] }
+      - { expr: *firing, eval_time: 12m, exp_samples: [{ labels: '{alertname="SkerryRequestMemoryFull"}', value: 1 }] }
+
   - name: SkerryEventLoopStalls
     interval: 1m
     input_series:

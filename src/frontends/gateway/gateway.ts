@@ -26,6 +26,7 @@ import { StartQueue } from './start_queue.js';
 import { runTransaction } from './transaction_stream.js';
 import { deleteKey, deleteRange, increment, put, write, writeAndEnqueue } from './writes.js';
 
+type Method = Capitalize<keyof typeof GatewayService>;
 type Serve = (call: GatewayCall) => Promise<void>;
 type ServedCall = Omit<PlainUnaryCall<unknown>, 'request'>;
 
@@ -54,31 +55,33 @@ export class Gateway {
     this.#starts = new StartQueue(options.runtime);
     this.#pool = new KeyspacePool(() => ({ ...options.cluster(), runtime: options.runtime }));
     const implementation: GatewayServer = {
-      get: this.#unary('read', get),
-      range: this.#unary('read', range),
-      put: this.#unary('write', put),
-      delete: this.#unary('write', deleteKey),
-      increment: this.#unary('write', increment),
-      write: this.#unary('write', write, transactionWeight),
-      getMany: this.#unary('read', getMany),
-      count: this.#unary('read', count),
-      deleteRange: this.#unary('write', deleteRange),
-      resolveTransaction: this.#unary('write', resolveTransaction, unqueued),
-      enqueue: this.#unary('write', enqueue, transactionWeight),
-      countMessages: this.#unary('read', countMessages),
-      writeAndEnqueue: this.#unary('write', writeAndEnqueue, transactionWeight),
-      renewClaims: this.#unary('write', renewClaims, unqueued),
-      settleClaims: this.#unary('write', settleClaims, unqueued),
-      renewLease: this.#unary('write', renewLease, unqueued),
-      releaseLease: this.#unary('write', releaseLease, unqueued),
-      getLock: this.#unary('read', getLock),
-      watch: (grpc) => this.#stream(grpc, (call, stream) => stream.sendAll(watch(call, stream, grpc.request))),
-      changes: (grpc) => this.#stream(grpc, (call, stream) => stream.sendAll(changes(call, stream, grpc.request))),
-      watchLock: (grpc) => this.#stream(grpc, (call, stream) => stream.sendAll(watchLock(call, stream, grpc.request))),
-      lock: (grpc) => this.#stream(grpc, (call, stream) => stream.sendAll(holdLock(call, stream, grpc))),
+      get: this.#unary('Get', 'read', get),
+      range: this.#unary('Range', 'read', range),
+      put: this.#unary('Put', 'write', put),
+      delete: this.#unary('Delete', 'write', deleteKey),
+      increment: this.#unary('Increment', 'write', increment),
+      write: this.#unary('Write', 'write', write, transactionWeight),
+      getMany: this.#unary('GetMany', 'read', getMany),
+      count: this.#unary('Count', 'read', count),
+      deleteRange: this.#unary('DeleteRange', 'write', deleteRange),
+      resolveTransaction: this.#unary('ResolveTransaction', 'write', resolveTransaction, unqueued),
+      enqueue: this.#unary('Enqueue', 'write', enqueue, transactionWeight),
+      countMessages: this.#unary('CountMessages', 'read', countMessages),
+      writeAndEnqueue: this.#unary('WriteAndEnqueue', 'write', writeAndEnqueue, transactionWeight),
+      renewClaims: this.#unary('RenewClaims', 'write', renewClaims, unqueued),
+      settleClaims: this.#unary('SettleClaims', 'write', settleClaims, unqueued),
+      renewLease: this.#unary('RenewLease', 'write', renewLease, unqueued),
+      releaseLease: this.#unary('ReleaseLease', 'write', releaseLease, unqueued),
+      getLock: this.#unary('GetLock', 'read', getLock),
+      watch: (grpc) => this.#stream('Watch', grpc, (call, stream) => stream.sendAll(watch(call, stream, grpc.request))),
+      changes: (grpc) =>
+        this.#stream('Changes', grpc, (call, stream) => stream.sendAll(changes(call, stream, grpc.request))),
+      watchLock: (grpc) =>
+        this.#stream('WatchLock', grpc, (call, stream) => stream.sendAll(watchLock(call, stream, grpc.request))),
+      lock: (grpc) => this.#stream('Lock', grpc, (call, stream) => stream.sendAll(holdLock(call, stream, grpc))),
       transaction: (grpc) =>
-        this.#stream(grpc, (call, stream) => runTransaction(call, stream, grpc), transactionWeight),
-      consume: (grpc) => this.#stream(grpc, (call, stream) => consume(call, stream, grpc)),
+        this.#stream('Transaction', grpc, (call, stream) => runTransaction(call, stream, grpc), transactionWeight),
+      consume: (grpc) => this.#stream('Consume', grpc, (call, stream) => consume(call, stream, grpc)),
     };
     this.service = {
       definition: GatewayService,
@@ -99,12 +102,14 @@ export class Gateway {
   }
 
   #unary<Request, Response>(
+    method: Method,
     kind: 'read' | 'write',
     handle: (call: GatewayCall, request: Request) => Promise<Response>,
     weight = 1,
   ): (grpc: PlainUnaryCall<Request>, respond: sendUnaryData<Response>) => void {
     return (grpc, respond) =>
       this.#enter(
+        method,
         grpc,
         weight,
         async (call) => {
@@ -116,6 +121,7 @@ export class Gateway {
   }
 
   #stream(
+    method: Method,
     grpc: ServedCall & Writable & { sendMetadata(metadata: Metadata): void },
     respond: (call: GatewayCall, stream: ResponseStream) => Promise<void>,
     weight = unqueued,
@@ -146,32 +152,41 @@ export class Gateway {
       }
     };
     // grpc-js takes an error event as the status of the stream.
-    this.#enter(grpc, weight, serve, (error) => grpc.emit('error', toCallStatus(error, mayHaveWritten)));
+    this.#enter(method, grpc, weight, serve, (error) => grpc.emit('error', toCallStatus(error, mayHaveWritten)));
   }
 
-  #enter(grpc: ServedCall, weight: number, serve: Serve, fail: (error: SkerryError) => void): void {
+  #enter(method: Method, grpc: ServedCall, weight: number, serve: Serve, fail: (error: SkerryError) => void): void {
+    const end = (error?: SkerryError): void => {
+      this.#options.countCall?.(method, error?.code ?? 'OK');
+      if (error !== undefined) fail(error);
+    };
     if (this.#isClosing) {
-      fail(stoppingError);
+      end(stoppingError);
       return;
     }
     const arrivedMs = this.#options.runtime.nowMs();
-    const start = (): void => this.#run(grpc, arrivedMs, serve, fail);
+    const start = (): void => {
+      if (grpc.cancelled) this.#options.countCall?.(method, cancelledError.code);
+      else this.#run(grpc, arrivedMs, serve, end);
+    };
     if (weight === unqueued) {
       start();
       return;
     }
     const leftMs = findTimeLeftMs(grpc);
     const timeoutMs = leftMs === Infinity ? timeoutMsDefault : leftMs;
-    this.#starts.enter({ weight, arrivedMs, timeoutMs, start, refuse: fail });
+    this.#starts.enter({ weight, arrivedMs, timeoutMs, start, refuse: end });
   }
 
-  #run(grpc: ServedCall, arrivedMs: number, serve: Serve, fail: (error: SkerryError) => void): void {
-    if (grpc.cancelled) return;
+  #run(grpc: ServedCall, arrivedMs: number, serve: Serve, end: (error?: SkerryError) => void): void {
     const call = new GatewayCall(this.#options, this.#pool, grpc, arrivedMs);
     const cancel = (): void => call.abort(cancelledError);
     grpc.once('cancelled', cancel);
     const running = serve(call)
-      .catch((error: unknown) => fail(this.#explain(error)))
+      .then(
+        () => end(),
+        (error: unknown) => end(this.#explain(error)),
+      )
       .finally(() => {
         grpc.off('cancelled', cancel);
         call.finish();

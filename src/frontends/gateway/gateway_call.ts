@@ -21,6 +21,8 @@ export interface GatewayOptions {
   readonly clusterId: number;
   readonly admit: Admit;
   readonly audit?: AuditDeletion | undefined;
+  /** Called once for each call when it ends, with `OK` or the code of its error. */
+  readonly countCall?: (method: string, outcome: SkerryErrorCode | 'OK') => void;
   readonly streams: OpenStreams;
   readonly runtime: Runtime;
   readonly logger: Logger;
