@@ -1,13 +1,12 @@
-import { totalmem } from 'node:os';
 import { getHeapStatistics } from 'node:v8';
 import { realEventLoopMs } from '../src/base/real_time.js';
 import { readResidentBytes } from '../src/base/resident_memory.js';
+import { measureMemory } from '../src/server/machine_memory.js';
 import { capacitySampleMs, spareCapacityShare } from './limits.js';
 
 /** Returns a function that says whether this process has the CPU time and the memory for more clients. */
 export function measureSpareCapacity(): () => boolean {
-  // Without a limit, constrainedMemory() returns 0 or a huge number, depending on the version of Node.js.
-  const memoryBytes = Math.min(totalmem(), process.constrainedMemory() || Infinity);
+  const { memoryBytes } = measureMemory();
   let previous = realEventLoopMs();
   let hasSpare = true;
   return () => {

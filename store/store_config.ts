@@ -1,17 +1,22 @@
 import { z } from 'zod';
+import { logSegmentBytesMax, segmentBytesMin } from '../src/consensus/log/limits.js';
+import { measureMemory } from '../src/server/machine_memory.js';
 import { securityProblems, serverSettings } from '../src/server/tls_settings.js';
 import { isWildcard, parseHostPort, wildcardProblem } from '../src/net/transport/port/host_port.js';
 import { blobBytesMinDefault, blobBytesMinLowest, cacheBytesMin } from '../src/storage/limits.js';
 import { engineSelectionSchema } from '../src/storage/open_engine.js';
 import { slowRequestMsDefault } from './activity/limits.js';
 import { processesMax } from './limits.js';
-import { measureMemory, parseMemoryShare } from './memory/available_memory.js';
+import { parseMemoryShare } from './memory/available_memory.js';
+import { memoryBytesMin } from './memory/limits.js';
 
 const hostPort = z
   .string()
   .refine((text) => parseHostPort(text) !== null, 'must be host:port, with a port of at most 65535');
 
 const integer = z.number().int();
+/** A store sends these settings to placement in 32 bits. */
+const reported = integer.max(0xffff_ffff);
 const bytes = integer.positive();
 const amount = integer.nonnegative();
 
@@ -78,25 +83,26 @@ export const storeConfigSchema = z.object({
   memoryBytes: bytesOrMemoryShare
     .optional()
     .describe(
-      "memory budget, in bytes or as a percentage; defaults to the container's limit, or else the machine's memory up to 4 GiB",
+      'memory budget, in bytes or as a percentage; ' +
+        "defaults to the container's limit, or else the machine's memory up to 4 GiB",
     ),
   capacityBytes: amount.default(0).describe('capacity reported to placement, in bytes; 0 uses the size of the disk'),
   diskReserveBytes: amount
     .default(256 * 1024 * 1024)
     .describe('free disk space below which writes are rejected, in bytes; RocksDB needs free space to reopen'),
-  reportIntervalMs: integer.min(50).default(1_000).describe('interval between reports to placement, in milliseconds'),
+  reportIntervalMs: reported.min(50).default(1_000).describe('interval between reports to placement, in milliseconds'),
   slowRequestMs: amount
     .max(3_600_000)
     .default(slowRequestMsDefault)
     .describe('duration from which a request is recorded in the slow-request log, in milliseconds; 0 disables the log'),
   raft: z
     .object({
-      tickMs: integer
+      tickMs: reported
         .min(5)
         .default(100)
         .describe('length of a Raft tick, in milliseconds; must be the same on all stores'),
       heartbeatTicks: integer.min(1).default(2).describe('heartbeat interval, in ticks'),
-      electionTicks: integer
+      electionTicks: reported
         .min(3)
         .default(10)
         .describe('minimum election timeout, in ticks; must be the same on all stores'),
@@ -116,7 +122,11 @@ export const storeConfigSchema = z.object({
           'sync delay after which the store transfers its leaderships, ' +
             'in milliseconds; defaults to two election timeouts',
         ),
-      segmentBytes: bytes.default(64 * 1024 * 1024).describe('size of a Raft log segment, in bytes'),
+      segmentBytes: integer
+        .min(segmentBytesMin)
+        .max(logSegmentBytesMax)
+        .default(64 * 1024 * 1024)
+        .describe('size of a Raft log segment, in bytes'),
       cacheBytes: bytes
         .optional()
         .describe('size of the cache of recent log entries, in bytes; defaults to 1/16 of memory_bytes, up to 128 MiB'),
@@ -155,7 +165,8 @@ export const storeConfigSchema = z.object({
         .refine((size) => size === 0 || size >= blobBytesMinLowest, `must be 0 or at least ${blobBytesMinLowest}`)
         .optional()
         .describe(
-          `size from which the accelerator keeps values in blob files, in bytes; 0 disables it; defaults to ${blobBytesMinDefault}`,
+          'size from which the accelerator keeps values in blob files, in bytes; ' +
+            `0 disables it; defaults to ${blobBytesMinDefault}`,
         ),
       backgroundJobs: integer
         .min(1)
@@ -171,14 +182,17 @@ export type StoreConfig = z.output<typeof storeConfigSchema>;
 /** Checks the constraints between keys that the schema cannot express, and returns the violations. */
 export function storeConfigProblems(config: StoreConfig): string[] {
   const { address, advertiseAddress, metricsAddress, redisAddress, denoKvAddress } = config;
-  const unsafe = securityProblems(config, {
+  const problems = securityProblems(config, {
     address,
     metrics_address: metricsAddress,
     ...(redisAddress === undefined ? {} : { redis_address: redisAddress }),
     ...(denoKvAddress === undefined ? {} : { deno_kv_address: denoKvAddress }),
   });
+  if ((config.memoryBytes ?? Infinity) < memoryBytesMin && config.engine.valueCacheBytes === undefined) {
+    problems.push(`memory_bytes: ${config.memoryBytes} bytes are too few: give a size with its unit, such as 2GiB`);
+  }
   const key = advertiseAddress === undefined ? 'address' : 'advertise_address';
   const advertised = advertiseAddress ?? address;
-  if (!isWildcard(advertised)) return unsafe;
-  return [...unsafe, `${key}: ${wildcardProblem(advertised)}, as advertise_address`];
+  if (!isWildcard(advertised)) return problems;
+  return [...problems, `${key}: ${wildcardProblem(advertised)}, as advertise_address`];
 }

@@ -25,8 +25,9 @@ import { EventLoopLag, type LoopLag } from './event_loop_lag.js';
 import { ClientStreams } from './kv/client_streams.js';
 import { copiedStoreError, StoreDirectoryError } from './directory_errors.js';
 import { failedStartCloseMsMax } from './limits.js';
+import { measureMemory } from '../src/server/machine_memory.js';
 import { CallCounts } from './activity/call_counts.js';
-import { chooseMemoryBytes, describeExcessBudget, measureMemory } from './memory/available_memory.js';
+import { chooseMemoryBytes, describeExcessBudget, nameBudgetSource } from './memory/available_memory.js';
 import { countReaderThreads, watchProcessMemory } from './memory/process_memory.js';
 import { createStoreMemory, type StoreMemory } from './memory/store_memory.js';
 import { StoreDirectory } from './store_directory.js';
@@ -260,6 +261,7 @@ export class StoreServer {
     const excess = describeExcessBudget(config.memoryBytes, available);
     if (excess !== null) logger.warn({}, excess);
     const memoryBytes = chooseMemoryBytes(config.memoryBytes, available);
+    logger.info({ memoryBytes, source: nameBudgetSource(config.memoryBytes, available) }, 'chose the memory budget');
     const memory = createStoreMemory(memoryBytes, config);
     const neededBytes = memory.total.bytesMax;
     if (neededBytes > memoryBytes) {

@@ -1,4 +1,5 @@
 import { randomFillSync } from 'node:crypto';
+import { timerDelayMsMax } from './limits.js';
 import { realNowMs, realTimers, realWallMs } from './real_time.js';
 import type { Runtime, TimerHandle } from './runtime.js';
 
@@ -8,8 +9,8 @@ export function nodeRuntime(): Runtime {
     nowMs: realNowMs,
     wallMs: () => Date.now(),
     nextTurn: (fn) => void realTimers.immediate(fn),
-    after: (delayMs, fn) => toTimerHandle((due) => realTimers.timeout(delayMs, due), fn),
-    every: (periodMs, fn) => toTimerHandle((due) => realTimers.interval(periodMs, due), fn),
+    after: (delayMs, fn) => toTimerHandle((due) => realTimers.timeout(Math.min(delayMs, timerDelayMsMax), due), fn),
+    every: (periodMs, fn) => toTimerHandle((due) => realTimers.interval(Math.min(periodMs, timerDelayMsMax), due), fn),
     random: pooledRandom(),
   };
 }

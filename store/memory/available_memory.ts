@@ -1,23 +1,16 @@
-import { totalmem } from 'node:os';
 import { formatSize } from '../../src/base/format_size.js';
-import { unconfinedBytesMax } from './limits.js';
+import type { AvailableMemory } from '../../src/server/machine_memory.js';
+import { memoryBytesMin, unconfinedBytesMax } from './limits.js';
 
-/** The memory that a process may use. */
-export interface AvailableMemory {
-  readonly memoryBytes: number;
-  /** True if that is the limit of its container or control group, and not the size of the machine. */
-  readonly isConfined: boolean;
-}
-
-export function measureMemory(): AvailableMemory {
-  // Without a limit, constrainedMemory() returns 0 or a huge number, depending on the version of Node.js.
-  const memoryBytes = Math.min(totalmem(), process.constrainedMemory() || Infinity);
-  return { memoryBytes, isConfined: memoryBytes < totalmem() };
+/** Says where the budget comes from, for the log. */
+export function nameBudgetSource(configuredBytes: number | undefined, { isConfined }: AvailableMemory): string {
+  if (configuredBytes !== undefined) return 'memory_bytes';
+  return isConfined ? 'control group' : 'machine';
 }
 
 /** Returns the budget of each of `stores` stores that share the configured or the available memory. */
 export function chooseMemoryBytes(configuredBytes: number | undefined, available: AvailableMemory, stores = 1): number {
-  const share = Math.floor((configuredBytes ?? available.memoryBytes) / stores);
+  const share = Math.max(memoryBytesMin, Math.floor((configuredBytes ?? available.memoryBytes) / stores));
   const isKnown = configuredBytes !== undefined || available.isConfined;
   return isKnown ? share : Math.min(share, unconfinedBytesMax);
 }

@@ -1,6 +1,6 @@
 import { assert } from '../../src/base/assert.js';
 import { commandBytesMax, valueBytesMax } from '../../src/base/limits.js';
-import { writeBacklogBytesMax } from '../../src/storage/limits.js';
+import { cacheBytesMin, writeBacklogBytesMax } from '../../src/storage/limits.js';
 
 const MiB = 1024 * 1024;
 
@@ -27,6 +27,9 @@ export const cacheSizes = {
   log: { share: 1 / 16, bytesMax: 128 * MiB },
   value: { share: 1 / 32, bytesMax: 64 * MiB },
 } as const;
+
+/** The smallest budget from which a value cache can be derived. */
+export const memoryBytesMin: number = cacheBytesMin / cacheSizes.value.share;
 
 /**
  * The share of the remaining memory that requests may hold. The rest is for what no account sees: the copies

@@ -1,7 +1,7 @@
 import { existsSync, readFileSync, statfsSync, statSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import { dirname, resolve } from 'node:path';
-import { type AvailableMemory, measureMemory } from '../memory/available_memory.js';
+import { type AvailableMemory, measureMemory } from '../../src/server/machine_memory.js';
 
 /** What the stores of one machine share. */
 export interface MachineResources extends AvailableMemory {

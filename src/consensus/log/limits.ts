@@ -42,6 +42,8 @@ export const logBytesMaxDefault = 1024 * MiB;
 export const logBytesHardMaxDefault = 8 * 1024 * MiB;
 /** Segments that new entries may not use: the spares, one preallocated, and three for freeing space. */
 export const reserveSegments: number = spareSegmentsMax + 4;
+/** The largest segment with which the hard bound holds the reserve and two segments. */
+export const logSegmentBytesMax: number = Math.floor(logBytesHardMaxDefault / (reserveSegments + 2));
 /** Above this fraction of the space for entries, the log's owner must apply backpressure and compact. */
 export const pressureShare: number = 0.75;
 /** Above this fraction, no entries should be proposed or accepted. The rest is for entries in flight. */

@@ -1,7 +1,8 @@
 import t from 'tap';
 import { resolveConfig } from '../../../src/base/config/config_schema.js';
-import { describeExcessBudget, measureMemory } from '../../../store/memory/available_memory.js';
-import { storeConfigSchema } from '../../../store/store_config.js';
+import { measureMemory } from '../../../src/server/machine_memory.js';
+import { describeExcessBudget } from '../../../store/memory/available_memory.js';
+import { storeConfigProblems, storeConfigSchema } from '../../../store/store_config.js';
 
 const GiB = 2 ** 30;
 
@@ -27,4 +28,12 @@ t.test('a budget above the available memory is described', async (t) => {
   t.match(describeExcessBudget(9 * GiB, { ...machine, isConfined: true }), /control group allows only 8.0 GiB/);
   t.equal(describeExcessBudget(8 * GiB, machine), null);
   t.equal(describeExcessBudget(undefined, machine), null);
+});
+
+t.test('a budget is rejected only if no value cache can be derived from it', async (t) => {
+  const check = (settings: object): string =>
+    storeConfigProblems(storeConfigSchema.parse({ placement: ['127.0.0.1:1'], dataDir: 'data', ...settings })).join();
+  t.match(check({ memoryBytes: 2048 }), /^memory_bytes: .* such as 2GiB/);
+  t.equal(check({ memoryBytes: 2 ** 20 }), '');
+  t.equal(check({ memoryBytes: 2048, engine: { valueCacheBytes: 0 } }), '');
 });
