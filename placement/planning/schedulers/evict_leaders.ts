@@ -2,7 +2,7 @@ import { isJointShard } from '../../../src/model/shard_rules.js';
 import { chooseSuccessor } from '../choose_target.js';
 import type { ClusterView } from '../../view/cluster_view.js';
 import { operatorsPerRoundMax } from '../../limits.js';
-import { limitReached } from '../move_limits.js';
+import { clusterTransfersReached, limitReached } from '../move_limits.js';
 import type { OperatorPlan } from '../../operators/operator.js';
 import type { StoreRecord } from '../../state/state_records.js';
 import { addInFlight } from '../../view/store_loads.js';
@@ -38,7 +38,8 @@ export function evictLeaders({ view, operators, limits, loads, cursors }: Planni
       if (store.state === 'up' && leaderRank(view.effectiveRules(shard), successor) === neverRank) continue;
       const steps = [{ kind: 'transferLeader', storeId: successor.storeId } as const];
       const plan: OperatorPlan = { shardId, kind: 'evict-leader', source: 'checker', steps, reason };
-      if (limitReached(plan, loads, limits) !== null) return plans;
+      if (clusterTransfersReached(loads, limits) !== null) return plans;
+      if (limitReached(plan, loads, limits) !== null) continue;
       plans.push(plan);
       addInFlight(loads, view, plan);
     }

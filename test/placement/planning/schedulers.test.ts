@@ -6,6 +6,7 @@ import type { OperatorPlan } from '../../../placement/operators/operator.js';
 import { balanceLeaders } from '../../../placement/planning/schedulers/balance_leaders.js';
 import { balanceReplicas } from '../../../placement/planning/schedulers/balance_replicas.js';
 import { SchedulerCursors } from '../../../placement/planning/schedulers/cursors.js';
+import { evictLeaders } from '../../../placement/planning/schedulers/evict_leaders.js';
 import type { Scheduler } from '../../../placement/planning/schedulers/scheduler.js';
 import { balanceTolerance, planRound } from '../../../placement/planning/schedulers/scheduler.js';
 import type { ShardSpec } from '../support/fixed_view.js';
@@ -81,4 +82,13 @@ t.test('a round stays within its budget, and the next round visits the rest', as
   t.strictSame([...cursors.iterate('x', set)], []);
   cursors.refill();
   t.equal(cursors.iterate('x', set).next().value, candidatesPerRoundMax);
+});
+
+t.test('a successor at its limit does not delay the transfers of a drain to other stores', async (t) => {
+  const shards = [2, 2, 2, 3].map((successor): ShardSpec => ({ replicas: { 1: 'v', [successor]: 'v' }, leader: 1 }));
+  const fixed = fixedView({ stores: [{ state: 'maintenance' }, {}, {}], shards });
+  t.strictSame(
+    evictLeaders(fixed.context({ transfersPerStore: 1 })).flatMap(({ steps }) => steps),
+    [2, 3].map((storeId) => ({ kind: 'transferLeader', storeId })),
+  );
 });
