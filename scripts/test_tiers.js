@@ -113,6 +113,7 @@ export const nightlyParts = {
   load: {
     subject: 'overload, large values, large keyspaces and many sites',
     files: [
+      'server/setting_bounds.',
       ...['client/core/outcomes.', 'client/core/overload.', 'client/core/routing.', 'client/core/transactions/large.'],
       ...['frontends/redis/large_', 'frontends/redis/memory_budget.', 'quotas/rate_limit.', 'store/kv/large_values.'],
       ...['consensus/host/log_full.', 'consensus/log/damage.', 'storage/size_map.', 'storage/rocksdb_readers.'],

@@ -3,7 +3,7 @@ import { logSegmentBytesMax, segmentBytesMin } from '../src/consensus/log/limits
 import { measureMemory } from '../src/server/machine_memory.js';
 import { securityProblems, serverSettings } from '../src/server/tls_settings.js';
 import { isWildcard, parseHostPort, wildcardProblem } from '../src/net/transport/port/host_port.js';
-import { blobBytesMinDefault, blobBytesMinLowest, cacheBytesMin } from '../src/storage/limits.js';
+import { blobBytesMinDefault, blobBytesMinLowest, cacheBytesMin, valueCacheBytesMax } from '../src/storage/limits.js';
 import { engineSelectionSchema } from '../src/storage/open_engine.js';
 import { slowRequestMsDefault } from './activity/limits.js';
 import { processesMax } from './limits.js';
@@ -145,6 +145,7 @@ export const storeConfigSchema = z.object({
         .optional()
         .describe('size of the block cache, in bytes, below 4 GiB; defaults to 1/8 of memory_bytes'),
       valueCacheBytes: amount
+        .max(valueCacheBytesMax)
         .refine((size) => size === 0 || size >= cacheBytesMin, `must be 0 or at least ${cacheBytesMin}`)
         .optional()
         .describe('size of the value cache, in bytes; 0 disables it; defaults to 1/32 of memory_bytes, up to 64 MiB'),

@@ -250,6 +250,8 @@ export const freeSlabsMax: number = (2 * heldBytesMax) / rowSlabBytes;
 
 /** The minimum size of the value cache: a hash table and a few slabs. */
 export const cacheBytesMin = 32 * 1024;
+/** The positions in the value cache can address 32 GiB of slabs, whose hash table takes 4 GiB more. */
+export const valueCacheBytesMax: number = 36 * 1024 ** 3;
 /** The cache's hash table has one slot per this many bytes. With smaller rows, the table fills first. */
 export const cacheBytesPerSlot = 64;
 /** Cached values are evicted in units of this size: about a thousand rows, well under a millisecond. */
