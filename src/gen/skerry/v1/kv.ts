@@ -751,6 +751,23 @@ export interface ReplicaRecord {
   stagedFile: string;
 }
 
+/** RemnantRecord describes rows that no replica of the store has, and that may be the last copy of their keys. */
+export interface RemnantRecord {
+  /** The replica that has left the rows behind. */
+  replicaId: number;
+  /** Its descriptor, with the range of the rows. */
+  shard: Shard | undefined;
+  appliedIndex: number;
+  appliedTerm: number;
+  /** Its sessions, clock and history: each value is an encoded SessionRecord. */
+  state: { [key: number]: Uint8Array };
+}
+
+export interface RemnantRecord_StateEntry {
+  key: number;
+  value: Uint8Array;
+}
+
 /**
  * SessionRecord is the deduplication state of one client session: the applied writes that may still be
  * retried. The row of session 0 holds the state of the table itself, and uses only the fields marked "Session
@@ -6297,6 +6314,187 @@ export const ReplicaRecord: MessageFns<ReplicaRecord> = {
     message.appliedIndex = object.appliedIndex ?? 0;
     message.appliedTerm = object.appliedTerm ?? 0;
     message.stagedFile = object.stagedFile ?? '';
+    return message;
+  },
+};
+
+function createBaseRemnantRecord(): RemnantRecord {
+  return { replicaId: 0, shard: undefined, appliedIndex: 0, appliedTerm: 0, state: {} };
+}
+
+export const RemnantRecord: MessageFns<RemnantRecord> = {
+  encode(message: RemnantRecord, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.replicaId !== 0) {
+      writer.uint32(8).uint64(message.replicaId);
+    }
+    if (message.shard !== undefined) {
+      Shard.encode(message.shard, writer.uint32(18).fork()).join();
+    }
+    if (message.appliedIndex !== 0) {
+      writer.uint32(24).uint64(message.appliedIndex);
+    }
+    if (message.appliedTerm !== 0) {
+      writer.uint32(32).uint64(message.appliedTerm);
+    }
+    globalThis.Object.entries(message.state).forEach(([key, value]: [string, Uint8Array]) => {
+      RemnantRecord_StateEntry.encode({ key: key as any, value }, writer.uint32(42).fork()).join();
+    });
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RemnantRecord {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRemnantRecord();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.replicaId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.shard = Shard.decode(reader, reader.uint32());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.appliedIndex = longToNumber(reader.uint64());
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.appliedTerm = longToNumber(reader.uint64());
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            const entry5 = RemnantRecord_StateEntry.decode(reader, reader.uint32());
+            if (entry5.value !== undefined) {
+              message.state[entry5.key] = entry5.value;
+            }
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<RemnantRecord>): RemnantRecord {
+    return RemnantRecord.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RemnantRecord>): RemnantRecord {
+    const message = createBaseRemnantRecord();
+    message.replicaId = object.replicaId ?? 0;
+    message.shard = object.shard !== undefined && object.shard !== null ? Shard.fromPartial(object.shard) : undefined;
+    message.appliedIndex = object.appliedIndex ?? 0;
+    message.appliedTerm = object.appliedTerm ?? 0;
+    message.state = (globalThis.Object.entries(object.state ?? {}) as [string, Uint8Array][]).reduce(
+      (acc: { [key: number]: Uint8Array }, [key, value]: [string, Uint8Array]) => {
+        if (value !== undefined) {
+          acc[globalThis.Number(key)] = value;
+        }
+        return acc;
+      },
+      {},
+    );
+    return message;
+  },
+};
+
+function createBaseRemnantRecord_StateEntry(): RemnantRecord_StateEntry {
+  return { key: 0, value: new Uint8Array(0) };
+}
+
+export const RemnantRecord_StateEntry: MessageFns<RemnantRecord_StateEntry> = {
+  encode(message: RemnantRecord_StateEntry, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.key !== 0) {
+      writer.uint32(8).uint64(message.key);
+    }
+    if (message.value.length !== 0) {
+      writer.uint32(18).bytes(message.value);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RemnantRecord_StateEntry {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRemnantRecord_StateEntry();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.key = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.value = reader.bytes();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<RemnantRecord_StateEntry>): RemnantRecord_StateEntry {
+    return RemnantRecord_StateEntry.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RemnantRecord_StateEntry>): RemnantRecord_StateEntry {
+    const message = createBaseRemnantRecord_StateEntry();
+    message.key = object.key ?? 0;
+    message.value = object.value ?? new Uint8Array(0);
     return message;
   },
 };

@@ -303,6 +303,13 @@ export interface OwnLineage {
   /** If not empty, the evidence that this directory is a copy. */
   refusal: string;
   createdAtMs?: number | undefined;
+  /** The runs that have reported none of their own batches to any server. */
+  isolated?: RunIds | undefined;
+}
+
+/** RunIds is a set of runs. */
+export interface RunIds {
+  runIds: number[];
 }
 
 /** WitnessedLineages is the content of the file `witnessed` beside a Raft log. The keys are host ids. */
@@ -1995,7 +2002,7 @@ export const Lineage: MessageFns<Lineage> = {
 };
 
 function createBaseOwnLineage(): OwnLineage {
-  return { runs: [], restoredAtMs: 0, restoreName: '', refusal: '', createdAtMs: undefined };
+  return { runs: [], restoredAtMs: 0, restoreName: '', refusal: '', createdAtMs: undefined, isolated: undefined };
 }
 
 export const OwnLineage: MessageFns<OwnLineage> = {
@@ -2014,6 +2021,9 @@ export const OwnLineage: MessageFns<OwnLineage> = {
     }
     if (message.createdAtMs !== undefined) {
       writer.uint32(40).uint64(message.createdAtMs);
+    }
+    if (message.isolated !== undefined) {
+      RunIds.encode(message.isolated, writer.uint32(50).fork()).join();
     }
     return writer;
   },
@@ -2071,6 +2081,14 @@ export const OwnLineage: MessageFns<OwnLineage> = {
             message.createdAtMs = longToNumber(reader.uint64());
             continue;
           }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.isolated = RunIds.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2093,6 +2111,77 @@ export const OwnLineage: MessageFns<OwnLineage> = {
     message.restoreName = object.restoreName ?? '';
     message.refusal = object.refusal ?? '';
     message.createdAtMs = object.createdAtMs ?? undefined;
+    message.isolated =
+      object.isolated !== undefined && object.isolated !== null ? RunIds.fromPartial(object.isolated) : undefined;
+    return message;
+  },
+};
+
+function createBaseRunIds(): RunIds {
+  return { runIds: [] };
+}
+
+export const RunIds: MessageFns<RunIds> = {
+  encode(message: RunIds, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.runIds.length !== 0) {
+      writer.uint32(10).fork();
+      for (const v of message.runIds) {
+        writer.uint64(v);
+      }
+      writer.join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RunIds {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRunIds();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag === 8) {
+              message.runIds.push(longToNumber(reader.uint64()));
+
+              continue;
+            }
+
+            if (tag === 10) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.runIds.push(longToNumber(reader.uint64()));
+              }
+
+              continue;
+            }
+
+            break;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<RunIds>): RunIds {
+    return RunIds.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RunIds>): RunIds {
+    const message = createBaseRunIds();
+    message.runIds = object.runIds?.map((e) => e) || [];
     return message;
   },
 };

@@ -312,6 +312,7 @@ export interface StoreSessionRequest {
   /** In the first frame. A store that sets it is sent member_positions. */
   witnessedMembers?: WitnessedMembers | undefined;
   replicaQueries?: ReplicaQueries | undefined;
+  remnantQueries?: RemnantQueries | undefined;
 }
 
 /** RangeDeleteRecords are in the order of their sequences. */
@@ -344,6 +345,8 @@ export interface SurveyedReplica {
   isWaiting?: boolean | undefined;
   /** True if the replica leads, and has applied an entry of its term. Only in a full survey. */
   isServing?: boolean | undefined;
+  /** True for the rows that a replica has left behind. `shard` then has their range. Only in a full survey. */
+  isRemnant?: boolean | undefined;
 }
 
 /** ReplicaChecksum is what a replica computed for a ChecksumCommand. */
@@ -373,6 +376,27 @@ export interface HeldReplica {
 /** ReplicaQueries asks whether replicas are members of their shards. Releases up to 0.4.0 ignore it. */
 export interface ReplicaQueries {
   replicas: HeldReplica[];
+}
+
+/** RemnantQuery asks whether other replicas have the keys of rows that a store no longer serves. */
+export interface RemnantQuery {
+  /** It is valid until the store restarts. */
+  remnantId: number;
+  keyspaceId: number;
+  startKey: Uint8Array;
+  endKey: Uint8Array;
+  /** The time since the store gave up the keys, or since its start. */
+  ageMs: number;
+}
+
+/** RemnantQueries is repeated until DropRemnants responds to it. */
+export interface RemnantQueries {
+  remnants: RemnantQuery[];
+}
+
+/** DropRemnants: delete these rows; their keys have leaders, or their keyspace was dropped. */
+export interface DropRemnants {
+  remnantIds: number[];
 }
 
 /** ReplicaVerdicts responds to ReplicaQueries. It omits the replicas about which placement is not certain. */
@@ -487,6 +511,8 @@ export interface RestartReplica {
   term: number;
   /** True if another shard has taken keys of this one, so that even a replica with a leader must restart. */
   isDisplaced: boolean;
+  /** True if the only part starts from the rows that the replica has left behind. Nothing is deleted then. */
+  isRemnant?: boolean | undefined;
 }
 
 /**
@@ -574,7 +600,8 @@ export interface StoreCommand {
     | { $case: 'cancelMerge'; value: CancelMerge }
     | { $case: 'dropKeyspace'; value: DropKeyspace }
     | { $case: 'repairTime'; value: RepairTime }
-    | { $case: 'replicaVerdicts'; value: ReplicaVerdicts } //
+    | { $case: 'replicaVerdicts'; value: ReplicaVerdicts }
+    | { $case: 'dropRemnants'; value: DropRemnants } //
     /** Cluster version 12. */
     | { $case: 'restartReplica'; value: RestartReplica } //
     /** Cluster version 12. */
@@ -2948,6 +2975,7 @@ function createBaseStoreSessionRequest(): StoreSessionRequest {
     catalogDigest: undefined,
     witnessedMembers: undefined,
     replicaQueries: undefined,
+    remnantQueries: undefined,
   };
 }
 
@@ -3010,6 +3038,9 @@ export const StoreSessionRequest: MessageFns<StoreSessionRequest> = {
     }
     if (message.replicaQueries !== undefined) {
       ReplicaQueries.encode(message.replicaQueries, writer.uint32(242).fork()).join();
+    }
+    if (message.remnantQueries !== undefined) {
+      RemnantQueries.encode(message.remnantQueries, writer.uint32(250).fork()).join();
     }
     return writer;
   },
@@ -3181,6 +3212,14 @@ export const StoreSessionRequest: MessageFns<StoreSessionRequest> = {
             message.replicaQueries = ReplicaQueries.decode(reader, reader.uint32());
             continue;
           }
+          case 31: {
+            if (tag !== 250) {
+              break;
+            }
+
+            message.remnantQueries = RemnantQueries.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3229,6 +3268,10 @@ export const StoreSessionRequest: MessageFns<StoreSessionRequest> = {
     message.replicaQueries =
       object.replicaQueries !== undefined && object.replicaQueries !== null
         ? ReplicaQueries.fromPartial(object.replicaQueries)
+        : undefined;
+    message.remnantQueries =
+      object.remnantQueries !== undefined && object.remnantQueries !== null
+        ? RemnantQueries.fromPartial(object.remnantQueries)
         : undefined;
     return message;
   },
@@ -3392,6 +3435,7 @@ function createBaseSurveyedReplica(): SurveyedReplica {
     unusable: false,
     isWaiting: undefined,
     isServing: undefined,
+    isRemnant: undefined,
   };
 }
 
@@ -3426,6 +3470,9 @@ export const SurveyedReplica: MessageFns<SurveyedReplica> = {
     }
     if (message.isServing !== undefined) {
       writer.uint32(80).bool(message.isServing);
+    }
+    if (message.isRemnant !== undefined) {
+      writer.uint32(88).bool(message.isRemnant);
     }
     return writer;
   },
@@ -3523,6 +3570,14 @@ export const SurveyedReplica: MessageFns<SurveyedReplica> = {
             message.isServing = reader.bool();
             continue;
           }
+          case 11: {
+            if (tag !== 88) {
+              break;
+            }
+
+            message.isRemnant = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3550,6 +3605,7 @@ export const SurveyedReplica: MessageFns<SurveyedReplica> = {
     message.unusable = object.unusable ?? false;
     message.isWaiting = object.isWaiting ?? undefined;
     message.isServing = object.isServing ?? undefined;
+    message.isRemnant = object.isRemnant ?? undefined;
     return message;
   },
 };
@@ -3835,6 +3891,233 @@ export const ReplicaQueries: MessageFns<ReplicaQueries> = {
   fromPartial(object: DeepPartial<ReplicaQueries>): ReplicaQueries {
     const message = createBaseReplicaQueries();
     message.replicas = object.replicas?.map((e) => HeldReplica.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseRemnantQuery(): RemnantQuery {
+  return { remnantId: 0, keyspaceId: 0, startKey: new Uint8Array(0), endKey: new Uint8Array(0), ageMs: 0 };
+}
+
+export const RemnantQuery: MessageFns<RemnantQuery> = {
+  encode(message: RemnantQuery, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.remnantId !== 0) {
+      writer.uint32(8).uint64(message.remnantId);
+    }
+    if (message.keyspaceId !== 0) {
+      writer.uint32(16).uint32(message.keyspaceId);
+    }
+    if (message.startKey.length !== 0) {
+      writer.uint32(26).bytes(message.startKey);
+    }
+    if (message.endKey.length !== 0) {
+      writer.uint32(34).bytes(message.endKey);
+    }
+    if (message.ageMs !== 0) {
+      writer.uint32(40).uint64(message.ageMs);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RemnantQuery {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRemnantQuery();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.remnantId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.keyspaceId = reader.uint32();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.startKey = reader.bytes();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.endKey = reader.bytes();
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.ageMs = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<RemnantQuery>): RemnantQuery {
+    return RemnantQuery.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RemnantQuery>): RemnantQuery {
+    const message = createBaseRemnantQuery();
+    message.remnantId = object.remnantId ?? 0;
+    message.keyspaceId = object.keyspaceId ?? 0;
+    message.startKey = object.startKey ?? new Uint8Array(0);
+    message.endKey = object.endKey ?? new Uint8Array(0);
+    message.ageMs = object.ageMs ?? 0;
+    return message;
+  },
+};
+
+function createBaseRemnantQueries(): RemnantQueries {
+  return { remnants: [] };
+}
+
+export const RemnantQueries: MessageFns<RemnantQueries> = {
+  encode(message: RemnantQueries, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.remnants) {
+      RemnantQuery.encode(v!, writer.uint32(10).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RemnantQueries {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRemnantQueries();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.remnants.push(RemnantQuery.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<RemnantQueries>): RemnantQueries {
+    return RemnantQueries.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RemnantQueries>): RemnantQueries {
+    const message = createBaseRemnantQueries();
+    message.remnants = object.remnants?.map((e) => RemnantQuery.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseDropRemnants(): DropRemnants {
+  return { remnantIds: [] };
+}
+
+export const DropRemnants: MessageFns<DropRemnants> = {
+  encode(message: DropRemnants, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.remnantIds.length !== 0) {
+      writer.uint32(10).fork();
+      for (const v of message.remnantIds) {
+        writer.uint64(v);
+      }
+      writer.join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): DropRemnants {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseDropRemnants();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag === 8) {
+              message.remnantIds.push(longToNumber(reader.uint64()));
+
+              continue;
+            }
+
+            if (tag === 10) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.remnantIds.push(longToNumber(reader.uint64()));
+              }
+
+              continue;
+            }
+
+            break;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<DropRemnants>): DropRemnants {
+    return DropRemnants.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<DropRemnants>): DropRemnants {
+    const message = createBaseDropRemnants();
+    message.remnantIds = object.remnantIds?.map((e) => e) || [];
     return message;
   },
 };
@@ -4717,7 +5000,7 @@ export const FullSurvey: MessageFns<FullSurvey> = {
 };
 
 function createBaseRestartReplica(): RestartReplica {
-  return { shardId: 0, replicaId: 0, epoch: undefined, parts: [], term: 0, isDisplaced: false };
+  return { shardId: 0, replicaId: 0, epoch: undefined, parts: [], term: 0, isDisplaced: false, isRemnant: undefined };
 }
 
 export const RestartReplica: MessageFns<RestartReplica> = {
@@ -4739,6 +5022,9 @@ export const RestartReplica: MessageFns<RestartReplica> = {
     }
     if (message.isDisplaced !== false) {
       writer.uint32(48).bool(message.isDisplaced);
+    }
+    if (message.isRemnant !== undefined) {
+      writer.uint32(56).bool(message.isRemnant);
     }
     return writer;
   },
@@ -4804,6 +5090,14 @@ export const RestartReplica: MessageFns<RestartReplica> = {
             message.isDisplaced = reader.bool();
             continue;
           }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.isRemnant = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4827,6 +5121,7 @@ export const RestartReplica: MessageFns<RestartReplica> = {
     message.parts = object.parts?.map((e) => Shard.fromPartial(e)) || [];
     message.term = object.term ?? 0;
     message.isDisplaced = object.isDisplaced ?? false;
+    message.isRemnant = object.isRemnant ?? undefined;
     return message;
   },
 };
@@ -5449,6 +5744,9 @@ export const StoreCommand: MessageFns<StoreCommand> = {
       case 'replicaVerdicts':
         ReplicaVerdicts.encode(message.command.value, writer.uint32(114).fork()).join();
         break;
+      case 'dropRemnants':
+        DropRemnants.encode(message.command.value, writer.uint32(146).fork()).join();
+        break;
       case 'restartReplica':
         RestartReplica.encode(message.command.value, writer.uint32(122).fork()).join();
         break;
@@ -5587,6 +5885,14 @@ export const StoreCommand: MessageFns<StoreCommand> = {
             message.command = { $case: 'replicaVerdicts', value: ReplicaVerdicts.decode(reader, reader.uint32()) };
             continue;
           }
+          case 18: {
+            if (tag !== 146) {
+              break;
+            }
+
+            message.command = { $case: 'dropRemnants', value: DropRemnants.decode(reader, reader.uint32()) };
+            continue;
+          }
           case 15: {
             if (tag !== 122) {
               break;
@@ -5705,6 +6011,12 @@ export const StoreCommand: MessageFns<StoreCommand> = {
       case 'replicaVerdicts': {
         if (object.command?.value !== undefined && object.command?.value !== null) {
           message.command = { $case: 'replicaVerdicts', value: ReplicaVerdicts.fromPartial(object.command.value) };
+        }
+        break;
+      }
+      case 'dropRemnants': {
+        if (object.command?.value !== undefined && object.command?.value !== null) {
+          message.command = { $case: 'dropRemnants', value: DropRemnants.fromPartial(object.command.value) };
         }
         break;
       }
