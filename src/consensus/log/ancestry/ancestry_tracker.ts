@@ -1,18 +1,13 @@
 import { repeatedLogMs } from '../../../base/limits.js';
 import { markReached } from '../../../base/coverage_marks.js';
 import { randomInt, type Runtime, type TimerHandle } from '../../../base/runtime.js';
-import {
-  currentRunId,
-  judgeAncestry,
-  ancestryRunsMax,
-  unwitnessedBatches,
-  type Ancestry,
-} from '../../../model/ancestry.js';
+import { currentRunId, judgeAncestry, unwitnessedBatches, type Ancestry } from '../../../model/ancestry.js';
 import { OwnLineage as OwnAncestry, WitnessedLineages as WitnessedAncestries } from '../../../gen/skerry/v1/meta.js';
 import { decodeUnbounded, encodeGenerated } from '../../../net/wire/generated_messages.js';
 import { logAdvanceMs, witnessedHostsMax, witnessSaveMs } from '../limits.js';
 import type { RaftLog } from '../raft_log.js';
 import { type FileLocation, type ReadableLocation, readCheckedFile, writeCheckedFile } from './checked_file.js';
+import { acceptLastRun, appendRun, findIsolationStart } from './isolated_runs.js';
 import { Witness } from './witness.js';
 
 const ownName = 'runs';
@@ -68,6 +63,11 @@ export class AncestryTracker {
   #sent: number;
   readonly #timers: readonly TimerHandle[];
   #acceptedSequence = 0;
+  /** No later position may be reported (isolated_runs.ts). */
+  #isolationStart: number;
+  /** The write that ends the isolation of this run. It never rejects. */
+  #accepting: Promise<void> | null = null;
+  #hasAcceptingFailed = false;
   #refusal: Promise<Error> | null = null;
   #saving: Promise<boolean> | null = null;
   #displacedLoggedAtMs = -Infinity;
@@ -94,7 +94,7 @@ export class AncestryTracker {
     // Otherwise a supervisor could restart the copy until it reaches only servers that lack a later record.
     if (own.refusal !== '') throw options.copyError(own.refusal);
     const run = { runId: randomInt(runtime, 1, 2 ** 48), startSequence: log.syncedSequence, startedAtMs };
-    own.runs = [...own.runs, run].slice(-ancestryRunsMax);
+    Object.assign(own, appendRun(own, run));
     await writeCheckedFile(options, ownName, encodeGenerated(OwnAncestry, own));
     const witnessed = decodeUnbounded(WitnessedAncestries, await readCheckedFile(options, witnessedName));
     return new AncestryTracker(options, own, witnessed);
@@ -104,6 +104,7 @@ export class AncestryTracker {
     const { runtime, log } = options;
     this.#options = options;
     this.#own = own;
+    this.#isolationStart = findIsolationStart(own);
     this.peers = new Witness(runtime, witnessed.peers);
     this.stores = new Witness(runtime, witnessed.stores);
     this.members = new Witness(runtime, witnessed.members);
@@ -115,13 +116,19 @@ export class AncestryTracker {
       }),
       runtime.every(witnessSaveMs, () => {
         if (this.#saving === null) void this.save();
+        if (this.#hasAcceptingFailed) this.#accepting = this.#recordAcceptance();
       }),
     ];
   }
 
-  /** The position to report to witnesses. Every later run of this directory begins at or after it. */
-  get #sequence(): number {
+  /** Every later run of this directory begins at or after this position. */
+  get #syncedPosition(): number {
     return Math.max(0, this.#options.log.syncedSequence - unwitnessedBatches);
+  }
+
+  /** The position to report to witnesses. */
+  get #sequence(): number {
+    return Math.max(0, Math.min(this.#syncedPosition, this.#isolationStart - unwitnessedBatches));
   }
 
   /** True once this directory is known to be a copy. The server must then communicate no more. */
@@ -165,6 +172,7 @@ export class AncestryTracker {
 
   /** Returns the current position, to be sent on a connection whose handshake has succeeded. */
   reportPosition(peerId?: number): number {
+    this.#accepting ??= this.#recordAcceptance();
     this.#sent = this.#sequence;
     if (peerId === undefined) return this.#sent;
     if (this.#sentTo.set(peerId, this.#sent).size > witnessedHostsMax) {
@@ -174,9 +182,23 @@ export class AncestryTracker {
     return this.#sent;
   }
 
+  async #recordAcceptance(): Promise<void> {
+    this.#hasAcceptingFailed = false;
+    if (this.isRefused) return;
+    Object.assign(this.#own, acceptLastRun(this.#own));
+    try {
+      await writeCheckedFile(this.#options, ownName, encodeGenerated(OwnAncestry, this.#own));
+      this.#isolationStart = Infinity;
+    } catch (err) {
+      // The earlier position stays valid, so a full disk need not stop the server.
+      this.#options.logger.warn({ err }, 'could not record that another server has accepted this one; retrying');
+      this.#hasAcceptingFailed = true;
+    }
+  }
+
   /** Notes a message from a server that has admitted this run. */
   noteAccepted(): void {
-    this.#acceptedSequence = this.#sequence;
+    this.#acceptedSequence = this.#syncedPosition;
   }
 
   /**
@@ -233,6 +255,8 @@ export class AncestryTracker {
 
   async close(): Promise<void> {
     for (const timer of this.#timers) timer.cancel();
+    // A frame that is sent from now on must not start a write.
+    await (this.#accepting ??= Promise.resolve());
     await this.#refusal;
     await this.save();
   }
@@ -257,7 +281,8 @@ export class AncestryTracker {
     const { logger, copyError, fatal } = this.#options;
     markReached('copy-refused');
     const content = encodeGenerated(OwnAncestry, { ...this.#own, refusal: evidence });
-    this.#refusal = writeCheckedFile(this.#options, ownName, content)
+    this.#refusal = Promise.resolve(this.#accepting)
+      .then(() => writeCheckedFile(this.#options, ownName, content))
       .catch((err: unknown) => logger.warn({ err }, 'could not record that this data directory is a copy'))
       .then(() => copyError(evidence));
     void this.#refusal.then(fatal);

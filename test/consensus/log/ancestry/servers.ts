@@ -1,3 +1,4 @@
+import { setImmediate } from 'node:timers/promises';
 import type { Disk } from '../../../../src/base/disk.js';
 import { silentLogger } from '../../../../src/base/logger.js';
 import type { Runtime } from '../../../../src/base/runtime.js';
@@ -85,25 +86,31 @@ export class Server {
   }
 
   static #of(process: Process, replay: () => Promise<Process>): Server {
-    const { tracker, log } = process;
+    const { tracker, log, files } = process;
     const presented = [undefined, ...storeIds].map((peerId) => tracker.present(peerId));
     const records = [tracker.peers, tracker.stores, tracker.members].map((witness) => witness.recallAll());
-    const key = JSON.stringify([log.syncedSequence, tracker.isRefused, presented, records]);
+    const key = JSON.stringify([
+      log.syncedSequence,
+      tracker.isRefused,
+      presented,
+      records,
+      files['runs']?.toString('hex'),
+    ]);
     const server = Server.#known.get(key) ?? new Server(process, replay);
     Server.#known.set(key, server);
     return server;
   }
 
   /** Returns the state after a call, and its result. `inputs` identifies the call and its arguments. */
-  async call<T>(inputs: readonly unknown[], run: (process: Process) => T): Promise<[Server, T]> {
+  async call<T>(inputs: readonly unknown[], run: (process: Process) => T | Promise<T>): Promise<[Server, T]> {
     const key = JSON.stringify(inputs);
     const known = this.#results.get(key);
     if (known !== undefined) return known as [Server, T];
     const process = await this.#replay();
-    const result = run(process);
+    const result = await run(process);
     const replay = async (): Promise<Process> => {
       const again = await this.#replay();
-      run(again);
+      await run(again);
       return again;
     };
     const outcome: [Server, T] = [Server.#of(process, replay), structuredClone(result)];
@@ -115,6 +122,13 @@ export class Server {
     const [next] = await this.call(['write', batches], ({ log }) => (log.syncedSequence += batches));
     return next;
   }
+}
+
+/** The position in a later frame of a connection. The first frame makes the server record its acceptance. */
+async function reportPosition(tracker: AncestryTracker, peerId?: number): Promise<number> {
+  tracker.reportPosition(peerId);
+  await setImmediate();
+  return tracker.reportPosition(peerId);
 }
 
 /** The two servers after a contact, in the order of the arguments, and whether they have exchanged frames. */
@@ -133,8 +147,8 @@ export async function connectStores(dialler: Server, acceptor: Server, from: num
   );
   if (reply.refuses || rejection !== null) return [checked, replied, false];
   const send = (server: Server, peerId: number) =>
-    server.call(['send', peerId], ({ tracker }) => ({
-      sequence: tracker.reportPosition(peerId),
+    server.call(['send', peerId], async ({ tracker }) => ({
+      sequence: await reportPosition(tracker, peerId),
       runId: currentRunId(tracker.present(peerId)),
     }));
   const receive = async (server: Server, peerId: number, frame: { sequence: number; runId: number }) => {
@@ -162,15 +176,16 @@ export async function openSession(store: Server, leader: Server, storeId: number
     lineage: tracker.present(),
     witnessedMembers: { byMemberId: tracker.members.recallAll() },
   }));
-  const [opened, { refusal, positions }] = await leader.call(['serve', first], ({ tracker }) => {
+  const [opened, { refusal, positions }] = await leader.call(['serve', first], async ({ tracker }) => {
     const options = { memberId, ancestry: tracker };
     const refusal = checkSessionDirectory({ state, options }, work, first);
+    if (refusal === null) await reportPosition(tracker);
     const feed = new MemberPositions(options, () => [{ memberId, address: 'member' }]);
     return { refusal, positions: refusal === null ? feed.take() : [] };
   });
   const [responded, sequence] = await store.call(['response', refusal, positions], ({ tracker }) => {
     tracker.members.follow(positions);
-    return tracker.check(refusal?.witnessed, 'placement') && refusal === null ? tracker.reportPosition() : 0;
+    return tracker.check(refusal?.witnessed, 'placement') && refusal === null ? reportPosition(tracker) : 0;
   });
   if (refusal !== null) return [responded, opened, false];
   const runId = currentRunId(first.lineage);
