@@ -7,11 +7,12 @@ import { chooseMemoryBytes } from '../memory/available_memory.js';
 import { memoryBytesRecommended } from '../memory/limits.js';
 import type { StoreConfig } from '../store_config.js';
 import type { MachineResources } from './machine_resources.js';
+import { hasUnfinishedMove } from './single_store.js';
 
 /**
  * Divides a machine among several stores. Store number `index` has the directory `process-INDEX` in the data
- * directory, and adds its index to every configured port. If the data directory already holds a single store,
- * that store stays where it is, as number 0.
+ * directory, and adds its index to every configured port. A store in the data directory itself is number 0
+ * (single_store.ts).
  */
 export interface PlannedProcess {
   readonly index: number;
@@ -26,7 +27,7 @@ const portMax = 65_535;
 
 /** Whether this configuration needs a supervisor. The stores of existing directories always run. */
 export function needsSupervisor({ processes, dataDir }: StoreConfig): boolean {
-  return processes !== '1' || findExistingIndexes(dataDir).length > 0;
+  return processes !== '1' || findExistingIndexes(dataDir).length > 0 || hasUnfinishedMove(dataDir);
 }
 
 /** `explicit` has the names of the settings that are not defaults. @throws ConfigError */

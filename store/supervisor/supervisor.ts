@@ -16,6 +16,7 @@ import { type StoreConfig, storeConfigProblems } from '../store_config.js';
 import { isNewDirectory } from '../store_directory.js';
 import { measureMachine } from './machine_resources.js';
 import { type PlannedProcess, planProcesses } from './process_plan.js';
+import { moveSingleStore } from './single_store.js';
 import { SupervisedStore } from './supervised_store.js';
 import { describeExcessBudget } from '../memory/available_memory.js';
 
@@ -49,7 +50,7 @@ export function asSupervisedStore(own: OwnProcess<StoreConfig>): OwnProcess<Stor
 export class Supervisor {
   readonly #own: OwnProcess<StoreConfig>;
   readonly #argv: readonly string[];
-  readonly #plans: readonly PlannedProcess[];
+  #plans: readonly PlannedProcess[];
   readonly #stores: SupervisedStore[] = [];
   #ready: readonly object[] = [];
   #lock: DirectoryLock | null = null;
@@ -86,6 +87,7 @@ export class Supervisor {
     mkdirSync(config.dataDir, { recursive: true, mode: 0o700 });
     this.#lock = lockSupervisorDirectory(config.dataDir);
     try {
+      await this.#adoptSingleStore();
       const outcomes = await Promise.all(this.#plans.map((plan) => this.#startStore(plan)));
       const [first] = outcomes;
       this.#ready = outcomes.filter((outcome) => !(outcome instanceof StoreStartError));
@@ -110,6 +112,25 @@ export class Supervisor {
     this.#lock?.release();
   }
 
+  async #adoptSingleStore(): Promise<void> {
+    const { config, logger, explicitSettings } = this.#own;
+    const { dataDir } = config;
+    await this.#waitForOrphan(dataDir);
+    const obstacle = moveSingleStore(dataDir);
+    if (obstacle !== null) {
+      const remedy = 'stop the supervisor, and move identity, raftlog, engine and staging into process-0';
+      logger.warn({ dataDir, obstacle }, `the directory of store 0 contains the other stores: ${remedy}`);
+    }
+    this.#plans = planProcesses(config, explicitSettings, measureMachine());
+  }
+
+  /** A store of a killed supervisor may still be shutting down. */
+  async #waitForOrphan(dataDir: string): Promise<void> {
+    const untilMs = performance.now() + orphanWaitMsMax;
+    while (findDirectoryHolder(dataDir) !== null && performance.now() < untilMs) await sleep(pollMs);
+    if (this.#closing !== null) throw new Error('the supervisor is stopping');
+  }
+
   /** Returns the store's ready fields, or its failure if the other stores may run without it. */
   async #startStore({ index, dataDir, isSurplus, settings }: PlannedProcess): Promise<object> {
     const logger = this.#own.logger.child({ process: index });
@@ -117,9 +138,7 @@ export class Supervisor {
       const remedy = 'to retire it, drain it, stop the supervisor and delete its directory';
       logger.warn({ dataDir }, `a store beyond the configured number of processes keeps running: ${remedy}`);
     }
-    const untilMs = performance.now() + orphanWaitMsMax;
-    while (findDirectoryHolder(dataDir) !== null && performance.now() < untilMs) await sleep(pollMs);
-    if (this.#closing !== null) throw new Error('the supervisor is stopping');
+    await this.#waitForOrphan(dataDir);
     const isNew = isNewDirectory(dataDir);
     const flags = Object.entries(settings).map(([name, value]) => `--${name.replace(/[._]/g, '-')}=${value}`);
     const store = new SupervisedStore({

@@ -1,6 +1,6 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { existsSync, writeFileSync } from 'node:fs';
+import { existsSync, readdirSync, writeFileSync } from 'node:fs';
 import { hostname } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
@@ -21,6 +21,7 @@ interface Ready {
 const newIdentity = JSON.stringify({ formatVersion: 2, clusterId: 0, storeId: 0, directoryId: 'd', incarnation: 1 });
 const cluster = await clusterFor(t, { stores: 1 });
 const dataDir = join(testDirectory(t), 'data');
+const first = join(dataDir, 'process-0');
 const second = join(dataDir, 'process-1');
 
 /** Starts `skerry-store` in a process group of its own. */
@@ -78,8 +79,13 @@ t.test('a supervisor adopts that store, restarts a killed one, and stops all on 
 
   process.kill(-supervisor.pid, 'SIGINT');
   t.equal(await supervisor.closed, 0);
-  const locks = [join(dataDir, 'lock'), join(second, 'lock'), join(dataDir, 'supervisor.lock')];
+  const locks = [join(dataDir, 'lock'), join(first, 'lock'), join(second, 'lock'), join(dataDir, 'supervisor.lock')];
   t.strictSame(locks.filter(existsSync), [], 'all have shut down gracefully');
+  t.strictSame(
+    readdirSync(dataDir).sort(),
+    ['process-0', 'process-1', 'supervisor.flock'],
+    'no store contains another',
+  );
 });
 
 t.test('a corrupt store does not stop the others, and stores stop with a killed supervisor', async (t) => {
@@ -91,7 +97,7 @@ t.test('a corrupt store does not stop the others, and stores stop with a killed 
   );
   supervisor.child.kill('SIGKILL');
   await supervisor.closed;
-  t.equal(findDirectoryHolder(dataDir), null);
+  t.equal(findDirectoryHolder(first), null);
   t.match(supervisor.log(), /beyond the configured number of processes keeps running.*identity is corrupt/s);
 });
 
