@@ -134,6 +134,7 @@ export class MultiRaft<Result = unknown> {
     if (spec.campaign === true) this.#campaigns.first(peer);
     this.#earlyVotes.deliverTo(peer);
     await synced;
+    peer.storage.logCreated();
     return peer;
   }
 

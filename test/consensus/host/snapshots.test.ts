@@ -66,6 +66,35 @@ t.test('a new replica is created by its first message and initialized from a sna
   await cluster.close();
 });
 
+for (const end of ['a power cut', 'the sync'] as const) {
+  t.test(`a snapshot that arrives before the new replica's log is durable is installed after ${end}`, async (t) => {
+    const cluster = await Cluster.start({ hosts: 4, options: eager });
+    await cluster.addGroup(1, [1, 2, 3], 1);
+    await cluster.waitForLeader(1);
+    // A leader that has compacted its log sends a snapshot without waiting for a synced response.
+    const { disk, callbacks } = cluster.host(4);
+    callbacks.unknownGroup = () => undefined;
+    await addLearner(cluster, 1, 4);
+    await setMany(cluster, 1, 0, 15);
+    await cluster.clock.advance(2_000);
+    let release = (): void => undefined;
+    const gate = new Promise<void>((resolve) => (release = resolve));
+    disk.intercept = (_operation, path) => (path.startsWith('/staging') ? undefined : gate);
+    delete callbacks.unknownGroup;
+    await cluster.clock.until(() => cluster.host(1).multiRaft.stats().snapshotsSent > 0, 'the snapshot is staged');
+    await cluster.clock.advance(50);
+    disk.intercept = null;
+    if (end === 'the sync') release();
+    else {
+      await cluster.crashHost(4);
+      await cluster.startHost(4);
+    }
+    await cluster.clock.until(() => cluster.host(4).multiRaft.stats().snapshotsReceived > 0, 'it is installed');
+    t.equal(await cluster.machine(4, 1).get('k0'), '0');
+    await cluster.close();
+  });
+}
+
 t.test('a follower that was down too long needs only one snapshot while writes continue', async (t) => {
   const cluster = await Cluster.start({ options: eager });
   await cluster.addGroup(1, [1, 2, 3], 1);

@@ -39,6 +39,7 @@ export class ReplicaStorage implements RaftStorage {
   #waiting: Ready[] = [];
   #staged: StagedForInstall | null = null;
   #installing: Promise<void> | null = null;
+  #isLogDurable = false;
 
   constructor(peer: Replica, parts: PeerParts, log: GroupLog) {
     this.#peer = peer;
@@ -124,13 +125,22 @@ export class ReplicaStorage implements RaftStorage {
   }
 
   /**
+   * Called once the group's first log record is durable. A snapshot waits for that, because after a crash, a
+   * replica with data but without a log counts as one that has lost its votes (prepare_log.ts).
+   */
+  logCreated(): void {
+    this.#isLogDurable = true;
+    if (this.#staged !== null && isRunning(this.#parts.host)) this.#parts.turn.markDirty(this.#peer);
+  }
+
+  /**
    * Offers the staged snapshot to the core once all delivered entries are applied, so that the state machine
    * can install it immediately. Returns the offered snapshot for discardIfUnaccepted().
    */
   offerStaged(): StagedForInstall | null {
     const staged = this.#staged;
     const peer = this.#peer;
-    if (staged === null || peer.applyState !== 'idle' || this.#installing !== null) return null;
+    if (staged === null || !this.#isLogDurable || peer.applyState !== 'idle' || this.#installing !== null) return null;
     if (this.#parts.receiver.isAccepted(staged.head)) peer.stepRemote(staged.head.message);
     return staged;
   }
