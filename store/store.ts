@@ -252,7 +252,8 @@ export class Store {
       runtime.every(staleReplicaMs / 4, () => this.#staleReplicas.check()),
       runtime.every(staleReplicaMs / 2, () => this.#staleReplicas.checkDroppedKeyspaces()),
       runtime.every(replicaQueryMs, () => {
-        if (this.session.connected) this.session.queryReplicas(this.#staleReplicas.takeQueries());
+        if (this.session.connected)
+          this.session.queryReplicas(this.#staleReplicas.takeQueries(), this.replicas.remnants.takeQueries());
       }),
       runtime.every(mergeCheckMs, () => this.#merges.advance()),
       runtime.every(sessionSweepMs, () => sessionSweeper.sweep()),

@@ -301,8 +301,17 @@ export class LeaderWork {
     for (const survey of frame.surveys) this.surveys.onSurveyResult(storeId, survey);
     if (frame.held.length > 0) this.#inspectHeld(storeId, frame.held);
     if (frame.replicaQueries !== undefined) this.#judgeReplicas(storeId, frame.replicaQueries.replicas);
+    if (frame.remnantQueries !== undefined) {
+      const remnantIds = this.#replicaJudge.judgeRemnants(frame.remnantQueries.remnants);
+      if (remnantIds.length > 0) this.#directCommands.send(storeId, { $case: 'dropRemnants', value: { remnantIds } });
+    }
     this.#descriptors.flush();
     this.#journal.flush();
+  }
+
+  /** Destroys a contradicted replica at the request of an administrator. */
+  discardReplica(storeId: number, { shardId, replicaId }: HeldReplica): void {
+    this.#directCommands.send(storeId, { $case: 'discardReplica', value: { shardId, replicaId } });
   }
 
   #heartbeat(storeId: number, report: StoreReport): void {
@@ -461,7 +470,9 @@ export class LeaderWork {
       if (shard.replicas.some((r) => r.replicaId === replicaId)) continue;
       // A new learner has no epoch until its snapshot arrives, and the shard may not have reported it yet.
       if (epoch.confVer === 0 && replicaId > highestId(shard)) continue;
-      this.#options.logger.info({ storeId, shardId, replicaId }, 'a store has a replica that was removed');
+      // A store keeps a contradicted replica, and lists it in every report.
+      const level = this.view.isQuarantined(replicaId) ? 'debug' : 'info';
+      this.#options.logger[level]({ storeId, shardId, replicaId }, 'a store has a replica that was removed');
       this.#directCommands.send(storeId, {
         $case: 'destroyReplica',
         value: { shardId, replicaId, epoch: shard.epoch },

@@ -1,4 +1,5 @@
-import type { HeldReplica, ReplicaVerdicts } from '../../src/gen/skerry/v1/placement.js';
+import type { HeldReplica, RemnantQuery, ReplicaVerdicts } from '../../src/gen/skerry/v1/placement.js';
+import { inRange } from '../../src/model/encoded_key.js';
 import { replicaOn } from '../../src/model/shard_rules.js';
 import { replicaQueriesMax } from '../limits.js';
 import type { Steps } from '../paced_work.js';
@@ -61,6 +62,32 @@ export class ReplicaJudge {
       if (removed.length > 0) send(storeId, { members: [], removed });
       yield replicas.length;
     }
+  }
+
+  /** Returns the ids of the remnants that a store may delete (store/replicas/remnants.ts). */
+  judgeRemnants(remnants: readonly RemnantQuery[]): number[] {
+    const { state } = this.#options.view;
+    return remnants
+      .slice(0, replicaQueriesMax)
+      .filter((remnant) => state.wasDropped(remnant.keyspaceId) || this.#hasOtherCopies(remnant))
+      .map(({ remnantId }) => remnantId);
+  }
+
+  #hasOtherCopies({ keyspaceId, startKey, endKey, ageMs }: RemnantQuery): boolean {
+    const { view } = this.#options;
+    let key = startKey;
+    do {
+      const shard = view.state.shards.at(keyspaceId, key);
+      if (shard === undefined || !this.#isCurrent(shard.shardId)) return false;
+      const leader = view.findLeader(shard.shardId);
+      if (leader === undefined || view.isQuarantined(leader.leaderReplicaId)) return false;
+      // After a restore, the leader can have fewer keys than the record.
+      if (view.status(shard.shardId)?.version !== shard.epoch.version) return false;
+      // A store that was lost a moment ago still looks healthy.
+      if (view.heartbeatAgeMs(leader.leaderStoreId) >= ageMs) return false;
+      key = shard.endKey;
+    } while (key.length > 0 && inRange(key, startKey, endKey));
+    return true;
   }
 
   /** Whether current descriptors cover every key of the keyspace exactly once. */

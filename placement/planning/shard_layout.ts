@@ -241,7 +241,9 @@ export class ShardLayout {
     const rank = (load: StoreLoad): number =>
       replicaOn(shard, load.store.storeId) ? 0 : roomRanks[this.#findRoom(load)];
     const targets = [...context.loads.values()]
-      .filter((load) => load.acceptsReplicas && rank(load) < roomRanks.overfilled)
+      .filter(
+        (load) => load.acceptsReplicas && rank(load) < roomRanks.overfilled && !this.#keepsContradicted(load.store),
+      )
       .filter(({ store: { storeId } }) => !leaving.includes(storeId) && context.view.canCopyTo(shard.shardId, storeId))
       .sort((a, b) => rank(a) - rank(b) || compareLoads(a, b))
       .map(({ store }) => store);
@@ -266,6 +268,12 @@ export class ShardLayout {
     return best;
   }
 
+  /** A store keeps a contradicted replica after its removal, and accepts no other one of that shard. */
+  #keepsContradicted({ storeId }: StoreRecord): boolean {
+    const kept = this.context.view.report(storeId)?.contradicted;
+    return kept?.some(({ shardId }) => shardId === this.shard.shardId) === true;
+  }
+
   #findRoom(load: StoreLoad | undefined): DiskRoom {
     this.#bytes ??= this.context.view.status(this.shard.shardId)?.approximateBytes ?? 0;
     if (load === undefined || load.freeBytes < this.#bytes) return 'overfilled';
@@ -277,6 +285,7 @@ export class ShardLayout {
     const { store } = load;
     const isAllowed = role === 'voter' ? this.mayVoteOn(store) : this.#mayLearnOn(store, from);
     if (!isAllowed) return 'labels';
+    if (this.#keepsContradicted(store)) return 'holdsReplica';
     if (!load.acceptsReplicas) return findRejection(view, load);
     const { voters, learners } = this.without(from, store.storeId);
     if (!isOnSeparateHost(store, voters) || !isOnSeparateHost(store, learners)) return 'sharesHost';

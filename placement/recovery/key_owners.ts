@@ -41,8 +41,13 @@ export class KeyOwners {
   }
 
   /** `reserved` has the keys for which an earlier plan has chosen a replica. */
-  static *find(groups: readonly SurveyedGroup[], reserved: readonly HexSpan[]): Steps<KeyOwners> {
-    const bounds = new Set(reserved.flatMap(({ start, end }) => [start, end]));
+  static *find(
+    groups: readonly SurveyedGroup[],
+    reserved: readonly HexSpan[],
+    remnants: readonly Copy[],
+  ): Steps<KeyOwners> {
+    const spans = [...reserved, ...remnants.map(({ shard }) => toHexSpan(shard))];
+    const bounds = new Set(spans.flatMap(({ start, end }) => [start, end]));
     yield* mapInSteps(groups, ({ descriptors }) => {
       for (const { start, end } of descriptors.map(toHexSpan)) bounds.add(start).add(end);
     });

@@ -5,7 +5,7 @@ import type { BoundMarks } from '../../src/gen/skerry/v1/meta.js';
 import { getMarks, provesAbort } from '../../src/model/shard_lifecycle.js';
 import { mapInSteps, type Steps } from '../paced_work.js';
 import type { GapTable } from '../state/gap_table.js';
-import { type HexSpan, toHexSpan } from '../state/hex_spans.js';
+import { type HexSpan, toHexSpan, toKeySpan } from '../state/hex_spans.js';
 import { epochIsNewer } from '../state/state_records.js';
 import type { KeyspaceRecord, RangeRecovery, RecoveryRecord, ShardRecord } from '../state/state_records.js';
 import { KeyOwners } from './key_owners.js';
@@ -14,6 +14,7 @@ import type { RecoveryInput, RecoveryPlan, ShardRecovery, Unrecoverable } from '
 import {
   type Copy,
   findGroups,
+  findRemnants,
   type GroupFacts,
   hasMajority,
   newestLogFirst,
@@ -31,7 +32,8 @@ import {
  *
  * 1. A shard with a majority keeps its keys (key_owners.ts).
  * 2. Every other key goes to the replica with the highest version, and then the most up-to-date log. That
- *    replica is *restarted* alone, without a prepared merge, as one shard for each run of its keys.
+ *    replica is *restarted* alone, without a prepared merge, as one shard for each run of its keys. Keys
+ *    without any replica restart from their latest remnant (store/replicas/remnants.ts).
  * 3. A serving shard is *renewed* through its own log if a descriptor from a lost history contradicts it, or
  *    if it waits for a merge that nothing will decide. It keeps its members and writes. If its majority
  *    depends on a forked member, it is restarted instead.
@@ -54,7 +56,7 @@ export interface RangePlan extends RecoveryPlan {
 }
 
 interface Step {
-  readonly group: SurveyedGroup;
+  readonly group: Pick<SurveyedGroup, 'status' | 'descriptors' | 'copies' | 'term' | 'voters' | 'votersLeft'>;
   readonly copy: Copy;
   readonly action: RangeRecovery['action'];
   readonly spans: readonly HexSpan[];
@@ -64,13 +66,16 @@ interface Step {
 export function* planRanges(facts: RangeFacts): Steps<RangePlan> {
   const byKeyspace = new Map<number, SurveyedGroup[]>();
   for (const group of yield* findGroups(facts)) appendTo(byKeyspace, group.shard.keyspaceId, group);
+  const allRemnants = new Map<number, Copy[]>();
+  for (const remnant of findRemnants(facts)) appendTo(allRemnants, remnant.shard.keyspaceId, remnant);
   const plans: RangePlan[] = [];
   for (const keyspace of facts.keyspaces.toSorted((a, b) => a.keyspaceId - b.keyspaceId)) {
     if (keyspace.phase === 'planning') continue;
     const groups = byKeyspace.get(keyspace.keyspaceId) ?? [];
     const reserved = listChoices(facts, keyspace.keyspaceId).flatMap(({ parts }) => parts);
-    const owners = yield* KeyOwners.find(groups, reserved);
-    plans.push(yield* new KeyspacePlanner(facts, keyspace, groups, owners).plan());
+    const remnants = allRemnants.get(keyspace.keyspaceId) ?? [];
+    const owners = yield* KeyOwners.find(groups, reserved, remnants);
+    plans.push(yield* new KeyspacePlanner(facts, keyspace, groups, owners).plan(remnants));
   }
   return {
     recoveries: plans.flatMap((plan) => plan.recoveries),
@@ -109,20 +114,26 @@ class KeyspacePlanner {
     this.#groups = groups;
     this.#pending = new Map(facts.pending.map((record) => [record.shardId, record]));
     this.#owners = owners;
-    for (const { from } of listChoices(facts, keyspace.keyspaceId)) {
+    for (const { from, action } of listChoices(facts, keyspace.keyspaceId)) {
+      if (usesRemnant(action)) continue;
       this.#chosenReplicaIds.add(from.replicaId);
       this.#chosenShardIds.add(from.shardId);
     }
   }
 
-  *plan(): Steps<RangePlan> {
+  *plan(remnants: readonly Copy[]): Steps<RangePlan> {
     const restarts = yield* mapInSteps(this.#listCandidates(), ({ group, copy }) => this.#planRestart(group, copy));
+    const revivals = (yield* mapInSteps(remnants, (remnant) => this.#planRevivals(remnant))).flat();
     const renewals = yield* mapInSteps(this.#groups, (group) => this.#planRenewal(group));
     yield* mapInSteps(this.#owners.take(), (gap) => this.#reportGap(gap));
-    const known = [...this.#groups.flatMap(({ descriptors }) => descriptors), ...this.#facts.pending];
+    const known = [
+      ...this.#groups.flatMap(({ descriptors }) => descriptors),
+      ...remnants.map(({ shard }) => shard),
+      ...this.#facts.pending,
+    ];
     // Clients may know versions that only the dead stores had.
     const version = known.reduce((max, { epoch }) => Math.max(max, epoch.version), 0) + recoveryTermIncrement;
-    const steps = [...restarts.toReversed(), ...renewals];
+    const steps = [...restarts.toReversed(), ...revivals, ...renewals];
     return {
       recoveries: yield* mapInSteps(steps.entries(), ([at, step]) => this.#toRecovery(step, version + at)),
       unrecoverable: this.#unrecoverable,
@@ -131,7 +142,7 @@ class KeyspacePlanner {
   }
 
   /** Returns the replicas that may be restarted, best first. */
-  #listCandidates(): Pick<Step, 'group' | 'copy'>[] {
+  #listCandidates(): { readonly group: SurveyedGroup; readonly copy: Copy }[] {
     // A ForceReplica from before the upgrade may still arrive.
     const wasForced = ({ shard, replica }: Copy): number => {
       const record = this.#pending.get(shard.shardId);
@@ -170,6 +181,18 @@ class KeyspacePlanner {
     this.#chosenShardIds.add(shard.shardId);
     const keepsId = isFirst && !isDisplaced && spans[0]?.start === whole.start;
     return { group, copy, spans, keepsId, action: { kind: 'restart', isDisplaced } };
+  }
+
+  /** Each run of free keys gets a step of its own, which leaves the rest of the remnant alone. */
+  #planRevivals(remnant: Copy): Step[] {
+    return this.#owners.take(toHexSpan(remnant.shard)).map((span) => {
+      const shard = { ...remnant.shard, ...toKeySpan(span) };
+      const [lost] = this.#owners.listGroups(span);
+      const counts = { term: remnant.replica.term, voters: lost?.voters ?? 0, votersLeft: 0 };
+      const group = { status: 'lost', descriptors: [shard], copies: [], ...counts } as const;
+      const action = { kind: 'restart', isDisplaced: false, isRemnant: true } as const;
+      return { group, copy: { ...remnant, shard }, action, spans: [span], keepsId: false };
+    });
   }
 
   #planRenewal(group: SurveyedGroup): Step | null {
@@ -245,7 +268,10 @@ class KeyspacePlanner {
     const parts = spans.map((span, at) => ({
       ...span,
       ...(at === 0 ? ids : newIds),
-      marks: this.#mark(shard, span, version),
+      // The marks of a remnant belong to the bounds of its former shard.
+      marks: usesRemnant(action)
+        ? { mergedAt: version, startMark: version, endMark: version }
+        : this.#mark(shard, span, version),
     }));
     const from = { shardId, replicaId, epoch };
     const range = {
@@ -306,6 +332,10 @@ class KeyspacePlanner {
       .filter(({ replica }) => !this.#chosenReplicaIds.has(replica.replicaId))
       .map(({ storeId, shard, replica }) => ({ storeId, shardId: shard.shardId, replicaId: replica.replicaId }));
   }
+}
+
+function usesRemnant(action: RangeRecovery['action']): boolean {
+  return action.kind === 'restart' && action.isRemnant === true;
 }
 
 /** The best log goes first, because the tail of another may hold entries that a later leader replaced. */

@@ -65,6 +65,7 @@ export function describeRecovery(range: RangeRecovery): string {
   const clauses: string[] = [];
   if (action.kind === 'renew')
     clauses.push(action.startsTimeline ? 'replaces a lost history of its keys' : 'ends its merge');
+  else if (action.isRemnant) clauses.push(`supplies ${describeSpan(range)} out of a remnant`);
   else if (!isWhole(range)) clauses.push(`supplies ${parts.map(describeSpan).join(' and ')}`);
   for (const { shardId, storeId } of discards) {
     const isMember = shardId === parts[0]?.shardId;

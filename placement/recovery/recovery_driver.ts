@@ -173,6 +173,7 @@ export class RecoveryDriver {
       parts: listParts(record, range, keyspace.partitioning),
       term,
       isDisplaced: action.isDisplaced,
+      isRemnant: action.isRemnant,
     };
     return [{ storeId: record.storeId, command: { $case: 'restartReplica', value } }];
   }

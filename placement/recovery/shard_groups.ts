@@ -42,7 +42,7 @@ export interface SurveyedGroup {
 export interface GroupFacts {
   /** Placement's records from before the survey, so that none is newer than a healthy shard's replicas. */
   readonly records: readonly ShardRecord[];
-  /** All replicas and tombstones of the surviving stores. */
+  /** All replicas, remnants and tombstones of the surviving stores. */
   readonly replicas: readonly SurvivingReplica[];
   readonly liveStoreIds: ReadonlySet<number>;
   /** Whether placement would reject a descriptor, because it knows a later version of its keys. */
@@ -53,9 +53,24 @@ export interface GroupFacts {
 export function* findGroups(facts: GroupFacts): Steps<SurveyedGroup[]> {
   const records = new Map(facts.records.map((record) => [record.shardId, record]));
   const surveyed = new Map<number, SurvivingReplica[]>();
-  yield* mapInSteps(facts.replicas, (one) => appendTo(surveyed, one.replica.shard?.shardId ?? 0, one));
+  yield* mapInSteps(facts.replicas, (one) => {
+    if (one.replica.isRemnant !== true) appendTo(surveyed, one.replica.shard?.shardId ?? 0, one);
+  });
   const ids = [...new Set([...records.keys(), ...surveyed.keys()])].sort((a, b) => a - b);
   return yield* mapInSteps(ids, (id) => describeGroup(facts, records.get(id), surveyed.get(id) ?? []));
+}
+
+/** Returns the rows that replicas have left behind, the latest first. They belong to no group. */
+export function findRemnants({ replicas }: GroupFacts): Copy[] {
+  return replicas
+    .filter(({ replica }) => replica.isRemnant === true)
+    .flatMap(toCopy)
+    .sort(
+      (a, b) =>
+        b.shard.epoch.version - a.shard.epoch.version ||
+        newestLogFirst(a, b) ||
+        a.shard.startKey.compare(b.shard.startKey),
+    );
 }
 
 function describeGroup(

@@ -34,7 +34,6 @@ import {
   planReplicaChange,
   promoteLearner,
   releaseShard,
-  removeReplica,
   startOperator,
   mergeShards,
   splitShard,
@@ -64,6 +63,7 @@ import {
 import { waitForLeaderCount, waitForStoreReports } from './first_reports.js';
 import { awaitOutcome, waitOperator } from './operator_waits.js';
 import { getLimits, setLimits } from './limits_service.js';
+import { replicaRemoval } from './replica_removal.js';
 import { checkPolicy, checkPolicyFits, checkRangeRules, findNewContradiction } from './rule_checks.js';
 import { getPolicy } from './policy_service.js';
 import { checkRevisionVersion, removeRange, setPolicy, setRange } from './policy_edits.js';
@@ -254,11 +254,7 @@ function operatorCalls(member: PlacementMember): Pick<AdminServer, OperatorCall>
       },
       finish: awaitOutcome,
     }),
-    removeReplica: serveChange(member, methods.removeReplica, {
-      apply: ({ shardId, storeId, force }, ctx) =>
-        startOperator(ctx, shardId, removeReplica(ctx, storeId), { force, voters: { promote: [], remove: [storeId] } }),
-      finish: awaitOutcome,
-    }),
+    removeReplica: serveChange(member, methods.removeReplica, replicaRemoval),
     planReplicaChange: atLeader(member, methods.planReplicaChange, (request, ctx) => planReplicaChange(ctx, request)),
     promoteLearner: serveChange(member, methods.promoteLearner, {
       apply: ({ shardId, storeId, force }, ctx) =>

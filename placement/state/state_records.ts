@@ -122,7 +122,7 @@ export interface RecoveryRecord {
 /** One step of a recovery by key range (recovery/range_plan.ts). Its span is that of the chosen replica. */
 export interface RangeRecovery extends KeyspaceSpan {
   readonly action:
-    | { readonly kind: 'restart'; readonly isDisplaced: boolean }
+    | { readonly kind: 'restart'; readonly isDisplaced: boolean; readonly isRemnant?: true }
     | { readonly kind: 'renew'; readonly startsTimeline: boolean; readonly storeIds: readonly number[] };
   /** The chosen replica before the recovery. */
   readonly from: { readonly shardId: number; readonly replicaId: number; readonly epoch: Epoch };

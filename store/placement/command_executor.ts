@@ -83,6 +83,9 @@ export class CommandExecutor {
       case 'replicaVerdicts':
         await this.#helpers.staleReplicas.applyVerdicts(command.value);
         return null;
+      case 'dropRemnants':
+        await this.#replicas.remnants.drop(command.value.remnantIds);
+        return null;
       case 'surveyReplicas':
         this.#helpers.surveyed(await this.#helpers.recovery.survey(command.value));
         return null;
@@ -170,6 +173,8 @@ export class CommandExecutor {
     if (held === undefined) return null;
     if (getEpoch(held).confVer > (epoch?.confVer ?? 0)) return epochNotMatch([held]);
     const done = await this.#replicas.destroy(shardId, replicaId);
+    // A contradicted replica stays, and the store's reports say so.
+    if (this.#replicas.mustKeep(replicaId)) return null;
     return done ? null : failedPrecondition('REPLICA_BUSY', `replica ${replicaId} cannot be destroyed right now`);
   }
 

@@ -6,6 +6,7 @@ import {
   type ReplicaChecksum,
   type ReplicaSurvey,
   type StoreCommand,
+  type RemnantQuery,
   type StoreReport,
   StoreSessionRequest,
   type StoreSessionResponse,
@@ -139,8 +140,9 @@ export class PlacementSession {
   }
 
   /** Asks placement about replicas. The caller repeats a query that gets no verdict. */
-  queryReplicas(replicas: HeldReplica[]): void {
+  queryReplicas(replicas: HeldReplica[], remnants: RemnantQuery[]): void {
     if (replicas.length > 0) this.#send({ replicaQueries: { replicas } });
+    if (remnants.length > 0) this.#send({ remnantQueries: { remnants } });
   }
 
   stop(): void {

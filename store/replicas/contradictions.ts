@@ -8,7 +8,8 @@ const rows = { start: storeKey(rowPrefix), end: storeKey('contradicted0') };
 
 /**
  * The local replicas that are quarantined because their history contradicts that of another replica. Such a
- * replica may have the only copy of acknowledged writes, so placement does not replace it by itself.
+ * replica may have the only copy of acknowledged writes, so placement does not replace it by itself. If
+ * placement has removed it from its group before it knew, the store keeps it for an administrator.
  *
  * A conflict with a committed entry is recorded in the engine. After a restart, a snapshot from the leader
  * could otherwise overwrite the replica before the conflict shows again. Any other contradiction does not say
@@ -16,7 +17,8 @@ const rows = { start: storeKey(rowPrefix), end: storeKey('contradicted0') };
  */
 export class Contradictions {
   readonly #engine: Engine;
-  readonly #replicaIds = new Set<number>();
+  /** Whether each contradiction is recorded in the engine, by replica id. */
+  readonly #isDurable = new Map<number, boolean>();
 
   constructor(engine: Engine) {
     this.#engine = engine;
@@ -24,17 +26,18 @@ export class Contradictions {
 
   async load(): Promise<void> {
     for await (const { key } of rowsIn(this.#engine, rows)) {
-      this.#replicaIds.add(Number(key.subarray(rows.start.length).toString()));
+      this.#isDurable.set(Number(key.subarray(rows.start.length).toString()), true);
     }
   }
 
   has(replicaId: number): boolean {
-    return this.#replicaIds.has(replicaId);
+    return this.#isDurable.has(replicaId);
   }
 
   /** Rejects only if the engine has failed. */
   async add(replicaId: number, isDurable: boolean): Promise<void> {
-    this.#replicaIds.add(replicaId);
+    if (this.#isDurable.get(replicaId) === true) return;
+    this.#isDurable.set(replicaId, isDurable);
     if (!isDurable) return;
     const batch = this.#engine.newBatch();
     batch.put(storeKey(`${rowPrefix}${replicaId}`), Buffer.alloc(0));
@@ -43,7 +46,7 @@ export class Contradictions {
 
   /** Forgets a destroyed replica. A row that a crash leaves is harmless, because ids are never reused. */
   async delete(replicaId: number): Promise<void> {
-    if (!this.#replicaIds.delete(replicaId)) return;
+    if (!this.#isDurable.delete(replicaId)) return;
     const batch = this.#engine.newBatch();
     batch.delete(storeKey(`${rowPrefix}${replicaId}`));
     await this.#engine.write(batch);

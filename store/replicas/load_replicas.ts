@@ -90,6 +90,7 @@ export async function loadReplicas(options: LoadOptions): Promise<void> {
   const sessions = await loadSessions(engine, allSessions);
   if (lostRows !== null)
     await markLostReplicas(options, lostRows, (id) => sessions.get(id)?.get(historyRowId)?.history !== undefined);
+  await replicas.remnants.load(lostRows, listOccupied(engine));
   const locks: Row[] = [];
   for await (const row of rowsIn(engine, locksRange())) locks.push(row);
   const drops: LogRecord[] = [];
@@ -184,6 +185,13 @@ async function startReplica(
   // The store may have crashed after creating the shard but before creating its log.
   const isNew = phase === 'normal' && applied.index === initialPosition.index;
   await replicas.start(machine, isNew ? { bootstrap: initialPosition } : {});
+}
+
+async function* listOccupied(engine: Engine): AsyncIterable<Shard> {
+  for await (const { record } of replicaRecords(engine)) {
+    const hasRange = record.state === ReplicaState.NORMAL || record.state === ReplicaState.INSTALLING;
+    if (hasRange && record.shard !== undefined) yield record.shard;
+  }
 }
 
 async function* replicaRecords(engine: Engine): AsyncIterable<{ shardId: number; record: ReplicaRecord }> {

@@ -22,6 +22,8 @@ interface MergeReplicas {
   readonly storeId: number;
   readonly engine: Engine;
   readonly ranges: LocalRanges;
+  /** Absent in tools that work on a copy of the engine. */
+  mustKeep?(replicaId: number): boolean;
   held(shardId: number): LocalReplicaState | undefined;
   machine(shardId: number): ShardStateMachine | undefined;
   group(shardId: number): Group | undefined;
@@ -54,6 +56,7 @@ export class Merges implements MergeHost<ShardStateMachine> {
   findSnapshotBlockers(snapshot: Shard, isInitialized: boolean): number[] {
     return this.#findOverlapped(snapshot).filter((shardId) => {
       const other = this.#replicas.held(shardId)?.machine;
+      if (other !== undefined && this.#replicas.mustKeep?.(other.replicaId) === true) return true;
       return other?.hasRows !== true || !snapshotReplaces(snapshot, isInitialized, other.shard);
     });
   }

@@ -23,7 +23,7 @@ import { proposeAdmin } from '../shard/own_proposals.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 import { applyLogTail, readTailChanges } from './log_tail.js';
 import { surveyReplicas } from './replica_survey.js';
-import { restartReplica, type RestartOptions } from './restart_replica.js';
+import { restartRemnant, restartReplica, type RestartOptions } from './restart_replica.js';
 
 /**
  * Unsafe recovery: a shard that has permanently lost its quorum restarts from one surviving replica (`skerry
@@ -85,10 +85,21 @@ export class ReplicaRecovery {
   }
 
   /** Resolves with null if the parts run, now or since an earlier command. */
-  restart({ shardId, replicaId, epoch, parts, term, isDisplaced }: RestartReplica): Promise<TypedError | null> {
+  restart({
+    shardId,
+    replicaId,
+    epoch,
+    parts,
+    term,
+    isDisplaced,
+    isRemnant,
+  }: RestartReplica): Promise<TypedError | null> {
     const { replicas, raftLog } = this.#options;
-    return this.#runExclusively(shardId, async () => {
+    const fromRemnant = isRemnant === true ? parts[0] : undefined;
+    return this.#runExclusively(fromRemnant?.shardId ?? shardId, async () => {
       if (parts.some((part) => this.#findVersion(part.shardId) >= getEpoch(part).version)) return null;
+      if (fromRemnant !== undefined)
+        return (await restartRemnant(this.#options, replicaId, fromRemnant)) ? null : outdatedError(shardId);
       const machine = replicas.machine(shardId);
       const log = raftLog.group(shardId);
       if (machine?.replicaId !== replicaId || log === undefined) return outdatedError(shardId);
@@ -123,7 +134,7 @@ export class ReplicaRecovery {
   async discard({ shardId, replicaId }: DiscardReplica): Promise<TypedError | null> {
     const { replicas } = this.#options;
     if (replicas.findLocalMachine(shardId, replicaId) === undefined) return null;
-    const isGone = await replicas.destroy(shardId, replicaId);
+    const isGone = await replicas.destroy(shardId, replicaId, true);
     return isGone ? null : failedPrecondition('REPLICA_BUSY', `replica ${replicaId} cannot be destroyed right now`);
   }
 

@@ -68,6 +68,10 @@ function listAll(options: SurveyOptions): SurveyedReplica[] {
   });
   for (const [shardId, { replicaId }] of replicas.tombstones.entries())
     found.push(SurveyedReplica.fromPartial({ replicaId, shard: { shardId }, unusable: true }));
+  for (const { replicaId, shard, appliedIndex, appliedTerm: term } of replicas.remnants.list()) {
+    const position = { term, lastTerm: term, lastIndex: appliedIndex, commitIndex: appliedIndex, appliedIndex };
+    found.push({ replicaId, shard, ...position, unusable: false, isRemnant: true });
+  }
   return found;
 }
 

@@ -1,5 +1,6 @@
 import pLimit from 'p-limit';
 import { markReached } from '../../src/base/coverage_marks.js';
+import { lifecycleVersion } from '../../src/model/cluster_version.js';
 import { rangesOverlap } from '../../src/model/encoded_key.js';
 import { failedPrecondition, type TypedError } from '../../src/model/wire_errors.js';
 import { emptyTombstoneId } from '../../src/model/shard_lifecycle.js';
@@ -29,8 +30,16 @@ import { Contradictions } from './contradictions.js';
 import { type LocalReplicaState, Merges } from './merges.js';
 import { TtlIndex } from '../expiry/ttl_index.js';
 import { LocalRanges, type RangeSide } from './held_ranges.js';
+import { Remnants } from './remnants.js';
 import { type Tombstone, Tombstones } from './tombstones.js';
-import { addReplica, dropReplica, encodeReplicaRecord, initialPosition } from '../shard/replica_records.js';
+import {
+  addReplica,
+  dropReplica,
+  dropRows,
+  encodeReplicaRecord,
+  initialPosition,
+  tombstoneReplica,
+} from '../shard/replica_records.js';
 import { ShardState } from '../shard/shard_state.js';
 import type { TimeSource } from '../clock/leader_clock.js';
 import type { RepairHost, ShardHost, SplitChild } from '../shard/shard_host.js';
@@ -122,7 +131,8 @@ type ReplicaIds = Pick<ShardStateMachine, 'shardId' | 'replicaId'>;
  *
  * A replica's record is written to the engine before its peer runs, and synced before the peer responds to
  * anything. (The child of a split is an exception, because replaying the split recreates it.) A tombstone
- * keeps the replica's id, so that delayed messages cannot recreate it (INV-43, tombstones.ts).
+ * keeps the replica's id, so that delayed messages cannot recreate it (INV-43, tombstones.ts). The rows
+ * of a destroyed replica stay until their keys are known to have another copy (remnants.ts).
  */
 export class Replicas implements ShardHost<ShardStateMachine> {
   readonly storeId: number;
@@ -133,6 +143,7 @@ export class Replicas implements ShardHost<ShardStateMachine> {
   readonly leaderRanks: LeaderRanks;
   readonly contradictions: Contradictions;
   readonly tombstones: Tombstones;
+  readonly remnants: Remnants;
   readonly merges = new Merges(this);
   readonly repairs: RepairHost<ShardStateMachine>;
   readonly time: TimeSource;
@@ -159,6 +170,7 @@ export class Replicas implements ShardHost<ShardStateMachine> {
     this.engine = options.engine;
     this.leaderRanks = new LeaderRanks(options.engine);
     this.contradictions = new Contradictions(options.engine);
+    this.remnants = new Remnants(options.engine, options.time);
     this.tombstones = new Tombstones(options.engine, options.runtime, options.time.clusterVersion);
     this.#entries = new ReplicaEntries(this.tombstones);
     this.fail = options.fatal;
@@ -318,6 +330,11 @@ export class Replicas implements ShardHost<ShardStateMachine> {
     this.quarantine(shardId, replicaId, error.message);
   }
 
+  /** Whether only DiscardReplica may destroy the replica. Earlier releases do not send that command. */
+  mustKeep(replicaId: number): boolean {
+    return this.contradictions.has(replicaId) && this.time.clusterVersion.current.active >= lifecycleVersion;
+  }
+
   /** Adds a replica found on disk that cannot be started, because its data is lost. */
   addQuarantined(machine: ShardStateMachine, reason: string): void {
     this.ranges.set(machine.shard);
@@ -354,6 +371,7 @@ export class Replicas implements ShardHost<ShardStateMachine> {
       this.ranges.set(shard);
       const spec = { replicaId, shard, applied: initialPosition, state: new ShardState() };
       const machine = new ShardStateMachine(this, { ...spec, phase: 'normal' });
+      if (this.remnants.cede(batch, shard)) dropRows(batch, shard);
       addReplica(batch, shard, replicaId);
       const campaign = replicaId === firstLeaders[at];
       starts.push(() => this.start(machine, { bootstrap: initialPosition, campaign }));
@@ -391,19 +409,32 @@ export class Replicas implements ShardHost<ShardStateMachine> {
 
   /**
    * Destroys a replica that is no longer a member. Returns false if it is absent or cannot be destroyed now.
+   * Only an administrator's request destroys a contradicted replica.
    */
-  async destroy(shardId: number, replicaId: number): Promise<boolean> {
+  async destroy(shardId: number, replicaId: number, isRequested = false): Promise<boolean> {
     const machine = this.findLocalMachine(shardId, replicaId);
     // A snapshot installation would keep writing. The caller retries later.
     if (machine === undefined || machine.phase === 'removed' || machine.phase === 'installing') return false;
+    if (!isRequested && this.mustKeep(replicaId)) {
+      // It has no group to return to, so a restart must not end its quarantine.
+      await this.contradictions.add(replicaId, true);
+      return false;
+    }
     markReached('stale-replica-destroyed');
     this.#options.logger.info({ shardId, replicaId }, 'destroying a replica that is no longer a member');
-    await this.end([machine]);
+    const { hasRows } = machine;
+    this.retire(machine);
+    const batch = this.engine.newBatch();
+    if (hasRows) this.remnants.keep(batch, machine);
+    tombstoneReplica(batch, machine.shard, replicaId);
+    await this.engine.write(batch);
+    await this.engine.sync();
+    await this.forget(machine);
     return true;
   }
 
   /**
-   * Destroys replicas, at a cost that is independent of their size. The tombstones are synced before the logs
+   * Destroys replicas that are empty or were dropped, with their rows. Tombstones are synced before the logs
    * are dropped, because a crash must not leave a record without a log. None of the replicas may be
    * installing a snapshot. `tombstoneIds` can give a shard's tombstone another id than that of its replica.
    */

@@ -2,12 +2,14 @@ import { must } from '../../src/base/assert.js';
 import { randomInt } from '../../src/base/runtime.js';
 import type { GroupSpec } from '../../src/consensus/host/host.js';
 import type { MultiRaft } from '../../src/consensus/host/multiraft.js';
-import { ReplicaState } from '../../src/gen/skerry/v1/kv.js';
+import { ReplicaState, SessionRecord } from '../../src/gen/skerry/v1/kv.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import { timelineVersion } from '../../src/model/cluster_version.js';
 import { timelineIdEnd } from '../../src/model/timeline.js';
-import type { EngineBatch } from '../../src/storage/engine.js';
-import { dataKey, lockKey, replicaKey, sessionKey } from '../../src/storage/keys.js';
+import { asBuffer, decodeUnbounded } from '../../src/net/wire/generated_messages.js';
+import type { EngineBatch, Row } from '../../src/storage/engine.js';
+import { dataKey, keyedRanges, lockKey, replicaKey, sessionKey } from '../../src/storage/keys.js';
+import { rebuildTtlIndex } from '../expiry/ttl_index.js';
 import { restartLog } from '../history/shard_history.js';
 import { markDamaged } from '../mirror/shard_mirror.js';
 import { readPosition, startTimeline, type TimelineTarget } from '../shard/apply_timeline.js';
@@ -20,7 +22,9 @@ import {
 } from '../shard/replica_records.js';
 import { ShardState } from '../shard/shard_state.js';
 import { ShardStateMachine } from '../shard/shard_state_machine.js';
+import { rowsIn } from '../snapshots/shard_snapshot.js';
 import type { StoreParts } from '../store_parts.js';
+import { LockTable } from '../transactions/lock_table.js';
 import type { LogTailOptions } from './log_tail.js';
 
 export interface RestartOptions extends LogTailOptions, Pick<StoreParts, 'logger'> {
@@ -44,21 +48,8 @@ export async function restartReplica(
   replicas.retire(machine);
   const batch = replicas.engine.newBatch();
   const successors = divideState(batch, machine, parts).map(({ shard, state }) => {
-    const { replicaId } = must(shard.replicas[0], 'the only member');
     const applied = shard.shardId === shardId ? position : initialPosition;
-    markLostHistory(options, { shard, state, applied });
-    const record = {
-      replicaId,
-      state: ReplicaState.NORMAL,
-      shard,
-      appliedIndex: applied.index,
-      appliedTerm: applied.term,
-    };
-    batch.put(replicaKey(shard.shardId), encodeReplicaRecord(record));
-    for (const [id, row] of state.rows()) batch.put(sessionKey(shard.shardId, id), encodeSessionRecord(row));
-    replicas.reserve(shard.shardId, replicaId);
-    replicas.ranges.set(shard);
-    return new ShardStateMachine(replicas, { replicaId, shard, phase: 'normal', applied, state });
+    return addPart(options, batch, { shard, state, applied });
   });
   const keepsId = parts.some((part) => part.shardId === shardId);
   if (!keepsId) tombstoneReplica(batch, machine.shard, machine.replicaId);
@@ -68,6 +59,74 @@ export async function restartReplica(
   for (const next of successors) {
     await replicas.start(next, { campaign: true, ...(next.shardId !== shardId && { bootstrap: initialPosition }) });
   }
+}
+
+/** Starts a shard of one member from the rows that a replica has left behind. Returns false without them. */
+export async function restartRemnant(options: RestartOptions, replicaId: number, shard: Shard): Promise<boolean> {
+  const { replicas, logger } = options;
+  const { engine, remnants } = replicas;
+  const remnant = remnants.find(shard);
+  if (remnant?.replicaId !== replicaId) return false;
+  const { keyspaceId, startKey, endKey } = shard;
+  const [, lockRange] = keyedRanges(keyspaceId, startKey, endKey);
+  const locks: Row[] = [];
+  for await (const row of rowsIn(engine, lockRange)) locks.push(row);
+  if (remnants.find(shard)?.state !== remnant.state) return false;
+  logger.warn({ shardId: shard.shardId, replicaId }, 'recovering keys from the rows that a replica has left behind');
+  const rows = Object.entries(remnant.state).map(
+    ([id, row]) => [Number(id), decodeUnbounded(SessionRecord, asBuffer(row))] as const,
+  );
+  const rest = new ShardState(rows, LockTable.load(locks));
+  const batch = engine.newBatch();
+  remnants.cede(batch, shard);
+  // The keys beyond the end may belong to a replica, so only the rows before it are written.
+  if (endKey.length > 0) splitState(batch, rest, remnant.shard, endKey);
+  const state = splitState(batch, rest, remnant.shard, startKey).right;
+  const machine = addPart(options, batch, { shard, state, applied: initialPosition });
+  await engine.write(batch);
+  await engine.sync();
+  await replicas.start(machine, { campaign: true, bootstrap: initialPosition });
+  // The sweeper deletes the index entries of keys that no replica has.
+  if (machine.mayExpire) await rebuildTtlIndex(engine, replicas.ttlIndex, shard);
+  return true;
+}
+
+/** Writes the record and the state of a shard of one member, and reserves its keys. */
+function addPart(
+  options: RestartOptions,
+  batch: EngineBatch,
+  { shard, state, applied }: TimelineTarget,
+): ShardStateMachine {
+  const { replicas } = options;
+  const { replicaId } = must(shard.replicas[0], 'the only member');
+  markLostHistory(options, { shard, state, applied });
+  const record = {
+    replicaId,
+    state: ReplicaState.NORMAL,
+    shard,
+    appliedIndex: applied.index,
+    appliedTerm: applied.term,
+  };
+  batch.put(replicaKey(shard.shardId), encodeReplicaRecord(record));
+  for (const [id, row] of state.rows()) batch.put(sessionKey(shard.shardId, id), encodeSessionRecord(row));
+  replicas.reserve(shard.shardId, replicaId);
+  replicas.ranges.set(shard);
+  return new ShardStateMachine(replicas, { replicaId, shard, phase: 'normal', applied, state });
+}
+
+/** Splits off the state from a key onward, and writes the changed locks before that key. */
+function splitState(
+  batch: EngineBatch,
+  rest: ShardState,
+  { shardId, keyspaceId }: Shard,
+  encodedKey: Uint8Array,
+): ReturnType<ShardState['split']> {
+  const split = rest.split(shardId, dataKey(keyspaceId, Buffer.from(encodedKey)));
+  for (const { key, row } of split.leftRows) {
+    if (row === null) batch.delete(lockKey(key));
+    else batch.put(lockKey(key), row);
+  }
+  return split;
 }
 
 /** Splits the parts off a copy of the replica's state, from right to left, and deletes the other keys. */
@@ -81,11 +140,7 @@ function divideState(
   rest.locks.take(machine.locks);
   const splitOff = (encodedKey: Uint8Array): ShardState => {
     const boundary = dataKey(whole.keyspaceId, Buffer.from(encodedKey));
-    const { right, leftRows, boundaryRow } = rest.split(shardId, boundary);
-    for (const { key, row } of leftRows) {
-      if (row === null) batch.delete(lockKey(key));
-      else batch.put(lockKey(key), row);
-    }
+    const { right, boundaryRow } = splitState(batch, rest, whole, encodedKey);
     if (boundaryRow !== null) batch.put(lockKey(boundary), boundaryRow);
     return right;
   };

@@ -128,7 +128,7 @@ export class StaleReplicas {
     if (machine === undefined) return false;
     const own = machine.shard;
     const { shard, wasDropped } = await lookUpRecord(this.#options, own);
-    if (wasDropped) return replicas.destroy(shardId, replicaId);
+    if (wasDropped) return replicas.destroy(shardId, replicaId, true);
     if (shard === undefined || !isObsolete(machine.shard, replicaId, shard)) return false;
     if (own.replicas.length === 0) {
       const empty = this.#findEmpty(machine);

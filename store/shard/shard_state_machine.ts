@@ -24,7 +24,12 @@ import { TtlIndexer } from '../expiry/ttl_index.js';
 import { ChangeLogWriter } from '../history/log_rows.js';
 import { applyHistoryCommand, dropChanges, listStreams } from '../history/shard_history.js';
 import { applyMirrorCommand, isIncomplete } from '../mirror/shard_mirror.js';
-import { installShardSnapshot, openShardSnapshot, snapshotFormatVersion } from '../snapshots/shard_snapshot.js';
+import {
+  giveUpRows,
+  installShardSnapshot,
+  openShardSnapshot,
+  snapshotFormatVersion,
+} from '../snapshots/shard_snapshot.js';
 import { LockTable } from '../transactions/lock_table.js';
 import { AppliedChanges } from './applied_changes.js';
 import { applyTimeline } from './apply_timeline.js';
@@ -43,7 +48,7 @@ import {
   rollbackMerge,
 } from './merge_rules.js';
 import { decodeAdmin, tryDecode } from './own_proposals.js';
-import { addReplica, tombstoneReplica, dropRows } from './replica_records.js';
+import { addReplica, tombstoneReplica } from './replica_records.js';
 import { encodeReplicaRecord, encodeSessionRecord, recordAt } from './replica_records.js';
 import type { RowChange } from './session_table.js';
 import type { ShardHost } from './shard_host.js';
@@ -321,13 +326,13 @@ export class ShardStateMachine implements StateMachine<WriteOutcome>, Required<S
     assert(this.#currentPhase !== 'removed', 'a removed replica gets no snapshot');
     const { engine, merges } = this.#host;
     cacheOf(engine).writeHeld();
-    const previous = this.#currentPhase === 'uninitialized' ? null : this.#current;
+    const { replicaId, applied, state, isDamaged } = this;
+    const previous = this.hasRows ? { replicaId, shard: this.#current, applied, state, isDamaged } : null;
     this.#currentPhase = 'installing';
     this.#forgetBatchChanges();
     this.#setShard(Shard.decode(descriptor));
     const absorbed = merges.takeMerged(this.#current);
     this.#host.descriptorChanged(this);
-    const { replicaId } = this;
     const shard = this.#current;
     const installation = {
       replicaId,
@@ -534,7 +539,10 @@ export class ShardStateMachine implements StateMachine<WriteOutcome>, Required<S
       if (boundaryRow !== null) ctx.batch.put(lockKey(this.shardKeys.end), boundaryRow);
       const child = { parentShardId: left.shardId, shard: right, replicaId: own.replicaId, state };
       ctx.after(() => this.#host.splitDone(child));
-    } else dropRows(ctx.batch, right);
+    } else {
+      const { applied, isDamaged } = this;
+      giveUpRows(this.#host, ctx.batch, { replicaId: own.replicaId, shard: right, applied, state, isDamaged });
+    }
     this.#host.descriptorChanged(this);
     return split;
   }

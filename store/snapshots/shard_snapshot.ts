@@ -1,7 +1,7 @@
 import type { LimitFunction } from 'p-limit';
 import { assert, must } from '../../src/base/assert.js';
 import { scanBytesMax } from '../../src/base/limits.js';
-import type { EngineLoader, EngineView, LoadTarget, PackedPage, Row } from '../../src/storage/engine.js';
+import type { EngineBatch, EngineLoader, EngineView, LoadTarget, PackedPage, Row } from '../../src/storage/engine.js';
 import { type Engine, EngineError, isCorruptionError } from '../../src/storage/engine.js';
 import {
   dataKey,
@@ -17,12 +17,12 @@ import { packedEnd } from '../../src/storage/packed_rows.js';
 import { pagesIn, valueIn } from '../../src/storage/scan_options.js';
 import { type ReplicaRecord, ReplicaState, SessionRecord } from '../../src/gen/skerry/v1/kv.js';
 import { Shard } from '../../src/gen/skerry/v1/meta.js';
-import type { StagedSnapshot, StateSnapshot } from '../../src/consensus/host/host.js';
+import type { GroupSpec, StagedSnapshot, StateSnapshot } from '../../src/consensus/host/host.js';
 import { type TtlIndex, rebuildTtlIndex } from '../expiry/ttl_index.js';
 import { pageRowsMax, snapshotChunkBytesMax, snapshotLoadBytesMax, snapshotPageBytesMax } from '../limits.js';
 import { toConfState } from '../shard/descriptor.js';
-import { decodeReplicaRecord, dropReplica, dropRows, encodeReplicaRecord } from '../shard/replica_records.js';
-import { headerRowId } from '../shard/shard_state.js';
+import { decodeReplicaRecord, dropRows, encodeReplicaRecord, tombstoneReplica } from '../shard/replica_records.js';
+import { headerRowId, type ShardState } from '../shard/shard_state.js';
 import { logLoadTarget, packLog } from '../history/log_transfer.js';
 
 /**
@@ -118,27 +118,57 @@ export interface ShardTables {
   readonly locks: readonly Row[];
 }
 
+/** A replica at the moment at which it gives up keys. */
+export interface FormerReplica {
+  readonly replicaId: number;
+  readonly shard: Shard;
+  readonly applied: GroupSpec['applied'];
+  readonly state: ShardState;
+  readonly isDamaged: boolean;
+}
+
+/** Keeps rows that may be the last copy of their keys (store/replicas/remnants.ts). */
+export interface RemnantHost {
+  /** Takes over the rows of a replica, apart from those in the range of `except`. */
+  keep(batch: EngineBatch, former: FormerReplica, except?: Shard): void;
+  /** Leaves the rows of a range to the caller, without deleting them. Returns false if it had none. */
+  cede(batch: EngineBatch, range: Shard): boolean;
+}
+
+/** Disposes of the rows that a replica gives up. The caller clears the range of `except` itself. */
+export function giveUpRows(
+  { remnants }: SnapshotHost,
+  batch: EngineBatch,
+  former: FormerReplica,
+  except?: Shard,
+): void {
+  if (remnants === undefined) dropRows(batch, former.shard);
+  else remnants.keep(batch, former, except);
+}
+
 /** The part of the store that the snapshot code uses. */
 export interface SnapshotHost {
   readonly engine: Engine;
   readonly ttlIndex: TtlIndex;
   /** Limits concurrent loads. After an outage, a store may receive a snapshot for each of its shards. */
   readonly loading: LimitFunction;
+  /** Absent in tools that work on a copy of the engine. */
+  readonly remnants?: RemnantHost;
 }
 
 interface Installation extends Pick<ReplicaRecord, 'replicaId' | 'appliedIndex' | 'appliedTerm'> {
   /** The shard in the snapshot. */
   readonly shard: Shard;
-  /** The replica's previous descriptor, or null if it was uninitialized. */
-  readonly previous: Shard | null;
+  /** The replica's previous state, or null if it was uninitialized. */
+  readonly previous: FormerReplica | null;
   /** Replicas of shards that were merged into the snapshot's shard. Step 1 destroys them. */
-  readonly taken: readonly { readonly shard: Shard; readonly replicaId: number }[];
+  readonly taken: readonly FormerReplica[];
 }
 
 /**
  * Installs a staged snapshot (INV-26) and returns its tables. Each step is durable before the next begins:
  *
- * 1. One batch writes an INSTALLING record with the staged file's name and drops the old rows.
+ * 1. One batch writes an INSTALLING record with the staged file's name and gives up the old rows.
  * 2. The engine loads the new rows in bounded batches or as files, and their TTL index is rebuilt.
  * 3. A NORMAL record with the snapshot's position is written.
  *
@@ -148,16 +178,19 @@ interface Installation extends Pick<ReplicaRecord, 'replicaId' | 'appliedIndex' 
  * @throws SnapshotFormatError if the snapshot is corrupt
  */
 export async function installShardSnapshot(
-  { engine, ttlIndex, loading }: SnapshotHost,
+  host: SnapshotHost,
   installation: Installation,
   staged: StagedSnapshot,
 ): Promise<ShardTables> {
+  const { engine, ttlIndex, loading } = host;
   const { shard, previous, taken } = installation;
   const stagedFile = staged.path.slice(staged.path.lastIndexOf('/') + 1);
   assert(stagedFile !== '', 'a staged snapshot has a file name');
   const startBatch = engine.newBatch();
-  for (const replaced of taken) dropReplica(startBatch, replaced.shard, replaced.replicaId);
-  for (const old of previous === null ? [shard] : [previous, shard]) dropRows(startBatch, old);
+  for (const replaced of taken) tombstoneReplica(startBatch, replaced.shard, replaced.replicaId);
+  for (const old of previous === null ? taken : [previous, ...taken]) giveUpRows(host, startBatch, old, shard);
+  host.remnants?.cede(startBatch, shard);
+  dropRows(startBatch, shard);
   const sessions = sessionRange(shard.shardId);
   startBatch.deleteRange(sessions.start, sessions.end);
   const installing = { ...installation, state: ReplicaState.INSTALLING, stagedFile };

@@ -2,6 +2,7 @@ import t from 'tap';
 import { ReplicaJudge } from '../../placement/leader/replica_judge.js';
 import { finish } from '../../placement/paced_work.js';
 import { must } from '../../src/base/assert.js';
+import { RemnantQuery } from '../../src/gen/skerry/v1/placement.js';
 import { type FixedView, fixedView, type ShardSpec, type StoreSpec } from './support/fixed_view.js';
 
 const replicas = { 1: 'v', 2: 'v', 3: 'v' };
@@ -46,4 +47,18 @@ t.test('a replica counts as removed only if no unreported change can have create
     fixed.state.shards.drop(must(fixed.state.shards.get(missingId), 'a shard'));
     t.strictSame(judgeAll(fixed), ['member', 'removed', 'none', 'removed', 'none'], 'half of a split is unreported');
   }
+});
+
+t.test('a remnant may go only if each of its keys has a leader that has reported since', async (t) => {
+  const mayDrop = ({ view }: FixedView, change: Partial<RemnantQuery> = {}): boolean => {
+    const judge = new ReplicaJudge({ view, isOutdated: () => false, send: () => undefined });
+    return judge.judgeRemnants([RemnantQuery.create({ keyspaceId: 1, ageMs: 60_000, ...change })]).length > 0;
+  };
+  t.ok(mayDrop(makeView()));
+  t.notOk(mayDrop(makeView(), { ageMs: 0 }));
+  t.notOk(mayDrop(makeView({}, { state: 'silent' })));
+  const leaderless = makeView({ leader: 0 });
+  t.notOk(mayDrop(leaderless));
+  t.ok(mayDrop(leaderless, { endKey: leaderless.state.shards.find(2).startKey }), 'other keys do not matter');
+  t.ok(mayDrop(leaderless, { keyspaceId: 2 }), 'its keyspace was dropped');
 });

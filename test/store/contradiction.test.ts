@@ -1,5 +1,6 @@
 import t, { type Test } from 'tap';
 import { placementGroupId } from '../../placement/group/placement_member.js';
+import { ShardLayout } from '../../placement/planning/shard_layout.js';
 import { must } from '../../src/base/assert.js';
 import type { AnyPeer } from '../../src/consensus/host/replica/peer.js';
 import { EntryType, type Message, MsgType, newMessage } from '../../src/raft/message.js';
@@ -10,8 +11,8 @@ import { assertMatch } from '../support/assertions.js';
 
 /* A forked replica is simulated by the messages that it would send. */
 
-async function start(t: Test) {
-  const whole = await startWholeCluster(t, { stores: 3, placements: 1 });
+async function start(t: Test, stores = 3) {
+  const whole = await startWholeCluster(t, { stores, placements: 1 });
   const { clock, cluster } = whole;
   const client = await whole.connect();
   await clock.resolve(client.set('a', '1'));
@@ -19,7 +20,7 @@ async function start(t: Test) {
   const found: string[] = [];
   // The simulator fails on whatever arrives here, so these tests also show that it notices a contradiction.
   cluster.environment.unexpected = ({ message }) => void found.push(message);
-  const machines = [...must(whole.store(0).store, 'a store').replicas.machines()];
+  const machines = cluster.stores.flatMap(({ store }) => [...must(store, 'a store').replicas.machines()]);
   const { shardId } = must(
     machines.find(({ shard }) => shard.startKey.length === 0),
     'the first shard',
@@ -76,6 +77,37 @@ t.test('a replica whose committed entry the leader lacks is kept until an admini
   t.notOk(follower.store?.replicas.contradictions.has(replicaId));
   t.equal(await findings(), '');
   t.equal(found.length, 1, 'no process has exited');
+});
+
+t.test('a contradicted replica is kept if placement replaces it without knowing of that', async (t) => {
+  const { clock, cluster, admin, shardId, peerOn, leader, follower, send, restart, findings } = await start(t, 4);
+  await admin((client) => client.setSettings({ 'pause.balancing': true }));
+  const spare = must(
+    cluster.stores.find((machine) => peerOn(machine) === undefined),
+    'a store without the shard',
+  );
+  const { replicaId, appliedIndex: index, appliedTerm: term } = must(peerOn(follower), 'a follower');
+  const entries = [{ index, term: term + 1, type: EntryType.EntryNormal, data: Buffer.alloc(0) }];
+  const { storeId } = follower;
+  await admin((client) => client.moveReplica({ shardId, fromStoreId: storeId, toStoreId: spare.storeId, wait: false }));
+  send(leader, follower, MsgType.MsgApp, { term: term + 1, index: index - 1, logTerm: term, entries });
+  await clock.advance(10_000);
+  await restart(follower);
+  const listKept = () => [...must(follower.store, 'the store').replicas.quarantined()].map((one) => one.replicaId);
+  t.equal(spare.store?.replicas.machine(shardId)?.findHost(replicaId), 0, 'it is no member');
+  t.strictSame(listKept(), [replicaId]);
+  t.match(await findings(), /1 replica with a contradicting history/);
+  const { planner, view } = must(cluster.placementLeader()?.leading, 'the placement leader');
+  const layout = new ShardLayout(planner.context(), view.state.shards.find(shardId));
+  t.equal(
+    layout.findTarget({ role: 'voter', from: spare.storeId, purpose: 'repair' }),
+    null,
+    'repairs avoid its store',
+  );
+
+  await admin((client) => client.removeReplica({ shardId, storeId, wait: true }));
+  t.strictSame(listKept(), []);
+  t.notMatch(await findings(), /contradicting/);
 });
 
 t.test('a leader that a follower or another leader contradicts stops until its store restarts', async (t) => {

@@ -63,7 +63,8 @@ export class AdminChanges {
     let warnings: Operator['warnings'];
     try {
       const operator = must((await this.send(method, { ...request, wait }, limits)).operator, 'an operator');
-      if (!request.wait || (wait && hasEnded(operator))) return operator;
+      // A change that needed no operator has ended, and has no id to wait for.
+      if (!request.wait || operator.operatorId === 0 || (wait && hasEnded(operator))) return operator;
       ({ operatorId, warnings } = operator);
     } catch (error) {
       const named = hasReason(error, 'OPERATOR_HANDED_OVER') ? /operator (\d+)/.exec(error.message) : null;

@@ -170,6 +170,7 @@ export class ScriptedStore {
       case 'destroyReplica':
       case 'dropKeyspace':
       case 'repairTime':
+      case 'dropRemnants':
       case 'replicaVerdicts':
       case undefined:
         return;

@@ -31,7 +31,8 @@ const plansMax = 4;
  *
  * - The recovery never makes two shards serve one key, and restarts no shard that serves alone, unless
  *   a restore has forked its members.
- * - Afterwards every key with a surviving copy is served by exactly one shard, which accepts writes.
+ * - Afterwards every key with a surviving copy is served by exactly one shard, which accepts writes. No
+ *   store may delete the last copy while it waits for the plan.
  * - A write that all surviving copies had is still there, as is one that was accepted after the disaster.
  * - After a loss, all shards get three equal replicas again.
  */
@@ -48,6 +49,8 @@ class DisasterRun {
   /** Each key is written once, with itself as the value. */
   readonly #keys: string[] = [];
   readonly #plans: Plan[] = [];
+  /** The letters of which a replica survived the disaster itself. */
+  readonly #survivors = new Set<string>();
 
   constructor(cluster: RecoveryCluster, kv: Kv, prng: Prng) {
     this.#cluster = cluster;
@@ -61,13 +64,14 @@ class DisasterRun {
       await cluster.run(Promise.all(letters.map((letter) => this.#write(letter))));
       await this.#churn(this.#prng.int(3, 25));
       const deadStoreIds = await (disaster === 'loss' ? this.#loseStores() : this.#restore());
+      for (const letter of letters) if (this.#listCopies(letter).length > 0) this.#survivors.add(letter);
       await cluster.clock.advance(this.#prng.int(5_000, 20_000));
       const accepted: string[] = [];
       // Two shards from different images can serve one key, and the writes to one of them are then lost.
       if (cluster.listOverlaps().length === 0)
         for (const letter of letters) void this.#write(letter).then((key) => key !== null && accepted.push(key));
       await cluster.clock.advance(1_000);
-      const covered = letters.filter((letter) => this.#listCopies(letter).length > 0);
+      const covered = letters.filter((letter) => this.#survivors.has(letter) || this.#listCopies(letter).length > 0);
       const common = await this.#listCommonWrites();
       await this.#recover(deadStoreIds);
       await this.#checkService(covered, [...common, ...accepted]);
@@ -202,7 +206,10 @@ class DisasterRun {
       assert(
         plan.shards.every(
           ({ shardId, keepsReplicas, detail = '' }) =>
-            keepsReplicas === true || !serving.includes(shardId) || deletesForkedMember(detail),
+            keepsReplicas === true ||
+            !serving.includes(shardId) ||
+            deletesForkedMember(detail) ||
+            detail.includes('remnant'),
         ),
         'no serving shard is restarted',
       );

@@ -1,6 +1,8 @@
 import t, { type Test } from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { lifecycleVersion } from '../../../src/model/cluster_version.js';
+import { dataKey } from '../../../src/storage/keys.js';
+import type { Machine, Storage } from '../../../src/testing/machines/machine.js';
 import { proposeAdmin } from '../../../store/shard/own_proposals.js';
 import { holdStoresAtVersion } from '../../support/held_version.js';
 import { type Plan, RecoveryCluster, toCode } from './recovery_cluster.js';
@@ -126,6 +128,71 @@ t.test('recovering a parent that missed its split lets the new half commit again
     ['supplies the keys from the start to 0x66'],
   );
   t.strictSame(await cluster.read('h'), ['later']);
+  await checkRecovered(t, cluster);
+});
+
+async function hasRow(cluster: RecoveryCluster, storeId: number, key: string): Promise<boolean> {
+  const { keyspaceId } = must(cluster.listShards()[0], 'a shard');
+  const { engine } = must(cluster.machine(storeId).store, 'a running store').replicas;
+  return (await cluster.run(engine.getMany([dataKey(keyspaceId, Buffer.from(key))])))[0] !== null;
+}
+
+/** Store 3 misses a split, and returns when stores 1 and 2 have stopped with all rows of the new half. */
+async function outliveNewHalf(catchUp: 'a snapshot' | 'its removal') {
+  const { cluster, left, split } = await start(5);
+  cluster.machine(3).kill();
+  await split('f');
+  const move = (fromStoreId: number, toStoreId: number) =>
+    cluster.run(cluster.operator.moveReplica({ shardId: left, fromStoreId, toStoreId, wait: true }));
+  // The logs of stores 4 and 5 begin after the split.
+  await move(catchUp === 'a snapshot' ? 1 : 3, 4);
+  await move(2, 5);
+  await cluster.clock.advance(5_000);
+  for (const storeId of [1, 2]) cluster.machine(storeId).kill();
+  await cluster.boot(cluster.machine(3));
+  await cluster.clock.until(() => cluster.replica(3, left)?.shard.endKey.toString() !== 'm', 'it catches up');
+  await cluster.clock.advance(10_000);
+  return cluster;
+}
+
+for (const catchUp of ['a snapshot', 'its removal'] as const) {
+  t.test(`the last copy of a new half survives if its parent catches up through ${catchUp}`, async (t) => {
+    const cluster = await outliveNewHalf(catchUp);
+    cluster.machine(3).powerCut();
+    await loseAndRecover(cluster, [1, 2]);
+    await checkRecovered(t, cluster);
+    await cluster.clock.advance(10_000);
+    cluster.machine(3).powerCut();
+    await cluster.boot(cluster.machine(3));
+    await cluster.clock.advance(10_000);
+    t.ok(await hasRow(cluster, 3, 'g'), 'the deletion of the remnant spares the recovered rows');
+  });
+}
+
+t.test('a remnant gives way to a snapshot, and is deleted when its keys have leaders again', async (t) => {
+  const cluster = await outliveNewHalf('its removal');
+  t.ok(await hasRow(cluster, 3, 'g'));
+  await cluster.boot(cluster.machine(1));
+  await cluster.clock.advance(20_000);
+  t.strictSame([await hasRow(cluster, 3, 'a'), await hasRow(cluster, 3, 'g')], [false, true]);
+  t.strictSame(await cluster.read(...keys), keys);
+});
+
+t.test('the last copy of a source survives a restore in which the merged shard has no replica', async (t) => {
+  const { cluster, left, merge } = await start(5);
+  const images = new Map<Machine, Storage>(cluster.stores.slice(2).map((one) => [one, one.copyStorage()]));
+  await merge(true);
+  for (const fromStoreId of [1, 2])
+    await cluster.run(
+      cluster.operator.moveReplica({ shardId: left, fromStoreId, toStoreId: fromStoreId + 3, wait: true }),
+    );
+  await cluster.clock.advance(20_000);
+  for (const one of cluster.stores.slice(0, 2)) images.set(one, one.copyStorage());
+  await cluster.run(cluster.operator.moveReplica({ shardId: left, fromStoreId: 3, toStoreId: 1, wait: true }));
+  await cluster.clock.advance(2_000);
+  await cluster.restore(images.set(cluster.placement, cluster.placement.copyStorage()), 0);
+  await cluster.clock.advance(30_000);
+  await cluster.recover([]);
   await checkRecovered(t, cluster);
 });
 

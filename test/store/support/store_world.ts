@@ -50,7 +50,7 @@ import { supportedVersions } from '../../../src/model/cluster_version.js';
 
 const clusterId = 77;
 
-/** A fake placement service that records reports and sends commands, but makes no decisions. */
+/** A fake placement service that records reports and sends commands. By itself, it only drops remnants. */
 export class FakePlacement {
   readonly sessions = new Map<number, StreamHandlers<StoreSessionResponse>>();
   readonly frames: StoreSessionRequest[] = [];
@@ -129,6 +129,8 @@ export class FakePlacement {
       if ((this.reports.get(shardId)?.term ?? 0) <= report.term) this.reports.set(shardId, report);
     }
     for (const { commandId, error } of request.results) this.failures.set(commandId, error?.detail?.$case ?? 'none');
+    const remnantIds = request.remnantQueries?.remnants.map(({ remnantId }) => remnantId);
+    if (remnantIds !== undefined) this.command(request.storeId, { $case: 'dropRemnants', value: { remnantIds } });
   }
 
   #broadcastStores(): void {

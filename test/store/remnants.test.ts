@@ -1,0 +1,63 @@
+import t from 'tap';
+import { must } from '../../src/base/assert.js';
+import { lifecycleVersion } from '../../src/model/cluster_version.js';
+import type { EngineBatch } from '../../src/storage/engine.js';
+import { dataKey } from '../../src/storage/keys.js';
+import { StoreWorld } from './support/store_world.js';
+
+const keys = ['a', 'g', 'z'];
+const toRow = (key: string): Buffer => dataKey(1, Buffer.from(key));
+
+/** Starts a store that cannot reach placement, with one replica that has all keys. */
+async function start(clusterVersion = lifecycleVersion) {
+  const world = await StoreWorld.start(1, 1, { clusterVersion });
+  await world.create(world.shard(1, [1]));
+  world.placement.reachable = false;
+  const replicas = () => world.store(1).store.replicas;
+  const write = async (fill: (batch: EngineBatch) => unknown): Promise<void> => {
+    const { engine } = replicas();
+    const batch = engine.newBatch();
+    fill(batch);
+    await world.clock.resolve(engine.write(batch).then(() => engine.sync()));
+  };
+  await write((batch) => keys.forEach((key) => batch.put(toRow(key), Buffer.alloc(16))));
+  const listKeys = async (): Promise<string[]> => {
+    const values = await world.clock.resolve(replicas().engine.getMany(keys.map(toRow)));
+    return keys.filter((_, at) => values[at] !== null);
+  };
+  const listIds = (): number[] =>
+    replicas()
+      .remnants.takeQueries()
+      .map(({ remnantId }) => remnantId);
+  const drop = (ids = listIds()) => world.clock.resolve(replicas().remnants.drop(ids));
+  const restart = () => world.crashStore(1).then(() => world.startStore(1));
+  return { world, replicas, write, listKeys, listIds, drop, restart };
+}
+
+t.test('a remnant survives a crash, and never deletes the keys that it has ceded', async (t) => {
+  const { world, replicas, write, listKeys, listIds, drop, restart } = await start();
+  await world.clock.resolve(replicas().destroy(1, 11));
+  const queried = listIds();
+  const middle = world.shard(2, [1], { startKey: Buffer.from('g'), endKey: Buffer.from('z') });
+  await write((batch) => replicas().remnants.cede(batch, middle));
+  await drop(queried);
+  await restart();
+  t.strictSame(await listKeys(), keys, 'a late response deletes nothing');
+  await drop();
+  await restart();
+  t.strictSame([await listKeys(), listIds()], [['g'], []]);
+});
+
+t.test('a record that a rebuild has brought back takes no rows from a replica', async (t) => {
+  const { replicas, write, listKeys, drop, restart } = await start();
+  await write((batch) => replicas().remnants.keep(batch, must(replicas().machine(1), 'the replica')));
+  await restart();
+  await drop();
+  t.strictSame(await listKeys(), keys);
+});
+
+t.test('a store keeps no remnant while it may return to an earlier release', async (t) => {
+  const { world, replicas, listKeys, listIds } = await start(lifecycleVersion - 1);
+  await world.clock.resolve(replicas().destroy(1, 11));
+  t.strictSame([await listKeys(), listIds()], [[], []]);
+});
