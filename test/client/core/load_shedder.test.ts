@@ -71,3 +71,15 @@ void t.test('the pause between two bursts does not get the second one refused', 
   t.ok(shedder.admits(2_000, 1_000));
   t.end();
 });
+
+void t.test('a flood is shed in the iteration in which it reaches its size', (t) => {
+  const { stall, serve, admits } = createLoad();
+  serve();
+  for (const waiting of [4_000, 20_000, 80_000]) {
+    t.ok(admits(waiting));
+    serve();
+  }
+  stall(500);
+  t.equal(admits(120_000), false);
+  t.end();
+});

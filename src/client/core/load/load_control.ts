@@ -17,6 +17,8 @@ import { ShardQueues } from './shard_queues.js';
 const saturatedShardsShare = 0.75;
 /** With this many ends of a wait for a key between two sweeps, the waits are not for a few hot keys. */
 const spreadKeyTurnsMin = 256;
+/** Between sweeps, saturation is checked after this many calls that find others waiting. */
+const arrivalsPerCheck = 256;
 /** An iteration of the event loop in which single queues refuse this much leaves no time for responses. */
 const refusalsPerTurn = { count: 2_048, durationMs: 250 } as const;
 
@@ -50,6 +52,7 @@ export class LoadControl {
   /** The same for a backlog at many keys, where it forms if the load has fewer keys than pending writes. */
   #keysSaturatedAtMs: number | null = null;
   #keyTurns = 0;
+  #arrivals = 0;
   /** The refusals by single queues since the last sweep, which a long iteration of the event loop delays. */
   #refusals: { count: number; readonly beganMs: number; isExcessive: boolean } | null = null;
   /** The number of stores that lead a cached shard, as of this value of the cache's `leaderUpdates`. */
@@ -73,6 +76,8 @@ export class LoadControl {
   admits(timeoutMs: number): boolean {
     if (!this.#shedsLoad || this.admission.waiting === 0) return true;
     if (this.#refusals?.isExcessive === true) return false;
+    // A busy process empties its queues whenever it reads responses, so a sweep may never see the backlog.
+    if (++this.#arrivals % arrivalsPerCheck === 0 && this.#isSaturated()) this.#saturatedAtMs = this.#runtime.nowMs();
     // The shedder must see the growth that precedes the saturation.
     const countedMs = this.#saturatedAtMs === null ? Infinity : timeoutMs;
     return this.shedder.admits(countedMs, this.#countWaiting(), this.admission.inFlight);
@@ -81,9 +86,15 @@ export class LoadControl {
   /** Records that a new operation has joined this queue. Returns the shedder that refuses it, or null. */
   findRefusing({ queuedMs, deadlineMs }: Operation, queue: OperationQueue, mayRefuse: boolean): LoadShedder | null {
     const shedder = this.#findShedder(queue);
-    if (shedder === null || shedder === this.shedder) return null;
+    if (shedder === null) return null;
     const { store, keyShedder, waiting } = queue;
     const timeoutMs = mayRefuse ? Math.round(deadlineMs - queuedMs) : Infinity;
+    if (shedder === this.shedder) {
+      // Otherwise the slowest store would take the whole backlog, and set the pace for the others.
+      const majority = Math.floor(this.#leaders.count / 2) + 1;
+      const hasShare = keyShedder === null && majority > 1 && store !== this.queues.replicas;
+      return hasShare && shedder.isFull(timeoutMs, majority * store.waiting) ? shedder : null;
+    }
     const isAdmitted =
       keyShedder === null
         ? isShort(queue) || shedder.admits(timeoutMs, store.waiting, store.window.ops)
@@ -149,15 +160,14 @@ export class LoadControl {
   #isSaturated(): boolean {
     const backlogged = this.queues.stores.filter((store) => store.waiting > 0 && !store.isStalled);
     if (backlogged.length === 0) return false;
-    if (this.admission.isExhausted) return true;
     const { shards, leaderUpdates: updates } = this.#cache;
     // A few hot shards leave the others their shares of the windows.
     const busyShards = backlogged.reduce((sum, store) => sum + store.backloggedShards, 0);
-    if (!this.#areManyShards(busyShards)) return false;
+    if (!this.#areManyShards(busyShards)) return this.admission.isExhausted;
     if (this.#leaders.updates !== updates) {
       this.#leaders = { count: new Set(shards.map(({ leaderStoreId }) => leaderStoreId)).size, updates };
     }
-    return 2 * backlogged.length > this.#leaders.count;
+    return this.admission.isExhausted || 2 * backlogged.length > this.#leaders.count;
   }
 
   /** Returns an error if the operation has less time left than a response takes, or else null. */

@@ -86,9 +86,14 @@ export class LoadShedder {
     }
     this.#lastActiveMs = nowMs;
     this.#hasArrivalInInterval = true;
-    const isFull = this.#isOverloaded(timeoutMs, waiting) && waiting > this.#servedPerMs * allowedWaitMs(timeoutMs);
+    const isFull = this.isFull(timeoutMs, waiting);
     if (isFull) this.#refusedTimeoutMs = timeoutMs;
     return !isFull;
+  }
+
+  /** Whether the queue is overloaded, and a call would wait for too long behind this many. */
+  isFull(timeoutMs: number, waiting: number): boolean {
+    return this.#isOverloaded(timeoutMs, waiting) && waiting > this.#servedPerMs * allowedWaitMs(timeoutMs);
   }
 
   /** Whether a call must be dropped from the queue. `timeoutMs` is the time that it had when it joined. */
@@ -131,10 +136,12 @@ export class LoadShedder {
     const sustainedMs = timeoutMs * limits.overloadTimeoutShare;
     if (this.#unserved <= this.#servedPerMs * sustainedMs) return false;
     const floodCalls = limits.flood.calls * Math.max(1, timeoutMs / limits.timeoutMsDefault);
-    if (this.#growthIntervals >= limits.flood.intervals && this.#unserved > floodCalls) return true;
-    if (this.#unserved <= (this.#dropped > 0 ? this.#servedPerMs : this.#peakPerMs) * timeoutMs) return false;
     // The current interval counts too, because callers that saturate the process keep it from ending.
-    return this.#growthMs + (this.#isGrowing() ? this.#countedMs(this.#lastActiveMs) : 0) > sustainedMs;
+    const currentMs = this.#isGrowing() ? this.#countedMs(this.#lastActiveMs) : 0;
+    const intervals = this.#growthIntervals + (currentMs >= limits.overloadIntervalMs ? 1 : 0);
+    if (intervals >= limits.flood.intervals && this.#unserved > floodCalls) return true;
+    if (this.#unserved <= (this.#dropped > 0 ? this.#servedPerMs : this.#peakPerMs) * timeoutMs) return false;
+    return this.#growthMs + currentMs > sustainedMs;
   }
 
   #isGrowing(): boolean {
