@@ -31,6 +31,8 @@ export interface WriteTarget {
   locksChanged(): void;
 }
 
+const refusedGroup: WriteOutcome = { kind: 'conflict', failedChecks: [], current: null };
+
 /** Applies a client's write only if its keys are in the range (INV-45), and only once (INV-44). */
 export function applyWrite(shard: WriteTarget, index: number, write: ShardWrite, ctx: ApplyContext): WriteOutcome {
   const { command, step } = write;
@@ -76,10 +78,12 @@ export function applyWrite(shard: WriteTarget, index: number, write: ShardWrite,
     return isFence ? { ...rejection, wasUnseen: verdict === 'apply' } : rejection;
   }
   // The client may already have been told that this write failed.
-  if (verdict === 'refused') return { kind: 'sessionExpired', sessionId: command.sessionId };
+  if (verdict === 'refused') {
+    return group === null ? { kind: 'sessionExpired', sessionId: command.sessionId } : refusedGroup;
+  }
   if (group !== null && !recordMembers(write, group, shard.state, index, ctx)) {
     sessions.record(command, index, null, ctx.stamp.clusterVersion);
-    return { kind: 'conflict', failedChecks: [], current: null };
+    return refusedGroup;
   }
   const findings = applyMutations(shard, write, ranges, ctx);
   if (mirror !== null && command.mirror !== undefined && !takesLocks(step)) {

@@ -19,6 +19,12 @@ export function mayHaveApplied(error: unknown): error is SkerryError {
   return error instanceof SkerryError && (error.code === 'UNDETERMINED' || error.details['maybeApplied'] === true);
 }
 
+/** A shard finds these errors after deduplication and records them, so no attempt of the write is applied. */
+export function isCounterError(error: unknown): boolean {
+  const reason = error instanceof SkerryError ? error.details['reason'] : undefined;
+  return reason === 'NOT_A_COUNTER' || reason === 'COUNTER_OVERFLOW';
+}
+
 function toFailureCause(failure: LastFailure | null): SkerryError | undefined {
   if (failure === null) return undefined;
   const { code, action } = retryTable[failure.kind];
@@ -108,7 +114,7 @@ export function finalError(
   const error = new SkerryError(code, text, { details });
   // Earlier attempts of an invalid request were rejected too, unless its validity depends on a store's clock.
   const isNever = code === 'INVALID_ARGUMENT' && details['reason'] !== 'REVISION_TOO_LATE';
-  if (!isUncertain(operation) || code === 'UNDETERMINED' || isNever) return error;
+  if (!isUncertain(operation) || code === 'UNDETERMINED' || isNever || isCounterError(error)) return error;
   return new SkerryError('UNDETERMINED', `an earlier attempt may have been applied, and its retry failed: ${text}`, {
     cause: error,
     details,

@@ -68,6 +68,11 @@ export class CombinedWrite {
     return !report || (results <= commandOpsMax && writesSameKeys(mutations, first.mutations));
   }
 
+  listSharedCounters(): Buffer[] {
+    const own = new Set(this.#writes.flatMap(({ mutations }) => mutations));
+    return [...this.#mutations.values()].flatMap((mutation) => (own.has(mutation) ? [] : [mutation.key]));
+  }
+
   toContent(): WriteContent {
     const writes = this.#writes;
     const first = must(writes[0], 'a write');

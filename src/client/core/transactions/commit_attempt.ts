@@ -10,7 +10,7 @@ import { forEachBounded } from '../bounded.js';
 import { SkerryError } from '../../errors.js';
 import { largePreparesMax, retryDelays, resolveTimeoutMs, shardSilenceMs } from '../../limits.js';
 import { WriteOperation } from '../router/operation.js';
-import { mayHaveApplied } from '../router/operation_errors.js';
+import { isCounterError, mayHaveApplied } from '../router/operation_errors.js';
 import { failFastSignal } from '../router/unresponsive_shards.js';
 import {
   type CommitPart,
@@ -134,7 +134,8 @@ export class CommitAttempt {
         return await this.#rollBack(kind === 'pending' ? applied(this.#earliest, []) : retry);
       }
     } catch (error) {
-      if (primary !== null && isCounterError(error)) return this.#confirmCounterError(primary, error);
+      if (primary !== null && error instanceof SkerryError && isCounterError(error))
+        return this.#confirmCounterError(primary, error);
       return this.#rollBack(classifyError(error));
     }
     return this.#commit(primary);
@@ -460,9 +461,4 @@ function classifyError(error: unknown): AttemptOutcome {
     // A prepare step got no response, so nothing was committed.
     code === 'UNDETERMINED';
   return isTransient ? retry : { kind: 'failed', error };
-}
-
-function isCounterError(error: unknown): error is SkerryError {
-  const reason = error instanceof SkerryError ? error.details['reason'] : undefined;
-  return reason === 'NOT_A_COUNTER' || reason === 'COUNTER_OVERFLOW';
 }

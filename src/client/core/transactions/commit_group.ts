@@ -1,20 +1,25 @@
 import { must } from '../../../base/assert.js';
 import { markReached } from '../../../base/coverage_marks.js';
+import { within } from '../../../base/runtime.js';
 import { toMapKey } from '../../../model/encoded_key.js';
 import { divideResult } from '../../../net/wire/commit_members.js';
 import type { WriteResult } from '../../../net/wire/kv_codec.js';
 import type { SkerryError } from '../../errors.js';
 import { preparedKeysMax, shardSilenceMs } from '../../limits.js';
+import type { WriteOperation } from '../router/operation.js';
 import { isUncertain } from '../router/operation_errors.js';
 import { SuspendableWrite, type SuspendingRouter } from '../router/suspendable_write.js';
 import { CombinedWrite } from './combined_write.js';
 import type { AttemptOutcome, CommitCallers } from './commit_attempt.js';
 import type { WriteContent } from './commit_plan.js';
+import { passRevision, type TransactionPort } from './steps.js';
 
 /** A group waits this long for its locks. It exceeds a Raft round between continents. */
 const patienceMsMax = 2 * shardSilenceMs;
 /** A member that is about to time out must not make healthy shards look silent. */
 const patienceMsMin = 20;
+/** This is enough time for a write to wait for a group, and then to commit by itself. */
+const separateCommitMsMin = 4 * patienceMsMax;
 
 /** A write that a group commit can include. */
 export abstract class GroupableWrite extends SuspendableWrite {
@@ -62,31 +67,35 @@ export class CommitGroup implements CommitCallers {
   readonly #router: SuspendingRouter;
   readonly #members: readonly GroupableWrite[];
   readonly #followers: readonly GroupableWrite[];
+  /** The counters that several members change with the same revision. */
+  readonly #sharedCounters: readonly Buffer[];
   #stage: 'unapplied' | 'bound' | 'committing' = 'unapplied';
 
   /** Returns null if no write can follow `first`, which must be suspended. */
   static form(first: GroupableWrite, router: SuspendingRouter, nowMs: number): CommitGroup | null {
     const combined = new CombinedWrite();
-    const tryAdd = (write: GroupableWrite): boolean =>
-      !write.done &&
-      !write.failsFast &&
-      !isUncertain(write) &&
-      write.groupSizeMax > 1 &&
-      combined.tryAdd(write.content);
-    if (!tryAdd(first)) return null;
-    const members = [first];
+    const members: GroupableWrite[] = [];
+    const tryAdd = (write: WriteOperation): boolean => {
+      if (!(write instanceof GroupableWrite) || members.length === first.groupSizeMax) return false;
+      if (write.done || write.failsFast || isUncertain(write) || write.groupSizeMax === 1) return false;
+      return combined.tryAdd(write.content) && members.push(write) > 0;
+    };
+    let last: WriteOperation | null = first;
     for (const write of router.successors(first)) {
-      if (members.length === first.groupSizeMax || !(write instanceof GroupableWrite) || !tryAdd(write)) break;
-      members.push(write);
+      last = tryAdd(last) ? write : null;
+      if (last === null) break;
     }
-    return members.length === 1 ? null : new CommitGroup(router, members, combined.toContent(), nowMs);
+    // The last write commits separately if it has the time, so that the counters end with its revision.
+    if (last !== null && (first.content.report || last.deadlineMs - nowMs < separateCommitMsMin)) tryAdd(last);
+    return members.length <= 1 ? null : new CommitGroup(router, members, combined, nowMs);
   }
 
-  private constructor(router: SuspendingRouter, members: GroupableWrite[], content: WriteContent, nowMs: number) {
+  private constructor(router: SuspendingRouter, members: GroupableWrite[], combined: CombinedWrite, nowMs: number) {
     this.#router = router;
     this.#members = members;
     this.#followers = members.slice(1);
-    this.content = content;
+    this.content = combined.toContent();
+    this.#sharedCounters = this.content.report ? [] : combined.listSharedCounters();
     const deadlines = members.map(({ deadlineMs }) => deadlineMs);
     this.deadlineMs = Math.max(...deadlines);
     // Every member keeps enough time for the two rounds of an attempt without the slow shard.
@@ -133,13 +142,23 @@ export class CommitGroup implements CommitCallers {
     }
   }
 
-  /** Gives each member its own result. */
-  resolve(whole: WriteResult): void {
+  /**
+   * Gives each member its own result. The shared counters first get a later revision, because a check with
+   * that of a member would not notice the later members. The next group does not wait for this.
+   */
+  async resolve(whole: WriteResult, port: TransactionPort): Promise<void> {
     markReached('group-committed');
     const { members = [] } = this.content;
     const results = must(divideResult(members, whole), 'the results that the primary shard has accepted');
-    for (const [at, member] of this.#members.entries()) if (!member.done) member.resolve({ ...whole, ...results[at] });
+    const waiting = [...this.#members.entries()].filter(([, member]) => !member.done);
+    const passed = this.#sharedCounters.map((key) => passRevision(port, key, whole.revision, this.deadlineMs));
     this.finish();
+    if (passed.length > 0) {
+      const dueMs = Math.min(this.deadlineMs, ...waiting.map(([, member]) => member.deadlineMs));
+      // The group has committed, so neither a failure nor a timeout may reach its callers.
+      await within(port.runtime, Math.max(0, dueMs - port.runtime.nowMs()), Promise.allSettled(passed));
+    }
+    for (const [at, member] of waiting) member.resolve({ ...whole, ...results[at] });
   }
 
   /** Returns the members to the router. `error` says that the outcome is unknown. */

@@ -102,7 +102,7 @@ export class Coordinator {
       return retry;
     }
     this.#releaseReservation();
-    if (outcome.kind === 'completed') group.resolve(outcome.result);
+    if (outcome.kind === 'completed') await this.#port.locks.track(group.resolve(outcome.result, this.#port));
     else group.finish(outcome.error);
     return null;
   }

@@ -8,10 +8,12 @@ import {
   TransactionStep,
 } from '../../../gen/skerry/v1/kv.js';
 import {
+  counterBytes,
   decodeWriteResult,
   encodeWriteCommand,
   OpKind,
   ResultKind,
+  type WriteCommand,
   type WriteResult,
 } from '../../../net/wire/kv_codec.js';
 import { consistencyLinearizable } from '../router/consistency.js';
@@ -53,11 +55,11 @@ export function stepInit(key: Buffer, deadlineMs: number, reject: OperationInit[
 
 function repeatable(
   init: OperationInit,
-  step: ProtocolStep,
+  content: Partial<WriteCommand>,
   resolve: (result: WriteResult) => void,
 ): RepeatableOperation {
   const command = { sessionId: 0, sequence: 0, ackedBelow: 0, retry: false, partOf: [], mutations: [] };
-  const body = encodeWriteCommand({ ...command, transaction: encodeStep(step) });
+  const body = encodeWriteCommand({ ...command, ...content });
   return new RepeatableOperation(init, OpKind.write, body, ResultKind.write, (response) =>
     resolve(decodeWriteResult(response)),
   );
@@ -83,7 +85,7 @@ function createResolveStep(
 ): Operation {
   const [key = Buffer.alloc(0), ...moreKeys] = settlements.map((one) => port.encodedKey(Buffer.from(one.key)));
   const content: ProtocolStep = { $case: 'settle', value: { settlements: [...settlements] } };
-  const step = repeatable(stepInit(key, deadlineMs, reject), content, () => resolve());
+  const step = repeatable(stepInit(key, deadlineMs, reject), { transaction: encodeStep(content) }, () => resolve());
   step.moreKeys = moreKeys;
   step.divide = (groups) => {
     let missing = groups.length;
@@ -128,6 +130,24 @@ export function sendStep(
   signal?: AbortSignal,
 ): Promise<WriteResult> {
   return new Promise((resolve, reject) => {
-    port.submit(repeatable(stepInit(key, deadlineMs, reject), step, resolve), signal, 'direct');
+    port.submit(
+      repeatable(stepInit(key, deadlineMs, reject), { transaction: encodeStep(step) }, resolve),
+      signal,
+      'direct',
+    );
+  });
+}
+
+/** Adds zero to a counter that still has this revision. The check makes the write idempotent. */
+export function passRevision(
+  port: TransactionPort,
+  key: Buffer,
+  revision: number,
+  deadlineMs: number,
+): Promise<WriteResult> {
+  const addition = { kind: 'fold', key, by: 'sum', operand: Buffer.alloc(counterBytes) } as const;
+  const content = { mutations: [addition], checks: [{ key, revision }], writer: 0 };
+  return new Promise((resolve, reject) => {
+    port.submit(repeatable(stepInit(port.encodedKey(key), deadlineMs, reject), content, resolve), undefined, 'direct');
   });
 }

@@ -57,6 +57,24 @@ await world.test(t, 'bursts of several clients on counters in two shards take fe
   t.strictSame(await readNumbers(kv, ['a-sum', 'z-max', 'h1199']), [2_400, 1_199, 1]);
 });
 
+await world.test(t, 'the revision of an addition passes a check only until the next addition', async (t, kv) => {
+  await using other = await connect(world.options());
+  for (const isLastRefused of [false, true]) {
+    const results = await times(6, (at) => {
+      const write = kv.atomic().set(`h-own${at}`, 1).sum('a-own', 1).sum('z-own', 1);
+      return (isLastRefused && at === 5 ? write.check({ key: 'h-own5', revision: null }) : write).commit();
+    });
+    const revisions = results.flatMap((result) => (result.ok ? [result.revision] : []));
+    for (const [at, revision] of revisions.entries()) t.equal((await other.get(`h-own${at}`)).revision, revision);
+    for (const key of ['a-own', 'z-own']) {
+      const check = (revision: string) => toOutcome(other.atomic().check({ key, revision }).commit());
+      t.strictSame(new Set(await Promise.all(revisions.slice(0, -1).map(check))), new Set(['conflict']));
+      if (!isLastRefused) t.equal(await check(must(revisions.at(-1), 'a revision')), 'ok');
+    }
+  }
+  t.strictSame(await readNumbers(kv, ['a-own', 'z-own']), [11, 11]);
+});
+
 /** Starts one addition per millisecond, and returns their outcomes. */
 function addSteadily(kv: Kv, name: string, count: number, timeoutMs: number): Promise<string[]> {
   return times(count, async (at) => {
@@ -108,7 +126,7 @@ await world.test(t, 'checks share a key, and starve no writer of any client', as
 });
 
 await world.test(t, 'each ticket keeps its own result, whichever gateways repeat it', async (t, kv) => {
-  const gateways = await times(2, () => KeyspaceClient.connect(world.options()));
+  const gateways = await times(2, (at) => KeyspaceClient.connect(world.options(undefined, `gateway-${at}`)));
   const keys = ['a-ticket', 'z-ticket'];
   const add = async (gateway: number, sequence: number, operand = 1n) => {
     const ticket = {
@@ -141,10 +159,31 @@ await world.test(t, 'each ticket keeps its own result, whichever gateways repeat
   t.strictSame(others, [one, one]);
   t.strictSame(one.slice(0, 10), first.slice(20));
   t.strictSame(await readNumbers(kv, keys), [40, 40]);
+  // The primary refuses this group for its used tickets, and the next leader gets a retry.
+  await world.pass(200);
+  const repeated = times(10, (at) => add(0, at + 21));
+  const primary = must(cluster.shards()[0], 'a shard');
+  const leader = world.leaderOf(primary.shardId);
+  cluster.net.cut(leader.name, 'gateway-0');
+  await world.pass(100);
+  await moveLeader(cluster, primary, must(cluster.stores[1], 'a store'));
+  t.strictSame(await repeated, first.slice(20));
+  cluster.net.healAll();
+  await moveLeader(cluster, primary, leader);
   const operands = [2n ** 63n - 41n, 1n, -1n];
   const outcomes = await Promise.all(operands.map((operand, at) => toOutcome(add(0, 41 + at, operand))));
   t.strictSame(outcomes, ['ok', 'FAILED_PRECONDITION', 'ok'], 'an overflow in the middle is noticed');
   for (const gateway of gateways) gateway.close();
+});
+
+await world.test(t, 'a counter error is definite, even if the first response was lost', async (t) => {
+  await using kv = await connect(world.options(undefined, 'retrying'));
+  await kv.set('a-text', 'not a counter');
+  world.dropResponses('retrying');
+  const outcome = toOutcome(kv.atomic().sum('a-text', 1).commit());
+  await world.pass(4_500);
+  cluster.net.healAll();
+  t.equal(await outcome, 'FAILED_PRECONDITION');
 });
 
 interface Addition {
