@@ -104,7 +104,7 @@ func (s *batchStream) enqueue(op *operation) bool {
 	}
 	if s.queue.Len() >= waitingCallsMin && !op.isContinued {
 		op.queuedAt = time.Now()
-		s.shedder.observeProcess(op.lane.budget.countFlood(nil))
+		s.shedder.observeProcess(op.lane.budget.isFlooded(nil, op.queuedAt))
 		if timeout := op.deadline.Sub(op.queuedAt); !s.shedder.admits(timeout, s.queue.Len(), len(s.sent), op.queuedAt) {
 			s.shedder.recordDropped(op.queuedAt)
 			// Calls with the same timeout have slightly different times left.

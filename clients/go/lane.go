@@ -22,6 +22,10 @@ type lane struct {
 	length atomic.Int64
 	// shedder is nil until a call has had to wait.
 	shedder *loadShedder
+	// expiry ends the waiters at their deadlines, which costs less than a timer each. It fires at expiresAt, which
+	// is zero while it is stopped.
+	expiry    *time.Timer
+	expiresAt time.Time
 	// Calls like the last refused one are refused without the mutex, and counted in refusals. Thousands of callers
 	// would otherwise wait for it ahead of those that free a slot.
 	lastRefusal atomic.Pointer[laneRefusal]
@@ -75,6 +79,8 @@ type laneWaiter struct {
 	queuedAt    time.Time
 	timeout     time.Duration
 	isContinued bool
+	// needsExpiry is set if the context of the call has no deadline.
+	needsExpiry bool
 	// element is nil once verdict has the refusal, or nil for an admission.
 	element *list.Element
 	verdict chan *Error
@@ -96,18 +102,22 @@ func (l *lane) enter(ctx context.Context, now, deadline time.Time, isContinued b
 		return now, nil
 	}
 	w := l.enqueue(deadline, isContinued)
+	if _, hasDeadline := ctx.Deadline(); w != nil && !hasDeadline {
+		w.needsExpiry = true
+		l.expireBy(deadline)
+	}
 	l.mutex.Unlock()
 	if w == nil {
 		return now, shedError()
 	}
-	var expired <-chan time.Time
-	if _, hasDeadline := ctx.Deadline(); !hasDeadline {
-		expired = time.After(w.timeout)
+	defer l.budget.waiters.Put(w)
+	if ctx.Done() == nil {
+		e := <-w.verdict
+		return time.Now(), l.receive(e)
 	}
 	select {
 	case e := <-w.verdict:
 		return time.Now(), l.receive(e)
-	case <-expired:
 	case <-ctx.Done():
 	}
 	e := interruptedError(ctx, errQueued)
@@ -119,6 +129,36 @@ func (l *lane) enter(ctx context.Context, now, deadline time.Time, isContinued b
 	return now, l.receive(<-w.verdict)
 }
 
+// expireBy requires the mutex.
+func (l *lane) expireBy(at time.Time) {
+	if !l.expiresAt.IsZero() && !at.Before(l.expiresAt) {
+		return
+	}
+	if l.expiresAt = at; l.expiry == nil {
+		l.expiry = time.AfterFunc(time.Until(at), l.expire)
+	} else {
+		l.expiry.Reset(time.Until(at))
+	}
+}
+
+func (l *lane) expire() {
+	l.mutex.Lock()
+	defer l.mutex.Unlock()
+	now := time.Now()
+	l.expiresAt = time.Time{}
+	for element := l.waiting.Front(); element != nil; {
+		w := element.Value.(*laneWaiter)
+		if element = element.Next(); !w.needsExpiry {
+			continue
+		}
+		if left := w.timeout - now.Sub(w.queuedAt); left > 0 {
+			l.expireBy(now.Add(max(left, tick)))
+		} else {
+			l.decide(w, interruptedError(context.Background(), errQueued), now)
+		}
+	}
+}
+
 // receive counts a refused waiter again, because its caller is about to subtract it.
 func (l *lane) receive(verdict *Error) *Error {
 	if verdict != nil {
@@ -127,23 +167,52 @@ func (l *lane) receive(verdict *Error) *Error {
 	return verdict
 }
 
-// enqueue returns nil if the lane is overloaded. It requires the mutex.
-func (l *lane) enqueue(deadline time.Time, isContinued bool) *laneWaiter {
+// refusesTransaction decides for a transaction whose commit may come here. That commit cannot be shed, so the
+// first read must be.
+func (l *lane) refusesTransaction(now, deadline time.Time) bool {
+	if l.length.Load() == 0 {
+		return false
+	}
+	if l.refusesAtOnce(now, deadline) {
+		return true
+	}
+	l.mutex.Lock()
+	defer l.mutex.Unlock()
+	return l.refuses(time.Now(), deadline, false)
+}
+
+// refuses records the arrival of a call, and its refusal if the lane is overloaded. It requires the mutex.
+func (l *lane) refuses(now, deadline time.Time, isContinued bool) bool {
 	if l.shedder == nil {
 		l.shedder = &loadShedder{waitingMin: int(l.window.least)}
 	}
-	now := time.Now()
+	timeout := deadline.Sub(now)
 	l.shedder.dropped += int(l.refusals.Swap(0))
-	l.shedder.observeProcess(l.budget.countFlood(l))
-	if !l.shedder.admits(deadline.Sub(now), l.waiting.Len(), l.running, now) && !isContinued {
-		l.shedder.recordDropped(now)
-		// Calls with the same timeout have slightly different times left.
-		timeout := deadline.Sub(now)
-		length := max(l.shedder.waitingMin, l.shedder.countAllowed(timeout)+1)
-		l.lastRefusal.Store(&laneRefusal{now, timeout + allowedWait(timeout), int64(length)})
+	l.shedder.observeProcess(l.budget.isFlooded(l, now))
+	if l.shedder.admits(timeout, l.waiting.Len(), l.running, now) || isContinued {
+		return false
+	}
+	l.shedder.recordDropped(now)
+	if l.budget.hasSpreadFlood(now) {
+		l.budget.floodedAt.Store(new(now))
+	}
+	length := max(l.shedder.waitingMin, l.shedder.countAllowed(timeout)+1)
+	// Calls with the same timeout have slightly different times left.
+	l.lastRefusal.Store(&laneRefusal{now, timeout + allowedWait(timeout), int64(length)})
+	return true
+}
+
+// enqueue returns nil if the lane is overloaded. It requires the mutex.
+func (l *lane) enqueue(deadline time.Time, isContinued bool) *laneWaiter {
+	now := time.Now()
+	if l.refuses(now, deadline, isContinued) {
 		return nil
 	}
-	w := &laneWaiter{queuedAt: now, timeout: deadline.Sub(now), isContinued: isContinued, verdict: make(chan *Error, 1)}
+	w, isReused := l.budget.waiters.Get().(*laneWaiter)
+	if !isReused {
+		w = &laneWaiter{verdict: make(chan *Error, 1)}
+	}
+	*w = laneWaiter{queuedAt: now, timeout: deadline.Sub(now), isContinued: isContinued, verdict: w.verdict}
 	w.element = l.waiting.PushBack(w)
 	if length, longest := l.length.Add(1), l.budget.longest.Load(); longest == nil || length > longest.length.Load() {
 		l.budget.longest.Store(l)
@@ -195,6 +264,9 @@ type callBudget struct {
 	callsMax int
 	calls    atomic.Int64
 	longest  atomic.Pointer[lane]
+	waiters  sync.Pool
+	// floodedAt is when a flood of many lanes was last seen, or nil.
+	floodedAt atomic.Pointer[time.Time]
 }
 
 // take counts a call, which must later be subtracted even if it is refused. If the budget is full, the call
@@ -224,12 +296,20 @@ func (b *callBudget) take(findLane func() *lane) *Error {
 	return refusal
 }
 
-// countFlood returns the pending calls without the longest other queue, whose backlog is no reason to shed here.
-func (b *callBudget) countFlood(own *lane) int64 {
-	if longest := b.longest.Load(); longest != nil && longest != own {
-		return b.calls.Load() - longest.length.Load()
+// isFlooded says whether the pending calls saturate the process. The backlog of one other lane is no reason to shed
+// here. A flood of many lanes lasts while any of them sheds, or the first to do so would end it for the others.
+func (b *callBudget) isFlooded(own *lane, now time.Time) bool {
+	calls, longest := b.calls.Load(), b.longest.Load()
+	isSpread := longest == nil || 2*longest.length.Load() < calls
+	if calls > floodCalls && isSpread {
+		b.floodedAt.Store(new(now))
 	}
-	return b.calls.Load()
+	return calls > floodCalls && longest == own || b.hasSpreadFlood(now)
+}
+
+func (b *callBudget) hasSpreadFlood(now time.Time) bool {
+	at := b.floodedAt.Load()
+	return at != nil && now.Sub(*at) <= overloadGap
 }
 
 // shardLanes are created at their first use. Reads have their own, because they do not wait for the disk.

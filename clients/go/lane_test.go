@@ -163,3 +163,38 @@ func TestAFinalRejectionCountsAsServed(t *testing.T) {
 	expectError(t, e, ErrFailedPrecondition)
 	expect(t, verdicts, []bool{true})
 }
+
+func TestWaitersEndAtTheirDeadlinesInAnyOrder(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLane(&callBudget{callsMax: 1000}, 1, 1)
+		l.running = 1
+		var calls sync.WaitGroup
+		for _, order := range rand.New(rand.NewPCG(1, 1)).Perm(10) {
+			calls.Go(func() {
+				deadline := time.Now().Add(time.Duration(order+1) * 70 * time.Millisecond)
+				_, e := l.enter(t.Context(), time.Now(), deadline, false)
+				if late := time.Since(deadline); e.Code != ErrDeadlineExceeded || late < 0 || late > tick {
+					t.Errorf("a call ended %v after its deadline with %v", late, e)
+				}
+			})
+		}
+		calls.Wait()
+	})
+}
+
+func TestOnlyAFloodOfManyLanesConcernsAllOfThem(t *testing.T) {
+	budget, now := &callBudget{callsMax: pendingCallsDefault}, time.Now()
+	long, other := newLane(budget, 1, 1), newLane(budget, 1, 1)
+	budget.longest.Store(long)
+	findFlooded := func(calls, longLength int64) []bool {
+		budget.calls.Store(calls)
+		long.length.Store(longLength)
+		return []bool{budget.isFlooded(long, now), budget.isFlooded(other, now)}
+	}
+	expect(t, findFlooded(floodCalls, floodCalls/8), []bool{false, false})
+	expect(t, findFlooded(floodCalls+1, floodCalls), []bool{true, false})
+	expect(t, findFlooded(floodCalls+1, floodCalls/8), []bool{true, true})
+	expect(t, findFlooded(floodCalls/2, 0), []bool{true, true})
+	now = now.Add(2 * overloadGap)
+	expect(t, findFlooded(floodCalls/2, 0), []bool{false, false})
+}

@@ -29,9 +29,9 @@ type loadShedder struct {
 	isFlooded bool
 }
 
-// observeProcess is told the pending calls of all queues, because they share the memory and the scheduler.
-func (s *loadShedder) observeProcess(pendingCalls int64) {
-	s.isFlooded = s.isFlooded || pendingCalls > floodCalls && s.growth >= floodGrowth
+// observeProcess is told about the calls of all queues, because they share the memory and the scheduler.
+func (s *loadShedder) observeProcess(isFlooded bool) {
+	s.isFlooded = s.isFlooded || isFlooded && s.growth >= floodGrowth
 }
 
 // admits says whether a call may join a queue of this length. running calls have left the queue.

@@ -107,6 +107,7 @@ func (l *localAttempt) fetchOne(key []byte) (*gatewaypb.GetResponse, error) {
 	op := operations.Get().(*operation)
 	defer op.recycle()
 	op.key, op.isContinued = append(op.key[:hashBytes], key...), len(l.keys) > 0
+	op.beginsTransaction = !op.isContinued
 	if err := l.client.execute(l.ctx, op); err != nil || !op.entry.Exists() {
 		return new(gatewaypb.GetResponse), err
 	}

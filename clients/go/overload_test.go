@@ -116,13 +116,13 @@ func TestAFloodIsShedSoonerAndLimitsTheRunningCalls(t *testing.T) {
 	s, now := loadShedder{waitingMin: waitingCallsMin}, time.UnixMilli(0)
 	expect(t, s.limitRunning(streamOpsMin, streamOpsMax), streamOpsMax)
 	for interval := range 6 {
-		s.observeProcess(floodCalls)
+		s.observeProcess(false)
 		expect(t, s.admits(timeoutDefault, 10_000*interval, 0, now), true)
 		now = now.Add(overloadInterval)
 		s.recordServed(100, now)
 	}
 	expect(t, s.limitRunning(streamOpsMin, streamOpsMax), streamOpsMin)
-	s.observeProcess(floodCalls + 1)
+	s.observeProcess(true)
 	expect(t, []bool{s.admits(timeoutDefault, 60_000, 0, now), s.admits(time.Minute, 60_000, 0, now)}, []bool{false, true})
 }
 
@@ -146,5 +146,23 @@ func TestATransactionThatHasReadIsNotShed(t *testing.T) {
 	// The queue has moved, so it accepts calls again.
 	result = startDelete(t.Context(), client, "b")
 	cluster.nextOp().succeed()
+	check(t, receive(t, result))
+}
+
+func TestATransactionIsShedForTheBacklogOfCommits(t *testing.T) {
+	cluster := startFakeCluster(t)
+	client := cluster.connect(Config{})
+	result := startDelete(t.Context(), client, "a")
+	cluster.nextOp().succeed()
+	check(t, receive(t, result))
+	k := client.keyspace.Load()
+	writes := k.find(k.sortKey(append(make([]byte, hashBytes), 'a'))).lanes.writes.Load()
+	writes.length.Store(laneCallsMin)
+	writes.lastRefusal.Store(&laneRefusal{at: time.Now().Add(time.Hour), timeout: time.Hour})
+	_, err := Update(t.Context(), client, "a", func(context.Context, int, bool) (int, error) { return 1, nil })
+	expect(t, errors.Is(err, ErrClientOverloaded), true)
+
+	result = start(func() error { _, err := client.Get(t.Context(), "a"); return err })
+	cluster.nextOp().find(5)
 	check(t, receive(t, result))
 }

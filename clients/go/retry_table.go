@@ -116,6 +116,12 @@ func (f *failure) toError() *Error {
 	return &Error{Code: rule.code, Message: message, Retryable: rule.action != fail, Details: details}
 }
 
+// isCounterError means that no attempt is applied, because a shard finds and records it after deduplication.
+func (f *failure) isCounterError() bool {
+	reason := f.reply.GetFailedPrecondition().GetReason()
+	return reason == "NOT_A_COUNTER" || reason == "COUNTER_OVERFLOW"
+}
+
 // backoffDelay doubles with each retry. Its upper half is jitter, so that callers that failed together do not
 // retry together.
 func backoffDelay(retries int) time.Duration {

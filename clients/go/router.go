@@ -26,6 +26,8 @@ type operation struct {
 	keyspace   *keyspace
 	// isContinued marks a later request of a transaction. It is not shed, because that would waste the earlier ones.
 	isContinued bool
+	// beginsTransaction marks the first read of a transaction.
+	beginsTransaction bool
 	// lane is where the operation has had a slot since enteredAt, or nil.
 	lane      *lane
 	enteredAt time.Time
@@ -183,7 +185,7 @@ func (c *Client) retry(ctx context.Context, op *operation) *Error {
 			op.becomeFence()
 			continue
 		}
-		op.mayBeApplied = op.mutation != nil && (op.mayBeApplied || !rule.certain)
+		op.mayBeApplied = op.mutation != nil && (op.mayBeApplied || !rule.certain) && !f.isCounterError()
 		if !op.mayBeApplied {
 			c.session.finish(&op.ticket)
 		}
@@ -277,6 +279,9 @@ func (c *Client) admit(ctx context.Context, op *operation, now time.Time) (isRea
 	// A numbered write must not queue again, because the writes ahead of it may be waiting for its outcome.
 	if l := op.route.lanes.open(&c.budget, op.mutation != nil); l != op.lane && !op.mayBeApplied {
 		if !op.isContinued && l.refusesAtOnce(now, op.deadline) || c.stores.refusesAtOnce(op, now) {
+			return false, shedError()
+		}
+		if op.beginsTransaction && op.route.lanes.open(&c.budget, true).refusesTransaction(now, op.deadline) {
 			return false, shedError()
 		}
 		op.leaveLane(true)

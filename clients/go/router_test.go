@@ -77,6 +77,16 @@ func TestRejectedRetryIsUndetermined(t *testing.T) {
 	expect(t, errors.Is(err, ErrPermissionDenied), false)
 }
 
+func TestACounterErrorOfARetryIsDefinite(t *testing.T) {
+	cluster := startFakeCluster(t)
+	client := cluster.connect(Config{})
+	result := start(func() error { _, err := client.Increment(t.Context(), "a", 1); return err })
+	cluster.nextOp().fail(undeterminedReply)
+	detail := &kvpb.FailedPrecondition{Reason: "NOT_A_COUNTER"}
+	cluster.nextOp().fail(&kvpb.Error{Detail: &kvpb.Error_FailedPrecondition{FailedPrecondition: detail}})
+	expect(t, expectError(t, <-result, ErrFailedPrecondition).MayBeApplied, false)
+}
+
 func TestUnfinishedWriteHoldsBackOnlyItsShardUntilItIsCancelled(t *testing.T) {
 	cluster := startFakeCluster(t)
 	client := cluster.connect(Config{})

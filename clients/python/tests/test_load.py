@@ -10,6 +10,7 @@ from fake_cluster import FakeCluster
 
 from skerry import _limits as limits
 from skerry._gateway_lanes import GatewayLanes
+from skerry._lanes import Lane
 from skerry._load import LoadShedder, Refusals, WaitQueue
 from skerry._proto import kv_pb2 as kv
 from skerry._runtime import now
@@ -100,6 +101,39 @@ async def test_refusals_spare_the_loop_and_a_transaction_that_has_read(
     fake.succeed(await fake.next_op())
     assert await update == 1
     await blocking
+
+
+async def test_a_transaction_is_shed_for_the_backlog_of_commits(
+    fake: FakeCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    put = asyncio.create_task(fake.client.put("a", 1))
+    fake.succeed(await fake.next_op())
+    await put
+    monkeypatch.setattr(Lane, "admits", lambda *_: False)
+    with raises("CLIENT_OVERLOADED"):
+        await fake.client.update("a", lambda _: 1)
+
+
+async def test_a_flood_limits_each_iteration_until_it_ends(monkeypatch: pytest.MonkeyPatch) -> None:
+    refusals = Refusals()
+
+    async def count_admitted() -> int:
+        admitted = 0
+        while admitted < 2000 and refusals.timeout < limits.TIMEOUT_DEFAULT:
+            admitted += 1
+            if refusals.is_flooded:
+                refusals.record_admitted()
+        await asyncio.sleep(0)
+        return admitted
+
+    refusals.record_refused(LoadShedder(1), 10, "shard", 8)
+    assert await count_admitted() == 2000
+    monkeypatch.setattr(LoadShedder, "is_flooded", True)
+    monkeypatch.setattr(limits, "OVERLOAD_GAP", 3600)
+    refusals.record_refused(LoadShedder(1), 10, "shard", 8)
+    assert [await count_admitted() for _ in range(3)] == [limits.FLOOD_CALLS_PER_ITERATION] * 3
+    monkeypatch.setattr(limits, "OVERLOAD_GAP", -1)
+    assert await count_admitted() == 2000
 
 
 async def test_a_hot_key_waits_in_a_lane_of_its_own() -> None:

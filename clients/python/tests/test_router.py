@@ -71,6 +71,14 @@ async def test_an_undetermined_write_stays_a_retry(fake: FakeCluster, monkeypatc
         await put
 
 
+async def test_a_counter_error_of_a_retry_is_definite(fake: FakeCluster) -> None:
+    increment = asyncio.create_task(fake.client.increment("a"))
+    fake.fail(await fake.next_op(), UNDETERMINED)
+    fake.fail(await fake.next_op(), kv.Error(failed_precondition=kv.FailedPrecondition(reason="NOT_A_COUNTER")))
+    with raises("FAILED_PRECONDITION"):
+        await increment
+
+
 async def test_acked_below_is_held_back_only_by_outstanding_writes_of_the_shard(fake: FakeCluster) -> None:
     async def find_acked_below(key: str) -> tuple[int, int]:
         put = asyncio.create_task(fake.client.put(key, 1))

@@ -104,6 +104,10 @@ FLOOD_FACTOR = 1.5
 # A smaller increase suffices once a tick takes so long that renewals are at risk.
 SATURATED_TICK = 0.25
 SATURATED_FLOOD_FACTOR = 1.1
+# During a flood, an iteration of the event loop admits this many reads, and as many writes.
+FLOOD_CALLS_PER_ITERATION = 512
+# After this many refusals in one iteration, as many share an error, whose creation is most of their cost.
+REFUSALS_PER_ERROR = 64
 # The running calls of the Gateway service follow the latency target, within these bounds.
 GATE_CALLS_MIN = 64
 GATE_CALLS_MAX = 4096

@@ -65,6 +65,10 @@ class LoadShedder:
             return False
         return True
 
+    @property
+    def is_flooded(self) -> bool:
+        return self._flood_ticks >= limits.FLOOD_TICKS
+
     def record_pending(self, count: int, time: float) -> None:
         if min(time, self.tick_scheduled_at) - self._last_arrival > limits.OVERLOAD_GAP:
             # The high of an earlier load would hide the growth of this one.
@@ -90,7 +94,7 @@ class LoadShedder:
         rise, self._busy_high = self._high - self._busy_high, self._high
         if rise <= 0:
             return
-        if self._flood_ticks < limits.FLOOD_TICKS:
+        if not self.is_flooded:
             factor = limits.FLOOD_FACTOR if busy < limits.SATURATED_TICK else limits.SATURATED_FLOOD_FACTOR
             self._flood_ticks = self._flood_ticks + 1 if rise > self._busy_rise * factor else 0
         self._busy_rise = rise
@@ -115,7 +119,7 @@ class LoadShedder:
         if self._growth is None or waiting < self._waiting_min:
             return False
         sustained = timeout * limits.OVERLOAD_TIMEOUT_SHARE
-        if self._flood_ticks >= limits.FLOOD_TICKS and timeout <= limits.TIMEOUT_DEFAULT:
+        if self.is_flooded and timeout <= limits.TIMEOUT_DEFAULT:
             return self._unserved > self._served_per_second * sustained
         # Until a call has failed, a dip in the rate must not get a spike refused.
         rate = self._served_per_second if self._dropped > 0 else self._peak_per_second
@@ -151,38 +155,65 @@ class Refusals:
 
     No queue moves while new calls run one after another. Once the queues of all shards, or of all stores,
     have refused a call, the other calls of that iteration of the loop would therefore be refused too.
+
+    In a flood the loop itself is the bottleneck, so each iteration admits only FLOOD_CALLS_PER_ITERATION.
     """
 
     def __init__(self) -> None:
         self.timeout = -math.inf
         """A new call with at most this timeout must await refuse()."""
-        self._unrecorded = 0
+        self.is_flooded = False
+        self._unrecorded = self._admitted = 0
+        self._limited_at = -math.inf
+        self._error = shed_error()
         self._refusing: dict[str, dict[LoadShedder, float]] = {}
         self._last_task: asyncio.Task[object] | None = None
 
     def record_refused(self, shedder: LoadShedder, timeout: float, kind: str, queues: int) -> None:
         """`queues` is the number of queues of this kind, one of which every call must pass."""
-        if not self._refusing:
-            asyncio.get_running_loop().call_soon(self._end_iteration)
+        self._await_end_of_iteration()
+        if shedder.is_flooded and not self.is_flooded:
+            self.is_flooded, self._limited_at = True, now()
         refusing = self._refusing.setdefault(kind, {})
         # The call has used a little of its time.
         refusing[shedder] = timeout + _allowed_wait(timeout)
         if len(refusing) >= queues:
-            self.timeout = min(refusing.values())
+            self.timeout = max(self.timeout, min(refusing.values()))
+
+    def record_admitted(self) -> None:
+        """Must be called for each new call while `is_flooded` is true."""
+        if self._admitted == 0 and now() - self._limited_at > limits.OVERLOAD_GAP:
+            self.is_flooded = False
+            return
+        self._await_end_of_iteration()
+        self._admitted += 1
+        if self._admitted == limits.FLOOD_CALLS_PER_ITERATION:
+            self.timeout = max(self.timeout, limits.TIMEOUT_DEFAULT)
+
+    def _await_end_of_iteration(self) -> None:
+        if not self._refusing and self._admitted == 0:
+            asyncio.get_running_loop().call_soon(self._end_iteration)
 
     async def refuse(self) -> NoReturn:
-        self._unrecorded += self.timeout > 0
+        self._unrecorded = count = self._unrecorded + (self.timeout > 0)
+        if count > limits.REFUSALS_PER_ERROR and count % limits.REFUSALS_PER_ERROR > 1:
+            raise self._error.with_traceback(None)
         task, self._last_task = self._last_task, asyncio.current_task()
         if task is self._last_task:
             # A caller that retries at once must not block the event loop.
             await asyncio.sleep(0)
+        if count >= limits.REFUSALS_PER_ERROR:
+            self._error = shed_error()
         raise shed_error()
 
     def _end_iteration(self) -> None:
         shedders = [shedder for refusing in self._refusing.values() for shedder in refusing]
         for shedder in shedders:
             shedder.record_dropped(now(), self._unrecorded // len(shedders))
+        if self._unrecorded > 0:
+            self._limited_at = now()
         self._refusing.clear()
+        self._admitted = 0
         self.timeout, self._unrecorded, self._last_task = -math.inf, 0, None
 
 

@@ -70,8 +70,10 @@ class LocalAttempt:
         return await asyncio.gather(*map(self._fetch_one, keys))
 
     async def _fetch_one(self, key: bytes) -> pb.GetResponse:
-        reading = self._gateway.router.execute(key, None, 0, self._deadline - now(), is_continued=bool(self._results))
-        row = (await reading).get.row
+        router, timeout = self._gateway.router, self._deadline - now()
+        if not self._results:
+            await router.admit_transaction(key, timeout)
+        row = (await router.execute(key, None, 0, timeout, is_continued=bool(self._results))).get.row
         return pb.GetResponse(entry=message_from_row(key, row) if row else None)
 
     def _compare(self, keys: list[bytes], current: Iterable[pb.GetResponse]) -> None:

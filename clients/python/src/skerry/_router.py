@@ -65,6 +65,8 @@ class Router:
         size += len(key) + limits.OPERATION_OVERHEAD_BYTES
         sort_key = hash_prefix(key) + key if cluster.is_hashed else key
         refusals = self.read_refusals if write is None else self.write_refusals
+        if refusals.is_flooded and not is_continued:
+            refusals.record_admitted()
         if self._budget.used_bytes + size > limits.QUEUED_BYTES_MAX:
             await self._reclaim(sort_key, write is not None, size, timeout)
         weight = weigh_write(len(write.mutations)) if atomic_keys and write is not None and write.report else 1
@@ -153,6 +155,13 @@ class Router:
                 session.finish(sequence)
             if lane is not None:
                 lane.leave(size, entered_at, is_served)
+
+    async def admit_transaction(self, key: bytes, timeout: float) -> None:
+        """Refuses the first read of a transaction if its commit, which cannot be shed, would be too late."""
+        cluster = self._cluster
+        shard = cluster.routes.find(hash_prefix(key) + key if cluster.is_hashed else key) if cluster.is_open else None
+        if shard is not None and shard.writes is not None and not shard.writes.admits(timeout):
+            await self.read_refusals.refuse()
 
     async def _reclaim(self, sort_key: bytes, is_write: bool, size: int, timeout: float) -> None:
         """The lane decides first, because it must see an overload, and its refusals cost less."""
@@ -276,6 +285,9 @@ def _record_failure(outcome: BatchResult | Failure, state: Retries, is_write: bo
         # The shard rejected the only attempt with this sequence, so the write can take a new one.
         return failure
     state.may_be_applied |= is_write and rule.may_be_applied
+    if failure.reply is not None and failure.reply.failed_precondition.reason in ("NOT_A_COUNTER", "COUNTER_OVERFLOW"):
+        # A shard finds these errors after deduplication and records them, so no attempt is applied.
+        state.may_be_applied = False
     if rule.action == "fail" and not (can_fence and failure.kind == "session_expired"):
         raise failure.to_error()
     return failure
