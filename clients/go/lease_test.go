@@ -2,6 +2,7 @@ package skerry
 
 import (
 	"context"
+	"strconv"
 	"testing"
 	"time"
 
@@ -118,4 +119,19 @@ func TestLeaseIsNeverSilentlyIgnored(t *testing.T) {
 	e, err := collectExpiry([]WriteOption{TTL(time.Hour), WithLease(lease)})
 	check(t, err)
 	expect(t, e, expiry{ttlMs: 60_000, lease: lease})
+}
+
+func TestLeaseTakesNoErrorAsProofThatAWriteWasNotApplied(t *testing.T) {
+	for _, failures := range []int{1, leaseUnconfirmedWritesMax + 2} {
+		cluster, lease, interrupt := startRewrite(t)
+		interrupt()
+		for at := range failures {
+			end, err := lease.beginWrite(map[string]Value{"a": {Bytes: []byte(strconv.Itoa(at))}})
+			check(t, err)
+			end(0, context.Canceled)
+		}
+		expect(t, cluster.renew(lease, 0), 7)
+		cluster.respondWithEntry(strconv.Itoa(failures-1), 1)
+		expect(t, cluster.renew(lease, 0), 7)
+	}
 }

@@ -2,7 +2,6 @@ package skerry
 
 import (
 	"crypto/sha256"
-	"errors"
 	"maps"
 	"time"
 
@@ -15,6 +14,9 @@ type fingerprint struct {
 	digest [sha256.Size]byte
 }
 
+// anyValue stands for the values that exceed the limit, and matches every value.
+var anyValue = fingerprint{tag: TagCounter, digest: [sha256.Size]byte{1}}
+
 func (v Value) fingerprint() fingerprint {
 	if v.Tag == TagCounter {
 		return fingerprint{tag: TagCounter}
@@ -26,17 +28,19 @@ func (v Value) fingerprint() fingerprint {
 // entry stays in the lease, and its time keeps running, until none of them can be the cause.
 type rewrites struct {
 	inFlight int
-	// unconfirmed has the values of the writes with an unknown outcome, and when the last of each failed.
+	// unconfirmed has the values of the writes that ended with an error, and when the last of each failed.
 	unconfirmed map[fingerprint]time.Time
 }
 
 // supersede forgets the unconfirmed writes that a successful one, sent at this time, has replaced. A store may still
-// be working on those that failed shortly before, so they are kept unless they crowd out new ones.
+// be working on those that failed shortly before, so they are kept.
 func (r *rewrites) supersede(sentAt time.Time) {
-	if len(r.unconfirmed) <= leaseUnconfirmedWritesMax/2 {
-		sentAt = sentAt.Add(-attemptTimeoutMax)
-	}
+	sentAt = sentAt.Add(-attemptTimeoutMax)
 	maps.DeleteFunc(r.unconfirmed, func(_ fingerprint, failedAt time.Time) bool { return !failedAt.After(sentAt) })
+}
+
+func (r *rewrites) mayHaveWritten(value Value) bool {
+	return !r.unconfirmed[anyValue].IsZero() || !r.unconfirmed[value.fingerprint()].IsZero()
 }
 
 // endWrite takes the revision of a write, or 0 and its error.
@@ -74,10 +78,10 @@ func (l *Lease) beginWrite(values map[string]Value) (endWrite, error) {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		l.adding -= added
-		var e *Error
 		if revision != 0 {
 			l.retainLocked(values, revision, sentAt)
-		} else if errors.As(err, &e) && e.MayBeApplied {
+		} else if err != nil {
+			// No error counts as proof: a wrong "not applied" would let an entry expire under a lease that is held.
 			l.addUnconfirmedLocked(values)
 		}
 		for key := range values {
@@ -124,8 +128,10 @@ func (l *Lease) retainLocked(values map[string]Value, revision Revision, sentAt 
 func (l *Lease) addUnconfirmedLocked(values map[string]Value) {
 	for key, value := range values {
 		unconfirmed := l.rewrites[key].unconfirmed
-		if unconfirmed[value.fingerprint()] = time.Now(); len(unconfirmed) > leaseUnconfirmedWritesMax {
-			l.end(&Error{Code: ErrLeaseLost, Message: "too many writes of one key have an unknown outcome"})
+		if len(unconfirmed) < leaseUnconfirmedWritesMax {
+			unconfirmed[value.fingerprint()] = time.Now()
+		} else {
+			unconfirmed[anyValue] = time.Now()
 		}
 	}
 }
@@ -171,7 +177,7 @@ func (l *Lease) dropReplaced() {
 			continue
 		}
 		value := Value{Tag(found.GetTag()), found.GetValue()}
-		if _, isEqual := r.unconfirmed[value.fingerprint()]; !isEqual || found.GetExpiresAtMs() == 0 {
+		if !r.mayHaveWritten(value) || found.GetExpiresAtMs() == 0 {
 			clear(r.unconfirmed)
 			l.settleLocked(key)
 			// The next round extends the lease, and reads the entries that did not fit into this response.

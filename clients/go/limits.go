@@ -22,7 +22,7 @@ const (
 	lockTTLMin      = time.Second
 	lockTTLMax      = 24 * time.Hour
 	leaseEntriesMax = 10_000
-	// A lease ends once this many different values of one key were written with an unknown outcome lately.
+	// A lease remembers this many values of failed writes for a key. Above that, any value may be its own.
 	leaseUnconfirmedWritesMax = 1000
 	// requestKeysMax bounds one request of a multi-get, and requestWritesMax one request of a transaction.
 	requestKeysMax   = 10_000

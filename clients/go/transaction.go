@@ -230,7 +230,7 @@ func (t *transaction) conclude(ctx context.Context, tx *Tx, bodyError error) (*g
 	request := tx.takeWrites()
 	request.Request = &gatewaypb.TransactionRequest_Commit{Commit: true}
 	response, err := t.commit(ctx, tx, request)
-	finish(Revision(t.revision), t.result)
+	finish(Revision(t.revision), cmp.Or(t.result, err))
 	return response, err
 }
 

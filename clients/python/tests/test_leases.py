@@ -7,6 +7,9 @@ import pytest
 from clusters import raises
 
 import skerry
+from skerry import _limits as limits
+from skerry._proto import gateway_pb2 as pb
+from skerry._rewrites import Rewrites
 from skerry._runtime import now
 
 
@@ -30,7 +33,7 @@ async def start_rewrite(
     return rewrite, response
 
 
-@pytest.mark.parametrize("ending", ["timeout", "cancellation"])
+@pytest.mark.parametrize("ending", ["timeout", "cancellation", "other error"])
 async def test_a_rewrite_with_an_unknown_outcome_stays_in_its_lease_if_it_is_repeated(
     kv: skerry.AsyncClient, monkeypatch: pytest.MonkeyPatch, ending: str
 ) -> None:
@@ -40,6 +43,8 @@ async def test_a_rewrite_with_an_unknown_outcome_stays_in_its_lease_if_it_is_rep
         await lease._keeper._renew()
         if ending == "timeout":
             response.set_exception(skerry.SkerryError("UNDETERMINED", "no response", may_be_applied=True))
+        elif ending == "other error":
+            response.set_exception(skerry.SkerryError("ABORTED", "it does not say that it may be applied"))
         else:
             rewrite.cancel()
         await asyncio.gather(rewrite, return_exceptions=True)
@@ -88,3 +93,11 @@ async def test_an_equal_value_is_neither_renewed_nor_deleted_and_its_deadline_ke
     assert entry is not None
     assert written is not None
     assert (entry.revision, entry.expires_at) == (written.revision, written.expires_at)
+
+
+def test_too_many_failed_writes_may_have_written_any_value() -> None:
+    rewrites, entry = Rewrites(), pb.Entry(value=b"other", expires_at_ms=1)
+    for at in range(limits.LEASE_UNCONFIRMED_WRITES_MAX + 1):
+        assert not rewrites.may_have_written(entry)
+        rewrites.add_unconfirmed(str(at).encode(), 0)
+    assert rewrites.may_have_written(entry)

@@ -206,7 +206,7 @@ export class Atomic<V = unknown> {
       for (const { type, key } of this.#mutations) if (type !== 'touch') this.#scope.leases.replaced(key, revision);
       return response;
     } catch (error) {
-      if (started.length > 0) unconfirmed = findUnconfirmed(error, this.#mutations);
+      if (started.length > 0) unconfirmed = findUnconfirmed(this.#mutations);
       throw explainCounterError(error, this.#scope.keys, this.#mutations);
     } finally {
       for (const end of started) end(revision, unconfirmed);

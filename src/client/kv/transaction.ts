@@ -212,7 +212,7 @@ export async function runTransaction<V, T>(
     return committed;
   } catch (error) {
     hasFailed = true;
-    if (leaseWrites.length > 0) endLeaseWrites(null, findUnconfirmed(error, mutations));
+    if (leaseWrites.length > 0) endLeaseWrites(null, findUnconfirmed(mutations));
     throw explainCounterError(error, KeyCodec.whole, mutations);
   }
 }

@@ -165,7 +165,7 @@ class Keeper:
             self._wake_up.set_result(None)
 
     def reserve(self, puts: Mapping[bytes, LeasedPut]) -> Callable[[int | None], None]:
-        """Precedes a write. Call the result with its revision, 0 if it failed, or None if unknown."""
+        """Precedes a write. Call the result with its revision, 0 after a conflict, or None after an error."""
         added, sent_at = sum(key not in self._entries for key in puts), now()
         if len(self._entries) + self._adding + added > limits.LEASE_ENTRIES_MAX:
             # A renewal drops the entries that were deleted, so that a retry can succeed.
@@ -195,9 +195,6 @@ class Keeper:
     def _add_unconfirmed(self, puts: Mapping[bytes, LeasedPut]) -> None:
         for key, put in puts.items():
             self._rewrites[key].add_unconfirmed(put.data, put.tag)
-            if len(self._rewrites[key].unconfirmed) > limits.LEASE_UNCONFIRMED_WRITES_MAX and self.is_held():
-                self.loss = "too many writes of one key have an unknown outcome"
-                self._renew_now()
 
     def _retain(self, keys: list[bytes], revision: int, sent_at: float) -> None:
         safe_until = sent_at + self._safe_for
@@ -307,10 +304,7 @@ async def write_leased(
         result = await write()
         written = revision(result)
         return result
-    except SkerryError as error:
-        written = None if error.may_be_applied else 0
-        raise
     finally:
-        # The outcome of a cancelled write is unknown too.
+        # No error counts as proof: a wrong "not applied" would let an entry expire under a held lease.
         for finish in finishes:
             finish(written)

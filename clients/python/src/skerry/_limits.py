@@ -11,7 +11,7 @@ LONG_STREAMS_MAX = 9900
 REQUEST_KEYS_MAX = 10_000
 REQUEST_WRITES_MAX = 1000
 LEASE_ENTRIES_MAX = 10_000
-# A lease ends once this many different values of one key were written with an unknown outcome lately.
+# A lease remembers this many values of failed writes for a key. Above that, any value may be its own.
 LEASE_UNCONFIRMED_WRITES_MAX = 1000
 # The longest time for which a store works on one attempt.
 STORE_ATTEMPT_MAX = 60.0

@@ -7,13 +7,16 @@ from skerry import _limits as limits
 from skerry._proto import gateway_pb2 as pb
 from skerry._runtime import now
 
+# Stands for the values that exceed the limit, and matches every value.
+_ANY_VALUE = 0, b""
+
 
 def _to_fingerprint(data: bytes, tag: int) -> tuple[int, bytes]:
     return tag, hashlib.sha256(data).digest()
 
 
 class Rewrites:
-    """The writes of one key that are in flight, or that have ended with an unknown outcome."""
+    """The writes of one key that are in flight, or that have ended with an error."""
 
     def __init__(self) -> None:
         self.in_flight = 0
@@ -23,16 +26,17 @@ class Rewrites:
         """When the key was last found to have one of these values."""
 
     def add_unconfirmed(self, data: bytes, tag: int) -> None:
-        self.unconfirmed[_to_fingerprint(data, tag)] = now()
+        is_full = len(self.unconfirmed) >= limits.LEASE_UNCONFIRMED_WRITES_MAX
+        self.unconfirmed[_ANY_VALUE if is_full else _to_fingerprint(data, tag)] = now()
 
     def supersede(self, sent_at: float) -> None:
         """A write that was sent at this time has succeeded, and has replaced those that failed before.
 
-        A store may still be working on the latest of them, so they are kept unless they crowd out new ones.
+        A store may still be working on the latest of them, so they are kept.
         """
-        if len(self.unconfirmed) <= limits.LEASE_UNCONFIRMED_WRITES_MAX // 2:
-            sent_at -= limits.STORE_ATTEMPT_MAX
+        sent_at -= limits.STORE_ATTEMPT_MAX
         self.unconfirmed = {value: at for value, at in self.unconfirmed.items() if at > sent_at}
 
     def may_have_written(self, entry: pb.Entry) -> bool:
-        return entry.expires_at_ms > 0 and _to_fingerprint(entry.value, entry.tag) in self.unconfirmed
+        matches = _ANY_VALUE in self.unconfirmed or _to_fingerprint(entry.value, entry.tag) in self.unconfirmed
+        return entry.expires_at_ms > 0 and matches

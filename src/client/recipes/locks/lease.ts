@@ -11,7 +11,6 @@ import {
   leaseHeldShare,
   leaseRenewalShare,
   leaseTtlMsMin,
-  leaseUnconfirmedWritesMax,
   releaseTimeoutMs,
   timeoutMsMax,
 } from '../../limits.js';
@@ -259,9 +258,6 @@ export class Lease implements AsyncDisposable {
     const writes = this.#unconfirmed.get(name) ?? new UnconfirmedWrites();
     this.#unconfirmed.set(name, writes);
     writes.add(fingerprint, this.#host.runtime.nowMs());
-    if (writes.size > leaseUnconfirmedWritesMax) {
-      this.#finish(`ended because more than ${leaseUnconfirmedWritesMax} writes of one key have an unknown outcome`);
-    }
   }
 
   #hasUnconfirmed(name: string): boolean {

@@ -4,25 +4,26 @@ import { counterTag } from '../../../net/wire/kv_codec.js';
 import type { DecodedRow } from '../../../net/wire/row_codec.js';
 import type { ValueLike } from '../../core/arguments.js';
 import type { ClientMutation } from '../../core/mutations.js';
-import { SkerryError } from '../../errors.js';
+import { leaseUnconfirmedWritesMax } from '../../limits.js';
 
 /** The fingerprint of the value that a write may have left at each key. */
 export type Fingerprints = ReadonlyMap<string, string>;
 
 /** The result of an increment is unknown, so all counters have one fingerprint. */
 const counterFingerprint = 'counter';
+/** Stands for the values that exceed the limit, and matches every value. */
+const anyFingerprint = 'any';
 
 function toFingerprint(tag: number, value: ValueLike): string {
   return tag === counterTag ? counterFingerprint : `${tag} ${createHash('sha256').update(value).digest('base64')}`;
 }
 
-/** Returns what a failed write may have stored, which is nothing unless its outcome is unknown. */
-export function findUnconfirmed(
-  error: unknown,
-  mutations: readonly (ClientMutation & { readonly key: Buffer })[],
-): Fingerprints {
+/**
+ * Returns what a failed write may have stored. Its error is not consulted: a wrong "not applied" would let an
+ * entry expire under a lease that is held, whereas a needless doubt can at worst end the lease.
+ */
+export function findUnconfirmed(mutations: readonly (ClientMutation & { readonly key: Buffer })[]): Fingerprints {
   const fingerprints = new Map<string, string>();
-  if (!(error instanceof SkerryError) || error.code !== 'UNDETERMINED') return fingerprints;
   for (const mutation of mutations) {
     const name = toMapKey(mutation.key);
     if (mutation.type === 'set') fingerprints.set(name, toFingerprint(mutation.tag ?? 0, mutation.value));
@@ -32,7 +33,7 @@ export function findUnconfirmed(
 }
 
 /**
- * The writes of one leased key whose outcome is unknown. If one of them was applied, the entry has a revision
+ * The writes of one leased key that ended with an error. If one of them was applied, the entry has a revision
  * that its lease has never seen. A different value proves that another write has replaced the entry. An equal
  * value proves nothing.
  */
@@ -45,7 +46,7 @@ export class UnconfirmedWrites {
   }
 
   add(fingerprint: string, nowMs: number): void {
-    this.#failedMs.set(fingerprint, nowMs);
+    this.#failedMs.set(this.size < leaseUnconfirmedWritesMax ? fingerprint : anyFingerprint, nowMs);
   }
 
   /** A write that was sent at this time has succeeded, and has replaced those that failed before. */
@@ -54,6 +55,6 @@ export class UnconfirmedWrites {
   }
 
   includes({ tag, value, expiresAtMs }: DecodedRow): boolean {
-    return expiresAtMs > 0 && this.#failedMs.has(toFingerprint(tag, value));
+    return expiresAtMs > 0 && (this.#failedMs.has(anyFingerprint) || this.#failedMs.has(toFingerprint(tag, value)));
   }
 }

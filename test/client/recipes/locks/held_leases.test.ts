@@ -1,5 +1,6 @@
 import t from 'tap';
 import { must } from '../../../../src/base/assert.js';
+import type { OperationOptions } from '../../../../src/client/core/arguments.js';
 import { connect, type Kv } from '../../../../src/client/kv/kv.js';
 import { leaseUnconfirmedWritesMax } from '../../../../src/client/limits.js';
 import type { Lease } from '../../../../src/client/recipes/locks/lease.js';
@@ -22,24 +23,35 @@ async function withoutResponse(write: () => Promise<unknown>): Promise<string> {
 
 const connectHolder = (): Promise<Kv> => connect(world.options(world.newProcess(), 'holder'));
 
-const rewrites: Record<string, (kv: Kv, lease: Lease) => Promise<unknown>> = {
-  'set()': (kv, lease) => kv.set('key', 2, { lease, timeoutMs }),
-  'increment()': (kv, lease) => kv.increment('key', 1, { lease, timeoutMs }),
-  'an atomic write': (kv, lease) => kv.atomic().set('key', 2, { lease }).set('other', 0).commit({ timeoutMs }),
-  'a transaction': (kv, lease) => kv.transaction((tx) => void tx.set('key', 2, { lease }), { timeoutMs }),
+const rewrites: Record<string, (kv: Kv, lease: Lease, options: OperationOptions) => Promise<unknown>> = {
+  'set()': (kv, lease, options) => kv.set('key', 2, { lease, ...options }),
+  'increment()': (kv, lease, options) => kv.increment('key', 1, { lease, ...options }),
+  'an atomic write': (kv, lease, options) => kv.atomic().set('key', 2, { lease }).set('other', 0).commit(options),
+  'a transaction': (kv, lease, options) => kv.transaction((tx) => void tx.set('key', 2, { lease }), options),
+};
+
+const endings: Record<string, () => OperationOptions> = {
+  UNDETERMINED: () => ({ timeoutMs }),
+  ABORTED: () => {
+    const controller = new AbortController();
+    void world.pass(timeoutMs).then(() => controller.abort());
+    return { signal: controller.signal };
+  },
 };
 
 for (const [name, rewrite] of Object.entries(rewrites)) {
-  await world.test(t, `a lease ends in time if ${name} has rewritten an entry without a response`, async (t, other) => {
-    await using kv = await connectHolder();
-    const lease = await kv.lease({ ttl });
-    await kv.increment('key', 1, { lease });
-    t.equal(await withoutResponse(() => rewrite(kv, lease)), 'UNDETERMINED');
-    await world.pass(0.8 * ttl);
-    t.equal(Number((await other.get('key')).value), 2);
-    assertMatch(t, lease.signal.reason, { message: /unknown outcome and was not repeated/ });
-    await other.delete('key');
-  });
+  for (const [code, createOptions] of Object.entries(endings)) {
+    await world.test(t, `a lease ends in time if ${name} rewrites an entry and gets ${code}`, async (t, other) => {
+      await using kv = await connectHolder();
+      const lease = await kv.lease({ ttl });
+      await kv.increment('key', 1, { lease });
+      t.equal(await withoutResponse(() => rewrite(kv, lease, createOptions())), code);
+      await world.pass(0.8 * ttl);
+      t.equal(Number((await other.get('key')).value), 2);
+      assertMatch(t, lease.signal.reason, { message: /unknown outcome and was not repeated/ });
+      await other.delete('key');
+    });
+  }
 }
 
 await world.test(t, 'a lease keeps an entry whose unconfirmed write is repeated', async (t, other) => {
@@ -127,17 +139,20 @@ await world.test(t, 'a late response to an older write does not replace the newe
   t.equal((await kv.get('twice')).value, 2);
 });
 
-await world.test(t, 'a lease ends when it cannot remember its unconfirmed writes', async (t, kv) => {
-  const lease = await kv.lease({ ttl });
-  await kv.set('busy', 1, { lease });
-  const { key } = must(lease.entries[0], 'the entry');
-  const fail = (at: number): void => lease.begin([key])(null, new Map([[key.toString('latin1'), String(at)]]));
-  for (let at = 0; at < leaseUnconfirmedWritesMax; at++) fail(at);
-  await kv.set('busy', 2, { lease });
-  for (let at = 0; at < leaseUnconfirmedWritesMax; at++) fail(-1 - at);
-  t.equal(lease.signal.aborted, false, 'a confirmed write supersedes the earlier ones');
-  fail(0);
-  assertMatch(t, lease.signal.reason, { message: /writes of one key have an unknown outcome/ });
+await world.test(t, 'a lease with too many failed writes takes any value for one of them', async (t, kv) => {
+  await using other = await connect(world.options());
+  for (const isSuperseded of [true, false]) {
+    const lease = await kv.lease({ ttl });
+    await kv.set('busy', 1, { lease });
+    const { key } = must(lease.entries[0], 'the entry');
+    const fail = (at: number): void => lease.begin([key])(null, new Map([[key.toString('latin1'), String(at)]]));
+    for (let at = 0; at <= leaseUnconfirmedWritesMax; at++) fail(at);
+    t.equal(lease.signal.aborted, false, 'failures alone do not end it');
+    if (isSuperseded) await kv.set('busy', 2, { lease });
+    await other.set('busy', 3, { expireIn: ttl });
+    await world.pass(0.8 * ttl);
+    t.equal(lease.signal.aborted, !isSuperseded);
+  }
 });
 
 await world.test(t, 'a slow transaction with reservations ends no lease and no lock', async (t, kv) => {
