@@ -1,4 +1,4 @@
-import type { Kv } from '../index.js';
+import { type Kv, SkerryError } from '../index.js';
 import { writePlain } from './plain_write.js';
 
 /**
@@ -15,8 +15,8 @@ import { writePlain } from './plain_write.js';
  *   applied (UNDETERMINED).
  * - There are no revisions, so concurrent writers of a key overwrite each other.
  * - `clear()` deletes shard by shard, not atomically.
- * - Each Keyv needs its own KeyvSkerry, even on the same `kv`. Keyv sets its namespace on the store, so with
- *   a shared store `clear()` would delete another Keyv's entries.
+ * - Keyv does not tell the store which instance is calling. If instances with different namespaces share a
+ *   KeyvSkerry, `clear()` therefore fails, and `iterator()` lists the last namespace. Give each its own.
  * - `useKeyPrefix: false` is not supported. Only this prefix separates namespaces. Without it they share
  *   their keys, and `clear()` and `iterator()` find nothing.
  *
@@ -26,12 +26,32 @@ import { writePlain } from './plain_write.js';
 export class KeyvSkerry {
   /** Keyv offers iterator() only for the dialects that it knows. */
   readonly opts = { dialect: 'redis' };
-  /** Set by Keyv, which also prefixes each key with it. */
-  namespace?: string | undefined;
   readonly #kv: Kv;
+  #namespace: string | undefined;
+  #instances = 0;
+  #hasSeveralNamespaces = false;
 
   constructor(kv: Kv) {
     this.#kv = kv;
+  }
+
+  /** Set by Keyv, which also prefixes each key with it. */
+  get namespace(): string | undefined {
+    return this.#namespace;
+  }
+
+  set namespace(namespace: string | undefined) {
+    if (this.#instances > 1 && namespace !== this.#namespace) this.#hasSeveralNamespaces = true;
+    this.#namespace = namespace;
+  }
+
+  /**
+   * The store emits no events. Each Keyv subscribes before it sets its namespace, which distinguishes a
+   * second instance from one that changes its namespace.
+   */
+  on(event: string): this {
+    if (event === 'error') this.#instances++;
+    return this;
   }
 
   async get(key: string): Promise<unknown> {
@@ -50,8 +70,14 @@ export class KeyvSkerry {
     return this.#kv.delete(key);
   }
 
-  clear(): Promise<void> {
-    return this.#kv.deleteRange(this.#range(this.namespace));
+  async clear(): Promise<void> {
+    if (this.#hasSeveralNamespaces) {
+      const message =
+        'Keyv instances with different namespaces share this KeyvSkerry, so it cannot tell whose entries to ' +
+        'clear: create one KeyvSkerry for each instance';
+      throw new SkerryError('FAILED_PRECONDITION', message, { details: { reason: 'ADAPTER_SHARED' } });
+    }
+    await this.#kv.deleteRange(this.#range(this.namespace));
   }
 
   /** Yields the keys, including their namespace prefix, and their values. */
