@@ -295,6 +295,10 @@ export class ClientCore implements RouterPort, TransactionPort {
     this.#armTimer();
   }
 
+  hasWriteOlderThan(ageMs: number): boolean {
+    return this.#router.hasWriteOlderThan(ageMs);
+  }
+
   newTransactionId(): TransactionId {
     return { sessionId: this.sessionId, number: ++this.#lastTransactionNumber };
   }

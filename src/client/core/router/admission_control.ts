@@ -185,6 +185,13 @@ export class AdmissionControl {
     for (const entry of this.#keyQueues.successors(write.queueEntry)) yield entry.write;
   }
 
+  /** Whether a write has been in the key queues for this long, and may be holding up a caller. */
+  hasWriteOlderThan(ageMs: number): boolean {
+    const beforeMs = this.#runtime.nowMs() - ageMs;
+    for (const { write } of this.#keyQueues.firstWrites()) if (write.queuedMs <= beforeMs) return true;
+    return false;
+  }
+
   narrowRange(write: WriteOperation): void {
     this.#keyQueues.narrowRange(write.queueEntry);
     this.admitQueued();

@@ -171,6 +171,12 @@ export class KeyQueues<T extends QueuedWrite> {
     if (write.blockedQueues > 0) for (const { blocked } of this.#ranges.values()) blocked.delete(write);
   }
 
+  /** Yields the first write of each queue, and the writes to ranges. The oldest write is among them. */
+  *firstWrites(): Generator<T, void> {
+    for (const write of this.#ranges.keys()) yield write as T;
+    for (const first of this.#heads) for (let head = first; head !== null; head = head.nextKey) yield head.holder as T;
+  }
+
   /** Returns the next queued write that can start, or null. */
   next(): T | null {
     return this.#ready.pop() ?? null;

@@ -179,6 +179,10 @@ export class Router implements SuspendingRouter {
     return operation instanceof WriteOperation ? this.#writePolicy : this.#idempotentPolicy;
   }
 
+  hasWriteOlderThan(ageMs: number): boolean {
+    return this.#admissionControl.hasWriteOlderThan(ageMs);
+  }
+
   get session(): Session {
     return this.#writes.session;
   }

@@ -61,7 +61,6 @@ interface Progress extends CallbackHistory {
   /** What the earlier attempts read and wrote, or null if nothing is known yet. */
   footprint: Footprint | null;
   claim: Claim | null;
-  reservation: Reservation | null;
   /** The writer whose retry hold the commit may use, or 0. */
   readonly writerId: number;
   /** The attempts that are left to run under that hold, without a claim or a reservation of their own. */
@@ -93,7 +92,7 @@ export class TransactionRunner {
   constructor(core: ClientCore, { usesContentionPolicy = true }: RunnerOptions) {
     this.core = core;
     this.#local = new LocalQueue(core.runtime, core.shedsLoad);
-    this.#callbacks = new RunningCallbacks(core.runtime);
+    this.#callbacks = new RunningCallbacks(core);
     this.#policy = usesContentionPolicy ? new ContentionPolicy(core.runtime, this.#local) : null;
   }
 
@@ -129,6 +128,7 @@ export class TransactionRunner {
       lane: 'queued',
       counts: [],
       selfConflict: null,
+      longestCallbackMs: 0,
     };
     this.checkWrite(request.keys, (key) => key);
     try {

@@ -6,11 +6,23 @@ import { abortedError, closedError, invalidArgument, SkerryError } from '../../e
 import { callbackGraceMs, pausedCallbacksCheckedMax, transactionCheckMs } from '../../limits.js';
 import type { BatchContext } from '../router/batch.js';
 import type { TransactionAttempt } from './raw_transaction.js';
+import type { Reservation } from './reservation.js';
+
+/** A callback and a write that have both waited this long may be deadlocked. It is above a round trip. */
+const deadlockSuspicionMs = 500;
+
+interface CallbackHost {
+  readonly runtime: Runtime;
+  hasWriteOlderThan(ageMs: number): boolean;
+}
 
 /** What a transaction remembers of its callbacks from one attempt to the next. */
 export interface CallbackHistory {
   /** The first attempt whose callback wrote, outside the transaction, a key that the attempt had read. */
   selfConflict: TransactionAttempt | null;
+  longestCallbackMs: number;
+  /** It is taken from a callback that may be deadlocked. */
+  reservation: Reservation | null;
 }
 
 interface Callback {
@@ -18,6 +30,7 @@ interface Callback {
   readonly frameName: string;
   readonly attempt: TransactionAttempt;
   readonly history: CallbackHistory;
+  readonly beganMs: number;
   readonly deadlineMs: number;
   readonly reject: (error: unknown) => void;
   detach: (() => void) | null;
@@ -36,6 +49,7 @@ interface Callback {
  * key.
  */
 export class RunningCallbacks {
+  readonly #host: CallbackHost;
   readonly #runtime: Runtime;
   readonly #running = new Map<string, Callback>();
   /** The callbacks that have read something and are not waiting for another read. */
@@ -46,8 +60,9 @@ export class RunningCallbacks {
   #isClosed = false;
   #closeMessage: string | undefined;
 
-  constructor(runtime: Runtime) {
-    this.#runtime = runtime;
+  constructor(host: CallbackHost) {
+    this.#host = host;
+    this.#runtime = host.runtime;
   }
 
   /**
@@ -72,13 +87,15 @@ export class RunningCallbacks {
       throw missingAwaitError();
     };
     const frameName = nameFrame(call);
+    const beganMs = this.#runtime.nowMs();
     try {
       return await new Promise<T>((resolve, reject) => {
-        const callback: Callback = { frameName, attempt, history, deadlineMs, reject, detach: null };
+        const callback: Callback = { frameName, attempt, history, beganMs, deadlineMs, reject, detach: null };
         this.#add(callback, signal);
         call().then(resolve, reject);
       });
     } finally {
+      history.longestCallbackMs = Math.max(history.longestCallbackMs, this.#runtime.nowMs() - beganMs);
       this.#remove(frameName);
     }
   }
@@ -120,7 +137,10 @@ export class RunningCallbacks {
       else this.#paused.delete(callback);
     };
     if (signal !== undefined) this.#signals.register(callback, signal);
-    this.#timer ??= this.#runtime.every(transactionCheckMs, () => this.#checkDeadlines());
+    this.#timer ??= this.#runtime.every(transactionCheckMs, () => {
+      this.#checkDeadlines();
+      this.#breakDeadlocks();
+    });
   }
 
   #remove(frameName: string): void {
@@ -133,6 +153,24 @@ export class RunningCallbacks {
     if (this.#running.size > 0) return;
     this.#timer?.cancel();
     this.#timer = null;
+  }
+
+  /**
+   * A callback may await a write that waits for its reservation, for example behind a range deletion. What a
+   * callback awaits is invisible, so one that is unusually slow loses its reservation if a write is stalled.
+   * A wrong suspicion costs one attempt, and the next one gets twice the time.
+   */
+  #breakDeadlocks(): void {
+    const nowMs = this.#runtime.nowMs();
+    let hasStalledWrite: boolean | undefined;
+    for (const { attempt, history, beganMs } of this.#running.values()) {
+      if (history.reservation === null || attempt.readsInFlight > 0) continue;
+      if (nowMs - beganMs < Math.max(deadlockSuspicionMs, 2 * history.longestCallbackMs)) continue;
+      hasStalledWrite ??= this.#host.hasWriteOlderThan(deadlockSuspicionMs);
+      if (!hasStalledWrite) return;
+      history.reservation.release();
+      history.reservation = null;
+    }
   }
 
   #checkDeadlines(): void {
