@@ -162,6 +162,7 @@ export class KvWrites {
   #finishWrite(call: KvCall, write: ShardWrite, following: readonly Command[], result: WriteOutcome): void {
     const { machine } = call;
     if (result.kind === 'keyNotInShard') call.fail(epochError(this.#replicas, machine));
+    else if (result.kind === 'damaged') this.#failAsDamaged(call);
     else if (result.kind === 'conflict') {
       this.#context.meter.countConflict(machine, write.checkKeys[result.failedChecks[0] ?? -1] ?? call.key);
       // The response may contain a large value.
@@ -186,6 +187,15 @@ export class KvWrites {
       this.#context.lockConflict(machine, result);
       call.failAsLocked(result.key);
     }
+  }
+
+  /** The log does not record the rejection, so it is final only once no restart can replay the entry. */
+  #failAsDamaged(call: KvCall): void {
+    const replicas = this.#replicas;
+    const { shardId, replicaId } = call.machine;
+    replicas.reportCorruption(shardId, replicaId);
+    const error = replicas.findDamageError(shardId) ?? undetermined(shardId, 0);
+    replicas.engine.sync().then(() => call.fail(error), this.#fatal);
   }
 
   #respondToWrite(call: KvCall, result: Parameters<typeof encodeWriteResponse>[0]): void {
@@ -219,7 +229,7 @@ function encodeConflict({ current, failedChecks, wasUnseen }: Extract<WriteOutco
 
 /** Returns the encoded WriteResult or error, or null for an outcome that a client write cannot have. */
 function encodeWriteResponse(
-  result: Exclude<WriteOutcome, { kind: 'keyNotInShard' | 'conflict' | 'locked' }>,
+  result: Exclude<WriteOutcome, { kind: 'keyNotInShard' | 'conflict' | 'locked' | 'damaged' }>,
   { shardId, state }: KvCall['machine'],
 ): Buffer | TypedError | null {
   switch (result.kind) {

@@ -120,6 +120,8 @@ export class ShardStateMachine implements StateMachine<WriteOutcome>, Required<S
   #recordHead: Buffer | null = null;
   #appliedIndex = 0;
   #appliedTerm = 0;
+  /** Up to this index, the writes that name keys are rejected, because some of their rows are unreadable. */
+  #rejectedUpTo = 0;
   /** The current batch's changes to rows and sessions. Tracked only if the batch has a checksum command. */
   #batchChanges: RowChanges | null = null;
 
@@ -259,6 +261,13 @@ export class ShardStateMachine implements StateMachine<WriteOutcome>, Required<S
     return keys.length === 0 ? null : keys;
   }
 
+  rejectUnreadable(lastIndex: number): boolean {
+    // Any other replica, even a learner, would apply the writes.
+    if (this.#current.replicas.length > 1 || !this.#isMember) return false;
+    this.#rejectedUpTo = Math.max(this.#rejectedUpTo, lastIndex);
+    return true;
+  }
+
   apply(index: number, term: number, commands: readonly Command[], ctx: ApplyContext): readonly WriteOutcome[] {
     if (this.#currentPhase === 'removed') return commands.map(() => ({ kind: 'removed' }));
     const { clusterVersion } = ctx.stamp;
@@ -273,6 +282,8 @@ export class ShardStateMachine implements StateMachine<WriteOutcome>, Required<S
     return commands.map((command) => {
       const write = ShardWrite.fromCommand(command, this.shardKeys);
       if (write === null) return this.#applyAdmin(command.bytes, ctx);
+      if (index <= this.#rejectedUpTo && write.mutations.length + write.checkKeys.length > 0)
+        return { kind: 'damaged' };
       this.writeCount++;
       return applyWrite(this, index, write, ctx);
     });

@@ -31,6 +31,8 @@ export type WriteOutcome =
   | { readonly kind: 'mirrored'; readonly reason: MirrorRejection }
   /** The key is locked by an unfinished transaction. */
   | ({ readonly kind: 'locked' } & LockConflict)
+  /** The shard's only copy could not read the rows of this write, or of one that was applied with it. */
+  | { readonly kind: 'damaged' }
   /** A transaction missed its commit deadline. */
   | { readonly kind: 'late'; readonly clock: number }
   /** The keys of `status` are shared with the commit record, because they can be megabytes. */

@@ -1,6 +1,7 @@
 import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import { Consistency } from '../../src/gen/skerry/v1/kv.js';
+import { ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
 import { encodeScanOp, OpKind } from '../../src/net/wire/kv_codec.js';
 import { dataKey, dataRange, sessionRange } from '../../src/storage/keys.js';
 import { assertMatch } from '../support/assertions.js';
@@ -162,5 +163,45 @@ t.test('an only copy that has lost its sessions stops, and names the damage', as
   await world.startStore(1, sessionRange(1));
   assertMatch(t, await world.get(1, 'a'), { error: 'failedPrecondition' });
   t.match(world.store(1).store.replicas.findDamageError(1)?.message, /corrupt.*has stopped.*skerry store salvage/);
+  await world.close();
+});
+
+t.test('an only copy rejects the write that finds its damage, and serves its intact rows', async (t) => {
+  const world = await StoreWorld.start(1);
+  await world.create(world.shard(1, [1]));
+  await world.write(await world.leaderOf(1), [set('a', '1'), set('n', '2')]);
+  await corruptRowsOn(world, 1);
+  const outcome = await world.write(await world.leaderOf(1), [swap('a', '1', '3'), set('n', '4')]);
+  assertMatch(t, outcome, { error: 'failedPrecondition' });
+  t.strictSame(await world.get(1, 'n'), { value: '2' });
+  t.equal(world.store(1).store.replicas.quarantinedCount, 1, 'the damage is reported');
+  await world.stopStore(1);
+  await world.startStore(1, dataRange(1, Buffer.from('a'), Buffer.from('b')));
+  t.strictSame(await world.get(await world.leaderOf(1), 'n'), { value: '2' }, 'the write is not replayed');
+  await world.close();
+});
+
+t.test('an only copy never rejects an acknowledged write that it replays', async (t) => {
+  const world = await StoreWorld.start(1);
+  await world.create(world.shard(1, [1]));
+  await world.write(await world.leaderOf(1), [set('a', '1'), set('n', '2')]);
+  await world.clock.resolve(world.store(1).store.replicas.engine.sync());
+  assertMatch(t, await world.write(1, [swap('a', '1', '3'), set('n', '4')]), { applied: true });
+  await world.crashStore(1);
+  await world.startStore(1, dataRange(1, Buffer.from('a'), Buffer.from('b')));
+  await world.clock.advance(2_000);
+  assertMatch(t, await world.get(1, 'n'), { error: 'failedPrecondition' });
+  await world.close();
+});
+
+t.test('a sole voter does not reject a write that its learner applies', async (t) => {
+  const world = await StoreWorld.start(2);
+  const shard = world.shard(1, [1, 2]);
+  must(shard.replicas[1], 'a replica').role = ReplicaRole.LEARNER;
+  await world.create(shard);
+  await world.write(await world.leaderOf(1), [set('a', '1'), set('n', '2')]);
+  await corruptRowsOn(world, 1);
+  const outcome = await world.write(await world.leaderOf(1), [swap('a', '1', '3')]);
+  assertMatch(t, outcome, { error: 'undetermined' });
   await world.close();
 });

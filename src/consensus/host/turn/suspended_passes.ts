@@ -3,7 +3,7 @@ import { markReached } from '../../../base/coverage_marks.js';
 import { toMapKey } from '../../../model/encoded_key.js';
 import { isCorruptionError } from '../../../storage/engine.js';
 import { type HostContext, isRunning } from '../host_context.js';
-import { type ApplyJob, collectKeysToRead, type KeysToRead } from './apply_job.js';
+import { type ApplyJob, collectKeysToRead, type KeysToRead, rejectUnreadable } from './apply_job.js';
 import type { Overlay } from './apply_pass.js';
 import { readCached, readHeads, readKeys } from './prefetch.js';
 import type { ReadAhead } from './read_ahead.js';
@@ -119,7 +119,7 @@ function takeFirstHalf(jobs: readonly ApplyJob[]): readonly ApplyJob[] | null {
   return job.commands.length > 1 ? [{ ...job, commands: job.commands.slice(0, job.commands.length >> 1) }] : null;
 }
 
-/** Reads the keys. A replica whose values are corrupt is stopped, and the pass continues without it. */
+/** Reads the keys. A replica whose values are corrupt rejects its commands or stops, and the pass goes on. */
 async function readIntact(
   keysToRead: readonly KeysToRead[],
   reader: (keys: readonly Buffer[]) => Promise<Overlay | null>,
@@ -137,7 +137,7 @@ async function readIntact(
       for (const [name, value] of found) overlay.set(name, value);
     } catch (error) {
       if (!isCorruptionError(error)) throw error;
-      one.peer.reportCorruption();
+      if (!rejectUnreadable(one.job)) one.peer.reportCorruption();
     }
   }
   return overlay;
