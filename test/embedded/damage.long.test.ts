@@ -91,6 +91,16 @@ t.test('the entries are salvaged although a rebuild has lost the record of their
   t.match(stderr, new RegExp(`has ${values.length} entries; ranges: 0 missing, 1 corrupt`));
 });
 
+t.test('a salvage saves the entries that were written after a truncated table', async (t) => {
+  const directory = copyOriginal(t);
+  const kv = await open(directory, options);
+  await kv.set('later', 1);
+  await kv.close();
+  truncateSync(findLargest(join(directory, 'store/engine'), /\.sst$/), 1000);
+  const salvaged = await runSkerry(['store', 'salvage', directory, '--to', newPath(t)]);
+  assertMatch(t, salvaged, { code: 1, stderr: /has 1 entry; ranges: 0 missing, 1 corrupt/ });
+});
+
 const faults: Record<string, (directory: string) => void> = {
   'a truncated table': (directory) => truncateSync(findLargest(join(directory, 'store/engine'), /\.sst$/), 1000),
   'a truncated table of placement': (directory) =>

@@ -92,7 +92,7 @@ export async function rebuildIfCorrupt(
   const before = readLostRows(directory);
   const lost = [...(before === null ? [] : (before.parts ?? [before])), ...unreadable];
   if (lost.length > 0) {
-    writeRanges(`${fresh}/${lostName}`, [lost.reduce(cover)]);
+    writeRanges(`${fresh}/${lostName}`, [lost.reduce(coverRanges)]);
     if (lost.length > 1) writeRanges(`${fresh}/${partsName}`, lost);
     // If the file's name were lost, replicas would keep running without their lost rows.
     syncPath(fresh);
@@ -103,7 +103,7 @@ export async function rebuildIfCorrupt(
   rmSync(old, { recursive: true });
 }
 
-function cover(a: RowRange, b: RowRange): RowRange {
+export function coverRanges(a: RowRange, b: RowRange): RowRange {
   return { start: a.start.compare(b.start) < 0 ? a.start : b.start, end: a.end.compare(b.end) > 0 ? a.end : b.end };
 }
 

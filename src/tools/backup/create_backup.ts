@@ -22,6 +22,7 @@ import {
   readManifest,
   readManifests,
   removeManifest,
+  supersedesOlder,
   writeManifest,
   type Manifest,
   type NamedManifest,
@@ -84,7 +85,7 @@ export async function createBackup(cluster: BackupCluster, target: BackupTarget,
   const { runtime, admin } = cluster;
   const checkpoints = await interruptedBackups(target, runtime);
   // Retention and `backup list` report damaged manifests. Here they only mean that less can be reused.
-  const earlier = options.incremental ? await readManifests(target, () => undefined) : [];
+  const earlier = options.incremental ? (await readManifests(target, () => undefined)).filter(supersedesOlder) : [];
   const resumed = (await Promise.all(checkpoints.map((name) => readCheckpoint(target, name)))).filter(
     (one) => one !== null,
   );

@@ -101,6 +101,8 @@ const manifestSchema = z.object({
    */
   access: accessSchema.optional(),
   metadata: chunkSchema.optional(),
+  /** True for a salvage that may lack acknowledged writes. Earlier releases ignore it. */
+  isIncomplete: z.boolean().optional(),
 });
 
 export type Cut = z.output<typeof cutSchema>;
@@ -114,6 +116,11 @@ export type Manifest = z.output<typeof manifestSchema>;
 export interface NamedManifest {
   readonly name: string;
   readonly manifest: Manifest;
+}
+
+/** Whether a backup can take the place of older ones. */
+export function supersedesOlder({ manifest }: NamedManifest): boolean {
+  return manifest.isIncomplete !== true;
 }
 
 export const manifestFolder = 'backups';

@@ -13,6 +13,7 @@ import {
   readManifests,
   removeManifest,
   type SavedKeyspace,
+  supersedesOlder,
 } from './manifest.js';
 import { isChunkIntact } from './stored_chunks.js';
 
@@ -66,7 +67,10 @@ export async function planRetention(
     job.warn('no backup is removed, because one in an unknown format may share their files');
     return null;
   }
-  const own = all.filter(({ manifest }) => manifest.clusterId === job.clusterId).toReversed();
+  // An incomplete salvage neither counts nor expires, because it may have the only copy of some writes.
+  const own = all
+    .filter((backup) => backup.manifest.clusterId === job.clusterId && supersedesOlder(backup))
+    .toReversed();
   // A backup without keyspaces still has the users and the metadata table.
   const kept = new Set(selectByPolicy(own, job, false));
   const dropped: Copy[][] = [];

@@ -2,11 +2,13 @@ import { existsSync } from 'node:fs';
 import { chmod, copyFile, mkdtemp, readdir, symlink } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { silentLogger } from '../../base/logger.js';
-import { type Engine, EngineError } from '../../storage/engine.js';
+import { errorMessage } from '../../base/thrown.js';
+import { type Engine, EngineError, isCorruptionError } from '../../storage/engine.js';
 import { openEngine, selectBinding } from '../../storage/open_engine.js';
-import { type LostRows, readLostRows } from '../../storage/rocksdb/rebuild.js';
+import { coverRanges, type LostRows, readLostRows } from '../../storage/rocksdb/rebuild.js';
 import { engineCacheBytes } from './limits.js';
 import type { SourceDirectory } from './source_directory.js';
+import { dropTable } from './table_manifest.js';
 
 /** RocksDB never modifies these files after it has written them. */
 const immutableFile = /\.(sst|blob)$/;
@@ -15,8 +17,10 @@ const skippedFile = /^(LOCK|LOG(\.old.*)?|DAMAGED)$/;
 
 export interface EngineCopy {
   readonly engine: Engine;
-  /** The rows that an earlier rebuild of the database lost. */
+  /** The rows that an earlier rebuild of the database lost, and those of `droppedTables`. */
   readonly lostRows: LostRows | null;
+  /** The table files that could not be opened. The rows in their ranges may be absent or outdated. */
+  readonly droppedTables: readonly string[];
 }
 
 /**
@@ -42,7 +46,20 @@ export async function openEngineCopy(source: SourceDirectory, workPath: string):
   await source.format.prepareEngine?.(path, engineCacheBytes);
   // After a fatal error every call rejects with it, which is how the caller learns of it.
   const settings = { binding, path, cacheBytes: engineCacheBytes, onFatal: () => undefined };
-  return { engine: await openEngine(settings, silentLogger), lostRows: readLostRows(path) };
+  let lostRows = readLostRows(path);
+  const droppedTables: string[] = [];
+  // Each round removes a table, so the loop ends.
+  for (;;) {
+    try {
+      return { engine: await openEngine(settings, silentLogger), lostRows, droppedTables };
+    } catch (error) {
+      const name = isCorruptionError(error) ? /\d+\.sst/.exec(errorMessage(error))?.[0] : undefined;
+      const range = name === undefined ? null : await dropTable(path, Number.parseInt(name, 10));
+      if (name === undefined || range === null) throw error;
+      droppedTables.push(name);
+      lostRows = coverRanges(lostRows ?? range, range);
+    }
+  }
 }
 
 /** Closing flushes the copy, which a corrupt table file can prevent. Nothing is lost, as it is discarded. */

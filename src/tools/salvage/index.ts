@@ -3,7 +3,7 @@
  * server and never changes the directories. docs/recovery.md is the user documentation.
  *
  *     identify the directories                      source_directory.ts
- *     open a copy of each engine, and each log      engine_copy.ts, stopped_log.ts
+ *     open a copy of each engine, and each log      engine_copy.ts, table_manifest.ts, stopped_log.ts
  *     decide which entries were committed           commit_point.ts
  *     apply them with the servers' state machines   replay_shards.ts, stopped_store.ts, stopped_placement.ts
  *     choose a replica for each key range           catalog.ts, range_plan.ts
@@ -154,7 +154,8 @@ class SalvageRun {
     }
     const settings = await saveSettings(target, placement?.state ?? null, this.#stores, catalog, this.#warn);
     this.#sources.forEach(checkUnchanged);
-    await writeManifest(target, backup, { clusterId, startedAt, endedAt: now(), keyspaces, ...settings });
+    const isIncomplete = ranges.some(({ status }) => status !== 'complete');
+    await writeManifest(target, backup, { clusterId, startedAt, endedAt: now(), keyspaces, isIncomplete, ...settings });
     return { backup, ranges, transactions, warnings: this.#warnings };
   }
 
@@ -169,7 +170,7 @@ class SalvageRun {
         if (source.id === 0) throw new Error('its store never joined a cluster');
         const store = await StoppedStore.open(source, this.#workPath, this.#options.runtime);
         this.#stores.push(store);
-        for (const problem of store.log.problems) this.#warn(`${source.path}: ${problem}`);
+        for (const problem of store.problems) this.#warn(`${source.path}: ${problem}`);
       } catch (error) {
         // The data is intact, and another machine can read it.
         if (error instanceof EngineError && error.code === 'unsupported')

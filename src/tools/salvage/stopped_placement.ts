@@ -61,7 +61,7 @@ export async function readPlacementState(
 async function loadMember(source: SourceDirectory, log: StoppedLog, workPath: string): Promise<StoppedMember> {
   const { engine, lostRows } = await openEngineCopy(source, workPath);
   try {
-    if (lostRows !== null) throw new Error('a rebuild of its engine lost rows');
+    if (lostRows !== null) throw new Error('its engine has lost rows');
     const { state, applied: recorded } = await PlacementStateMachine.load(engine);
     const applied = recorded ?? log.startPosition(placementGroupId);
     if (applied === null) throw new Error('it has no placement state');

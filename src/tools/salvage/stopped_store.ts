@@ -10,7 +10,7 @@ import type { Runtime } from '../../base/runtime.js';
 import { errorMessage } from '../../base/thrown.js';
 import { toMapKey } from '../../model/encoded_key.js';
 import type { Engine, Row } from '../../storage/engine.js';
-import { keyedRanges, replicaRange, type RowRange, sessionRange, readShardId } from '../../storage/keys.js';
+import { keyedRanges, replicaKey, replicaRange, type RowRange, sessionRange, readShardId } from '../../storage/keys.js';
 import { isLost } from '../../storage/rocksdb/rebuild.js';
 import { type ReplicaRecord, ReplicaState } from '../../gen/skerry/v1/kv.js';
 import type { Shard } from '../../gen/skerry/v1/meta.js';
@@ -47,6 +47,8 @@ export class StoppedStore {
   readonly format: StoreFormat;
   readonly host: ReplayHost;
   readonly log: StoppedLog;
+  /** What is wrong with its files. */
+  readonly problems: readonly string[];
   readonly #runtime: Runtime;
   readonly #lostRows: RowRange | null;
   readonly #replicas = new Map<number, StoppedReplica>();
@@ -70,17 +72,24 @@ export class StoppedStore {
     }
   }
 
-  private constructor(source: SourceDirectory, { engine, lostRows }: EngineCopy, log: StoppedLog, runtime: Runtime) {
+  private constructor(
+    source: SourceDirectory,
+    { engine, lostRows, droppedTables }: EngineCopy,
+    log: StoppedLog,
+    runtime: Runtime,
+  ) {
     this.source = source;
     this.engine = engine;
     this.log = log;
+    const effect = 'so the ranges that are reported as corrupt can have outdated or deleted entries';
+    this.problems = [...droppedTables.map((name) => `table file ${name} cannot be read, ${effect}`), ...log.problems];
     this.format = source.format.createStoreFormat();
     this.#runtime = runtime;
     this.#lostRows = lostRows;
     this.host = new ReplayHost(source.id, engine, runtime, (machine) => this.#add(machine, null));
   }
 
-  /** Takes the descriptors of only copies from placement if a rebuild lost the store's own records. */
+  /** Takes the descriptors of only copies from placement if the engine has lost the store's own records. */
   addUnrecorded(shards: Iterable<Shard>): void {
     if (this.#lostRows === null || !isLost(replicaRange(), this.#lostRows)) return;
     for (const shard of shards) {
@@ -88,7 +97,7 @@ export class StoppedStore {
       const isRecorded = this.#replicas.has(shard.shardId) || this.#tombstones.has(shard.shardId);
       if (isRecorded || !isOnlyCopy(shard, replicaId)) continue;
       const spec = { replicaId, shard, phase: 'normal', applied: initialPosition, state: new ShardState() } as const;
-      this.#add(new ShardStateMachine(this.host, spec), 'a rebuild of the engine lost its record');
+      this.#add(new ShardStateMachine(this.host, spec), 'the engine has lost its record');
     }
   }
 
@@ -157,7 +166,7 @@ export class StoppedStore {
     const spec = { replicaId, shard, phase: 'normal', applied: { index, term } } as const;
     try {
       if (record.state === ReplicaState.INSTALLING) await this.#install(record, shard);
-      else if (this.#hasLostRows(shard)) throw new Error('a rebuild of the engine lost some of its rows');
+      else if (this.#hasLostRows(shard)) throw new Error('the engine has lost some of its rows');
       const sessions = await this.format.loadSessions(this.engine, shard.shardId);
       const state = new ShardState(sessions, await this.loadLocks(shard));
       const machine = new ShardStateMachine(this.host, { ...spec, state });
@@ -180,7 +189,8 @@ export class StoppedStore {
 
   #hasLostRows({ shardId, keyspaceId, startKey, endKey }: Shard): boolean {
     const lost = this.#lostRows;
-    const ranges = [...keyedRanges(keyspaceId, startKey, endKey), sessionRange(shardId)];
+    const record = { start: replicaKey(shardId), end: replicaKey(shardId + 1) };
+    const ranges = [...keyedRanges(keyspaceId, startKey, endKey), sessionRange(shardId), record];
     return lost !== null && ranges.some(({ start, end }) => start.compare(lost.end) < 0 && lost.start.compare(end) < 0);
   }
 

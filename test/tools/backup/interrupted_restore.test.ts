@@ -5,6 +5,8 @@ import { restoreSilenceMs } from '../../../src/tools/backup/limits.js';
 import { restoreKeyspace } from '../../../src/tools/backup/restore_backup.js';
 import { planBackup, planPointInTime } from '../../../src/tools/backup/restore_plan.js';
 import { SegmentWriter } from '../../../src/tools/backup/segment_writer.js';
+import { revisionText } from '../../../src/net/wire/row_codec.js';
+import { selectRestore } from '../../../src/tools/cli/commands/backup_selection.js';
 import { must } from '../../../src/base/assert.js';
 import { assertMatch, assertRejects } from '../../support/assertions.js';
 import { clusterFor, fullBackup, listEntries, memoryTarget, plainRestore } from './support/backup_rig.js';
@@ -86,4 +88,10 @@ t.test('range deletions that exceed the memory limit are applied in several pass
     8,
   );
   t.strictSame(await entriesOf('passes'), await listEntries(raw));
+});
+
+t.test('a restore can stop directly before a revision', async (t) => {
+  const at = `before ${revisionText(plan.revision + 1)}`;
+  const { plans } = await selectRestore(target, undefined, { exclude: [], entries: true, at });
+  t.equal(plans[0]?.revision, plan.revision);
 });

@@ -1,9 +1,16 @@
 import t, { type Test } from 'tap';
 import type { BackupCluster } from '../../../src/tools/backup/backup_cluster.js';
 import { createBackup, type CreateOptions, listExpiredBackups } from '../../../src/tools/backup/create_backup.js';
-import { backupNames, chunkName, keyspaceChunks, type NamedManifest } from '../../../src/tools/backup/manifest.js';
+import {
+  backupNames,
+  chunkName,
+  keyspaceChunks,
+  type NamedManifest,
+  writeManifest,
+} from '../../../src/tools/backup/manifest.js';
 import { planBackup } from '../../../src/tools/backup/restore_plan.js';
 import { verifyBackup } from '../../../src/tools/backup/verify_backup.js';
+import { selectRestore } from '../../../src/tools/cli/commands/backup_selection.js';
 import { must } from '../../../src/base/assert.js';
 import { assertMatch } from '../../support/assertions.js';
 import { clusterFor, fullBackup, memoryTarget, restoreAndList } from './support/backup_rig.js';
@@ -100,4 +107,18 @@ t.test('an incremental backup writes a damaged chunk again', async (t) => {
   for (const { manifest } of [await backUp(), first])
     t.strictSame((await verifyBackup(target, manifest, () => undefined)).problems, []);
   assertMatch(t, warnings, [/is damaged; it is written again/]);
+});
+
+t.test('an incomplete salvage replaces no backup, in a restore or in the retention', async (t) => {
+  const { target, backUp } = setUp(t);
+  await fill('orders', 'a');
+  const [complete, salvage] = [await backUp(), await backUp()];
+  const manifest = { ...salvage.manifest, isIncomplete: true };
+  await writeManifest(target, salvage.name, manifest);
+  for (const point of [{}, { at: 'latest' }]) {
+    const flags = { exclude: [], entries: true, ...point };
+    t.equal((await selectRestore(target, undefined, flags)).backup.name, complete.name);
+    t.equal((await selectRestore(target, salvage.name, flags)).backup.name, salvage.name);
+  }
+  t.strictSame((await backUp({ keep: 2 })).removed, []);
 });

@@ -1,9 +1,10 @@
-import { cpSync, existsSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { cpSync, existsSync, readdirSync, readFileSync, rmSync, statSync, truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { AccessRules } from '../../../src/gen/skerry/v1/access.js';
 import type { SalvageView } from '../../../src/tools/cli/commands/store_salvage.js';
 import { StoppedLog } from '../../../src/tools/salvage/stopped_log.js';
+import { dataKey } from '../../../src/storage/keys.js';
 import { runSkerry } from '../cli/support/run_skerry.js';
 import { assertMatch, assertRejects } from '../../support/assertions.js';
 import { describeFiles, type Entries, readBackup, salvageAndRead } from './support/backups.js';
@@ -128,6 +129,34 @@ t.test('without another replica, only the corrupt block is lost', async (t) => {
   t.ok(kept.length > 400 && kept.length < 600, `${kept.length} entries are outside the reported range`);
   assertMatch(t, entries['orders'], Object.fromEntries(kept));
 });
+
+const tableFaults: Record<string, (path: string) => void> = {
+  truncated: (path) => truncateSync(path, 100),
+  missing: (path) => rmSync(path),
+  overwritten: (path) => writeFileSync(path, readFileSync(path).fill(0xa5)),
+};
+for (const [name, damage] of Object.entries(tableFaults)) {
+  t.test(`a table file that is ${name} affects only the shards of its keys`, async (t) => {
+    const copy = copyOf(first);
+    const listTables = (): string[] => readdirSync(join(copy, 'engine')).filter((file) => file.endsWith('.sst'));
+    const earlier = listTables();
+    await withEngine(copy, (engine) => {
+      const batch = engine.newBatch();
+      batch.put(dataKey(1, Buffer.from('order-100')), Buffer.from('lost'));
+      return engine.write(batch);
+    });
+    await withEngine(copy, () => Promise.resolve());
+    for (const file of listTables()) if (!earlier.includes(file)) damage(join(copy, 'engine', file));
+    const before = describeFiles([copy]);
+    const { ranges, entries, warnings, manifest } = await salvageAndRead([copy, placement], parent);
+    assertMatch(t, ranges.slice(0, 2), [{ status: 'corrupt' }, { status: 'behind', entries: 100 }]);
+    t.equal(entries['orders']?.['order-007'], orders['order-007']);
+    t.match(warnings.join(), /table file \d+\.sst cannot be read/);
+    assertMatch(t, manifest, { isIncomplete: true });
+    t.strictSame((await salvageAndRead([copy, second, third, placement], parent)).entries['orders'], orders);
+    t.strictSame(describeFiles([copy]), before);
+  });
+}
 
 t.test('a store without its engine is skipped, and one without its log is still read', async (t) => {
   const [noEngine, noLog] = [copyOf(first), copyOf(second)];

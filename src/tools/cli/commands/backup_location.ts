@@ -1,6 +1,6 @@
 import { Command, Option } from 'commander';
 import { BackupError, type BackupTarget } from '../../backup/backup_target.js';
-import { type NamedManifest, readManifest, readManifests } from '../../backup/manifest.js';
+import { type NamedManifest, readManifest, readManifests, supersedesOlder } from '../../backup/manifest.js';
 import type { LocationOptions } from '../../backup/open_target.js';
 import { CommandError, exitCodes } from '../command_errors.js';
 import { message } from '../output.js';
@@ -27,6 +27,17 @@ export function readBackups(target: BackupTarget): Promise<NamedManifest[]> {
   return readManifests(target, (name, error) => message(`warning: backup ${name} cannot be used: ${error.message}`));
 }
 
+/** Leaves out the incomplete salvages, unless there is no other backup. */
+export function preferComplete(oldestFirst: readonly NamedManifest[]): readonly NamedManifest[] {
+  const complete = oldestFirst.filter(supersedesOlder);
+  const newest = oldestFirst.at(-1);
+  if (newest !== undefined && !supersedesOlder(newest)) {
+    const remedy = complete.length === 0 ? '' : ', so it is used only if you pass its name';
+    message(`warning: backup ${newest.name} is an incomplete salvage${remedy}`);
+  }
+  return complete.length === 0 ? oldestFirst : complete;
+}
+
 interface BackupFilter {
   readonly accepts: (backup: NamedManifest) => boolean;
   /** Describes the accepted backups, as in ` of keyspace orders`. */
@@ -42,7 +53,7 @@ export async function readBackup(
   if (name !== undefined) return { name, manifest: await readManifest(target, name) };
   const damaged = new Map<string, BackupError>();
   const backups = await readManifests(target, (one, error) => damaged.set(one, error));
-  const latest = backups.findLast((backup) => filter?.accepts(backup) ?? true);
+  const latest = preferComplete(backups.filter((backup) => filter?.accepts(backup) ?? true)).at(-1);
   const newer = [...damaged].find(([one]) => one > (latest?.name ?? ''))?.[1];
   if (newer !== undefined) {
     const remedy = latest === undefined ? '' : `; to use the newest intact backup, pass its name: ${latest.name}`;

@@ -14,7 +14,7 @@ import { parseRevision, revisionText } from '../../../net/wire/row_codec.js';
 import { CommandError, exitCodes } from '../command_errors.js';
 import { message } from '../output.js';
 import { describeTime, formatTime, localZone, parseTime } from '../time_text.js';
-import { noBackup, readBackup, readBackups } from './backup_location.js';
+import { noBackup, preferComplete, readBackup, readBackups } from './backup_location.js';
 
 /** Selects the backups and keyspaces that `skerry backup restore` restores. */
 
@@ -45,6 +45,8 @@ async function parsePoint(text: string): Promise<{ point: RestorePoint; zone: st
   if (text === 'latest') return { point: 'latest', zone: localZone() };
   const revision = parseRevision(text);
   if (revision !== null) return { point: { revision }, zone: localZone() };
+  const next = text.startsWith('before ') ? parseRevision(text.slice('before '.length)) : null;
+  if (next !== null && next > 0) return { point: { revision: next - 1 }, zone: localZone() };
   const time = await parseTime(text, Date.now());
   message(`understood --at as ${describeTime(time)}`);
   return { point: { timeMs: time.timeMs }, zone: time.zone };
@@ -146,7 +148,7 @@ async function selectPoint(
 ): Promise<BackupSelection> {
   const { point, zone } = await parsePoint(at);
   const listed = name === undefined ? await readBackups(target) : [await readBackup(target, name)];
-  const candidates = listed.filter((backup) => isCandidate(backup, flags));
+  const candidates = preferComplete(listed.filter((backup) => isCandidate(backup, flags)));
   const allWindows = (await findWindows(target, candidates)).filter(
     ({ keyspace }) => (flags.keyspace ?? keyspace.name) === keyspace.name,
   );

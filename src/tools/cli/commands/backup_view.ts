@@ -1,4 +1,4 @@
-import { allChunks, entryChunks, type NamedManifest } from '../../backup/manifest.js';
+import { allChunks, entryChunks, type NamedManifest, supersedesOlder } from '../../backup/manifest.js';
 import { planBackup, type RestoreWindow } from '../../backup/restore_plan.js';
 import { revisionText } from '../../../net/wire/row_codec.js';
 import { type Column } from '../output.js';
@@ -28,6 +28,7 @@ export function describeBackup(backup: NamedManifest, windows: readonly RestoreW
     time: cuts.at(-1)?.time ?? startedAt,
     revision: revisionText(Math.max(0, ...keyspaces.map(({ name }) => planBackup(backup, name).revision))),
     consistent: cuts.length === keyspaces.length,
+    incomplete: !supersedesOlder(backup),
     cuts,
   };
 }
@@ -40,5 +41,5 @@ export const backupColumns: readonly Column<BackupView>[] = [
   { title: 'SIZE', value: (b) => formatSize(b.bytes) },
   { title: 'TIME', value: (b) => formatTime(Date.parse(b.time)) },
   { title: 'REVISION', value: (b) => b.revision },
-  { title: 'CONSISTENT', value: (b) => (b.consistent ? 'yes' : 'per shard') },
+  { title: 'CONSISTENT', value: (b) => (b.incomplete ? 'incomplete' : b.consistent ? 'yes' : 'per shard') },
 ];
