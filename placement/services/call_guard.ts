@@ -3,6 +3,7 @@ import { auditedRequirements, callRequirements, authorizeCall } from '../../src/
 import type { AuthResult } from '../../src/access/authenticator.js';
 import { serverNumber } from '../../src/access/session_owner.js';
 import { authorizationKey } from '../../src/access/token.js';
+import { restoreMarkerPrefix } from '../../src/model/backup_report.js';
 import { anonymous, type Identity } from '../../src/model/identity.js';
 import { placementUnavailable, type TypedError } from '../../src/model/wire_errors.js';
 import type { Headers } from '../../src/net/rpc/channel.js';
@@ -61,12 +62,19 @@ export function authorizeRequest(
   { admission: authResult }: KnownCaller,
 ): TypedError | null {
   const requirement = callRequirements.get(path);
+  // A user who may create keyspaces must be able to hide them while they are being restored.
+  if (isForRestoreMarker(path, request) && authorizeCall('keyspaceAdmin', authResult, 0, true) === null) return null;
   return authorizeCall(
     requirement,
     authResult,
     findKeyspaceId(request, state),
     options.serversAreAuthenticated ?? false,
   );
+}
+
+function isForRestoreMarker(path: string, request: object): boolean {
+  if (!path.startsWith('/skerry.v1.Metadata/')) return false;
+  return 'key' in request && typeof request.key === 'string' && request.key.startsWith(restoreMarkerPrefix);
 }
 
 /**

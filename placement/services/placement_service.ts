@@ -155,9 +155,12 @@ function getKeyspaceHandler(member: PlacementMember): PlacementServer['getKeyspa
     }
     return { keyspace: keyspaceToWire(keyspace) };
   });
-  const getDefaultKeyspace = atLeader(member, PlacementService.getKeyspace, async (_request, ctx) => ({
-    keyspace: keyspaceToWire(await makeDefaultKeyspace(ctx)),
-  }));
+  const getDefaultKeyspace = atLeader(member, PlacementService.getKeyspace, async (_request, ctx) => {
+    const keyspace = await makeDefaultKeyspace(ctx);
+    // A restore may have reserved the name while this call waited for stores.
+    if (isBeingRestored(member.state.metadata, keyspace)) throw new TypedFailure(keyspaceRestoring(keyspace.name));
+    return { keyspace: keyspaceToWire(keyspace) };
+  });
   return (call, callback) => {
     const isFirstUse = call.request.name === defaultKeyspaceName && !member.state.metaRecord.hadDefaultKeyspace;
     (isFirstUse && !isReserved(defaultKeyspaceName) ? getDefaultKeyspace : getKeyspace)(call, callback);

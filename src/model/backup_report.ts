@@ -29,10 +29,13 @@ export const archiveReportPrefix = 'skerry/archive/';
  */
 export const restoreMarkerPrefix = 'skerry/restore/';
 
-/** Returns whether a marker belongs to an incomplete restore of the keyspace with this id. */
+/**
+ * Returns whether a marker belongs to an incomplete restore of the keyspace with this id. The id is 0 if no
+ * keyspace has the name, as when a restore has dropped an incomplete one to start over.
+ */
 export function marksIncompleteRestore(value: Buffer, id: number): boolean {
   const { keyspaceId, isComplete } = parseFields(value);
-  return isComplete === false && (keyspaceId === 0 || keyspaceId === id);
+  return isComplete === false && (id === 0 || keyspaceId === 0 || keyspaceId === id);
 }
 
 /** Parses a report. Returns null if the value is not one. */

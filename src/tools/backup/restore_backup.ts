@@ -154,7 +154,7 @@ export async function restoreKeyspace(
     state === 'free' || earlier === null ? { ...fresh, keyspaceId: 0 } : earlier,
   );
   if (stored !== null) await claim.take(stored, log);
-  else log(`without the metadata grant, this restore cannot hide ${name} from clients, and cannot be continued`);
+  else log(`this cluster's release needs the metadata grant to hide ${name} from clients, or to continue its restore`);
   try {
     if (state === 'resumable') log(`continuing the interrupted restore of ${name}`);
     else await createKeyspace(cluster, plan, options, claim, state === 'abandoned' ? fresh : null);

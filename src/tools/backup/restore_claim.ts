@@ -43,7 +43,7 @@ export interface StoredMarker {
 
 export const noProgress = { isComplete: false, restoredUpTo: '', entriesUpTo: '', entries: 0 } as const;
 
-/** Returns null if the user may not use the metadata table. */
+/** Returns null if the user may not use markers. Up to 0.5.0, placement requires the metadata grant. */
 export async function readMarker({ meta }: BackupCluster, name: string): Promise<StoredMarker | null> {
   try {
     const entry = await meta.get(restoreMarkerPrefix + name);

@@ -1,4 +1,4 @@
-import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { cpSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t from 'tap';
@@ -128,6 +128,13 @@ t.test('verify detects and names corrupt and missing chunks', async (t) => {
   t.equal(verified.code, exitCodes.failure);
   t.match(verified.stderr, new RegExp(`${name} is corrupt`));
   t.match(verified.stderr, new RegExp(`${must(missing, 'another chunk').name} is missing`));
+});
+
+t.test('a restore reserves its names before it checks the files', async (t) => {
+  const empty = join(place, 'without-chunks');
+  cpSync(join(place, 'backups'), join(empty, 'backups'), { recursive: true });
+  t.equal((await backup('restore', '--from', empty, '--keyspace', 'default', '--as', 'late')).code, exitCodes.failure);
+  await t.rejects(entriesOf('late'), /keyspace late is being restored/);
 });
 
 t.test('a failed backup is a health problem until the next one succeeds', async (t) => {

@@ -109,7 +109,6 @@ async function restoreKeyspaces(
   target: BackupTarget,
   restores: readonly KeyspaceRestore[],
 ): Promise<void> {
-  await reserveNames(cluster, toNames(restores));
   let entries = 0;
   await withProgress('bytes restored', restores, async ({ plan, options }) => {
     const restored = await restoreKeyspace(cluster, target, plan, options);
@@ -154,7 +153,10 @@ export function restoreCommand(): Command {
     .option('--skip-existing', 'leave out the keyspaces that exist in this cluster')
     .option('--source-cluster <id>', 'only the backups of this cluster, if several share the location', wholeNumber(1))
     .option('--as <name>', 'restore that keyspace under this name')
-    .option('--at <time>', `restore the state at a time such as '2027-01-05 10:41', at a revision, or the "latest"`)
+    .option(
+      '--at <time>',
+      `restore the state at a time such as '2027-01-05 10:41', at or 'before' a revision, or the "latest"`,
+    )
     .option('--prefix <prefix>', `only keys that begin with this string, or with a tuple such as '["order"]'`)
     .option('--policies', 'fail instead of dropping the rules of a policy that this cluster cannot meet')
     .option('--no-policies', 'do not restore the placement policies of the keyspaces')
@@ -191,7 +193,11 @@ export function restoreCommand(): Command {
         // A new database remains even if a check fails.
         if (createDatabase !== undefined) await reserveNames(cluster, toNames(all));
         const restores = await checkRestores(cluster, all, flags);
-        if (createDatabase === undefined) await verify(restores);
+        if (createDatabase === undefined) {
+          // Reading all files takes long, and an application would create its keyspace meanwhile.
+          await reserveNames(cluster, toNames(restores));
+          await verify(restores);
+        }
         if (restores.length > 0) await restoreKeyspaces(cluster, target, restores);
         if (metadataEntries !== null) await restoreMetadataTable(cluster, metadataEntries);
         if (flags.access === true && access !== undefined) await restoreUsers(cluster, access);

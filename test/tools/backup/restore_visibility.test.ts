@@ -1,0 +1,41 @@
+import t from 'tap';
+import { Permission } from '../../../src/gen/skerry/v1/access.js';
+import { createBackup } from '../../../src/tools/backup/create_backup.js';
+import { restoreKeyspace } from '../../../src/tools/backup/restore_backup.js';
+import { planBackup } from '../../../src/tools/backup/restore_plan.js';
+import { assertRejects } from '../../support/assertions.js';
+import { clusterFor, connectBackupCluster, fullBackup, memoryTarget, plainRestore } from './support/backup_rig.js';
+
+const { cluster, saved } = await clusterFor(t);
+await (await cluster.connect()).set('key', 1);
+const plan = planBackup(await createBackup(saved, memoryTarget(), fullBackup), 'default');
+const hidden = { details: { reason: 'KEYSPACE_RESTORING' } };
+
+t.test('a name stays hidden while an incomplete keyspace is replaced', async (t) => {
+  const restoring = restoreKeyspace(saved, memoryTarget(), plan, { ...plainRestore, name: 'replaced' });
+  await assertRejects(t, restoring, { code: 'DAMAGED' });
+  await saved.admin.dropKeyspace('replaced');
+  await assertRejects(t, saved.connect('replaced'), hidden);
+});
+
+t.test('a restore hides its keyspace without the metadata grant', async (t) => {
+  const connectAs = async (name: string, permissions: readonly Permission[], keyspaceId = 0) => {
+    const grants = permissions.map((permission) => ({ permission, keyspaceId, prefix: Buffer.alloc(0) }));
+    if (name !== 'admin') await saved.admin.changeAccess({ $case: 'putRole', value: { name, grants } });
+    await saved.admin.setUser(name, [name]);
+    return connectBackupCluster(t, { ...cluster.connection, token: (await saved.admin.createToken(name)).token });
+  };
+  const operator = await connectAs('operator', [Permission.ADMIN, Permission.CLUSTER_READ]);
+  const tenant = await connectAs('tenant', [Permission.ADMIN], plan.keyspace.consistent?.keyspaceId);
+  const root = await connectAs('admin', []);
+  await root.admin.changeAccess({ $case: 'require', value: true });
+  const restoring = restoreKeyspace(operator, memoryTarget(), plan, { ...plainRestore, name: 'copy' });
+  await assertRejects(t, restoring, { code: 'DAMAGED' });
+  await assertRejects(
+    t,
+    root.connect('copy').then((client) => client.close()),
+    hidden,
+  );
+  await assertRejects(t, operator.meta.set('other', ''), { code: 'PERMISSION_DENIED' });
+  await assertRejects(t, tenant.meta.delete('skerry/restore/copy'), { code: 'PERMISSION_DENIED' });
+});
