@@ -36,10 +36,10 @@ async function gone(pids: readonly number[]): Promise<void> {
 }
 
 /** Resolves with the output so far, once it contains `words`. */
-function output(child: ChildProcess, words: string): Promise<string> {
+function output(child: ChildProcess, words: string, stream = child.stderr): Promise<string> {
   let text = '';
   return new Promise((resolve, reject) => {
-    child.stderr?.on('data', (chunk: Buffer) => {
+    stream?.on('data', (chunk: Buffer) => {
       text += chunk.toString();
       if (text.includes(words)) resolve(text);
     });
@@ -162,6 +162,18 @@ t.test('a playground with --tls', async (t) => {
       [],
     );
   });
+});
+
+t.test('only the first tour on a kept directory adds a store', async (t) => {
+  const dataDir = await mkdtemp(join(tmpdir(), 'skerry-playground-test-'));
+  t.teardown(() => rm(dataDir, { recursive: true }));
+  for (let tours = 0; tours < 2; tours++) {
+    const child = startSkerry([...onFreePort, '--stores', '1', '--data-dir', dataDir]);
+    const run = ended(child);
+    await output(child, 'Ctrl-C stops everything', child.stdout);
+    child.kill('SIGINT');
+    t.match((await run).stdout.toString(), /shards on 2 stores/);
+  }
 });
 
 t.test('a playground that cannot start says why', async (t) => {

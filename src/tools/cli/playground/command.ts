@@ -119,7 +119,7 @@ async function run(flags: PlaygroundFlags, print: (text: string) => void, aborte
       if ((await child.waitForExit(aborted)) === null) await child.terminate(stopGraceMs);
       return await child.ended;
     }
-    await tour(cluster, aborted);
+    await tour(cluster, cluster.stores.length > flags.stores, aborted);
     return exitCodes.ok;
   } finally {
     await cluster?.stop();

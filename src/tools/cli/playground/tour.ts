@@ -16,13 +16,19 @@ import { formatShards, readShards } from './shard_table.js';
 
 /**
  * The tour imports sample data, reads some of it back, splits a shard, moves a replica, and suggests commands
- * to try. It then reports the elections that follow the exit of a store, until it is aborted.
+ * to try. It then reports the elections that follow the exit of a store, until it is aborted. `hasGrown`
+ * means that an earlier tour on the same directory has already added a store.
  */
-export function tour(cluster: LocalCluster, aborted: AbortSignal): Promise<void> {
-  return cluster.withAdmin((admin) => runTour(cluster, admin, aborted));
+export function tour(cluster: LocalCluster, hasGrown: boolean, aborted: AbortSignal): Promise<void> {
+  return cluster.withAdmin((admin) => runTour(cluster, admin, hasGrown, aborted));
 }
 
-async function runTour(cluster: LocalCluster, admin: AdminClient, aborted: AbortSignal): Promise<void> {
+async function runTour(
+  cluster: LocalCluster,
+  admin: AdminClient,
+  hasGrown: boolean,
+  aborted: AbortSignal,
+): Promise<void> {
   const client = await SkerryClient.connect({ ...cluster.connection, timeoutMs: 30_000, shedLoad: false });
   for (const one of [client, admin]) aborted.addEventListener('abort', () => one.close(), { once: true });
   let move: Move;
@@ -30,7 +36,7 @@ async function runTour(cluster: LocalCluster, admin: AdminClient, aborted: Abort
     aborted.throwIfAborted();
     await importCities(client);
     await readSamples(client);
-    move = await changeShards(cluster, admin);
+    move = await changeShards(cluster, admin, hasGrown);
     await say(`  The shards still have ${(await client.count({})).toLocaleString('en')} keys.`);
   } finally {
     client.close();
@@ -93,9 +99,19 @@ async function readSamples(client: SkerryClient): Promise<void> {
   await say(`  get city/IS/0: ${missing === null ? 'no such city' : 'unexpectedly found'}`);
 }
 
-async function changeShards(cluster: LocalCluster, admin: AdminClient): Promise<Move> {
+async function changeShards(cluster: LocalCluster, admin: AdminClient, hasGrown: boolean): Promise<Move> {
   await say('\nEach shard is a Raft group with its own leader. LEADER and VOTERS are store ids:');
-  await say(formatShards(await readShards(admin)));
+  const shards = await readShards(admin);
+  await say(formatShards(shards));
+  const countReplicas = (id: number): number =>
+    shards.filter(({ replicas }) => replicas.some(({ storeId }) => storeId === id)).length;
+  const storeIds = cluster.stores.map(({ ready }) => ready.storeId ?? 0);
+  const [emptiest = 0] = storeIds.sort((a, b) => countReplicas(a) - countReplicas(b));
+  if (hasGrown && countReplicas(emptiest) < shards.length) {
+    await say('Splitting a shard, and moving a replica:');
+    await splitShard(admin);
+    return moveReplicaTo(admin, emptiest);
+  }
   await say('Splitting a shard, starting one more store, and moving a replica to it:');
   const [split, started] = await Promise.allSettled([splitShard(admin), cluster.addStore()]);
   // A store that is still starting would outlive the cleanup, so a failure waits for both steps.
