@@ -273,7 +273,7 @@ export const leaseHeldShare = 0.75;
 export const leaseDueShare = 0.2;
 /** The maximum entries per lease. Each costs three or four small writes per TTL. */
 export const leaseEntriesMax = 10_000;
-/** A lease ends once this many different values of one key were written with an unknown outcome in a row. */
+/** A lease remembers this many values of failed writes for a key. Above that, any value may be its own. */
 export const leaseUnconfirmedWritesMax = 1_000;
 /**
  * The minimum new entries between two early renewals of a lease that is filling up. It bounds extra writes.
