@@ -186,7 +186,12 @@ export class Store {
     this.logRetention = new LogRetention(parts, replicas);
     this.timeRepair = new TimeRepair({ runtime, logger, clock, replicas, reportNow: () => this.session.reportNow() });
     this.#wallFollower = new WallFollower({ ...parts, clock, replicas, fatal });
-    this.session = new PlacementSession({
+    this.session = this.#makeSession(parts, fatal);
+  }
+
+  #makeSession(parts: StoreParts, fatal: (error: unknown) => void): PlacementSession {
+    const { replicas, multi, access, audit } = this;
+    return new PlacementSession({
       ...parts,
       reports: this.#reports,
       executor: new CommandExecutor(replicas, {
@@ -194,7 +199,7 @@ export class Store {
         timeRepair: this.timeRepair,
         merges: this.#merges,
         staleReplicas: this.#staleReplicas,
-        keySampler: meter.keys,
+        keySampler: this.kv.meter.keys,
         surveyed: (parts) => this.session.replicasSurveyed(parts),
       }),
       storeReport: () => this.#report(),

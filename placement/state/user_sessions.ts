@@ -4,7 +4,7 @@ import { recoveryCounterIncrements, sessionClockOriginMs, sessionClockStepMs } f
 
 /* The part of the access rules that gives each session id one user (src/access/session_owner.ts). */
 
-/** Without access control, any number of names can connect, and every server keeps those that are expected. */
+/** Without access control, any number of names can connect, and every server keeps the expected ones. */
 const expectedUsersMax = 1_024;
 const noOwnership: SessionOwnership = { eras: [], expectedUsers: [] };
 

@@ -1,4 +1,4 @@
-/** Counts finished calls for the metrics. Methods and outcomes come from fixed sets, which bounds its size. */
+/** Counts finished calls for the metrics. Methods and outcomes are fixed sets, which bounds its size. */
 export class CallCounts {
   readonly #byMethod = new Map<string, Record<string, number>>();
 

@@ -29,7 +29,9 @@ let sequence = 0;
 
 /** `lose` makes a write whose checks of the keys fail. */
 async function checkLosses(t: Test, lose: (keys: string[]) => Promise<unknown>): Promise<void> {
-  const losses = t.capture(RetryHolds.prototype, 'recordLoss', (_call, _attempt, respond) => respond(false));
+  const losses = t.capture(RetryHolds.prototype, 'recordLoss', (_call, _attempt, respond: (isHeld: boolean) => void) =>
+    respond(false),
+  );
   const takeKeys = () => losses.args().flatMap(([, { keys }]) => [...keys].map((key) => /a-[a-z]+/.exec(key)?.[0]));
   await lose(['a-other']);
   t.strictSame(takeKeys(), []);

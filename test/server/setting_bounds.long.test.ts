@@ -44,7 +44,7 @@ function isAccepted(server: Server, values: Values): boolean {
   }
 }
 
-/** Returns the accepted positive extremes, and 0 if that is accepted, because it often has its own meaning. */
+/** Returns the accepted positive extremes, and 0 if that is accepted, which often has its own meaning. */
 function findBounds(accepts: (value: number) => boolean): { zero?: number; lowest: number; highest: number } {
   const inside = must(Array.from({ length: 32 }, (_, n) => 2 ** n).find(accepts), 'an accepted value');
   const search = (good: number, bad: number): number => {
@@ -56,7 +56,7 @@ function findBounds(accepts: (value: number) => boolean): { zero?: number; lowes
   return { ...(accepts(0) ? { zero: 0 } : {}), lowest: search(inside, 0), highest };
 }
 
-/** These values ask for a wait that outlasts the test, or for the refusal of writes. The server must start. */
+/** These values ask for a very long wait, or for the refusal of writes. The server must still start. */
 const notServing = new Set([
   'store: highest disk_reserve_bytes',
   'store: highest raft.tick_ms',
