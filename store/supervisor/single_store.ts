@@ -13,8 +13,8 @@ import { errorMessage } from '../../src/base/thrown.js';
  */
 
 const temporaryName = 'process-0.moving';
-/** The entries of store_directory.ts, and their unfinished versions. */
-const storeEntry = /^(identity|raftlog|engine|staging)(\.|$)/;
+/** The entries of store_directory.ts, and their temporary names. A user's `identity.pem` must stay. */
+const storeEntry = /^(identity|raftlog|engine|staging)(\.new|\.old)?$/;
 
 export function hasUnfinishedMove(dataDir: string): boolean {
   return existsSync(join(dataDir, temporaryName));

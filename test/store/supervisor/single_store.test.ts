@@ -11,9 +11,9 @@ const store = () => ({ identity: '{}', raftlog: {}, engine: {}, 'engine.new': {}
 const list = (...path: string[]): string[] => readdirSync(join(...path)).sort();
 
 t.test('moves only the files of the store', async (t) => {
-  const dataDir = testDirectory(t, { ...store(), 'process-1': store(), 'store.yaml': '' });
+  const dataDir = testDirectory(t, { ...store(), 'process-1': store(), 'identity.pem': '', 'staging.yaml': '' });
   t.equal(moveSingleStore(dataDir), null);
-  t.strictSame(list(dataDir), ['process-0', 'process-1', 'store.yaml']);
+  t.strictSame(list(dataDir), ['identity.pem', 'process-0', 'process-1', 'staging.yaml']);
   t.strictSame(list(dataDir, 'process-0'), list(dataDir, 'process-1'));
 });
 
