@@ -36,8 +36,10 @@ import { StoreFrameQueue } from './store_frame_queue.js';
 import { StoreSessionCall } from './store_session.js';
 import { atLeader, catchUp, findClusterError, local, type UnaryContext } from './unary.js';
 
-function keyspaceRestoring(name: string): TypedError {
-  const remedy = `run \`skerry backup restore\` again, or give it up with \`skerry meta delete ${restoreMarkerPrefix}${name}\``;
+function keyspaceRestoring(name: string, exists: boolean): TypedError {
+  // Deleting only the marker would show the partial keyspace to its clients.
+  const drop = exists ? `\`skerry keyspace drop ${name} --confirm ${name}\` and ` : '';
+  const remedy = `run \`skerry backup restore\` again, or give it up with ${drop}\`skerry meta delete ${restoreMarkerPrefix}${name}\``;
   return failedPrecondition(
     'KEYSPACE_RESTORING',
     `keyspace ${name} is being restored; if that was interrupted, ${remedy}`,
@@ -150,15 +152,17 @@ function getKeyspaceHandler(member: PlacementMember): PlacementServer['getKeyspa
       return found === undefined || isRestore || !isBeingRestored(member.state.metadata, found) ? found : undefined;
     });
     if (keyspace === undefined) {
-      const isHidden = find() !== undefined || (!isRestore && isReserved(name));
-      throw new TypedFailure(isHidden ? keyspaceRestoring(name) : keyspaceNotFound(name, 0));
+      const exists = find() !== undefined;
+      const isHidden = exists || (!isRestore && isReserved(name));
+      throw new TypedFailure(isHidden ? keyspaceRestoring(name, exists) : keyspaceNotFound(name, 0));
     }
     return { keyspace: keyspaceToWire(keyspace) };
   });
   const getDefaultKeyspace = atLeader(member, PlacementService.getKeyspace, async (_request, ctx) => {
     const keyspace = await makeDefaultKeyspace(ctx);
     // A restore may have reserved the name while this call waited for stores.
-    if (isBeingRestored(member.state.metadata, keyspace)) throw new TypedFailure(keyspaceRestoring(keyspace.name));
+    if (isBeingRestored(member.state.metadata, keyspace))
+      throw new TypedFailure(keyspaceRestoring(keyspace.name, true));
     return { keyspace: keyspaceToWire(keyspace) };
   });
   return (call, callback) => {

@@ -52,6 +52,7 @@ export async function inspectDestination(
   const existing = (await cluster.admin.listKeyspaces()).find(({ name }) => name === options.name);
   const marker = stored?.marker ?? null;
   if (existing === undefined) return { state: 'free', stored };
+  if (marker?.replacedId === existing.keyspaceId) return { state: 'abandoned', stored };
   // The earlier run had not finished creating the keyspace, so another client may have created it.
   if (marker?.keyspaceId === 0)
     return { state: (await isEmpty(cluster, options.name)) ? 'abandoned' : 'taken', stored };
@@ -192,9 +193,11 @@ async function createKeyspace(
   const { name } = options;
   if (replacement !== null) {
     options.log(`dropping the incomplete keyspace ${name} that an interrupted restore has left`);
-    await admin.dropKeyspace(name);
-    Object.assign(claim.marker, replacement, { keyspaceId: 0 });
+    // Once the name is free, an application can create it, so the marker must hide any id by then.
+    const replacedId = claim.marker.keyspaceId || claim.marker.replacedId;
+    Object.assign(claim.marker, replacement, { keyspaceId: 0, replacedId });
     await claim.flush();
+    await admin.dropKeyspace(name);
   }
   try {
     const { creation, loss } = await planCreation(admin, plan.keyspace, options);

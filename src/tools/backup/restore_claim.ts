@@ -20,6 +20,8 @@ const noOwner = -1;
 const markerSchema = z.object({
   /** 0 until the keyspace has been created. */
   keyspaceId: z.int(),
+  /** The incomplete keyspace that a restore drops to start over. */
+  replacedId: z.int().optional(),
   isComplete: z.boolean(),
   /** Identifies what is being restored. */
   source: z.string(),

@@ -1,6 +1,7 @@
 import t from 'tap';
 import { Permission } from '../../../src/gen/skerry/v1/access.js';
 import { createBackup } from '../../../src/tools/backup/create_backup.js';
+import { restoreSilenceMs } from '../../../src/tools/backup/limits.js';
 import { restoreKeyspace } from '../../../src/tools/backup/restore_backup.js';
 import { planBackup } from '../../../src/tools/backup/restore_plan.js';
 import { assertRejects } from '../../support/assertions.js';
@@ -16,6 +17,38 @@ t.test('a name stays hidden while an incomplete keyspace is replaced', async (t)
   await assertRejects(t, restoring, { code: 'DAMAGED' });
   await saved.admin.dropKeyspace('replaced');
   await assertRejects(t, saved.connect('replaced'), hidden);
+});
+
+t.test('the advice for giving up a restore leaves no partial keyspace', async (t) => {
+  const restoring = restoreKeyspace(saved, memoryTarget(), plan, { ...plainRestore, name: 'partial' });
+  await assertRejects(t, restoring, { code: 'DAMAGED' });
+  await t.rejects(saved.connect('partial'), /`skerry keyspace drop partial --confirm partial` and `skerry meta delete/);
+  await saved.admin.dropKeyspace('partial');
+  await t.rejects(saved.connect('partial'), /give it up with `skerry meta delete/);
+});
+
+t.test('a keyspace that an application creates in place of an incomplete one is hidden', async (t) => {
+  const log = (text: string): void => {
+    if (text.startsWith('waiting')) setImmediate(() => void cluster.advance(restoreSilenceMs));
+  };
+  const options = { ...plainRestore, log, name: 'raced' };
+  await assertRejects(t, restoreKeyspace(saved, memoryTarget(), plan, options), { code: 'DAMAGED' });
+  const { admin } = saved;
+  const drop = admin.dropKeyspace.bind(admin);
+  const startOver = () => restoreKeyspace(saved, memoryTarget(), plan, { ...options, prefix: Buffer.from('k') });
+  const client = await saved.connect('raced', { isRestore: true });
+  await client.set('restored', 'value').finally(() => client.close());
+  t.teardown(() => void (admin.dropKeyspace = drop));
+  admin.dropKeyspace = () => Promise.reject(new Error('killed before the drop'));
+  await t.rejects(startOver(), /killed before/);
+  admin.dropKeyspace = (name) => drop(name).then(() => Promise.reject(new Error('killed after the drop')));
+  await t.rejects(startOver(), /killed after/);
+  await admin.createKeyspace('raced', { replicas: 1, wait: true });
+  await assertRejects(
+    t,
+    saved.connect('raced').then((opened) => opened.close()),
+    hidden,
+  );
 });
 
 t.test('a restore hides its keyspace without the metadata grant', async (t) => {
