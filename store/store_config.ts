@@ -90,7 +90,7 @@ export const storeConfigSchema = z.object({
   diskReserveBytes: amount
     .default(256 * 1024 * 1024)
     .describe('free disk space below which writes are rejected, in bytes; RocksDB needs free space to reopen'),
-  reportIntervalMs: reported.min(50).default(1_000).describe('interval between reports to placement, in milliseconds'),
+  reportIntervalMs: integer.min(50).default(1_000).describe('interval between reports to placement, in milliseconds'),
   slowRequestMs: amount
     .max(3_600_000)
     .default(slowRequestMsDefault)

@@ -25,6 +25,7 @@ import { EventLoopLag, type LoopLag } from './event_loop_lag.js';
 import { ClientStreams } from './kv/client_streams.js';
 import { copiedStoreError, StoreDirectoryError } from './directory_errors.js';
 import { failedStartCloseMsMax } from './limits.js';
+import { timerDelayMsMax } from '../src/base/limits.js';
 import { measureMemory } from '../src/server/machine_memory.js';
 import { CallCounts } from './activity/call_counts.js';
 import { chooseMemoryBytes, describeExcessBudget, nameBudgetSource } from './memory/available_memory.js';
@@ -215,7 +216,8 @@ export class StoreServer {
       dataDirectory: directory.path,
       root: this.#options.root,
       stagingDirectory: directory.stagingPath,
-      reportIntervalMs: config.reportIntervalMs,
+      // No timer waits longer, and a report carries its interval in 32 bits.
+      reportIntervalMs: Math.min(config.reportIntervalMs, timerDelayMsMax),
       capacityBytes: config.capacityBytes,
       diskReserveBytes: config.diskReserveBytes,
       lostRows: this.#readLostRows(directory.enginePath),

@@ -120,3 +120,7 @@ for (const server of ['store', 'placement'] as const) {
     });
   }
 }
+
+t.test('a report interval beyond 32 bits is accepted, as in earlier releases', async (t) => {
+  t.ok(isAccepted('store', { report_interval_ms: 2 ** 32 }));
+});
