@@ -5,7 +5,7 @@ import { AccessRules, Permission, type AccessChange, type Role, type Token } fro
 import { accessBytesMax } from '../limits.js';
 import { rejectArgument, TypedFailure } from '../typed_failure.js';
 import type { AccessAuthor } from './state_records.js';
-import { findUserNumber } from './user_sessions.js';
+import { admitUser, findUserNumber } from './user_sessions.js';
 
 type Change = NonNullable<AccessChange['change']>;
 /** The rules after a change. `value` is the id of a new token, and otherwise 0. */
@@ -92,10 +92,7 @@ export class AccessTable {
         if (unknown !== undefined) throw notFound('ROLE', unknown);
         const number = findUserNumber(rules, user.name) || rules.lastUserNumber + 1;
         const lastUserNumber = Math.max(rules.lastUserNumber, number);
-        const sessions = rules.sessions && {
-          ...rules.sessions,
-          expectedUsers: without(rules.sessions.expectedUsers, user.name),
-        };
+        const sessions = rules.sessions && admitUser(rules.sessions, { ...user, number });
         return done({ users: [...without(users, user.name), { ...user, number }], lastUserNumber, sessions });
       }
       case 'deleteUser': {

@@ -558,7 +558,8 @@ export class ClusterState {
   }
 
   #allocateUserSession({ user, wallMs }: StateCommand<'allocateUserSession'>): number {
-    this.#separateUsers(expectUser(this.access.rules, user), this.access.rules.lastUserNumber, wallMs);
+    const nextReservedId = this.#meta.nextSessionIds?.reserved ?? this.#meta.nextId;
+    this.#separateUsers(expectUser(this.access.rules, user, nextReservedId), this.access.rules.lastUserNumber, wallMs);
     const { rules } = this.access;
     const number = findUserNumber(rules, user);
     if (this.clusterVersion.active < uniqueIdsVersion) return sessionIdFor(this.#allocate(1), number, user);

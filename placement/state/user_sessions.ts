@@ -1,5 +1,5 @@
-import { chooseStride, sessionIdCounts, type SessionKind } from '../../src/access/session_owner.js';
-import type { AccessRules, SessionOwnership } from '../../src/gen/skerry/v1/access.js';
+import { assignHashes, chooseStride, sessionIdCounts, type SessionKind } from '../../src/access/session_owner.js';
+import type { AccessRules, SessionOwnership, User } from '../../src/gen/skerry/v1/access.js';
 import { recoveryCounterIncrements, sessionClockOriginMs, sessionClockStepMs } from '../limits.js';
 
 /* The part of the access rules that gives each session id one user (src/access/session_owner.ts). */
@@ -24,19 +24,33 @@ export function findStride({ sessions }: AccessRules): number {
   return sessions?.eras.at(-1)?.stride ?? 1;
 }
 
-/** Gives a number to a name that has none, unless too many users are expected. */
-export function expectUser(rules: AccessRules, name: string): AccessRules {
-  const { eras, expectedUsers } = rules.sessions ?? noOwnership;
-  if (findUserNumber(rules, name) !== 0 || expectedUsers.length >= expectedUsersMax) return rules;
+/** Gives a number to a name that has none. If too many users are expected, the hashes get owners instead. */
+export function expectUser(rules: AccessRules, name: string, nextReservedId: number): AccessRules {
+  if (findUserNumber(rules, name) !== 0) return rules;
+  const { sessions = noOwnership } = rules;
+  if (sessions.expectedUsers.length >= expectedUsersMax) {
+    if (sessions.hashOwners !== undefined) return rules;
+    const hashOwners = assignHashes({ firstId: nextReservedId, userNumbers: [] }, rules.users);
+    return { ...rules, sessions: { ...sessions, hashOwners } };
+  }
   const number = rules.lastUserNumber + 1;
-  const sessions = { eras, expectedUsers: [...expectedUsers, { name, roles: [], number }] };
-  return { ...rules, lastUserNumber: number, sessions };
+  const expectedUsers = [...sessions.expectedUsers, { name, roles: [], number }];
+  return { ...rules, lastUserNumber: number, sessions: { ...sessions, expectedUsers } };
+}
+
+/** Returns the ownership once a user exists. */
+export function admitUser({ eras, expectedUsers, hashOwners }: SessionOwnership, user: User): SessionOwnership {
+  return {
+    eras,
+    expectedUsers: expectedUsers.filter(({ name }) => name !== user.name),
+    hashOwners: hashOwners && assignHashes(hashOwners, [user]),
+  };
 }
 
 /** Begins an era if the users have outgrown the stride. `firstId` must be above all allocated ids. */
 export function widenStride(rules: AccessRules, firstId: number, usersBefore: number): AccessRules {
   const stride = chooseStride(rules.lastUserNumber);
   if (stride <= findStride(rules)) return rules;
-  const { eras, expectedUsers } = rules.sessions ?? noOwnership;
-  return { ...rules, sessions: { eras: [...eras, { firstId, stride, usersBefore }], expectedUsers } };
+  const { sessions = noOwnership } = rules;
+  return { ...rules, sessions: { ...sessions, eras: [...sessions.eras, { firstId, stride, usersBefore }] } };
 }

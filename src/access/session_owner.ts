@@ -1,5 +1,5 @@
 import { crc32 } from 'node:zlib';
-import type { SessionEra } from '../gen/skerry/v1/access.js';
+import type { HashOwners, SessionEra, User } from '../gen/skerry/v1/access.js';
 
 /**
  * The number of distinct owner tags. A session id contains a tag that identifies the user who owns the
@@ -31,6 +31,9 @@ export const serverNumber = -1;
  * (placement/state/user_sessions.ts), the session is reserved for a hash of the name:
  *
  *     reservedFrom + (id * nameHashes + hash of the name) * ownerTags + unownedTag
+ *
+ * Only the first user with that hash may use such a session. The client of a later one is rejected until it
+ * reconnects, because the first user could have its writes dropped as duplicates.
  *
  * Stores of earlier releases see an ordinary session without an owner.
  */
@@ -79,12 +82,27 @@ interface SessionUser {
   readonly user: string;
   readonly userNumber: number;
   readonly sessionEras: readonly SessionEra[];
+  readonly reservedIdEnd: number;
+}
+
+/** Gives each hash that has no owner to the first of these users whose name has it. */
+export function assignHashes(owners: HashOwners, users: readonly User[]): HashOwners {
+  const userNumbers = Array.from({ length: nameHashes }, (_, hash) => owners.userNumbers[hash] ?? 0);
+  for (const { name, number } of users) userNumbers[hashName(name)] ||= number;
+  return { ...owners, userNumbers };
+}
+
+/** Returns the session id from which the reserved sessions with the hash of a user's name are not its own. */
+export function findReservedIdEnd({ name, number }: Pick<User, 'name' | 'number'>, owners?: HashOwners): number {
+  if (owners === undefined || (number !== 0 && owners.userNumbers[hashName(name)] === number)) return Infinity;
+  return reservedFrom + owners.firstId * nameHashes * ownerTags;
 }
 
 /** Any user may use a session that has no owner and is not reserved. */
 export function mayUseSession(sessionId: number, caller: SessionUser): boolean {
   if (ownerTag(sessionId) !== unownedTag) return isSessionOwner(sessionId, caller);
-  return sessionId < reservedFrom || (sessionId / ownerTags) % nameHashes === hashName(caller.user);
+  if (sessionId < reservedFrom) return true;
+  return sessionId < caller.reservedIdEnd && (sessionId / ownerTags) % nameHashes === hashName(caller.user);
 }
 
 function hashName(name: string): number {

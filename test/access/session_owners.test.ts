@@ -1,3 +1,4 @@
+import { crc32 } from 'node:zlib';
 import t from 'tap';
 import type { PlacementMember } from '../../placement/group/placement_member.js';
 import type { KnownCaller } from '../../placement/services/call_guard.js';
@@ -38,6 +39,11 @@ class Cluster {
     const { access } = this.state;
     if (number !== undefined) access.restore({ ...access.rules, lastUserNumber: number - 1 });
     const change = { change: { $case: 'putUser' as const, value: { name, roles: [], number: 0 } } };
+    this.apply({ kind: 'changeAccess', change, author: { user: '', tokenId: 0, isServer: true }, wallMs });
+  }
+
+  deleteUser(name: string): void {
+    const change = { change: { $case: 'deleteUser' as const, value: name } };
     this.apply({ kind: 'changeAccess', change, author: { user: '', tokenId: 0, isServer: true }, wallMs });
   }
 
@@ -123,4 +129,24 @@ t.test('a limited number of names is expected, and the others can still connect'
   for (const n of chosen) cluster.addUser(`app${n}`);
   for (const n of chosen) t.strictSame(cluster.listAllowed(must(ids[n], 'an id')), [`app${n}`]);
   t.equal(cluster.state.access.rules.sessions?.expectedUsers.length, 1_022);
+});
+
+function findLookalike(name: string): string {
+  for (let n = 0; ; n++) if (crc32(`other${n}`) % 1_024 === crc32(name) % 1_024) return `other${n}`;
+}
+
+t.test('beyond that limit, no two users ever write in one session', async (t) => {
+  const cluster = new Cluster(11);
+  const released = await cluster.connect('second');
+  cluster.upgrade(12);
+  cluster.addUser(findLookalike('second'));
+  for (let n = 0; n < 1_024; n++) await cluster.connect(`app${n}`);
+  const [first, second] = [await cluster.connect('first'), await cluster.connect('second')];
+  for (const name of ['first', findLookalike('first')]) cluster.addUser(name);
+  t.strictSame(cluster.listAllowed(first), ['first']);
+  cluster.deleteUser(findLookalike('second'));
+  cluster.addUser('second');
+  t.strictSame(cluster.listAllowed(second), [], 'the deleted user may have used up its sequence numbers');
+  t.strictSame(cluster.listAllowed(await cluster.connect('second')), ['second']);
+  t.strictSame(cluster.listAllowed(released), ['second']);
 });

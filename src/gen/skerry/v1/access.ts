@@ -107,6 +107,16 @@ export interface SessionOwnership {
   eras: SessionEra[];
   /** The names in certificates that have opened a session, but are not users yet. They keep their numbers. */
   expectedUsers: User[];
+  /** Set once a name has found no space in expected_users. */
+  hashOwners?: HashOwners | undefined;
+}
+
+/** HashOwners gives the sessions that are reserved for the hash of a name to the first user with that hash. */
+export interface HashOwners {
+  /** The value of the counter of reserved sessions from which this applies. */
+  firstId: number;
+  /** The user number for each hash, or 0 if it has no owner yet. A deleted user keeps its hash. */
+  userNumbers: number[];
 }
 
 /** SessionEra is a range of the session counter. The users that share a tag take turns in it. */
@@ -654,7 +664,7 @@ export const AccessRules: MessageFns<AccessRules> = {
 };
 
 function createBaseSessionOwnership(): SessionOwnership {
-  return { eras: [], expectedUsers: [] };
+  return { eras: [], expectedUsers: [], hashOwners: undefined };
 }
 
 export const SessionOwnership: MessageFns<SessionOwnership> = {
@@ -664,6 +674,9 @@ export const SessionOwnership: MessageFns<SessionOwnership> = {
     }
     for (const v of message.expectedUsers) {
       User.encode(v!, writer.uint32(18).fork()).join();
+    }
+    if (message.hashOwners !== undefined) {
+      HashOwners.encode(message.hashOwners, writer.uint32(26).fork()).join();
     }
     return writer;
   },
@@ -697,6 +710,14 @@ export const SessionOwnership: MessageFns<SessionOwnership> = {
             message.expectedUsers.push(User.decode(reader, reader.uint32()));
             continue;
           }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.hashOwners = HashOwners.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -716,6 +737,91 @@ export const SessionOwnership: MessageFns<SessionOwnership> = {
     const message = createBaseSessionOwnership();
     message.eras = object.eras?.map((e) => SessionEra.fromPartial(e)) || [];
     message.expectedUsers = object.expectedUsers?.map((e) => User.fromPartial(e)) || [];
+    message.hashOwners =
+      object.hashOwners !== undefined && object.hashOwners !== null
+        ? HashOwners.fromPartial(object.hashOwners)
+        : undefined;
+    return message;
+  },
+};
+
+function createBaseHashOwners(): HashOwners {
+  return { firstId: 0, userNumbers: [] };
+}
+
+export const HashOwners: MessageFns<HashOwners> = {
+  encode(message: HashOwners, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.firstId !== 0) {
+      writer.uint32(8).uint64(message.firstId);
+    }
+    if (message.userNumbers.length !== 0) {
+      writer.uint32(18).fork();
+      for (const v of message.userNumbers) {
+        writer.uint32(v);
+      }
+      writer.join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): HashOwners {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseHashOwners();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.firstId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag === 16) {
+              message.userNumbers.push(reader.uint32());
+
+              continue;
+            }
+
+            if (tag === 18) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.userNumbers.push(reader.uint32());
+              }
+
+              continue;
+            }
+
+            break;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<HashOwners>): HashOwners {
+    return HashOwners.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<HashOwners>): HashOwners {
+    const message = createBaseHashOwners();
+    message.firstId = object.firstId ?? 0;
+    message.userNumbers = object.userNumbers?.map((e) => e) || [];
     return message;
   },
 };
