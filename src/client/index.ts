@@ -124,6 +124,20 @@ export type { UnreadableOptions } from './kv/unreadable.js';
 export type { Schema } from './kv/value_codec.js';
 export type { Change, Changes, KeyList, KvWatchOptions } from './kv/watch.js';
 export type { ClientTls } from './core/connections/dialling.js';
+export type { Collection, CollectionTransaction } from './recipes/collections/collection.js';
+export type { CollectionIndex } from './recipes/collections/index_reader.js';
+export type {
+  BuildOptions,
+  CollectionOptions,
+  IndexDefinition,
+  IndexProgress,
+  IndexRange,
+  IndexStatus,
+  IndexValue,
+  IndexViolation,
+  VerifyOptions,
+  VerifyResult,
+} from './recipes/collections/types.js';
 export type { Lease } from './recipes/locks/lease.js';
 export type { Lock, LockOptions, LockRecord, Term, TermOptions } from './recipes/locks/lock.js';
 export { MetaClient } from './meta_client.js';

@@ -1,11 +1,11 @@
-import { readFileSync } from 'node:fs';
 import { compileFunction } from 'node:vm';
 import t from 'tap';
+import { z } from 'zod';
 import { codecs, type Consumer, type Kv } from '../../src/client/index.js';
 import { SimWorld } from '../client/support/sim_world.js';
-import { assertMatch } from '../support/assertions.js';
+import { blocks } from '../support/pages.js';
 
-/** Runs the examples of docs/recipes.md, exactly as they are printed there. */
+/** Runs the examples of docs/recipes.md and docs/collections.md, exactly as they are printed there. */
 
 interface Page {
   readonly ids: number[];
@@ -14,25 +14,20 @@ interface Page {
 
 interface Recipes {
   dateRoundTrips(kv: Kv, date: Date): Promise<unknown[]>;
-  saveUser(kv: Kv, user: { id: number; email: string }): Promise<void>;
-  findUserByEmail(kv: Kv, email: string): Promise<{ id: number } | null>;
-  saveOrder(kv: Kv, order: { id: number; status: string; createdAt: number }): Promise<void>;
-  oldestOrders(kv: Kv, status: string, limit: number): Promise<{ id: number }[]>;
-  newestOrderIds(kv: Kv, status: string, page: { limit: number; cursor: string | null }): Promise<Page>;
+  newestOrderIds(orders: unknown, status: string, page: { limit: number; cursor: string | null }): Promise<Page>;
   deposit(kv: Kv, requestId: string, account: string, amount: number): Promise<unknown>;
   placeOrder(kv: Kv, id: number, item: string): Promise<void>;
   sendReceipts(kv: Kv, mailer: { send(order: number): void }): Consumer;
   isAllowed(kv: Kv, user: string, limit: number): Promise<boolean>;
 }
 
-const blocks = [...readFileSync('docs/recipes.md', 'utf8').matchAll(/^```js\n(.*?)^```/gms)];
-const source = blocks.map(([, code]) => code).join('\n');
+const source = blocks('docs/recipes.md', 'js').join('\n');
 const names = [...source.matchAll(/^(?:async )?function (\w+)/gm)].map(([, name]) => name);
 const load = compileFunction(`${source}\nreturn { ${names.join(', ')} };`, ['codecs']) as (given: unknown) => Recipes;
 const recipes = load(codecs);
 
 // The indexes are in other shards than their data.
-const splitKeys = ['orderB', 'request', 'userB'].map((part) => Buffer.from(`\xf9\x02${part}`, 'latin1'));
+const splitKeys = ['orderB', 'request', 'sale#', 'users#'].map((part) => Buffer.from(`\xf9\x02${part}`, 'latin1'));
 const world = await SimWorld.start({ splitKeys });
 
 /**
@@ -52,30 +47,32 @@ await world.test(t, 'JSON turns a Date into a string, and codecs.v8 keeps it', a
   t.strictSame(await recipes.dateRoundTrips(kv, date), [date.toISOString(), date]);
 });
 
-await world.test(t, 'a unique index has one owner per address, and frees the old address', async (t, kv) => {
-  const owners = await winners(10, 'taken', (id) => recipes.saveUser(kv, { id, email: 'a@example.com' }));
-  const [id = -1] = owners;
-  t.equal(owners.length, 1);
-  await recipes.saveUser(kv, { id, email: 'a@example.com' });
-  assertMatch(t, await recipes.findUserByEmail(kv, 'a@example.com'), { id });
-  await recipes.saveUser(kv, { id, email: 'b@example.com' });
-  t.equal(await recipes.findUserByEmail(kv, 'a@example.com'), null);
+await world.test(t, 'the examples of collections print what their comments say', async (t, kv) => {
+  const code = blocks('docs/collections.md', 'js')
+    .join('\n')
+    .replace(/^import .*/gm, '');
+  const run = compileFunction(`return (async () => {${code}})()`, ['kv', 'z', 'console']) as (
+    ...given: unknown[]
+  ) => Promise<void>;
+  const printed: string[] = [];
+  await run(kv, z, { log: (...parts: unknown[]) => printed.push(parts.join(' ')) });
+  t.strictSame(
+    printed,
+    [...code.matchAll(/console\.log.* \/\/ (.*)/g)].map(([, comment]) => comment),
+  );
 });
 
 await world.test(t, 'a secondary index follows its attribute, and can be read in pages', async (t, kv) => {
-  const save = (id: number, status: string): Promise<void> => recipes.saveOrder(kv, { id, status, createdAt: id });
+  const orders = await kv.collection('sale', { key: 'id', indexes: { byStatus: { on: ['status', 'createdAt'] } } });
+  const save = (id: number, status: string): Promise<string> => orders.set({ id, status, createdAt: id });
   await Promise.all([1, 2, 3, 4, 5].map((id) => save(id, 'open')));
   await Promise.all([save(2, 'paid'), save(2, 'sent')]);
-  t.equal(await kv.count({ prefix: ['orderByStatus'] }), 5);
-  t.strictSame(
-    (await recipes.oldestOrders(kv, 'open', 2)).map(({ id }) => id),
-    [1, 3],
-  );
-  t.strictSame(await recipes.oldestOrders(kv, 'lost', 2), []);
-  const { ids, cursor } = await recipes.newestOrderIds(kv, 'open', { limit: 2, cursor: null });
+  t.equal(await kv.count({ prefix: ['sale#indexes', 1] }), 5);
+  t.equal(await orders.index('byStatus').count({ prefix: ['lost'] }), 0);
+  const { ids, cursor } = await recipes.newestOrderIds(orders, 'open', { limit: 2, cursor: null });
   t.strictSame(ids, [5, 4]);
   await save(6, 'open');
-  t.strictSame(await recipes.newestOrderIds(kv, 'open', { limit: 2, cursor }), { ids: [3, 1], cursor: null });
+  t.strictSame(await recipes.newestOrderIds(orders, 'open', { limit: 2, cursor }), { ids: [3, 1], cursor: null });
 });
 
 await world.test(t, 'a repeated request is applied once, and gets the same response', async (t, kv) => {

@@ -18,6 +18,7 @@ import { testDirectory } from '../support/test_directory.js';
 const assumed = `
 declare const kv: import('skerry').Kv;
 declare const connect: typeof import('skerry').connect, codecs: typeof import('skerry').codecs;
+declare const users: import('skerry').Collection<{ id: number }>;
 declare const cluster: import('skerry/testing').TestCluster;
 declare const assert: typeof import('node:assert/strict');
 declare const id: string, address: string;

@@ -4,7 +4,6 @@ import { revisionText } from '../../net/wire/row_codec.js';
 import {
   checkOptionNames,
   noOptions,
-  readOptionNames,
   unboundedError,
   writeOptionNames,
   type OperationOptions,
@@ -13,6 +12,8 @@ import {
 import { rejectGenerator } from '../core/callbacks.js';
 import { KeyspaceClient } from '../core/keyspace_client.js';
 import { invalidArgument } from '../errors.js';
+import { type Collection, openCollection } from '../recipes/collections/collection.js';
+import type { CollectionOptions, FieldsOfType, FieldValue, IndexDefinitions } from '../recipes/collections/types.js';
 import { Lease, OpenLeases, validateTtl } from '../recipes/locks/lease.js';
 import {
   type Lock,
@@ -34,7 +35,7 @@ import { type ChangeBatch, type ChangesOptions, type Feed, followChanges, type T
 import { codecs, type Codec } from './codecs.js';
 import { decodeMaybeEntry, noEntry, type MaybeEntry, type Revision, type Scope } from './entry.js';
 import { isInRange, KeyCodec, type Key, type KeyPart, type KeyRange } from './key_codec.js';
-import { List, type ListOptions } from './list.js';
+import { countRange, List, type ListOptions } from './list.js';
 import { type Snapshot, type SnapshotOptions, takeSnapshot } from './snapshot.js';
 import { ValueCodec, type Schema } from './value_codec.js';
 import { watch, type Changes, type KeyList, type KvWatchOptions } from './watch.js';
@@ -295,11 +296,8 @@ export class Kv<V = unknown> implements AsyncDisposable {
    * Counts the entries of a range on the stores, without transferring them. `{}` selects all. Like a list,
    * the count is not a snapshot if the range changes meanwhile. `timeoutMs` applies to each request.
    */
-  async count(range: KeyRange, options: ReadOptions = noOptions): Promise<number> {
-    checkOptionNames(options, readOptionNames);
-    const { client, keys } = this.#scope;
-    const encoded = keys.encodeRange(range);
-    return client.count({ ...options, ...encoded, fullScan: encoded.fullScan ?? false, below: keys.ownKeysEnd });
+  count(range: KeyRange, options: ReadOptions = noOptions): Promise<number> {
+    return countRange(this.#scope, range, options);
   }
 
   /**
@@ -341,6 +339,22 @@ export class Kv<V = unknown> implements AsyncDisposable {
   /** Starts an atomic write, which can span several keys and shards. */
   atomic(): Atomic<V> {
     return new Atomic(this.#scope);
+  }
+
+  /**
+   * Opens the documents under the prefix `[name]`, and builds the indexes that are new. Without a schema, the
+   * documents have the type of this view. See docs/collections.md.
+   * @throws SkerryError FAILED_PRECONDITION if the stored definition differs, or ALREADY_EXISTS for duplicates
+   */
+  collection<
+    T = unknown extends V ? Record<string, unknown> : V,
+    KeyField extends FieldsOfType<T, KeyPart> = FieldsOfType<T, KeyPart>,
+    const Indexes extends IndexDefinitions<T> = IndexDefinitions<T>,
+  >(
+    name: string,
+    options: CollectionOptions<T, KeyField, Indexes>,
+  ): Promise<Collection<T, FieldValue<T, KeyField, KeyPart> & KeyPart, Indexes>> {
+    return openCollection(this.#scope, name, options);
   }
 
   /** Returns the durable queue with this name. Queues have their own namespace, separate from keys. */

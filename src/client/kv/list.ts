@@ -26,9 +26,14 @@ export interface ListOptions extends ReadOptions, UnreadableOptions {
 }
 
 /** A source of rows. It yields single rows or whole pages, which may be views of a larger buffer. */
-type Scan = (options: ScanOptions) => AsyncIterable<KeyEntry | readonly KeyRow[]>;
+type Scan = (options: ScanOptions) => AsyncIterable<KeyEntry | readonly ListedRow[]>;
 
-type ListedRow = KeyEntry | KeyRow;
+/** A row that was found through another key, which is its position in the list. */
+export interface ReferencedRow extends KeyEntry {
+  readonly position: Buffer;
+}
+
+type ListedRow = KeyEntry | KeyRow | ReferencedRow;
 
 const listOptionNames: ReadonlySet<string> = new Set(['limit', 'reverse', 'after', 'onUnreadable', ...readOptionNames]);
 
@@ -122,7 +127,7 @@ export class List<T> implements AsyncIterable<Entry<T>> {
     for (const row of rows) {
       if (!this.#scope.keys.has(row.key)) continue;
       if (progress.left-- === 0) return;
-      this.#cursor = row.key;
+      this.#cursor = 'position' in row ? row.position : row.key;
       let item: Item;
       try {
         item = decode(row);
@@ -136,6 +141,13 @@ export class List<T> implements AsyncIterable<Entry<T>> {
       yield item;
     }
   }
+}
+
+/** Implements Kv.count(). */
+export async function countRange({ client, keys }: Scope, range: KeyRange, options: ReadOptions): Promise<number> {
+  checkOptionNames(options, readOptionNames);
+  const encoded = keys.encodeRange(range);
+  return client.count({ ...options, ...encoded, fullScan: encoded.fullScan ?? false, below: keys.ownKeysEnd });
 }
 
 /** A URL without a cursor yields null or an empty string, so both mean the first page. */

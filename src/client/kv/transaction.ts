@@ -217,23 +217,25 @@ export async function runTransaction<V, T>(
   }
 }
 
-/** Implements Kv.update(). */
+/** Implements Kv.update(). `write` replaces the plain write, and must begin with the same key. */
 export async function update<T>(
   scope: Scope,
   callersKey: Key,
   change: (old: T | null) => T | null | Promise<T | null>,
   { expireIn, lease, keepExpiry, ...call }: OperationOptions & CounterExpiry,
+  write?: (transaction: Transaction, value: T | null, expiry: CounterExpiry) => Promise<unknown>,
 ): Promise<MaybeEntry<T>> {
   const key = copyKey(callersKey);
   const encoded = scope.keys.encode(key);
   const ttlMs = expireIn ?? lease?.ttl;
   const expiry = { expireIn, lease, keepExpiry };
-  const body = async (transaction: Transaction<T>): Promise<T | null> => {
+  const body = async (transaction: Transaction): Promise<T | null> => {
     const stored = await transaction.storedEntry(encoded);
     const value = await change(decodeMaybeEntry<T>(scope, key, stored).value);
     const staysCounter =
       stored?.tag === codecs.counter.tag && (typeof value === 'bigint' || Number.isSafeInteger(value));
-    if (staysCounter) transaction.typed(codecs.counter).set(key, BigInt(value as bigint | number), expiry);
+    if (write !== undefined) await write(transaction, value, expiry);
+    else if (staysCounter) transaction.typed(codecs.counter).set(key, BigInt(value as bigint | number), expiry);
     else if (value !== null) transaction.set(key, value, expiry);
     else if (stored !== null) transaction.delete(key);
     return staysCounter ? (BigInt(value as bigint | number) as T) : value;

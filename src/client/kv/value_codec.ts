@@ -53,6 +53,10 @@ export class ValueCodec {
     return typeof by !== 'string' && '~standard' in by ? new ValueCodec(this.#codec, by) : new ValueCodec(by, null);
   }
 
+  get withoutSchema(): ValueCodec {
+    return new ValueCodec(this.#codec, null);
+  }
+
   /** @throws SkerryError INVALID_ARGUMENT */
   encode(value: unknown): StoredValue {
     if (value === null || value === undefined) {

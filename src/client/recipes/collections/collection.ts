@@ -1,0 +1,243 @@
+import { revisionText } from '../../../net/wire/row_codec.js';
+import {
+  checkOptionNames,
+  noOptions,
+  type OperationOptions,
+  type ReadOptions,
+  writeOptionNames,
+} from '../../core/arguments.js';
+import type { Committed } from '../../core/transactions/runner.js';
+import { invalidArgument } from '../../errors.js';
+import { type CounterExpiry, counterExpiryNames } from '../../kv/atomic.js';
+import { decodeMaybeEntry, type MaybeEntry, type Revision, type Scope } from '../../kv/entry.js';
+import { copyKey, type Key, type KeyPart, type KeyRange } from '../../kv/key_codec.js';
+import { countRange, List, type ListOptions } from '../../kv/list.js';
+import {
+  type ReadOnlyTransaction,
+  runTransaction,
+  Transaction,
+  type TransactionListOptions,
+  update,
+} from '../../kv/transaction.js';
+import { Catalog } from './catalog.js';
+import { type DocumentWrite, encodeDocument, writeDocument } from './document_writes.js';
+import { CollectionIndex } from './index_reader.js';
+import { encodeReference, Layout, layoutSuffix, type StoredIndex } from './layout.js';
+import { buildIndex, verifyIndexes } from './maintenance.js';
+import type {
+  BuildOptions,
+  CollectionOptions,
+  IndexDefinition,
+  IndexStatus,
+  IndexValues,
+  VerifyOptions,
+  VerifyResult,
+} from './types.js';
+
+type AnyIndexes = Readonly<Record<string, IndexDefinition>>;
+type Change<T> = (old: T | null) => T | null | Promise<T | null>;
+
+const documentOptionNames: ReadonlySet<string> = new Set([...counterExpiryNames, ...writeOptionNames]);
+const buildOptionNames: ReadonlySet<string> = new Set(['onProgress', ...writeOptionNames]);
+const verifyOptionNames: ReadonlySet<string> = new Set(['repair', ...buildOptionNames]);
+const openOptionNames: ReadonlySet<string> = new Set(['key', 'schema', 'indexes', 'build', ...buildOptionNames]);
+
+/** Implements Kv.collection(). */
+export async function openCollection<T, Id extends KeyPart, Indexes extends AnyIndexes>(
+  scope: Scope,
+  name: string,
+  options: CollectionOptions<T, string, Indexes>,
+): Promise<Collection<T, Id, Indexes>> {
+  const isText: boolean = typeof name === 'string';
+  if (!isText || name === '' || name.endsWith(layoutSuffix)) {
+    const message = `the name of a collection must be a string that is not empty and does not end in ${layoutSuffix}`;
+    throw invalidArgument('name', 'MALFORMED', message);
+  }
+  checkOptionNames(options, openOptionNames);
+  const { schema, key, indexes = {}, build = true, onProgress, ...call } = options;
+  const values = schema === undefined ? scope.values : scope.values.typed(schema);
+  const catalog = new Catalog(new Layout({ ...scope, values }, name), key, indexes);
+  await catalog.register(call);
+  const collection = new Collection<T, Id, Indexes>(catalog);
+  if (build) await collection.build({ ...call, onProgress });
+  return collection;
+}
+
+/** Documents with indexes, which each write updates in the same transaction. See docs/collections.md. */
+export class Collection<T, Id extends KeyPart = KeyPart, Indexes extends AnyIndexes = AnyIndexes> {
+  readonly #catalog: Catalog;
+  readonly #scope: Scope;
+
+  /** @internal */
+  constructor(catalog: Catalog) {
+    this.#catalog = catalog;
+    this.#scope = catalog.layout.documents;
+  }
+
+  /** Reads a document. The key of its entry is `[id]`. */
+  async get(id: Id, options?: ReadOptions): Promise<MaybeEntry<T>> {
+    const { client, keys } = this.#scope;
+    return decodeMaybeEntry(this.#scope, [id], await client.getEntry(keys.encode([id]), options));
+  }
+
+  /** Creates or replaces a document. @throws SkerryError ALREADY_EXISTS if a unique value is taken */
+  async set(document: T, options: OperationOptions & CounterExpiry = noOptions): Promise<Revision> {
+    checkOptionNames(options, documentOptionNames);
+    return revisionText((await this.#commit(encodeDocument(this.#catalog, document), options)).revision);
+  }
+
+  /** Like Kv.update(). The new document must have the same key. */
+  async update(
+    id: Id,
+    change: Change<T>,
+    options: OperationOptions & CounterExpiry = noOptions,
+  ): Promise<MaybeEntry<T>> {
+    checkOptionNames(options, documentOptionNames);
+    const key = copyKey([id]);
+    return update(this.#scope, key, change, options, (transaction, document, expiry) =>
+      writeDocument(this.#catalog, transaction, toReplacement(this.#catalog, key, document), expiry),
+    );
+  }
+
+  /** Resolves with false if the document did not exist. */
+  async delete(id: Id, options: OperationOptions = noOptions): Promise<boolean> {
+    checkOptionNames(options, writeOptionNames);
+    return (await this.#commit({ key: copyKey([id]), row: null }, options)).value;
+  }
+
+  #commit(
+    write: DocumentWrite,
+    { expireIn, lease, keepExpiry, ...call }: OperationOptions & CounterExpiry,
+  ): Promise<Committed<boolean>> {
+    return runTransaction(
+      this.#scope,
+      (transaction) => writeDocument(this.#catalog, transaction, write, { expireIn, lease, keepExpiry }),
+      { ...call, keys: [this.#scope.keys.encode(write.key)] },
+    );
+  }
+
+  /** Lists the documents in the order of their keys. Bounds have the form `[id]`. */
+  list(range: KeyRange = {}, options: ListOptions = {}): List<T> {
+    return new List(this.#scope, range, options);
+  }
+
+  count(range: KeyRange = {}, options: ReadOptions = noOptions): Promise<number> {
+    return countRange(this.#scope, range, options);
+  }
+
+  index<Name extends keyof Indexes & string>(name: Name): CollectionIndex<T, IndexValues<T, Indexes[Name]['on']>> {
+    return new CollectionIndex(this.#catalog, name, null);
+  }
+
+  /** Returns this collection as a part of a transaction. Its writes must be awaited, because they read. */
+  in<Other>(tx: Transaction<Other>): CollectionTransaction<T, Id, Indexes>;
+  in<Other>(tx: ReadOnlyTransaction<Other>): Omit<CollectionTransaction<T, Id, Indexes>, 'set' | 'update' | 'delete'>;
+  in(tx: ReadOnlyTransaction): CollectionTransaction<T, Id, Indexes> {
+    if (!('state' in Object(tx))) {
+      throw invalidArgument(
+        'transaction',
+        'WRONG_TYPE',
+        'a collection can join only kv.transaction(), because its writes read',
+      );
+    }
+    return new CollectionTransaction(this.#catalog, tx.view(this.#scope));
+  }
+
+  /** Lists the stored indexes, including those that only other programs declare. */
+  async indexes(options: OperationOptions = noOptions): Promise<IndexStatus[]> {
+    return (await this.#readIndexes(options)).map(({ name, on, unique, state }) => ({
+      name,
+      on: [...on],
+      unique,
+      state,
+    }));
+  }
+
+  /**
+   * Builds the declared indexes that are not complete, from where any earlier build has stopped.
+   * @throws SkerryError ALREADY_EXISTS or FAILED_PRECONDITION, with the documents in `details.violations`
+   */
+  async build(options: BuildOptions = noOptions): Promise<void> {
+    checkOptionNames(options, buildOptionNames);
+    const catalog = this.#catalog;
+    await this.#readIndexes(options);
+    for (const name of catalog.declared.keys()) {
+      const index = catalog.find(catalog.last, name);
+      if (index.state === 'building') await buildIndex(catalog, index, options);
+    }
+  }
+
+  /** Deletes an index, and resolves with false if it did not exist. No program may declare it any more. */
+  async dropIndex(name: string, options: OperationOptions = noOptions): Promise<boolean> {
+    checkOptionNames(options, writeOptionNames);
+    return this.#catalog.drop((index) => index.name === name, options);
+  }
+
+  /** Compares the complete indexes with the documents, and repairs them. Writes can continue meanwhile. */
+  async verify(options: VerifyOptions = noOptions): Promise<VerifyResult> {
+    checkOptionNames(options, verifyOptionNames);
+    const complete = (await this.#readIndexes(options)).filter(({ state }) => state === 'ready');
+    return verifyIndexes(this.#catalog, complete, options);
+  }
+
+  async #readIndexes({ timeoutMs, deadline, signal }: OperationOptions): Promise<readonly StoredIndex[]> {
+    const options = { timeoutMs, deadline, signal, consistency: 'linearizable' } as const;
+    return this.#catalog.decode(await this.#scope.client.getEntry(this.#catalog.key, options)).indexes;
+  }
+}
+
+/** A collection within a transaction. A write that fails leaves nothing in the transaction. */
+export class CollectionTransaction<T, Id extends KeyPart = KeyPart, Indexes extends AnyIndexes = AnyIndexes> {
+  readonly #catalog: Catalog;
+  readonly #view: ReadOnlyTransaction;
+
+  /** @internal */
+  constructor(catalog: Catalog, view: ReadOnlyTransaction) {
+    this.#catalog = catalog;
+    this.#view = view;
+  }
+
+  get(id: Id): Promise<MaybeEntry<T>> {
+    return this.#view.get([id]);
+  }
+
+  async set(document: T, expiry: CounterExpiry = noOptions): Promise<void> {
+    await this.#write(encodeDocument(this.#catalog, document), expiry);
+  }
+
+  /** Resolves with what `change` has returned. */
+  async update(id: Id, change: Change<T>, expiry: CounterExpiry = noOptions): Promise<T | null> {
+    const document = await change((await this.get(id)).value);
+    await this.#write(toReplacement(this.#catalog, [id], document), expiry);
+    return document;
+  }
+
+  async delete(id: Id): Promise<boolean> {
+    return this.#write({ key: copyKey([id]), row: null }, noOptions);
+  }
+
+  #write(write: DocumentWrite, expiry: CounterExpiry): Promise<boolean> {
+    if (this.#view instanceof Transaction) return writeDocument(this.#catalog, this.#view, write, expiry);
+    throw invalidArgument('transaction', 'READ_ONLY', 'a transaction with readOnly cannot write: remove that option');
+  }
+
+  list(range: KeyRange = {}, options?: TransactionListOptions): List<T> {
+    return this.#view.list(range, options);
+  }
+
+  count(range: KeyRange = {}): Promise<number> {
+    return this.#view.count(range);
+  }
+
+  index<Name extends keyof Indexes & string>(name: Name): CollectionIndex<T, IndexValues<T, Indexes[Name]['on']>> {
+    return new CollectionIndex(this.#catalog, name, this.#view.state.raw);
+  }
+}
+
+function toReplacement(catalog: Catalog, key: Key, document: unknown): DocumentWrite {
+  if (document === null) return { key, row: null };
+  const encoded = encodeDocument(catalog, document);
+  if (encodeReference(encoded.key).equals(encodeReference(key))) return encoded;
+  const message = `update() cannot change ${JSON.stringify(catalog.keyField)}: call delete() and set() in a transaction`;
+  throw invalidArgument('value', 'BAD_DOCUMENT_KEY', message);
+}

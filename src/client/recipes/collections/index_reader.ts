@@ -1,0 +1,140 @@
+import type { DecodedRow } from '../../../net/wire/row_codec.js';
+import {
+  checkOptionNames,
+  checkRange,
+  noOptions,
+  type ReadOptions,
+  readOptionNames,
+  type ScanOptions,
+} from '../../core/arguments.js';
+import type { KeyEntry } from '../../core/raw_types.js';
+import type { RawTransaction } from '../../core/transactions/raw_transaction.js';
+import { hasErrorCode, invalidArgument } from '../../errors.js';
+import { decodeMaybeEntry, type MaybeEntry, noEntry } from '../../kv/entry.js';
+import type { KeyPart } from '../../kv/key_codec.js';
+import { List, type ListOptions, type ReferencedRow } from '../../kv/list.js';
+import { type Catalog, stateError } from './catalog.js';
+import { decodeReference, type StoredIndex, toKeyPart } from './layout.js';
+import type { IndexRange, IndexValue } from './types.js';
+
+/** The documents that one request of a lookup fetches. */
+const fetchedDocumentsMax = 128;
+
+/** The lookups of one index. They compare each document with its entry, and skip those that do not match. */
+export class CollectionIndex<T, Values extends readonly unknown[] = readonly IndexValue[]> {
+  readonly #catalog: Catalog;
+  readonly #name: string;
+  readonly #transaction: RawTransaction | null;
+
+  /** @internal */
+  constructor(catalog: Catalog, name: string, transaction: RawTransaction | null) {
+    this.#catalog = catalog;
+    this.#name = name;
+    this.#transaction = transaction;
+  }
+
+  /** Reads the document with these values of a unique index. If there is none, the entry has an empty key. */
+  async get(values: Values, options: ReadOptions = noOptions): Promise<MaybeEntry<T>> {
+    checkOptionNames(options, readOptionNames);
+    const { layout } = this.#catalog;
+    const parts = toValues(values, 'values');
+    const index = await this.#open(options);
+    if (!index.unique || parts.length !== index.on.length) {
+      const message = `get() needs a unique index and all of its values: call list({ prefix }) on ${layout.describe(index.name)}`;
+      throw invalidArgument('values', 'NOT_UNIQUE', message);
+    }
+    const key = layout.encodeValues(index, parts);
+    const [entry = null] = await this.#read([key], options);
+    const [row] = await this.#fetch(index, entry === null ? [] : [{ ...entry, key }], options);
+    if (row !== undefined) return decodeMaybeEntry(layout.documents, layout.documents.keys.decode(row.key), row);
+    if (entry === null || this.#transaction !== null) return noEntry([]);
+    // The value may have moved to another document between the two reads.
+    const { timeoutMs, deadline, signal } = options;
+    const read = (transaction: RawTransaction): Promise<MaybeEntry<T>> =>
+      new CollectionIndex<T>(this.#catalog, this.#name, transaction).get(parts);
+    return (await layout.documents.client.transaction(read, { timeoutMs, deadline, signal })).value;
+  }
+
+  /** Lists documents in the order of the index. Outside a transaction, the list is not a snapshot. */
+  list(range: IndexRange<Values> = {}, options: ListOptions = {}): List<T> {
+    return new List(this.#catalog.layout.documents, {}, options, (scan) => this.#scan(range, scan));
+  }
+
+  /** Counts the documents that list() would return. It has to read them. */
+  async count(range: IndexRange<Values> = {}, options: ReadOptions = noOptions): Promise<number> {
+    checkOptionNames(options, readOptionNames);
+    let count = 0;
+    for await (const rows of this.#scan(range, options)) count += rows.length;
+    return count;
+  }
+
+  async *#scan(range: IndexRange<Values>, scan: ScanOptions): AsyncGenerator<ReferencedRow[], void, undefined> {
+    checkRange(range);
+    const { timeoutMs, deadline, signal, consistency, maxStaleness, after, reverse, limit = Infinity } = scan;
+    const options = { timeoutMs, deadline, signal, consistency, maxStaleness };
+    const { keys, documents } = this.#catalog.layout;
+    const index = await this.#open(options);
+    const [prefix = [index.id], start, end] = (['prefix', 'start', 'end'] as const).map((bound) =>
+      range[bound] === undefined ? undefined : [index.id, ...toValues(range[bound], bound)],
+    );
+    const bounds = keys.encodeRange({ prefix, start, end, fullScan: range.fullScan ?? false });
+    const request = { ...options, ...bounds, after, reverse, pageSize: fetchedDocumentsMax };
+    let wanted = limit;
+    const entries: KeyEntry[] = [];
+    for await (const entry of (this.#transaction ?? documents.client).scan(request)) {
+      if (entries.push(entry) < Math.min(wanted, fetchedDocumentsMax)) continue;
+      yield await this.#fetch(index, entries.splice(0), options);
+      // With a small limit, each stale entry would otherwise cost a round trip.
+      wanted *= 2;
+    }
+    yield await this.#fetch(index, entries, options);
+  }
+
+  /** An index that was once ready stays so until it is dropped, which #fetch() notices. */
+  async #open(options: ReadOptions): Promise<StoredIndex> {
+    const catalog = this.#catalog;
+    const isReady = catalog.last.indexes.some(({ name, state }) => name === this.#name && state === 'ready');
+    const definition = isReady ? catalog.last : catalog.decode((await this.#read([catalog.key], options))[0] ?? null);
+    return this.#requireReady(catalog.find(definition, this.#name));
+  }
+
+  #requireReady(index: StoredIndex): StoredIndex {
+    if (index.state === 'ready') return index;
+    const message = `${this.#catalog.layout.describe(index.name)} is not complete: await build()`;
+    throw stateError('INDEX_BUILDING', message, index.name);
+  }
+
+  /** Returns the matching documents, and confirms that the index existed while its entries were read. */
+  async #fetch(index: StoredIndex, entries: readonly KeyEntry[], options: ReadOptions): Promise<ReferencedRow[]> {
+    const catalog = this.#catalog;
+    const targets = entries.map((entry) => ({
+      entry,
+      key: catalog.layout.documents.keys.encode(decodeReference(entry)),
+    }));
+    const [definition = null, ...rows] = await this.#read([catalog.key, ...targets.map(({ key }) => key)], options);
+    this.#requireReady(catalog.find(catalog.decode(definition), index.name, index.id));
+    return targets.flatMap(({ entry, key }, at) => {
+      const row = rows[at] ?? null;
+      return row !== null && this.#mayMatch(index, entry, row) ? [{ ...row, key, position: entry.key }] : [];
+    });
+  }
+
+  #mayMatch(index: StoredIndex, entry: KeyEntry, row: DecodedRow): boolean {
+    try {
+      return this.#catalog.layout.findEntryKey(index, decodeReference(entry), row)?.equals(entry.key) === true;
+    } catch (error) {
+      // The caller gets this error when the row is decoded again, and can then skip it.
+      if (hasErrorCode(error, 'UNREADABLE')) return true;
+      throw error;
+    }
+  }
+
+  #read(keys: readonly Buffer[], options: ReadOptions): Promise<(DecodedRow | null)[]> {
+    return this.#transaction?.getEntries(keys) ?? this.#catalog.layout.documents.client.getEntries(keys, options);
+  }
+}
+
+function toValues(values: unknown, field: string): KeyPart[] {
+  if (Array.isArray(values)) return values.map(toKeyPart);
+  throw invalidArgument(field, 'WRONG_TYPE', `${field} must be an array with values of the indexed fields`);
+}
