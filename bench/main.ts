@@ -20,6 +20,7 @@ const workloads: Readonly<Record<string, string>> = {
   lease: 'puts with a TTL',
   transaction: 'conditional writes of two keys',
   atomic: 'atomic writes within one shard and across two',
+  collections: 'the writes of a collection compared with handwritten indexes, and the build of an index',
   redis: 'Redis commands compared with a Valkey server that syncs every write',
   'redis-growth': 'the time of Redis commands on collections of growing size',
   'redis-hot-key': 'one Redis list through three stores and through one',
