@@ -1,4 +1,6 @@
 import { ReplicaRole } from '../../../src/gen/skerry/v1/meta.js';
+import { replicaDownMs } from '../../../store/limits.js';
+import type { Store } from '../../../store/store.js';
 import type { SimCluster } from '../cluster.js';
 import { orNull } from '../scenarios/stage.js';
 import type { SimClock } from '../sim_clock.js';
@@ -15,6 +17,7 @@ export class HealthMonitor {
   /** When each current problem began, without the time that was skipped. */
   #problems = new Map<string, number>();
   #nextQueryMs = 0;
+  readonly #startedAtMs = new WeakMap<Store, number>();
 
   constructor(cluster: SimCluster, clock: SimClock) {
     this.#cluster = cluster;
@@ -23,6 +26,8 @@ export class HealthMonitor {
 
   observe(): void {
     const nowMs = this.#clock.livedMs;
+    for (const { store } of this.#cluster.running())
+      if (!this.#startedAtMs.has(store)) this.#startedAtMs.set(store, nowMs);
     this.#problems = new Map(this.#listProblems().map((problem) => [problem, this.#problems.get(problem) ?? nowMs]));
     const lasting = [...this.#problems].find(([, sinceMs]) => nowMs - sinceMs >= noticeMs);
     if (lasting === undefined || nowMs < this.#nextQueryMs) return;
@@ -38,16 +43,26 @@ export class HealthMonitor {
     const status = admin === null ? null : await orNull(admin.clusterStatus());
     admin?.close();
     if (status === null || status.storesUnheard || status.findings.length > 0) return;
-    if (this.#problems.get(problem) !== sinceMs || !this.#listProblems().includes(problem)) return;
+    if (this.#problems.get(problem) !== sinceMs || !this.#listProblems(true).includes(problem)) return;
     throw new SafetyError(`health is silent, although ${problem} for ${Math.round(this.#clock.livedMs - sinceMs)} ms`);
   }
 
-  #listProblems(): string[] {
+  /**
+   * Once a store is back, only a shard's leader can tell that its replica is missing. A new leader gives the
+   * replica `replicaDownMs` to respond.
+   */
+  #hasJustStarted(store: Store | undefined): boolean {
+    return store !== undefined && this.#clock.livedMs - (this.#startedAtMs.get(store) ?? Infinity) < replicaDownMs;
+  }
+
+  #listProblems(onlyNoticeable = false): string[] {
     const stores = new Map(this.#cluster.running().map(({ machine, store }) => [machine.storeId, store]));
     return this.#cluster.shards().flatMap(({ shardId, replicas }) => {
       const groups = replicas.map(({ storeId }) => stores.get(storeId)?.multi.group(shardId));
       const voters = replicas.filter(({ role }, at) => role === ReplicaRole.VOTER && groups[at] === undefined);
-      const problems = voters.map(({ storeId }) => `shard ${shardId} has lacked its voter on store ${storeId}`);
+      const problems = voters
+        .filter(({ storeId }) => !onlyNoticeable || !this.#hasJustStarted(stores.get(storeId)))
+        .map(({ storeId }) => `shard ${shardId} has lacked its voter on store ${storeId}`);
       const hasLeader = [...stores.values()].some((store) => store.multi.group(shardId)?.isLeader());
       return hasLeader ? problems : [...problems, `shard ${shardId} has had no leader`];
     });
