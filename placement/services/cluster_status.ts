@@ -7,7 +7,7 @@ import type { Steps } from '../paced_work.js';
 import type { PlacementMember } from '../group/placement_member.js';
 import { differenceLine } from '../scrub/verdict.js';
 import { describeSlowMark, type SlowMark } from '../state/slow_marks.js';
-import { backupReports, isBeingRestored } from '../view/backup_reports.js';
+import { backupReports, isBeingRestored, listReservedNames } from '../view/backup_reports.js';
 import { findDependentMachines, findSharedMachine } from '../view/failure_domains.js';
 import { findFrozenIssues, findMirrorWarnings, listMirrors, type NamedMirror } from '../view/mirror_reports.js';
 import type { UnhealthyShards } from '../view/shard_census.js';
@@ -101,6 +101,7 @@ function judgeHealth(
     ...findSingleCopyWarnings(state, () => member.groupStatus().confState.voters.length),
     ...findMachineWarnings(state, dependents),
     ...findMirrorWarnings(mirrors),
+    ...findReservationWarnings(member),
     ...(work === null
       ? []
       : [
@@ -140,6 +141,15 @@ function findSlowStoreWarnings({ view }: LeaderWork): HealthWarning[] {
       command: `skerry events --store ${mark.storeId}`,
     };
   });
+}
+
+/** A restore that fails its checks leaves no keyspace that would explain why clients are rejected. */
+function findReservationWarnings({ state }: PlacementMember): HealthWarning[] {
+  const names = [...listReservedNames(state.metadata)].filter((name) => state.keyspaces.named(name) === undefined);
+  return names.slice(0, listedIssuesMax).map((name) => ({
+    problem: `a restore has reserved the name ${name}, so its clients are rejected; if it failed, run it again`,
+    command: 'skerry backup restore',
+  }));
 }
 
 function findCapacityWarnings(view: LeaderWork['view']): HealthWarning[] {

@@ -38,3 +38,10 @@ export function isBeingRestored(
   const marker = metadata.get(restoreMarkerPrefix + name);
   return marker !== undefined && marksIncompleteRestore(marker.value, keyspaceId);
 }
+
+/** Lists the names of the incomplete restores, whether or not their keyspaces exist. */
+export function* listReservedNames(metadata: MetadataTable): Generator<string, void, undefined> {
+  for (const { key, value } of metadata.list(restoreMarkerPrefix, '')) {
+    if (marksIncompleteRestore(value, 0)) yield key.slice(restoreMarkerPrefix.length);
+  }
+}

@@ -17,6 +17,8 @@ t.test('a name stays hidden while an incomplete keyspace is replaced', async (t)
   await assertRejects(t, restoring, { code: 'DAMAGED' });
   await saved.admin.dropKeyspace('replaced');
   await assertRejects(t, saved.connect('replaced'), hidden);
+  const { warnings } = await saved.admin.clusterStatus();
+  t.match(warnings.map(({ problem }) => problem).join(), /a restore has reserved the name replaced/);
 });
 
 t.test('the advice for giving up a restore leaves no partial keyspace', async (t) => {
