@@ -9,7 +9,7 @@
  * It accesses the same database that stores serve to Deno at `deno_kv_address`. See docs/deno_kv.md.
  */
 export { KvU64 } from './kv/value_codec.js';
-export { type Kv, openKv } from './kv/kv.js';
-export type { AtomicOperation } from './kv/atomic_operation.js';
+export { Kv, openKv } from './kv/kv.js';
+export { AtomicOperation } from './kv/atomic_operation.js';
 export type { KvKey, KvKeyPart } from './kv/key_codec.js';
 export type * from './kv/types.js';

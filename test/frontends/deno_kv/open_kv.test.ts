@@ -1,7 +1,7 @@
 import { once } from 'node:events';
 import type { Kv as KvOfDeno, KvEntryMaybe } from '@deno/kv';
 import t from 'tap';
-import { type Kv, KvU64, openKv } from '../../../src/frontends/deno_kv/adapter.js';
+import { AtomicOperation, Kv, KvU64, openKv } from '../../../src/frontends/deno_kv/adapter.js';
 import { SkerryClient } from '../../../src/client/index.js';
 import { messageLeaseMs } from '../../../src/frontends/deno_kv/limits.js';
 import { assertMatch, assertRejects, assertThrows } from '../../support/assertions.js';
@@ -12,6 +12,11 @@ const { cluster, connect } = await denoKvFor(t);
 const open = (): Promise<Kv> => openKv(cluster.connection);
 const kv = await open();
 t.teardown(() => kv[Symbol.dispose]());
+
+t.test('exports the classes that libraries test with instanceof', async (t) => {
+  t.ok(kv instanceof Kv);
+  t.ok(kv.atomic() instanceof AtomicOperation);
+});
 
 t.test('opens the database that stores serve to Deno, with the same API', async (t) => {
   const remote = await connect();
