@@ -2,6 +2,7 @@ import { sharedClass } from '../base/shared_class.js';
 import { redactSecrets } from '../base/redact.js';
 import { permissionDenied } from '../model/wire_errors.js';
 import type { Error as ErrorReply } from '../gen/skerry/v1/error.js';
+import type { SkerryErrorDetails } from './error_details.js';
 
 /**
  * The error codes of SkerryError. They are stable, so programs can switch on them.
@@ -55,19 +56,30 @@ interface SkerryErrorOptions {
   readonly details?: Readonly<Record<string, unknown>>;
 }
 
-/** The only error type that the client throws. */
-export class SkerryError extends Error {
+/** A union with one member for each code, so that a test of `code` narrows `details`. */
+type ErrorByCode = { [Code in SkerryErrorCode]: SkerryError<Code> }[SkerryErrorCode];
+
+/** Only the prototype of SkerryError itself has an unconstrained code. A subclass keeps its own type. */
+type Narrowed<Instance extends { code: unknown }> = unknown extends Instance['code'] ? ErrorByCode : Instance;
+
+/** The only error type that the client throws. After `instanceof`, a test of `code` narrows `details`. */
+export class SkerryError<Code extends SkerryErrorCode = SkerryErrorCode> extends Error {
+  declare static [Symbol.hasInstance]: <Instance extends { code: unknown }>(
+    this: { prototype: Instance },
+    value: unknown,
+  ) => value is Narrowed<Instance>;
+
   override readonly name = 'SkerryError';
   /** The kind of error. docs/guide.md explains how to handle each code. */
-  readonly code: SkerryErrorCode;
+  readonly code: Code;
   /** Whether the same request may succeed if it is retried later. */
   readonly retryable: boolean;
   /** Machine-readable details, such as ids, limits, or the reason why an argument is invalid. */
-  readonly details: Readonly<Record<string, unknown>>;
+  readonly details: SkerryErrorDetails[Code];
 
   constructor(code: SkerryErrorCode, message: string, options: SkerryErrorOptions = {}) {
     super(redactSecrets(message), options.cause === undefined ? undefined : { cause: options.cause });
-    this.code = code;
+    this.code = code as Code;
     this.retryable = options.retryable ?? false;
     this.details = options.details ?? {};
   }

@@ -124,7 +124,10 @@ class TypeWalker {
     }
     for (const member of type.getProperties().filter((one) => isDeclaredBySkerry(one) && isPublic(one))) {
       this.lines.push(`${path}.${member.name}`);
-      this.#visit(checker.getTypeOfSymbol(member), `${path}.${member.name}`, below);
+      const declared = checker.getTypeOfSymbol(member);
+      // A program that names no type argument sees the default.
+      const seen = declared.flags & ts.TypeFlags.TypeParameter ? declared.getDefault() : undefined;
+      this.#visit(seen ?? declared, `${path}.${member.name}`, below);
     }
   }
 }
