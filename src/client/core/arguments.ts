@@ -136,6 +136,18 @@ export function checkOptionNames(options: object, allowed: ReadonlySet<string>):
   }
 }
 
+export function validateFlag(value: unknown, field: string): boolean {
+  if (value === undefined || typeof value === 'boolean') return value ?? false;
+  throw invalidArgument(field, 'WRONG_TYPE', `${field} must be true or false`);
+}
+
+/** Whether a value is an object literal, which may come from another realm, as under Jest. */
+export function isPlainObject(value: unknown): value is Readonly<Record<string, unknown>> {
+  if (typeof value !== 'object' || value === null) return false;
+  const prototype: unknown = Object.getPrototypeOf(value);
+  return prototype === Object.prototype || prototype === null || Object.getPrototypeOf(prototype) === null;
+}
+
 function isObject(value: unknown): boolean {
   return typeof value === 'object' && value !== null && !Array.isArray(value);
 }

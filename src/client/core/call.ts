@@ -9,6 +9,7 @@ import {
   type TimeLimits,
 } from './arguments.js';
 import type { ClientCore } from './client_core.js';
+import type { PendingCalls } from './pending_calls.js';
 import type { BatchContext } from './router/batch.js';
 import type { Lane, OperationInit } from './router/operation.js';
 import type { TraceSubject } from './tracing.js';
@@ -18,6 +19,7 @@ import type { TransactionRunner } from './transactions/runner.js';
 export interface CallTarget {
   readonly core: ClientCore;
   readonly transactions: TransactionRunner;
+  readonly pending: PendingCalls;
 }
 
 /**
@@ -28,6 +30,8 @@ export interface Call<Input, Options, Request, Result> {
   readonly optionNames: ReadonlySet<string>;
   /** True if an overloaded client refuses the call. One that ends earlier work should be let through. */
   readonly isRefusable?: boolean;
+  /** True if run() reports to `pending` itself, which saves the most frequent calls a promise. */
+  readonly tracksItself?: boolean;
   /** Names the call in traces. It must not throw on invalid input. A call without it is not traced. */
   readonly describe?: (input: Input) => TraceSubject;
   /**

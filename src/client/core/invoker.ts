@@ -6,23 +6,26 @@ import { isTracing, trace, type TraceSubject } from './tracing.js';
 import { type RunnerOptions, TransactionRunner } from './transactions/runner.js';
 import type { Call, CallTarget } from './call.js';
 import type { KeyspaceBinding } from './keyspace_binding.js';
+import { PendingCalls } from './pending_calls.js';
 
 /**
  * Runs calls, with the steps that they all share:
  *
  *     trace ─▶ refuse under overload ─▶ check the options ─▶ parse ─▶ detect a nested write
- *           ─▶ follow a recreated keyspace ─▶ run
+ *           ─▶ follow a recreated keyspace ─▶ run ─▶ track until it ends
  *
  * Tracing and rebinding are rare and need closures. They have their own methods, because V8 allocates the
  * variables that a closure captures whenever the enclosing function is entered.
  */
 export class Invoker implements CallTarget {
+  readonly pending: PendingCalls;
   readonly #binding: KeyspaceBinding;
   readonly #runnerOptions: RunnerOptions;
   /** Created for the first transaction, and again after the keyspace was replaced. */
   #runner: TransactionRunner | null = null;
 
   constructor(binding: KeyspaceBinding, runnerOptions: RunnerOptions) {
+    this.pending = new PendingCalls(binding.core.runtime);
     this.#binding = binding;
     this.#runnerOptions = runnerOptions;
   }
@@ -50,8 +53,8 @@ export class Invoker implements CallTarget {
   ): AsyncGenerator<T, void, undefined> {
     if (call.isRefusable === true && !this.core.admits(options)) await this.core.refuse();
     const request = this.#check(call, input, options);
-    if (this.#binding.isStale) await this.#binding.rebind();
-    yield* call.run(this, request, options);
+    if (this.#binding.isStale) await this.pending.follow(this.#binding.rebind());
+    yield* this.pending.followPages(call.run(this, request, options));
   }
 
   close(message?: string): void {
@@ -74,7 +77,9 @@ export class Invoker implements CallTarget {
     core.isStartingRefusableCall = call.isRefusable === true;
     try {
       const request = this.#check(call, input, options);
-      return this.#binding.isStale ? this.#runAfterRebind(call, request, options) : call.run(this, request, options);
+      if (this.#binding.isStale) return this.pending.follow(this.#runAfterRebind(call, request, options));
+      const result = call.run(this, request, options);
+      return call.tracksItself === true ? result : this.pending.follow(result);
     } catch (error) {
       return Promise.reject(toError(error));
     } finally {

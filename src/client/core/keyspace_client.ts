@@ -30,6 +30,7 @@ import type { KeyChange } from './watch/watch_part.js';
 import { Invoker } from './invoker.js';
 import { wholeKeyspace } from './history/history_calls.js';
 import { KeyspaceBinding } from './keyspace_binding.js';
+import type { PendingCalls } from './pending_calls.js';
 import * as reads from './read_calls.js';
 import type { Ticket } from './router/ticket.js';
 import { resolveTicketCall, type Ticketed, ticketWriteCall } from './ticket_calls.js';
@@ -69,6 +70,10 @@ export class KeyspaceClient {
 
   get #core(): ClientCore {
     return this.#calls.core;
+  }
+
+  get pending(): PendingCalls {
+    return this.#calls.pending;
   }
 
   get runtime(): Runtime {

@@ -4,6 +4,7 @@ import { anyRevision, type CopyOp, type CopyPage, type KeyRow } from '../../net/
 import { decodeRow, type DecodedRow } from '../../net/wire/row_codec.js';
 import type { CountOptions, KeyBounds, KeyLike, OperationOptions, ReadOptions, ScanOptions } from './arguments.js';
 import * as check from './arguments.js';
+import type { SkerryError } from '../errors.js';
 import { batchKeysMax } from '../limits.js';
 import { batchGet, toBatchItem } from './router/batch.js';
 import { consistencyStale } from './router/consistency.js';
@@ -27,11 +28,17 @@ function declareGet<T>(decode: (row: Buffer) => T): KeyRead<T | null> {
     isRefusable: true,
     describe: (key) => ({ operation: 'get', keys: [key] }),
     parse: check.validateKey,
-    run: ({ core }, key, options) =>
+    tracksItself: true,
+    run: ({ core, pending }, key, options) =>
       new Promise((resolve, reject) => {
-        const init = toOperationInit(core, core.encodedKey(key), key.length, options, reject);
-        const operation = getOperation(init, key, (row) => resolve(row === null ? null : decode(row)));
+        const fail = (error: SkerryError): void => pending.fail(error, resolve, reject);
+        const init = toOperationInit(core, core.encodedKey(key), key.length, options, fail);
+        const operation = getOperation(init, key, (row) => {
+          resolve(row === null ? null : decode(row));
+          pending.end();
+        });
         core.submit(operation, options.signal);
+        pending.begin();
       }),
   };
 }

@@ -12,7 +12,7 @@ import type {
 } from './arguments.js';
 import * as check from './arguments.js';
 import { deleteRange, deleteRangeByShard } from './delete_range.js';
-import { invalidArgument } from '../errors.js';
+import { invalidArgument, type SkerryError } from '../errors.js';
 import { batchKeysMax } from '../limits.js';
 import { type ClientMutation, mutationBytes, readsValue, toSetMutation, toWireMutation } from './mutations.js';
 import type { SwapResult, WriteAnswer, WriteRequest } from './raw_types.js';
@@ -38,12 +38,18 @@ function declareKeyWrite<Input extends { readonly key: KeyLike }, Options extend
     describe: ({ key }) => ({ operation, keys: [key] }),
     parse: (input, options) => [toMutation(input, options)],
     listMutations: (mutations) => mutations,
-    run: ({ core }, mutations, options) =>
+    tracksItself: true,
+    run: ({ core, pending }, mutations, options) =>
       new Promise((resolve, reject) => {
         const mutation = mutations[0];
-        const init = toOperationInit(core, core.encodedKey(mutation.key), mutationBytes(mutation), options, reject);
-        const write = new WriteOperation(init, noKeys, mutations, (result) => resolve(toResult(result)));
+        const fail = (error: SkerryError): void => pending.fail(error, resolve, reject);
+        const init = toOperationInit(core, core.encodedKey(mutation.key), mutationBytes(mutation), options, fail);
+        const write = new WriteOperation(init, noKeys, mutations, (result) => {
+          resolve(toResult(result));
+          pending.end();
+        });
         core.submit(write, options.signal);
+        pending.begin();
       }),
   };
 }

@@ -3,7 +3,7 @@ import { decodeKey, encodeKey, noKey, partitioningHash, partitioningRange, keyAf
 import { asBuffer } from '../../net/wire/generated_messages.js';
 import { type DecodedRow, decodeRow, revisionText } from '../../net/wire/row_codec.js';
 import * as check from '../core/arguments.js';
-import type { OperationOptions, ScanOptions, WaitLimits } from '../core/arguments.js';
+import type { OperationOptions, ScanOptions } from '../core/arguments.js';
 import { forEachBounded } from '../core/bounded.js';
 import { invalidArgument } from '../errors.js';
 import { snapshotGetsMax } from '../core/history/limits.js';
@@ -64,10 +64,7 @@ export class Snapshot<V = unknown> implements AsyncDisposable {
     const startKey = encodeKey(this.#partitioning, check.validateKey(this.#scope.keys.encode(key)));
     const scan = { startKey, endKey: keyAfter(startKey), prefix: noKey };
     let found: DecodedRow | null = null;
-    for await (const [entry] of this.#source.pages(
-      { ...scan, limit: 1, pageSize: 1, keysOnly: false },
-      this.#limits(options),
-    )) {
+    for await (const [entry] of this.#readPages({ ...scan, limit: 1, pageSize: 1, keysOnly: false }, options)) {
       if (entry !== undefined) found = decodeRow(Buffer.from(entry.row));
     }
     return decodeMaybeEntry(this.#scope, key, found);
@@ -99,7 +96,7 @@ export class Snapshot<V = unknown> implements AsyncDisposable {
     if (span === null) return;
     const { limit = Infinity, pageSize = scanRowsDefault, keysOnly = false } = options;
     const scan = { ...span, prefix: bounds.prefix, limit, pageSize, keysOnly };
-    for await (const rows of this.#source.pages(scan, this.#limits(options))) {
+    for await (const rows of this.#readPages(scan, options)) {
       // Rows are copied, because a view would keep the whole page in memory while any row is in use.
       for (const { key, row } of rows) {
         yield { key: Buffer.from(decodeKey(this.#partitioning, asBuffer(key))), ...decodeRow(Buffer.from(row)) };
@@ -107,9 +104,10 @@ export class Snapshot<V = unknown> implements AsyncDisposable {
     }
   }
 
-  #limits(options: OperationOptions): WaitLimits {
-    const { timeoutMs, runtime } = this.#scope;
-    return { time: check.resolveTimeLimits(options, timeoutMs, runtime), signal: options.signal };
+  #readPages(scan: Parameters<ReadSnapshot['pages']>[0], options: OperationOptions): ReturnType<ReadSnapshot['pages']> {
+    const { timeoutMs, runtime, client } = this.#scope;
+    const limits = { time: check.resolveTimeLimits(options, timeoutMs, runtime), signal: options.signal };
+    return client.pending.followPages(this.#source.pages(scan, limits));
   }
 
   /** Releases the snapshot. The call is idempotent and never rejects. */

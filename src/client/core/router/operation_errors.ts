@@ -1,4 +1,5 @@
 import type { Error as ErrorReply } from '../../../gen/skerry/v1/error.js';
+import { OpKind } from '../../../net/wire/kv_codec.js';
 import { flattenDetails, SkerryError, type SkerryErrorCode } from '../../errors.js';
 import { type LastFailure, type Operation, WriteOperation } from './operation.js';
 import type { OverloadRejection } from '../load/overload_budget.js';
@@ -43,18 +44,44 @@ const waitDescriptions: Readonly<Record<Operation['state'], string>> = {
   done: 'it had already finished',
 };
 
+const kindNames: ReadonlyMap<OpKind, string> = new Map([
+  ...Object.entries(OpKind).map(([name, kind]) => [kind, name] as const),
+  [OpKind.batchGet, 'getMany'],
+  [OpKind.watchMore, 'watch'],
+]);
+
+function nameOperation(operation: Operation): string {
+  if (!(operation instanceof WriteOperation)) return kindNames.get(operation.kind) ?? 'request';
+  const { mutations, conditions } = operation;
+  if (conditions.transaction !== undefined) return 'commit';
+  const only = mutations.length === 1 ? mutations[0] : undefined;
+  if (only === undefined) return 'write';
+  return only.kind === 'fold' ? only.by : only.kind === 'swap' ? 'compareAndSwap' : only.kind;
+}
+
+/** Returns the shard that an operation was sent to or waits for, or 0 if there is no single one. */
+function findShardId({ state, shardId, queue }: Operation): number {
+  if (state === 'suspended') return 0;
+  return shardId === 0 ? (queue?.shardId ?? 0) : shardId;
+}
+
 /**
  * Builds the error for an operation that has timed out or is about to. It says whether the outcome is known.
+ * It names no key, because messages reach logs. pending_calls.ts adds the stack.
  */
 function timeoutError(operation: Operation, what: string): SkerryError {
   const uncertain = isUncertain(operation);
   const outcome = uncertain ? 'the write may or may not take effect' : 'it did not take effect';
+  const name = nameOperation(operation);
+  const shardId = findShardId(operation);
+  const { attempts } = operation;
+  const subject = shardId === 0 ? name : `${name} on shard ${shardId}`;
   return withoutStack(
     () =>
-      new SkerryError(uncertain ? 'UNDETERMINED' : 'DEADLINE_EXCEEDED', `${what}; ${outcome}`, {
+      new SkerryError(uncertain ? 'UNDETERMINED' : 'DEADLINE_EXCEEDED', `${subject}: ${what}; ${outcome}`, {
         cause: toFailureCause(operation.lastFailure),
         retryable: !uncertain,
-        details: { attempts: operation.attempts },
+        details: shardId === 0 ? { attempts, operation: name } : { attempts, operation: name, shardId },
       }),
   );
 }

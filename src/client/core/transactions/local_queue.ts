@@ -3,6 +3,7 @@ import type { Runtime, TimerHandle } from '../../../base/runtime.js';
 import { Claim, WaitQueue } from '../../../model/wait_queue.js';
 import { Signals } from '../abort_signals.js';
 import { abortedError, closedError, SkerryError } from '../../errors.js';
+import { withoutStack } from '../load/overloaded_error.js';
 import { localHoldMsMax, transactionCheckMs, waitingForKeyMin, waitingTransactionsMax } from '../../limits.js';
 import { LoadShedder } from '../load/load_shedder.js';
 import type { BatchContext } from '../router/batch.js';
@@ -156,5 +157,6 @@ export class LocalQueue {
 
 export function contentionError(): SkerryError {
   const message = 'the transaction timed out because other writes kept changing its keys: raise timeoutMs';
-  return new SkerryError('DEADLINE_EXCEEDED', message, { retryable: true });
+  const details = { operation: 'transaction' };
+  return withoutStack(() => new SkerryError('DEADLINE_EXCEEDED', message, { retryable: true, details }));
 }

@@ -3,6 +3,7 @@ import type { Runtime, TimerHandle } from '../../../base/runtime.js';
 import { Signals } from '../abort_signals.js';
 import { findCallerFrames, nameFrame } from '../caller_frames.js';
 import { abortedError, closedError, invalidArgument, SkerryError } from '../../errors.js';
+import { withoutStack } from '../load/overloaded_error.js';
 import { callbackGraceMs, pausedCallbacksCheckedMax, transactionCheckMs } from '../../limits.js';
 import type { BatchContext } from '../router/batch.js';
 import type { TransactionAttempt } from './raw_transaction.js';
@@ -201,5 +202,6 @@ function callbackTimeoutError(): SkerryError {
   const message =
     'the callback of the transaction did not return in time, so nothing was written: ' +
     'move slow calls out of it, or raise timeoutMs';
-  return new SkerryError('DEADLINE_EXCEEDED', message, { retryable: true, details: { reason: 'CALLBACK_TIMEOUT' } });
+  const details = { reason: 'CALLBACK_TIMEOUT', operation: 'transaction' };
+  return withoutStack(() => new SkerryError('DEADLINE_EXCEEDED', message, { retryable: true, details }));
 }
