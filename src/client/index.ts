@@ -104,6 +104,8 @@ export type { ClientStats, KnownShard } from './core/client_core.js';
 // eslint-disable-next-line @typescript-eslint/no-deprecated -- released programs import these names
 export type { BatchMutation, KeyValue } from './deprecated_types.js';
 export { SkerryError, type SkerryErrorCode } from './errors.js';
+export type { SkerryErrorDetails } from './error_details.js';
+export type { CloseOptions } from './kv/close.js';
 export type { Atomic, CommitResult, CounterExpiry, Expiry, Held } from './kv/atomic.js';
 export type { LogBatch, LoggedChange } from './core/history/change_reader.js';
 export type {

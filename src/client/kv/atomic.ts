@@ -17,7 +17,7 @@ import { enqueueMutations, type Queue } from '../recipes/queue/queue.js';
 import type { EnqueueOptions } from '../recipes/queue/types.js';
 import type { WriteAnswer } from '../core/raw_types.js';
 import { explainCounterError } from './counter_errors.js';
-import { revisionNumber, type Revision, type Scope } from './entry.js';
+import { encodeFullKey, revisionNumber, type Revision, type Scope } from './entry.js';
 import { KeyCodec, type Key } from './key_codec.js';
 
 /** The expiry options of a write. */
@@ -66,23 +66,44 @@ export type CommitResult =
  */
 export class Atomic<V = unknown> {
   readonly #scope: Scope;
-  readonly #checks: { key: Buffer; revision: number; named: Key }[] = [];
-  readonly #mutations: (ClientMutation & { readonly key: Buffer })[] = [];
-  readonly #leased = new Map<Lease, Buffer[]>();
+  readonly #checks: { key: Buffer; revision: number; named: Key }[];
+  readonly #mutations: (ClientMutation & { readonly key: Buffer })[];
+  readonly #leased: Map<Lease, Buffer[]>;
+  /** True if several views add to the write, so that its keys may be outside this view's subspace. */
+  #isShared: boolean;
 
-  constructor(scope: Scope) {
+  /** With `joined`, this builder adds to the write of that one. */
+  constructor(scope: Scope, joined?: Atomic<V>) {
     this.#scope = scope;
+    this.#checks = joined === undefined ? [] : joined.#checks;
+    this.#mutations = joined === undefined ? [] : joined.#mutations;
+    this.#leased = joined === undefined ? new Map<Lease, Buffer[]>() : joined.#leased;
+    this.#isShared = joined !== undefined;
+  }
+
+  /** @internal Returns the same write with other keys and values. */
+  view(scope: Scope): Atomic<V> {
+    if (scope.client !== this.#scope.client) {
+      throw invalidArgument('write', 'OTHER_CLIENT', 'an atomic write can use only views of its own connection');
+    }
+    this.#isShared = true;
+    return new Atomic(scope, this);
   }
 
   /**
    * Commits only if these keys still have these revisions. A null revision requires that the key does not
-   * exist. The entries that get() returns can be passed directly.
+   * exist. An entry that a read has returned guards its own key, whichever view it came from. The key of any
+   * other object, including a copy of an entry, is relative to this builder's view.
    */
   check(...seen: readonly { readonly key: Key; readonly revision: Revision | null }[]): this {
     for (const entry of seen) {
       checkIsObject(entry, 'an entry that get() returned');
       const { key, revision } = entry;
-      this.#checks.push({ key: this.#scope.keys.encode(key), revision: revisionNumber(revision), named: key });
+      this.#checks.push({
+        key: encodeFullKey(entry, this.#scope.keys),
+        revision: revisionNumber(revision),
+        named: key,
+      });
     }
     return this;
   }
@@ -207,7 +228,7 @@ export class Atomic<V = unknown> {
       return response;
     } catch (error) {
       if (started.length > 0) unconfirmed = findUnconfirmed(this.#mutations);
-      throw explainCounterError(error, this.#scope.keys, this.#mutations);
+      throw explainCounterError(error, this.#isShared ? KeyCodec.whole : this.#scope.keys, this.#mutations);
     } finally {
       for (const end of started) end(revision, unconfirmed);
     }

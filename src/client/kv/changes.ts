@@ -1,9 +1,9 @@
 import { decodeKey, encodeKey, inRange, partitioningHash, partitioningRange } from '../../model/encoded_key.js';
 import { decodeRow, revisionText } from '../../net/wire/row_codec.js';
-import { parseBounds, checkOptionNames, noOptions, validateTimeoutMs } from '../core/arguments.js';
-import { invalidArgument, SkerryError } from '../errors.js';
+import { parseBounds, checkOptionNames, noOptions, validateFlag, validateTimeoutMs } from '../core/arguments.js';
+import { SkerryError } from '../errors.js';
 import type { LoggedChange } from '../core/history/change_reader.js';
-import { type Entry, decodeEntry, type Revision, type Scope } from './entry.js';
+import { type Entry, decodeEntry, type Revision, type Scope, withOrigin } from './entry.js';
 import type { Key, KeyRange } from './key_codec.js';
 import { checkOnUnreadable, decodeReadable, explainHowToSkip, type UnreadableOptions } from './unreadable.js';
 
@@ -136,11 +136,6 @@ export function followChanges<T>(
   return iterator;
 }
 
-function validateFlag(value: unknown, field: string): boolean {
-  if (value === undefined || typeof value === 'boolean') return value ?? false;
-  throw invalidArgument(field, 'WRONG_TYPE', `${field} must be true or false`);
-}
-
 /** Names every key whose change is lost by continuing after the error's cursor. */
 function withAllKeys({ code, message, cause, details }: SkerryError, errors: readonly SkerryError[]): SkerryError {
   const keys = errors.map((error) => error.details['key']);
@@ -171,6 +166,7 @@ function decodeChange<T>(scope: Scope, change: LoggedChange): FeedChange<T> | nu
     return { type: 'deleteRange', revision, start: sortKey, end: endKey.length === 0 ? null : endKey, contains };
   }
   const key = keys.decode(userKey);
-  if (change.type === 'delete') return { type: 'delete', key, revision, sortKey };
-  return { type: 'set', key, entry: decodeEntry(scope, key, decodeRow(change.row)), revision, sortKey };
+  if (change.type === 'delete') return withOrigin(keys, { type: 'delete', key, revision, sortKey });
+  const entry = decodeEntry<T>(scope, key, decodeRow(change.row));
+  return withOrigin(keys, { type: 'set', key, entry, revision, sortKey });
 }

@@ -1,3 +1,4 @@
+import { sharedClass } from '../../base/shared_class.js';
 import { parseRevision, revisionText, type DecodedRow as StoredEntry } from '../../net/wire/row_codec.js';
 import { hasErrorCode, invalidArgument } from '../errors.js';
 import type { LeaseHost } from '../recipes/locks/lease.js';
@@ -42,19 +43,56 @@ export interface Scope extends LeaseHost {
   readonly consumers: Set<{ abort(): void; fail(error: unknown): void }>;
 }
 
+/** Its constructor returns the argument, so a subclass adds its private fields to that object. */
+// eslint-disable-next-line @typescript-eslint/no-extraneous-class -- only a constructor can do this
+class Existing {
+  constructor(target: object) {
+    return target;
+  }
+}
+
+/** Unlike a property, a private field is invisible to comparisons and copies. A WeakMap is much slower. */
+const Origin = sharedClass(
+  'EntryOrigin',
+  class extends Existing {
+    readonly #keys: Pick<KeyCodec, 'encode'>;
+
+    constructor(entry: object, keys: KeyCodec) {
+      super(entry);
+      this.#keys = keys;
+    }
+
+    static find(entry: object): Pick<KeyCodec, 'encode'> | null {
+      return #keys in entry ? entry.#keys : null;
+    }
+  },
+);
+
+/** Records the subspace to which the key of a new entry is relative. */
+export function withOrigin<const T extends { readonly key: Key }>(keys: KeyCodec, entry: T): T {
+  new Origin(entry, keys);
+  return entry;
+}
+
+/** Returns the full key of an entry. The key of an object that no read has returned is relative to `keys`. */
+export function encodeFullKey(entry: { readonly key: Key }, keys: KeyCodec): Buffer {
+  return (Origin.find(entry) ?? keys).encode(entry.key);
+}
+
 /** Decodes an entry. The cast to T is unchecked unless there is a schema. See ValueCodec for `isBorrowed`. */
 export function decodeEntry<T>({ keys, values }: Scope, key: Key, stored: StoredEntry, isBorrowed = false): Entry<T> {
   const { expiresAtMs, revision } = stored;
   try {
     const value = values.decode(stored, isBorrowed) as T;
-    return { key, value, revision: revisionText(revision), expiresAt: expiresAtMs === 0 ? null : expiresAtMs };
+    const expiresAt = expiresAtMs === 0 ? null : expiresAtMs;
+    return withOrigin(keys, { key, value, revision: revisionText(revision), expiresAt });
   } catch (error) {
     throw hasErrorCode(error, 'UNREADABLE') ? nameUnreadableKey(error, key, keys.encode(key)) : error;
   }
 }
 
 export function decodeMaybeEntry<T>(scope: Scope, key: Key, stored: StoredEntry | null): MaybeEntry<T> {
-  return stored === null ? noEntry(key) : decodeEntry<T>(scope, key, stored);
+  return stored === null ? withOrigin(scope.keys, noEntry(key)) : decodeEntry<T>(scope, key, stored);
 }
 
 export function noEntry(key: Key): NoEntry {

@@ -32,6 +32,7 @@ import { SkerryClient } from '../skerry_client.js';
 import type { WriteAnswer } from '../core/raw_types.js';
 import { Atomic, type CounterExpiry, counterExpiryNames, expiryNames, toExpiryOptions, type Expiry } from './atomic.js';
 import { type ChangeBatch, type ChangesOptions, type Feed, followChanges, type TransactionBatch } from './changes.js';
+import { type CloseOptions, closeScope } from './close.js';
 import { codecs, type Codec } from './codecs.js';
 import { decodeMaybeEntry, noEntry, type MaybeEntry, type Revision, type Scope } from './entry.js';
 import { isInRange, KeyCodec, type Key, type KeyPart, type KeyRange } from './key_codec.js';
@@ -225,11 +226,13 @@ export class Kv<V = unknown> implements AsyncDisposable {
     return (await runTransaction(this.#scope, body, options)).value;
   }
 
+  /** Returns a builder that adds to an atomic write with the subspace, schema and codec of this view. */
+  in<Other>(write: Atomic<Other>): Atomic<V>;
   /** Returns a transaction with the subspace, schema and codec of this view, as in `users.in(tx).get(7)`. */
   in<Other>(tx: Transaction<Other>): Transaction<V>;
   in<Other>(tx: ReadOnlyTransaction<Other>): ReadOnlyTransaction<V>;
-  in(tx: ReadOnlyTransaction): ReadOnlyTransaction<V> {
-    return tx.view(this.#scope);
+  in(joined: ReadOnlyTransaction | Atomic): ReadOnlyTransaction<V> | Atomic<V> {
+    return joined.view(this.#scope);
   }
 
   /**
@@ -422,16 +425,14 @@ export class Kv<V = unknown> implements AsyncDisposable {
   /**
    * Releases all locks and leases and closes the connection, which views from at() and typed() share. While
    * the client is closing, requests for new locks and leases fail with CLIENT_CLOSED. Queue consumers are
-   * aborted, so stop them first if their handlers should finish.
+   * aborted, so stop them first if their handlers should finish. Pending calls fail with CLIENT_CLOSED,
+   * unless `drain` is set.
    */
-  async close(): Promise<void> {
-    const { leases, client, consumers } = this.#scope;
-    leases.isClosed = true;
-    for (const consumer of consumers) consumer.abort();
-    await Promise.all([...leases].map((lease) => lease.release()));
-    await Promise.all([client.settled(), client.history.closeSnapshots()]);
-    client.close();
-    await client.released;
+  close(options: CloseOptions | undefined): Promise<void>;
+  // eslint-disable-next-line @typescript-eslint/unified-signatures -- this one fits the type of any listener
+  close(): Promise<void>;
+  close(options?: CloseOptions): Promise<void> {
+    return closeScope(this.#scope, options);
   }
 
   [Symbol.asyncDispose](): Promise<void> {

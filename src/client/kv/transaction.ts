@@ -10,7 +10,7 @@ import type { Committed } from '../core/transactions/runner.js';
 import { Atomic, toLockCheck, type CounterExpiry, type Held } from './atomic.js';
 import { type Codec, codecs } from './codecs.js';
 import { explainCounterError } from './counter_errors.js';
-import { decodeMaybeEntry, type MaybeEntry, type Scope } from './entry.js';
+import { decodeMaybeEntry, type MaybeEntry, type Scope, withOrigin } from './entry.js';
 import { copyKey, type Key, KeyCodec, type KeyPart, type KeyRange } from './key_codec.js';
 import { List, type ListOptions } from './list.js';
 import type { Schema } from './value_codec.js';
@@ -234,6 +234,7 @@ export async function update<T>(
     const value = await change(decodeMaybeEntry<T>(scope, key, stored).value);
     const staysCounter =
       stored?.tag === codecs.counter.tag && (typeof value === 'bigint' || Number.isSafeInteger(value));
+    if (staysCounter) scope.values.validate(BigInt(value as bigint | number));
     if (write !== undefined) await write(transaction, value, expiry);
     else if (staysCounter) transaction.typed(codecs.counter).set(key, BigInt(value as bigint | number), expiry);
     else if (value !== null) transaction.set(key, value, expiry);
@@ -245,5 +246,6 @@ export async function update<T>(
   if (value === null) return decodeMaybeEntry(scope, callersKey, null);
   // Stores at cluster version 1 do not report the expiry, so it is derived from the revision.
   const derived = ttlMs === undefined || keepExpiry === true ? null : Math.floor(revision / 1000) + ttlMs;
-  return { key: callersKey, value, revision: revisionText(revision), expiresAt: findings[0]?.expiresAtMs ?? derived };
+  const expiresAt = findings[0]?.expiresAtMs ?? derived;
+  return withOrigin(scope.keys, { key: callersKey, value, revision: revisionText(revision), expiresAt });
 }

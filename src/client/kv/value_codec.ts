@@ -1,5 +1,7 @@
-import { invalidArgument, SkerryError } from '../errors.js';
+import { errorMessage } from '../../base/thrown.js';
+import { hasErrorCode, invalidArgument, SkerryError } from '../errors.js';
 import { codecs, type Codec, decodeJson } from './codecs.js';
+import { isReadBack, isSameJson, undoTransforms } from './stored_form.js';
 
 /** A synchronous Standard Schema (standardschema.dev), such as one from Zod, Valibot or ArkType. */
 export interface Schema<T> {
@@ -23,6 +25,11 @@ interface StoredValue {
   /** The number of bytes at the start of `value` that are not part of it. */
   readonly valueAt?: number;
 }
+
+/** What a read would return if one form of a value were stored. */
+type Trial =
+  | { readonly stored: StoredValue; readonly read: unknown; readonly isExact: boolean }
+  | { readonly stored: null; readonly error: unknown; readonly isExact: false };
 
 const builtIn: ReadonlyMap<number, Codec<unknown>> = new Map(Object.values(codecs).map((codec) => [codec.tag, codec]));
 /** The codecs whose values and bytes never share memory. */
@@ -63,9 +70,57 @@ export class ValueCodec {
       const message = `${String(value)} cannot be stored: to remove an entry, call delete() or return null from update()`;
       throw invalidArgument('value', 'VALUE_MISSING', message);
     }
-    const checked = this.#check(value, 'INVALID_ARGUMENT');
+    if (this.#schema === null) return this.#toStored(value);
+    const output = this.validate(value);
+    // A read would give the schema the same input again.
+    if (this.#codec === codecs.json && isSameJson(value, output)) return this.#toStored(output);
+    return this.#findReadableForm(value, output);
+  }
+
+  /** Returns the schema's output for a value that is to be written. @throws SkerryError INVALID_ARGUMENT */
+  validate(value: unknown): unknown {
+    return this.#check(value, 'INVALID_ARGUMENT');
+  }
+
+  /**
+   * A read applies the schema again, and should return `output`. This finds a form for which it does, and
+   * keeps as much of the output as it can, because indexes and other readers see the stored form.
+   */
+  #findReadableForm(input: unknown, output: unknown): StoredValue {
+    const whole = this.#try(output, () => output);
+    if (whole.isExact) return whole.stored;
+    const retyped = whole.stored === null ? this.#try(output, () => undoTransforms(input, output, output)) : whole;
+    if (retyped.isExact) return retyped.stored;
+    const mixed =
+      retyped.stored === null ? retyped : this.#try(output, () => undoTransforms(input, output, retyped.read));
+    if (mixed.isExact) return mixed.stored;
+    const original = this.#try(output, () => input);
+    if (original.isExact) return original.stored;
+    // No form is exact if the schema adds the time, for example, or if the codec drops an object's class.
+    if (retyped.stored !== null) return retyped.stored;
+    if (original.stored !== null) return original.stored;
+    const { error: cause } = original;
+    if (hasErrorCode(cause, 'INVALID_ARGUMENT')) throw cause;
+    const remedy = 'use codecs.v8, or a schema that accepts the decoded form, such as a date as a string';
+    throw new SkerryError('INVALID_ARGUMENT', `the value could not be read back (${errorMessage(cause)}): ${remedy}`, {
+      cause,
+      details: { field: 'value', reason: 'NOT_READABLE' },
+    });
+  }
+
+  #try(output: unknown, makeForm: () => unknown): Trial {
     try {
-      const bytes = this.#codec.encode(checked);
+      const stored = this.#toStored(makeForm());
+      const read = this.decode(stored, true);
+      return { stored, read, isExact: isReadBack(output, read) };
+    } catch (error) {
+      return { stored: null, error, isExact: false };
+    }
+  }
+
+  #toStored(value: unknown): StoredValue {
+    try {
+      const bytes = this.#codec.encode(value);
       // The bytes may be the caller's, or a buffer that the codec reuses.
       const stored = copyingCodecs.has(this.#codec) ? (bytes as Buffer) : copyView(bytes);
       return { tag: this.#codec.tag, value: stored };
