@@ -429,7 +429,7 @@ export class Kv<V = unknown> implements AsyncDisposable {
    * unless `drain` is set.
    */
   close(options: CloseOptions | undefined): Promise<void>;
-  // eslint-disable-next-line @typescript-eslint/unified-signatures -- this one fits the type of any listener
+  // Unlike an optional parameter, this overload fits the type of any event listener.
   close(): Promise<void>;
   close(options?: CloseOptions): Promise<void> {
     return closeScope(this.#scope, options);

@@ -565,7 +565,7 @@ t.test('an operation with less time left than the minimum latency is not sent', 
   world.serve(0);
   t.equal(world.sent, sent);
   t.equal(world.lastError?.code, 'DEADLINE_EXCEEDED');
-  t.match(world.lastError?.message, /^not sent: /);
+  t.match(world.lastError?.message, /^\w+ on shard \d+: not sent: /);
 });
 
 t.test('a write that may have been applied is not described as unsent', async (t) => {
@@ -579,7 +579,7 @@ t.test('a write that may have been applied is not described as unsent', async (t
   world.flush();
   assertMatch(t, world.lastError, {
     code: 'UNDETERMINED',
-    message: /^not retried after an attempt without a response/,
+    message: /^\w+ on shard \d+: not retried after an attempt without a response/,
   });
 });
 
@@ -590,5 +590,8 @@ t.test('a retry that is not sent for lack of time names the last failure', async
   while (world.nowMs < 999) world.pass();
   world.nowMs += 0.5;
   world.flush();
-  assertMatch(t, world.lastError, { code: 'DEADLINE_EXCEEDED', message: /^not sent: .*serverIsBusy/ });
+  assertMatch(t, world.lastError, {
+    code: 'DEADLINE_EXCEEDED',
+    message: /^\w+ on shard \d+: not sent: .*serverIsBusy/,
+  });
 });
