@@ -377,7 +377,7 @@ export class PlacementServer {
   }
 
   async #joiningMember(config: PlacementConfig, found: MemberIdentity | null): Promise<ServerMembership> {
-    const cluster = await findCluster(this.#dial, config.join, config.address, this.#runtime);
+    const cluster = await findCluster(this.#dial, config.join, config.address, this.#runtime, found?.takesPart);
     if (cluster === null) {
       // A member that already participates is known to the others, and finds them in its own records.
       if (found?.takesPart === true) return { memberId: found.memberId, origin: {}, members: [] };

@@ -20,7 +20,8 @@ export interface ClusterToJoin {
 /**
  * Asks the members at `addresses` which cluster they belong to. Retries until one of them lists a member at
  * `ownAddress`, because they may not have applied its addition yet. Returns null if no member responds or
- * none has a cluster id yet.
+ * none has a cluster id yet. A member that already `takesPart` asks once, because the others may be waiting
+ * for it.
  * @throws MemberDirectoryError if this binary does not support the version of the cluster.
  */
 export async function findCluster(
@@ -28,10 +29,11 @@ export async function findCluster(
   addresses: readonly string[],
   ownAddress: string,
   runtime: Runtime,
+  takesPart = false,
 ): Promise<ClusterToJoin | null> {
   for (let attempt = 1; ; attempt++) {
     const known = await queryAll(dial, addresses, ownAddress);
-    if ((known !== null && known.memberId !== 0) || attempt === joinAttemptsMax) return known;
+    if ((known !== null && known.memberId !== 0) || takesPart || attempt === joinAttemptsMax) return known;
     await sleep(runtime, joinPauseMs);
   }
 }

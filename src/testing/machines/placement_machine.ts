@@ -141,7 +141,7 @@ export class PlacementMachine extends Machine {
   /** Learns the member's identity on the first start. Returns the member list that the group reports. */
   async #join(runtime: VirtualRuntime): Promise<readonly MemberAddress[]> {
     const dial = this.environment.net.rpc.dial(this.name, runtime);
-    const cluster = await findCluster(dial, this.joinAddresses(), this.name, runtime);
+    const cluster = await findCluster(dial, this.joinAddresses(), this.name, runtime, this.#joined !== null);
     if (this.#joined === null) {
       if (cluster === null || cluster.memberId === 0)
         throw new Error('this placement member has not been added to the cluster');
