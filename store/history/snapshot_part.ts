@@ -51,6 +51,7 @@ export class SnapshotPart implements ChangeListener {
   readonly #range: RowRange;
   readonly #budget: MemoryAccount;
   #bytes = 0;
+  #wantedRevision: number | null = null;
   #collected: Collected[] = [];
   /** In key order. These rows are newer than the deleted ranges. */
   #overlay: readonly OverlayRow[] = [];
@@ -85,9 +86,15 @@ export class SnapshotPart implements ChangeListener {
     if (this.#budget.freeBytes < 0) this.close();
   }
 
+  /** A follower can reach the revision and apply a split in one batch, between two calls of seal(). */
+  beforeAdminCommand(): void {
+    if (this.#wantedRevision !== null) this.seal(this.#wantedRevision);
+  }
+
   /** Fixes the state at a revision if the replica has resolved it. Otherwise it keeps collecting. */
   seal(revision: number): void {
     if (this.state !== 'collecting') return;
+    this.#wantedRevision = revision;
     const machine = this.#machine;
     const hasSameKeys = getEpoch(machine.shard).version === getEpoch(this.shard).version;
     if (!hasSameKeys || machine.phase !== 'normal' || machine.state !== this.#shardState) this.close();

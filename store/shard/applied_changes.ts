@@ -29,6 +29,8 @@ export type AppliedChange =
 export interface ChangeListener {
   /** Rows that the listener adds to `batch` are written atomically with the change. */
   changed(change: AppliedChange, batch: EngineBatch): void;
+  /** Called between two commands, if the next one may change the range of the shard. */
+  beforeAdminCommand?(): void;
 }
 
 const noListeners: readonly ChangeListener[] = [];
@@ -52,6 +54,10 @@ export class AppliedChanges {
 
   unsubscribe(listener: ChangeListener): void {
     this.#listeners = this.#listeners.filter((other) => other !== listener);
+  }
+
+  announceAdminCommand(): void {
+    for (const listener of this.#listeners) listener.beforeAdminCommand?.();
   }
 
   apply(change: AppliedChange, batch: EngineBatch): void {

@@ -415,6 +415,7 @@ export class ShardStateMachine implements StateMachine<WriteOutcome>, Required<S
   }
 
   #applyAdmin(bytes: Buffer, ctx: ApplyContext): WriteOutcome {
+    this.changes.announceAdminCommand();
     const command = decodeAdmin(bytes);
     switch (command.$case) {
       case 'split':
