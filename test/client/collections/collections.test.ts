@@ -77,8 +77,8 @@ await world.test(t, 'a failed build names the documents, and leaves no index beh
   const old = await kv.collection('twice', { key: 'id' });
   for (const [id, email] of ['a', 'a', ['b']].entries()) await old.set({ id, email });
   const violations = [
-    { key: [2], duplicateOf: null },
     { key: [1], duplicateOf: [0] },
+    { key: [2], duplicateOf: null },
   ];
   await assertRejects(t, open(kv, 'twice'), {
     code: 'ALREADY_EXISTS',
@@ -88,6 +88,14 @@ await world.test(t, 'a failed build names the documents, and leaves no index beh
   await old.set({ id: 2, email: 'a' });
   for (const id of [0, 1]) await old.delete(id);
   t.strictSame((await (await open(kv, 'twice')).index('byEmail').get(['a'])).key, [2]);
+});
+
+await world.test(t, 'a duplicate can be rewritten during a build, unless it expires', async (t, kv) => {
+  for (const id of [1, 2, 3]) await kv.set(['doomed', id], { id, email: 'a' }, id === 3 ? { expireIn: 9_000 } : {});
+  const users = await kv.collection('doomed', { key: 'id', indexes, build: false });
+  for (const id of [1, 2]) await users.set({ id, email: 'a' });
+  await assertRejects(t, users.set({ id: 3, email: 'a' }), { code: 'ALREADY_EXISTS' });
+  await assertRejects(t, users.build(), { details: { violations: [{ key: [2] }, { key: [3] }] } });
 });
 
 async function checkExpiry(t: Test): Promise<void> {
@@ -133,6 +141,9 @@ await world.test(t, 'the compiler and the client reject mistakes', async (t, kv)
   const changed = { schema: User, key: 'id', indexes: { byTeam: { on: ['name'] } } } as const;
   // @ts-expect-error The schema has no such field.
   await rejects('INDEX_CHANGED', kv.collection('bad', changed));
+  await rejects('MALFORMED', kv.collection('bad', { key: 'id', indexes: { byCity: { on: ['address.city'] } } }));
+  // @ts-expect-error The option is a boolean.
+  await rejects('WRONG_TYPE', users.verify({ repair: 'false' }));
   await rejects('NOT_UNIQUE', users.index('byTeam').get(['a', 1]));
   await rejects('NOT_INDEXABLE', users.set({ id: 1, email: 'x'.repeat(5_000) }));
   await rejects(

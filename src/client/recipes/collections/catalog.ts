@@ -40,6 +40,14 @@ export class Catalog {
         const message = `${layout.describe(name)} must have the form { on: ['field', ...], unique: true or false }`;
         throw invalidArgument('indexes', 'WRONG_TYPE', message);
       }
+      if (on.some((field) => field.includes('.'))) {
+        // Such an index would silently stay empty, and enforce nothing.
+        throw invalidArgument(
+          'indexes',
+          'MALFORMED',
+          `${layout.describe(name)} names a path: copy that value to a top-level field without a dot`,
+        );
+      }
       this.declared.set(name, { on: [...on], unique });
     }
     this.layout = layout;

@@ -22,7 +22,7 @@ import {
 import { Catalog } from './catalog.js';
 import { type DocumentWrite, encodeDocument, writeDocument } from './document_writes.js';
 import { CollectionIndex } from './index_reader.js';
-import { encodeReference, Layout, layoutSuffix, type StoredIndex } from './layout.js';
+import { encodeReference, Layout, layoutSuffix, readField, type StoredIndex } from './layout.js';
 import { buildIndex, verifyIndexes } from './maintenance.js';
 import type {
   BuildOptions,
@@ -53,7 +53,7 @@ export async function openCollection<T, Id extends KeyPart, Indexes extends AnyI
     const message = `the name of a collection must be a string that is not empty and does not end in ${layoutSuffix}`;
     throw invalidArgument('name', 'MALFORMED', message);
   }
-  checkOptionNames(options, openOptionNames);
+  checkOptions(options, openOptionNames);
   const { schema, key, indexes = {}, build = true, onProgress, ...call } = options;
   const values = schema === undefined ? scope.values : scope.values.typed(schema);
   const catalog = new Catalog(new Layout({ ...scope, values }, name), key, indexes);
@@ -158,7 +158,7 @@ export class Collection<T, Id extends KeyPart = KeyPart, Indexes extends AnyInde
    * @throws SkerryError ALREADY_EXISTS or FAILED_PRECONDITION, with the documents in `details.violations`
    */
   async build(options: BuildOptions = noOptions): Promise<void> {
-    checkOptionNames(options, buildOptionNames);
+    checkOptions(options, buildOptionNames);
     const catalog = this.#catalog;
     await this.#readIndexes(options);
     for (const name of catalog.declared.keys()) {
@@ -175,7 +175,7 @@ export class Collection<T, Id extends KeyPart = KeyPart, Indexes extends AnyInde
 
   /** Compares the complete indexes with the documents, and repairs them. Writes can continue meanwhile. */
   async verify(options: VerifyOptions = noOptions): Promise<VerifyResult> {
-    checkOptionNames(options, verifyOptionNames);
+    checkOptions(options, verifyOptionNames);
     const complete = (await this.#readIndexes(options)).filter(({ state }) => state === 'ready');
     return verifyIndexes(this.#catalog, complete, options);
   }
@@ -231,6 +231,15 @@ export class CollectionTransaction<T, Id extends KeyPart = KeyPart, Indexes exte
 
   index<Name extends keyof Indexes & string>(name: Name): CollectionIndex<T, IndexValues<T, Indexes[Name]['on']>> {
     return new CollectionIndex(this.#catalog, name, this.#view.state.raw);
+  }
+}
+
+function checkOptions(options: object, names: ReadonlySet<string>): void {
+  checkOptionNames(options, names);
+  for (const [name, type] of Object.entries({ build: 'boolean', repair: 'boolean', onProgress: 'function' })) {
+    const value = readField(options, name);
+    if (value !== undefined && typeof value !== type)
+      throw invalidArgument(name, 'WRONG_TYPE', `${name} must be a ${type}`);
   }
 }
 

@@ -105,8 +105,9 @@ async function planEntry(
   if (removed !== null && (await raw.getEntry(removed))?.value.equals(encodeReference(key)) !== true) removed = null;
   const owner = added === null ? null : await findOtherOwner(layout, raw, index, added, key);
   if (owner === null) return { index, removed, added };
-  // The build has yet to reach this document, and will fail there. Its writers need not.
-  if (isUnchanged && index.state === 'building') return { index, removed, added: null };
+  // The build has yet to reach this document, and will fail there. Its writers need not, unless it
+  // expires: the build may then not notice this write, and give the entry the old expiry.
+  if (isUnchanged && index.state === 'building' && old?.expiresAtMs === 0) return { index, removed, added: null };
   const message = `${layout.describe(index.name)} is unique, and another document (details.key) has this ${index.on.join(' and ')}`;
   throw new SkerryError('ALREADY_EXISTS', message, { details: { reason: 'DUPLICATE', index: index.name, key: owner } });
 }

@@ -45,7 +45,9 @@ export class CollectionIndex<T, Values extends readonly unknown[] = readonly Ind
     }
     const key = layout.encodeValues(index, parts);
     const [entry = null] = await this.#read([key], options);
-    const [row] = await this.#fetch(index, entry === null ? [] : [{ ...entry, key }], options);
+    const rows = await this.#fetch(index, entry === null ? [] : [{ ...entry, key }], options);
+    if (rows === null) return this.get(values, options);
+    const [row] = rows;
     if (row !== undefined) return decodeMaybeEntry(layout.documents, layout.documents.keys.decode(row.key), row);
     if (entry === null || this.#transaction !== null) return noEntry([]);
     // The value may have moved to another document between the two reads.
@@ -79,15 +81,17 @@ export class CollectionIndex<T, Values extends readonly unknown[] = readonly Ind
     );
     const bounds = keys.encodeRange({ prefix, start, end, fullScan: range.fullScan ?? false });
     const request = { ...options, ...bounds, after, reverse, pageSize: fetchedDocumentsMax };
-    let wanted = limit;
-    const entries: KeyEntry[] = [];
-    for await (const entry of (this.#transaction ?? documents.client).scan(request)) {
-      if (entries.push(entry) < Math.min(wanted, fetchedDocumentsMax)) continue;
-      yield await this.#fetch(index, entries.splice(0), options);
-      // With a small limit, each stale entry would otherwise cost a round trip.
-      wanted *= 2;
+    let hasPosition = after !== undefined;
+    for await (const entries of toBatches((this.#transaction ?? documents.client).scan(request), limit)) {
+      const rows = await this.#fetch(index, entries, options);
+      if (rows === null) {
+        if (!hasPosition) return yield* this.#scan(range, scan);
+        const message = `${this.#catalog.layout.describe(index.name)} was dropped and built again: restart the list`;
+        throw stateError('INDEX_NOT_FOUND', message, index.name);
+      }
+      hasPosition = true;
+      yield rows;
     }
-    yield await this.#fetch(index, entries, options);
   }
 
   /** An index that was once ready stays so until it is dropped, which #fetch() notices. */
@@ -104,15 +108,19 @@ export class CollectionIndex<T, Values extends readonly unknown[] = readonly Ind
     throw stateError('INDEX_BUILDING', message, index.name);
   }
 
-  /** Returns the matching documents, and confirms that the index existed while its entries were read. */
-  async #fetch(index: StoredIndex, entries: readonly KeyEntry[], options: ReadOptions): Promise<ReferencedRow[]> {
+  /** Returns the matching documents, or null if the index has been dropped and built again. */
+  async #fetch(
+    index: StoredIndex,
+    entries: readonly KeyEntry[],
+    options: ReadOptions,
+  ): Promise<ReferencedRow[] | null> {
     const catalog = this.#catalog;
     const targets = entries.map((entry) => ({
       entry,
       key: catalog.layout.documents.keys.encode(decodeReference(entry)),
     }));
     const [definition = null, ...rows] = await this.#read([catalog.key, ...targets.map(({ key }) => key)], options);
-    this.#requireReady(catalog.find(catalog.decode(definition), index.name, index.id));
+    if (this.#requireReady(catalog.find(catalog.decode(definition), index.name)).id !== index.id) return null;
     return targets.flatMap(({ entry, key }, at) => {
       const row = rows[at] ?? null;
       return row !== null && this.#mayMatch(index, entry, row) ? [{ ...row, key, position: entry.key }] : [];
@@ -132,6 +140,18 @@ export class CollectionIndex<T, Values extends readonly unknown[] = readonly Ind
   #read(keys: readonly Buffer[], options: ReadOptions): Promise<(DecodedRow | null)[]> {
     return this.#transaction?.getEntries(keys) ?? this.#catalog.layout.documents.client.getEntries(keys, options);
   }
+}
+
+/** The batches grow, because with a small limit each stale entry would otherwise cost a round trip. */
+async function* toBatches(entries: AsyncIterable<KeyEntry>, limit: number): AsyncGenerator<KeyEntry[]> {
+  const batch: KeyEntry[] = [];
+  let wanted = limit;
+  for await (const entry of entries) {
+    if (batch.push(entry) < Math.min(wanted, fetchedDocumentsMax)) continue;
+    yield batch.splice(0);
+    wanted *= 2;
+  }
+  yield batch;
 }
 
 function toValues(values: unknown, field: string): KeyPart[] {

@@ -1,5 +1,9 @@
+import { transactionLifetimeMsMax } from '../../../base/limits.js';
 import { formatKey } from '../../../model/text_form/keys.js';
 import type { DecodedRow } from '../../../net/wire/row_codec.js';
+import type { OperationOptions } from '../../core/arguments.js';
+import type { ClientMutation } from '../../core/mutations.js';
+import type { KeyEntry } from '../../core/raw_types.js';
 import type { RawTransaction } from '../../core/transactions/raw_transaction.js';
 import { hasErrorCode, SkerryError } from '../../errors.js';
 import { toExpiryOptions } from '../../kv/atomic.js';
@@ -20,7 +24,8 @@ import type { BuildOptions, IndexViolation, VerifyOptions, VerifyResult } from '
 
 /*
  * Builds and verifies indexes, with one transaction for each batch of keys. A batch does not lock its range,
- * because the writers maintain an index from the moment at which it is defined.
+ * because the writers maintain an index from the moment at which it is defined. It validates only the
+ * documents that call for a change.
  */
 
 const batchKeysMax = 200;
@@ -34,11 +39,18 @@ interface Position {
   readonly documents: number;
 }
 
+/** The keys of one pass. `last` is null in a hash keyspace, where new keys do not gather at the end. */
+interface Extent {
+  readonly prefix: Buffer;
+  readonly last: Buffer | null;
+}
+
 interface Batch {
   readonly layout: Layout;
   readonly transaction: RawTransaction;
   readonly index: StoredIndex;
-  readonly keys: readonly Buffer[];
+  /** The commit does not validate them. */
+  readonly rows: readonly KeyEntry[];
   readonly repair: boolean;
 }
 
@@ -56,11 +68,12 @@ export async function buildIndex(
   { onProgress, ...options }: BuildOptions,
 ): Promise<void> {
   const violations: IndexViolation[] = [];
+  const extent = await findExtent(catalog.layout, catalog.layout.documents.keys.encodePrefix([]), options);
   // The stored position never passes a violation, but this build goes on to name the others.
   let own: Position | null = null;
   while (violations.length < violationsMax) {
     const { value } = await catalog.layout.documents.client.transaction(
-      (transaction) => buildBatch(catalog, transaction, index, own),
+      (transaction) => buildBatch(catalog, transaction, index, extent, own),
       { ...options, keys: [catalog.progressKey(index.id)] },
     );
     if (value === null) break;
@@ -77,6 +90,7 @@ async function buildBatch(
   catalog: Catalog,
   transaction: RawTransaction,
   index: StoredIndex,
+  extent: Extent,
   own: Position | null,
 ): Promise<(Findings & { readonly position: Position }) | null> {
   const { layout } = catalog;
@@ -86,16 +100,16 @@ async function buildBatch(
   if (own !== null && !definition.indexes.some(({ id }) => id === index.id)) return null;
   if (catalog.find(definition, index.name, index.id).state === 'ready') return null;
   const from = own ?? (stored === null ? start : (codecs.json.decode(stored.value) as Position));
-  const { keys, position } = await listBatch(transaction, layout.documents.keys.encodePrefix([]), from);
-  if (keys.length === 0 && own === null) {
+  const { rows, position } = await listBatch(transaction, extent, from);
+  if (rows.length === 0 && own === null) {
     const indexes = definition.indexes.map((one): StoredIndex =>
       one.id === index.id ? { ...one, state: 'ready' } : one,
     );
     catalog.write(transaction, { ...definition, indexes });
     transaction.add({ type: 'delete', key });
   }
-  if (keys.length === 0) return null;
-  const findings = await addMissing({ layout, transaction, index, keys, repair: true });
+  if (rows.length === 0) return null;
+  const findings = await addMissing({ layout, transaction, index, rows, repair: true });
   if (own === null && findings.violations.length === 0) {
     transaction.add({ type: 'set', key, tag: codecs.json.tag, value: codecs.json.encode(position) });
   }
@@ -110,12 +124,13 @@ export async function verifyIndexes(
   const { layout } = catalog;
   const result = { missing: 0, stale: 0, violations: [] as IndexViolation[] };
   const pass = async (index: StoredIndex, kind: 'missing' | 'stale', prefix: Buffer): Promise<void> => {
+    const extent = await findExtent(layout, prefix, options);
     for (let from = start; ;) {
       const { value } = await layout.documents.client.transaction(async (transaction) => {
         catalog.find(await catalog.read(transaction), index.name, index.id);
-        const { keys, position } = await listBatch(transaction, prefix, from);
+        const { rows, position } = await listBatch(transaction, extent, from);
         const visit = kind === 'stale' ? removeStale : addMissing;
-        return keys.length === 0 ? null : { position, ...(await visit({ layout, transaction, index, keys, repair })) };
+        return rows.length === 0 ? null : { position, ...(await visit({ layout, transaction, index, rows, repair })) };
       }, options);
       if (value === null) return;
       from = value.position;
@@ -132,72 +147,111 @@ export async function verifyIndexes(
   return result;
 }
 
-async function listBatch(
-  transaction: RawTransaction,
+/** A pass ends at the key that was last at its start, or it would never catch up with ascending ids. */
+async function findExtent(
+  { documents: { client } }: Layout,
   prefix: Buffer,
-  from: Position,
-): Promise<{ readonly keys: Buffer[]; readonly position: Position }> {
-  const after = from.after === '' ? undefined : Buffer.from(from.after, 'base64');
-  const keys: Buffer[] = [];
-  let bytes = 0;
-  for await (const { key, value } of transaction.scan({ prefix, after, limit: batchKeysMax, validate: false })) {
-    keys.push(key);
-    if ((bytes += value.length) >= batchBytesTarget) break;
-  }
-  return { keys, position: { after: keys.at(-1)?.toString('base64') ?? '', documents: from.documents + keys.length } };
+  options: OperationOptions,
+): Promise<Extent> {
+  if (!client.isOrdered) return { prefix, last: null };
+  const request = { ...options, prefix, reverse: true, limit: 1, keysOnly: true, consistency: 'linearizable' } as const;
+  for await (const { key } of client.scan(request)) return { prefix, last: key };
+  return { prefix, last: prefix };
 }
 
-async function addMissing({ layout, transaction, index, keys, repair }: Batch): Promise<Findings> {
-  const violations: IndexViolation[] = [];
-  const wanted: { key: Key; row: DecodedRow; entryKey: Buffer; marker: Buffer | null }[] = [];
-  const rows = await transaction.getEntries(keys);
-  for (const [at, encoded] of keys.entries()) {
-    const [key, row = null] = [layout.documents.keys.decode(encoded), rows[at]];
-    if (row === null) continue;
-    try {
-      const entryKey = layout.encodeEntryKey(index, key, layout.decode(key, row));
-      const marker = row.expiresAtMs === 0 ? null : layout.keys.encode(leaseMarker(key));
-      if (entryKey !== null) wanted.push({ key, row, entryKey, marker });
-    } catch (error) {
-      if (!hasErrorCode(error, 'INVALID_ARGUMENT')) throw error;
-      violations.push({ index: index.name, key, duplicateOf: null });
-    }
+async function listBatch(
+  transaction: RawTransaction,
+  { prefix, last }: Extent,
+  from: Position,
+): Promise<{ readonly rows: KeyEntry[]; readonly position: Position }> {
+  const after = from.after === '' ? undefined : Buffer.from(from.after, 'base64');
+  const rows: KeyEntry[] = [];
+  let bytes = 0;
+  for await (const row of transaction.scan({ prefix, after, limit: batchKeysMax, validate: false })) {
+    if (last !== null && row.key.compare(last) > 0) break;
+    rows.push(row);
+    if ((bytes += row.value.length) >= batchBytesTarget) break;
   }
+  return {
+    rows,
+    position: { after: rows.at(-1)?.key.toString('base64') ?? '', documents: from.documents + rows.length },
+  };
+}
+
+async function addMissing(batch: Batch): Promise<Findings> {
+  const { layout, transaction, index, repair } = batch;
+  const documents = batch.rows.map((row) => ({ row, key: layout.documents.keys.decode(row.key) }));
   await transaction.prefetch(
-    wanted.flatMap(({ entryKey, marker }) => (marker === null ? [entryKey] : [entryKey, marker])),
+    documents.flatMap(({ key, row }) => {
+      const marker = row.expiresAtMs === 0 ? null : layout.keys.encode(leaseMarker(key));
+      return [row.key, layout.findEntryKey(index, key, row), marker].filter((one) => one !== null);
+    }),
   );
+  const violations: IndexViolation[] = [];
   let count = 0;
-  for (const { key, row, entryKey, marker } of wanted) {
-    const isLeased = marker !== null && (await transaction.getEntry(marker)) !== null;
-    const [entry, value] = [await transaction.getEntry(entryKey), encodeReference(key)];
-    if (entry?.value.equals(value) === true && (isLeased || findEndMs(entry) >= findEndMs(row))) continue;
-    const duplicateOf = entry === null ? null : await findOtherOwner(layout, transaction, index, entryKey, key);
-    if (duplicateOf !== null) {
-      violations.push({ index: index.name, key, duplicateOf });
-      continue;
+  for (const { key, row } of documents) {
+    let plan = await planMissing(batch, key, row);
+    if (plan === null) continue;
+    // At worst, a build adds an entry like those that expired documents leave behind.
+    if ('duplicateOf' in plan || index.state === 'ready' || !expiresSoon(layout, row)) {
+      const current = await transaction.getEntry(row.key);
+      if (current?.revision !== row.revision) plan = current && (await planMissing(batch, key, current));
     }
-    count++;
-    const expiry = toExpiryOptions(isLeased ? undefined : toEntryTtlMs(findTtlMs(row)));
-    if (repair) transaction.add({ type: 'set', key: entryKey, value, ...expiry });
+    if (plan === null) continue;
+    if ('duplicateOf' in plan) violations.push(plan);
+    else {
+      count++;
+      if (repair) transaction.add(plan);
+    }
   }
   return { count, violations };
 }
 
-async function removeStale({ layout, transaction, index, keys, repair }: Batch): Promise<Findings> {
-  const entries = await transaction.getEntries(keys);
+/** Returns null if the index lacks nothing for this document. */
+async function planMissing(
+  { layout, transaction, index }: Batch,
+  key: Key,
+  row: DecodedRow,
+): Promise<ClientMutation | IndexViolation | null> {
+  let entryKey: Buffer | null;
+  try {
+    entryKey = layout.encodeEntryKey(index, key, layout.decode(key, row));
+  } catch (error) {
+    if (!hasErrorCode(error, 'INVALID_ARGUMENT')) throw error;
+    return { index: index.name, key, duplicateOf: null };
+  }
+  if (entryKey === null) return null;
+  const isLeased = row.expiresAtMs !== 0 && (await transaction.getEntry(layout.keys.encode(leaseMarker(key)))) !== null;
+  const [entry, value] = [await transaction.getEntry(entryKey), encodeReference(key)];
+  if (entry?.value.equals(value) === true && (isLeased || findEndMs(entry) >= findEndMs(row))) return null;
+  const duplicateOf = entry === null ? null : await findOtherOwner(layout, transaction, index, entryKey, key);
+  if (duplicateOf !== null) return { index: index.name, key, duplicateOf };
+  return { type: 'set', key: entryKey, value, ...toExpiryOptions(isLeased ? undefined : toEntryTtlMs(findTtlMs(row))) };
+}
+
+async function removeStale({ layout, transaction, index, rows, repair }: Batch): Promise<Findings> {
   const toDocumentKey = (entry: DecodedRow): Buffer => layout.documents.keys.encode(decodeReference(entry));
-  await transaction.prefetch(entries.flatMap((entry) => (entry === null ? [] : [toDocumentKey(entry)])));
+  const matches = (key: Buffer, entry: DecodedRow, row: DecodedRow | null): boolean =>
+    layout.findEntryKey(index, decodeReference(entry), row)?.equals(key) === true;
+  const documents = await transaction.getEntries(rows.map(toDocumentKey), { validate: false });
+  const suspects = rows.filter(
+    (entry, at) => !expiresSoon(layout, entry) && !matches(entry.key, entry, documents[at] ?? null),
+  );
+  await transaction.prefetch(suspects.flatMap((entry) => [entry.key, toDocumentKey(entry)]));
   let count = 0;
-  for (const [at, key] of keys.entries()) {
-    const entry = entries[at] ?? null;
-    if (entry === null) continue;
-    const row = await transaction.getEntry(toDocumentKey(entry));
-    if (layout.findEntryKey(index, decodeReference(entry), row)?.equals(key) === true) continue;
+  for (const { key } of suspects) {
+    const entry = await transaction.getEntry(key);
+    if (entry === null || matches(key, entry, await transaction.getEntry(toDocumentKey(entry)))) continue;
     // An entry that expires is meant to outlive its document.
     if (entry.expiresAtMs === 0) count++;
     if (repair) transaction.add({ type: 'delete', key });
   }
   return { count, violations: [] };
+}
+
+/** A batch that validated such rows would conflict for as long as the oldest ones keep expiring. */
+function expiresSoon(layout: Layout, row: DecodedRow): boolean {
+  return findEndMs(row) < layout.documents.client.runtime.wallMs() + transactionLifetimeMsMax;
 }
 
 function findEndMs({ expiresAtMs }: DecodedRow): number {
