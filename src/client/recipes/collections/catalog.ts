@@ -3,7 +3,7 @@ import { checkIsObject, checkOptionNames, type OperationOptions } from '../../co
 import type { RawTransaction } from '../../core/transactions/raw_transaction.js';
 import { invalidArgument, SkerryError } from '../../errors.js';
 import { codecs } from '../../kv/codecs.js';
-import type { Layout, StoredIndex } from './layout.js';
+import type { CollectionLayout, StoredIndex } from './layout.js';
 import type { IndexDefinition } from './types.js';
 
 const layoutVersion = 1;
@@ -21,8 +21,8 @@ interface Definition {
 }
 
 /** The stored definition of a collection. Every write checks it, so none can miss a new index. */
-export class Catalog {
-  readonly layout: Layout;
+export class CollectionCatalog {
+  readonly layout: CollectionLayout;
   readonly key: Buffer;
   readonly keyField: string;
   /** The indexes that this program knows. */
@@ -30,7 +30,7 @@ export class Catalog {
   #last: Definition;
   #lastRevision = -1;
 
-  constructor(layout: Layout, keyField: string, indexes: Readonly<Record<string, IndexDefinition>>) {
+  constructor(layout: CollectionLayout, keyField: string, indexes: Readonly<Record<string, IndexDefinition>>) {
     if (!isField(keyField)) throw invalidArgument('key', 'WRONG_TYPE', "key must be the name of a field, such as 'id'");
     checkIsObject(indexes, "{ byEmail: { on: ['email'] } }");
     for (const [name, index] of Object.entries(indexes)) {

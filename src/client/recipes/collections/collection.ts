@@ -19,10 +19,10 @@ import {
   type TransactionListOptions,
   update,
 } from '../../kv/transaction.js';
-import { Catalog } from './catalog.js';
+import { CollectionCatalog } from './catalog.js';
 import { type DocumentWrite, encodeDocument, writeDocument } from './document_writes.js';
 import { CollectionIndex } from './index_reader.js';
-import { encodeReference, Layout, layoutSuffix, readField, type StoredIndex } from './layout.js';
+import { encodeReference, CollectionLayout, layoutSuffix, readField, type StoredIndex } from './layout.js';
 import { buildIndex, verifyIndexes } from './maintenance.js';
 import type {
   BuildOptions,
@@ -56,7 +56,7 @@ export async function openCollection<T, Id extends KeyPart, Indexes extends AnyI
   checkOptions(options, openOptionNames);
   const { schema, key, indexes = {}, build = true, onProgress, ...call } = options;
   const values = schema === undefined ? scope.values : scope.values.typed(schema);
-  const catalog = new Catalog(new Layout({ ...scope, values }, name), key, indexes);
+  const catalog = new CollectionCatalog(new CollectionLayout({ ...scope, values }, name), key, indexes);
   await catalog.register(call);
   const collection = new Collection<T, Id, Indexes>(catalog);
   if (build) await collection.build({ ...call, onProgress });
@@ -65,11 +65,11 @@ export async function openCollection<T, Id extends KeyPart, Indexes extends AnyI
 
 /** Documents with indexes, which each write updates in the same transaction. See docs/collections.md. */
 export class Collection<T, Id extends KeyPart = KeyPart, Indexes extends AnyIndexes = AnyIndexes> {
-  readonly #catalog: Catalog;
+  readonly #catalog: CollectionCatalog;
   readonly #scope: Scope;
 
   /** @internal */
-  constructor(catalog: Catalog) {
+  constructor(catalog: CollectionCatalog) {
     this.#catalog = catalog;
     this.#scope = catalog.layout.documents;
   }
@@ -188,11 +188,11 @@ export class Collection<T, Id extends KeyPart = KeyPart, Indexes extends AnyInde
 
 /** A collection within a transaction. A write that fails leaves nothing in the transaction. */
 export class CollectionTransaction<T, Id extends KeyPart = KeyPart, Indexes extends AnyIndexes = AnyIndexes> {
-  readonly #catalog: Catalog;
+  readonly #catalog: CollectionCatalog;
   readonly #view: ReadOnlyTransaction;
 
   /** @internal */
-  constructor(catalog: Catalog, view: ReadOnlyTransaction) {
+  constructor(catalog: CollectionCatalog, view: ReadOnlyTransaction) {
     this.#catalog = catalog;
     this.#view = view;
   }
@@ -243,7 +243,7 @@ function checkOptions(options: object, names: ReadonlySet<string>): void {
   }
 }
 
-function toReplacement(catalog: Catalog, key: Key, document: unknown): DocumentWrite {
+function toReplacement(catalog: CollectionCatalog, key: Key, document: unknown): DocumentWrite {
   if (document === null) return { key, row: null };
   const encoded = encodeDocument(catalog, document);
   if (encodeReference(encoded.key).equals(encodeReference(key))) return encoded;

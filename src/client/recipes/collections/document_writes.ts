@@ -5,12 +5,12 @@ import type { CounterExpiry } from '../../kv/atomic.js';
 import { codecs } from '../../kv/codecs.js';
 import type { Key, KeyPart } from '../../kv/key_codec.js';
 import type { Transaction } from '../../kv/transaction.js';
-import type { Catalog } from './catalog.js';
+import type { CollectionCatalog } from './catalog.js';
 import {
   decodeReference,
   encodeReference,
   findTtlMs,
-  type Layout,
+  type CollectionLayout,
   leaseMarker,
   readField,
   type StoredIndex,
@@ -39,7 +39,7 @@ interface EntryChange {
 const lastWrites = new WeakMap<RawTransaction, Promise<boolean>>();
 
 /** @throws SkerryError INVALID_ARGUMENT */
-export function encodeDocument({ layout, keyField }: Catalog, document: unknown): EncodedDocument {
+export function encodeDocument({ layout, keyField }: CollectionCatalog, document: unknown): EncodedDocument {
   const { values, keys } = layout.documents;
   const row = { ...values.encode(document), revision: 0, expiresAtMs: 0 };
   const key = [readField(values.decode(row), keyField) as KeyPart] as const;
@@ -55,7 +55,7 @@ export function encodeDocument({ layout, keyField }: Catalog, document: unknown)
 
 /** Buffers a document with its index entries, or nothing if it fails. Resolves with whether it existed. */
 export async function writeDocument(
-  catalog: Catalog,
+  catalog: CollectionCatalog,
   transaction: Transaction,
   write: DocumentWrite,
   expiry: CounterExpiry,
@@ -84,7 +84,7 @@ export async function writeDocument(
 }
 
 async function planEntry(
-  layout: Layout,
+  layout: CollectionLayout,
   raw: RawTransaction,
   index: StoredIndex,
   { key, row }: DocumentWrite,
@@ -114,7 +114,7 @@ async function planEntry(
 
 /** Returns the other document that has a unique value. An entry can outlive its document's claim. */
 export async function findOtherOwner(
-  layout: Layout,
+  layout: CollectionLayout,
   raw: RawTransaction,
   index: StoredIndex,
   entryKey: Buffer,
@@ -128,7 +128,7 @@ export async function findOtherOwner(
 }
 
 function buffer(
-  layout: Layout,
+  layout: CollectionLayout,
   transaction: Transaction,
   { key, row, old, changes }: DocumentWrite & { old: DecodedRow | null; changes: readonly EntryChange[] },
   expiry: CounterExpiry,

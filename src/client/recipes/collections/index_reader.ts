@@ -13,7 +13,7 @@ import { hasErrorCode, invalidArgument } from '../../errors.js';
 import { decodeMaybeEntry, type MaybeEntry, noEntry } from '../../kv/entry.js';
 import type { KeyPart } from '../../kv/key_codec.js';
 import { List, type ListOptions, type ReferencedRow } from '../../kv/list.js';
-import { type Catalog, stateError } from './catalog.js';
+import { type CollectionCatalog, stateError } from './catalog.js';
 import { decodeReference, type StoredIndex, toKeyPart } from './layout.js';
 import type { IndexRange, IndexValue } from './types.js';
 
@@ -22,12 +22,12 @@ const fetchedDocumentsMax = 128;
 
 /** The lookups of one index. They compare each document with its entry, and skip those that do not match. */
 export class CollectionIndex<T, Values extends readonly unknown[] = readonly IndexValue[]> {
-  readonly #catalog: Catalog;
+  readonly #catalog: CollectionCatalog;
   readonly #name: string;
   readonly #transaction: RawTransaction | null;
 
   /** @internal */
-  constructor(catalog: Catalog, name: string, transaction: RawTransaction | null) {
+  constructor(catalog: CollectionCatalog, name: string, transaction: RawTransaction | null) {
     this.#catalog = catalog;
     this.#name = name;
     this.#transaction = transaction;

@@ -17,7 +17,7 @@ export const layoutSuffix = '#indexes';
 const expiryGraceMs = 2 * transactionLifetimeMsMax;
 
 /** The keys and values of a collection. docs/collections.md ("Stored layout") defines them. */
-export class Layout {
+export class CollectionLayout {
   readonly name: string;
   readonly documents: Scope;
   /** The subspace of everything but the documents. */

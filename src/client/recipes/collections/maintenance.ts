@@ -9,13 +9,13 @@ import { hasErrorCode, SkerryError } from '../../errors.js';
 import { toExpiryOptions } from '../../kv/atomic.js';
 import { codecs } from '../../kv/codecs.js';
 import type { Key } from '../../kv/key_codec.js';
-import type { Catalog } from './catalog.js';
+import type { CollectionCatalog } from './catalog.js';
 import { findOtherOwner } from './document_writes.js';
 import {
   decodeReference,
   encodeReference,
   findTtlMs,
-  type Layout,
+  type CollectionLayout,
   leaseMarker,
   type StoredIndex,
   toEntryTtlMs,
@@ -46,7 +46,7 @@ interface Extent {
 }
 
 interface Batch {
-  readonly layout: Layout;
+  readonly layout: CollectionLayout;
   readonly transaction: RawTransaction;
   readonly index: StoredIndex;
   /** The commit does not validate them. */
@@ -61,9 +61,9 @@ interface Findings {
 
 const start: Position = { after: '', documents: 0 };
 
-/** Completes an index. Any number of processes may do so at once. It drops the index if that is impossible. */
+/** Completes an index. Any number of processes may do so at once. It drops an impossible index. */
 export async function buildIndex(
-  catalog: Catalog,
+  catalog: CollectionCatalog,
   index: StoredIndex,
   { onProgress, ...options }: BuildOptions,
 ): Promise<void> {
@@ -87,7 +87,7 @@ export async function buildIndex(
 
 /** Returns null at the end. */
 async function buildBatch(
-  catalog: Catalog,
+  catalog: CollectionCatalog,
   transaction: RawTransaction,
   index: StoredIndex,
   extent: Extent,
@@ -117,7 +117,7 @@ async function buildBatch(
 }
 
 export async function verifyIndexes(
-  catalog: Catalog,
+  catalog: CollectionCatalog,
   indexes: readonly StoredIndex[],
   { onProgress, repair = true, ...options }: VerifyOptions,
 ): Promise<VerifyResult> {
@@ -149,7 +149,7 @@ export async function verifyIndexes(
 
 /** A pass ends at the key that was last at its start, or it would never catch up with ascending ids. */
 async function findExtent(
-  { documents: { client } }: Layout,
+  { documents: { client } }: CollectionLayout,
   prefix: Buffer,
   options: OperationOptions,
 ): Promise<Extent> {
@@ -250,7 +250,7 @@ async function removeStale({ layout, transaction, index, rows, repair }: Batch):
 }
 
 /** A batch that validated such rows would conflict for as long as the oldest ones keep expiring. */
-function expiresSoon(layout: Layout, row: DecodedRow): boolean {
+function expiresSoon(layout: CollectionLayout, row: DecodedRow): boolean {
   return findEndMs(row) < layout.documents.client.runtime.wallMs() + transactionLifetimeMsMax;
 }
 
@@ -258,7 +258,11 @@ function findEndMs({ expiresAtMs }: DecodedRow): number {
   return expiresAtMs === 0 ? Infinity : expiresAtMs;
 }
 
-function buildError(layout: Layout, { name }: StoredIndex, violations: readonly IndexViolation[]): SkerryError {
+function buildError(
+  layout: CollectionLayout,
+  { name }: StoredIndex,
+  violations: readonly IndexViolation[],
+): SkerryError {
   const show = (key: Key): string => formatKey(layout.documents.keys.encode(key));
   const causes = violations
     .slice(0, violationsInMessageMax)
