@@ -60,6 +60,7 @@ export interface KvCallContext {
   readonly meter: RequestMeter;
   readonly lockConflict: LockListener;
   readonly reservations: {
+    protectRetry(shardId: number, engineKey: Buffer): void;
     protect(call: KvCall, engineKeys: readonly Buffer[], ranges: readonly EncodedRange[]): void;
   };
 }
@@ -172,6 +173,13 @@ export class KvCall extends RequestTimer implements DeadlineEntry, MeasuredReque
     const expire = (): void => {
       machine.locks.removeWaiter(recheck);
       context.lockConflict(machine, conflict);
+      if (
+        this.op.kind === OpKind.write &&
+        conflict.lock.write === undefined &&
+        engineKeys.some((key) => key.equals(conflict.key))
+      ) {
+        context.reservations.protectRetry(machine.shardId, conflict.key);
+      }
       this.fail(keyLocked());
     };
     const timeout = { ...notInWheel, expire };

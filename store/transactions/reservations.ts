@@ -15,6 +15,7 @@ import { findPriority } from '../kv/write_priority.js';
 import { leaderError } from '../kv/wrong_replica.js';
 import { busyRetryAfterMs, opOverheadBytes, outdatedChecksMax, reservationHoldMsMax } from '../limits.js';
 import type { ShardWrite } from '../shard/shard_write.js';
+import { BlockedWriters } from './blocked_writers.js';
 import { takesLocks } from './keyed_step.js';
 import { type Attempt, findWriter, RetryHolds, toAttempt, writerName } from './retry_holds.js';
 import { toMapKey } from '../../src/model/encoded_key.js';
@@ -49,7 +50,7 @@ type ReadNow = (call: KvCall, encodedKey: Uint8Array) => Buffer | null;
 /**
  * The fair wait queues of the shards that this store leads. A queue has three kinds of claims: the
  * reservations of transactions, the retry holds of checked writes (retry_holds.ts), and the writes that wait
- * for either. docs/internals/waiting.md is the overview of all waiting for keys.
+ * for either or for locks. docs/internals/waiting.md is the overview of all waiting for keys.
  *
  * Claims exist only in the leader's memory, so they cost no Raft round. They affect only the order of writes.
  * Isolation comes from the checks and locks of the commit. A reservation ends when its transaction releases
@@ -68,6 +69,7 @@ export class Reservations {
   readonly #queues = new Map<number, WaitQueue>();
   readonly #reservations = new Map<string, Reservation>();
   readonly #holds: RetryHolds;
+  readonly #blockedWriters: BlockedWriters;
   /** The claims of the granted holds, by writer. */
   readonly #held = new Map<string, Set<Claim>>();
   /** The claims that end with a call. */
@@ -82,6 +84,11 @@ export class Reservations {
     this.#runtime = runtime;
     this.#deadlines = deadlines;
     this.#holds = new RetryHolds(runtime, deadlines, (attempt, onGranted) => this.#claimForHold(attempt, onGranted));
+    this.#blockedWriters = new BlockedWriters(deadlines, (shardId, key) => {
+      const claim = new Claim({ reads: emptyKeySet, ranges: [], writes: new Set([key]) }, () => undefined);
+      this.#getQueue(shardId).add(claim);
+      return () => this.#release(shardId, claim);
+    });
   }
 
   execute(call: KvCall, step: ReserveStep): void {
@@ -161,6 +168,7 @@ export class Reservations {
 
   /** Ends the hold or the reservation of a write that was applied, without waiting for its client. */
   recordApplied(shardId: number, write: ShardWrite, proposedMs: number): void {
+    if (!this.#blockedWriters.isEmpty) this.#blockedWriters.release(shardId, toMapKeys(write.keys));
     const { reservation: number, sessionId, writer } = write.command;
     const attempt = this.#holds.isEmpty || writer === 0 ? null : toAttempt(shardId, write);
     if (attempt !== null) this.#holds.recordWin(attempt, proposedMs);
@@ -179,6 +187,7 @@ export class Reservations {
       ? toAttempt(call.op.shardId, write, failedChecks, mayHold)
       : null;
     // The hold would wait behind the claims of its own call.
+    if (!this.#blockedWriters.isEmpty) this.#blockedWriters.release(shard.shardId, toMapKeys(write.keys));
     this.#releaseClaims(call);
     if (attempt === null) respond();
     else this.#holds.recordLoss(call, attempt, respond);
@@ -189,6 +198,11 @@ export class Reservations {
     const reads = toMapKeys(engineKeys);
     const writes = call.op.kind === OpKind.write ? reads : emptyKeySet;
     this.#claimFor(call, { reads, ranges: ranges.map(footprintRange), writes }, null);
+  }
+
+  /** Blocks new read locks on a key until the retry of a write that has waited for one in vain. */
+  protectRetry(shardId: number, engineKey: Buffer): void {
+    this.#blockedWriters.add(shardId, toMapKey(toEncodedKey(engineKey)));
   }
 
   #claimFor(call: KvCall, footprint: Footprint, start: (() => void) | null): void {

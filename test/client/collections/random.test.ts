@@ -67,7 +67,6 @@ class Trial {
   /** Runs a client until it finishes, or until it is killed without closing its connections. */
   async #runProcess(body: (kv: Kv<User>) => Promise<unknown>, lifeMs?: number): Promise<void> {
     const runtime = this.#world.newProcess();
-    // The locks of a dead client last until its deadline.
     const kv = await connect<User>({ ...this.#world.options(runtime), timeoutMs: (lifeMs ?? 10_000) + 200 });
     if (lifeMs === undefined) return body(kv).then(() => kv.close());
     await Promise.race([body(kv), this.#world.pass(lifeMs)]);
@@ -164,8 +163,10 @@ class Trial {
   async #observe(kv: Kv<User>): Promise<void> {
     const users = await kv.collection('users', { key: 'id', indexes: oldIndexes });
     while (!this.#isOver) {
-      const lists = await kv.transaction((tx) =>
-        Promise.all([collect(users.in(tx).list()), collect(users.in(tx).index('byEmail').list())]),
+      // It reads everything, so each of its attempts can wait five seconds for the locks of a dead client.
+      const lists = await kv.transaction(
+        (tx) => Promise.all([collect(users.in(tx).list()), collect(users.in(tx).index('byEmail').list())]),
+        { timeoutMs: 30_000 },
       );
       const [stored = [], indexed = []] = lists.map((list) => list.flatMap(({ value }) => value.email ?? []).sort());
       if (new Set(stored).size < stored.length || stored.join() !== indexed.join()) {
@@ -216,7 +217,7 @@ async function check(t: Test, world: SimWorld, seed: number): Promise<void> {
 }
 
 const firstSeed = Number(process.env['NIGHTLY_SEED'] ?? 1);
-for (let seed = firstSeed; seed < firstSeed + rounds(5); seed++) {
+for (let seed = firstSeed; seed < firstSeed + rounds(6); seed++) {
   await t.test(`the indexes equal a recomputation, seed ${seed}`, async (t) => {
     const world = await SimWorld.startSingle();
     world.cluster.net.setConditions(0, 0, 2);
