@@ -3,7 +3,7 @@ import { keyBytesMax } from '../../../base/limits.js';
 import { randomPoolMin, scannedRowsMax } from '../limits.js';
 import { RedisError } from '../protocol/reply.js';
 import type { CollectionType } from './head.js';
-import { Collection, type Keys } from './keys.js';
+import { RedisCollection, type Keys } from './keys.js';
 
 export interface Element {
   readonly name: Buffer;
@@ -27,7 +27,7 @@ const hashesEnd = 2 ** 32;
  * The row order is therefore unrelated to the names. A scan from a random hash yields random elements, and a
  * hash is small enough to serve as a cursor for any client.
  */
-export class Dictionary extends Collection {
+export class Dictionary extends RedisCollection {
   /** @throws RedisError WRONGTYPE */
   static async open(keys: Keys, key: Buffer, type: CollectionType): Promise<Dictionary> {
     return new Dictionary(keys, await keys.collection(key, type));

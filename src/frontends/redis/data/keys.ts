@@ -151,7 +151,7 @@ export class Keys {
 }
 
 /** A collection that a command has opened. An empty one stands for a key that does not exist. */
-export abstract class Collection {
+export abstract class RedisCollection {
   protected readonly keys: Keys;
   head: Head;
 

@@ -1,6 +1,6 @@
 import { keyAfter } from '../../../model/encoded_key.js';
 import { scannedRowsMax, searchPageRowsMin } from '../limits.js';
-import { Collection, type Keys } from './keys.js';
+import { RedisCollection, type Keys } from './keys.js';
 
 export type Side = 'left' | 'right';
 
@@ -19,7 +19,7 @@ const positionZero = 2 ** 47;
  *
  * Indexes are zero-based and must be within the list.
  */
-export class RedisList extends Collection {
+export class RedisList extends RedisCollection {
   /** @throws RedisError WRONGTYPE */
   static async open(keys: Keys, key: Buffer): Promise<RedisList> {
     return new RedisList(keys, await keys.collection(key, 'list'));

@@ -2,7 +2,7 @@ import { redisLayoutVersion } from '../../../model/cluster_version.js';
 import { keyAfter } from '../../../model/encoded_key.js';
 import { scannedRowsMax } from '../limits.js';
 import type { Head } from './head.js';
-import { Collection, type Keys } from './keys.js';
+import { RedisCollection, type Keys } from './keys.js';
 import { countUpTo } from './row_transaction.js';
 import {
   decodeStreamId,
@@ -32,7 +32,7 @@ const lengthBytes = 4;
  * Before cluster version 3 a head has no StreamState. The state is then derived from the entries, and a
  * stream that becomes empty is deleted. The first write in version 3 stores the state.
  */
-export class Stream extends Collection {
+export class Stream extends RedisCollection {
   /** False if the key did not exist when the stream was opened. */
   readonly exists: boolean;
   readonly state: StreamState;

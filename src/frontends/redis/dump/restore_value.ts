@@ -1,5 +1,5 @@
 import { Dictionary, type Element, noValue } from '../data/dictionary.js';
-import type { Collection, Keys } from '../data/keys.js';
+import type { RedisCollection, Keys } from '../data/keys.js';
 import { RedisList } from '../data/list.js';
 import { type Scored, SortedSet } from '../data/sorted_set.js';
 import { parseFloatArgument } from '../commands/numbers.js';
@@ -153,7 +153,7 @@ function readTextScore(body: RdbReader): number {
 }
 
 /** Writes the elements of a new collection. It needs no reads, because it rejects duplicate names itself. */
-async function build(keys: Keys, key: Buffer, decoded: Decoded): Promise<Collection> {
+async function build(keys: Keys, key: Buffer, decoded: Decoded): Promise<RedisCollection> {
   const head = keys.newCollection(key, decoded.type);
   const names = new Set<string>();
   const unique = (name: Buffer): Buffer => {
