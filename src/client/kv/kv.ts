@@ -347,7 +347,7 @@ export class Kv<V = unknown> implements AsyncDisposable {
   /**
    * Opens the documents under the prefix `[name]`, and builds the indexes that are new. Without a schema, the
    * documents have the type of this view. See docs/collections.md.
-   * @throws SkerryError FAILED_PRECONDITION if the stored definition differs, or ALREADY_EXISTS for duplicates
+   * @throws SkerryError FAILED_PRECONDITION if the definition differs, or ALREADY_EXISTS for duplicates
    */
   collection<
     T = unknown extends V ? Record<string, unknown> : V,

@@ -225,6 +225,8 @@ export async function update<T>(
   { expireIn, lease, keepExpiry, ...call }: OperationOptions & CounterExpiry,
   write?: (transaction: Transaction, value: T | null, expiry: CounterExpiry) => Promise<unknown>,
 ): Promise<MaybeEntry<T>> {
+  const isFunction: boolean = typeof change === 'function';
+  if (!isFunction) throw invalidArgument('change', 'WRONG_TYPE', 'update() takes a function');
   const key = copyKey(callersKey);
   const encoded = scope.keys.encode(key);
   const ttlMs = expireIn ?? lease?.ttl;

@@ -144,6 +144,8 @@ await world.test(t, 'the compiler and the client reject mistakes', async (t, kv)
   await rejects('MALFORMED', kv.collection('bad', { key: 'id', indexes: { byCity: { on: ['address.city'] } } }));
   // @ts-expect-error The option is a boolean.
   await rejects('WRONG_TYPE', users.verify({ repair: 'false' }));
+  // @ts-expect-error A change is a function.
+  await rejects('WRONG_TYPE', users.update(1, { id: 1 }));
   await rejects('NOT_UNIQUE', users.index('byTeam').get(['a', 1]));
   await rejects('NOT_INDEXABLE', users.set({ id: 1, email: 'x'.repeat(5_000) }));
   await rejects(
