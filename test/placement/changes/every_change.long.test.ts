@@ -130,6 +130,8 @@ for (const [title, inject] of Object.entries(faults)) {
       if (isApplied !== null) t.ok(isApplied(scene), `${name} is applied`);
       t.equal(state().requests.lastSequence, recordsBefore + 1, `${name} is committed once`);
     }
+    // A deposed leader must end its partition before it is killed.
+    await untilLed();
     const records = state().requests.lastSequence;
     for (const machine of cluster.placements) void restart(machine);
     await untilLed();
