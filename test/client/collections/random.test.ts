@@ -22,6 +22,8 @@ const indexes = { ...oldIndexes, byBadge: { on: ['badge'], unique: true }, byTea
 /** A build needs two batches for them. */
 const initialUsers = 210;
 const ttlMsMax = 400;
+/** Each attempt of a transaction can wait five seconds for the locks of another dead client. */
+const patientTimeoutMs = 30_000;
 
 async function collect<T>(list: AsyncIterable<Entry<T>>): Promise<Entry<T>[]> {
   const entries: Entry<T>[] = [];
@@ -67,7 +69,7 @@ class Trial {
   /** Runs a client until it finishes, or until it is killed without closing its connections. */
   async #runProcess(body: (kv: Kv<User>) => Promise<unknown>, lifeMs?: number): Promise<void> {
     const runtime = this.#world.newProcess();
-    const kv = await connect<User>({ ...this.#world.options(runtime), timeoutMs: (lifeMs ?? 10_000) + 200 });
+    const kv = await connect<User>({ ...this.#world.options(runtime), timeoutMs: (lifeMs ?? patientTimeoutMs) + 200 });
     if (lifeMs === undefined) return body(kv).then(() => kv.close());
     await Promise.race([body(kv), this.#world.pass(lifeMs)]);
     runtime.kill();
@@ -163,10 +165,9 @@ class Trial {
   async #observe(kv: Kv<User>): Promise<void> {
     const users = await kv.collection('users', { key: 'id', indexes: oldIndexes });
     while (!this.#isOver) {
-      // It reads everything, so each of its attempts can wait five seconds for the locks of a dead client.
       const lists = await kv.transaction(
         (tx) => Promise.all([collect(users.in(tx).list()), collect(users.in(tx).index('byEmail').list())]),
-        { timeoutMs: 30_000 },
+        { timeoutMs: patientTimeoutMs },
       );
       const [stored = [], indexed = []] = lists.map((list) => list.flatMap(({ value }) => value.email ?? []).sort());
       if (new Set(stored).size < stored.length || stored.join() !== indexed.join()) {

@@ -30,6 +30,8 @@ import type { BuildOptions, IndexViolation, VerifyOptions, VerifyResult } from '
 
 const batchKeysMax = 200;
 const batchBytesTarget = 4 * 1024 * 1024;
+/** A long pass should outlast a failover, or the locks of a few dead clients. */
+const batchAttemptsMax = 3;
 const violationsMax = 100;
 const violationsInMessageMax = 3;
 
@@ -72,7 +74,8 @@ export async function buildIndex(
   // The stored position never passes a violation, but this build goes on to name the others.
   let own: Position | null = null;
   while (violations.length < violationsMax) {
-    const { value } = await catalog.layout.documents.client.transaction(
+    const value = await runBatch(
+      catalog.layout,
       (transaction) => buildBatch(catalog, transaction, index, extent, own),
       { ...options, keys: [catalog.progressKey(index.id)] },
     );
@@ -126,12 +129,18 @@ export async function verifyIndexes(
   const pass = async (index: StoredIndex, kind: 'missing' | 'stale', prefix: Buffer): Promise<void> => {
     const extent = await findExtent(layout, prefix, options);
     for (let from = start; ;) {
-      const { value } = await layout.documents.client.transaction(async (transaction) => {
-        catalog.find(await catalog.read(transaction), index.name, index.id);
-        const { rows, position } = await listBatch(transaction, extent, from);
-        const visit = kind === 'stale' ? removeStale : addMissing;
-        return rows.length === 0 ? null : { position, ...(await visit({ layout, transaction, index, rows, repair })) };
-      }, options);
+      const value = await runBatch(
+        layout,
+        async (transaction) => {
+          catalog.find(await catalog.read(transaction), index.name, index.id);
+          const { rows, position } = await listBatch(transaction, extent, from);
+          const visit = kind === 'stale' ? removeStale : addMissing;
+          return rows.length === 0
+            ? null
+            : { position, ...(await visit({ layout, transaction, index, rows, repair })) };
+        },
+        options,
+      );
       if (value === null) return;
       from = value.position;
       result[kind] += value.count;
@@ -145,6 +154,20 @@ export async function verifyIndexes(
   }
   if (repair) await catalog.drop(() => false, options);
   return result;
+}
+
+async function runBatch<T>(
+  { documents: { client } }: CollectionLayout,
+  body: (transaction: RawTransaction) => Promise<T>,
+  options: OperationOptions & { readonly keys?: readonly Buffer[] },
+): Promise<T> {
+  for (let attempt = 1; ; attempt++) {
+    try {
+      return (await client.transaction(body, options)).value;
+    } catch (error) {
+      if (attempt === batchAttemptsMax || !hasErrorCode(error, 'DEADLINE_EXCEEDED')) throw error;
+    }
+  }
 }
 
 /** A pass ends at the key that was last at its start, or it would never catch up with ascending ids. */

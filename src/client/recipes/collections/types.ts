@@ -45,7 +45,7 @@ export interface IndexProgress {
   readonly documents: number;
 }
 
-/** `timeoutMs` applies to each batch of documents. `deadline` and `signal` apply to the whole call. */
+/** `timeoutMs` applies to each of three attempts of a batch, and `deadline` and `signal` to the call. */
 export interface BuildOptions extends OperationOptions {
   /** Called after each batch. */
   readonly onProgress?: ((progress: IndexProgress) => void) | undefined;
