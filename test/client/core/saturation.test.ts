@@ -71,7 +71,10 @@ function overloadStores(servedPerMs: readonly number[], turnMs: number) {
   const queues = shards.map((shard) => load.queues.find(shard, false));
   let counts = { served: 0, waitingMax: 0 };
   const call = (queue: OperationQueue): void => {
-    if (!load.admits(timeoutMs)) return void load.shedder.refuse(() => undefined);
+    if (!load.admits(timeoutMs)) {
+      load.shedder.refuse(() => undefined);
+      return;
+    }
     const fields = { bytes: 1, lane: 'queued', queue: null, queuedMs: nowMs, deadlineMs: nowMs + timeoutMs };
     const operation = fields as unknown as Operation;
     load.admission.wait(operation, queue);
