@@ -119,7 +119,7 @@
  *    running.
  * 2. All other stores must report their replicas. This identifies, for each key, the shard that still has a
  *    majority, or else the surviving replica with the latest version and the most up-to-date log (Raft
- *    §5.4.1, with "all survivors" in place of "a majority").
+ *    §5.4.1, with "all survivors" in place of "a majority"). Keys without a replica get their latest remnant.
  * 3. The choices are committed to the placement log before their stores are notified. Two stores are
  *    therefore never chosen for one key, and a new leader can resume from the records.
  * 4. The epoch and the term are increased by one million, which is more than the dead replicas can have

@@ -39,7 +39,9 @@ import { atLeader, catchUp, findClusterError, local, type UnaryContext } from '.
 function keyspaceRestoring(name: string, exists: boolean): TypedError {
   // Deleting only the marker would show the partial keyspace to its clients.
   const drop = exists ? `\`skerry keyspace drop ${name} --confirm ${name}\` and ` : '';
-  const remedy = `run \`skerry backup restore\` again, or give it up with ${drop}\`skerry meta delete ${restoreMarkerPrefix}${name}\``;
+  const remedy =
+    `run \`skerry backup restore\` again, ` +
+    `or give it up with ${drop}\`skerry meta delete ${restoreMarkerPrefix}${name}\``;
   return failedPrecondition(
     'KEYSPACE_RESTORING',
     `keyspace ${name} is being restored; if that was interrupted, ${remedy}`,

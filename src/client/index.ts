@@ -25,6 +25,7 @@
  * - transactions/: optimistic transactions (runner.ts) and two-phase commit (commit_operation.ts).
  * - locks/: leases, locks and leader election, built on entries whose TTL the client keeps renewing.
  * - queue/: durable message queues, built on ordered keys and checked writes (queue_consumer.ts).
+ * - collections/: documents with indexes, built on transactions (collection.ts).
  * - load/: the queues of the shards, the windows of the stores, and load shedding.
  *
  * client_core.ts provides the router with connections and timers.

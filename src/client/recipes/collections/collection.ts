@@ -247,6 +247,7 @@ function toReplacement(catalog: CollectionCatalog, key: Key, document: unknown):
   if (document === null) return { key, row: null };
   const encoded = encodeDocument(catalog, document);
   if (encodeReference(encoded.key).equals(encodeReference(key))) return encoded;
-  const message = `update() cannot change ${JSON.stringify(catalog.keyField)}: call delete() and set() in a transaction`;
+  const field = JSON.stringify(catalog.keyField);
+  const message = `update() cannot change ${field}: call delete() and set() in a transaction`;
   throw invalidArgument('value', 'BAD_DOCUMENT_KEY', message);
 }

@@ -108,7 +108,8 @@ async function planEntry(
   // The build has yet to reach this document, and will fail there. Its writers need not, unless it
   // expires: the build may then not notice this write, and give the entry the old expiry.
   if (isUnchanged && index.state === 'building' && old?.expiresAtMs === 0) return { index, removed, added: null };
-  const message = `${layout.describe(index.name)} is unique, and another document (details.key) has this ${index.on.join(' and ')}`;
+  const fields = index.on.join(' and ');
+  const message = `${layout.describe(index.name)} is unique, and another document (details.key) has this ${fields}`;
   throw new SkerryError('ALREADY_EXISTS', message, { details: { reason: 'DUPLICATE', index: index.name, key: owner } });
 }
 

@@ -40,7 +40,8 @@ export class CollectionIndex<T, Values extends readonly unknown[] = readonly Ind
     const parts = toValues(values, 'values');
     const index = await this.#open(options);
     if (!index.unique || parts.length !== index.on.length) {
-      const message = `get() needs a unique index and all of its values: call list({ prefix }) on ${layout.describe(index.name)}`;
+      const remedy = `call list({ prefix }) on ${layout.describe(index.name)}`;
+      const message = `get() needs a unique index and all of its values: ${remedy}`;
       throw invalidArgument('values', 'NOT_UNIQUE', message);
     }
     const key = layout.encodeValues(index, parts);
