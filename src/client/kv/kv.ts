@@ -232,6 +232,9 @@ export class Kv<V = unknown> implements AsyncDisposable {
   in<Other>(tx: Transaction<Other>): Transaction<V>;
   in<Other>(tx: ReadOnlyTransaction<Other>): ReadOnlyTransaction<V>;
   in(joined: ReadOnlyTransaction | Atomic): ReadOnlyTransaction<V> | Atomic<V> {
+    if (!('view' in Object(joined))) {
+      throw invalidArgument('transaction', 'WRONG_TYPE', 'in() takes a transaction, or the result of atomic()');
+    }
     return joined.view(this.#scope);
   }
 

@@ -1,7 +1,7 @@
 import t, { type Test } from 'tap';
 import { z } from 'zod';
 import { codecs, connect, type Entry, type Kv } from '../../../src/client/index.js';
-import { assertRejects } from '../../support/assertions.js';
+import { assertRejects, assertThrows } from '../../support/assertions.js';
 import { SimWorld } from '../support/sim_world.js';
 
 const world = await SimWorld.startSingle();
@@ -146,6 +146,7 @@ await world.test(t, 'the compiler and the client reject mistakes', async (t, kv)
   await rejects('WRONG_TYPE', users.verify({ repair: 'false' }));
   // @ts-expect-error A change is a function.
   await rejects('WRONG_TYPE', users.update(1, { id: 1 }));
+  assertThrows(t, () => kv.in(kv as never), { details: { reason: 'WRONG_TYPE' } });
   await rejects('NOT_UNIQUE', users.index('byTeam').get(['a', 1]));
   await rejects('NOT_INDEXABLE', users.set({ id: 1, email: 'x'.repeat(5_000) }));
   await rejects(
