@@ -14,7 +14,7 @@ const program = fileURLToPath(new URL('./support/parts/binding_process.js', impo
 /**
  * Compares the two production bindings of RocksDB through the engine, without the value cache. Each run is a
  * new process, so that its CPU time belongs to one binding, and the bindings alternate. It needs a system on
- * which both load (docs/planning.md).
+ * which both load (docs/platforms.md).
  */
 export const run = workload('bindings', specs, ({ runs, rows }, report) => {
   let figures: Figures = {};

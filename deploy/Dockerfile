@@ -1,7 +1,7 @@
 # One image for both servers and the command-line tool, for amd64 and arm64:
 #   docker build -f deploy/Dockerfile -t skerry .
 #   docker buildx build --platform linux/amd64,linux/arm64 -f deploy/Dockerfile -t skerry .
-# The base is Debian because no RocksDB binding runs on Alpine (docs/planning.md).
+# The base is Debian because no RocksDB binding runs on Alpine (docs/platforms.md).
 
 # JavaScript is the same for every architecture, so it is compiled once, without emulation.
 FROM --platform=$BUILDPLATFORM node:24-bookworm-slim AS build

@@ -1,4 +1,4 @@
-// Compiles the optional accelerator (docs/planning.md) into dist/native, or into the directory given as an
+// Compiles the optional accelerator (docs/platforms.md) into dist/native, or into the directory given as an
 // argument, unless it is up to date. Stores work without it, so this script never fails: it prints why it
 // built nothing.
 import { spawnSync } from 'node:child_process';

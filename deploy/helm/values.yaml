@@ -65,7 +65,7 @@ backup:
   nodeSelector: {}
   tolerations: []
 
-# Mirrors that keep standby keyspaces in this cluster (docs/sites.md). Each keyspace gets a Deployment.
+# Mirrors that keep standby keyspaces in this cluster (docs/standby.md). Each keyspace gets a Deployment.
 mirror:
   keyspaces: []
   # The placement members of the source cluster, as a list of host:port. Its stores must be reachable too.

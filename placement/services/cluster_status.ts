@@ -348,7 +348,7 @@ function findStoreIssues({ view, monitor }: LeaderWork): HealthWarning[] {
     if (first !== undefined) {
       const replicas = `${plural(report.contradicted.length, 'replica')} with a contradicting history`;
       const risk = 'which may have the only copy of acknowledged writes';
-      add(`has ${replicas}, ${risk}: see docs/stores.md`, `skerry shard why ${first.shardId}`);
+      add(`has ${replicas}, ${risk}: see docs/store_failures.md`, `skerry shard why ${first.shardId}`);
     }
   }
   return found;

@@ -24,6 +24,6 @@ export function describeProblem(thrown: unknown): string {
 /** The remedy for damaged data that has no other copy. `root` is the directory of an embedded database. */
 export function describeSalvage(root: string | undefined): string {
   const command = `skerry store salvage ${root === undefined ? 'DIR...' : quoteShellWord(root)} --to BACKUP`;
-  const page = root === undefined ? 'docs/stores.md' : 'docs/embedded.md';
+  const page = root === undefined ? 'docs/store_failures.md' : 'docs/embedded.md';
   return `keep the directory, and restore a backup, or stop its processes and save what is readable with \`${command}\` (${page})`;
 }

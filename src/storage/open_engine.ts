@@ -74,7 +74,7 @@ export async function selectBinding(
     const mayFallBack = kind === 'any' && configured === 'auto' && recorded === undefined;
     if (mayFallBack && (await loadsDevBinding())) return null;
     if (required === undefined) {
-      const hint = 'docs/planning.md lists the platforms, and describes an engine for development on others.';
+      const hint = 'docs/platforms.md lists the platforms, and describes an engine for development on others.';
       throw new EngineError('unsupported', `${cause.message} ${hint}`, { cause });
     }
     const fault = new DirectoryFault('incompatible', `${belongs}: ${cause.message}`, { cause });

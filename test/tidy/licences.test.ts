@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import t from 'tap';
 import { packageRoot } from '../../src/base/package_root.js';
 
-/* Checks the statements about dependencies in docs/planning.md. */
+/* Checks the statements about dependencies in docs/platforms.md. */
 
 const read = (path: string): string => readFileSync(join(packageRoot, path), 'utf8');
 const allowed = new Set(['MIT', 'ISC', '0BSD', 'BSD-3-Clause', 'Apache-2.0']);

@@ -7,7 +7,7 @@ import { nxteditionBinding } from './nxtedition_binding.js';
 import { importNxtedition } from './nxtedition_module.js';
 import type { RocksdbBinding } from './rocksdb_binding.js';
 
-/** The production bindings of RocksDB, in order of preference (docs/planning.md). */
+/** The production bindings of RocksDB, in order of preference (docs/platforms.md). */
 export const bindingNames = ['nxtedition', 'harper'] as const;
 export type BindingName = (typeof bindingNames)[number];
 

@@ -216,7 +216,8 @@ export class AncestryTracker {
       logger.error(
         { witness },
         'a copy of this data directory has run in its place, or this machine was reverted to a snapshot; this ' +
-          'server is excluded until another server accepts it: see "Copies of a data directory" in docs/stores.md',
+          'server is excluded until another server accepts it: ' +
+          'see "Copies of a data directory" in docs/store_failures.md',
       );
     }
     return verdict === 'continues' || verdict === 'original';
