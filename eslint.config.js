@@ -143,9 +143,7 @@ const hashPrivate = {
   }),
 };
 
-/**
- * Forbids the assertions of tap that accept a wrong value: another type, a longer string or a longer array.
- */
+/** Forbids the assertions of tap that accept a wrong value: another type, a longer string or a longer array. */
 const tapCall = (names) => `CallExpression[callee.object.name=/^(t|test)$/][callee.property.name=/^(${names})$/]`;
 const looseAssertions = [
   { selector: tapCall('same|notSame'), message: 'Use t.strictSame() or t.strictNotSame().' },

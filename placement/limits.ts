@@ -174,9 +174,7 @@ export const commandResendMs = 2_000;
 export const stepTimeoutMsShort = 60_000;
 /** A merge is rolled back if it has not completed this many milliseconds after its step began. */
 export const mergeTimeoutMs = stepTimeoutMsShort / 2;
-/**
- * The timeout of a merge rollback, in milliseconds. After it, the stores complete the rollback themselves.
- */
+/** The timeout of a merge rollback, in milliseconds. After it, the stores complete the rollback themselves. */
 export const rollbackTimeoutMs = stepTimeoutMsShort - mergeTimeoutMs;
 /** The timeout of a leader transfer, in milliseconds. It expires if the successor lags or is unreachable. */
 export const stepTimeoutMsTransfer = 15_000;
@@ -195,9 +193,7 @@ export const operatorFailuresMin = 3;
 export const operatorFailureWindowMs: number = (operatorFailuresMin + 1) * stepTimeoutMsCopy;
 /** The cooldown of a shard after a scheduler has moved one of its replicas, in milliseconds. */
 export const moveCooldownMs = 5 * 60_000;
-/**
- * How long the balancers respect an administrator's change of a shard's replicas or leader, in milliseconds.
- */
+/** How long the balancers respect an administrator's change of a shard's replicas or leader, in milliseconds. */
 export const manualCooldownMs = 60 * 60_000;
 /** The cooldown of a shard after a scheduler has transferred its leadership, in milliseconds. */
 export const transferCooldownMs = 10_000;
@@ -229,9 +225,7 @@ export const diskEvacuationRatio: number = 0.9;
  * brief reports of a full disk that follow a snapshot that did not fit.
  */
 export const fullDiskGraceMs = 60_000;
-/**
- * For this many milliseconds after a disk was full, the store's usage at that time counts as its capacity.
- */
+/** For this many milliseconds after a disk was full, the store's usage at that time counts as its capacity. */
 export const fullDiskMemoryMs = 30 * 60_000;
 /** How long a store may take to reclaim the space of a removed replica, in milliseconds. */
 export const reclaimDelayMs = 5 * 60_000;
@@ -275,9 +269,7 @@ export const healthyAfterMsMax = 60 * 60_000;
 /** A store that reconnects `flapsMax` times within `flapsWithinMs` is flapping, and gets no leaders. */
 export const flapsMax = 3;
 export const flapsWithinMs = 10 * 60_000;
-/**
- * How many milliseconds a former leader's load still counts. The new leader's average takes time to build.
- */
+/** How many milliseconds a former leader's load still counts. The new leader's average takes time to build. */
 export const formerLeaderLoadMs = 30_000;
 /** A shard is hot if it has at least this many operations per second and this share of its store's load. */
 export const hotShardOpsMin = 200;
@@ -376,9 +368,7 @@ export const generationCheckStoresMax = 64;
 export const generationCheckMs = 2_000;
 /** How long a store's response counts. A check that waits for an unreachable store delays the next one. */
 export const generationConfirmedMs = 3 * generationCheckMs;
-/**
- * How long a request waits for a repetition of that check. A client's call has more time.
- */
+/** How long a request waits for a repetition of that check. A client's call has more time. */
 export const generationCheckWaitMs = 1_000;
 /** The requests of this many milliseconds share one check, which bounds the connections to the stores. */
 export const generationCheckDelayMs = 100;
@@ -394,9 +384,7 @@ export const memberCallTimeoutMs = 2_000;
 export const storesNamedMax = 16;
 /** Maximum entries by which a learner or a leader's successor may lag. It catches up during the change. */
 export const memberLagMax = 32;
-/**
- * Intervals, in milliseconds, at which the leader checks the membership and others check for their removal.
- */
+/** Intervals, in milliseconds, at which the leader checks the membership and others check for their removal. */
 export const memberCheckMs = 500;
 export const removalCheckMs = 2_000;
 /** The interval and timeout for sending the member list to disconnected members, in milliseconds. */
@@ -460,9 +448,7 @@ export const metadataPageDefault: number = 256;
 export const metadataPageMax = 1_024;
 export const metadataPageBytesMax: number = 1024 * 1024;
 
-/**
- * Maximum bytes of all roles, users and tokens (about ten thousand). Every change sends all to every store.
- */
+/** Maximum bytes of all roles, users and tokens (about ten thousand). Every change sends all to every store. */
 export const accessBytesMax: number = 1024 * 1024;
 /** How many milliseconds an access change waits to reach the stores. It is below the client's timeout. */
 export const accessWaitMs: number = 2_000;
@@ -503,9 +489,7 @@ assert(
   'a step is sent several times before it times out',
 );
 
-/**
- * The interval between samples of the cluster's load, in milliseconds, and the samples per time range.
- */
+/** The interval between samples of the cluster's load, in milliseconds, and the samples per time range. */
 export const loadSampleMs = 5_000;
 export const loadSamplesMax = 180;
 /** `skerry top` shows the stores' reports of this many milliseconds. */
@@ -518,9 +502,7 @@ export const slowRequestsPerStoreMax = 512;
 /** The default and the maximum number of slow requests in a response, which stays below 4 MiB. */
 export const slowRequestsListedDefault = 20;
 export const slowRequestsListedMax = 500;
-/**
- * A mean sync duration or an event loop delay of this many milliseconds is reported as a cause of slowness.
- */
+/** A mean sync duration or an event loop delay of this many milliseconds is reported as a cause of slowness. */
 export const slowDiskSyncMs = 100;
 export const laggingLoopMs = 100;
 /** A key is reported as hot if it gets this many requests per second and this share of all requests. */
@@ -584,9 +566,7 @@ export const quotaWarningShare = 0.8;
 export const quotaSizesWaitMs = 60_000;
 /** A store that is not throttled gets this multiple of its recent request rate, so that the rate can grow. */
 export const rateHeadroom = 1.1;
-/**
- * The fraction of a rate limit that is divided evenly, so that an idle store can serve its first requests.
- */
+/** The fraction of a rate limit that is divided evenly, so that an idle store can serve its first requests. */
 export const rateReserveShare = 0.05;
 
 /**

@@ -342,9 +342,7 @@ export class PlacementServer {
     await this.#untilBootstrapped(member);
   }
 
-  /**
-   * Retries the introduction until enough members respond. Meanwhile, this member only accepts connections.
-   */
+  /** Retries the introduction until enough members respond. Meanwhile, this member only accepts connections. */
   async #retryIntroduction(member: PlacementMember, introduction: Introduction): Promise<void> {
     const { memberId } = introduction;
     // Members may be added and removed meanwhile.
@@ -356,9 +354,7 @@ export class PlacementServer {
     if (this.#member === member) await this.#startParticipating(member);
   }
 
-  /**
-   * Determines the directory, this member's id and the known members. An identity on disk takes precedence.
-   */
+  /** Determines the directory, this member's id and the known members. An identity on disk takes precedence. */
   async #resolveMembership(
     config: PlacementConfig,
   ): Promise<{ directory: MemberDirectory; members: readonly MemberAddress[] }> {

@@ -191,9 +191,7 @@ export const scanStepRowsMax = 2_000;
 /** Rows that one Scan may read for a prefix in a hash keyspace before its page ends. */
 export const scanVisitedRowsMax = 20_000;
 
-/**
- * Bytes per snapshot chunk: small enough to interleave with other work, and large enough for its own frame.
- */
+/** Bytes per snapshot chunk: small enough to interleave with other work, and large enough for its own frame. */
 export const snapshotChunkBytesMax = 256 * 1024;
 /** Snapshot bytes in flight to the engine. Requests of other shards can wait behind half of them. */
 export const snapshotLoadBytesMax = 2 * 1024 * 1024;
@@ -207,9 +205,7 @@ export const copyPageBytesMax: number = 4 * 1024 * 1024;
 export const pageRowsMax = 4_096;
 /** Bytes of a page of a snapshot; the last row may exceed it. Two are in memory: one is sent, one is read. */
 export const snapshotPageBytesMax = 1024 * 1024;
-/**
- * How long an accepted snapshot offer reserves its range before the snapshot has arrived, in milliseconds.
- */
+/** How long an accepted snapshot offer reserves its range before the snapshot has arrived, in milliseconds. */
 export const snapshotClaimMs = 30_000;
 /** How long a store rejects new replicas after a snapshot did not fit on its disk, in milliseconds. */
 export const snapshotPauseMs = 30_000;
@@ -233,9 +229,7 @@ export const directoryCheckMs = 2_000;
 export const reportDelayMs = 50;
 /** The same delay after an election, when clients wait to learn the new leader from placement. */
 export const newLeaderReportDelayMs = 5;
-/**
- * How long a replica is leaderless before the store asks placement if it is still a member, in milliseconds.
- */
+/** How long a replica is leaderless before the store asks placement if it is still a member, in milliseconds. */
 export const staleReplicaMs = 10_000;
 /** Dropped keyspaces that a store remembers, so that it can destroy replicas that appear late. */
 export const droppedKeyspacesMax = 64;
@@ -329,9 +323,7 @@ export const checksumPageBytesMax = 256 * 1024;
 export const checksumReportsMax = 256;
 /** Merged shards that a descriptor lists. From cluster version 12, only messages depend on the list. */
 export const mergedShardsMax = 16;
-/**
- * How long a merge waits for all source replicas to receive the last entry before it aborts, in milliseconds.
- */
+/** How long a merge waits for all source replicas to receive the last entry before it aborts, in milliseconds. */
 export const mergeRollbackAfterMs = 5_000;
 /** The interval at which a waiting source asks placement or transfers a leadership, in milliseconds. */
 export const mergeTargetMissingMs = 2_000;

@@ -30,9 +30,7 @@ const bytesOrMemoryShare = z.preprocess((value, context) => {
 const isProcessCount = (text: string): boolean =>
   text === 'auto' || (/^[1-9]\d*$/.test(text) && Number(text) <= processesMax);
 
-/**
- * Configuration of skerry-store. Spelling in files, environment and flags: src/base/config/config_schema.ts.
- */
+/** Configuration of skerry-store. Spelling in files, environment and flags: src/base/config/config_schema.ts. */
 export const storeConfigSchema = z.object({
   address: hostPort.default('127.0.0.1:0').describe('host:port to listen on; port 0 selects a free port'),
   advertiseAddress: hostPort

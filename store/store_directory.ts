@@ -31,9 +31,7 @@ const directoryFormatVersion = 2;
 /** Version 2 with the harper binding. The number makes releases without that binding refuse the directory. */
 const harperFormatVersion = 3;
 
-/**
- * The identity has a cluster version above 1. The number makes releases of version 1 refuse the directory.
- */
+/** The identity has a cluster version above 1. The number makes releases of version 1 refuse the directory. */
 const raisedFormatVersion = 4;
 
 function requiredFormatVersion({ engineBinding, clusterVersion }: Partial<StoreIdentity>): number {

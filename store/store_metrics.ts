@@ -16,9 +16,7 @@ import { EventLoopLag } from './event_loop_lag.js';
 import { lagWindowMs } from './limits.js';
 import type { Store } from './store.js';
 
-/**
- * The store's Prometheus metrics. They are per store or per peer, never per shard, and are read on scrape.
- */
+/** The store's Prometheus metrics. They are per store or per peer, never per shard, and are read on scrape. */
 export function storeMetrics(
   store: Store,
   raftLog: RaftLog,

@@ -377,9 +377,7 @@ export class PlacementMember {
     return this.#group.status();
   }
 
-  /**
-   * The membership change that the leader is making or waiting for. Null if there is none, or on a follower.
-   */
+  /** The membership change that the leader is making or waiting for. Null if there is none, or on a follower. */
   get memberChange(): MemberChange | null {
     return this.#membership?.change ?? null;
   }
@@ -558,9 +556,7 @@ export class PlacementMember {
     });
   }
 
-  /**
-   * Initializes a new leader: assigns the cluster id if there is none, and abandons half-planned keyspaces.
-   */
+  /** Initializes a new leader: assigns the cluster id if there is none, and abandons half-planned keyspaces. */
   async #initializeLeader(work: LeaderWork, unfinished: readonly number[]): Promise<void> {
     // This is proposed before any request can allocate an id.
     const skip = this.#hasSkippedIds ? null : planSkipAfterRestore(this.state, this.options.ancestry);

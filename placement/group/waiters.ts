@@ -6,9 +6,7 @@ interface WaitingRequest {
   readonly timer: TimerHandle;
 }
 
-/**
- * Requests that wait for a condition. Conditions are rechecked when the state, leaders or operators change.
- */
+/** Requests that wait for a condition. Conditions are rechecked when the state, leaders or operators change. */
 export class Waiters {
   readonly #waiting = new Set<WaitingRequest>();
   readonly #runtime: Runtime;

@@ -456,9 +456,7 @@ export class LeaderWork {
     this.#options.notifyWaiters();
   }
 
-  /**
-   * Destroys replicas that were removed while their store was disconnected, and those of dropped keyspaces.
-   */
+  /** Destroys replicas that were removed while their store was disconnected, and those of dropped keyspaces. */
   #inspectHeld(storeId: number, held: readonly HeldReplica[]): void {
     const { state } = this.view;
     this.orphans.record(state, storeId, held);

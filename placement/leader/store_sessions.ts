@@ -140,9 +140,7 @@ export class StoreSessions {
     return session;
   }
 
-  /**
-   * Sends a command. It is dropped if the store has no session, so the caller must be prepared to resend it.
-   */
+  /** Sends a command. It is dropped if the store has no session, so the caller must be prepared to resend it. */
   send(storeId: number, command: StoreCommand): void {
     const session = this.#byStore.get(storeId);
     if (session === undefined || session.queue.length >= sessionBacklogMax) {

@@ -58,9 +58,7 @@ export class OperatorController {
     this.#options = options;
   }
 
-  /**
-   * Creates an operator unless the shard has one. With `hold`, it reserves the shard and waits for release().
-   */
+  /** Creates an operator unless the shard has one. With `hold`, it reserves the shard and waits for release(). */
   admit(plan: OperatorPlan, hold: 'record' | null = null): OperatorAdmission {
     const { table, ids, view } = this.#options;
     const busy = lockedShards(plan).some((shardId) => table.onShard(shardId) !== undefined);
@@ -152,9 +150,7 @@ export class OperatorController {
     return plan.steps[currentStep]?.kind === 'mergeShards' && (mergeSent || merging);
   }
 
-  /**
-   * Starts a merge rollback. Canceling a rollback that a timeout started changes the final state to canceled.
-   */
+  /** Starts a merge rollback. Canceling a rollback that a timeout started changes the final state to canceled. */
   #rollBack(operator: Operator, rollback: MergeRollback): void {
     if (operator.rollback === null) {
       operator.stepStartedAtMs = this.#options.view.nowMs;
@@ -270,9 +266,7 @@ export class OperatorController {
     else this.#finish(operator, 'timeout', late);
   }
 
-  /**
-   * Sends the step's command to the shard's leader. Resends it to a new leader, or if there is no progress.
-   */
+  /** Sends the step's command to the shard's leader. Resends it to a new leader, or if there is no progress. */
   #send(operator: Operator, command: NonNullable<StoreCommand['command']>): void {
     const { view } = this.#options;
     const leader = view.findLiveLeader(operator.plan.shardId);

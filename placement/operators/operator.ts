@@ -72,9 +72,7 @@ export interface Operator {
   keyspaceId: number;
   /** What the completed steps have copied, by their index. It is not recorded in the journal. */
   readonly copies: Map<number, CopyProgress>;
-  /**
-   * What must happen before the first command: the operator is recorded, or stores report to a new leader.
-   */
+  /** What must happen before the first command: the operator is recorded, or stores report to a new leader. */
   hold: 'record' | 'stores' | null;
   state: OperatorState;
   /** The index of the current step, or the number of steps when all are complete. */

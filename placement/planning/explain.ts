@@ -40,9 +40,7 @@ export interface ExplainContext {
   readonly blocked: ReadonlyMap<number, Blocked>;
 }
 
-/**
- * Explains each checker's and balancing scheduler's decision on a shard, using the planner's own functions.
- */
+/** Explains each checker's and balancing scheduler's decision on a shard, using the planner's own functions. */
 export function explainShard(context: ExplainContext, shard: ShardRecord): Decision[] {
   const { view, operators } = context.planning;
   const running = operators.onShard(shard.shardId);

@@ -50,9 +50,7 @@ function replacesDeadReplica(plan: OperatorPlan, loads: StoreLoads, limits: Move
   return adds.length > 0 && removes.some((storeId) => loads.get(storeId)?.isDown === true);
 }
 
-/**
- * Like limitReached(), but also applies the limits on merges, splits and senders, for the plans of checkers.
- */
+/** Like limitReached(), but also applies the limits on merges, splits and senders, for the plans of checkers. */
 export function checkLimitReached(
   plan: OperatorPlan,
   { view, loads, limits, operators, isPaused }: PlanningContext,

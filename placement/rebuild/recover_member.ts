@@ -134,9 +134,7 @@ async function installGroup(
   await saveIdentity(dataDir, complete);
 }
 
-/**
- * Opens the engine and log that an identity names. `use` also gets the identity with the engine's binding.
- */
+/** Opens the engine and log that an identity names. `use` also gets the identity with the engine's binding. */
 async function withStorage<T>(
   { config, runtime }: RecoverMemberOptions,
   identity: MemberIdentity,

@@ -21,9 +21,7 @@ export interface ReplicaVerdict {
   readonly bytes: number;
 }
 
-/**
- * The outcome `unchecked` means that no difference was found, but a replica was missed or there is only one.
- */
+/** The outcome `unchecked` means that no difference was found, but a replica was missed or there is only one. */
 export interface ScrubVerdict {
   readonly shardId: number;
   readonly outcome: 'consistent' | 'inconsistent' | 'unchecked';

@@ -81,9 +81,7 @@ import { requireClusterVersion } from './version_check.js';
 import { adminMethods, hasRanges, readRanges } from './encoded_ranges.js';
 import { checkStoreRemoval } from './store_removal.js';
 
-/**
- * The service for administrators and tools. The leader serves most calls, because only it has store reports.
- */
+/** The service for administrators and tools. The leader serves most calls, because only it has store reports. */
 export function adminService(member: PlacementMember): AdminServer {
   const methods = adminMethods;
   return {

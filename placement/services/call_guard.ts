@@ -109,9 +109,7 @@ export function findGenerationError(member: PlacementMember, generation = 0): Ty
   return { ...placementUnavailable(''), message };
 }
 
-/**
- * Writes an administrative call to the audit log. A forwarded call is logged by the member that received it.
- */
+/** Writes an administrative call to the audit log. A forwarded call is logged by the member that received it. */
 export function auditCall(
   { options }: PlacementMember,
   path: string,

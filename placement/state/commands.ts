@@ -76,9 +76,7 @@ type CommandBody =
       readonly ranges?: RangeSet;
       readonly overrides?: readonly OverrideSpan[];
     }
-  /**
-   * Adds shards in key order. The last shard ends the phase `planning`. Result: the number of shards so far.
-   */
+  /** Adds shards in key order. The last shard ends the phase `planning`. Result: the number of shards so far. */
   | { readonly kind: 'addShards'; readonly keyspaceId: number; readonly shards: readonly ShardPlan[] }
   /** Removes a keyspace that is still being planned. Result: its id. */
   | { readonly kind: 'abandonKeyspace'; readonly keyspaceId: number }
@@ -140,9 +138,7 @@ type CommandBody =
   | { readonly kind: 'recordOperators'; readonly operators: readonly OperatorRecord[] }
   /** Records the results of consistency checks. Result: the number accepted. */
   | { readonly kind: 'recordFindings'; readonly findings: readonly ScrubResult[] }
-  /**
-   * Turns permanently lost stores into tombstones, even if they hold replicas. Result: the number of stores.
-   */
+  /** Turns permanently lost stores into tombstones, even if they hold replicas. Result: the number of stores. */
   | { readonly kind: 'buryStores'; readonly storeIds: readonly number[] }
   /**
    * Records the replicas from which shards without a quorum are restored. An earlier choice is kept as long
@@ -151,9 +147,7 @@ type CommandBody =
   | { readonly kind: 'recoverShards'; readonly shards: readonly RecoveryRecord[] }
   /** Deletes the record of a recovery by key range, if it has this version. From lifecycleVersion. */
   | { readonly kind: 'endRecovery'; readonly shardId: number; readonly version: number }
-  /**
-   * Sets an entry. With `ifVersion`, it must have that version, or not exist if 0. Result: its new version.
-   */
+  /** Sets an entry. With `ifVersion`, it must have that version, or not exist if 0. Result: its new version. */
   | {
       readonly kind: 'setMetadata';
       readonly key: string;

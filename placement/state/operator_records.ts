@@ -36,9 +36,7 @@ export interface OperatorRecord {
   readonly overridesBefore?: KeyspaceSpan & { readonly parts: readonly OverrideSpan[] };
 }
 
-/**
- * The running and the most recently finished operators, both bounded. A finished operator never runs again.
- */
+/** The running and the most recently finished operators, both bounded. A finished operator never runs again. */
 export class OperatorRecords {
   readonly #runningById = new Map<number, OperatorRecord>();
   readonly #endedById = new Map<number, OperatorRecord>();
@@ -73,9 +71,7 @@ export class OperatorRecords {
     return true;
   }
 
-  /**
-   * Records an operator's end. Returns the ids evicted from the history, or false if it was already recorded.
-   */
+  /** Records an operator's end. Returns the ids evicted from the history, or false if it was already recorded. */
   end(record: OperatorRecord): readonly number[] | false {
     if (this.#endedById.has(record.operatorId)) return false;
     this.#runningById.delete(record.operatorId);

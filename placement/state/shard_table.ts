@@ -63,9 +63,7 @@ export class ShardTable extends RecordTable<ShardRecord> {
     return this.#ranges.get(keyspaceId)?.size ?? 0;
   }
 
-  /**
-   * The shard that holds an encoded key, or undefined if only one half of a split has been reported so far.
-   */
+  /** The shard that holds an encoded key, or undefined if only one half of a split has been reported so far. */
   at(keyspaceId: number, encodedKey: Uint8Array): ShardRecord | undefined {
     const shard = this.#found(this.#ranges.get(keyspaceId)?.floor(encodedKey));
     return shard !== undefined && inRange(encodedKey, shard.startKey, shard.endKey) ? shard : undefined;

@@ -16,9 +16,7 @@ export interface StoreRecord {
   readonly state: StoredStoreState;
   readonly version: string;
   readonly engine: string;
-  /**
-   * A random id, generated once per data directory. A store that does not know its id is identified by it.
-   */
+  /** A random id, generated once per data directory. A store that does not know its id is identified by it. */
   readonly directoryId: string;
 }
 
@@ -188,9 +186,7 @@ export interface MetaRecord {
    * not be deleted as if it had been dropped.
    */
   readonly skippedKeyspaceIds?: readonly IdRange[];
-  /**
-   * The store ids that recoveries have skipped. A store that was down may have one, and can still register.
-   */
+  /** The store ids that recoveries have skipped. A store that was down may have one, and can still register. */
   readonly skippedStoreIds?: readonly IdRange[];
 }
 

@@ -126,9 +126,7 @@ export class ClusterView {
   /** Null if it must be computed again. */
   #links: StoreLinks | null = null;
 
-  /**
-   * `sinceMs` is when this view started. Missing heartbeats before that time do not count against a store.
-   */
+  /** `sinceMs` is when this view started. Missing heartbeats before that time do not count against a store. */
   constructor(options: { state: () => ClusterState; leaders: LeaderTable; times: StoreTimes; sinceMs: number }) {
     this.#getState = options.state;
     this.leaders = options.leaders;
@@ -547,9 +545,7 @@ export class ClusterView {
     return this.#flapping.has(storeId, this.#now);
   }
 
-  /**
-   * The store's clock offset from the median in seconds (negative if behind), or 0 if it is within tolerance.
-   */
+  /** The store's clock offset from the median in seconds (negative if behind), or 0 if it is within tolerance. */
   clockErrorS(storeId: number): number {
     return Math.round(this.#clocks.estimateError(storeId) / 1_000);
   }

@@ -8,9 +8,7 @@ import { compileSlots, mayHold } from '../planning/rules/slots.js';
 /** With fewer zones, one of them always holds at least half of the voters. */
 export const zonesMin = 3;
 
-/**
- * Returns the label over which the stores allow a safe spread, or null. It replaces one that no store has.
- */
+/** Returns the label over which the stores allow a safe spread, or null. It replaces one that no store has. */
 export function findSpreadLabel(state: ClusterState, rules: PlacementRules): string | null {
   const { spread } = rules;
   const slots = compileSlots(rules);

@@ -75,9 +75,7 @@ export class SlowRequests {
     }
   }
 
-  /**
-   * Names the impaired stores if the shard has no majority without them, or if the request's store is one.
-   */
+  /** Names the impaired stores if the shard has no majority without them, or if the request's store is one. */
   #explainCommit(storeId: number, { shardId, operation }: SlowRequest): string {
     const replicas = this.#view.state.shards.get(shardId)?.replicas ?? [];
     const voters = replicas.filter(({ role }) => role !== ReplicaRole.LEARNER);

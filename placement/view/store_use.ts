@@ -6,9 +6,7 @@ import { IdMap } from '../state/id_map.js';
 export interface Usage {
   /** Bytes of its replicas, as their leaders estimate them. */
   readonly bytes: number;
-  /**
-   * Operations per second: reads and writes of the shards that it leads, plus writes of all shards it holds.
-   */
+  /** Operations per second: reads and writes of the shards that it leads, plus writes of all shards it holds. */
   readonly work: number;
 }
 

@@ -25,9 +25,7 @@ export class WallClocks {
     this.#median = null;
   }
 
-  /**
-   * The store's offset from the median in milliseconds (negative if behind), or 0 if it is within tolerance.
-   */
+  /** The store's offset from the median in milliseconds (negative if behind), or 0 if it is within tolerance. */
   estimateError(storeId: number): number {
     const own = this.#offsets.get(storeId);
     if (own === undefined || this.#offsets.size < storesMin) return 0;

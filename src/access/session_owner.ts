@@ -109,9 +109,7 @@ function hashName(name: string): number {
   return crc32(name) % nameHashes;
 }
 
-/**
- * Returns whether the user owns the session. It is false for unowned sessions and unknown or deleted users.
- */
+/** Returns whether the user owns the session. It is false for unowned sessions and unknown or deleted users. */
 export function isSessionOwner(sessionId: number, { userNumber, sessionEras }: SessionUser): boolean {
   if (userNumber === 0 || ownerTag(sessionId) !== tagForUser(userNumber)) return false;
   if (sessionEras.length === 0) return true;

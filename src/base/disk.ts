@@ -45,8 +45,6 @@ export interface DiskFile {
    */
   read(position: number, length: number, into?: Buffer): Promise<Buffer>;
   datasync(): Promise<void>;
-  /**
-   * Must be called only once and as the last call, because the descriptor may be reused. Both are asserted.
-   */
+  /** Must be called only once and as the last call, because the descriptor may be reused. Both are asserted. */
   close(): Promise<void>;
 }

@@ -60,9 +60,7 @@ export const recoveryTermIncrement: number = 1_000_000;
 /** The shortest and the longest retention of a keyspace's history, in milliseconds. */
 export const retainMsMin = 1_000;
 export const retainMsMax = 366 * 24 * 60 * 60 * 1000;
-/**
- * The interval at which old history is trimmed, in milliseconds. Each trim wakes a shard that has had writes.
- */
+/** The interval at which old history is trimmed, in milliseconds. Each trim wakes a shard that has had writes. */
 export function historyStepMs(retainMs: number): number {
   return Math.max(1_000, retainMs / 16);
 }

@@ -41,9 +41,7 @@ function toTimerHandle(begin: (due: () => void) => TimerHandle, fn: () => void):
 
 const randomPoolBytes = 6;
 
-/**
- * Returns floats in [0, 1) from the system's generator. It buffers them, because a call costs microseconds.
- */
+/** Returns floats in [0, 1) from the system's generator. It buffers them, because a call costs microseconds. */
 function pooledRandom(): () => number {
   const pool = Buffer.alloc(256 * randomPoolBytes);
   let used = pool.length;

@@ -142,9 +142,7 @@ export const replicaTimeoutMsMin = 200;
 /** How long reads avoid a replica that has stalled. */
 export const replicaAvoidedMs = 5_000;
 
-/**
- * How long a call waits to connect to a member before it tries the next. The connection attempt continues.
- */
+/** How long a call waits to connect to a member before it tries the next. The connection attempt continues. */
 export const memberConnectMs = 500;
 /** How long connect() waits for routes and a session after it has found the keyspace. */
 export const readyWaitMs = 1_000;
@@ -158,9 +156,7 @@ export const transactionKeysMax = 131_072;
 export const transactionBytesMax = 80 * 1024 * 1024;
 /** The values that one transaction may read by key. They stay in memory until it ends. */
 export const transactionReadBytesMax = 256 * 1024 * 1024;
-/**
- * Up to this many new writes are inserted into a transaction's sorted write buffer. More cause a full sort.
- */
+/** Up to this many new writes are inserted into a transaction's sorted write buffer. More cause a full sort. */
 export const sortedInsertionsMax = 1_024;
 /** An estimate of the objects of a buffered mutation that could not be combined with the previous one. */
 export const chainedMutationBytes = 400;
@@ -202,9 +198,7 @@ export const countReusePauseMs = 1_000;
 /** How many keys, and for how long, a client remembers as contended. It reserves them before it reads. */
 export const contendedKeysMax = 4_096;
 export const contendedKeyMs = 1_000;
-/**
- * If a long attempt conflicts, its keys stay contended for this multiple of its duration, up to the maximum.
- */
+/** If a long attempt conflicts, its keys stay contended for this multiple of its duration, up to the maximum. */
 export const contendedKeyFactor = 30;
 export const contendedKeyMsMax = 30_000;
 /** How long a client tries to resolve a transaction's locks. After that, the stores resolve them. */
@@ -254,9 +248,7 @@ export const watchPageRows = 500;
  * shows the size of the rows.
  */
 export const meteredPage: { readonly firstRows: number; readonly bytes: number } = { firstRows: 8, bytes: 512 * 1024 };
-/**
- * The parts of a watch that open in one iteration of the event loop. All at once would stall it for seconds.
- */
+/** The parts of a watch that open in one iteration of the event loop. All at once would stall it for seconds. */
 export const watchOpensPerIterationMax = 256;
 export const watchKeysMax = 65_536;
 /** The minimum TTL of a lease. A shorter lease would expire during every Raft election. */
@@ -275,9 +267,7 @@ export const leaseDueShare = 0.2;
 export const leaseEntriesMax = 10_000;
 /** A lease remembers this many values of failed writes for a key. Above that, any value may be its own. */
 export const leaseUnconfirmedWritesMax = 1_000;
-/**
- * The minimum new entries between two early renewals of a lease that is filling up. It bounds extra writes.
- */
+/** The minimum new entries between two early renewals of a lease that is filling up. It bounds extra writes. */
 export const leaseEarlyRenewalEntriesMin = 1_000;
 /** How long the client tries to delete a released lease's entries before it leaves them to expire. */
 export const releaseTimeoutMs = 2_000;

@@ -72,9 +72,7 @@ export class MetaClient {
     return (await this.#call(MetadataService.exists, { key, stale: options.stale ?? false }, true)).exists;
   }
 
-  /**
-   * Lists the entries with a prefix in key order. Each page is a consistent snapshot, but the list is not.
-   */
+  /** Lists the entries with a prefix in key order. Each page is a consistent snapshot, but the list is not. */
   async *list(
     prefix = '',
     options: MetaReadOptions & { readonly keysOnly?: boolean | undefined } = {},

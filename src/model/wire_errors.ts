@@ -17,9 +17,7 @@ function typed<Case extends Detail['$case']>(
   return { message, detail: { $case, value } as Detail };
 }
 
-/**
- * This replica is not the leader, and nothing was proposed. A replica id of 0 means that no leader is known.
- */
+/** This replica is not the leader, and nothing was proposed. A replica id of 0 means that no leader is known. */
 export function notLeader(
   shardId: number,
   leader: { readonly replicaId: number; readonly storeId: number },
@@ -86,9 +84,7 @@ export function alreadyExists(resource: string): TypedError {
   return typed('alreadyExists', { resource }, `${resource} already exists`);
 }
 
-/**
- * `reason` is a stable upper-case code, such as NOT_BOOTSTRAPPED. `storeIds` lists the stores that cause it.
- */
+/** `reason` is a stable upper-case code, such as NOT_BOOTSTRAPPED. `storeIds` lists the stores that cause it. */
 export function failedPrecondition(reason: string, message?: string, storeIds: readonly number[] = []): TypedError {
   return typed('failedPrecondition', { reason, storeIds: [...storeIds] }, message ?? reason);
 }

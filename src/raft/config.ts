@@ -72,9 +72,7 @@ export interface RaftSettings {
   readonly checkQuorum: boolean;
   /** Lets the work of several Readys overlap. A committed entry then waits until it is durable (INV-16). */
   readonly asyncStorageWrites: boolean;
-  /**
-   * For conformance tests only: requests votes before the term is durable. See mustSyncBeforeVoteRequests().
-   */
+  /** For conformance tests only: requests votes before the term is durable. See mustSyncBeforeVoteRequests(). */
   readonly earlyVoteRequests?: boolean;
   /** Makes a leader step down when a membership change removes or demotes it. */
   readonly stepDownOnRemoval: boolean;

@@ -4,9 +4,7 @@ export type Role = 'follower' | 'preCandidate' | 'candidate' | 'leader';
 
 /** The result of one readIndex(context) call. */
 export interface ReadState {
-  /**
-   * The index that the state machine must apply before the read, or -1 if the read failed and can be retried.
-   */
+  /** The index that the state machine must apply before the read, or -1 if the read failed and can be retried. */
   readonly index: number;
   readonly context: number;
 }

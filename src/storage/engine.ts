@@ -226,9 +226,7 @@ export interface EngineLoader {
 export type EngineErrorCode =
   'unsupported' | 'locked' | 'corruption' | 'io' | 'closed' | 'busy' | 'tooManyViews' | 'tooLarge' | 'stalled' | 'died';
 
-/**
- * Returns true if a read hit corrupt rows. The engine keeps running, but the replica that owns them cannot.
- */
+/** Returns true if a read hit corrupt rows. The engine keeps running, but the replica that owns them cannot. */
 export function isCorruptionError(error: unknown): boolean {
   return error instanceof EngineError && error.code === 'corruption' && !error.fatal;
 }

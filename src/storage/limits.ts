@@ -167,9 +167,7 @@ export const infoLogCheckMs = 10_000;
 
 /** One in this many deleted keys becomes a scan checkpoint. Skipping that many takes under 1 ms. */
 export const scanCheckpointStride = 512;
-/**
- * The maximum number of checkpoints. Above it, every other one is dropped and scans block the thread longer.
- */
+/** The maximum number of checkpoints. Above it, every other one is dropped and scans block the thread longer. */
 export const scanCheckpointsMax = 16_384;
 /** The maximum number of known empty spans. Above it, some are evicted and must be rediscovered. */
 export const emptySpansMax = 1_024;
@@ -260,9 +258,7 @@ export const cacheSlabBytesMax = 256 * 1024;
 export const cacheSlabsMin = 4;
 /** The number of hashes whose last write is tracked (8 bytes each), so that stale reads are not cached. */
 export const cacheGuardsMax = 65_536;
-/**
- * The number of range deletes that the cache tracks. Above it, all entries older than the oldest are dropped.
- */
+/** The number of range deletes that the cache tracks. Above it, all entries older than the oldest are dropped. */
 export const cachedRangesMax = 64;
 
 /** The unsynced batches that the memory engine keeps for crash(). Above it, the oldest counts as durable. */

@@ -23,9 +23,7 @@ export abstract class UncachedEngine {
   protected readonly slabs: RowSlabs;
   readonly #onFatal: (error: Error) => void;
 
-  /**
-   * `slabBytes` and `isShared` are passed to RowSlabs. `onFatal` is called once, with the first fatal error.
-   */
+  /** `slabBytes` and `isShared` are passed to RowSlabs. `onFatal` is called once, with the first fatal error. */
   constructor(slabBytes: number, isShared: boolean, onFatal: (error: Error) => void) {
     this.slabs = new RowSlabs(slabBytes, isShared);
     this.#onFatal = onFatal;

@@ -91,9 +91,7 @@ export class ClusterClock implements ClockExchange {
     return !this.isVerified && this.#hasWaited;
   }
 
-  /**
-   * The cluster time in milliseconds since the Unix epoch, or this store's own clock while it is unverified.
-   */
+  /** The cluster time in milliseconds since the Unix epoch, or this store's own clock while it is unverified. */
   nowMs(): number {
     return Math.round(this.trusted.elapsedMs() + (this.#offsetMs ?? this.trusted.offsetMs));
   }

@@ -23,9 +23,7 @@ interface TimeRepairOptions extends Pick<StoreParts, 'runtime' | 'logger'> {
   readonly reportNow: () => void;
 }
 
-/**
- * Finds the shards led by this store whose time is ahead of the cluster time, and sets them back on request.
- */
+/** Finds the shards led by this store whose time is ahead of the cluster time, and sets them back on request. */
 export class TimeRepair {
   readonly #options: TimeRepairOptions;
   /** Requests run sequentially. */

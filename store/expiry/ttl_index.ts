@@ -81,9 +81,7 @@ export function expirySecond(expiresAtMs: number): number {
   return Math.min(Math.ceil(expiresAtMs / 1000), ttlIndexEndSecond - 1);
 }
 
-/**
- * Rebuilds the index rows of a shard after they were lost or after a snapshot, which does not contain them.
- */
+/** Rebuilds the index rows of a shard after they were lost or after a snapshot, which does not contain them. */
 export async function rebuildTtlIndex(engine: Engine, ttlIndex: TtlIndex, shard: Shard): Promise<void> {
   const { start, end } = dataRange(shard.keyspaceId, shard.startKey, shard.endKey);
   const limits = { limit: pageRowsMax, maxBytes: scanBytesMax, valueBytesMax: rowHeaderBytesMax };

@@ -82,9 +82,7 @@ interface LoggedShard {
   readonly changes: AppliedChanges;
 }
 
-/**
- * Appends the changes of one replica to its stream, in the same engine batch and without reading anything.
- */
+/** Appends the changes of one replica to its stream, in the same engine batch and without reading anything. */
 export class ChangeLogWriter implements ChangeListener {
   readonly #shard: LoggedShard;
 

@@ -20,9 +20,7 @@ const noPosition: Buffer = Buffer.alloc(0);
 export interface ChangeQuery extends KeySpan {
   readonly prefix: Buffer;
   readonly after: number;
-  /**
-   * If not empty, the position of the last delivered change, if the previous page ended within a revision.
-   */
+  /** If not empty, the position of the last delivered change, if the previous page ended within a revision. */
   readonly position: Buffer;
   /** It must not be above the resolved revision. */
   readonly upTo: number;

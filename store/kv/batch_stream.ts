@@ -48,9 +48,7 @@ export interface ClientLink {
   resume(): void;
   /** Allows large frames because the client is authenticated. Called for each accepted frame. */
   allowLargeFrames?(): void;
-  /**
-   * Ends the stream after the written frames. `problem` describes the client's protocol violation, if any.
-   */
+  /** Ends the stream after the written frames. `problem` describes the client's protocol violation, if any. */
   end(problem: string | null): void;
 }
 

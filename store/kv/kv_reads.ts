@@ -100,9 +100,7 @@ export class KvReads {
     return true;
   }
 
-  /**
-   * Returns the rows for the fast path, or null if it does not apply. The buffers must be used immediately.
-   */
+  /** Returns the rows for the fast path, or null if it does not apply. The buffers must be used immediately. */
   cachedRows(op: OpDemand, machine: ShardStateMachine, group: Group, engineKeys: readonly Buffer[]): Rows | null {
     if (machine.findReadObstacle() !== null) return null;
     const horizon = this.#proveBound(op, machine, group);

@@ -138,9 +138,7 @@ export class KvService {
     this.#pipeline = new RequestPipeline({ ...options, operations, context: this, limiters });
   }
 
-  /**
-   * Authenticates the sender of a frame and checks its cluster and store ids. A store id of 0 is not checked.
-   */
+  /** Authenticates the sender of a frame and checks its cluster and store ids. A store id of 0 is not checked. */
   checkTarget(clusterId: number, storeId: number, requester: Requester): TypedError | null {
     const { error } = this.#access.admit(requester);
     if (error !== undefined) return error;
@@ -174,9 +172,7 @@ export class KvService {
     return this.stopping ? undefined : this.#pipeline.getNow(this.findShard(keyspaceId, userKey), userKey);
   }
 
-  /**
-   * Executes one operation. The response may be synchronous. The caller must call flush() before it yields.
-   */
+  /** Executes one operation. The response may be synchronous. The caller must call flush() before it yields. */
   execute(op: WireOp, caller: Caller): void {
     const error = this.#tryExecute(op, caller);
     if (error === null) return;

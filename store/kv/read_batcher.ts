@@ -147,9 +147,7 @@ export class ReadBatcher {
     }
   }
 
-  /**
-   * Returns false if the shard cannot serve the read now. The read has then failed or is waiting for a lock.
-   */
+  /** Returns false if the shard cannot serve the read now. The read has then failed or is waiting for a lock. */
   #mayRead(read: ShardRead): boolean {
     const rejection = findRejection(read);
     if (rejection !== null) read.call.fail(rejection);

@@ -6,9 +6,7 @@ import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 import type { ShardWrite } from '../shard/shard_write.js';
 import { takesLocks } from '../transactions/keyed_step.js';
 
-/**
- * A write is rejected if its shard's time is ahead of the cluster time by more than this fraction of the TTL.
- */
+/** A write is rejected if its shard's time is ahead of the cluster time by more than this fraction of the TTL. */
 const lifetimeLossMax = 0.25;
 
 /** Rejects a write whose entries would expire early because the time is unknown or wrong. */

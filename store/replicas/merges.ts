@@ -8,9 +8,7 @@ import type { MergeHost } from '../shard/shard_host.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 import type { LocalRanges } from './held_ranges.js';
 
-/**
- * The local state of a shard. `machine` is absent while the replica is being created, and for a tombstone.
- */
+/** The local state of a shard. `machine` is absent while the replica is being created, and for a tombstone. */
 export interface LocalReplicaState {
   readonly kind: 'running' | 'arriving' | 'reserved' | 'quarantined' | 'tombstone';
   readonly replicaId: number;

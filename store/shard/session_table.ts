@@ -500,9 +500,7 @@ function has(list: readonly number[], requested: number): boolean {
   return list[findIndex(list, requested)] === requested;
 }
 
-/**
- * Returns the insertion index of a number in a sorted list. Appends are common, so the end is tried first.
- */
+/** Returns the insertion index of a number in a sorted list. Appends are common, so the end is tried first. */
 function findIndex(list: readonly number[], requested: number): number {
   const last = list.at(-1);
   if (last === undefined || last < requested) return list.length;

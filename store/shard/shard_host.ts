@@ -50,9 +50,7 @@ export interface MergeHost<Machine> {
 
 /** The store's support for time repairs (store/clock/repair_preparation.ts). */
 export interface RepairHost<Machine> {
-  /**
-   * Whether the replica's expired rows are deleted. If not, this starts the work, and the entry is retried.
-   */
+  /** Whether the replica's expired rows are deleted. If not, this starts the work, and the entry is retried. */
   isPrepared(machine: Machine, timeMs: number): boolean;
   /** Returns the rows whose expiry must move back; null if the replica is not prepared. */
   takeRows(machine: Machine): readonly Row[] | null;

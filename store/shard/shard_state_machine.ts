@@ -486,9 +486,7 @@ export class ShardStateMachine implements StateMachine<WriteOutcome>, Required<S
     return { kind: 'changed', shard: this.#current };
   }
 
-  /**
-   * Writes the state now, so that `batchChanges` has it. The end of the batch would write it anyway.
-   */
+  /** Writes the state now, so that `batchChanges` has it. The end of the batch would write it anyway. */
   #applyChecksum({ checkId, bytesPerSecond }: ChecksumCommand, ctx: ApplyContext): WriteOutcome {
     this.#writeState(ctx);
     const { replicaId, timeUs } = this;

@@ -183,9 +183,7 @@ export class LockResolver {
     return decodeWriteResult(await callLeader(this.#options, leaderStoreId, op));
   }
 
-  /**
-   * Finds the shard and leader for a key. It prefers a local replica, which works while placement is down.
-   */
+  /** Finds the shard and leader for a key. It prefers a local replica, which works while placement is down. */
   async #findLeader(keyspaceId: number, key: Buffer): Promise<{ shardId: number; leaderStoreId: number }> {
     const { clusterId, replicas, members, connector } = this.#options;
     const { shardId = 0 } = replicas.ranges.find(keyspaceId, key) ?? {};

@@ -53,9 +53,7 @@ export class LockSweeper {
     this.#resolver = resolver;
   }
 
-  /**
-   * Must be called whenever a shard may have gained locks: after a write, startup, snapshot, split or merge.
-   */
+  /** Must be called whenever a shard may have gained locks: after a write, startup, snapshot, split or merge. */
   track(shardId: number): void {
     if (this.#stopped || this.#tracked.has(shardId) || this.#replicas.machine(shardId)?.locks.isEmpty !== false) return;
     this.#tracked.set(shardId, null);

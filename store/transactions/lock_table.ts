@@ -260,9 +260,7 @@ export class LockTable {
     return { lock: row.locks.find((one) => !isOther(one)) ?? null, row: this.#change(row.key, rest) };
   }
 
-  /**
-   * Removes the part of the table from an engine key onward. Range locks that cross the key are cut in two.
-   */
+  /** Removes the part of the table from an engine key onward. Range locks that cross the key are cut in two. */
   splitAt(key: Buffer): LockSplit {
     const right = new LockTable();
     const sizeBefore = this.size;

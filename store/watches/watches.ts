@@ -58,9 +58,7 @@ export class Watches {
     this.#admission = admission;
   }
 
-  /**
-   * Opens a watch that has its read index. `version` and `permissions` are those with which it was admitted.
-   */
+  /** Opens a watch that has its read index. `version` and `permissions` are those with which it was admitted. */
   begin(call: KvCall, version: number, permissions: Permissions | null, scan: ScanOp): void {
     const { op, caller, machine } = call;
     const target = parseTarget(machine.shardKeys, scan);
@@ -117,9 +115,7 @@ export class Watches {
     for (const watch of [...watches.all()]) this.#endWith(watch, body);
   }
 
-  /**
-   * Closes the watches whose permissions have changed. Their clients reopen them and are authorized again.
-   */
+  /** Closes the watches whose permissions have changed. Their clients reopen them and are authorized again. */
   accessChanged(): void {
     const body = encodeErrorResult(permissionsChanged());
     for (const watch of [...this.#shards.values()].flatMap((watches) => [...watches.all()])) {

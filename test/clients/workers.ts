@@ -57,9 +57,7 @@ export type WorkerRequest = { readonly timeoutMs: number } & (
       readonly pauseMs?: number;
       readonly queue?: string;
     }
-  /**
-   * In one transaction, moves 1 from the first of `keys` to the second, sets the key, and enqueues `value`.
-   */
+  /** In one transaction, moves 1 from the first of `keys` to the second, sets the key, and enqueues `value`. */
   | {
       readonly op: 'transfer';
       readonly keys: readonly string[];

@@ -130,9 +130,7 @@ function usageOf(pid: number): Usage {
   return { peakBytes: Number(peak) * 1024, descriptors: readdirSync(`/proc/${pid}/fd`).length };
 }
 
-/**
- * A store's caches may grow by this much anyway. Without a limit, the incomplete frames would take 640 MiB.
- */
+/** A store's caches may grow by this much anyway. Without a limit, the incomplete frames would take 640 MiB. */
 const grownBytesMax = 512 * 1024 * 1024;
 
 const noProc = existsSync('/proc/self/status') ? false : 'NOT TESTED: memory and descriptors are read from /proc';

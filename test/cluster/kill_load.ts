@@ -45,9 +45,7 @@ export class KillLoad {
     this.#loops = this.#registersOfWriter.map((registers) => this.#write(client, registers, ended));
   }
 
-  /**
-   * Waits until all writers have stopped. Call it in the same tick as the kill, before any writer can fail.
-   */
+  /** Waits until all writers have stopped. Call it in the same tick as the kill, before any writer can fail. */
   async stop(): Promise<void> {
     this.#ending.abort();
     this.#client?.close();

@@ -14,9 +14,7 @@ import { collect } from './support/command.js';
 import { buildRelease, requiresRelease } from './support/releases.js';
 import { testDirectory } from '../support/test_directory.js';
 
-/**
- * Compares the reader of directory format 1 with the code of 45cd09f, in states that a crash rarely leaves.
- */
+/** Compares the reader of directory format 1 with the code of 45cd09f, in states that a crash rarely leaves. */
 
 async function importOld<Module>(path: string): Promise<Module> {
   return (await import(pathToFileURL(join(await buildRelease('45cd09f'), 'dist', path)).href)) as Module;

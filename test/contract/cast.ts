@@ -26,9 +26,7 @@ export class Actor {
     this.worker = worker;
   }
 
-  /**
-   * Returns the response, which may be an error. The default timeout is too long to end a scenario's wait.
-   */
+  /** Returns the response, which may be an error. The default timeout is too long to end a scenario's wait. */
   attempt(request: Request): Promise<WorkerResponse> {
     return this.worker.call({ timeoutMs: 2 * hangMs, ...request });
   }

@@ -30,9 +30,7 @@ const recipes = load(codecs);
 const splitKeys = ['orderB', 'request', 'sale#', 'users#'].map((part) => Buffer.from(`\xf9\x02${part}`, 'latin1'));
 const world = await SimWorld.start({ splitKeys });
 
-/**
- * Makes concurrent calls, and returns the numbers of those that succeed. The others must fail as expected.
- */
+/** Makes concurrent calls, and returns the numbers of those that succeed. The others must fail as expected. */
 async function winners(count: number, expected: string, call: (at: number) => Promise<unknown>): Promise<number[]> {
   const outcomes = await Promise.allSettled(Array.from({ length: count }, (_, at) => call(at)));
   return outcomes.flatMap((outcome, at) => {

@@ -27,9 +27,7 @@ const texts = ['', 'a', 'a', 'b', 'c', 'default', '\0', '\xff\xff', 'host:1', 'a
  */
 export class MessageMaker {
   readonly #prng: Prng;
-  /**
-   * Valid values, by field name, for the fields that a request needs to pass validation. They are always set.
-   */
+  /** Valid values, by field name, for the fields that a request needs to pass validation. They are always set. */
   readonly #known: Readonly<Record<string, readonly (number | string)[]>>;
 
   constructor(prng: Prng, known: Readonly<Record<string, readonly (number | string)[]>> = {}) {

@@ -19,9 +19,7 @@ export interface Limits {
 export interface Report {
   readonly tallies: ReadonlyMap<string, Tally>;
   readonly inputs: number;
-  /**
-   * The memory in use after garbage collection, at a tenth of the run. `lastBytes` is the same at the end.
-   */
+  /** The memory in use after garbage collection, at a tenth of the run. `lastBytes` is the same at the end. */
   readonly firstBytes: number;
   readonly lastBytes: number;
 }

@@ -6,9 +6,7 @@ import { packageRoot } from '../../src/base/package_root.js';
 import { Projects } from './projects.js';
 import { checkExamples } from './readme_programs.js';
 
-/**
- * npm installs a git URL by running `npm install` and `npm pack` in a clone, so this covers both commands.
- */
+/** npm installs a git URL by running `npm install` and `npm pack` in a clone, so this covers both commands. */
 
 const projects = new Projects();
 t.teardown(() => projects.remove());
@@ -25,9 +23,7 @@ const buildTools = [
   'esbuild',
 ];
 
-/**
- * npm would install all test tools in the clone too. `npm ci` has installed those from the same lock file.
- */
+/** npm would install all test tools in the clone too. `npm ci` has installed those from the same lock file. */
 function removeTestTools(file: string): void {
   const manifest = JSON.parse(readFileSync(file, 'utf8')) as { devDependencies: Record<string, string> };
   const kept = Object.entries(manifest.devDependencies).filter(([name]) => buildTools.includes(name));

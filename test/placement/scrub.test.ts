@@ -25,9 +25,7 @@ import { fixedView } from './support/fixed_view.js';
 
 const index = 100;
 
-/**
- * The results of the replicas on stores 1, 2, 3, ...: a checksum, a failure message, or null for no report.
- */
+/** The results of the replicas on stores 1, 2, 3, ...: a checksum, a failure message, or null for no report. */
 function replicas(...sums: readonly (number | string | null)[]): CheckedReplica[] {
   return sums.map((sum, i) => {
     const replicaId = 101 + i;

@@ -84,9 +84,7 @@ export class ClockFaults {
     return this.#cluster.clock.wallOriginMs + this.#cluster.clock.nowMs;
   }
 
-  /**
-   * The allowed difference between cluster time and true time, given the drift of the correct clocks so far.
-   */
+  /** The allowed difference between cluster time and true time, given the drift of the correct clocks so far. */
   get slackMs(): number {
     const { clockDrift, clockFault } = this.#plan;
     const { nowMs, skippedMs } = this.#cluster.clock;

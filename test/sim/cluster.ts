@@ -161,9 +161,7 @@ export class SimCluster extends MachineCluster {
     return left === undefined ? null : `a replica is left behind: store/shard ${left}`;
   }
 
-  /**
-   * Checks that the placement voters are exactly the members on the machines, and that all have caught up.
-   */
+  /** Checks that the placement voters are exactly the members on the machines, and that all have caught up. */
   #placementProblem(leader: PlacementMember): string | null {
     const { commit, confState } = leader.groupStatus();
     const { voters, learners, votersOutgoing } = confState;

@@ -6,9 +6,7 @@ import { getEpoch } from '../../store/shard/descriptor.js';
 import type { SimCluster } from './cluster.js';
 import type { StoreMachine } from '../../src/testing/machines/store_machine.js';
 
-/**
- * The bytes of unapplied entries to inspect. A log with more is assumed to contain a configuration change.
- */
+/** The bytes of unapplied entries to inspect. A log with more is assumed to contain a configuration change. */
 const scanBytes = 1024 * 1024;
 
 /**

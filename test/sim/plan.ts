@@ -157,9 +157,7 @@ const fullRates: Readonly<Record<FaultName, number>> = {
   startClone: 0.1,
 };
 
-/**
- * These faults use separate random sources, so that they do not change the runs in which they are disabled.
- */
+/** These faults use separate random sources, so that they do not change the runs in which they are disabled. */
 const lateFaults: readonly FaultName[] = [
   'merge',
   'cancelMerge',

@@ -271,9 +271,7 @@ export class RangeRules {
       throw new SafetyError(`${name} has an override of ${voters} voters, not of ${allowed.join(' or ')}`);
   }
 
-  /**
-   * The stores cannot meet the rules of a key. The administrator gives up its override, or else the policy.
-   */
+  /** The stores cannot meet the rules of a key. The administrator gives up its override, or else the policy. */
   async #relax(
     admin: AdminClient,
     policy: KeyspacePolicy,

@@ -98,9 +98,7 @@ class Bench {
     });
   }
 
-  /**
-   * Starts all tasks. Calling the result makes them read, and calling that result delivers what they read.
-   */
+  /** Starts all tasks. Calling the result makes them read, and calling that result delivers what they read. */
   startReaders(): () => () => void {
     const tasks = this.#sources.splice(0).flatMap(({ kind, source }) => {
       const taken = [must(source(), 'a task')];

@@ -97,9 +97,7 @@ t.test('each flush adds a file to level 0, even if nothing was written', async (
   }
 });
 
-/**
- * A fake database that tracks only its write buffer size and its level 0 files, which it compacts at four.
- */
+/** A fake database that tracks only its write buffer size and its level 0 files, which it compacts at four. */
 class CountingDatabase {
   buffered = 0;
   deletes = 0;

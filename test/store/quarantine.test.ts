@@ -10,9 +10,7 @@ import { type OpResult, StoreWorld } from './support/store_world.js';
 
 const shardId = 1;
 
-/**
- * Flips a bit in each occurrence of a text in a store's Raft log on disk. Returns the number of occurrences.
- */
+/** Flips a bit in each occurrence of a text in a store's Raft log on disk. Returns the number of occurrences. */
 function damage(world: StoreWorld, storeId: number, text: string): number {
   const { disk } = world.store(storeId);
   let found = 0;

@@ -33,9 +33,7 @@ import { furtherTest } from '../support/rounds.js';
 
 const clusterId = 4711;
 
-/**
- * A placement member over real gRPC that knows one keyspace of one shard, on the one store that registers.
- */
+/** A placement member over real gRPC that knows one keyspace of one shard, on the one store that registers. */
 class PlacementStub {
   readonly registrations: RegisterStoreRequest[] = [];
   readonly frames: StoreSessionRequest[] = [];

@@ -135,9 +135,7 @@ export function splitList(text: string): string[] {
     .filter((item) => item !== '');
 }
 
-/**
- * Returns the values of a parsed file by key name. @throws ConfigError on unknown keys and malformed sections
- */
+/** Returns the values of a parsed file by key name. @throws ConfigError on unknown keys and malformed sections */
 export function fileValues(keys: readonly ConfigKey[], content: unknown, fileName: string): Map<string, unknown> {
   const values = new Map<string, unknown>();
   if (content === null || content === undefined) return values;
@@ -208,9 +206,7 @@ function unknownKey(name: string, known: readonly string[]): string {
   return `unknown key ${name}${isNear ? `; did you mean ${spelled.get(guess)}?` : ''}`;
 }
 
-/**
- * Merges the sources. Earlier ones take precedence. @throws ConfigError naming each bad key and its source
- */
+/** Merges the sources. Earlier ones take precedence. @throws ConfigError naming each bad key and its source */
 export function resolveConfig<S extends ConfigObject>(schema: S, sources: readonly ConfigSource[]): z.output<S> {
   const keys = configKeys(schema);
   const input: Record<string, unknown> = {};
@@ -247,9 +243,7 @@ const kinds: Readonly<Record<string, string>> = {
   object: 'a section with keys of its own',
 };
 
-/**
- * The issue must come from a parse with `reportInput`. The value is never quoted, because it may be secret.
- */
+/** The issue must come from a parse with `reportInput`. The value is never quoted, because it may be secret. */
 export function describeSchemaIssue(issue: z.core.$ZodIssue): string {
   const kind = issue.code === 'invalid_type' ? kinds[issue.expected] : undefined;
   if (issue.code !== 'invalid_type' || kind === undefined) return issue.message;

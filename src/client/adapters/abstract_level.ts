@@ -17,9 +17,7 @@ interface Bounds {
 }
 
 interface Range {
-  /**
-   * Always empty. It restricts the range to byte keys, because the Kv may also contain strings and tuples.
-   */
+  /** Always empty. It restricts the range to byte keys, because the Kv may also contain strings and tuples. */
   readonly prefix: Bytes;
   readonly start: Bytes;
   /** The exclusive upper bound, if there is one. */

@@ -24,9 +24,7 @@ export interface CreateKeyspaceOptions {
   readonly replicas?: number | undefined;
   /** The placement policy for the keyspace's replicas. Use it instead of `replicas`. */
   readonly policy?: KeyspacePolicy | undefined;
-  /**
-   * The overrides of another keyspace, as a restore passes them on. Only their bounds and voters are used.
-   */
+  /** The overrides of another keyspace, as a restore passes them on. Only their bounds and voters are used. */
   readonly overrides?: readonly ReplicaOverride[] | undefined;
   /** If true, the call resolves only when every shard has a leader. */
   readonly wait?: boolean | undefined;
@@ -34,9 +32,7 @@ export interface CreateKeyspaceOptions {
 
 /** Changes to the limits of a keyspace. An omitted limit stays as it is, and 0 removes a limit. */
 export interface KeyspaceLimitsOptions {
-  /**
-   * The storage quota: the uncompressed bytes of the entries, counted once regardless of the replica count.
-   */
+  /** The storage quota: the uncompressed bytes of the entries, counted once regardless of the replica count. */
   readonly storageBytes?: number | undefined;
   /** The rate limit over all clients and stores. A request counts once for each key that it names. */
   readonly requestsPerSecond?: number | undefined;

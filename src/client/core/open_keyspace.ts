@@ -47,9 +47,7 @@ export class KeyspaceOpener {
     });
   }
 
-  /**
-   * Waits for the locks of the last writes to be resolved, then closes. The caller must start no new writes.
-   */
+  /** Waits for the locks of the last writes to be resolved, then closes. The caller must start no new writes. */
   async close(): Promise<void> {
     this.#isClosed = true;
     await this.#client?.settled();

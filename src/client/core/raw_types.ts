@@ -26,9 +26,7 @@ export interface WriteRequest {
 }
 
 export interface BaseTransactionOptions extends OperationOptions {
-  /**
-   * Keys that the transaction will read and write. It queues for them before its first attempt.
-   */
+  /** Keys that the transaction will read and write. It queues for them before its first attempt. */
   readonly keys?: readonly KeyLike[] | undefined;
   /** See WriteRequest. */
   readonly report?: boolean | undefined;

@@ -22,9 +22,7 @@ import { KeyCodec, type Key } from './key_codec.js';
 
 /** The expiry options of a write. */
 export interface Expiry {
-  /**
-   * The entry's TTL in milliseconds. Without it, a set value never expires and a counter keeps its expiry.
-   */
+  /** The entry's TTL in milliseconds. Without it, a set value never expires and a counter keeps its expiry. */
   readonly expireIn?: number | undefined;
   /**
    * Attaches the entry to a lease, instead of `expireIn`. Pass the lease with every write to the entry,

@@ -3,9 +3,7 @@ import { lockTag, queueTag, waiterTag } from '../../net/wire/client_rows.js';
 import { checkRange } from '../core/arguments.js';
 import { invalidArgument, SkerryError } from '../errors.js';
 
-/**
- * A part of a tuple key. A number may be fractional or infinite, but not NaN. A bigint has at most 127 bytes.
- */
+/** A part of a tuple key. A number may be fractional or infinite, but not NaN. A bigint has at most 127 bytes. */
 export type KeyPart = string | number | bigint | boolean | Uint8Array;
 /**
  * A string, bytes or a tuple. `'a'`, its UTF-8 bytes and `['a']` are three different keys. Bytes are returned
@@ -104,9 +102,7 @@ export class KeyCodec {
     return new KeyCodec(Buffer.of(queueTag)).at(['{']);
   }
 
-  /**
-   * Returns the encoded prefixes that a grant on `prefix` must cover: entries, locks and both kinds of queue.
-   */
+  /** Returns the encoded prefixes that a grant on `prefix` must cover: entries, locks and both kinds of queue. */
   static grantPrefixes(prefix: string | readonly KeyPart[]): Buffer[] {
     const { whole } = KeyCodec;
     const waiters = new KeyCodec(Buffer.of(waiterTag));
@@ -128,9 +124,7 @@ export class KeyCodec {
     return KeyCodec.whole.decode(tag === tupleTag ? prefix.subarray(0, -1) : prefix);
   }
 
-  /**
-   * Whether a key found in one of this codec's ranges belongs to it, and is not the key of a lock or queue.
-   */
+  /** Whether a key found in one of this codec's ranges belongs to it, and is not the key of a lock or queue. */
   has(encoded: Buffer): boolean {
     return this.#root.length > 0 || (encoded[0] ?? 0) < lockTag;
   }

@@ -382,9 +382,7 @@ export class Kv<V = unknown> implements AsyncDisposable {
     return new Kv({ ...this.#scope, keys: this.#scope.keys.at(prefix) });
   }
 
-  /**
-   * Returns a typed view of the same entries. A Standard Schema validates the values; a codec encodes them.
-   */
+  /** Returns a typed view of the same entries. A Standard Schema validates the values; a codec encodes them. */
   typed<T>(by: Schema<T> | Codec<T>): Kv<T> {
     return new Kv({ ...this.#scope, values: this.#scope.values.typed(by) });
   }

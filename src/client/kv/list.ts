@@ -19,9 +19,7 @@ export interface ListOptions extends ReadOptions, UnreadableOptions {
   /** The maximum number of entries, including those that `onUnreadable` skips. Default: all. */
   readonly limit?: number | undefined;
   readonly reverse?: boolean | undefined;
-  /**
-   * The cursor of an earlier list with the same range and direction. Empty or null selects the first page.
-   */
+  /** The cursor of an earlier list with the same range and direction. Empty or null selects the first page. */
   readonly after?: string | null | undefined;
 }
 

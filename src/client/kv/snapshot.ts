@@ -42,9 +42,7 @@ export async function takeSnapshot<V>(scope: Scope, options: SnapshotOptions = c
  * been restarted, or if it was not read for ten minutes.
  */
 export class Snapshot<V = unknown> implements AsyncDisposable {
-  /**
-   * The snapshot has every write up to this revision. Pass it to `changes()` as `after` for the later ones.
-   */
+  /** The snapshot has every write up to this revision. Pass it to `changes()` as `after` for the later ones. */
   readonly revision: Revision;
   readonly #scope: Scope;
   readonly #source: ReadSnapshot;

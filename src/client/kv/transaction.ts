@@ -66,9 +66,7 @@ export class ReadOnlyTransaction<V = unknown> {
     return keyList.map((key, at) => decodeMaybeEntry(this.scope, key, found[at] ?? null));
   }
 
-  /**
-   * Lists a range. The transaction conflicts with any write to the part of it that you have iterated over.
-   */
+  /** Lists a range. The transaction conflicts with any write to the part of it that you have iterated over. */
   list<T extends V = V>(range: KeyRange, options: TransactionListOptions = {}): List<T> {
     rejectMaxStaleness(options);
     checkOptionNames(options, listOptionNames);
@@ -163,9 +161,7 @@ export class Transaction<V = unknown> extends ReadOnlyTransaction<V> {
     return this;
   }
 
-  /**
-   * An atomic write validates and encodes the mutations, so that both kinds of writes accept the same input.
-   */
+  /** An atomic write validates and encodes the mutations, so that both kinds of writes accept the same input. */
   #add(build: (write: Atomic<V>) => Atomic<V>): this {
     const { mutations, leased } = build(new Atomic(this.scope)).content;
     const { state } = this;

@@ -222,9 +222,7 @@ export interface StateMachineHooks {
    * values, which only a group's sole replica may do. By default, the replica stops.
    */
   rejectUnreadable?(lastIndex: number): boolean;
-  /**
-   * Returns the stamp for an entry that this replica is proposing. The default uses the host's wall clock.
-   */
+  /** Returns the stamp for an entry that this replica is proposing. The default uses the host's wall clock. */
   stamp?(): EntryStamp;
   /**
    * How much a replica should lead: 0 is best and the default, and Infinity means only if no other can. It

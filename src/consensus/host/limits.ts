@@ -81,13 +81,9 @@ export const applyingBytesMax = 4 * 1024 * 1024;
 export const learnedHostsMax = 32;
 /** If one entry reads too many bytes, only this prefix of each value is kept, unless it is needed whole. */
 export const valueHeaderBytes = 64;
-/**
- * Keys per engine read in an apply pass. More keys take several reads. The engine's limit is 4 times this.
- */
+/** Keys per engine read in an apply pass. More keys take several reads. The engine's limit is 4 times this. */
 export const prefetchKeysMax = 4_096;
-/**
- * The ticks for which an uncached value turns reading ahead on, and a value that stays uncached turns it off.
- */
+/** The ticks for which an uncached value turns reading ahead on, and a value that stays uncached turns it off. */
 export const readAheadTicks = 10;
 /** The backoff before retrying a read that the engine rejected as busy. */
 export const prefetchRetryMs = 5;

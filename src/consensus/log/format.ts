@@ -67,9 +67,7 @@ export function getU64(b: Buffer, at: number): number {
   return smallInteger(b.readUInt32LE(at) + b.readUInt32LE(at + 4) * 2 ** 32);
 }
 
-/**
- * Encodes the identity file, which proves that a log existed and holds the id that its segments must have.
- */
+/** Encodes the identity file, which proves that a log existed and holds the id that its segments must have. */
 export function encodeIdentity(id: Buffer): Buffer {
   const b = Buffer.alloc(24);
   identityMagic.copy(b, 0);

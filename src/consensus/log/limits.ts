@@ -24,9 +24,7 @@ export const loadedBytesMax = 32 * MiB;
 export const writeBytesMax = 1024 * MiB;
 /** The maximum size of one read when loading or relocating entries. It bounds the memory per load. */
 export const readBytesMax = 4 * MiB;
-/**
- * The maximum number of entries per load. The cost of small entries depends on their count, not their size.
- */
+/** The maximum number of entries per load. The cost of small entries depends on their count, not their size. */
 export const loadEntriesMax = 16_384;
 /** Reads of two entries are merged across a gap of up to this size, which is cheaper than a second read. */
 export const readGapBytesMax = 16 * KiB;

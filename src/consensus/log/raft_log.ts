@@ -242,9 +242,7 @@ export class RaftLog {
     this.#watcher = watcher;
   }
 
-  /**
-   * True if proposals and replicated entries should be rejected. It is cheap enough to check for each one.
-   */
+  /** True if proposals and replicated entries should be rejected. It is cheap enough to check for each one. */
   get nearlyFull(): boolean {
     return this.#host.table.sizeBytes > this.#entriesMaxBytes * nearlyFullShare;
   }

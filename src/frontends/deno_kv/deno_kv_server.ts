@@ -36,9 +36,7 @@ export class DenoKvServer {
   readonly #options: DenoKvServerOptions;
   readonly #server: SocketServer;
   readonly #keyspace: KeyspaceOpener;
-  /**
-   * The id changes when the keyspace is dropped and restored, but connected clients keep sending the old one.
-   */
+  /** The id changes when the keyspace is dropped and restored, but connected clients keep sending the old one. */
   readonly #databaseIds = new Set<string>();
   readonly #database: Promise<Source>;
   /** Aborts the watches when the server closes. */

@@ -4,9 +4,7 @@ import type { HttpExchange } from '../../net/transport/port/http_exchanges.js';
 import type { OpenStreams, StreamOwner } from '../shared/index.js';
 import { responseSliceBytes } from '../shared/limits.js';
 
-/**
- * Writes the body of a response as fast as its client reads, and keeps it in the store's account of streams.
- */
+/** Writes the body of a response as fast as its client reads, and keeps it in the store's account of streams. */
 export class PacedBody {
   readonly meter: BufferMeter;
   /** The calls of write() that have not finished, and the last of them. */

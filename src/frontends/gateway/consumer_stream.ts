@@ -148,9 +148,7 @@ class RemoteConsumer implements MessageRelay<StoredMessage> {
     }
   }
 
-  /**
-   * The responses are sent one at a time. Each delivery has at most two, so `concurrency` bounds the backlog.
-   */
+  /** The responses are sent one at a time. Each delivery has at most two, so `concurrency` bounds the backlog. */
   send(response: Response, onSending?: () => void): void {
     this.#sending = this.#sending
       .then(async () => {

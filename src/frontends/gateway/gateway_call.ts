@@ -46,9 +46,7 @@ export function findTimeLeftMs(grpc: GrpcCall): number {
 
 /** One call of the service: its caller, its keyspace, its deadline and its cancellation. */
 export class GatewayCall {
-  /**
-   * True once a stream has begun to commit. Whatever then ends it must not report that nothing was applied.
-   */
+  /** True once a stream has begun to commit. Whatever then ends it must not report that nothing was applied. */
   mayHaveWritten = false;
   readonly #grpc: GrpcCall;
   readonly #options: GatewayOptions;

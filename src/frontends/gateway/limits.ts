@@ -1,6 +1,4 @@
-/**
- * The keyspaces for which a store keeps a client. Above this limit, it closes the least recently used one.
- */
+/** The keyspaces for which a store keeps a client. Above this limit, it closes the least recently used one. */
 export const openKeyspacesMax: number = 1_024;
 /** The open watches, change feeds, locks, transactions and consumers of one store. */
 export const openStreamsMax: number = 100_000;

@@ -10,9 +10,7 @@ import { responseSliceBytes } from '../shared/limits.js';
 import type { GatewayCall, GatewayOptions } from './gateway_call.js';
 import { heartbeatMsMin, responseBytesMax, sparedTransactionBytesMax, unreadLingerMs } from './limits.js';
 
-/**
- * The responses of a stream: their backpressure, their heartbeats and the memory that they hold.
- */
+/** The responses of a stream: their backpressure, their heartbeats and the memory that they hold. */
 export class ResponseStream {
   readonly #options: GatewayOptions;
   readonly #call: GatewayCall;
@@ -52,9 +50,7 @@ export class ResponseStream {
     });
   }
 
-  /**
-   * Counts the data that the stream holds for its caller. One response of it also exists as an encoded copy.
-   */
+  /** Counts the data that the stream holds for its caller. One response of it also exists as an encoded copy. */
   readonly meter: BufferMeter = (bytes) => {
     if (this.#isClosed) return;
     const before = withCopy(this.#meteredBytes);

@@ -630,9 +630,7 @@ function deferArgumentError(command: RedisCommand, args: Request): RedisCommand 
   }
 }
 
-/**
- * A pipeline often repeats a command, and comparing its name is cheaper than creating and hashing a string.
- */
+/** A pipeline often repeats a command, and comparing its name is cheaper than creating and hashing a string. */
 function toCommandName(word: Buffer | undefined, previous: string | null): string {
   if (previous === null || word?.length !== previous.length) return toKeyword(word);
   for (let at = 0; at < word.length; at++) {

@@ -286,9 +286,7 @@ export interface SessionCommand {
   readonly allowsUnauthenticated?: boolean;
   /** Whether it runs immediately inside MULTI or is queued until EXEC. If unset, it is rejected there. */
   readonly inTransaction?: 'now' | 'queued';
-  /**
-   * True if it is exclusive: it waits for all earlier requests of the connection, and later ones wait for it.
-   */
+  /** True if it is exclusive: it waits for all earlier requests of the connection, and later ones wait for it. */
   readonly isExclusive?: boolean;
   /** True if other clients can notice it, so it must keep its place among the writes of a pipeline. */
   readonly isMessage?: boolean;

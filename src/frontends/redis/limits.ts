@@ -125,9 +125,7 @@ export const prefetchedCallsMax: number = readAheadRowsMax;
 export const prefetchedElementsMax = 32;
 /** The first page of a search in a list. Each further page is larger, up to scannedRowsMax. */
 export const searchPageRowsMin = 32;
-/**
- * The entries that an approximate trim of a stream (`~`) removes without LIMIT. Redis has the same default.
- */
+/** The entries that an approximate trim of a stream (`~`) removes without LIMIT. Redis has the same default. */
 export const approximateTrimMax = 10_000;
 /** The pending entries of a consumer group that share a row (data/id_blocks.ts). */
 export const idBlockItemsMax = 64;
@@ -218,9 +216,7 @@ export const peerTimeoutMs = 3_000;
 export const receiversWaitMsMax = 500;
 /** The client ids of a store begin after its own id times this number, so that they differ between stores. */
 export const clientIdsPerStore = 10 ** 10;
-/**
- * The interval at which a store reads the settings, and how long it waits for them before it serves clients.
- */
+/** The interval at which a store reads the settings, and how long it waits for them before it serves clients. */
 export const settingsPollMs = 10_000;
 export const settingsWaitMs = 3_000;
 /** The greatest value of `slowlog-max-len`. */

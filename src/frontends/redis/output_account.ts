@@ -6,9 +6,7 @@ import { RedisError } from './protocol/reply.js';
 
 type OutputOwner = RedisSession & { readonly hasHeldRequests: boolean };
 
-/**
- * Keeps a connection among the store's open streams while it is subscribed, is blocked or has unsent output.
- */
+/** Keeps a connection among the store's open streams while it is subscribed, is blocked or has unsent output. */
 export class OutputAccount {
   readonly #session: OutputOwner;
   readonly #socket: object;

@@ -326,9 +326,7 @@ export class BlockedClients {
     }
   }
 
-  /**
-   * Watches a key. The watch starts with the current value, so no change since the last attempt is missed.
-   */
+  /** Watches a key. The watch starts with the current value, so no change since the last attempt is missed. */
   async #follow(awaited: AwaitedKey): Promise<void> {
     const { row } = awaited;
     const watch = new AbortController();

@@ -1,6 +1,4 @@
-/**
- * The interval at which open streams are authorized again, and checked for a stalled reader or a partition.
- */
+/** The interval at which open streams are authorized again, and checked for a stalled reader or a partition. */
 export const streamCheckMs = 1_000;
 /**
  * The consecutive checks at which a store must be cut off before it ends a stream. A shorter interruption

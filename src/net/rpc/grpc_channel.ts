@@ -388,9 +388,7 @@ class Connection {
     });
   }
 
-  /**
-   * The response to a call waits behind all earlier ones, so any byte that arrives extends the wait for it.
-   */
+  /** The response to a call waits behind all earlier ones, so any byte that arrives extends the wait for it. */
   #awaitPong(): void {
     const { bytesRead } = this.#socket;
     this.#schedule(pingTimeoutMs, () => {

@@ -1,6 +1,4 @@
-/**
- * The timeout for connecting and receiving the server's HTTP/2 settings. The kernel would retry for minutes.
- */
+/** The timeout for connecting and receiving the server's HTTP/2 settings. The kernel would retry for minutes. */
 export const connectAttemptMs = 2_000;
 /** The interval between pings while a connection is in use. Nothing else detects a paused server. */
 export const pingIntervalMs = 1_000;

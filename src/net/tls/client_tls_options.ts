@@ -21,9 +21,7 @@ const knownNames = Object.keys({
   servername: true,
 } satisfies Record<keyof ClientTlsOptions, true>);
 
-/**
- * Ignoring a misspelt `revoked` would silently trust leaked keys. Other mistakes make the connection fail.
- */
+/** Ignoring a misspelt `revoked` would silently trust leaked keys. Other mistakes make the connection fail. */
 const resemblesRevoked = /^revo/i;
 
 /**

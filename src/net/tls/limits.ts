@@ -1,6 +1,4 @@
 /** TLS limits. */
 
-/**
- * The maximum number of distinct TLS option warnings per process. Each is remembered to avoid repeating it.
- */
+/** The maximum number of distinct TLS option warnings per process. Each is remembered to avoid repeating it. */
 export const tlsWarningsMax = 64;

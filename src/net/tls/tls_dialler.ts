@@ -3,9 +3,7 @@ import { checkServerIdentity, connect, type PeerCertificate, type TLSSocket } fr
 import { parseIdentity, type ServerRole } from '../../model/identity.js';
 import type { TlsFiles } from './tls_files.js';
 
-/**
- * The role that the server must have. Clients use 'any', which accepts any server certificate for the host.
- */
+/** The role that the server must have. Clients use 'any', which accepts any server certificate for the host. */
 export type Expected = ServerRole | 'any';
 
 export class TlsDialler {

@@ -93,18 +93,14 @@ export interface ResetLimits {
 }
 /** The limits of nghttp2, which older versions of Node.js cannot change. */
 export const defaultResetLimits: ResetLimits = { streamResetBurst: 1_000, streamResetRate: 33 };
-/**
- * A client may cancel all of its streams at once. The rate stays finite, because each reset costs CPU time.
- */
+/** A client may cancel all of its streams at once. The rate stays finite, because each reset costs CPU time. */
 export const raisedResetLimits: ResetLimits = { streamResetBurst: 2 * concurrentStreamsMax, streamResetRate: 1_000 };
 /** The share of the burst that is kept for resets which the server does not see. */
 export const resetReserveShare = 0.25;
 
 /** The initial and maximum backoff between connection attempts. The delay doubles each time, with jitter. */
 export const reconnectDelays: DelayBounds = { firstMs: 50, maxMs: 500 };
-/**
- * The backoff after a rejected hello. A wrong cluster id or version is unlikely to be fixed within seconds.
- */
+/** The backoff after a rejected hello. A wrong cluster id or version is unlikely to be fixed within seconds. */
 export const rejectedRetryMs: number = 10 * reconnectDelays.maxMs;
 /** The time allowed from the start of a connection until the peer's hello arrives. */
 export const handshakeTimeoutMs = 2_000;
@@ -116,16 +112,12 @@ export const revocationCheckMs = 1_000;
 export const unknownConnectionsMax = 1_024;
 /** The maximum length of the chain from a server's certificate to a trusted CA. */
 export const certificateChainMax = 5;
-/**
- * The file descriptors that clients may not use, as a fraction of the process limit and as a minimum count.
- */
+/** The file descriptors that clients may not use, as a fraction of the process limit and as a minimum count. */
 export const descriptorsReservedShare = 0.25;
 export const descriptorsReservedMin = 64;
 /** The size limit for the first frame from an unidentified host, which is a hello or a snapshot header. */
 export const firstFrameBytesMax = 1024 * 1024;
-/**
- * The frame size limit for a client without a certificate or valid token. A store may have thousands of them.
- */
+/** The frame size limit for a client without a certificate or valid token. A store may have thousands of them. */
 export const unauthenticatedFrameBytesMax = 4 * 1024;
 
 /** The keepalive settings and the initial frame size limit for one end of a connection. */
@@ -170,16 +162,12 @@ export const httpStalledMsMax = 60_000;
 export const httpStreamsMax = 256;
 /** The interval at which an HTTP/2 connection of the Deno KV port is checked. */
 export const httpCheckIntervalMs = 1_000;
-/**
- * The consecutive checks without a byte after which a client is pinged, and after which it is disconnected.
- */
+/** The consecutive checks without a byte after which a client is pinged, and after which it is disconnected. */
 export const httpSilentChecksBeforePing = 15;
 export const httpSilentChecksMax = 45;
 /** The idle time after which TCP keepalive probes start. A dead client is detected some seconds later. */
 export const clientKeepaliveMs = 60_000;
-/**
- * How long a closing connection is kept so that its last bytes, such as a rejection reason, are delivered.
- */
+/** How long a closing connection is kept so that its last bytes, such as a rejection reason, are delivered. */
 export const lingerMs = 1_000;
 
 /** Larger chunks are rejected. The limit fits the largest row with its framing. */

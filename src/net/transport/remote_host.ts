@@ -23,9 +23,7 @@ export interface RemoteHostContext {
   readonly runtime: Runtime;
   readonly logger: Logger;
   readonly open: OpenStream;
-  /**
-   * Calls the handlers. `isLocal` means that this host closed the connection, possibly from within a handler.
-   */
+  /** Calls the handlers. `isLocal` means that this host closed the connection, possibly from within a handler. */
   deliver(event: (handlers: TransportHandlers) => void, isLocal?: boolean): void;
 }
 
@@ -152,18 +150,14 @@ export class RemoteHost {
     this.#drop();
   }
 
-  /**
-   * Adds an item to the outbox. Returns false if it was dropped because of a disconnection or a full outbox.
-   */
+  /** Adds an item to the outbox. Returns false if it was dropped because of a disconnection or a full outbox. */
   queue<T>(add: (outbox: FrameQueue, item: T) => boolean, item: T): boolean {
     if (this.#state === 'up' && add(this.#outbox, item)) return true;
     this.#counts.messagesDropped++;
     return false;
   }
 
-  /**
-   * Sends the queued messages. Under backpressure they accumulate and are sent when the stream has drained.
-   */
+  /** Sends the queued messages. Under backpressure they accumulate and are sent when the stream has drained. */
   flush(): void {
     while (this.#state === 'up' && !this.#blocked) {
       const waiting = this.#outbox.length;

@@ -184,9 +184,7 @@ export class StreamTransport {
     else this.#snapshots.accept(stream, this.#handlers);
   }
 
-  /**
-   * Validates the first frame of an incoming stream. Returns the peer, or null if the stream was rejected.
-   */
+  /** Validates the first frame of an incoming stream. Returns the peer, or null if the stream was rejected. */
   #acceptHello(stream: FrameStream, bytes: Buffer, timer: TimerHandle): RemoteHost | null {
     timer.cancel();
     this.#handshaking.delete(stream);

@@ -56,9 +56,7 @@ export interface WriteCommand {
   readonly shardVersion?: number;
   /** Marks a write of a mirror. It is empty or an encoded MirrorRecord. */
   readonly mirror?: Buffer | undefined;
-  /**
-   * The sequence of the write whose outcome must precede this one (write_run_rules.ts). Absent or 0 for none.
-   */
+  /** The sequence of the write whose outcome must precede this one (write_run_rules.ts). Absent or 0 for none. */
   readonly follows?: number;
   /** Selects a retry hold. Absent and 0 differ (WriteCommand in kv.proto). */
   readonly writer?: number | undefined;

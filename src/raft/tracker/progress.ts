@@ -27,9 +27,7 @@ export class Progress {
   learner = false;
   /** Whether the member has responded since the last CheckQuorum. */
   recentActive: boolean;
-  /**
-   * Set in `probe` while an append with entries awaits a response, and in `replicate` if the window filled.
-   */
+  /** Set in `probe` while an append with entries awaits a response, and in `replicate` if the window filled. */
   flowPaused = false;
   /** True while the next entries are being loaded from disk. */
   loading = false;

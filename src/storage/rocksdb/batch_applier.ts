@@ -48,9 +48,7 @@ export class BatchApplier {
     this.#batch = db.newBatch();
   }
 
-  /**
-   * True while operations are waiting for flush(). Keys are never empty, so each one adds to `batchBytes`.
-   */
+  /** True while operations are waiting for flush(). Keys are never empty, so each one adds to `batchBytes`. */
   get dirty(): boolean {
     return this.#batchBytes > 0;
   }

@@ -52,9 +52,7 @@ export interface DatabaseBatch {
   put(key: Uint8Array, value: Uint8Array): void;
   delete(key: Uint8Array): void;
   clear(): void;
-  /**
-   * Writes the batch atomically and clears it. With `sync`, all earlier writes are durable afterwards too.
-   */
+  /** Writes the batch atomically and clears it. With `sync`, all earlier writes are durable afterwards too. */
   write(sync: boolean): void;
 }
 

@@ -31,9 +31,7 @@ export type StorageCall =
     }
   /** Sends the keys and returns the values. */
   | { readonly kind: 'getMany'; readonly bytesMax: number }
-  /**
-   * Sends start and end. Returns alternating keys and values, and numbers [more]. View 0 is the live data.
-   */
+  /** Sends start and end. Returns alternating keys and values, and numbers [more]. View 0 is the live data. */
   | { readonly kind: 'scan'; readonly view: number; readonly limits: Omit<RangeScan, 'start' | 'end'> }
   /** Sends start and end, and returns the result of toEncodedReply(). */
   | { readonly kind: 'scanEncoded'; readonly limits: Omit<EncodedScan, 'start' | 'end'> }

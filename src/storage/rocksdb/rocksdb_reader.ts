@@ -58,9 +58,7 @@ export class RangeReader {
     let nowMs = this.#nowMs();
     /** The time spent skipping tombstones. */
     let lostMs = 0;
-    /**
-     * The key and time since which no row was found. `isWide` is true if a checkpoint was crossed since then.
-     */
+    /** The key and time since which no row was found. `isWide` is true if a checkpoint was crossed since then. */
     let from = reverse ? end : start;
     let fromMs = nowMs;
     let isWide = false;
@@ -180,9 +178,7 @@ interface Slice extends CursorRows, RowRange {
   readonly from: number;
 }
 
-/**
- * A consistent view. Pages are read one at a time, in slices, without blocking writes.
- */
+/** A consistent view. Pages are read one at a time, in slices, without blocking writes. */
 export class RocksdbView {
   readonly #cursor: ViewCursor;
   readonly #packer: PackingView | undefined;

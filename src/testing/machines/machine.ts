@@ -81,9 +81,7 @@ export abstract class Machine {
   slowSyncMs = 0;
   /** The mean delay of the engine's reads, in ms. With a delay, they complete out of order. */
   slowReadMs = 0;
-  /**
-   * How far the machine's wall clock is ahead. Unlike a step of the runtime's clock, it survives a restart.
-   */
+  /** How far the machine's wall clock is ahead. Unlike a step of the runtime's clock, it survives a restart. */
   #clockErrorMs = 0;
   #failSyncs = false;
   protected logPath = logDirectory;

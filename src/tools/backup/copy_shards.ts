@@ -74,9 +74,7 @@ async function copyShard(options: CopyOptions, start: Buffer, end: Buffer): Prom
   }
 }
 
-/**
- * Reads a page that ends at an earlier backup's next chunk boundary, so that an unchanged chunk is reused.
- */
+/** Reads a page that ends at an earlier backup's next chunk boundary, so that an unchanged chunk is reused. */
 async function readPage(
   { client, known, has }: CopyOptions,
   from: Buffer,

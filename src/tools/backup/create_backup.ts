@@ -57,15 +57,11 @@ export interface CreateOptions extends RetentionPolicy {
   readonly bytesPerSecond: number;
   /** If false, existing chunks are reused without reading them. */
   readonly verify?: boolean | undefined;
-  /**
-   * Reports the bytes read, and the estimated fraction of the backup that is done if there is an estimate.
-   */
+  /** Reports the bytes read, and the estimated fraction of the backup that is done if there is an estimate. */
   readonly progress: (bytes: number, share: number | undefined) => void;
   /** Reports a problem that does not fail the backup. */
   readonly warn: (text: string) => void;
-  /**
-   * How many milliseconds to wait for the checkpoint of a concurrently started backup. Default: one second.
-   */
+  /** How many milliseconds to wait for the checkpoint of a concurrently started backup. Default: one second. */
   readonly checkpointWaitMs?: number | undefined;
   /** Interrupts the backup after the pages that are being read. */
   readonly signal?: AbortSignal | undefined;

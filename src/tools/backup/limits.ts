@@ -49,9 +49,7 @@ export const segmentBytesMax: number = 16 * 1024 * 1024;
 /** The longest pause after repeated failures of the archiver, in milliseconds. */
 export const archiveRetryMsMax = 60_000;
 
-/**
- * The memory for the range deletions of a restore. With more of them, it restores the keys in several passes.
- */
+/** The memory for the range deletions of a restore. With more of them, it restores the keys in several passes. */
 export const deletedRangesBytesMax: number = 64 * 1024 * 1024;
 /** How often a restore renews its marker, in milliseconds. */
 export const restoreRenewalMs = 2_000;

@@ -76,9 +76,7 @@ const keyspaceSchema = z.object({
   retainMs: z.int().min(1).optional(),
   /** The shards in key order. */
   shards: z.array(shardSchema),
-  /**
-   * Absent if the shards are not one cut. `keyspaceId` identifies the archive that continues from the cut.
-   */
+  /** Absent if the shards are not one cut. `keyspaceId` identifies the archive that continues from the cut. */
   consistent: z.object({ keyspaceId: z.int(), cut: cutSchema, changes: changeSetSchema }).optional(),
 });
 

@@ -27,9 +27,7 @@ const markerSchema = z.object({
   source: z.string(),
   /** Identifies the run. */
   owner: z.number(),
-  /**
-   * The encoded keys below which everything is restored, and below which the backup's entries are written.
-   */
+  /** The encoded keys below which everything is restored, and below which the backup's entries are written. */
   restoredUpTo: z.base64(),
   entriesUpTo: z.base64(),
   /** The number of restored entries, once the restore is complete. */

@@ -52,9 +52,7 @@ interface Copy {
   readonly keyspace: SavedKeyspace;
 }
 
-/**
- * Returns null if nothing may be removed. `planned` is a backup that counts although it has not been written.
- */
+/** Returns null if nothing may be removed. `planned` is a backup that counts although it has not been written. */
 export async function planRetention(
   target: BackupTarget,
   job: RetentionJob,
@@ -116,9 +114,7 @@ function selectByPolicy(
   return newestFirst.filter((backup, at) => at < keep || isRecent(backup) || backup === base);
 }
 
-/**
- * Nothing replaces the backups of a dropped keyspace, so an older one goes only after a newer one was read.
- */
+/** Nothing replaces the backups of a dropped keyspace, so an older one goes only after a newer one was read. */
 async function keepUpToRestorable(
   target: BackupTarget,
   newestFirst: readonly Copy[],

@@ -3,9 +3,7 @@ import { domainToASCII } from 'node:url';
 
 /** The limits of a DNS name (RFC 1035 §2.3.4). */
 const nameLengthMax = 253;
-/**
- * Underscores are not part of the preferred syntax, but container names have them and verifiers accept them.
- */
+/** Underscores are not part of the preferred syntax, but container names have them and verifiers accept them. */
 const labelPattern = /^(?!-)[a-z0-9_-]{1,63}(?<!-)$/;
 
 /**

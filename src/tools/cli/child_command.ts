@@ -10,9 +10,7 @@ import { message } from './output.js';
 import { listProcesses } from './process_table.js';
 import { exitCodeOfSignal } from './stop_signals.js';
 
-/**
- * A user's command that a skerry command runs as a child process, with inherited standard input and output.
- */
+/** A user's command that a skerry command runs as a child process, with inherited standard input and output. */
 export class ChildCommand extends JobProcesses {
   /** Resolves to the exit code of the command, as a shell would report it. */
   readonly ended: Promise<number>;

@@ -140,9 +140,7 @@ export function connectionOptions(
   return { placement: resolvePlacement(options), token, timeoutMs, tls: resolveTls(options) };
 }
 
-/**
- * Returns the variables that pass this connection on to a child command, which also inherits the environment.
- */
+/** Returns the variables that pass this connection on to a child command, which also inherits the environment. */
 export function buildEnvironment(options: CommonOptions): Record<string, string> {
   const { tls, tlsCa, tlsCert, tlsKey, tlsServername, token } = options;
   const given = {

@@ -70,9 +70,7 @@ export class JobProcesses {
     return hasVariable(pid, `${jobVariable}=${job.id}`);
   }
 
-  /**
-   * Arguments for kill(2). A group is signalled as a whole, which also reaches a child that is being forked.
-   */
+  /** Arguments for kill(2). A group is signalled as a whole, which also reaches a child that is being forked. */
   #targets(): number[] {
     const { pid, isLeader } = this.identity;
     const members = this.scan();

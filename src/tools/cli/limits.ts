@@ -12,9 +12,7 @@ export const importRetryMs = 100;
 export const importRejectedMsMax = 60_000;
 /** The value bytes that an import keeps in flight. The client rejects writes when 256 MiB are waiting. */
 export const importBytesInFlightMax = 32 * 1024 * 1024;
-/**
- * The memory for the keys among which an import looks for duplicates. It holds about a million short keys.
- */
+/** The memory for the keys among which an import looks for duplicates. It holds about a million short keys. */
 export const importKeyBytesTrackedMax = 64 * 1024 * 1024;
 /** The line numbers or field names that one line of an import's report lists. */
 export const importReportItemsMax = 10;
@@ -28,17 +26,13 @@ export const csvHeadCharactersMax = 256 * 1024;
 export const importLineBytesMax = 12 * 1024 * 1024;
 /** The page size of an export, in rows. */
 export const exportPageRows = 2_000;
-/**
- * The shards that `shard verify` requests concurrently. Placement checks fewer at a time and queues the rest.
- */
+/** The shards that `shard verify` requests concurrently. Placement checks fewer at a time and queues the rest. */
 export const verifyInFlightMax = 8;
 /** The bytes of a key that `store inspect` shows as text. The JSON output has the whole key. */
 export const keyPreviewBytesMax = 64;
 /** The most shards that one line about corruption lists. The shard table shows all of them. */
 export const damagedShardsShownMax = 32;
-/**
- * The grace period of a command that lost its lock, as a fraction of the TTL. It is half of the time left.
- */
+/** The grace period of a command that lost its lock, as a fraction of the TTL. It is half of the time left. */
 export const lockKillShare = 0.125;
 /** The longest validity of a certificate, in days. X.509 has no dates after the year 9999. */
 export const certificateDaysMax = 2_500_000;
@@ -52,13 +46,9 @@ export const backupParallelDefault = 4;
 export const drainCheckMs = 500;
 /** How long `cluster wait` waits by default, in milliseconds. */
 export const replicationWaitMsDefault = 600_000;
-/**
- * How often `cluster wait` polls, in milliseconds. Stores report to placement at this interval by default.
- */
+/** How often `cluster wait` polls, in milliseconds. Stores report to placement at this interval by default. */
 export const replicationPollMs = 1_000;
-/**
- * The consecutive polls that must find no problem. A single one may still show the state before a restart.
- */
+/** The consecutive polls that must find no problem. A single one may still show the state before a restart. */
 export const replicationStablePolls = 4;
 /** The log entries that a placement member may lack and still count as caught up, since writes continue. */
 export const memberLagEntriesMax = 100;
@@ -68,9 +58,7 @@ export const timeRepairAttemptsMax = 5;
 export const timeRepairPauseMs = 2_000;
 /** The characters that an export writes to its file in one system call. */
 export const exportChunkCharacters = 64 * 1024;
-/**
- * How long `kv delete --prefix` waits for the revision that it prints. It needs a response from every shard.
- */
+/** How long `kv delete --prefix` waits for the revision that it prints. It needs a response from every shard. */
 export const undoLookupMs = 2_000;
 /** How often `store drain --wait` reports its progress, in milliseconds. */
 export const drainReportMs = 3_000;

@@ -38,9 +38,7 @@ export function write(text: string): Promise<void> {
   return writeRaw(escapeLines(text));
 }
 
-/**
- * Writes the raw bytes of a value. A terminal gets text and a newline, so that the prompt does not hide it.
- */
+/** Writes the raw bytes of a value. A terminal gets text and a newline, so that the prompt does not hide it. */
 export function writeValue(value: Buffer): Promise<void> {
   if (!process.stdout.isTTY) return writeRaw(value);
   return write(`${value.toString().replaceAll('\r\n', '\n')}${value.at(-1) === 0x0a ? '' : '\n'}`);

@@ -79,9 +79,7 @@ async function readFirstKey(engine: Engine, probe: Probe): Promise<ProbeResult> 
   return row === undefined ? 'empty' : Buffer.from(row.key);
 }
 
-/**
- * Scans a range. Returns null if it was read to its end, and otherwise the bound of the part that was read.
- */
+/** Scans a range. Returns null if it was read to its end, and otherwise the bound of the part that was read. */
 async function scan(
   engine: Engine,
   range: RowRange,

@@ -10,9 +10,7 @@ export interface ReplayedReplica extends StoppedReplica {
   readonly lag: string | null;
 }
 
-/**
- * Orders replicas with overlapping ranges, the most advanced first. Epochs order those of different shards.
- */
+/** Orders replicas with overlapping ranges, the most advanced first. Epochs order those of different shards. */
 export function byProgress({ machine: a }: StoppedReplica, { machine: b }: StoppedReplica): number {
   const [first, second] = [getEpoch(a.shard), getEpoch(b.shard)];
   const byEpoch = second.version - first.version || second.confVer - first.confVer;

@@ -13,9 +13,7 @@ const notLeader = failure('no leader', {
   value: { shardId: 100, leaderReplicaId: 0, leaderStoreId: 0, term: 6 },
 });
 
-/**
- * Writes to every shard, so that later operations have a session and a connection and are sent immediately.
- */
+/** Writes to every shard, so that later operations have a session and a connection and are sent immediately. */
 async function warmUp(cluster: MockServers, client: SkerryClient): Promise<void> {
   for (const shardId of cluster.shards.keys()) await client.set(keyIn(cluster, shardId), 'warm');
 }

@@ -6,9 +6,7 @@ import { Prng } from '../../../src/base/prng.js';
 import { pick } from './network.js';
 import { clientSettings, runWorkload } from './workload.js';
 
-/**
- * Clients with short timeouts for the Redis, Deno KV, dashboard and metrics ports. Each request dials again.
- */
+/** Clients with short timeouts for the Redis, Deno KV, dashboard and metrics ports. Each request dials again. */
 
 const { seed, tls, ports } = clientSettings();
 const random = new Prng(seed);

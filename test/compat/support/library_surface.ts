@@ -42,9 +42,7 @@ const compilerOptions: ts.CompilerOptions = {
 };
 const fileHost = ts.createCompilerHost(compilerOptions);
 const parsedFiles = new Map<string, ts.SourceFile | undefined>();
-/**
- * All releases use the same declarations of JavaScript and of the dependencies, which are parsed only once.
- */
+/** All releases use the same declarations of JavaScript and of the dependencies, which are parsed only once. */
 const compilerHost: ts.CompilerHost = {
   ...fileHost,
   jsDocParsingMode: ts.JSDocParsingMode.ParseNone,

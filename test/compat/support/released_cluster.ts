@@ -44,9 +44,7 @@ export class ReleasedCluster {
     return new ReleasedCluster(writer, servers);
   }
 
-  /**
-   * Connects the package at `root` as an administrator, to this cluster or to one that was restored from it.
-   */
+  /** Connects the package at `root` as an administrator, to this cluster or to one that was restored from it. */
   async openUser(t: Test, root: string, cluster = this.cluster): Promise<ClusterUser> {
     const user = await ClusterUser.open(cluster, root, this.writer.options.token);
     t.teardown(() => user.close());

@@ -29,9 +29,7 @@ export function record<T>(model: { [K in keyof T]: fc.Arbitrary<T[K]> }): fc.Arb
   return fc.record<T>(model, { noNullPrototype: true });
 }
 
-/**
- * Throws unless both are deeply equal. Property tests use it because they check too often to report each one.
- */
+/** Throws unless both are deeply equal. Property tests use it because they check too often to report each one. */
 export function alike(actual: unknown, expected: unknown): void {
   deepStrictEqual(actual, expected);
 }

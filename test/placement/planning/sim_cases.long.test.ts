@@ -13,9 +13,7 @@ import { simCases } from '../simulator/cases.js';
 import type { CaseReport, Scale } from '../simulator/sim_case.js';
 import { runCase } from '../simulator/sim_case.js';
 
-/**
- * Runs the placement simulator's cases at a small scale. `npm run bench -- placement` runs the full scale.
- */
+/** Runs the placement simulator's cases at a small scale. `npm run bench -- placement` runs the full scale. */
 function report(name: string, scale: Scale): CaseReport {
   const simCase = must(
     simCases.find((c) => c.name === name),

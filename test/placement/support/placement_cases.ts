@@ -123,9 +123,7 @@ function shardsOf(raw: RawCase['shards'][number]): ShardSpec[] {
   return Array.from({ length: times }, () => shard);
 }
 
-/**
- * Parses a list such as `1 2 3l 4v!`: store ids, each with an optional role (default voter) and condition.
- */
+/** Parses a list such as `1 2 3l 4v!`: store ids, each with an optional role (default voter) and condition. */
 function replicasOf(text: string): ReplicaSpec {
   const replicas: Record<number, string> = {};
   for (const word of text.split(' ')) {

@@ -360,9 +360,7 @@ export class SimulatedGroup {
     }
   }
 
-  /**
-   * A linearizable read must see every entry that was committed on any replica when the read was requested.
-   */
+  /** A linearizable read must see every entry that was committed on any replica when the read was requested. */
   #checkRead(peer: SimPeer, context: number, index: number): void {
     const asked = peer.readsAsked.get(context);
     assert(asked !== undefined, 'a read completes once');

@@ -46,9 +46,7 @@ export async function joinerIsCutOff({ cluster, client, shard, leader }: Stage):
   await expectConvergence(cluster);
 }
 
-/**
- * A new member is removed before its first snapshot, and restarts without finding any member. It must exit.
- */
+/** A new member is removed before its first snapshot, and restarts without finding any member. It must exit. */
 export async function joinerIsRemoved({ cluster }: Stage): Promise<void> {
   const joiner = await startJoining(cluster);
   joiner.powerCut();

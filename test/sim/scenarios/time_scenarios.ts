@@ -44,9 +44,7 @@ export async function repairAfterWrongTime({ cluster, admin, client, kv, leader 
   if (await isThere('late')) throw new SafetyError('an entry that was written under the wrong time does not expire');
 }
 
-/**
- * A store restarts before it has executed a time repair. The call must report that store instead of waiting.
- */
+/** A store restarts before it has executed a time repair. The call must report that store instead of waiting. */
 export async function restartDuringRepair({ cluster, admin, leader }: Stage): Promise<void> {
   let unfinished: readonly number[] = [];
   leader.pause();
@@ -86,9 +84,7 @@ export async function leaderClockLags({ cluster, kv, shard, leader }: Stage): Pr
   lagging.nowMs = nowMs;
 }
 
-/**
- * A write is ordered after a revision of a shard whose clock is ahead. No entry may expire early (INV-48).
- */
+/** A write is ordered after a revision of a shard whose clock is ahead. No entry may expire early (INV-48). */
 export async function revisionRunsAhead({ cluster, client, kv }: Stage): Promise<void> {
   const { clock } = cluster;
   const raw = await clock.resolve(connectRaw(client));

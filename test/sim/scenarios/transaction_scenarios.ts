@@ -48,9 +48,7 @@ export async function commitAcrossPartition(stage: Stage): Promise<void> {
   await expectCommitted(stage);
 }
 
-/**
- * A coordinator stalls before its commit until its locks have been rolled back. It must start again (INV-49).
- */
+/** A coordinator stalls before its commit until its locks have been rolled back. It must start again (INV-49). */
 export async function coordinatorStalls(stage: Stage): Promise<void> {
   const { cluster, client } = stage;
   const { left, right } = await splitInTwo(stage);
@@ -61,9 +59,7 @@ export async function coordinatorStalls(stage: Stage): Promise<void> {
   await expectCommitted(stage);
 }
 
-/**
- * Two concurrent transactions each write if the key or range of the other is empty. Only one may (INV-49).
- */
+/** Two concurrent transactions each write if the key or range of the other is empty. Only one may (INV-49). */
 export async function transactionsCross(stage: Stage): Promise<void> {
   const { cluster, client } = stage;
   const { clock } = cluster;

@@ -27,9 +27,7 @@ export const anyKeys: ScanOp = {
   prefix: Buffer.alloc(0),
 };
 
-/**
- * A client stream that records watch events as strings: `key=value`, `key delete`, `key expire` or `read`.
- */
+/** A client stream that records watch events as strings: `key=value`, `key delete`, `key expire` or `read`. */
 export class WatchingClient {
   /** The received events, by watch id. */
   readonly received = new Map<number, string[]>();

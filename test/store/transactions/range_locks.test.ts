@@ -11,9 +11,7 @@ function lockCount(world: SimWorld): number {
   return machines.reduce((sum, { locks }) => sum + locks.size, 0);
 }
 
-/**
- * Counts the whole keyspace in a transaction, and closes the client as soon as every replica has the lock.
- */
+/** Counts the whole keyspace in a transaction, and closes the client as soon as every replica has the lock. */
 async function lockEverythingAndCrash(world: SimWorld): Promise<void> {
   const client = await world.connectSilent();
   const report = client.transaction(async (tx) => tx.add({ type: 'set', key: 'n', value: String(await tx.count()) }));

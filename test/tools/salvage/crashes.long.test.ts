@@ -48,9 +48,7 @@ function ignoreTyped(error: unknown): void {
   if (!(error instanceof SkerryError)) throw error;
 }
 
-/**
- * Few merges finish before the crash, so up to this many further seeds run until every change has occurred.
- */
+/** Few merges finish before the crash, so up to this many further seeds run until every change has occurred. */
 const furtherSeedsMax = 10;
 const countSeeds = (): number => seeds + (succeeded.size < 3 ? furtherSeedsMax : 0);
 

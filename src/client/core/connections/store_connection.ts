@@ -32,9 +32,7 @@ interface StoreTarget {
   readonly address: string;
   /** Called each time the connection has been established. */
   readonly opened?: () => void;
-  /**
-   * The client's access token. It is undefined if the client is anonymous or authenticates by certificate.
-   */
+  /** The client's access token. It is undefined if the client is anonymous or authenticates by certificate. */
   readonly token?: string | undefined;
 }
 

@@ -237,9 +237,7 @@ export class ChangeReader {
     if (!part.isMerged) this.#accept(part, result);
   }
 
-  /**
-   * The polls of busy shards are sent together, so that they share a frame and a flush of the store's batch.
-   */
+  /** The polls of busy shards are sent together, so that they share a frame and a flush of the store's batch. */
   #nextRound(): Promise<void> {
     this.#round ??= sleep(this.#core.runtime, limits.pollIntervalMs).then(() => void (this.#round = null));
     return this.#round;

@@ -7,9 +7,7 @@ export const shardCallsMax = 64;
 /** The maximum number of passes of setRetention() over the shards. A concurrent merge can undo a pass. */
 export const retentionPassesMax = 5;
 
-/**
- * How long a store may hold a request for changes, in milliseconds. It bounds the delay after a partition.
- */
+/** How long a store may hold a request for changes, in milliseconds. It bounds the delay after a partition. */
 export const pollWaitMs = 5_000;
 /** The time by which the timeout of such a request exceeds pollWaitMs, in milliseconds. */
 export const pollTimeoutMs: number = pollWaitMs;

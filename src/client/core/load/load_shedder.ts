@@ -101,9 +101,7 @@ export class LoadShedder {
     return this.#isOverloaded(timeoutMs, waiting) && waitedMs > limits.waitingDropFactor * allowedWaitMs(timeoutMs);
   }
 
-  /**
-   * Fails a call on the next tick, so that a caller that retries immediately cannot block the event loop.
-   */
+  /** Fails a call on the next tick, so that a caller that retries immediately cannot block the event loop. */
   refuse(reject: Reject): void {
     this.#dropped++;
     if (this.#refused.push(reject) > 1) return;

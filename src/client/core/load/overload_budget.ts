@@ -53,9 +53,7 @@ export class OverloadBudget {
   }
 }
 
-/**
- * The budgets of recently overloaded stores. Stores limit reads and writes separately, so each has its own.
- */
+/** The budgets of recently overloaded stores. Stores limit reads and writes separately, so each has its own. */
 export class OverloadBudgets {
   readonly #reads = new Map<number, OverloadBudget>();
   readonly #writes = new Map<number, OverloadBudget>();

@@ -437,9 +437,7 @@ export class Router implements SuspendingRouter {
     this.#admissionControl.admitQueued();
   }
 
-  /**
-   * Retries after the overloaded store's retry delay, or fails the operation if there is no time for that.
-   */
+  /** Retries after the overloaded store's retry delay, or fails the operation if there is no time for that. */
   #waitForStore(operation: Operation, rejection: OverloadRejection): void {
     if (operation.maybeApplied || this.#runtime.nowMs() + rejection.retryAfterMs < operation.deadlineMs) {
       if (clockLimits.has(rejection.limit)) this.#backOffWithoutSlot(operation, rejection.retryAfterMs);
@@ -482,9 +480,7 @@ export class Router implements SuspendingRouter {
     this.#admissionControl.admitQueued();
   }
 
-  /**
-   * Completes a lookup by failing its operations. A new keyspace with the same name is a different keyspace.
-   */
+  /** Completes a lookup by failing its operations. A new keyspace with the same name is a different keyspace. */
   keyspaceDropped(message: string): void {
     const text = `${message}; the keyspace was dropped`;
     for (const operation of this.#routeLookups.finishLookup()) {

@@ -27,9 +27,7 @@ export interface SequencedWrite {
   sequence: number;
   /** The sequence numbers of the writes that this one was split from, in ascending order. */
   partOf: readonly number[];
-  /**
-   * Its node in the list of its key's shard. This field and the following ones are private to the session.
-   */
+  /** Its node in the list of its key's shard. This field and the following ones are private to the session. */
   node: WriteNode | null;
   /** Its nodes in the lists of other shards and, for a part, those with the original's sequence number. */
   moreNodes: WriteNode[] | null;
@@ -195,9 +193,7 @@ export class Session {
     this.#leave(node, moreNodes);
   }
 
-  /**
-   * Removes a write's old nodes. It is called last, so that a moving write holds the watermark throughout.
-   */
+  /** Removes a write's old nodes. It is called last, so that a moving write holds the watermark throughout. */
   #leave(node: WriteNode | null, moreNodes: readonly WriteNode[] | null): void {
     if (node === null) return;
     node.list.remove(node);

@@ -15,9 +15,7 @@ export class SessionWrites {
   readonly #waiting = new Set<WriteOperation>();
   #opening = false;
 
-  /**
-   * `request` requests a session id. `onFinished` is called when an abandoned write can no longer be applied.
-   */
+  /** `request` requests a session id. `onFinished` is called when an abandoned write can no longer be applied. */
   constructor(cache: ShardCache, request: () => void, onFinished: (write: WriteOperation) => void) {
     this.session = new Session((entry) => onFinished(owningWrite(entry)));
     this.#cache = cache;

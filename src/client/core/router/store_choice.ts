@@ -6,9 +6,7 @@ import type { RouterPort } from './router_port.js';
 import type { CachedReplica, CachedShard, ShardCache } from './shard_cache.js';
 import { StoreDistances } from './store_distances.js';
 
-/**
- * The inputs of the choice. Each attempt tries the next replica. `storeId` is the store that was tried last.
- */
+/** The inputs of the choice. Each attempt tries the next replica. `storeId` is the store that was tried last. */
 type ChoiceInput = Pick<
   Operation,
   'consistency' | 'pinnedStoreId' | 'attempts' | 'storeId' | 'failedStoreIds' | 'lastFailure'

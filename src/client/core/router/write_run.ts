@@ -69,9 +69,7 @@ export class WriteRun implements AttemptRun {
     return first;
   }
 
-  /**
-   * Ends the attempt for the unfinished batched writes. `isUncertain` means that it may have been applied.
-   */
+  /** Ends the attempt for the unfinished batched writes. `isUncertain` means that it may have been applied. */
   end(isUncertain: boolean): void {
     for (const batched of this.batchedWrites) {
       batched.leaveRun(isUncertain);

@@ -239,9 +239,7 @@ export class TransactionAttempt {
     this.#writes.add(this.reads.toMapKey(wire.key), wire);
   }
 
-  /**
-   * Makes the transaction fail with `error()`, without a retry, unless the key has this revision at commit.
-   */
+  /** Makes the transaction fail with `error()`, without a retry, unless the key has this revision at commit. */
   require(key: KeyLike, revision: number, error: () => SkerryError): void {
     this.#checkOpen();
     this.requirements.push({ key: check.validateKey(key), revision: check.validateRevision(revision), error });

@@ -44,9 +44,7 @@ class MutationChain implements BufferedKey {
 
 /** An entry after buffered mutations. Its revision is 0 if the value has changed. */
 interface PendingRow extends DecodedRow {
-  /**
-   * The TTL, measured from the commit, if the expiry was given as a TTL. `expiresAtMs` is then an estimate.
-   */
+  /** The TTL, measured from the commit, if the expiry was given as a TTL. `expiresAtMs` is then an estimate. */
   readonly expireInMs?: number;
 }
 

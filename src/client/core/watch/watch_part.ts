@@ -294,9 +294,7 @@ export class WatchPart {
     return { rows, rest: rangeAfter(page, span, false) };
   }
 
-  /**
-   * Fetches the values for the row headers with new revisions. Entries deleted in the meantime are omitted.
-   */
+  /** Fetches the values for the row headers with new revisions. Entries deleted in the meantime are omitted. */
   async #withValues(headers: readonly KeyRow[]): Promise<readonly KeyRow[]> {
     const { core, signal } = this.#host;
     const isChanged = ({ key, row }: KeyRow): boolean => readRevision(row) !== this.#known.get(toMapKey(key));

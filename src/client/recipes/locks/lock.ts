@@ -238,9 +238,7 @@ class Candidate {
     }
   }
 
-  /**
-   * Removes this call's queue entry, and any lock that it may have acquired unknowingly, in the background.
-   */
+  /** Removes this call's queue entry, and any lock that it may have acquired unknowingly, in the background. */
   leave(): void {
     this.detach?.();
     void this.#position?.release();

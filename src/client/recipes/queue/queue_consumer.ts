@@ -92,9 +92,7 @@ export class QueueConsumer<M> {
   readonly #stopped = new AbortController();
   /** The delivery of a message whose earlier lease had expired, or `claiming` while one is being claimed. */
   #suspect: MessageLease | 'claiming' | null = null;
-  /**
-   * The last key of a suspect that has to wait. Polls start after it, so that other messages are not held up.
-   */
+  /** The last key of a suspect that has to wait. Polls start after it, so that other messages are not held up. */
   #lastDeferredKey: Buffer | undefined;
   /** The functions that resolve the stop() of a handler, once only such handlers are left. */
   readonly #stoppingHandlers: (() => void)[] = [];

@@ -9,9 +9,7 @@ import type { QueueLayout } from './queue_layout.js';
 
 interface RetryPolicy {
   readonly maxAttempts: number;
-  /**
-   * The delay after each failed attempt. The last one repeats. If it is absent, the backoff is exponential.
-   */
+  /** The delay after each failed attempt. The last one repeats. If it is absent, the backoff is exponential. */
   readonly backoff: readonly number[] | undefined;
   /** The queue for messages without attempts left, or null to discard them. */
   readonly deadLetters: QueueLayout | null;

@@ -39,9 +39,7 @@ export class DiskHealthMonitor {
   #lastStalledTick = 0;
   /** The tick of the next transfer attempt, by group. */
   readonly #dueTick = new Map<number, number>();
-  /**
-   * The leaders still to be checked in this round. A new round starts only when all are done, for fairness.
-   */
+  /** The leaders still to be checked in this round. A new round starts only when all are done, for fairness. */
   #round: AnyPeer[] = [];
 
   constructor(host: HostContext, writer: TurnWriter, peers: ReadonlyMap<number, AnyPeer>, liveness: HostLiveness) {
@@ -77,9 +75,7 @@ export class DiskHealthMonitor {
     }
   }
 
-  /**
-   * Returns the oldest write's age, capped by elapsed ticks so an event loop stall is not blamed on the disk.
-   */
+  /** Returns the oldest write's age, capped by elapsed ticks so an event loop stall is not blamed on the disk. */
   #ageMs(): number {
     const { runtime, tick, options } = this.#host;
     const { pendingSinceMs } = this.#writer;

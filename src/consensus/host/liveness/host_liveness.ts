@@ -118,9 +118,7 @@ export class HostLiveness {
     return this.#lastHeartbeatTick.has(hostId) && !this.#silent.has(hostId);
   }
 
-  /**
-   * Returns true if that host's leaders should be ignored. Always false while the local disk is stalled too.
-   */
+  /** Returns true if that host's leaders should be ignored. Always false while the local disk is stalled too. */
   isSuspect(hostId: number): boolean {
     if (this.#suspectTick.size === 0 || this.#host.diskStalled) return false;
     const since = this.#suspectTick.get(hostId);

@@ -60,9 +60,7 @@ export class Peer<Result> implements Group<Result>, Replica {
   dirty = false;
   stopped = false;
   removed = false;
-  /**
-   * The last log index at the time the latest membership change was applied, or 0 if none was since startup.
-   */
+  /** The last log index at the time the latest membership change was applied, or 0 if none was since startup. */
   #confChangeLastIndex = 0;
   applyState: Replica['applyState'] = 'idle';
   backlog: LogEntry[] = [];
@@ -555,9 +553,7 @@ export class Peer<Result> implements Group<Result>, Replica {
     if (report) this.stateMachine.leaderChanged(leaderId, term, leads);
   }
 
-  /**
-   * Fails all pending requests. It is idempotent, and resolves once any snapshot installation has finished.
-   */
+  /** Fails all pending requests. It is idempotent, and resolves once any snapshot installation has finished. */
   async stop(): Promise<void> {
     if (!this.stopped) {
       this.stopped = true;

@@ -84,9 +84,7 @@ export class Reads {
     counters.readsByRound += callbacks.length;
   }
 
-  /**
-   * Handles the core's result for a round. Unless it failed, its reads complete once the index is applied.
-   */
+  /** Handles the core's result for a round. Unless it failed, its reads complete once the index is applied. */
   onReadState({ index, context }: ReadState): void {
     const at = this.#inFlight.findIndex((round) => round.context === context);
     const round = this.#inFlight[at];

@@ -143,9 +143,7 @@ export class Inbound implements TransportHandlers {
     if (peer?.follows(message) === true) this.#parts.campaigns.leaderStopped(peer);
   }
 
-  /**
-   * Returns false while the log is full, or the disk is far behind. Leaders resend dropped entries.
-   */
+  /** Returns false while the log is full, or the disk is far behind. Leaders resend dropped entries. */
   #hasCapacity(): boolean {
     if (this.#host.log.nearlyFull) return false;
     return this.#parts.writer.unsyncedBytes < this.#host.options.limits.unsyncedBytes;

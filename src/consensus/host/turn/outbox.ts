@@ -92,9 +92,7 @@ export class Outbox {
     return batch;
   }
 
-  /**
-   * Once per interval, schedules a host heartbeat to every connected host for the end of the turn (INV-61).
-   */
+  /** Once per interval, schedules a host heartbeat to every connected host for the end of the turn (INV-61). */
   tick(): void {
     if (this.#host.tick % this.#host.options.heartbeatTicks !== 0) return;
     this.#due = true;

@@ -71,9 +71,7 @@ export async function readHeads(
   return new Map(heads);
 }
 
-/**
- * Retries while the engine is busy, because applying must not fail. Returns null if `bytesMax` is exceeded.
- */
+/** Retries while the engine is busy, because applying must not fail. Returns null if `bytesMax` is exceeded. */
 async function readValues({ engine, runtime }: Source, keys: readonly Buffer[], bytesMax: number) {
   for (;;) {
     try {

@@ -4,9 +4,7 @@ import type { Outbox } from './outbox.js';
 import type { TurnWriter } from './turn_writer.js';
 import type { Replica } from '../replica/replica.js';
 
-/**
- * Schedules and runs turns, one at a time (see ../index.ts). Work that arises in a turn waits for the next.
- */
+/** Schedules and runs turns, one at a time (see ../index.ts). Work that arises in a turn waits for the next. */
 export class Turn {
   readonly #host: HostContext;
   readonly #writer: TurnWriter;
@@ -51,9 +49,7 @@ export class Turn {
     });
   }
 
-  /**
-   * Runs the steps of a turn (INV-60), in an order that sends no message before the sync it needs (INV-20).
-   */
+  /** Runs the steps of a turn (INV-60), in an order that sends no message before the sync it needs (INV-20). */
   #run(): void {
     this.#host.counters.turns++;
     this.#host.leaseClock.stampNow();

@@ -13,9 +13,7 @@ const slotNumbers = 3;
 const atLength = 1;
 const atTerm = 2;
 
-/**
- * The slots per block: few enough that idle groups waste little, and enough that busy ones rarely allocate.
- */
+/** The slots per block: few enough that idle groups waste little, and enough that busy ones rarely allocate. */
 export const blockSlots = 1 << blockShift;
 
 /**

@@ -49,9 +49,7 @@ export interface KvEnqueueOptions {
   readonly delay?: number | undefined;
   /** Keys that are set to the message if all delivery attempts fail. */
   readonly keysIfUndelivered?: readonly KvKey[] | undefined;
-  /**
-   * The delay after each failed attempt, in milliseconds. The default is 100, 1,000, 5,000, 30,000, 60,000.
-   */
+  /** The delay after each failed attempt, in milliseconds. The default is 100, 1,000, 5,000, 30,000, 60,000. */
   readonly backoffSchedule?: readonly number[] | undefined;
 }
 

@@ -5,9 +5,7 @@ import { argument, none, toKeyword } from './command.js';
 import { integerWithin, parseInt64Argument } from './numbers.js';
 import { findSubcommand, type Subcommands } from './subcommands.js';
 
-/**
- * CLIENT. LIST, KILL and UNBLOCK cover the connections of all stores, so a filter travels as its arguments.
- */
+/** CLIENT. LIST, KILL and UNBLOCK cover the connections of all stores, so a filter travels as its arguments. */
 
 type ClientFilter = (session: RedisSession) => boolean;
 

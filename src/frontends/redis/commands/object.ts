@@ -58,9 +58,7 @@ export const object: RedisCommand = {
   },
 };
 
-/**
- * MEMORY USAGE returns the size of a key's rows. For a collection it extrapolates from the first elements.
- */
+/** MEMORY USAGE returns the size of a key's rows. For a collection it extrapolates from the first elements. */
 export const memory: RedisCommand = {
   arity: -3,
   keys: (args) => [argument(args, 1)],

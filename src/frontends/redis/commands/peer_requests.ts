@@ -6,9 +6,7 @@ import type { Request } from '../protocol/request_parser.js';
 import { describeOwnClients, killOwnClients, unblockOwnClient } from './clients.js';
 import { none } from './command.js';
 
-/**
- * The requests that stores send each other (peers.ts). The sender checks the permissions of its own client.
- */
+/** The requests that stores send each other (peers.ts). The sender checks the permissions of its own client. */
 
 function handlePubSubRequest(channels: Channels, verb: string, where: string, args: Request): unknown {
   const audience = audiences.find((name) => name === where);

@@ -7,9 +7,7 @@ import { parseFloatArgument, parseHexadecimal, integerWithin } from './numbers.j
 
 /** Describes a command that takes elements from the first non-empty one of several collections. */
 export interface BlockingCommandSpec extends Pick<Waiting, 'type' | 'sources' | 'take' | 'giveBack' | 'adds'> {
-  /**
-   * The reply if all sources are empty and the command does not block. A timeout always gives a null array.
-   */
+  /** The reply if all sources are empty and the command does not block. A timeout always gives a null array. */
   readonly nothing?: null | typeof noArray;
   readonly arity: number;
   /** All keys that the command touches. The default is the sources. */

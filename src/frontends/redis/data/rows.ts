@@ -37,9 +37,7 @@ export const databases = 16;
 const keyArea = 0;
 const elementArea = 1;
 const firstByte = 0xff;
-/**
- * The first three bytes of a row are `databaseBase + position * slots + slot`. Database 0 has position 16.
- */
+/** The first three bytes of a row are `databaseBase + position * slots + slot`. Database 0 has position 16. */
 const databaseBase = 0xfb0000;
 const areaAt = 3;
 /** The length of the prefix that all rows of an area share. */

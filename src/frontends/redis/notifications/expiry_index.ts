@@ -39,9 +39,7 @@ function indexRow(keyRow: Buffer, expiresAtMs: number): Buffer {
   return Buffer.concat([indexBound(databaseOfRow(keyRow), expiresAtMs), createHash('sha256').update(keyRow).digest()]);
 }
 
-/**
- * Records that the expiry of a key has changed. 0 stands for a key that does not expire or does not exist.
- */
+/** Records that the expiry of a key has changed. 0 stands for a key that does not expire or does not exist. */
 export function updateExpiryIndex(tx: RowTransaction, keyRow: Buffer, beforeMs: number, afterMs: number): void {
   if (beforeMs === afterMs) return;
   if (beforeMs !== 0) tx.delete(indexRow(keyRow, beforeMs));

@@ -31,9 +31,7 @@ export function openFilesMax(): number {
   return Number.isInteger(Number(soft)) ? Number(soft) : Infinity;
 }
 
-/**
- * Returns the socket's file descriptor, or -1 if it has none. Node.js exposes it only on the internal handle.
- */
+/** Returns the socket's file descriptor, or -1 if it has none. Node.js exposes it only on the internal handle. */
 export function getDescriptor(socket: Socket): number {
   const handle: unknown = Reflect.get(socket, '_handle');
   const fd: unknown = typeof handle === 'object' && handle !== null ? Reflect.get(handle, 'fd') : undefined;

@@ -58,9 +58,7 @@ export interface GrpcServerOptions extends Partial<PortListenerOptions> {
   /** Either host:port, where port 0 selects a free port, or a listener that is already bound. */
   readonly address: string | PortListener;
   readonly services: readonly GrpcService[];
-  /**
-   * The paths of server-only methods. Without TLS, servers cannot be identified, so any caller may use them.
-   */
+  /** The paths of server-only methods. Without TLS, servers cannot be identified, so any caller may use them. */
   readonly serverOnlyMethods?: readonly string[];
   /** Handles frame protocol connections on the same port. By default they are closed. */
   readonly acceptFrames?: FramesAcceptor;

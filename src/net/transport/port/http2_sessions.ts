@@ -50,9 +50,7 @@ export function tuneSessions(server: Server, tuning: SessionTuning): boolean {
   return true;
 }
 
-/**
- * Adds options for the HTTP/2 servers that a gRPC server creates afterwards. grpc-js does not pass them on.
- */
+/** Adds options for the HTTP/2 servers that a gRPC server creates afterwards. grpc-js does not pass them on. */
 export function addHttp2Options(server: Server, options: object): boolean {
   const common: unknown = Reflect.get(server, 'commonServerOptions');
   if (typeof common !== 'object' || common === null) return false;

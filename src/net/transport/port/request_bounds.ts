@@ -135,9 +135,7 @@ function rejectUndecodable(call: Parameters<ServerInterceptor>[1]): ServerInterc
   return new ServerInterceptingCall(call, { start: (next) => next({ onReceiveMessage }) });
 }
 
-/**
- * Limits the memory of the health and reflection services. `services` lists the known health service names.
- */
+/** Limits the memory of the health and reflection services. `services` lists the known health service names. */
 export function limitHealthAndReflection(services: readonly string[]): ServerInterceptor {
   return ({ path }, call) => {
     if (path.startsWith('/grpc.reflection.')) return new PacedCall(call);
@@ -149,9 +147,7 @@ export function limitHealthAndReflection(services: readonly string[]): ServerInt
   };
 }
 
-/**
- * Reads the next request only after the previous response was sent. Reflection has no backpressure itself.
- */
+/** Reads the next request only after the previous response was sent. Reflection has no backpressure itself. */
 class PacedCall extends ServerInterceptingCall {
   #responseSent = Promise.resolve();
 

@@ -45,9 +45,7 @@ const receivedBytesMax = snapshotWindowBytes + snapshotChunkBytesMax + 64 * 1024
 /** What a caller is waiting for: a frame, capacity to write, or the end of a delay. */
 type WaitReason = 'frame' | 'capacity' | 'time';
 
-/**
- * A promise-based wrapper for a snapshot stream. All pending waits reject when the stream fails or times out.
- */
+/** A promise-based wrapper for a snapshot stream. All pending waits reject when the stream fails or times out. */
 export class SnapshotChannel {
   readonly #stream: FrameStream;
   readonly #runtime: Runtime;
@@ -87,9 +85,7 @@ export class SnapshotChannel {
     return this.#received.length > 0;
   }
 
-  /**
-   * Returns the next frame. @throws SnapshotError if the stream closes or no frame arrives within `limitMs`
-   */
+  /** Returns the next frame. @throws SnapshotError if the stream closes or no frame arrives within `limitMs` */
   async next(limitMs = snapshotIdleTimeoutMs): Promise<SnapshotFrame> {
     if (this.#received.length === 0) await this.#waitAtMost('frame', limitMs, 'the other side sent nothing');
     const item = this.#received.shift();

@@ -185,9 +185,7 @@ export class Snapshots {
     await channel.write({ kind: 'ack', chunks: incoming.chunks, done: true, failure: '' });
   }
 
-  /**
-   * Keeps a partial snapshot, replacing any earlier one of the group. Above the limit, the oldest is dropped.
-   */
+  /** Keeps a partial snapshot, replacing any earlier one of the group. Above the limit, the oldest is dropped. */
   #park(incoming: IncomingSnapshot): void {
     const { groupId, chunks } = incoming;
     this.#drop(groupId, 'replaced');

@@ -125,9 +125,7 @@ function selectCluster(
   return own;
 }
 
-/**
- * Whether the archive shows that the keyspace had been dropped at that point, or was first backed up later.
- */
+/** Whether the archive shows that the keyspace had been dropped at that point, or was first backed up later. */
 async function isAbsentAt(
   target: BackupTarget,
   windows: readonly RestoreWindow[],

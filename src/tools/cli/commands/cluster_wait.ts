@@ -32,9 +32,7 @@ export async function findReplicationProblem(admin: StatusSource): Promise<strin
   return behind > 0 ? `${shards(behind)} a replica that is catching up` : null;
 }
 
-/**
- * Says why the stores at a host have not caught up, or returns null. A shard without a leader does not count.
- */
+/** Says why the stores at a host have not caught up, or returns null. A shard without a leader does not count. */
 export async function findHostProblem(
   admin: Pick<AdminClient, 'listStores' | 'listShards'>,
   host: string,

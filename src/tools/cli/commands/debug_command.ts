@@ -16,9 +16,7 @@ import { eventView } from './events_command.js';
 import { operatorView } from './operator_command.js';
 import { shardView } from './shard_view.js';
 
-/**
- * The files of a bundle. A part that cannot be collected is listed in errors.txt, and does not stop the rest.
- */
+/** The files of a bundle. A part that cannot be collected is listed in errors.txt, and does not stop the rest. */
 class Bundle {
   readonly files: string[] = [];
   readonly errors: string[] = [];

@@ -191,9 +191,7 @@ async function deleteListed(client: SkerryClient, flags: DeleteFlags): Promise<v
   message(`${plural(keys, 'key')} deleted`);
 }
 
-/**
- * Prints the revision to restore before it deletes, because a deletion that fails may have removed some keys.
- */
+/** Prints the revision to restore before it deletes, because a deletion that fails may have removed some keys. */
 async function deletePrefix(client: SkerryClient, range: UserKeyRange): Promise<void> {
   const options = { timeoutMs: undoLookupMs };
   try {

@@ -120,9 +120,7 @@ function removeSpaces(json: string): string {
   return bytes.toString('utf8', 0, length);
 }
 
-/**
- * Returns the text of a field in an object without spaces. Of several fields with one name, the last counts.
- */
+/** Returns the text of a field in an object without spaces. Of several fields with one name, the last counts. */
 function findField(json: string, field: string): string {
   let found = '';
   for (let at = 1; json[at] === '"'; at++) {
