@@ -75,10 +75,41 @@ await t.test('a failed check of a lost run is not evaluated again after the late
   world.dropResponses('client-1');
   const mutations = ['a', 'k'].map((key) => ({ type: 'set', key, value: 'new' }) as const);
   const creation = assertRejects(t, client.write({ checks: [{ key: 'a', revision: 0 }], mutations }), {
-    code: 'UNDETERMINED',
+    code: 'STORE_UNAVAILABLE',
   });
   const deletion = client.delete('a');
   await split();
   await world.resolve(Promise.all([creation, deletion]));
   t.equal(await world.resolve(client.get('a')), null);
+});
+
+await t.test('a write learns its outcome if its condition failed in a lost response, and holds now', async (t) => {
+  const { world, client } = await start(t);
+  const other = await world.connect();
+  t.teardown(() => other.close());
+  const create = async (key: string, ...keys: string[]): Promise<boolean> => {
+    const mutations = keys.map((one) => ({ type: 'set', key: one, value: 'new' }) as const);
+    return (await client.write({ checks: [{ key, revision: 0 }], mutations })).ok;
+  };
+  const writes: Record<string, (key: string) => Promise<unknown>> = {
+    check: (key) => create(key, key),
+    'first of two shards': (key) => create(key, key, 'z'),
+    'last of two shards': (key) => create(key, 'z', key),
+    'compare-and-swap': (key) => client.compareAndSwap(key, null, 'new'),
+    counter: (key) => client.write({ mutations: [{ type: 'fold', key, by: 'sum', operand: 1n }] }),
+  };
+  const shardId = must(world.shardIds()[0], 'a shard');
+  for (const [key, write] of Object.entries(writes)) {
+    await world.resolve(client.set(key, 'old'));
+    world.cluster.net.cut(world.leaderOf(shardId).name, 'client-1');
+    const written = write(key).catch((error: unknown) => error);
+    await world.clock.advance(100);
+    await world.resolve(other.delete(key));
+    // The client gives up its connection meanwhile.
+    await world.clock.advance(20_000);
+    world.cluster.net.healAll();
+    const outcome = await world.resolve(written);
+    t.error(outcome instanceof Error ? outcome : null, key);
+    t.not(await world.resolve(client.get(key)), null, `${key}: the write is applied`);
+  }
 });

@@ -221,7 +221,7 @@ export interface AttemptRun {
  *      │  │  │                                 │ no response:          │ a retry or a fence
  *      │  │  │                                 ▼ markMaybeApplied      │ finds the result
  *      │  │  └──── beginCommit ─────────▶ maybe applied ───────────────┘
- *      │  └─────── commitRefused ──────────┘   │ a split separates its keys: beginFence
+ *      │  └─────── commitRefused ──────────┘   │ a retry cannot find the result: beginFence
  *      │                                       ▼
  *      └─ restartAfterFence ── refused ◀── fencing
  *
@@ -231,7 +231,7 @@ export interface AttemptRun {
  *     sequence  identifies the write in its shard's session table (session.ts)
  *     run       carries several writes in one attempt, each with its own sequence (write_run.ts)
  *     part      continues a non-atomic batch after a split, and also names the batch's sequence
- *     fence     asks for the result of an atomic write after a split, and bars the write if there is none
+ *     fence     asks for the result of a write that cannot be retried, and bars the write if there is none
  *     ticket    is a sequence of a gateway's caller, which holds across gateways (ticket.ts)
  *
  * An idempotency record of the gateway is an ordinary row of the write, of which the router knows nothing.
@@ -246,9 +246,9 @@ export class WriteOperation extends Operation {
   /** True if it was in a run with an unknown outcome, so that later writes may have been applied. */
   #wasInLostRun = false;
   /**
-   * A fence (write_codec.ts) takes the place of an atomic write whose keys a split has separated while its
-   * outcome was unknown. Both halves have the session table, so either can tell. `refused` means that it was
-   * not applied.
+   * A fence (write_codec.ts) takes the place of a write with an unknown outcome if a split has separated its keys,
+   * or if the shard rejects its retry. Both halves of a split have the session table, so either can tell. `refused`
+   * means that the write was not applied.
    */
   #fence: 'none' | 'sending' | 'refused' = 'none';
   /** Whether it joins the queues of `key` and `moreKeys`. */
@@ -335,8 +335,18 @@ export class WriteOperation extends Operation {
     this.#isSentAlone = true;
   }
 
+  /** Whether a shard can reject it because of the present values. */
+  get isConditional(): boolean {
+    const { checks = [] } = this.conditions;
+    return checks.length > 0 || this.mutations.some(({ kind }) => kind === 'fold' || kind === 'swap');
+  }
+
+  get mayBeginFence(): boolean {
+    return this.maybeApplied && this.#fence === 'none' && this.fenceKey !== undefined;
+  }
+
   beginFence(): void {
-    assert(this.maybeApplied && this.#fence === 'none', 'a fence resolves an unknown outcome');
+    assert(this.mayBeginFence, 'a fence resolves an unknown outcome');
     this.#fence = 'sending';
   }
 
@@ -346,11 +356,9 @@ export class WriteOperation extends Operation {
    */
   restartAfterFence(): boolean {
     assert(this.#fence === 'refused', 'a write restarts only after its fence has barred the earlier attempts');
-    const { checks = [] } = this.conditions;
-    if (this.#wasInLostRun && (checks.length > 0 || this.mutations.some(({ kind }) => kind === 'fold'))) return false;
     this.#fence = 'none';
     this.markUnapplied();
-    return true;
+    return !(this.#wasInLostRun && this.isConditional);
   }
 
   get followingWrites(): readonly Buffer[] | undefined {

@@ -159,6 +159,15 @@ export function keysInSeveralShardsError(operation: Operation): SkerryError {
   });
 }
 
+export function overtakenError(): SkerryError {
+  return new SkerryError(
+    'STORE_UNAVAILABLE',
+    'the write was not applied, but the response with the reason was lost, and later writes of this client may ' +
+      'have changed its keys; read them, and repeat the write',
+    { retryable: true },
+  );
+}
+
 const busyCauses: ReadonlyMap<string, string> = new Map([
   [
     'clock_unverified',

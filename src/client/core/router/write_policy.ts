@@ -11,6 +11,7 @@ import {
   blockedError,
   keysInSeveralShardsError,
   noSessionError,
+  overtakenError,
 } from './operation_errors.js';
 import type { KeyGroups, OperationPolicy, Verdict } from './operation_policy.js';
 import { classifyFailure, type FailureKind, retryTable } from './retry_table.js';
@@ -81,7 +82,7 @@ export class WritePolicy implements OperationPolicy<WriteOperation> {
       write.onSuspended(groups, this.#context.router);
       return 'suspended';
     }
-    if (!write.maybeApplied || write.fenceKey === undefined) return keysInSeveralShardsError(write);
+    if (!write.mayBeginFence) return keysInSeveralShardsError(write);
     write.beginFence();
     return 'resend';
   }
@@ -130,7 +131,7 @@ export class WritePolicy implements OperationPolicy<WriteOperation> {
       run.end(false);
     }
     if (!write.isFenceRefused) return 'finish';
-    if (!write.restartAfterFence()) return keysInSeveralShardsError(write);
+    if (!write.restartAfterFence()) return overtakenError();
     this.#writes.renumber(write);
     return 'resend';
   }
@@ -153,6 +154,11 @@ export class WritePolicy implements OperationPolicy<WriteOperation> {
         write.sendAlone();
         return 'resend';
       }
+    }
+    // A shard also responds so if an earlier attempt has failed a condition that would now hold.
+    if (kind === 'sessionExpired' && write.isConditional && write.mayBeginFence) {
+      write.beginFence();
+      return 'resend';
     }
     // No attempt can have been applied, but the shard has evicted the sequence number because too many later
     // writes were applied meanwhile. The retry needs a new one.
