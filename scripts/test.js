@@ -90,6 +90,9 @@ const { values: flags, positionals: words } = readArguments();
 if (flags.part !== undefined && !Object.hasOwn(nightlyParts, flags.part)) {
   exitWithUsageError(`there is no nightly part "${flags.part}"; the parts are ${Object.keys(nightlyParts).join(', ')}`);
 }
+if (nightlyParts[flags.part]?.command !== undefined) {
+  exitWithUsageError(`the part "${flags.part}" has no test files; run .ci/nightly ${flags.part}`);
+}
 const isQuickTier = !flags.all && !flags.long && flags.part === undefined && words.length === 0;
 
 function isWanted(path) {

@@ -7,6 +7,15 @@ const laterSeeds = (offset) => ({
   env: (seed) => ({ SEED: String(seed + offset) }),
 });
 
+/** A part that runs a command line instead of test files. `command` receives the first seed of the night. */
+const program = (subject, command) => ({ subject, files: [], command });
+
+const quickTestsOn = (version) =>
+  program(`the quick tests on Node.js ${version}`, () => `ALL_ROUNDS=1 on_node ${version} node scripts/test.js`);
+
+const raftMutants = (half) =>
+  program('half of the mutants of the Raft core', () => `node dist/test/mutants/main.js --part ${half}/2`);
+
 /**
  * `files` are parts of paths below test/. The files of `reruns` belong to another tier, and run again with
  * `env`, which receives the first seed of the night.
@@ -169,6 +178,41 @@ export const nightlyParts = {
       RAFT_SEEDS: `${seed}..${seed + 199}`,
     }),
   },
+  node22: quickTestsOn(22),
+  node26: quickTestsOn(26),
+  mutants: raftMutants(1),
+  mutants2: raftMutants(2),
+  'sim-mutants': program(
+    'the mutants of the simulator',
+    (seed) => `node dist/test/sim/main.js --mutants --seed ${seed}`,
+  ),
+  fuzz: program('15 minutes of the fuzzers', (seed) => `node dist/test/fuzz/main.js --minutes 15 --seed ${seed}`),
+  'harper-upgrade': program(
+    'the upgrade of the release check on the second binding',
+    () => 'TAP_TIMEOUT=1500 node dist/test/release/combined_upgrade_harper.js',
+  ),
+  kills: program('50 kills of all stores, and 10 power cuts', () =>
+    [
+      'KILLS=50 SHARDS=64 node dist/test/cluster/scenario.long.test.js',
+      'CUTS=10 node dist/test/cluster/power_cut.long.test.js',
+    ].join(' && '),
+  ),
+  changes: program(
+    '10 minutes of kills, splits and leader transfers',
+    () => 'MINUTES=10 SHARDS=64 node dist/test/cluster/scenario.long.test.js',
+  ),
+  network: program(
+    '15 minutes of network faults',
+    (seed) => `SEED=${seed} MINUTES=15 node dist/test/cluster/network_faults.long.test.js`,
+  ),
+  partitions: program(
+    '10 minutes of partitions',
+    () => 'MINUTES=10 node dist/test/cluster/network_partitions.long.test.js',
+  ),
+  soak: program(
+    '25 minutes of splits, moves, merges and kills',
+    () => 'node dist/test/release/soak.js --minutes 25 --changes 30',
+  ),
 };
 
 export const isLong = (file) => /\.long\.test\.[jt]s$/.test(file);

@@ -41,6 +41,18 @@ jobs:
             lifecycle,
             layouts,
             random,
+            node22,
+            node26,
+            mutants,
+            mutants2,
+            sim-mutants,
+            fuzz,
+            harper-upgrade,
+            kills,
+            changes,
+            network,
+            partitions,
+            soak,
           ]
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
@@ -55,7 +67,7 @@ jobs:
           seed=${SEED_INPUT:-$((GITHUB_RUN_NUMBER * 500 + 1))}
           sudo --preserve-env=EXPECTED_SKIPS env "PATH=$PATH" CI=true FAIL_ON_SKIP=1 "NIGHTLY_SEED=$seed" .ci/nightly "$PART"
         env:
-          # The development engine runs only on Node.js 20, so the part `tools` skips one test.
-          EXPECTED_SKIPS: its binary crashes under Node.js 24
+          # The development engine runs only on Node.js 20, so its tests are skipped.
+          EXPECTED_SKIPS: its binary crashes under Node.js
           PART: ${{ matrix.part }}
           SEED_INPUT: ${{ inputs.seed }}

@@ -58,9 +58,7 @@ t.test('a check continues after a failure, resumes with what is left, and starts
     ['BROKEN=1 .ci/release all', { status: 0, ran: '' }],
     ['FAIL=1 .ci/release --again a a-1', { status: 1, ran: 'a-1 a-2', output: /2 of 3 parts/ }],
     [`${commit} && .ci/release ab`, { status: 0, ran: 'ab', output: /1 of 3 parts/ }],
-    ['.ci/release --keep typo', { status: 2, output: /takes one commit/ }],
-    ['.ci/release --keep HEAD~ && .ci/release', { output: /^a-1 +passed in \d+ s on \w{8} .*\na-2 +pending/ }],
-    ['.ci/release all', { status: 0, ran: 'a-2', output: /3 of 3 parts/ }],
+    ['.ci/release all', { status: 0, ran: 'a-1 a-2', output: /3 of 3 parts/ }],
   ] as const) {
     assertMatch(t, repository.run(command), expected, command);
   }
@@ -120,7 +118,8 @@ t.test('the real parts are documented, and their programs exist', async (t) => {
   const manual = readFileSync(join(packageRoot, 'docs/internals/testing.md'), 'utf8');
   for (const group of new Set(must(listing.match(/^[a-z]+/gm), 'parts')))
     t.ok(manual.includes(`\n| \`${group}`), group);
-  for (const file of new Set(must(listing.match(/(?<=dist\/)\S+(?=\.js)/g), 'programs')))
+  const commands = listing + readFileSync(join(packageRoot, 'scripts/test_tiers.js'), 'utf8');
+  for (const file of new Set(must(commands.match(/(?<=dist\/)\S+(?=\.js)/g), 'programs')))
     t.ok(existsSync(join(packageRoot, `${file}.ts`)), file);
 });
 

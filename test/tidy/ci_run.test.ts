@@ -29,7 +29,7 @@ function runCi(
   const scripts = {
     '.ci/install_tools': tools,
     'bin/npm': `case "$*" in ci) ${ci};; test) ${test};; "run check") ${check};; *build*) ;; *) exit 9;; esac`,
-    'bin/node': `case "$*" in *test.js*--long | *test.js*--part*) ${long};; *) exec "${process.execPath}" "$@";; esac`,
+    'bin/node': `case "$*" in *test.js*--long | *test.js*--part* | dist/*) ${long};; *) exec "${process.execPath}" "$@";; esac`,
   };
   for (const [file, code] of Object.entries(scripts)) {
     writeFileSync(join(root, file), `#!/bin/sh\n${code}\n`, { mode: 0o755 });
@@ -102,4 +102,10 @@ t.test('the nightly script sums up its parts, and rejects a typo before it insta
   const { status, lines } = runCi(t, { long }, '.ci/nightly harper seeds');
   t.strictSame([status, lines.at(-1)], [1, '105 passed, 1 failed']);
   t.strictSame(runCi(t, { tools: 'echo installed' }, '.ci/nightly seeds harpr'), { status: 2, lines: [''] });
+});
+
+t.test('a nightly part with a command gets the seed, and counts by its exit code', async (t) => {
+  const long = '[ "$5" = 7 ]';
+  t.equal(runCi(t, { long }, 'NIGHTLY_SEED=7 .ci/nightly fuzz').lines.at(-1), '2 passed, 0 failed');
+  t.equal(runCi(t, { long }, '.ci/nightly fuzz').lines.at(-1), '1 passed, 1 failed');
 });
