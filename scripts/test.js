@@ -119,10 +119,12 @@ if (flags.list) {
   process.exit(0);
 }
 
-const seed = readNumber('NIGHTLY_SEED') ?? 1;
+const seed = readNumber('SEED') ?? 1;
 const partEnv = nightlyParts[flags.part]?.env?.(seed);
-if (partEnv !== undefined) console.log(`To repeat this run: NIGHTLY_SEED=${seed} .ci/nightly ${flags.part}`);
-const env = { ALL_ROUNDS: process.env.ALL_ROUNDS || (isQuickTier ? '0' : '1'), ...partEnv };
+if (partEnv !== undefined) console.log(`To repeat this run: SEED=${seed} .ci/nightly ${flags.part}`);
+// The other parts keep their fixed seeds, because some files run fewer or longer cases with a chosen one.
+const fixedSeeds = flags.part === undefined ? {} : { SEED: '' };
+const env = { ALL_ROUNDS: process.env.ALL_ROUNDS || (isQuickTier ? '0' : '1'), ...fixedSeeds, ...partEnv };
 
 const beginMs = performance.now();
 const measureIdleCores = idleCoreMeter();

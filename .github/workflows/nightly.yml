@@ -65,7 +65,7 @@ jobs:
       # Each run takes the next 500 seeds. Power cuts and partitions need root.
       - run: |
           seed=${SEED_INPUT:-$((GITHUB_RUN_NUMBER * 500 + 1))}
-          sudo --preserve-env=EXPECTED_SKIPS env "PATH=$PATH" CI=true FAIL_ON_SKIP=1 "NIGHTLY_SEED=$seed" .ci/nightly "$PART"
+          sudo --preserve-env=EXPECTED_SKIPS env "PATH=$PATH" CI=true FAIL_ON_SKIP=1 "SEED=$seed" .ci/nightly "$PART"
         env:
           # The development engine runs only on Node.js 20, so its tests are skipped.
           EXPECTED_SKIPS: its binary crashes under Node.js

@@ -1,11 +1,12 @@
 import t from 'tap';
+import { isSeedChosen, listSeeds } from '../support/seeds.js';
 import { SimulatedGroup } from './support/simulated_group.js';
 import type { SimReport } from './support/simulated_group.js';
 import { rounds } from '../support/rounds.js';
 
-/* Randomized runs. Set RAFT_SEEDS=A..B to override the default seeds. A failure reports its seed. */
+/* Randomized runs. SEED and SEED_COUNT override the default seeds. A failure reports its seed. */
 
-const [from = 1, to = 60] = (process.env['RAFT_SEEDS'] ?? `1..${rounds(60)}`).split('..').map(Number);
+const seeds = listSeeds(isSeedChosen ? 200 : rounds(60));
 
 function run(seed: number): SimReport {
   const group = new SimulatedGroup({
@@ -28,7 +29,7 @@ void t.test('a group stays safe under message loss, reordering, duplication and 
     readsFailed: 0,
     fastPathCount: 0,
   };
-  for (let seed = from; seed <= to; seed++) {
+  for (const seed of seeds) {
     try {
       const report = run(seed);
       for (const key of Object.keys(sum) as (keyof typeof sum)[]) sum[key] += report[key];

@@ -2,11 +2,11 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { fileURLToPath } from 'node:url';
 import t from 'tap';
+import { firstSeed, listSeeds } from '../support/seeds.js';
 
-const first = Number(process.env['SEED'] ?? 1);
-const count = Number(process.env['SEED_COUNT'] ?? 125);
+const count = listSeeds(125).length;
 const focus = process.env['FOCUS'];
-const args = ['--seeds', `${first}..${first + count - 1}`, ...(focus === undefined ? [] : ['--focus', focus])];
+const args = ['--seeds', `${firstSeed}..${firstSeed + count - 1}`, ...(focus === undefined ? [] : ['--focus', focus])];
 
 t.test(`the simulator passes with ${args.join(' ')}`, async (t) => {
   const main = fileURLToPath(import.meta.resolve('./main.js'));

@@ -1,4 +1,5 @@
 import t from 'tap';
+import { listSeeds } from '../support/seeds.js';
 import './ageing/instruments.js';
 import { markNames, scenarioOfMark } from './marks.js';
 import { regressions } from './mutants/regressions.js';
@@ -8,11 +9,9 @@ import type { ScenarioName } from './scenarios/scenarios.js';
 const { scenarioNames } = await import('./scenarios/scenarios.js');
 const { simulate } = await import('./simulation.js');
 
-const [first = 1, last = first] = (process.env['SEEDS'] ?? '1').split('..').map(Number);
 const selected = process.env['SCENARIO'];
 const names = scenarioNames.filter((name) => selected === undefined || name === selected);
 if (names.length === 0) throw new Error(`SCENARIO must be one of ${scenarioNames.join(', ')}`);
-if (!(first <= last)) throw new Error('SEEDS must be a number, or a range such as 1..20');
 
 const scenarioOf: Record<string, ScenarioName> = scenarioOfMark;
 
@@ -27,7 +26,7 @@ for (const scenario of names) {
     // A move needs a store without a replica.
     const stores = scenario === 'moveToHungStore' || scenario === 'randomAdminRequests' ? 4 : 3;
     const options = { focus: 'calm', steps: 1, stores, scenario } as const;
-    for (let seed = first; seed <= last; seed++) {
+    for (const seed of listSeeds(1)) {
       const { failure, scenarioMarks } = await simulate(seed, options);
       const missed = listMarks(scenario).filter((mark) => !scenarioMarks.has(mark));
       const command = `npm run sim -- --seed ${seed} ${toArguments(options).join(' ')}`;

@@ -8,6 +8,7 @@ import type { Engine } from '../../src/storage/engine.js';
 import { cacheBytesMin } from '../../src/storage/limits.js';
 import { openRocksdbEngine } from '../../src/storage/rocksdb/rocksdb_engine.js';
 import { variants } from '../support/rounds.js';
+import { isSeedChosen, listSeeds } from '../support/seeds.js';
 import { skip } from './accelerator/availability.js';
 import { generateHistory, pick, type Step } from './metamorphic/history.js';
 import { runHistory } from './metamorphic/history_run.js';
@@ -18,9 +19,7 @@ import { testedBinding } from './tested_binding.js';
  * covers the read paths of RocksDB, which the simulator does not run. SEED starts ten longer histories.
  */
 
-const firstSeed = Number(process.env['SEED'] ?? 1);
-const isNightly = process.env['SEED'] !== undefined;
-const seeds = isNightly ? 10 : 1;
+const seeds = listSeeds(isSeedChosen ? 10 : 1);
 /** The accelerator does not exist for harper, with which this file also runs. */
 const hasAccelerator = testedBinding !== 'harper' && skip === false;
 
@@ -60,11 +59,11 @@ async function checkHistory(t: Test, steps: readonly Step[], prng: Prng, firstMo
 
 if (testedBinding !== 'harper' && skip !== false) t.pass('the runs with the accelerator', { skip });
 
-for (let seed = firstSeed; seed < firstSeed + seeds; seed++) {
+for (const seed of seeds) {
   void t.test(`the history of seed ${seed} gives equal results under random options`, async (t) => {
-    const steps = isNightly ? generateHistory(seed, 3, 300) : generateHistory(seed, 2, 80);
+    const steps = isSeedChosen ? generateHistory(seed, 3, 300) : generateHistory(seed, 2, 80);
     const prng = new Prng(seed);
-    for (const firstMode of isNightly ? readModes.keys() : variants([0, readModes.length / 2])) {
+    for (const firstMode of isSeedChosen ? readModes.keys() : variants([0, readModes.length / 2])) {
       await t.test(`beginning with read mode ${firstMode}`, (t) => checkHistory(t, steps, prng, firstMode));
     }
   });

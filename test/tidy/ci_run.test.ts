@@ -106,6 +106,6 @@ t.test('the nightly script sums up its parts, and rejects a typo before it insta
 
 t.test('a nightly part with a command gets the seed, and counts by its exit code', async (t) => {
   const long = '[ "$5" = 7 ]';
-  t.equal(runCi(t, { long }, 'NIGHTLY_SEED=7 .ci/nightly fuzz').lines.at(-1), '2 passed, 0 failed');
+  t.equal(runCi(t, { long }, 'SEED=7 .ci/nightly fuzz').lines.at(-1), '2 passed, 0 failed');
   t.equal(runCi(t, { long }, '.ci/nightly fuzz').lines.at(-1), '1 passed, 1 failed');
 });

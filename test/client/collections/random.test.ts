@@ -5,6 +5,7 @@ import { hasErrorCode } from '../../../src/client/errors.js';
 import { codecs, connect, type Entry, type Kv } from '../../../src/client/index.js';
 import { KeyCodec, type KeyPart } from '../../../src/client/kv/key_codec.js';
 import { rounds } from '../../support/rounds.js';
+import { listSeeds } from '../../support/seeds.js';
 import { SimWorld } from '../support/sim_world.js';
 
 /* Indexes are built and dropped while clients write and die, and shards split. All times are virtual. */
@@ -217,8 +218,7 @@ async function check(t: Test, world: SimWorld, seed: number): Promise<void> {
   t.ok(trial.writes > 20, `${trial.writes} writes succeeded in ${Math.round(world.clock.nowMs)} ms`);
 }
 
-const firstSeed = Number(process.env['NIGHTLY_SEED'] ?? 1);
-for (let seed = firstSeed; seed < firstSeed + rounds(6); seed++) {
+for (const seed of listSeeds(rounds(6))) {
   await t.test(`the indexes equal a recomputation, seed ${seed}`, async (t) => {
     const world = await SimWorld.startSingle();
     world.cluster.net.setConditions(0, 0, 2);

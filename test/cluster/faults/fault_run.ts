@@ -1,6 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Test } from 'tap';
 import { Prng } from '../../../src/base/prng.js';
+import { firstSeed, isSeedChosen, listSeeds } from '../../support/seeds.js';
 import { FaultCluster } from './fault_cluster.js';
 import { type Fault, type FaultyNetwork, outageMs, pick } from './network.js';
 import type { TestProcess } from './test_process.js';
@@ -11,23 +12,24 @@ import { createRandom } from '../../support/random.js';
  * schedule of the faults, but not the timing of the processes.
  *
  * - By default, the given seeds run.
- * - SEED runs one seed.
+ * - SEED runs one seed, or the first of SEED_COUNT.
  * - MINUTES runs consecutive seeds for that time, starting at SEED or at a random seed.
  */
 export async function runSeeds(t: Test, seeds: readonly number[], create: () => Promise<FaultyNetwork>): Promise<void> {
-  const [first, minutes] = [readNumber('SEED'), readNumber('MINUTES')];
+  const minutes = readNumber('MINUTES');
   const timeout = 20 * 60_000;
   const run = (seed: number): Promise<unknown> =>
     t.test(`seed ${seed}, ${seed % 2 === 0 ? 'with' : 'without'} TLS`, { timeout }, async (t) => {
       await runFaults(t, await create(), seed);
     });
   if (minutes === null) {
-    for (const seed of first === null ? seeds : [first]) await run(seed);
+    for (const seed of isSeedChosen ? listSeeds(1) : seeds) await run(seed);
     return;
   }
   t.setTimeout(minutes * 60_000 + timeout);
   const endMs = performance.now() + minutes * 60_000;
-  for (let seed = first ?? createRandom().int(0, 2 ** 30); performance.now() < endMs; seed++) await run(seed);
+  const first = isSeedChosen ? firstSeed : createRandom().int(0, 2 ** 30);
+  for (let seed = first; performance.now() < endMs; seed++) await run(seed);
 }
 
 function readNumber(variable: string): number | null {

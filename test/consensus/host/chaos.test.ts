@@ -1,6 +1,7 @@
 import t from 'tap';
 import { Prng } from '../../../src/base/prng.js';
 import type { MultiRaftOptionsInput } from '../../../src/consensus/host/options.js';
+import { listSeeds } from '../../support/seeds.js';
 import { Cluster } from './cluster.js';
 
 const options: MultiRaftOptionsInput = {
@@ -110,15 +111,14 @@ async function converge(cluster: Cluster, registers: Map<number, Register>, faul
 }
 
 t.test('reads are never stale and acknowledged writes survive partitions, loss and power cuts', async (t) => {
-  const from = Number(process.env['SKERRY_CHAOS_SEED'] ?? 1);
-  const seeds = Number(process.env['SKERRY_CHAOS_SEEDS'] ?? 3);
+  const seeds = listSeeds(3);
   let writes = 0;
   let reads = 0;
-  for (let seed = from; seed < from + seeds; seed++) {
+  for (const seed of seeds) {
     const counts = await run(seed);
     writes += counts.writes;
     reads += counts.reads;
   }
-  t.ok(writes > seeds * 20, `${writes} writes were acknowledged`);
-  t.ok(reads > seeds * 20, `${reads} reads were served`);
+  t.ok(writes > seeds.length * 20, `${writes} writes were acknowledged`);
+  t.ok(reads > seeds.length * 20, `${reads} reads were served`);
 });

@@ -4,6 +4,7 @@ import { Prng } from '../../../src/base/prng.js';
 import type { LogEntry } from '../../../src/raft/message.js';
 import type { LogRecord, RaftLog } from '../../../src/consensus/log/raft_log.js';
 import { MemoryDisk } from '../../../src/testing/simulated/memory_disk.js';
+import { listSeeds } from '../../support/seeds.js';
 import type { Model, ModelGroup } from './log_model.js';
 import { apply, describe, describeModel, lastIndex, termAt } from './log_model.js';
 import { openLog } from './support.js';
@@ -131,11 +132,10 @@ class Run {
   }
 }
 
-const seeds = Number(process.env['SKERRY_SEEDS'] ?? rounds(12));
-const firstSeed = Number(process.env['SKERRY_SEED'] ?? 1);
+const seeds = listSeeds(rounds(12));
 
 void t.test('the log preserves all acknowledged writes across crashes and restarts', async (t) => {
-  for (let seed = firstSeed; seed < firstSeed + seeds; seed++) {
+  for (const seed of seeds) {
     const run = new Run(seed);
     let how = 'closed';
     let fault: string | null = null;
@@ -156,5 +156,5 @@ void t.test('the log preserves all acknowledged writes across crashes and restar
     }
     if (fault !== null) t.fail(`seed ${seed}: ${fault}`);
   }
-  t.pass(`${seeds} seeds`);
+  t.pass(`${seeds.length} seeds`);
 });

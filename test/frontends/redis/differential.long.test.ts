@@ -1,5 +1,6 @@
 import t from 'tap';
 import { commands } from '../../../src/frontends/redis/commands/index.js';
+import { listSeeds } from '../../support/seeds.js';
 import { compare, describeDifference, listCommands, shrink } from './differential/comparison.js';
 import { generateEpisode, type Scale } from './differential/episodes.js';
 import { startSingleStore } from './differential/single_store.js';
@@ -8,15 +9,15 @@ import { skipWithoutValkey, startValkey } from './valkey_server.js';
 
 /**
  * Sends the same random commands to Skerry and to Valkey, and compares the replies and the resulting data.
- * `SEEDS=7` or `SEEDS=1..50` selects other seeds, and `FAMILY=zset` one family of commands.
+ * SEED and SEED_COUNT select other seeds, and `FAMILY=zset` one family of commands.
  */
-const [firstSeed = 1, lastSeed = firstSeed] = (process.env['SEEDS'] ?? '1').split('..').map(Number);
+const seeds = listSeeds(1);
 const chosenFamilies = process.env['FAMILY']?.split(',') ?? Object.keys(families);
 const skip = skipWithoutValkey('the agreement of the Redis commands with Valkey');
 
 const scales: readonly Scale[] = [...Array<Scale>(5).fill('small'), 'medium', 'large'];
 
-t.setTimeout(500_000 * (lastSeed - firstSeed + 1));
+t.setTimeout(500_000 * seeds.length);
 
 t.test('every command on keys has a template', async (t) => {
   const templates = [...genericTemplates, ...Object.values(families).flatMap((family) => family.templates)];
@@ -34,12 +35,12 @@ t.test('random commands have the same replies and effects as in Valkey', { skip 
   const skerry = await startSingleStore();
   t.teardown(() => skerry.stop());
   const ports = { valkey: valkey.port, skerry: skerry.port };
-  for (let seed = firstSeed; seed <= lastSeed; seed++) {
+  for (const seed of seeds) {
     for (const family of chosenFamilies) {
       for (const [at, scale] of scales.entries()) {
         // The commands of this family do not depend on the size of a key.
         if (family === 'lua' && scale === 'large') continue;
-        const name = `SEEDS=${seed} FAMILY=${family}, episode ${at} (${scale})`;
+        const name = `SEED=${seed} FAMILY=${family}, episode ${at} (${scale})`;
         const episodeSeed = (seed * 100 + Object.keys(families).indexOf(family)) * 100 + at;
         const failure = await compare(ports, generateEpisode(episodeSeed, family, scale)).catch((error: unknown) => {
           throw new Error(`${name}: ${String(error)}`, { cause: error });

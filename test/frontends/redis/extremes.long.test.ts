@@ -3,6 +3,7 @@ import { must } from '../../../src/base/assert.js';
 import { Prng } from '../../../src/base/prng.js';
 import { commands } from '../../../src/frontends/redis/commands/index.js';
 import { sessionCommands } from '../../../src/frontends/redis/commands/session.js';
+import { firstSeed } from '../../support/seeds.js';
 import { redisFor } from './support.js';
 import { WireClient } from './wire_client.js';
 
@@ -11,7 +12,7 @@ import { WireClient } from './wire_client.js';
  * none may report an internal error. To use another seed: `SEED=7 node
  * dist/test/frontends/redis/extremes.long.test.js`.
  */
-const seed = Number(process.env['SEED'] ?? 1);
+const seed = firstSeed;
 const batches = 80;
 
 /** One key of each type. They are recreated before each batch, so that most commands find data. */

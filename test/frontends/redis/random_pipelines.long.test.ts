@@ -9,6 +9,7 @@ import { keyRow } from '../../../src/frontends/redis/data/rows.js';
 import { inRange } from '../../../src/model/encoded_key.js';
 import type { TestCluster } from '../../../src/testing/index.js';
 import { isSettled, leaderOf, shardId, shardsOf } from '../../cluster/support.js';
+import { firstSeed } from '../../support/seeds.js';
 import { isExplained, type Step } from './pipeline_model.js';
 import { redisFor } from './support.js';
 import { WireClient } from './wire_client.js';
@@ -17,7 +18,7 @@ import { WireClient } from './wire_client.js';
  * Connections at three stores send random pipelines while leaders move and stores pause. SEED chooses the
  * commands and the faults, but not their timing, so a failure prints its whole history.
  */
-const seed = Number(process.env['SEED'] ?? 1);
+const seed = firstSeed;
 const episodes = Number(process.env['EPISODES'] ?? 12);
 const connections = 5;
 /** It only detects a lost command. */

@@ -23,6 +23,7 @@ import { rankIndexShape } from '../../../src/frontends/redis/limits.js';
 import { RedisError } from '../../../src/frontends/redis/protocol/reply.js';
 import { until } from '../../placement/support/running_members.js';
 import { assertMatch } from '../../support/assertions.js';
+import { firstSeed } from '../../support/seeds.js';
 import { MemoryRows } from './memory_rows.js';
 import { redisFor } from './support.js';
 import { furtherTest } from '../../support/rounds.js';
@@ -140,7 +141,6 @@ const shapes = [1, 2, 3, 8].flatMap((bucketElementsMax) =>
     return { bucketElementsMax, nodeChildrenMax, buildStepElements: 3 * (nodeChildrenMax - 2) };
   }),
 );
-const firstSeed = Number(process.env['SEED'] ?? 1);
 
 for (const [at, shape] of shapes.entries()) {
   const { bucketElementsMax, nodeChildrenMax } = shape;

@@ -10,6 +10,7 @@ import { ancestryOf } from '../../model/ancestries.js';
 import { MemberDirectories, handleIntroduction, introduce } from '../../../placement/group/member_directories.js';
 import type { MemberIdentity } from '../../../placement/group/member_directory.js';
 import { MemberDirectoryError } from '../../../placement/group/member_directory.js';
+import { firstSeed } from '../../support/seeds.js';
 
 /** The members of a group and their disks. Only members that are up respond. */
 class Group {
@@ -255,7 +256,7 @@ t.test('a second directory never participates under an id while a majority of th
     }),
     {
       numRuns: Number(process.env['RUNS'] ?? 1_000),
-      seed: Number(process.env['SEED'] ?? 1),
+      seed: firstSeed,
       examples: [[5, secondDirectories]],
     },
   );

@@ -15,6 +15,7 @@ import { Prng } from '../../../src/base/prng.js';
 import type { KeyspaceClient } from '../../../src/client/core/keyspace_client.js';
 import type { TestCluster } from '../../../src/testing/index.js';
 import { readKnob } from '../../cluster/support.js';
+import { firstSeed } from '../../support/seeds.js';
 import { isolateAws } from './support/aws_environment.js';
 import { clusterFor, fullBackup, listEntries, plainRestore } from './support/backup_rig.js';
 import { noS3Server, startS3Server } from './support/s3_server.js';
@@ -268,11 +269,11 @@ async function run(t: Test, target: BackupTarget, seed: number, steps: number): 
   t.strictSame(missed, [], JSON.stringify([...model.counts]));
 }
 
-const [seed, steps] = [readKnob('SEED', 1), readKnob('STEPS', 80)];
+const steps = readKnob('STEPS', 80);
 
-t.test('on a directory', (t) => run(t, openTarget(testDirectory(t), {}), seed, steps));
+t.test('on a directory', (t) => run(t, openTarget(testDirectory(t), {}), firstSeed, steps));
 
 t.test('on S3', { skip: noS3Server }, async (t) => {
   const { environment } = await startS3Server(t);
-  await run(t, openTarget('s3://bucket/skerry', environment), seed + 1, steps / 2);
+  await run(t, openTarget('s3://bucket/skerry', environment), firstSeed + 1, steps / 2);
 });

@@ -2,6 +2,7 @@ import fc from 'fast-check';
 import t from 'tap';
 import type { LogBatch, LoggedChange } from '../../../src/client/index.js';
 import { extendLineage, findFork, type SourceLog, startLineage } from '../../../src/tools/mirror/lineage.js';
+import { firstSeed } from '../../support/seeds.js';
 
 const row = Buffer.alloc(50_000);
 const set = (revision: number): LoggedChange => ({ type: 'set', revision, key: Buffer.from(`k${revision}`), row });
@@ -48,7 +49,7 @@ t.test('a lineage finds and bounds every rollback, and no other fork', async (t)
         : fork !== null && fork.after < firstLost && firstLost <= fork.upTo;
     },
   );
-  await t.resolves(fc.assert(property, { numRuns: 300, seed: Number(process.env['SEED'] ?? 1) }));
+  await t.resolves(fc.assert(property, { numRuns: 300, seed: firstSeed }));
 });
 
 t.test('a long log is neither read whole nor remembered whole', async (t) => {

@@ -3,17 +3,16 @@ import { Prng } from '../../../src/base/prng.js';
 import { sleep } from '../../../src/base/runtime.js';
 import { type AdminClient, type ClientMutation, type SkerryClient, SkerryError } from '../../../src/client/index.js';
 import { shardsOf } from '../../cluster/support.js';
+import { firstSeed, listSeeds } from '../../support/seeds.js';
 import { salvageAndRead } from './support/backups.js';
 import { CrashableCluster } from './support/crashed_cluster.js';
 import { testDirectory } from '../../support/test_directory.js';
 
 /**
  * A simulated cluster loses its power at a random instant, while clients write across shards and the shards
- * split, merge and move. SKERRY_SALVAGE_SEEDS sets the number of runs, and SKERRY_SALVAGE_FIRST_SEED the
- * first.
+ * split, merge and move. SEED and SEED_COUNT select the runs.
  */
-const seeds = Number(process.env['SKERRY_SALVAGE_SEEDS'] ?? 5);
-const firstSeed = Number(process.env['SKERRY_SALVAGE_FIRST_SEED'] ?? 1);
+const seeds = listSeeds(5);
 const letters = ['b', 'f', 'k', 'p', 'u'];
 const writers = [0, 1, 2];
 
@@ -50,7 +49,7 @@ function ignoreTyped(error: unknown): void {
 
 /** Few merges finish before the crash, so up to this many further seeds run until every change has occurred. */
 const furtherSeedsMax = 10;
-const countSeeds = (): number => seeds + (succeeded.size < 3 ? furtherSeedsMax : 0);
+const countSeeds = (): number => seeds.length + (succeeded.size < 3 ? furtherSeedsMax : 0);
 
 for (let seed = firstSeed; seed < firstSeed + countSeeds(); seed++) {
   await t.test(`seed ${seed}: every acknowledged write is salvaged, and none is torn`, async (t) => {

@@ -5,6 +5,7 @@ import { KeyspaceClient } from '../../../../src/client/core/keyspace_client.js';
 import { connect, type Kv, SkerryError } from '../../../../src/client/index.js';
 import { moveLeader } from '../../../sim/scenarios/stage.js';
 import { rounds } from '../../../support/rounds.js';
+import { listSeeds } from '../../../support/seeds.js';
 import { SimWorld } from '../../support/sim_world.js';
 import { times } from './support.js';
 
@@ -256,8 +257,7 @@ async function checkRandomHistory(reader: Kv, seed: number): Promise<string[]> {
   return problems;
 }
 
-const firstSeed = Number(process.env['NIGHTLY_SEED'] ?? 1);
-for (let seed = firstSeed; seed < firstSeed + rounds(10); seed++) {
+for (const seed of listSeeds(rounds(10))) {
   await world.test(t, `random bursts keep their order and their own outcomes, seed ${seed}`, async (t, kv) => {
     await kv.set('h-text', 'not a counter');
     t.strictSame(await checkRandomHistory(kv, seed), []);
