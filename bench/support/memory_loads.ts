@@ -230,7 +230,7 @@ export class MemoryLoads implements Disposable {
     const keys = Array.from({ length: 256 }, (_, at) => `row:${caller >> 1}:${at}`);
     const requests = RedisPipeline.encode(keys.map((key) => (caller % 2 === 0 ? ['SET', key, value] : ['GET', key])));
     const pipeline = new RedisPipeline(this.#redisPort);
-    await pipeline.runAll(requests, requests.length).finally(() => pipeline.close());
+    await pipeline.runAll(requests).finally(() => pipeline.close());
   }
 
   async #copy(): Promise<void> {

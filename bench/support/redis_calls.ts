@@ -1,6 +1,7 @@
 import { Redis } from 'ioredis';
 import type { BenchCluster } from './bench_cluster.js';
-import type { CommandLine } from './redis_cases.js';
+
+export type CommandLine = readonly [name: string, ...args: (string | number)[]];
 
 /** Connects to the Redis port of a store. Stores are numbered from 0. */
 export function connectRedis(cluster: BenchCluster, store: number): Redis & Disposable {

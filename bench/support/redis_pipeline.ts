@@ -1,13 +1,12 @@
 import { connect, type Socket } from 'node:net';
-import type { CommandLine } from './redis_cases.js';
+import type { CommandLine } from './redis_calls.js';
 
 /**
- * A load generator that keeps a number of requests in flight on one connection. It only counts the replies,
- * so it takes little CPU time from the servers. An error reply fails the run.
+ * A load generator that sends requests as one pipeline. It only counts the replies, so it takes
+ * little CPU time from the servers. An error reply fails the run.
  */
 export class RedisPipeline {
   readonly #socket: Socket;
-  #next = 0;
   /** The start of an incomplete line, and the bytes of a string that are still to come. */
   #rest: Buffer = Buffer.alloc(0);
   #skippedBytes = 0;
@@ -23,38 +22,19 @@ export class RedisPipeline {
     return commands.map((words) => Buffer.from(`*${words.length}\r\n${words.map(encodeWord).join('')}`));
   }
 
-  /** Sends each request once. */
-  async runAll(requests: readonly Buffer[], depth: number): Promise<void> {
-    this.#next = 0;
-    await this.#run(requests, depth, (sent) => requests.length - sent);
-  }
-
-  /** Cycles through the requests, and returns the number of replies. */
-  runFor(requests: readonly Buffer[], depth: number, seconds: number): Promise<number> {
-    const endMs = performance.now() + 1000 * seconds;
-    return this.#run(requests, depth, () => (performance.now() < endMs ? Infinity : 0));
+  /** Sends the requests, of which there must be at least one, and waits for their replies. */
+  async runAll(requests: readonly Buffer[]): Promise<void> {
+    this.#socket.write(Buffer.concat(requests));
+    let received = 0;
+    for await (const chunk of this.#socket.iterator({ destroyOnReturn: false })) {
+      received += this.#countReplies(chunk as Buffer);
+      if (received === requests.length) return;
+    }
+    throw new Error('the store has closed the connection');
   }
 
   close(): void {
     this.#socket.destroy();
-  }
-
-  async #run(requests: readonly Buffer[], depth: number, countLeft: (sent: number) => number): Promise<number> {
-    let [sent, received] = [0, 0];
-    const fill = (): void => {
-      const length = Math.min(depth - (sent - received), countLeft(sent));
-      const next = Array.from({ length }, () => requests[this.#next++ % requests.length] ?? Buffer.alloc(0));
-      if (length > 0) this.#socket.write(Buffer.concat(next));
-      sent += length;
-    };
-    fill();
-    if (sent === 0) return 0;
-    for await (const chunk of this.#socket.iterator({ destroyOnReturn: false })) {
-      received += this.#countReplies(chunk as Buffer);
-      fill();
-      if (received === sent) return received;
-    }
-    throw new Error('the store has closed the connection');
   }
 
   #countReplies(chunk: Buffer): number {

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { type CommandLine, elementFor, growthFamilies } from '../../../bench/support/redis_cases.js';
+import { type CommandLine, elementFor, growthFamilies } from './growth_cases.js';
 import { must } from '../../../src/base/assert.js';
 import { supportedVersions } from '../../../src/model/cluster_version.js';
 import { nodeRuntime } from '../../../src/base/node_runtime.js';

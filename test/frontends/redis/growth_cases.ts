@@ -1,11 +1,8 @@
-/**
- * Commands that `npm run bench -- redis-growth` times, and whose rows test/frontends/redis/growth.test.ts
- * counts.
- */
+/** The commands whose rows growth.test.ts counts. */
 
 export type CommandLine = readonly [name: string, ...args: (string | number)[]];
 
-export interface GrowthCase {
+interface GrowthCase {
   readonly name: string;
   /**
    * Returns the commands of one call on a collection of `size` elements. `at` is the index of an element, and
@@ -14,13 +11,13 @@ export interface GrowthCase {
   readonly commands: (key: string, at: number, size: number) => readonly CommandLine[];
 }
 
-export interface GrowthFamily {
+interface GrowthFamily {
   /** Returns the commands that add the elements with these indexes. */
   readonly fill: (key: string, indexes: readonly number[]) => readonly CommandLine[];
   readonly cases: readonly GrowthCase[];
 }
 
-export const member = (at: number): string => `member:${String(at).padStart(8, '0')}`;
+const member = (at: number): string => `member:${String(at).padStart(8, '0')}`;
 const one = (name: string, command: (...call: Parameters<GrowthCase['commands']>) => CommandLine): GrowthCase => ({
   name,
   commands: (...call) => [command(...call)],
