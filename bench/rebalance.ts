@@ -1,67 +1,115 @@
 import type { AdminClient } from '../src/client/index.js';
 import { BenchCluster, keyspace, pause } from './support/bench_cluster.js';
-import { keepRate, measureLoad } from './support/drive.js';
+import { CallLog, type Period } from './support/call_log.js';
+import { keepRate, repeat } from './support/drive.js';
+import { GrowingData } from './support/growing_data.js';
 import { placementIdleMs, rebalanceMsMax, writableMsMax } from './support/limits.js';
-import { type OptionsOf, workload } from './support/workload.js';
-import { keyPerShard } from './support/shard_keys.js';
+import type { Figures } from './support/report.js';
+import { workload } from './support/workload.js';
 import type { LocalCluster } from '../src/tools/local_cluster/local_cluster.js';
 import { scrape } from './support/prometheus_text.js';
 import { ReplicaRole, StoreState } from '../src/gen/skerry/v1/meta.js';
 
 const specs = {
-  shards: { kind: 'integer', about: 'shards', default: 3_000, min: 3, max: 16_384 },
-  rate: { kind: 'integer', about: 'puts per second during each step', default: 100, min: 1, max: 100_000 },
-  keys: { kind: 'integer', about: 'shards that receive the puts', default: 64, min: 1, max: 16_384 },
+  gb: { kind: 'number', about: 'gigabytes of values, before replication', default: 2, min: 0.0001, max: 1_000 },
+  value: { kind: 'integer', about: 'bytes per value', default: 4_096, min: 1, max: 65_536 },
+  shards: { kind: 'integer', about: 'hash shards', default: 64, min: 3, max: 16_384 },
+  rate: { kind: 'integer', about: 'puts per second, and as many gets', default: 250, min: 1, max: 10_000 },
+  seconds: { kind: 'number', about: 'measured seconds before the change', default: 15, min: 0.1, max: 3_600 },
+  drain: { kind: 'text', about: 'also drain the first store', default: 'yes', among: ['yes', 'no'] },
 } as const;
 
+const fillCallers = 256;
+
 /**
- * `npm run bench -- rebalance --shards 3000` adds a fourth store to a cluster under a light write load, waits
- * for rebalancing to finish, and then drains the first store. For each step it reports the duration, the
- * resulting balance of replicas and leaders, the number of replica moves compared with the minimum needed,
- * and the latency and errors of the writes.
+ * `npm run bench -- rebalance` fills three stores, adds a fourth under a steady load, waits for rebalancing
+ * to finish, and then drains the first store. For each step it reports the duration, the copied bytes, the
+ * resulting balance, the number of moves compared with the minimum, and the latency and errors of the calls.
+ * `--shards 3000 --gb 0.0002` measures the moves of many idle shards instead.
  */
 export const run = workload('rebalance', specs, async (options, report) => {
   await using cluster = await BenchCluster.start();
   const { local } = cluster;
   await cluster.createKeyspace({ shards: options.shards });
-  await waitUntilPlacementIsIdle(local);
-  await local.withAdmin(async (admin) => {
-    report.add('adding a fourth store', await change(cluster, admin, options, () => local.addStore()));
-    const first = local.stores[0]?.ready.storeId ?? 0;
-    report.add('draining a store', await change(cluster, admin, options, () => admin.drainStore(first)));
-  });
+  const data = new GrowingData(Math.ceil((options.gb * 1e9) / options.value), options.value, false);
+  const loader = await cluster.connect({ timeoutMs: writableMsMax });
+  const fillStartMs = performance.now();
+  await repeat(data.rows, fillCallers, () => loader.set(data.nextKey(), data.value()));
+  console.log(`${data.rows} rows: loaded in ${((performance.now() - fillStartMs) / 1_000).toFixed(1)} s`);
+
+  const client = await cluster.connect();
+  const put = (): Promise<unknown> => client.set(data.randomLoadedKey(), data.value());
+  const get = async (): Promise<void> => {
+    const key = data.randomLoadedKey();
+    if ((await client.get(key)) === null) throw new Error(`${key} is missing`);
+  };
+  const stop = new AbortController();
+  const loads = Promise.all([logCalls(put, options.rate, stop.signal), logCalls(get, options.rate, stop.signal)]);
+  const steps = new Map<string, Step>();
+  try {
+    // This wait is also the warm-up of the load.
+    await waitUntilPlacementIsIdle(local);
+    const startMs = performance.now();
+    await pause(options.seconds * 1_000);
+    steps.set('before', { startMs, endMs: performance.now(), figures: {} });
+    await local.withAdmin(async (admin) => {
+      steps.set('adding', await change(local, admin, () => local.addStore()));
+      const first = local.stores[0]?.ready.storeId ?? 0;
+      if (options.drain === 'yes') steps.set('draining', await change(local, admin, () => admin.drainStore(first)));
+    });
+  } finally {
+    stop.abort();
+  }
+  const [puts, gets] = await loads;
+  for (const [name, step] of steps) report.add(name, summarizeStep(step, puts, gets));
 });
 
-/** Changes the cluster, with puts running from before the change until rebalancing has finished. */
-async function change(
-  cluster: BenchCluster,
-  admin: AdminClient,
-  options: OptionsOf<typeof specs>,
-  applyChange: () => Promise<unknown>,
-): Promise<Record<string, number>> {
-  const client = await cluster.connect({ timeoutMs: writableMsMax });
-  const all = keyPerShard(options.shards);
-  const stride = Math.max(1, Math.floor(all.length / options.keys));
-  const keys = all.filter((_, i) => i % stride === 0);
-  let next = 0;
-  const put = (): Promise<unknown> => client.set(keys[next++ % keys.length] ?? '', 'x');
-  const before = await ReplicaMap.read(admin);
+interface Step extends Period {
+  readonly figures: Figures;
+}
+
+/** Starts calls at a fixed rate until the signal is aborted. None is skipped: the client limits them. */
+async function logCalls(call: () => Promise<unknown>, perSecond: number, signal: AbortSignal): Promise<CallLog> {
+  const log = new CallLog();
   const startMs = performance.now();
-  let finishedMs = NaN;
-  const { figures } = await measureLoad(
-    'put',
-    () => cluster.counters(),
-    async () => {
-      const stopLoad = new AbortController();
-      const load = keepRate(options.rate, Infinity, put, { outstandingMax: 4_096, signal: stopLoad.signal });
-      await applyChange();
-      finishedMs = await waitUntilPlacementIsIdle(cluster.local);
-      stopLoad.abort();
-      return load;
-    },
-  );
-  const changes = (await ReplicaMap.read(admin)).changesSince(before);
-  return { 'duration s': (finishedMs - startMs) / 1_000, ...changes, ...figures };
+  const record = (index: number): Promise<void> => log.record(call, startMs + (index * 1_000) / perSecond);
+  await keepRate(perSecond, Infinity, record, { outstandingMax: Infinity, signal });
+  return log;
+}
+
+function summarizeStep(step: Step, putLog: CallLog, getLog: CallLog): Figures {
+  const [puts, gets] = [putLog.summarize(step), getLog.summarize(step)];
+  return {
+    'duration s': (step.endMs - step.startMs) / 1_000,
+    ...step.figures,
+    'put p50 ms': puts.p50Ms,
+    'put p99 ms': puts.p99Ms,
+    'get p50 ms': gets.p50Ms,
+    'get p99 ms': gets.p99Ms,
+    'longest call ms': Math.max(puts.longestMs, gets.longestMs),
+    calls: puts.calls + gets.calls,
+    'failed calls': puts.failed + gets.failed,
+  };
+}
+
+/**
+ * Changes the cluster. The step ends with the last operator, so that the calm wait for further operators does
+ * not lower its percentiles.
+ */
+async function change(cluster: LocalCluster, admin: AdminClient, applyChange: () => Promise<unknown>): Promise<Step> {
+  const before = await ReplicaMap.read(admin);
+  const earlier = new Set((await admin.listOperators(true)).map(({ operatorId }) => operatorId));
+  const startMs = performance.now();
+  await applyChange();
+  const endMs = await waitUntilPlacementIsIdle(cluster);
+  const figures = (await ReplicaMap.read(admin)).changesSince(before);
+  const moves = figures['replicas moved'] ?? 0;
+  if (moves === 0) throw new Error(`placement moved no replica within ${placementIdleMs} ms`);
+  const operators = (await admin.listOperators(true)).filter(({ operatorId }) => !earlier.has(operatorId));
+  const copies = operators.flatMap(({ progress }) => progress?.copiedBytes ?? []);
+  // Placement keeps a limited history, so the sum is unknown after very many moves.
+  const copiedBytes = copies.length < moves ? NaN : copies.reduce((a, b) => a + b);
+  return { startMs, endMs, figures: { 'copied GB': copiedBytes / 1e9, ...figures } };
 }
 
 /**

@@ -18,7 +18,7 @@ export interface LoadOutcome {
   readonly skipped: number;
 }
 
-/** Starts an operation. In a closed loop, `worker` identifies the caller. */
+/** Starts an operation. In a closed loop, `worker` identifies the caller. An open loop counts its calls. */
 type Operation = (worker: number) => Promise<unknown>;
 
 class Tally {

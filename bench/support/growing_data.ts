@@ -4,7 +4,7 @@ import { firstIndex } from '../../src/base/first_index.js';
 /** Values are slices of this many random bytes, which is more than a compressor's window. */
 const poolBytes = 64 * 1024 * 1024;
 
-/** The rows of the growth benchmark. A row's position is its rank in key order among all rows. */
+/** The rows that fill a store. A row's position is its rank in key order among all rows. */
 export class GrowingData {
   readonly rows: number;
   /** The number of keys that nextKey() has returned. */
