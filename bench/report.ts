@@ -15,17 +15,23 @@ import { computeSpread } from './support/report.js';
  * inserts their results into the template bench/report.md, which holds the page's text.
  *
  * `--measure puts,gets` reruns only those workloads and reuses the previous results of the others. `--measure
- * none` only fills in the template. A section without results stays as it is.
+ * none` only fills in the template. A section without results stays as it is, or stays absent.
  */
 const workloads: Readonly<Record<string, string>> = {
+  rebalance: 'rebalance --drain no',
+  pauses: 'pauses',
   puts: 'compare --operations put --callers 256 --clients json,go,gateway',
   gets: 'compare --operations get --callers 256 --clients json,go,gateway --uncached no',
+  transactions:
+    'compare --operations update,transaction --callers 64 --clients go --peers etcd --leases no ' +
+    '--warmup 20 --rounds 3 --seconds 3',
+  redis: 'redis --clients 50 --warmup 8 --rounds 3 --seconds 2',
   compaction:
     'compare --operations put,get --callers 256 --clients go --peers etcd --uncached no --quorum no ' +
     '--keys 200000 --value 4096 --seconds 10 --compaction yes',
   largeValues: 'large-values --variants default,baseline,no-accelerator,harper --phases scan,cold-scan',
   largeStore: 'large-values --variants default --gb 5 --steps 10 --shards 256 --phases=',
-  overload: 'overload --through node,go,python --loads get,put,transaction --warmup 7 --peak 2 --seconds 4 --lock 15',
+  overload: 'overload --through node,go,python --loads get,put,transaction --warmup 20 --peak 4 --seconds 4 --lock 15',
   slowStore: 'slow-store',
   failover: 'failover --shards 10000 --runs 1',
   idle: 'groups --active= --idle 16,10000 --warmup 15 --seconds 10 --runs 1',
@@ -75,6 +81,8 @@ export async function run(args: string[]): Promise<void> {
     writeFileSync(chart, drawChart([toPanel('Durable puts', 'put', puts), toPanel('Linearizable gets', 'get', gets)]));
   }
   console.log(`\nwrote ${page}`);
+  const unmeasured = all.filter((name) => !results.has(name));
+  if (unmeasured.length > 0) console.log(`not updated, because they have no results: ${unmeasured.join()}`);
 }
 
 function toPanel(title: string, operation: string, run: Result): Panel {

@@ -28,8 +28,8 @@ const placeholder = /\{\{([^}]+)\}\}/g;
  * Fills in a page template. Each `{{...}}` is a placeholder for a measurement. Its fields are separated by
  * semicolons, and `*` in a group name matches any text:
  *
- *     {{conditions}}                                 where and when the results were measured
- *     {{etcd}}                                       that system with its version
+ *     {{conditions}}                                 the build and the machine, as the end of a paragraph
+ *     {{etcd}}, {{Valkey}}                           that system with its version
  *     {{command; RUN}}                               the command line of a run
  *     {{RUN; GROUP; FIGURE}}                         median and range
  *     {{median; RUN; GROUP; FIGURE}}                 median
@@ -50,27 +50,59 @@ export function fillPage(template: string, results: ReadonlyMap<string, Result>)
 }
 
 /**
- * Like fillPage(), but a section without any result keeps its text from `page`. The introduction then still
- * describes those sections, and the others state their own conditions.
- * @throws UsageError if a section can be neither filled completely nor kept
+ * Like fillPage(), but a section without any result keeps its text from `page`, or is left out if `page`
+ * lacks it. A kept section names its build and its machine only if they differ from the introduction's.
+ * @throws UsageError if a section has only some of its results
  */
 export function updatePage(page: string, template: string, results: ReadonlyMap<string, Result>): string {
-  if (listRuns(template).every((name) => results.has(name))) return fillPage(template, results);
-  const [introduction = '', ...oldSections] = splitSections(page);
+  const [oldIntroduction = '', ...oldSections] = splitSections(page);
+  const [introduction = '', ...sections] = splitSections(template);
+  const current = results.size === 0 ? parseConditions(oldIntroduction) : getConditions(results);
   const updateSection = (section: string): string => {
     const names = listRuns(section);
-    if (names.length === 0) return section;
-    const heading = section.slice(0, section.indexOf('\n') + 1);
     const missing = names.filter((name) => !results.has(name));
-    if (missing.length === 0) {
-      const own = new Map([...results].filter(([name]) => names.includes(name)));
-      return fillPage(`${heading}\nFor this section, {{conditions}}\n${section.slice(heading.length)}`, own);
+    if (missing.length === 0) return fillPage(section, new Map([...results].filter(([name]) => names.includes(name))));
+    const heading = section.slice(0, section.indexOf('\n') + 1);
+    if (missing.length < names.length) {
+      throw new UsageError(`"${heading.trim()}" needs all of its results; run with --measure ${missing.join()}`);
     }
     const old = oldSections.find((one) => one.startsWith(heading));
-    if (old !== undefined && missing.length === names.length) return old;
-    throw new UsageError(`"${heading.trim()}" needs all of its results; run with --measure ${missing.join()}`);
+    if (old === undefined) return '';
+    return heading + restateConditions(old.slice(heading.length), parseConditions(oldIntroduction), current);
   };
-  return introduction + splitSections(template).slice(1).map(updateSection).join('');
+  return introduction.replace('{{conditions}}', describeConditions(current)) + sections.map(updateSection).join('');
+}
+
+interface Conditions {
+  readonly build: string;
+  /** Absent in a section that was measured on the machine of the introduction. */
+  readonly machine: string | undefined;
+}
+
+function getConditions(results: ReadonlyMap<string, Result>): Conditions {
+  return { build: measuredBuild, machine: requireCommon('machine', [...results.values()]) };
+}
+
+function describeConditions({ build, machine }: Conditions): string {
+  return `measured with ${build}${machine === undefined ? '' : ` on ${machine}`}.`;
+}
+
+/** The inverse of describeConditions(). @throws UsageError if no paragraph of the text ends with them */
+function parseConditions(text: string): Conditions {
+  const unwrapped = text.replace(/(?<=.)\n(?=.)/g, ' ');
+  const [, build, machine] = /measured with (.+?)(?: on (.+))?\.$/m.exec(unwrapped) ?? [];
+  if (build === undefined) throw new UsageError('the page does not name its build; run with --measure all');
+  return { build, machine };
+}
+
+/** Adapts the body of a kept section to an introduction that changes from `previous` to `current`. */
+function restateConditions(body: string, previous: Conditions, current: Conditions): string {
+  const note = /^\nThis section was measured (.+\n)+/.exec(body)?.[0] ?? '';
+  const { build, machine = previous.machine } = note === '' ? previous : parseConditions(note);
+  const text = body.slice(note.length);
+  const isSameMachine = machine === current.machine;
+  if (isSameMachine && build === current.build) return text;
+  return `\nThis section was ${describeConditions({ build, machine: isSameMachine ? undefined : machine })}\n${text}`;
 }
 
 function splitSections(text: string): string[] {
@@ -79,7 +111,7 @@ function splitSections(text: string): string[] {
 
 function listRuns(template: string): string[] {
   const names = Array.from(template.matchAll(placeholder), ([, text = '']) => runName(splitFields(text)));
-  return [...new Set(names)].filter((name) => !['conditions', 'etcd'].includes(name));
+  return [...new Set(names)].filter((name) => !['conditions', 'etcd', 'Valkey'].includes(name));
 }
 
 function splitFields(text: string): string[] {
@@ -96,8 +128,9 @@ function fillPlaceholder(fields: readonly string[], results: ReadonlyMap<string,
   const values = (group?: string, figure?: string): number[] => findFigures(run, group, figure);
   switch (fields[0]) {
     case 'conditions':
-      return describeConditions([...results.values()]);
-    case 'etcd': {
+      return results.size === 0 ? notRun : describeConditions(getConditions(results));
+    case 'etcd':
+    case 'Valkey': {
       const groups = [...results.values()].flatMap((one) => Object.keys(one.groups));
       return new RegExp(`${fields[0]} [^\\s,]+`).exec(groups.join('\n'))?.[0] ?? fields[0];
     }
@@ -114,15 +147,6 @@ function fillPlaceholder(fields: readonly string[], results: ReadonlyMap<string,
     default:
       return formatValues(values(fields[1], fields[2]));
   }
-}
-
-function describeConditions(results: readonly Result[]): string {
-  const date = results
-    .map((run) => run.date.slice(0, 10))
-    .sort()
-    .at(-1);
-  if (date === undefined) return notRun;
-  return `${measuredBuild} was measured on ${date}, on ${requireCommon('machine', results)}.`;
 }
 
 function requireCommon(name: 'machine' | 'commit', results: readonly Result[]): string {

@@ -1,7 +1,7 @@
 import t from 'tap';
 import { describeBuild, fillPage, measuredBuild, type Result, updatePage } from '../../bench/support/page.js';
 import { packageVersion } from '../../src/base/package_root.js';
-import { assertMatch, assertThrows } from '../support/assertions.js';
+import { assertThrows } from '../support/assertions.js';
 
 const put: Result = {
   machine: 'a machine',
@@ -28,7 +28,7 @@ t.test('fills in figures, ratios and run metadata', async (t) => {
   for (const [template, expected] of [
     [
       '{{conditions}} {{etcd}} {{median; put; skerry, 1; rate}}',
-      `${measuredBuild} was measured on 2026-01-02, on a machine. etcd 3 200`,
+      `measured with ${measuredBuild} on a machine. etcd 3 200`,
     ],
     ['`{{command; put}}`', '`npm run bench -- put`'],
     ['{{median; put; skerry,\n1; rate}}', '200'],
@@ -65,16 +65,24 @@ t.test('sections may come from different commits, but not from different machine
   t.throws(() => fill(`{{conditions}}\n${sections}`, { machine: 'another' }), /more than one machine/);
 });
 
-t.test('a partial report keeps the other sections, and states its own conditions', (t) => {
-  const template = '{{conditions}}\n## A\n{{a; group; rate}}\n## B\n{{b; group; rate}} {{c; group; rate}}\n';
-  const page = 'Old machine.\n## A\n1\n## B\n2 3\n';
-  const run = { machine: 'new', commit: 'abc', date: '2027-01-05', command: '', groups: { group: [{ rate: 7 }] } };
-  const update = (...names: string[]) => updatePage(page, template, new Map(names.map((name) => [name, run])));
-  t.equal(update(), page);
-  assertMatch(t, update('a'), /^Old machine\.\n## A\n\nFor this section, .* on new\.\n7\n## B\n2 3\n$/);
-  assertMatch(t, update('a', 'b', 'c'), /^Skerry .* on new\.\n## A\n7\n## B\n7 7\n$/);
-  assertThrows(t, () => update('b'), { message: /--measure c$/ });
-  t.end();
+t.test('a partial report keeps the other sections, which name only the conditions that differ', async (t) => {
+  const template = '{{conditions}}\n## A\n\n{{a; group; rate}}\n## B\n\n{{b; group; rate}} {{c; group; rate}}\n';
+  const update = (page: string, machine: string, ...names: string[]): string => {
+    const run = { ...put, machine, groups: { group: [{ rate: 7 }] } };
+    return updatePage(page, template, new Map(names.map((name) => [name, run])));
+  };
+  const start = (machine: string): string => `measured with ${measuredBuild} on ${machine}.\n## A\n\n7\n`;
+  const old = 'measured with Skerry 0.1.0 on X.\n## A\n\n1\n## B\n\n2 3\n';
+  const onX = `${start('X')}## B\n\nThis section was measured with Skerry 0.1.0.\n\n2 3\n`;
+  const onY = `${start('Y')}## B\n\nThis section was measured with Skerry 0.1.0 on X.\n\n2 3\n`;
+  for (const page of [old, onX, onY]) {
+    t.equal(update(page, 'X'), page);
+    t.equal(update(page, 'X', 'a'), onX);
+    t.equal(update(page.replaceAll(' on ', '\non '), 'Y', 'a'), onY);
+  }
+  t.equal(update(onX, 'X', 'b', 'c'), `${start('X')}## B\n\n7 7\n`);
+  t.equal(update('', 'X', 'a'), start('X'), 'a section that was never measured is left out');
+  assertThrows(t, () => update(old, 'X', 'b'), { message: /--measure c$/ });
 });
 
 t.test('does not credit a release with the results of later changes', async (t) => {
