@@ -12,7 +12,7 @@ import { ReadLatency } from '../../src/storage/rocksdb/read_latency.js';
 import { runJob } from '../../src/storage/rocksdb/reader_jobs.js';
 import { ReaderPool, type TaskSource } from '../../src/storage/rocksdb/reader_pool.js';
 import { type CursorOptions, DatabaseError, type RowCursor } from '../../src/storage/rocksdb/rocksdb_binding.js';
-import { unpackBuffers } from '../../src/storage/rocksdb/rocksdb_protocol.js';
+import { type ReplyBody, unpackBuffers } from '../../src/storage/rocksdb/rocksdb_protocol.js';
 import { createClock } from '../../src/storage/rocksdb/storage_clock.js';
 import { all, bytes } from './contract_support.js';
 
@@ -90,9 +90,9 @@ class Bench {
             reject(result);
             return;
           }
-          const { packed, numbers, isLate } = result.reply;
+          const { packed, more, isLate } = result.reply as ReplyBody<'scan'>;
           const keys = unpackBuffers(packed).filter((_, at) => at % 2 === 0);
-          resolve(`${keys.join('')}${numbers?.[0] === 1 ? '…' : ''}${isLate ? '!' : ''}`);
+          resolve(`${keys.join('')}${more ? '…' : ''}${isLate ? '!' : ''}`);
         },
       });
     });

@@ -1,7 +1,7 @@
 import type { EmptySpans } from '../empty_spans.js';
 import type { EncodedPage, EncodedScan } from '../encoded_page.js';
 import type { PackOptions } from '../engine.js';
-import type { StorageReply } from '../rocksdb/rocksdb_protocol.js';
+import type { ReplyBody } from '../rocksdb/rocksdb_protocol.js';
 
 /**
  * The accelerator is an optional native addon for the nxtedition binding. It does five things that the
@@ -80,7 +80,7 @@ export interface AcceleratedPage extends EncodedPage {
 /** Only one call may be in progress. */
 export interface PackingView {
   /** Returns the same as packPage() in rocksdb_protocol.ts. `end` must be a real bound. */
-  pack(options: Omit<PackOptions, 'chunkBytes'>): Promise<Omit<StorageReply, 'id'>>;
+  pack(options: Omit<PackOptions, 'chunkBytes'>): Promise<ReplyBody<'pack'>>;
   close(): void;
 }
 

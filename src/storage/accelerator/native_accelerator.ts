@@ -72,8 +72,8 @@ export class NativeAccelerator implements Accelerator {
         const packing = inSharedPool(() =>
           this.#addon.packPage(this.#db, view, start, end, limit, maxBytes, tag, skip),
         );
-        const [page, ...numbers] = await packing.catch(rethrow);
-        return { numbers, packed: page.buffer };
+        const [page, rows, rowBytes] = await packing.catch(rethrow);
+        return { rows, rowBytes, packed: page.buffer };
       },
       close: () => this.#addon.close(this.#db, view),
     };

@@ -5,15 +5,22 @@ import type { RangeScan } from '../engine.js';
 import { rowBounds, type RowRange } from '../keys.js';
 import { deleteRangeOp } from '../op_batch.js';
 import { ReadLatency } from './read_latency.js';
-import { formatPage, fromKeyName, type PageFormat, type ReaderResult, toKeyName } from './reader_jobs.js';
+import {
+  formatPage,
+  fromKeyName,
+  type PageFormat,
+  type PageReply,
+  type ReaderResult,
+  toKeyName,
+} from './reader_jobs.js';
 import type { ReaderPool, ReaderTask } from './reader_pool.js';
 import type { CursorOptions, Database, RowCursor } from './rocksdb_binding.js';
-import { type StorageReply, toEncodedReply } from './rocksdb_protocol.js';
+import { toEncodedReply } from './rocksdb_protocol.js';
 import { RangeReader } from './rocksdb_reader.js';
 import type { StorageClock } from './storage_clock.js';
 
 export interface ScanResult {
-  readonly reply: Omit<StorageReply, 'id'>;
+  readonly reply: PageReply;
   /** The last key of the page if more rows may follow, and otherwise null. */
   readonly last: Buffer | null;
 }
@@ -159,8 +166,7 @@ export class LiveScans {
       this.#finish(scan, result);
       return;
     }
-    const { scan: page, ...reply } = result;
-    const { last, more, seekMs } = must(page, 'the result of a scan');
+    const { reply, last, more, seekMs } = must(result.scan, 'the result of a scan');
     if (last !== null) this.#latency.record(seekMs, 1);
     if (scan.isTorn || (more && last === null)) this.#readInline(scan);
     else this.#finish(scan, { reply, last: more && last !== null ? fromKeyName(last) : null });

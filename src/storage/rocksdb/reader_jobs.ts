@@ -3,7 +3,7 @@ import type { RangePage, RangeScan } from '../engine.js';
 import { scanStepBytes } from '../limits.js';
 import { measure, PageRows } from '../scan_options.js';
 import type { DatabaseReader } from './rocksdb_binding.js';
-import { packBuffers, type StorageReply, toEncodedReply } from './rocksdb_protocol.js';
+import { packBuffers, type ReplyBody, toEncodedReply } from './rocksdb_protocol.js';
 import type { StorageClock } from './storage_clock.js';
 
 /**
@@ -18,6 +18,15 @@ export const fromKeyName = (name: KeyName): Buffer => Buffer.from(name, 'latin1'
 /** What a scan's reply contains: its rows, their encoding for a client, or their size. */
 export type PageFormat =
   { readonly kind: 'rows' | 'size' } | ({ readonly kind: 'encoded' } & Pick<EncodedScan, 'userKeyAt'>);
+
+interface PageSize extends Pick<RangePage, 'isLate'> {
+  readonly bytes: number;
+  readonly keys: number;
+  readonly packed?: never;
+}
+
+/** A page in one of the formats of PageFormat. */
+export type PageReply = ReplyBody<'scan' | 'scanEncoded'> | PageSize;
 
 interface GetJob {
   readonly kind: 'get';
@@ -37,11 +46,18 @@ export type ReaderJob =
       readonly isPartial: boolean;
     };
 
-export interface ReaderResult extends Pick<StorageReply, 'numbers' | 'packed'> {
+export interface ReaderResult {
+  /** For a get: the values. */
+  readonly packed?: ArrayBufferLike;
   /** For a get: true if the values exceed `bytesMax`. */
   readonly isTooLarge?: boolean;
-  /** For a scan: the last key of the page, whether more may follow, and the time to find the first row. */
-  readonly scan?: { readonly last: KeyName | null; readonly more: boolean; readonly seekMs: number };
+  /** For a scan: the page, its last key, whether more may follow, and the time to find the first row. */
+  readonly scan?: {
+    readonly reply: PageReply;
+    readonly last: KeyName | null;
+    readonly more: boolean;
+    readonly seekMs: number;
+  };
 }
 
 const emptyBuffer = Buffer.alloc(0);
@@ -52,8 +68,8 @@ export function runJob(db: DatabaseReader, job: ReaderJob, clock: StorageClock):
   const { rows, more: isFull, seekMs } = readPage(db, options, clock);
   const more = isFull || job.isPartial;
   const last = rows.at(-1)?.key;
-  const scan = { last: last === undefined ? null : toKeyName(last), more, seekMs };
-  return { ...formatPage({ rows, more }, options, job.format), scan };
+  const reply = formatPage({ rows, more }, options, job.format);
+  return { scan: { reply, last: last === undefined ? null : toKeyName(last), more, seekMs } };
 }
 
 function toGetResult(values: readonly (Buffer | null | undefined)[]): ReaderResult {
@@ -86,8 +102,7 @@ function readPage(
   }
 }
 
-/** Builds the reply that StorageCall documents. A size has the numbers [bytes, keys]. */
-export function formatPage(page: RangePage, options: RangeScan, format: PageFormat): Omit<StorageReply, 'id'> {
+export function formatPage(page: RangePage, options: RangeScan, format: PageFormat): PageReply {
   switch (format.kind) {
     case 'rows':
       return toPageReply(page);
@@ -95,13 +110,13 @@ export function formatPage(page: RangePage, options: RangeScan, format: PageForm
       return toEncodedReply(encodePage(page, { ...options, userKeyAt: format.userKeyAt }));
     case 'size': {
       const { bytes, keys } = measure(page.rows);
-      return { numbers: [bytes, keys] };
+      return { bytes, keys };
     }
   }
 }
 
-export function toPageReply({ rows, more }: RangePage): Omit<StorageReply, 'id'> {
+export function toPageReply({ rows, more }: RangePage): ReplyBody<'scan'> {
   const buffers: Buffer[] = [];
   for (const { key, value } of rows) buffers.push(key, value);
-  return { numbers: [Number(more)], packed: packBuffers(buffers) };
+  return { more, packed: packBuffers(buffers) };
 }

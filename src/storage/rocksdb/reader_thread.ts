@@ -34,7 +34,8 @@ port.on('message', (job: ReaderJob | null) => {
     return;
   }
   const result = run(job);
-  port.postMessage(result, result.packed instanceof ArrayBuffer ? [result.packed] : []);
+  const { packed } = result.scan?.reply ?? result;
+  port.postMessage(result, packed instanceof ArrayBuffer ? [packed] : []);
   buffers.check();
 });
 port.postMessage({} satisfies ReaderMessage);

@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Worker } from 'node:worker_threads';
-import { assert, must } from '../../base/assert.js';
+import { assert } from '../../base/assert.js';
 import { DirectoryFault } from '../../model/only_copy.js';
 import type { EncodedPage, EncodedScan, PageEncoder } from '../encoded_page.js';
 import {
@@ -37,6 +37,7 @@ import {
   transferList,
   packBuffers,
   type Replies,
+  type ReplyBody,
   type StorageReply,
   type StorageRequest,
   type StorageOpenError,
@@ -193,9 +194,9 @@ class RocksdbEngine extends UncachedEngine implements Engine, PageEncoder {
   scanEncoded(options: EncodedScan): Promise<EncodedPage> {
     assertScan(options);
     const { start, end, ...limits } = options;
-    return this.#request({ kind: 'scanEncoded', limits }, [start, end], ({ numbers, packed, isLate }) => ({
-      body: Buffer.from(must(packed, 'the body of a page')),
-      mayExpire: numbers?.[0] === 1,
+    return this.#request({ kind: 'scanEncoded', limits }, [start, end], ({ mayExpire, packed, isLate }) => ({
+      body: Buffer.from(packed),
+      mayExpire,
       ...(isLate && { isLate }),
     }));
   }
@@ -219,7 +220,7 @@ class RocksdbEngine extends UncachedEngine implements Engine, PageEncoder {
     const loader = await this.#request(call, bounds, ({ id }) => id);
     return {
       write: (chunk) => this.#load(loader, chunk),
-      finish: () => this.#request({ kind: 'finishLoader', loader }, null, ({ numbers }) => numbers?.[0] ?? 0),
+      finish: () => this.#request({ kind: 'finishLoader', loader }, null, ({ rows }) => rows),
       close: () => this.#release({ kind: 'closeLoader', loader }),
     };
   }
@@ -227,22 +228,17 @@ class RocksdbEngine extends UncachedEngine implements Engine, PageEncoder {
   approximateSize(start: Buffer, end: Buffer, thorough = false): Promise<RangeSize> {
     assert(start.length <= engineKeyBytesMax && end.length <= engineKeyBytesMax, 'range bounds are engine keys');
     const call = { kind: 'size', thorough } as const;
-    return this.#request(call, [start, end], ({ numbers: [bytes = 0, keys = 0, complete, rough] = [], packed }) => {
-      const size: RangeSize = { bytes, keys, complete: complete === 1, ...(rough === 1 && { isRough: true }) };
+    return this.#request(call, [start, end], ({ size, packed }) => {
       const [middle = null] = unpackBuffers(packed);
       return middle === null ? size : { ...size, middle };
     });
   }
 
   diskBytes(): Promise<number> {
-    return this.#request(
-      { kind: 'diskBytes' },
-      null,
-      ({ numbers: [bytes = 0, debtBytes = 0, level0Files = 0] = [] }) => {
-        this.stats = { ...this.stats, debtBytes, level0Files };
-        return bytes;
-      },
-    );
+    return this.#request({ kind: 'diskBytes' }, null, ({ bytes, debtBytes, level0Files }) => {
+      this.stats = { ...this.stats, debtBytes, level0Files };
+      return bytes;
+    });
   }
 
   override allowBlobFiles(): Promise<void> {
@@ -252,7 +248,7 @@ class RocksdbEngine extends UncachedEngine implements Engine, PageEncoder {
   async reclaimSpace(isSpaceLow: boolean): Promise<void> {
     this.#isSpaceLow = isSpaceLow;
     const step = (kind: 'reclaim' | 'collectBlobs'): Promise<boolean> =>
-      this.#request({ kind, isSpaceLow: this.#isSpaceLow }, null, ({ numbers }) => numbers?.[0] === 1);
+      this.#request({ kind, isSpaceLow: this.#isSpaceLow }, null, ({ hasMoreWork }) => hasMoreWork);
     while (await step('reclaim'));
     if (this.#isCollectingBlobs) return;
     this.#isCollectingBlobs = true;
@@ -289,12 +285,12 @@ class RocksdbEngine extends UncachedEngine implements Engine, PageEncoder {
   #scanView(view: number, options: RangeScan): Promise<RangePage> {
     assertScan(options);
     const { start, end, ...limits } = options;
-    return this.#request({ kind: 'scan', view, limits }, [start, end], ({ numbers, packed, isLate }) => {
+    return this.#request({ kind: 'scan', view, limits }, [start, end], ({ more, packed, isLate }) => {
       const buffers = unpackBuffers(packed);
       const rows: Row[] = [];
       for (let i = 0; i < buffers.length; i += 2)
         rows.push({ key: buffers[i] ?? emptyBuffer, value: buffers[i + 1] ?? emptyBuffer });
-      return { rows, more: numbers?.[0] === 1, ...(isLate && { isLate }) };
+      return { rows, more, ...(isLate && { isLate }) };
     });
   }
 
@@ -304,16 +300,18 @@ class RocksdbEngine extends UncachedEngine implements Engine, PageEncoder {
     return this.#request(call, null, noop, { writeBytes: 0, isRead: false });
   }
 
-  #request<T>(
-    call: StorageCall,
+  #request<Call extends StorageCall, T>(
+    call: Call,
     buffers: readonly Buffer[] | null,
-    onReply: (reply: StorageReply) => T,
+    toResult: (reply: StorageReply & ReplyBody<Call['kind']>) => T,
     { writeBytes, isRead }: Pick<Pending, 'writeBytes' | 'isRead'> = { writeBytes: 0, isRead: true },
   ): Promise<T> {
     const rejection = this.unavailableError() ?? (isRead ? this.#overload() : null);
     if (rejection !== null) return Promise.reject(rejection);
     return new Promise<T>((resolve, reject) => {
-      this.#register(call, buffers, { writeBytes, isRead, onReply: (reply) => resolve(onReply(reply)), fail: reject });
+      // The id ties a reply to its request, so the reply does not repeat the kind.
+      const onReply = (reply: StorageReply): void => resolve(toResult(reply as StorageReply & ReplyBody<Call['kind']>));
+      this.#register(call, buffers, { writeBytes, isRead, onReply, fail: reject });
     });
   }
 

@@ -1,5 +1,5 @@
 import type { EncodedPage, EncodedScan } from '../encoded_page.js';
-import type { EngineError, LoadTarget, PackedPage, PackOptions, RangePage, RangeScan } from '../engine.js';
+import type { EngineError, LoadTarget, PackedPage, PackOptions, RangePage, RangeScan, RangeSize } from '../engine.js';
 import { cutChunks, nextStart, packedBytes, packRows } from '../packed_rows.js';
 
 /**
@@ -29,37 +29,59 @@ export type StorageCall =
       readonly hasRanges: boolean;
       readonly parts: readonly MemoryPart[];
     }
-  /** Sends the keys and returns the values. */
+  /** Sends the keys. */
   | { readonly kind: 'getMany'; readonly bytesMax: number }
-  /** Sends start and end. Returns alternating keys and values, and numbers [more]. View 0 is the live data. */
+  /** Sends start and end. View 0 is the live data. */
   | { readonly kind: 'scan'; readonly view: number; readonly limits: Omit<RangeScan, 'start' | 'end'> }
-  /** Sends start and end, and returns the result of toEncodedReply(). */
+  /** Sends start and end. */
   | { readonly kind: 'scanEncoded'; readonly limits: Omit<EncodedScan, 'start' | 'end'> }
-  /** Sends start and end, and returns the result of packPage(). */
+  /** Sends start and end. */
   | { readonly kind: 'pack'; readonly view: number; readonly limits: Omit<PackOptions, 'start' | 'end' | 'chunkBytes'> }
-  /** Sends start and end, and returns numbers [bytes, keys, complete]. */
+  /** Sends start and end. */
   | { readonly kind: 'size'; readonly thorough: boolean }
   /** Sends the prefix, start and end of each target. The request's id becomes the loader's id. */
   | { readonly kind: 'openLoader'; readonly targets: readonly Pick<LoadTarget, 'tag' | 'keyBytes' | 'isSorted'>[] }
   /** Refers to one chunk, whose memory is reused after the reply. */
   | { readonly kind: 'load'; readonly loader: number; readonly parts: readonly [MemoryPart] }
-  /** Returns numbers [rows]. */
   | { readonly kind: 'finishLoader'; readonly loader: number }
   | { readonly kind: 'closeLoader'; readonly loader: number }
   | { readonly kind: 'closeView'; readonly view: number }
-  /** Returns numbers [more], which is 1 if there is more to do. */
   | { readonly kind: 'reclaim' | 'collectBlobs'; readonly isSpaceLow: boolean }
   | { readonly kind: 'allowBlobFiles' }
-  /** Returns numbers [bytes, debtBytes, level0Files]. */
   | { readonly kind: 'diskBytes' }
   /** The id of an openView request becomes the view's id. */
   | { readonly kind: 'openView' | 'sync' | 'close' };
 
-export interface StorageReply {
+/** The part of a reply that is transferred instead of cloned. */
+interface Packed {
+  readonly packed: ArrayBufferLike;
+}
+
+/** The results of the requests that have one. */
+interface ReplyBodies {
+  /** Packs the values. */
+  readonly getMany: Packed;
+  /** Packs alternating keys and values. */
+  readonly scan: Packed & Omit<RangePage, 'rows'>;
+  /** The memory is the body of the page. */
+  readonly scanEncoded: Packed & Omit<EncodedPage, 'body'>;
+  /** The memory has `rowBytes` of packed rows, followed by the start key of the next page. */
+  readonly pack: Packed & { readonly rows: number; readonly rowBytes: number };
+  /** Packs the middle of the range, or null. */
+  readonly size: Packed & { readonly size: Omit<RangeSize, 'middle'> };
+  readonly finishLoader: { readonly rows: number };
+  readonly reclaim: { readonly hasMoreWork: boolean };
+  readonly collectBlobs: { readonly hasMoreWork: boolean };
+  readonly diskBytes: { readonly bytes: number; readonly debtBytes: number; readonly level0Files: number };
+}
+
+export type ReplyBody<Kind extends StorageCall['kind'] = StorageCall['kind']> = Kind extends keyof ReplyBodies
+  ? ReplyBodies[Kind]
+  : object;
+
+/** A reply without an error also has the fields of its request's ReplyBody. */
+export interface StorageReply extends Partial<Packed> {
   readonly id: number;
-  readonly numbers?: readonly number[];
-  readonly packed?: ArrayBufferLike;
-  readonly isLate?: true;
   readonly error?: Pick<EngineError, 'fatal' | 'code' | 'message'>;
 }
 
@@ -106,28 +128,26 @@ export function unpackBuffers(packed?: ArrayBufferLike): (Buffer | null)[] {
   return buffers;
 }
 
-/** Encodes a page as packed rows followed by the next page's start key, with numbers [rows, bytes]. */
-export function packPage(page: RangePage, { tag, skip }: Pick<PackOptions, 'tag' | 'skip'>): Omit<StorageReply, 'id'> {
+export function packPage(page: RangePage, { tag, skip }: Pick<PackOptions, 'tag' | 'skip'>): ReplyBody<'pack'> {
   const next = nextStart(page);
   const bytes = packedBytes(page.rows, skip);
   const out = Buffer.allocUnsafeSlow(bytes + (next?.length ?? 0));
   packRows(out, 0, page.rows, tag, skip);
   if (next !== null) out.set(next, bytes);
-  return { numbers: [page.rows.length, bytes], packed: out.buffer };
+  return { rows: page.rows.length, rowBytes: bytes, packed: out.buffer };
 }
 
-export function unpackPage({ numbers = [], packed }: Omit<StorageReply, 'id'>, chunkBytes: number): PackedPage {
-  const [rows = 0, bytes = 0] = numbers;
-  const all = Buffer.from(packed ?? new ArrayBuffer(0));
-  const next = bytes === all.length ? null : Buffer.from(all.subarray(bytes));
-  return { chunks: cutChunks(all.subarray(0, bytes), chunkBytes), rows, next };
+export function unpackPage({ rows, rowBytes, packed }: ReplyBody<'pack'>, chunkBytes: number): PackedPage {
+  const all = Buffer.from(packed);
+  const next = rowBytes === all.length ? null : Buffer.from(all.subarray(rowBytes));
+  return { chunks: cutChunks(all.subarray(0, rowBytes), chunkBytes), rows, next };
 }
 
-/** Returns the page's body in memory that can be transferred, with numbers [mayExpire]. */
-export function toEncodedReply({ body, mayExpire }: EncodedPage): Omit<StorageReply, 'id'> {
+/** Returns the page's body in memory that can be transferred. */
+export function toEncodedReply({ body, mayExpire }: EncodedPage): ReplyBody<'scanEncoded'> {
   // A small buffer is a part of Node's shared pool, so it must be copied.
   const { buffer } = body.length === body.buffer.byteLength ? body : new Uint8Array(body);
-  return { numbers: [Number(mayExpire)], packed: buffer };
+  return { mayExpire, packed: buffer };
 }
 
 /** Returns the transfer list for these requests or replies. All other memory is shared. */

@@ -20,7 +20,7 @@ import {
 import { measure, PageRows } from '../scan_options.js';
 import type { CountedSlice, SizeSource } from '../size_map.js';
 import type { CursorRows, Database, ViewCursor } from './rocksdb_binding.js';
-import { packPage, type StorageReply } from './rocksdb_protocol.js';
+import { packPage, type ReplyBody } from './rocksdb_protocol.js';
 import type { StorageClock } from './storage_clock.js';
 
 const emptyBuffer = Buffer.alloc(0);
@@ -200,8 +200,7 @@ export class RocksdbView {
     return this.#inOrder(() => this.#page(options));
   }
 
-  /** Returns the result of packPage(). */
-  pack(options: Omit<PackOptions, 'chunkBytes'>): Promise<Omit<StorageReply, 'id'>> {
+  pack(options: Omit<PackOptions, 'chunkBytes'>): Promise<ReplyBody<'pack'>> {
     const packer = this.#packer;
     if (packer === undefined) return this.scan({ ...options, reverse: false }).then((page) => packPage(page, options));
     const { start, end } = rowBounds(options.start, options.end);

@@ -1,4 +1,4 @@
-import { AssertionError } from '../../base/assert.js';
+import { assert, AssertionError } from '../../base/assert.js';
 import { toError } from '../../base/thrown.js';
 import { keyAfter } from '../../model/encoded_key.js';
 import type { RangeSize } from '../engine.js';
@@ -34,7 +34,8 @@ export function estimateInReaders(
 }
 
 function toSlice({ reply, last }: ScanResult, request: SliceRequest, reader: RangeReader): CountedSlice | Error {
-  const [bytes = 0, keys = 0] = reply.numbers ?? [];
+  assert('keys' in reply, 'the page has the requested format');
+  const { bytes, keys } = reply;
   if (reply.isLate !== true) return { bytes, keys, next: last === null ? null : keyAfter(last) };
   // The count may lack a write. Counting again is fast, because the reader has brought the blocks into
   // memory.

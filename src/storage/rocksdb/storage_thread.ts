@@ -36,6 +36,7 @@ import {
   transferList,
   packBuffers,
   type Replies,
+  type ReplyBody,
   type StorageReply,
   type StorageRequest,
   type StorageOpenError,
@@ -56,8 +57,6 @@ interface ThreadSettings extends StorageSettings {
   readonly readerThreadsMax: number | undefined;
   readonly clock: ClockKind;
 }
-
-type ReplyBody = Omit<StorageReply, 'id'>;
 
 const done: ReplyBody = Object.freeze({});
 
@@ -192,9 +191,9 @@ class Storage {
         this.#read(id, () => this.#estimateSize(id, start, end, call.thorough));
         return;
       case 'diskBytes':
-        this.#read(id, () => {
+        this.#read(id, (): ReplyBody<'diskBytes'> => {
           const { debtBytes, level0Files } = this.#db.compactionState();
-          return { numbers: [directoryBytes(this.#directory), debtBytes, level0Files] };
+          return { bytes: directoryBytes(this.#directory), debtBytes, level0Files };
         });
         return;
       case 'reclaim':
@@ -274,8 +273,8 @@ class Storage {
     if (this.#applier.full) this.#flushWrites();
   }
 
-  #finishLoader(id: number, loaderId: number): ReplyBody | null {
-    const toReply = (rows: number): ReplyBody => ({ numbers: [rows] });
+  #finishLoader(id: number, loaderId: number): ReplyBody<'finishLoader'> | null {
+    const toReply = (rows: number): ReplyBody<'finishLoader'> => ({ rows });
     const rows = this.#loaders.finish(loaderId);
     if (typeof rows === 'number') return toReply(rows);
     this.#replyAfterIngestion(id, loaderId, rows.then(toReply));
@@ -305,14 +304,14 @@ class Storage {
   #handleReclaim(id: number, isSpaceLow: boolean): void {
     this.#flushReads();
     this.#flushWrites();
-    let more = false;
-    if (this.#failure === null) this.#guard(() => (more = this.#reclaimer.step(isSpaceLow)));
-    this.#finish(id, { numbers: [Number(more)] });
+    let hasMoreWork = false;
+    if (this.#failure === null) this.#guard(() => (hasMoreWork = this.#reclaimer.step(isSpaceLow)));
+    this.#finish(id, { hasMoreWork } satisfies ReplyBody<'reclaim'>);
   }
 
-  #collectBlobs(id: number, isSpaceLow: boolean): ReplyBody | null {
-    const body = this.#blobs?.step(isSpaceLow).then((more) => ({ numbers: [Number(more)] }));
-    if (body === undefined) return done;
+  #collectBlobs(id: number, isSpaceLow: boolean): ReplyBody<'collectBlobs'> | null {
+    const body = this.#blobs?.step(isSpaceLow).then((hasMoreWork): ReplyBody<'collectBlobs'> => ({ hasMoreWork }));
+    if (body === undefined) return { hasMoreWork: false };
     this.#replyAsync(id, body);
     return null;
   }
@@ -374,7 +373,10 @@ class Storage {
       return;
     }
     const done: GetRequest['done'] = (found) =>
-      this.#completeRead(id, found instanceof Error ? found : { packed: packBuffers(found) });
+      this.#completeRead(
+        id,
+        found instanceof Error ? found : ({ packed: packBuffers(found) } satisfies ReplyBody<'getMany'>),
+      );
     this.#reads.push({ keys, bytesMax, done });
     this.#readKeys += keys.length;
     if (this.#readKeys >= getManyKeysMax) this.#flushReads();
@@ -399,10 +401,10 @@ class Storage {
     });
   }
 
-  #estimateSize(id: number, start: Buffer, end: Buffer, thorough: boolean): ReplyBody | null {
-    const toReply = ({ bytes, keys, complete, isRough, middle }: RangeSize): ReplyBody => {
+  #estimateSize(id: number, start: Buffer, end: Buffer, thorough: boolean): ReplyBody<'size'> | null {
+    const toReply = ({ bytes, keys, complete, isRough, middle }: RangeSize): ReplyBody<'size'> => {
       this.#sizeSaver.saveIfDue();
-      return { numbers: [bytes, keys, Number(complete), isRough ? 1 : 0], packed: packBuffers([middle ?? null]) };
+      return { size: { bytes, keys, complete, ...(isRough && { isRough }) }, packed: packBuffers([middle ?? null]) };
     };
     if (!this.#scans.usesReaders()) return toReply(this.#sizes.estimate(start, end, thorough));
     estimateInReaders(this.#sizes.estimateInSteps(start, end, thorough), this.#scans, this.#scans.reader, (size) =>
@@ -429,7 +431,7 @@ class Storage {
   }
 
   /** Reads a page of a view concurrently with other requests. */
-  #readView(id: number, viewId: number, read: (view: RocksdbView) => Promise<ReplyBody>): void {
+  #readView(id: number, viewId: number, read: (view: RocksdbView) => Promise<ReplyBody<'scan' | 'pack'>>): void {
     const view = this.#views.get(viewId);
     if (this.#failure !== null) this.#finish(id);
     else if (view === undefined) this.#replyWithError(id, new EngineError('closed', 'the view is closed'));
