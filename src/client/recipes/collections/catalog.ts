@@ -1,9 +1,11 @@
 import type { DecodedRow } from '../../../net/wire/row_codec.js';
 import { checkIsObject, checkOptionNames, type OperationOptions } from '../../core/arguments.js';
 import type { RawTransaction } from '../../core/transactions/raw_transaction.js';
+import type { Committed } from '../../core/transactions/runner.js';
 import { invalidArgument, SkerryError } from '../../errors.js';
 import { codecs } from '../../kv/codecs.js';
 import type { CollectionLayout, StoredIndex } from './layout.js';
+import { rethrowWithoutCallback } from './timeouts.js';
 import type { IndexDefinition } from './types.js';
 
 const layoutVersion = 1;
@@ -87,7 +89,9 @@ export class CollectionCatalog {
     const index = indexes.find((one) => one.name === name && one.id === (id ?? one.id));
     if (index === undefined) {
       const causes = 'it was not declared, was dropped, or its build failed; declare it in collection()';
-      throw stateError('INDEX_NOT_FOUND', `${this.layout.describe(name)} does not exist: ${causes}`, name);
+      const existing = indexes.map((one) => JSON.stringify(one.name)).join(', ') || 'no indexes';
+      const message = `${this.layout.describe(name)} does not exist: ${causes}. The collection has ${existing}`;
+      throw stateError('INDEX_NOT_FOUND', message, name);
     }
     const { on, unique } = this.declared.get(name) ?? index;
     if (unique === index.unique && on.length === index.on.length && on.every((one, at) => one === index.on[at]))
@@ -97,10 +101,14 @@ export class CollectionCatalog {
     throw stateError('INDEX_CHANGED', message, name);
   }
 
+  #transact<T>(body: (transaction: RawTransaction) => Promise<T>, options: OperationOptions): Promise<Committed<T>> {
+    return this.layout.documents.client.transaction(body, options).catch(rethrowWithoutCallback);
+  }
+
   /** Stores the declared indexes. It writes nothing if they exist, so that a read grant suffices. */
   async register(options: OperationOptions): Promise<void> {
     const empty = this.#last;
-    await this.layout.documents.client.transaction(async (transaction) => {
+    await this.#transact(async (transaction) => {
       const row = await transaction.getEntry(this.key);
       const old = row === null ? empty : this.decode(row);
       const indexes = [...old.indexes];
@@ -119,7 +127,7 @@ export class CollectionCatalog {
   /** Drops the selected indexes, finishes interrupted drops, and returns whether any was selected. */
   async drop(isSelected: (index: StoredIndex) => boolean, options: OperationOptions): Promise<boolean> {
     const { documents, keys } = this.layout;
-    const { value } = await documents.client.transaction(async (transaction) => {
+    const { value } = await this.#transact(async (transaction) => {
       const old = await this.read(transaction);
       const ids = old.indexes.filter(isSelected).map(({ id }) => id);
       const dropped = [...old.dropped, ...ids];
@@ -130,7 +138,7 @@ export class CollectionCatalog {
     }, options);
     for (const id of value.dropped) {
       await documents.client.deleteRange({ prefix: keys.encodePrefix([id]), fullScan: true }, options);
-      await documents.client.transaction(async (transaction) => {
+      await this.#transact(async (transaction) => {
         const old = await this.read(transaction);
         this.write(transaction, { ...old, dropped: old.dropped.filter((one) => one !== id) });
       }, options);

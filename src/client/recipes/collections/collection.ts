@@ -24,6 +24,7 @@ import { type DocumentWrite, encodeDocument, writeDocument } from './document_wr
 import { CollectionIndex } from './index_reader.js';
 import { encodeReference, CollectionLayout, layoutSuffix, readField, type StoredIndex } from './layout.js';
 import { buildIndex, verifyIndexes } from './maintenance.js';
+import { rethrowWithoutCallback } from './timeouts.js';
 import type {
   BuildOptions,
   CollectionOptions,
@@ -113,7 +114,7 @@ export class Collection<T, Id extends KeyPart = KeyPart, Indexes extends AnyInde
       this.#scope,
       (transaction) => writeDocument(this.#catalog, transaction, write, { expireIn, lease, keepExpiry }),
       { ...call, keys: [this.#scope.keys.encode(write.key)] },
-    );
+    ).catch(rethrowWithoutCallback);
   }
 
   /** Lists the documents in the order of their keys. Bounds have the form `[id]`. */

@@ -15,6 +15,7 @@ import type { KeyPart } from '../../kv/key_codec.js';
 import { List, type ListOptions, type ReferencedRow } from '../../kv/list.js';
 import { type CollectionCatalog, stateError } from './catalog.js';
 import { decodeReference, type StoredIndex, toKeyPart } from './layout.js';
+import { rethrowWithoutCallback } from './timeouts.js';
 import type { IndexRange, IndexValue } from './types.js';
 
 /** The documents that one request of a lookup fetches. */
@@ -55,7 +56,8 @@ export class CollectionIndex<T, Values extends readonly unknown[] = readonly Ind
     const { timeoutMs, deadline, signal } = options;
     const read = (transaction: RawTransaction): Promise<MaybeEntry<T>> =>
       new CollectionIndex<T>(this.#catalog, this.#name, transaction).get(parts);
-    return (await layout.documents.client.transaction(read, { timeoutMs, deadline, signal })).value;
+    const reading = layout.documents.client.transaction(read, { timeoutMs, deadline, signal });
+    return (await reading.catch(rethrowWithoutCallback)).value;
   }
 
   /** Lists documents in the order of the index. Outside a transaction, the list is not a snapshot. */

@@ -20,6 +20,7 @@ import {
   type StoredIndex,
   toEntryTtlMs,
 } from './layout.js';
+import { rethrowWithoutCallback } from './timeouts.js';
 import type { BuildOptions, IndexViolation, VerifyOptions, VerifyResult } from './types.js';
 
 /*
@@ -163,7 +164,7 @@ async function runBatch<T>(
 ): Promise<T> {
   for (let attempt = 1; ; attempt++) {
     try {
-      return (await client.transaction(body, options)).value;
+      return (await client.transaction(body, options).catch(rethrowWithoutCallback)).value;
     } catch (error) {
       if (attempt === batchAttemptsMax || !hasErrorCode(error, 'DEADLINE_EXCEEDED')) throw error;
     }

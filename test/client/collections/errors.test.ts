@@ -1,0 +1,35 @@
+import t from 'tap';
+import { TransactionAttempt } from '../../../src/client/core/transactions/raw_transaction.js';
+import { SimWorld } from '../support/sim_world.js';
+
+const world = await SimWorld.startSingle();
+const never = (): Promise<never> => new Promise(() => undefined);
+
+await world.test(t, 'a timeout blames a callback only if the caller has passed one', async (t, kv) => {
+  const users = await kv.collection('late', { key: 'id' });
+  const options = { timeoutMs: 100 };
+  await t.rejects(users.update(1, never, options), {
+    code: 'DEADLINE_EXCEEDED',
+    details: { reason: 'CALLBACK_TIMEOUT' },
+  });
+
+  // In an overloaded process, the deadline can pass between the steps of the collection's own transaction.
+  t.capture(TransactionAttempt.prototype, 'getEntry', never);
+  t.capture(TransactionAttempt.prototype, 'getEntries', never);
+  const error = { code: 'DEADLINE_EXCEEDED', retryable: true, message: /^the operation on the collection did not/ };
+  await t.rejects(users.set({ id: 1 }, options), error);
+  await t.rejects(users.delete(1, options), error);
+  await t.rejects(users.dropIndex('byTeam', options), error);
+  await t.rejects(kv.collection('late', { key: 'id', ...options }), error);
+});
+
+await world.test(t, 'the error for an unknown index lists the existing ones', async (t, kv) => {
+  const users = await kv.collection('users', { key: 'id' });
+  const count = (): Promise<number> => users.index('byTaem' as never).count();
+  await t.rejects(count(), { message: /The collection has no indexes$/ });
+  await kv.collection('users', { key: 'id', indexes: { byTeam: { on: ['team'] }, byAge: { on: ['age'] } } });
+  await t.rejects(count(), {
+    message: /The collection has "byTeam", "byAge"$/,
+    details: { reason: 'INDEX_NOT_FOUND' },
+  });
+});
