@@ -72,7 +72,6 @@ export class KvService {
   readonly history: HistoryService;
   readonly readSnapshots: ReadSnapshots;
   readonly reservations: Reservations;
-  readonly lockConflict: LockListener;
   readonly abandonLocks: AbandonLocks;
   /** True while only the disk reserve is left. Writes that need space are rejected. */
   diskFull = false;
@@ -86,15 +85,15 @@ export class KvService {
   readonly #pipeline: RequestPipeline;
 
   constructor(options: KvServiceOptions) {
-    const { runtime, replicas, access, memory } = options;
+    const { runtime, clock, clusterVersion, ancestry, memory, replicas, restored } = options;
+    const { access, meter, audit, lockConflict, forward, fatal } = options;
     this.admission = new StoreAdmission(memory);
     this.clusterId = options.clusterId;
     this.storeId = options.storeId;
     this.#replicas = replicas;
     this.#access = access;
-    this.lockConflict = options.lockConflict;
     this.abandonLocks = (shardId, sessionId) => options.lockSweeper.abandon(shardId, sessionId);
-    this.meter = options.meter;
+    this.meter = meter;
     this.load = new LoadMeter(this.counters, runtime.nowMs());
     this.limiters = new KeyspaceLimiters(runtime);
     this.deadlines = new DeadlineWheel(runtime);
@@ -108,23 +107,35 @@ export class KvService {
         return this.#reads.cachedRows(linearizableGet, machine, group, [key])?.[0] ?? null;
       },
     );
-    this.#batcher = new ReadBatcher(replicas, options.meter.engineReads, options.fatal);
+    this.#batcher = new ReadBatcher(replicas, meter.engineReads, fatal);
     this.watches = new Watches(replicas, access, this.admission, memory.watches);
     this.#freshness = new Freshness(() => runtime.nowMs(), options.uptimeMs);
-    this.#reads = new KvReads({
-      ...options,
-      context: this,
-      batcher: this.#batcher,
-      freshness: this.#freshness,
-      watches: this.watches,
-    });
-    const revisionBounds = new RevisionBounds(options.clock, options.clusterVersion);
-    const { deadlines, admission, limiters, reservations, watches } = this;
+
+    const { admission, counters, deadlines, limiters, load, reservations, watches } = this;
     const batcher = this.#batcher;
-    this.history = new HistoryService({ ...options, batcher, deadlines, revisionBounds });
-    this.readSnapshots = new ReadSnapshots({ ...options, admission, deadlines });
+    const context = { admission, counters, deadlines, load, lockConflict, meter, reservations };
+    this.#reads = new KvReads({ runtime, clock, replicas, context, batcher, freshness: this.#freshness, watches });
+    const revisionBounds = new RevisionBounds(clock, clusterVersion);
+    this.history = new HistoryService({
+      runtime,
+      clock,
+      clusterVersion,
+      ancestry,
+      replicas,
+      restored,
+      access,
+      audit,
+      batcher,
+      deadlines,
+      revisionBounds,
+    });
+    this.readSnapshots = new ReadSnapshots({ runtime, clusterVersion, memory, replicas, admission, deadlines, fatal });
     const operations = buildOperationTable({
-      ...options,
+      clock,
+      clusterVersion,
+      memory,
+      replicas,
+      restored,
       revisionBounds,
       reservations,
       watches,
@@ -132,10 +143,10 @@ export class KvService {
       history: this.history,
       readSnapshots: this.readSnapshots,
       reads: this.#reads,
-      writes: new KvWrites({ runtime, replicas, context: this, batcher, fatal: options.fatal }),
+      writes: new KvWrites({ runtime, replicas, context, batcher, fatal }),
       isDiskFull: () => this.diskFull,
     });
-    this.#pipeline = new RequestPipeline({ ...options, operations, context: this, limiters });
+    this.#pipeline = new RequestPipeline({ operations, context, replicas, limiters, audit, forward, fatal });
   }
 
   /** Authenticates the sender of a frame and checks its cluster and store ids. A store id of 0 is not checked. */
