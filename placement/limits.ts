@@ -30,7 +30,7 @@ export const rangesMax = 10_000;
 export const rangeRulesMax = 1_024;
 /** Maximum size of a keyspace's ranges as text. They then fit the default message size of gRPC clients. */
 export const rangeBytesMax: number = 4 * 1024 * 1024;
-/** The same for all keyspaces together. A store receives them in one frame, with the rest of the catalog. */
+/** Maximum size of the ranges of all keyspaces. A store receives them in one frame, with the rest of the catalog. */
 export const clusterRangeBytesMax: number = 4 * rangeBytesMax;
 /** The changes of one keyspace's policy that wait for each other. Further ones get ServerIsBusy. */
 export const policyEditsWaitingMax = 256;

@@ -71,7 +71,7 @@ export const deletedRangesMax = 8;
  */
 export const lockTableLimits = Object.freeze({ count: 16_384, bytes: 2 * commandBytesMax });
 export const largeLockTableLimits = Object.freeze({ count: 300_000, bytes: 320 * 1024 * 1024 });
-/** The same limit for range locks, with which every write to the shard is compared. */
+/** The number and size of a shard's range locks, with which every write to the shard is compared. */
 export const rangeLockLimits = Object.freeze({ count: 16_384, bytes: 8 * 1024 * 1024 });
 /** Keys and bytes of locks that one step resolves, so that applying it does not delay other shards. */
 export const resolvedKeysMax = 1_024;
@@ -115,8 +115,8 @@ export const trackedLocksMax = 4_096;
 /** How far a transaction's revisions may be ahead of the store's clock, in milliseconds. */
 export const clockAheadMsMax: number = 366 * 24 * 60 * 60 * 1000;
 /**
- * The same limit for users without the admin grant on the keyspace, because such a revision advances the
- * shard's clock. It is far above the normal clock skew between servers.
+ * How far the revisions of users without the admin grant on the keyspace may be ahead, because such a revision
+ * advances the shard's clock. It is far above the normal clock skew between servers.
  */
 export const nonAdminRevisionLeadMsMax = 5_000;
 /** The longest interval between checks for expired tokens, in milliseconds. */
@@ -136,7 +136,7 @@ export const streamReplyBytesMax: number = 4 * scanBytesMax;
 export const immediateResultsMax = 64;
 /** Bytes of values per fetch. A larger fetch is split in halves, down to a single value. */
 export const fetchBytesMax: number = 2 * valueBytesMax;
-/** The same limit for existence checks. */
+/** Bytes of values per fetch for existence checks. */
 export const existsBytesMax: number = 1024 * 1024;
 /** Concurrent fetches, enough to keep the engine busy. */
 export const fetchesInFlightMax = 4;
@@ -227,7 +227,7 @@ export const addressTakenRetryMs = 5_000;
 export const directoryCheckMs = 2_000;
 /** How long shard changes are batched before they are reported, in milliseconds. */
 export const reportDelayMs = 50;
-/** The same delay after an election, when clients wait to learn the new leader from placement. */
+/** How long shard changes are batched after an election, when clients wait to learn the new leader from placement. */
 export const newLeaderReportDelayMs = 5;
 /** How long a replica is leaderless before the store asks placement if it is still a member, in milliseconds. */
 export const staleReplicaMs = 10_000;

@@ -28,7 +28,7 @@ export class OperatorTable {
   readonly #reshapeCooldowns = new Map<number, number>();
   /** When the shorter cooldown ends after which such a shard may be split because it has grown. */
   readonly #growthCooldowns = new Map<number, number>();
-  /** The same, only for shards whose split or merge has failed. */
+  /** When the cooldown ends for shards whose split or merge has failed. */
   readonly #retryCooldowns = new Map<number, number>();
   /** The shards whose last split for load failed: the delay, which doubles with each failure, and its end. */
   readonly #loadSplitRetries = new Map<number, { readonly delayMs: number; readonly untilMs: number }>();

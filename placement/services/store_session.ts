@@ -82,7 +82,9 @@ export class StoreSessionCall {
 
   *#takeWaiting(): Steps {
     const resume = (): void => this.#member.paced.start('reports', this.#takeWaiting());
-    for (let taken = 1, [next] = this.#waiting; next !== undefined; taken++, [next] = this.#waiting) {
+    for (let taken = 1; ; taken++) {
+      const [next] = this.#waiting;
+      if (next === undefined) break;
       // The first frame needs no admission, because the leader does not know the store without it.
       if (next !== null && this.#session !== null && isLarge(next) && !this.#queue.admit(this, resume)) return;
       this.#waiting.shift();

@@ -32,7 +32,7 @@ export interface OperatorRecord {
   readonly takingBack?: { readonly to: 'canceled' | 'timeout'; readonly why: string };
   /** The target to restore if the operator fails (0 voters for no target). Absent if it changes no target. */
   readonly targetBefore?: DesiredReplicas;
-  /** The same from rangePolicyVersion: the keys whose overrides it has changed, and what they had before. */
+  /** From rangePolicyVersion: the keys whose overrides the operator has changed, and what to restore if it fails. */
   readonly overridesBefore?: KeyspaceSpan & { readonly parts: readonly OverrideSpan[] };
 }
 

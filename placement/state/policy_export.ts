@@ -17,7 +17,7 @@ export function* listRanges({ ranges }: KeyspaceRecord): Generator<RangePolicy, 
   }
 }
 
-/** The same for its overrides. */
+/** Returns a keyspace's replica overrides in the form of the admin API. */
 export function listOverrides({ overrides }: ClusterState, { keyspaceId }: KeyspaceRecord): ReplicaOverride[] {
   return overrides.of(keyspaceId).map(({ overrideId, start, end, voters, learnerStoreIds }) => ({
     overrideId,

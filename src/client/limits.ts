@@ -238,7 +238,7 @@ export const deletedShardsMax = 4;
 export const watchWindow = 8;
 /** How many parts of a watch may scan concurrently. Each holds a page until the consumer takes it. */
 export const watchReadsMax = 16;
-/** The same limit for a range that a store watches for a caller, because the store may have thousands. */
+/** The concurrent scans of a range that a store watches for a caller. The store may have thousands of these. */
 export const meteredWatchScansMax = 2;
 /** The page size of these scans. */
 export const watchPageRows = 500;

@@ -35,7 +35,10 @@ export const mergedBatchBytesMax = 4 * 1024 * 1024;
  * but slows every later read of the range until it is compacted away.
  */
 export const deleteRangePointsMax = 1_000;
-/** The same limit in bytes. RocksDB knows the bytes that a range tombstone frees, but not those of a key. */
+/**
+ * The maximum size of a range that is deleted key by key. RocksDB knows the bytes that a range tombstone frees, but not
+ * those of a key.
+ */
 export const deleteRangePointBytesMax = 4 * 1024 * 1024;
 /** The maximum bytes of values read for a page of truncated values. It matches the largest ordinary page. */
 export const cutPageBytesMax = 16 * 1024 * 1024;
@@ -121,7 +124,7 @@ export const blobCollection = {
     bytesMin: 8 * 1024 * 1024,
     compactionBytes: 1_600 * 1024 * 1024,
   },
-  /** The same on a full disk, where space matters more than the cost of copying. */
+  /** The thresholds on a full disk, where space matters more than the cost of copying. */
   scarce: {
     startShare: 0.02,
     stopShare: 0.01,

@@ -17,7 +17,7 @@ export const earlyMs = 2;
 export const lateMs = 200;
 /** The servers run normally for this long at the start and at the end of a long jump. */
 export const jumpEdgeMs = 3_000;
-/** The same at the start while there is a fault, so that placement notices it and reacts. */
+/** How long the servers run normally at the start of a jump during a fault, so that placement notices it and reacts. */
 export const faultEdgeMs = 15_000;
 /** In between they are suspended, and run for this long whenever a client's timer is due. */
 export const awakeMs = 50;

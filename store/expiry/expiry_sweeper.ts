@@ -259,19 +259,19 @@ export class ExpirySweeper {
     }
     const machine = this.#findMachine(key);
     const expiresAtMs = row === null ? 0 : readExpiresAtMs(row);
-    const isFinished = machine !== undefined && row !== null && isExpired(row, machine.timeUs);
+    const hasExpired = machine !== undefined && row !== null && isExpired(row, machine.timeUs);
     const isLater = expiresAtMs === 0 || expirySecond(expiresAtMs) > second;
-    const mayRemove = isFinished ? mayRemoveExpired(machine.locks, key) : isLater;
+    const mayRemove = hasExpired ? mayRemoveExpired(machine.locks, key) : isLater;
     if (!mayRemove || machine === undefined || unchanged.get(machine)?.has(name) !== true) {
       replicas.ttlIndex.scanFrom(second);
       return false;
     }
     batch.delete(indexKey);
-    if (isFinished) {
+    if (hasExpired) {
       machine.changes.apply({ kind: 'expire', key, revision: machine.revision }, batch);
       if (replicas.group(machine.shardId)?.isLeader() === true) this.removed++;
     } else if (expiresAtMs > 0) replicas.ttlIndex.add(batch, key, expiresAtMs);
-    return isFinished;
+    return hasExpired;
   }
 
   /** Returns the replica that holds a key, if its data is complete. */

@@ -156,7 +156,8 @@ function runInOrder(
 /** Deletes encoded keys shard by shard. Each completed part determines where the next one begins. */
 export async function deleteSpan(context: BatchContext, range: KeySpan, conditions?: WriteConditions): Promise<void> {
   const { endKey } = range;
-  for (let { startKey } = range, parts = 0; ; parts++) {
+  let { startKey } = range;
+  for (let parts = 0; ; parts++) {
     const part = start(context, startKey, endKey, false, conditions);
     context.core.submit(part.operation, context.signal, context.lane);
     const end = await part.result.catch((error: unknown) => {

@@ -48,7 +48,7 @@ export interface ChangeBatch<T> {
 }
 
 export interface TransactionBatch<T> extends ChangeBatch<T> {
-  /** The same changes, grouped by revision in ascending order. It is empty in an initial batch. */
+  /** The changes of the batch, grouped by revision in ascending order. It is empty in an initial batch. */
   readonly transactions: readonly { readonly revision: Revision; readonly changes: readonly FeedChange<T>[] }[];
 }
 

@@ -44,7 +44,7 @@ export const hostLimits = Object.freeze({
    * entries wait for the local sync. It covers a hung disk under load until its leaders have moved.
    */
   applyAheadEntries: 65_536,
-  /** The same limit in bytes. */
+  /** Unsynced bytes of all groups up to which leaders apply what a majority has synced. */
   applyAheadBytes: 128 * 1024 * 1024,
   /** Unsynced bytes in the log. Above it, appends from other hosts are dropped, which slows their leaders. */
   unsyncedBytes: 256 * 1024 * 1024,

@@ -24,7 +24,7 @@ const defaultCompaction = {
   followerGraceMs: 300_000,
   /** Above this log size for one group, nothing beyond the horizon is retained for followers or snapshots. */
   groupBytesMax: 256 * 1024 * 1024,
-  /** The same limit for the combined log of all groups. */
+  /** Above this log size for all groups together, nothing beyond the horizon is retained. */
   logBytesMax: 4 * 1024 * 1024 * 1024,
   /** The maximum time for which the entries after a snapshot are retained for its receiver. */
   snapshotPinMs: 120_000,

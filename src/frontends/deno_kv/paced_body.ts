@@ -42,11 +42,12 @@ export class PacedBody {
     this.#writes++;
     this.meter(bytes.length);
     return (this.#lastWrite = this.#lastWrite.then(async () => {
-      for (let at = 0; at < bytes.length && !this.#isClosed; at += responseSliceBytes, this.#sentParts++) {
+      for (let at = 0; at < bytes.length && !this.#isClosed; at += responseSliceBytes) {
         await new Promise<void>((resolve) => {
           this.#wake = resolve;
           response.write(bytes.subarray(at, at + responseSliceBytes), () => resolve());
         });
+        this.#sentParts++;
       }
       this.meter(-bytes.length);
       this.#writes--;

@@ -104,7 +104,7 @@ export class GatewayCall {
     return Math.min(this.#leftUntil(this.#operationEndMs), timeoutMsMax);
   }
 
-  /** The same for an operation of several requests, each of which would otherwise get its own `timeoutMs`. */
+  /** The options for an operation of several requests, each of which would otherwise get its own `timeoutMs`. */
   pagedOptions(): OperationOptions {
     const { timeoutMs, signal } = this.operationOptions();
     return { deadline: new Date(this.#options.runtime.wallMs() + timeoutMs), signal };

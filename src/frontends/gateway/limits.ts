@@ -70,7 +70,7 @@ export const backoffStepsMax = 1_000;
  * them.
  */
 export const claimedBytesMax = 64 * 1024 * 1024;
-/** The same for the values that its connection has not accepted yet, which are all that the store holds. */
+/** A consumer claims nothing while its unsent values, which are all that the store holds, have this size. */
 export const unsentDeliveryBytesMax = 4 * 1024 * 1024;
 /** How long the end of a consumer's stream waits for its messages to be released. */
 export const releaseWaitMs: number = closeGraceMs / 2;

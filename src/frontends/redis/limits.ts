@@ -19,7 +19,7 @@ export const unauthenticatedArgumentBytesMax = 16 * 1024;
 export const unauthenticatedUnreadBytesMax = 1024 * 1024;
 /** The pending requests of one connection. At this limit the store stops reading from it. */
 export const pipelineMax = 4_096;
-/** The same limit in bytes. It can be exceeded by one request. */
+/** The size of one connection's pending requests. It can be exceeded by one request. */
 export const pendingRequestBytesMax = 32 * 1024 * 1024;
 /** The size of the requests queued behind a blocked command. Above it the store stops reading. */
 export const heldBytesMax = 1024 * 1024;
@@ -62,7 +62,7 @@ export const countedOutputBytesMin = 16 * 1024;
 export const commandMemoryBytesMax: number = 256 * 1024 * 1024;
 /** A shortage of memory does not fail a batch or a connection that holds less, because that frees little. */
 export const sparedBytesMax = 64 * 1024;
-/** The same for a connection's pending requests and replies. A full pipeline of values stays below it. */
+/** A shortage of memory spares pending requests and replies below this size, such as a full pipeline of values. */
 export const sparedPendingBytesMax: number = pendingRequestBytesMax + 2 * valueBytesMax;
 /** The commands that are batched into one write. */
 export const sharedCommandsMax = 128;

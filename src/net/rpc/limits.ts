@@ -8,7 +8,10 @@ export const idlePingIntervalMs = 20_000;
 export const pingTimeoutMs = 1_000;
 /** How much longer a ping may take if the server is worth waiting for. The network may have failed. */
 export const slowPingMsMax = 10_000;
-/** The same for the server's settings. The connection then waits in its listen queue. */
+/**
+ * How much longer the settings of a server that is worth waiting for may take. The connection then waits in its listen
+ * queue.
+ */
 export const slowAcceptMsMax = 30_000;
 /**
  * How long open calls may continue after either side began to close the connection. Such a connection
@@ -19,5 +22,8 @@ export const closeGraceMs = 2_000;
 export const receiveWindowBytes = 4 * 1024 * 1024;
 /** The calls of one connection, after which new calls use another one. HTTP/2 has 2^30 ids for them. */
 export const connectionCallsMax: number = 2 ** 29;
-/** The same for cancelled calls. A server on Node.js 20 ends the connection after 750 in a burst. */
+/**
+ * The cancelled calls of one connection, after which new calls use another one. A server on Node.js 20 ends the
+ * connection after 750 in a burst.
+ */
 export const connectionResetsMax = 500;

@@ -32,7 +32,7 @@ export const concurrentStreamsMax = 10_000;
  * to hundreds of bytes. The largest batch has about twenty varints per operation.
  */
 export const requestNumbersMax = 32 * commandOpsMax;
-/** The same limit for a streamed message, such as a store's report of all its replicas. */
+/** The maximum number of varints in a streamed message, such as a store's report of all its replicas. */
 export const streamedNumbersMax = 2 * frameItemsMax;
 /** The size of a gRPC request. It holds the largest atomic write of the gateway, with its framing. */
 export const grpcRequestBytesMax: number = 96 * 1024 * 1024;

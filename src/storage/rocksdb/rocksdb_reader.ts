@@ -88,7 +88,8 @@ export class RangeReader {
       let wasSlow = false;
       try {
         // The first row is read alone, because a run of tombstones most often precedes it.
-        for (let count = 1; ; count = singleRows-- > 0 ? 1 : Math.min(page.rowsLeft + 1, scanStepRows)) {
+        let count = 1;
+        for (;;) {
           const { rows: flat, finished } = cursor.read(count);
           nowMs = this.#nowMs();
           wasSlow = count > 1 && this.#isSlowStep(nowMs - fromMs - sumLengths(flat) / readBytesPerMs);
@@ -104,6 +105,8 @@ export class RangeReader {
           from = reverse ? key : keyAfter(key);
           fromMs = nowMs;
           if (finished) break;
+          count = singleRows > 0 ? 1 : Math.min(page.rowsLeft + 1, scanStepRows);
+          singleRows--;
         }
       } finally {
         cursor.close();

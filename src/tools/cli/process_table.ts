@@ -48,7 +48,7 @@ function readProcFile(pid: number, name: string): string | null {
   return tryCall(() => readFileSync(`/proc/${pid}/${name}`, 'latin1'), 'ENOENT', 'ESRCH', 'EACCES', 'EPERM');
 }
 
-/** The same list from ps(1), for systems without /proc. */
+/** Lists the processes with ps(1), for systems without /proc. */
 export function listFromPs(): ProcessEntry[] | null {
   const columns = ['pid=', 'ppid=', 'pgid=', 'stat=', 'lstart='].flatMap((column) => ['-o', column]);
   const { status, stdout } = spawnSync('ps', ['-A', ...columns], { encoding: 'utf8' });

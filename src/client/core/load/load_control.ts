@@ -49,7 +49,7 @@ export class LoadControl {
   readonly #shedsLoad: boolean;
   /** When the client was last found saturated, or null if that was more than overloadGapMs ago. */
   #saturatedAtMs: number | null = null;
-  /** The same for a backlog at many keys, where it forms if the load has fewer keys than pending writes. */
+  /** When a backlog was last found at many keys. It forms there if the load has fewer keys than pending writes. */
   #keysSaturatedAtMs: number | null = null;
   #keyTurns = 0;
   #arrivals = 0;

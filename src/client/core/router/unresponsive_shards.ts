@@ -34,7 +34,7 @@ interface RouterAccess {
 export class UnresponsiveShards {
   /** By shard id, the time at which each unresponsive shard fell silent. */
   readonly sinceMs = new Map<number, number>();
-  /** The same for all shards that have a read outstanding. */
+  /** By shard id, the time since which each shard with an outstanding read has been silent. */
   readonly #suspectedSinceMs = new Map<number, number>();
   readonly #router: RouterAccess;
   #nextCheckMs = 0;

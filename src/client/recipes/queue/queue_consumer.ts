@@ -287,7 +287,11 @@ export class QueueConsumer<M> {
     const sizes = found.map(({ row }) => row?.value.length ?? 0);
     this.#messageBytes = Math.max(1, ...sizes);
     let fitting = 0;
-    for (let { bytes } = this.#findCapacity(); bytes > 0 && fitting < found.length;) bytes -= sizes[fitting++] ?? 0;
+    let freeBytes = this.#findCapacity().bytes;
+    while (freeBytes > 0 && fitting < found.length) {
+      freeBytes -= sizes[fitting] ?? 0;
+      fitting++;
+    }
     if (fitting < keys.length) this.wake();
     const claims = await Promise.allSettled(found.slice(0, fitting).map(({ key, row }) => this.#claim(key, row)));
     let lost = 0;

@@ -25,7 +25,9 @@ export async function findCommonRuns(first: Buffer, second: Buffer, pace: () => 
     if ((row + 1) % rowsPerStep === 0) await pace();
   }
   const runs: SharedRun[] = [];
-  for (let [row, column] = [first.length - 1, width - 1]; row >= 0 && column >= 0;) {
+  let row = first.length - 1;
+  let column = width - 1;
+  while (row >= 0 && column >= 0) {
     let length = 0;
     while (length <= Math.min(row, column) && first[row - length] === second[column - length]) length++;
     const cell = row * width + column;

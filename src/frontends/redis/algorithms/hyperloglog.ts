@@ -109,7 +109,8 @@ export class HyperLogLog {
   /** Three bytes hold four registers. */
   #mergeDense(value: Buffer): void {
     this.#isDense = true;
-    for (let index = 0, at = headerBytes; index < registerCount; at += 3) {
+    let index = 0;
+    for (let at = headerBytes; index < registerCount; at += 3) {
       const group = value.readUIntLE(at, 3);
       for (let shift = 0; shift < 24; shift += 6) this.#raise(index++, (group >>> shift) & 0x3f);
     }
@@ -130,7 +131,8 @@ export class HyperLogLog {
   #encodeDense(): Buffer {
     const value = Buffer.alloc(denseBytes);
     value[encodingAt] = dense;
-    for (let index = 0, at = headerBytes; index < registerCount; at += 3) {
+    let index = 0;
+    for (let at = headerBytes; index < registerCount; at += 3) {
       let group = 0;
       for (let shift = 0; shift < 24; shift += 6) group |= (this.#registers[index++] ?? 0) << shift;
       value.writeUIntLE(group, at, 3);
@@ -161,7 +163,9 @@ export class HyperLogLog {
 /** The correction for empty registers: x + Σ x^(2^k) 2^(k-1), for k from 1. */
 function sigma(share: number): number {
   if (share === 1) return Infinity;
-  for (let [power, weight, sum] = [share, 1, share]; ; weight *= 2) {
+  let power = share;
+  let sum = share;
+  for (let weight = 1; ; weight *= 2) {
     power *= power;
     const next = sum + power * weight;
     if (next === sum) return sum;
@@ -172,7 +176,9 @@ function sigma(share: number): number {
 /** The correction for saturated registers: (1 - x - Σ (1 - x^(2^-k))² 2^-k) / 3, for k from 1. */
 function tau(share: number): number {
   if (share === 0 || share === 1) return 0;
-  for (let [root, weight, sum] = [share, 0.5, 1 - share]; ; weight /= 2) {
+  let root = share;
+  let sum = 1 - share;
+  for (let weight = 0.5; ; weight /= 2) {
     root = Math.sqrt(root);
     const next = sum - (1 - root) ** 2 * weight;
     if (next === sum) return sum / 3;

@@ -13,7 +13,9 @@ export async function sortPaced<T extends object>(
   const left = await sortPaced(items.slice(0, middle), compare, pace);
   const right = await sortPaced(items.slice(middle), compare, pace);
   const merged: T[] = [];
-  for (let [inLeft, inRight] = [0, 0]; ;) {
+  let inLeft = 0;
+  let inRight = 0;
+  for (;;) {
     const one = left[inLeft];
     const other = right[inRight];
     if (one === undefined || other === undefined) return merged.concat(left.slice(inLeft), right.slice(inRight));

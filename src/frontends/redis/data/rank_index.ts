@@ -85,7 +85,8 @@ export class RankIndex {
   /** Returns the bucket that contains a position, or the element with a rank. */
   async find(root: RankNode, wanted: string | number): Promise<Bucket> {
     let range: Omit<Bucket, 'count'> = { start: '', end: null, before: 0 };
-    for (let { level, children } = root; ; level--) {
+    let { children } = root;
+    for (let { level } = root; ; level--) {
       const at = typeof wanted === 'string' ? childAt(children, wanted) : childByRank(children, wanted - range.before);
       const child = must(children[at], 'a node of a rank index has a child');
       range = {

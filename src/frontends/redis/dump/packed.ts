@@ -31,7 +31,8 @@ export function* decodeZiplist(packed: Buffer): PackedItems {
   const cursor = new PayloadCursor(packed);
   const header = cursor.readBytes(10);
   let count = 0;
-  for (let previous = cursor.readByte(); previous !== terminator; previous = cursor.readByte(), count++) {
+  for (let previous = cursor.readByte(); previous !== terminator; previous = cursor.readByte()) {
+    count++;
     if (previous === 0xfe) cursor.readBytes(4);
     yield readZiplistItem(cursor);
   }
@@ -59,7 +60,8 @@ export function* decodeListpack(packed: Buffer): PackedItems {
   const cursor = new PayloadCursor(packed);
   const header = cursor.readBytes(listpackHeaderBytes);
   let count = 0;
-  for (let first = cursor.readByte(); first !== terminator; first = cursor.readByte(), count++) {
+  for (let first = cursor.readByte(); first !== terminator; first = cursor.readByte()) {
+    count++;
     const begin = cursor.position - 1;
     const item = readListpackItem(cursor, first);
     // Depending on their version, servers write some sizes with a leading zero group.

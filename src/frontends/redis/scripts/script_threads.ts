@@ -127,7 +127,8 @@ class ScriptThread {
    */
   async #serveCalls(running: Running, posted: ScriptCall | null): Promise<void> {
     const channel = this.#channel;
-    for (let call = posted, served = 0; ; served++) {
+    let call = posted;
+    for (let served = 0; ; served++) {
       if (call !== null) {
         const reply = encodeReply(await this.#executeCall(call, running));
         if (this.isOver) return;

@@ -134,10 +134,12 @@ function findField(json: string, field: string): string {
 
 function findValueEnd(json: string, start: number): number {
   let depth = 0;
-  for (let at = start; ; at = json[at] === '"' ? findStringEnd(json, at) : at + 1) {
+  let at = start;
+  for (;;) {
     const character = json[at];
     if (depth === 0 && (character === ',' || character === '}')) return at;
     if (character === '{' || character === '[') depth++;
     else if (character === '}' || character === ']') depth--;
+    at = character === '"' ? findStringEnd(json, at) : at + 1;
   }
 }
