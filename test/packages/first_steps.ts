@@ -6,6 +6,7 @@ import { placementPort, sampleShards } from '../../src/tools/cli/playground/limi
 import { eventually, isSettled, leaderOf, shardsOf, storesOf } from '../cluster/support.js';
 import { assertMatch } from '../support/assertions.js';
 import { blocks } from '../support/pages.js';
+import { readTranscript, removeSlowStoreWarnings } from '../support/transcripts.js';
 import type { Projects } from './projects.js';
 import { writeExamples } from './readme_programs.js';
 import { startTour } from './tour.js';
@@ -13,9 +14,6 @@ import { startTour } from './tour.js';
 /** The limit of `node_modules`, as `du` counts it. Later versions of Node.js also get the second binding. */
 const installedMiBMax = 140;
 const secondBinding = '@harperfast';
-
-/** On a busy machine, warnings about slow stores can follow the verdict, which is compared as it is. */
-const slowStoreWarnings = /(?<=^healthy\n)PROBLEM +COMMAND\n(warning: store \d+ (was|is marked as) slow.*\n)+/m;
 
 /** Removes what differs between two tours: the ids, and which shard is in which row. */
 function toShape(line: string): string {
@@ -33,17 +31,14 @@ async function checkTranscripts(
   page: string,
   runInTerminal: (script: string) => Promise<string>,
 ): Promise<void> {
-  const lines = blocks(page, 'console').join('').split('\n');
-  const commands = lines.filter((line) => line.startsWith('$ ')).map((line) => line.slice(2));
+  const steps = readTranscript(page);
+  const commands = steps.map(({ command }) => command);
   t.ok(commands.length > 1, `${page} has commands`);
   // A command that fails prints its error, which the comparison shows.
   const printed = stripVTControlCharacters(await runInTerminal(`${commands.join(' && ')}; true`));
-  const expected = lines.filter((line) => !line.startsWith('$ ')).join('\n');
+  const expected = steps.map(({ output }) => output).join('');
   t.equal(
-    printed
-      .replaceAll('\r', '')
-      .replace(slowStoreWarnings, '')
-      .replace(/[ \t]+/g, ' '),
+    removeSlowStoreWarnings(printed.replaceAll('\r', '')).replace(/[ \t]+/g, ' '),
     expected.replace(/[ \t]+/g, ' '),
     `the output in ${page}`,
   );

@@ -24,7 +24,21 @@ const placeholders = new Map(
   Object.entries({ SHARD: '1', STORE: '2', ID: '3', 'HOST:PORT': 'host:1', BACKUP_REVISION: '000000060a2418b49078' }),
 );
 /** For these programs of others, only the shell's syntax is checked. */
-const foreign = ['alias', 'cat', 'deno', 'grep', 'kubectl', 'openssl', 'redis-cli', 'ssh', 'umask'];
+const foreign = [
+  'alias',
+  'cat',
+  'deno',
+  'grep',
+  'jobs',
+  'kill',
+  'kubectl',
+  'openssl',
+  'redis-cli',
+  'rm',
+  'ssh',
+  'umask',
+  'wait',
+];
 
 function listCommands(command: Command): Command[] {
   return [command, ...command.commands.flatMap(listCommands)];
