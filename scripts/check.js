@@ -104,7 +104,7 @@ async function checkAllButLint() {
   for (const name of ['skerry', 'skerry-client']) {
     const directory = `.build/packages/${name}`;
     await check(`${name} can be installed`, ['npx', 'publint', '--strict', directory]);
-    // The packages are ESM only. docs/client.md explains how to use them from CommonJS.
+    // The packages are ESM only. docs/client_reference.md explains how to use them from CommonJS.
     await check(`${name} has its types`, ['npx', 'attw', '--quiet', '--profile', 'esm-only', '--pack', directory]);
   }
   await checkGeneratedCode();

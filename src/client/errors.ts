@@ -70,7 +70,7 @@ export class SkerryError<Code extends SkerryErrorCode = SkerryErrorCode> extends
   ) => value is Narrowed<Instance>;
 
   override readonly name = 'SkerryError';
-  /** The kind of error. docs/guide.md explains how to handle each code. */
+  /** The kind of error. docs/errors.md explains how to handle each code. */
   readonly code: Code;
   /** Whether the same request may succeed if it is retried later. */
   readonly retryable: boolean;

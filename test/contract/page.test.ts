@@ -6,7 +6,7 @@ import { renderGuarantees } from './page.js';
 
 t.test('the manual shows the table of the contract', async (t) => {
   const page = readFileSync(join(packageRoot, 'docs/guarantees.md'), 'utf8');
-  const shown = page.slice(page.indexOf('| Guarantee'), page.indexOf('\n\n## '));
+  const shown = page.slice(page.indexOf('| Guarantee'), page.indexOf('\n\n### What the rows mean'));
   // Prettier pads the cells.
   t.equal(shown.replace(/ +/g, ' ').replace(/-{2,}/g, '-'), renderGuarantees());
 });

@@ -1,3 +1,4 @@
+import { format } from 'node:util';
 import { compileFunction } from 'node:vm';
 import t from 'tap';
 import { z } from 'zod';
@@ -5,7 +6,7 @@ import { codecs, type Consumer, type Kv } from '../../src/client/index.js';
 import { SimWorld } from '../client/support/sim_world.js';
 import { blocks } from '../support/pages.js';
 
-/** Runs the examples of docs/recipes.md and docs/collections.md, exactly as they are printed there. */
+/** Runs the JavaScript examples of the pages for developers, exactly as they are printed there. */
 
 interface Page {
   readonly ids: number[];
@@ -45,20 +46,23 @@ await world.test(t, 'JSON turns a Date into a string, and codecs.v8 keeps it', a
   t.strictSame(await recipes.dateRoundTrips(kv, date), [date.toISOString(), date]);
 });
 
-await world.test(t, 'the examples of collections print what their comments say', async (t, kv) => {
-  const code = blocks('docs/collections.md', 'js')
-    .join('\n')
-    .replace(/^import .*/gm, '');
-  const run = compileFunction(`return (async () => {${code}})()`, ['kv', 'z', 'console']) as (
-    ...given: unknown[]
-  ) => Promise<void>;
-  const printed: string[] = [];
-  await run(kv, z, { log: (...parts: unknown[]) => printed.push(parts.join(' ')) });
-  t.strictSame(
-    printed,
-    [...code.matchAll(/console\.log.* \/\/ (.*)/g)].map(([, comment]) => comment),
-  );
-});
+for (const page of ['client', 'transactions', 'collections', 'queues', 'history']) {
+  await world.test(t, `the examples of ${page}.md print what their comments say`, async (t, kv) => {
+    const code = blocks(`docs/${page}.md`, 'js')
+      .join('\n')
+      .replace(/^import .*/gm, '');
+    const run = compileFunction(`return (async () => {${code}})()`, ['kv', 'z', 'codecs', 'console']) as (
+      ...given: unknown[]
+    ) => Promise<void>;
+    const printed: string[] = [];
+    await run(kv, z, codecs, { log: (...parts: unknown[]) => printed.push(format(...parts)) });
+    t.ok(printed.length > 0, 'the page has such examples');
+    t.strictSame(
+      printed,
+      [...code.matchAll(/console\.log.* \/\/ (.*)/g)].map(([, comment]) => comment),
+    );
+  });
+}
 
 await world.test(t, 'a secondary index follows its attribute, and can be read in pages', async (t, kv) => {
   const orders = await kv.collection('sale', { key: 'id', indexes: { byStatus: { on: ['status', 'createdAt'] } } });
