@@ -9,6 +9,10 @@ import type { DriverOptions, Venue } from './stage.js';
 /** It only detects hangs, and is far above what any step takes on a busy machine. */
 export const hangMs = 60_000;
 
+/** How often awaitWithAllowance() reads, and the time above which a read shows a stall instead of a busy machine. */
+const probeGapMs = 250;
+const probeMsMax = 1_000;
+
 type WithoutTimeout<Request> = Request extends unknown ? Omit<Request, 'timeoutMs'> & { timeoutMs?: number } : never;
 type Request = WithoutTimeout<WorkerRequest>;
 
@@ -16,6 +20,37 @@ type Request = WithoutTimeout<WorkerRequest>;
 export async function inTime<T>(limitMs: number, work: Promise<T>): Promise<T | null> {
   const finished = new AbortController();
   return Promise.race([work, sleep(limitMs, null, { signal: finished.signal })]).finally(() => finished.abort());
+}
+
+interface TimeGuarantee {
+  readonly limitMs: number;
+  readonly allowanceMs: number;
+  /** A read that the fault does not affect. */
+  readonly probe: () => Promise<WorkerResponse>;
+}
+
+/**
+ * Resolves with null if the work outlasts a guaranteed time and an allowance. The time of successful probes does not
+ * count, so the allowance grows on a busy machine, but not while the cluster is stalled.
+ */
+export async function awaitWithAllowance<T>(
+  work: Promise<T>,
+  { limitMs, allowanceMs, probe }: TimeGuarantee,
+): Promise<T | null> {
+  let endMs = performance.now() + limitMs + allowanceMs;
+  let result = await inTime(limitMs + probeGapMs, work);
+  while (result === null && performance.now() < endMs) {
+    const beganMs = performance.now();
+    const response = await inTime(Math.min(probeMsMax, endMs - beganMs), probe());
+    if (response !== null && response.error === undefined) endMs += performance.now() - beganMs;
+    result = await inTime(Math.max(0, Math.min(probeGapMs, endMs - performance.now())), work);
+  }
+  return result;
+}
+
+function checkSuccess({ op }: Request, response: WorkerResponse): WorkerResponse {
+  if (response.error !== undefined) throw new Error(`${op} failed with ${response.error}: ${response.message}`);
+  return response;
 }
 
 /** A worker, with the ways in which the scenarios call it. */
@@ -35,9 +70,25 @@ export class Actor {
   async run(request: Request): Promise<WorkerResponse> {
     const response = await inTime(hangMs, this.attempt(request));
     if (response === null) throw new Error(`${request.op} hangs`);
-    if (response.error !== undefined)
-      throw new Error(`${request.op} failed with ${response.error}: ${response.message}`);
-    return response;
+    return checkSuccess(request, response);
+  }
+
+  /** Sends a burst, and waits for as long as responses arrive. @throws Error if a request fails or the rest hang */
+  async runAll(requests: readonly Request[]): Promise<WorkerResponse[]> {
+    let pending = requests.length;
+    const all = Promise.all(
+      requests.map(async (request) => {
+        const response = await this.attempt(request);
+        pending--;
+        return checkSuccess(request, response);
+      }),
+    );
+    for (;;) {
+      const pendingBefore = pending;
+      const responses = await inTime(hangMs, all);
+      if (responses !== null) return responses;
+      if (pending === pendingBefore) throw new Error(`${pending} of ${requests.length} requests hang`);
+    }
   }
 
   /** Repeats a request until it succeeds. */

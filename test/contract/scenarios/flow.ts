@@ -84,10 +84,10 @@ export async function checkCancellations(t: Test, stage: Venue, names: readonly 
       // More than the 1,000 resets that HTTP/2 servers usually allow in a burst.
       for (let burst = 0; burst < (model === 'deno' ? 8 : 1); burst++) {
         const count = model === 'deno' ? 200 : 1_200;
-        const watches = await Promise.all(
-          Array.from({ length: count }, () => client.run({ op: 'watch', keys: [key('other')] })),
+        const watches = await client.runAll(
+          Array.from({ length: count }, () => ({ op: 'watch', keys: [key('other')] })),
         );
-        await Promise.all(watches.map(({ id: handle }) => client.run({ op: 'cancel', handle })));
+        await client.runAll(watches.map(({ id: handle }) => ({ op: 'cancel', handle })));
       }
       await client.insist({ op: 'get', key: key('other') });
       await observer.run({ op: 'put', key: key('watched'), value: 'after' });

@@ -4,14 +4,14 @@ import type { Test } from 'tap';
 import { must } from '../../../src/base/assert.js';
 import type { AdminClient } from '../../../src/client/index.js';
 import { changeShard, eventually, isSettled, leaderOf, shardId, shardsOf } from '../../cluster/support.js';
-import { Actor, Cast, inTime, type Role } from '../cast.js';
+import { Actor, awaitWithAllowance, Cast, type Role } from '../cast.js';
 import type { EntryPointName } from '../entry_points.js';
 import type { Stage } from '../stage.js';
 
 /** Redis and Deno KV have this timeout too, and their callers cannot choose another. */
 const timeoutMs = 10_000;
 /** The allowance for a busy machine. */
-const lateMsMax = 2_500;
+const allowanceMs = 2_500;
 
 export const keyspaces: readonly string[] = ['halves', 'redis', 'deno'];
 /** In each of the keyspaces, keys with the first prefix are in the first shard, and the others are not. */
@@ -62,7 +62,11 @@ export async function withLostQuorum(
   );
 }
 
-async function playLostQuorum(t: Test, { name, client, hasRecipes, model, key }: Role, other: Actor): Promise<void> {
+async function playLostQuorum(
+  t: Test,
+  { name, client, observer, hasRecipes, model, key }: Role,
+  other: Actor,
+): Promise<void> {
   const [lost, healthy] = [lostPrefix + key('k'), healthyPrefix + key('k')];
   const requests: Parameters<Actor['attempt']>[0][] = [
     // In Redis, this write must not even hold its own key in the healthy shard. It may be applied later, so
@@ -74,9 +78,10 @@ async function playLostQuorum(t: Test, { name, client, hasRecipes, model, key }:
     { op: 'put', key: lost, value: 'x' },
   ];
   if (hasRecipes) requests.push({ op: 'deleteRange', key: '!' }, { op: 'append', key: `${lost}3`, value: 'x' });
+  const guarantee = { limitMs: timeoutMs, allowanceMs, probe: () => observer.attempt({ op: 'get', key: healthy }) };
   let ended = 0;
   const expectFailure = async (request: (typeof requests)[number]): Promise<string[]> => {
-    const response = await inTime(timeoutMs + lateMsMax, client.attempt({ ...request, timeoutMs }));
+    const response = await awaitWithAllowance(client.attempt({ ...request, timeoutMs }), guarantee);
     ended++;
     if (response === null) return [`${request.op} has outlasted its timeout`];
     t.comment(`${name}: ${request.op} failed with ${response.error}`);

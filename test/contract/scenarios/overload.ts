@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Test } from 'tap';
 import type { WorkerResponse } from '../../clients/workers.js';
-import { Cast } from '../cast.js';
+import { Cast, hangMs } from '../cast.js';
 import type { EntryPointName } from '../entry_points.js';
 import type { Venue } from '../stage.js';
 
@@ -12,7 +12,8 @@ const gapMs = pauseMs / 3;
 const timeoutMs = 4_000;
 /** By then the backlog has exceeded the timeout, and has been shed. */
 const steadyFromMs = 2 * timeoutMs;
-const durationMs = steadyFromMs + 3_000;
+/** The load continues beyond this time until the steady state has shown both outcomes. */
+const durationMsMin = steadyFromMs + 3_000;
 const ttlMs = 5_000;
 const typedErrors = ['CLIENT_OVERLOADED', 'SERVER_BUSY', 'DEADLINE_EXCEEDED', 'UNDETERMINED'];
 
@@ -21,10 +22,18 @@ export async function checkOverload(t: Test, stage: Venue, names: readonly Entry
     const lock = await client.run({ op: 'lock', key: key('lock'), ttlMs });
     const lease = await client.run({ op: 'lease', key: key('leased'), value: 'v', ttlMs });
     const calls: Promise<WorkerResponse>[] = [];
-    for (const beganMs = performance.now(); calls.length * gapMs < durationMs;) {
+    const outcomes = new Set<string>();
+    const hasBothOutcomes = (): boolean => outcomes.has('success') && outcomes.has('CLIENT_OVERLOADED');
+    const append = async (isSteady: boolean): Promise<WorkerResponse> => {
+      const response = await client.attempt({ op: 'append', key: key('hot'), value: 'x', pauseMs, timeoutMs });
+      if (isSteady) outcomes.add(response.error ?? 'success');
+      return response;
+    };
+    const beganMs = performance.now();
+    while (calls.length * gapMs < (hasBothOutcomes() ? durationMsMin : hangMs)) {
       await sleep(gapMs);
       while (calls.length * gapMs <= performance.now() - beganMs) {
-        calls.push(client.attempt({ op: 'append', key: key('hot'), value: 'x', pauseMs, timeoutMs }));
+        calls.push(append(calls.length * gapMs >= steadyFromMs));
       }
     }
     await client.run({ op: 'append', key: key('other'), value: 'x' });
@@ -34,11 +43,7 @@ export async function checkOverload(t: Test, stage: Venue, names: readonly Entry
       failures.filter(({ error = '' }) => !typedErrors.includes(error)),
       [],
     );
-    const outcomes = new Set(responses.slice(steadyFromMs / gapMs).map(({ error }) => error ?? 'success'));
-    assert.ok(
-      outcomes.has('success') && outcomes.has('CLIENT_OVERLOADED'),
-      `the last calls got ${[...outcomes].join()}`,
-    );
+    assert.ok(hasBothOutcomes(), `the last calls got ${[...outcomes].join()}`);
 
     const applied = String((await observer.run({ op: 'get', key: key('hot') })).value).length;
     const unreported = applied - (responses.length - failures.length);

@@ -8,7 +8,7 @@ import type { EntryPointName } from '../entry_points.js';
 import type { Stage } from '../stage.js';
 
 const ttlMs = 12_000;
-const resetIntervalMs = 1_500;
+const resetGapMsMin = 1_500;
 const shortJobMs = 100;
 /** The short jobs outlast the faults. A message that is delivered again goes behind them. */
 const shortJobs = Array.from({ length: 1_000 }, (_, at) => String(at));
@@ -39,10 +39,16 @@ export async function checkRollingRestart(t: Test, stage: Stage, names: readonly
   });
 
   const faults = { areOver: false };
+  /** For each role that is still handling short jobs, how many it has received since the last reset. */
+  const jobsSinceReset = new Map<Role, number>();
   const resetRepeatedly = async (): Promise<void> => {
     while (!faults.areOver) {
       stage.resetClients();
-      await sleep(resetIntervalMs);
+      for (const role of jobsSinceReset.keys()) jobsSinceReset.set(role, 0);
+      await sleep(resetGapMsMin);
+      // On a busy machine, resets at a fixed rate would leave no time to reconnect. The first job may have been
+      // on its way before the reset. A role that hangs fails by itself, which ends this wait.
+      while ([...jobsSinceReset.values()].some((jobs) => jobs < 2)) await sleep(shortJobMs);
     }
   };
   const restartAll = async (): Promise<void> => {
@@ -60,9 +66,15 @@ export async function checkRollingRestart(t: Test, stage: Stage, names: readonly
     resetRepeatedly(),
     cast.each('handles short jobs meanwhile', async (role) => {
       const { short: handle, received } = must(holdings.get(role), 'the holdings');
-      while (!faults.areOver && received.length < shortJobs.length) {
-        await sleep(shortJobMs);
-        received.push((await role.client.run({ op: 'next', handle })).value);
+      jobsSinceReset.set(role, 0);
+      try {
+        while (!faults.areOver && received.length < shortJobs.length) {
+          await sleep(shortJobMs);
+          received.push((await role.client.run({ op: 'next', handle })).value);
+          jobsSinceReset.set(role, (jobsSinceReset.get(role) ?? 0) + 1);
+        }
+      } finally {
+        jobsSinceReset.delete(role);
       }
     }),
   ]);

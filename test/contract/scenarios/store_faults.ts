@@ -3,12 +3,12 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Test } from 'tap';
 import { must } from '../../../src/base/assert.js';
 import type { WorkerResponse } from '../../clients/workers.js';
-import { Cast, inTime, type Role } from '../cast.js';
+import { awaitWithAllowance, Cast, type Role } from '../cast.js';
 import type { EntryPointName } from '../entry_points.js';
 import type { Stage } from '../stage.js';
 
-/** Twice the guarantee, for a busy machine. The test prints the time that each stream has needed. */
-const reactionMsMax = 20_000;
+/** The guarantee, and as much again for a busy machine. The test prints the time that each stream has needed. */
+const reactionTime = { limitMs: 10_000, allowanceMs: 10_000 };
 const ttlMs = 8_000;
 const proxies = { cutOff: undefined, stopping: 'tcp', frozen: 'http2' } as const;
 
@@ -56,8 +56,9 @@ export async function playStoreFault(t: Test, cast: Cast, beginFault: () => Prom
   await cast.each('each stream moves or fails', async (role) => {
     const { name, client, observer, key } = role;
     const { outcomes, awaited, held, lease } = must(opened.get(role), 'the streams');
+    const guarantee = { ...reactionTime, probe: () => observer.attempt({ op: 'get', key: key('watched') }) };
     const reactions = [...outcomes].map(async ([kind, outcome]) => {
-      const response = await inTime(reactionMsMax, outcome);
+      const response = await awaitWithAllowance(outcome, guarantee);
       const seconds = ((performance.now() - faultAtMs) / 1000).toFixed(1);
       if (response !== null)
         t.comment(`${name}: the ${kind} ${response.error === undefined ? 'moved' : 'failed'} after ${seconds} s`);
