@@ -18,8 +18,6 @@ const v8Flags = [
   '--heap-growing-percent=300',
   // The threads of a store collect their dead buffers themselves.
   '--expose-gc',
-  // Every 64 MiB of new buffers would start a full collection. The flag is specific to this version of V8.
-  ...(process.versions.node.startsWith('24.') ? ['--external-memory-accounted-in-global-limit'] : []),
 ];
 
 /** The `skerry-store` command. */
