@@ -87,7 +87,10 @@ export class Remnants implements RemnantHost {
       for (const part of parts) dropRows(batch, part);
       return;
     }
-    const state = Object.fromEntries([...former.state.rows()].map(([id, row]) => [id, encodeSessionRecord(row)]));
+    const state = [...former.state.rows()].map(([id, row]) => ({
+      rowId: BigInt(id).toString(),
+      record: encodeSessionRecord(row),
+    }));
     const record = { replicaId, appliedIndex: applied.index, appliedTerm: applied.term, state };
     for (const part of parts) this.#add(batch, { ...record, shard: part, sinceMs: this.#time.runtime.nowMs() });
   }

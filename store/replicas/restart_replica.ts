@@ -73,8 +73,8 @@ export async function restartRemnant(options: RestartOptions, replicaId: number,
   for await (const row of rowsIn(engine, lockRange)) locks.push(row);
   if (remnants.find(shard)?.state !== remnant.state) return false;
   logger.warn({ shardId: shard.shardId, replicaId }, 'recovering keys from the rows that a replica has left behind');
-  const rows = Object.entries(remnant.state).map(
-    ([id, row]) => [Number(id), decodeUnbounded(SessionRecord, asBuffer(row))] as const,
+  const rows = remnant.state.map(
+    ({ rowId, record }) => [Number(rowId), decodeUnbounded(SessionRecord, asBuffer(record))] as const,
   );
   const rest = new ShardState(rows, LockTable.load(locks));
   const batch = engine.newBatch();

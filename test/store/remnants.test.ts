@@ -3,6 +3,8 @@ import { must } from '../../src/base/assert.js';
 import { lifecycleVersion } from '../../src/model/cluster_version.js';
 import type { EngineBatch } from '../../src/storage/engine.js';
 import { dataKey } from '../../src/storage/keys.js';
+import { emptyRecord } from '../../store/shard/session_table.js';
+import { historyRowId } from '../../store/shard/shard_state.js';
 import { StoreWorld } from './support/store_world.js';
 
 const keys = ['a', 'g', 'z'];
@@ -60,4 +62,19 @@ t.test('a store keeps no remnant while it may return to an earlier release', asy
   const { world, replicas, listKeys, listIds } = await start(lifecycleVersion - 1);
   await world.clock.resolve(replicas().destroy(1, 11));
   t.strictSame([await listKeys(), listIds()], [[], []]);
+});
+
+t.test('a store starts with a remnant that has a history, whose row id is no safe integer', async (t) => {
+  const { world, replicas, restart } = await start();
+  const rowIds = [0, Number.MAX_SAFE_INTEGER, historyRowId];
+  const { state } = must(replicas().machine(1), 'the replica');
+  state.rows = () => rowIds.map((id) => [id, emptyRecord] as const).values();
+  await world.clock.resolve(replicas().destroy(1, 11));
+  await world.clock.resolve(replicas().engine.sync());
+  await restart();
+  const [remnant] = replicas().remnants.list();
+  t.strictSame(
+    remnant?.state.map(({ rowId }) => Number(rowId)),
+    rowIds,
+  );
 });

@@ -759,13 +759,16 @@ export interface RemnantRecord {
   shard: Shard | undefined;
   appliedIndex: number;
   appliedTerm: number;
-  /** Its sessions, clock and history: each value is an encoded SessionRecord. */
-  state: { [key: number]: Uint8Array };
+  /** Its sessions, clock and history. */
+  state: RemnantStateRow[];
 }
 
-export interface RemnantRecord_StateEntry {
-  key: number;
-  value: Uint8Array;
+/** RemnantStateRow is a row of the state of a remnant's shard. */
+export interface RemnantStateRow {
+  /** The id of the history's row is 2^63, which is no safe integer in JavaScript. */
+  rowId: string;
+  /** An encoded SessionRecord. */
+  record: Uint8Array;
 }
 
 /**
@@ -6319,7 +6322,7 @@ export const ReplicaRecord: MessageFns<ReplicaRecord> = {
 };
 
 function createBaseRemnantRecord(): RemnantRecord {
-  return { replicaId: 0, shard: undefined, appliedIndex: 0, appliedTerm: 0, state: {} };
+  return { replicaId: 0, shard: undefined, appliedIndex: 0, appliedTerm: 0, state: [] };
 }
 
 export const RemnantRecord: MessageFns<RemnantRecord> = {
@@ -6336,9 +6339,9 @@ export const RemnantRecord: MessageFns<RemnantRecord> = {
     if (message.appliedTerm !== 0) {
       writer.uint32(32).uint64(message.appliedTerm);
     }
-    globalThis.Object.entries(message.state).forEach(([key, value]: [string, Uint8Array]) => {
-      RemnantRecord_StateEntry.encode({ key: key as any, value }, writer.uint32(42).fork()).join();
-    });
+    for (const v of message.state) {
+      RemnantStateRow.encode(v!, writer.uint32(42).fork()).join();
+    }
     return writer;
   },
 
@@ -6392,10 +6395,7 @@ export const RemnantRecord: MessageFns<RemnantRecord> = {
               break;
             }
 
-            const entry5 = RemnantRecord_StateEntry.decode(reader, reader.uint32());
-            if (entry5.value !== undefined) {
-              message.state[entry5.key] = entry5.value;
-            }
+            message.state.push(RemnantStateRow.decode(reader, reader.uint32()));
             continue;
           }
         }
@@ -6419,35 +6419,27 @@ export const RemnantRecord: MessageFns<RemnantRecord> = {
     message.shard = object.shard !== undefined && object.shard !== null ? Shard.fromPartial(object.shard) : undefined;
     message.appliedIndex = object.appliedIndex ?? 0;
     message.appliedTerm = object.appliedTerm ?? 0;
-    message.state = (globalThis.Object.entries(object.state ?? {}) as [string, Uint8Array][]).reduce(
-      (acc: { [key: number]: Uint8Array }, [key, value]: [string, Uint8Array]) => {
-        if (value !== undefined) {
-          acc[globalThis.Number(key)] = value;
-        }
-        return acc;
-      },
-      {},
-    );
+    message.state = object.state?.map((e) => RemnantStateRow.fromPartial(e)) || [];
     return message;
   },
 };
 
-function createBaseRemnantRecord_StateEntry(): RemnantRecord_StateEntry {
-  return { key: 0, value: new Uint8Array(0) };
+function createBaseRemnantStateRow(): RemnantStateRow {
+  return { rowId: '0', record: new Uint8Array(0) };
 }
 
-export const RemnantRecord_StateEntry: MessageFns<RemnantRecord_StateEntry> = {
-  encode(message: RemnantRecord_StateEntry, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
-    if (message.key !== 0) {
-      writer.uint32(8).uint64(message.key);
+export const RemnantStateRow: MessageFns<RemnantStateRow> = {
+  encode(message: RemnantStateRow, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.rowId !== '0') {
+      writer.uint32(8).uint64(message.rowId);
     }
-    if (message.value.length !== 0) {
-      writer.uint32(18).bytes(message.value);
+    if (message.record.length !== 0) {
+      writer.uint32(18).bytes(message.record);
     }
     return writer;
   },
 
-  decode(input: BinaryReader | Uint8Array, length?: number): RemnantRecord_StateEntry {
+  decode(input: BinaryReader | Uint8Array, length?: number): RemnantStateRow {
     const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
     const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
     if (previousRecursionDepth >= 100) {
@@ -6456,7 +6448,7 @@ export const RemnantRecord_StateEntry: MessageFns<RemnantRecord_StateEntry> = {
     (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
     try {
       const end = length === undefined ? reader.len : reader.pos + length;
-      const message = createBaseRemnantRecord_StateEntry();
+      const message = createBaseRemnantStateRow();
       while (reader.pos < end) {
         const tag = reader.uint32();
         switch (tag >>> 3) {
@@ -6465,7 +6457,7 @@ export const RemnantRecord_StateEntry: MessageFns<RemnantRecord_StateEntry> = {
               break;
             }
 
-            message.key = longToNumber(reader.uint64());
+            message.rowId = reader.uint64().toString();
             continue;
           }
           case 2: {
@@ -6473,7 +6465,7 @@ export const RemnantRecord_StateEntry: MessageFns<RemnantRecord_StateEntry> = {
               break;
             }
 
-            message.value = reader.bytes();
+            message.record = reader.bytes();
             continue;
           }
         }
@@ -6488,13 +6480,13 @@ export const RemnantRecord_StateEntry: MessageFns<RemnantRecord_StateEntry> = {
     }
   },
 
-  create(base?: DeepPartial<RemnantRecord_StateEntry>): RemnantRecord_StateEntry {
-    return RemnantRecord_StateEntry.fromPartial(base ?? {});
+  create(base?: DeepPartial<RemnantStateRow>): RemnantStateRow {
+    return RemnantStateRow.fromPartial(base ?? {});
   },
-  fromPartial(object: DeepPartial<RemnantRecord_StateEntry>): RemnantRecord_StateEntry {
-    const message = createBaseRemnantRecord_StateEntry();
-    message.key = object.key ?? 0;
-    message.value = object.value ?? new Uint8Array(0);
+  fromPartial(object: DeepPartial<RemnantStateRow>): RemnantStateRow {
+    const message = createBaseRemnantStateRow();
+    message.rowId = object.rowId ?? '0';
+    message.record = object.record ?? new Uint8Array(0);
     return message;
   },
 };
