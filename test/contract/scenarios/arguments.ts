@@ -41,7 +41,7 @@ export async function checkLimits(t: Test, stage: Venue, names: readonly EntryPo
     const { client, observer, limits, key } = role;
     const puts = Array.from({ length: limits.writtenKeys + 1 }, (_, at) => ({ key: key(`{w}${at}`), value: 'v' }));
     const readFirst = async (): Promise<unknown> => (await observer.run({ op: 'get', key: key('{w}1') })).value;
-    assertRejected(await client.attempt({ op: 'atomic', puts, timeoutMs: hangMs }));
+    assertRejected(await client.attempt({ op: 'atomic', puts, timeoutMs: hangMs / 4 }));
     assert.equal(await readFirst(), null);
     assert.equal(
       (await client.run({ op: 'atomic', puts: puts.slice(1, 1 + chooseSize(stage, role, limits.writtenKeys, 17_000)) }))
