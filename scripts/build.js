@@ -83,7 +83,7 @@ if (!existsSync(stampFile) || readFileSync(stampFile, 'utf8') !== stampOf(source
 }
 for (const file of compiledProductFiles().filter((name) => /\.(d\.ts|js)$/.test(name))) {
   const text = readFileSync(file, 'utf8');
-  const edited = file.endsWith('.js') ? withoutSourceMap(text) : withoutPrivateMembers(text);
+  const edited = file.endsWith('.js') ? withoutSourceMap(text) : withoutPrivateMembers(file, text);
   if (edited !== text) writeFileSync(file, edited);
 }
 await import('./build_accelerator.js');

@@ -28,13 +28,15 @@ export const withoutSourceMap = (code) => code.replace(/^\/\/# sourceMappingURL=
 /**
  * Removes the private members from a declaration file. TypeScript compares classes with private members
  * nominally, so it would reject a Kv from skerry where a Kv from skerry-client is expected.
+ * Protected members have the same effect, so those of the client's internal classes are removed too.
  */
-export const withoutPrivateMembers = (declarations) =>
-  declarations.replace(privateMember, (member, name) =>
+export const withoutPrivateMembers = (file, declarations) =>
+  declarations.replace(privateMember, (member, access, name) => {
+    if (access === 'protected' && !/src[\\/]client[\\/]/.test(file)) return member;
     // A type such as Class['name'] needs the member.
-    new RegExp(`\\[['"]${name}['"]\\]`).test(declarations) ? member : '',
-  );
+    return new RegExp(`\\[['"]${name}['"]\\]`).test(declarations) ? member : '';
+  });
 
-/** Matches a private member other than a constructor, with its doc comment. */
+/** Matches a private or protected member other than a constructor, with its doc comment. */
 const privateMember =
-  /^(?: +\/\*\*(?:(?!\*\/)[^])*\*\/\r?\n)? +(?:#private|private (?:static |readonly |get |set )*(?!constructor\b)(\w+).*);\r?\n/gm;
+  /^(?: +\/\*\*(?:(?!\*\/)[^])*\*\/\r?\n)? +(?:#private|(private|protected) (?:static |readonly |get |set )*(?!constructor\b)(\w+).*);\r?\n/gm;

@@ -48,7 +48,7 @@ function closure(entries, filesOf = (path) => [path, typesOf(path)]) {
 
 function readCompiled(file) {
   const text = withoutSourceMap(readFileSync(file, 'utf8'));
-  return file.endsWith('.d.ts') ? withoutPrivateMembers(text) : text;
+  return file.endsWith('.d.ts') ? withoutPrivateMembers(file, text) : text;
 }
 
 /** Reads a compiled file for the client package, which has no dependencies. */

@@ -5,9 +5,12 @@ import type { Schema } from '../../kv/value_codec.js';
 /** A value that can be indexed. A date is indexed as its ISO string. */
 export type IndexValue = KeyPart | Date;
 
-/** The fields of T whose type is `Allowed`, or is not known. */
+/**
+ * The fields of T whose type is `Allowed`, or is not known. With an indexed access instead of `keyof`, TypeScript could
+ * not relate the copies of this type in skerry and skerry-client.
+ */
 export type FieldsOfType<T, Allowed> = string &
-  { [Field in keyof T]-?: unknown extends T[Field] ? Field : T[Field] extends Allowed ? Field : never }[keyof T];
+  keyof { [Field in keyof T as unknown extends T[Field] ? Field : T[Field] extends Allowed ? Field : never]: unknown };
 
 export interface IndexDefinition<Field extends string = string> {
   /** The top-level fields by which the index is sorted. A document that lacks one is left out. */
