@@ -102,6 +102,7 @@ async function change(cluster: LocalCluster, admin: AdminClient, applyChange: ()
   const startMs = performance.now();
   await applyChange();
   const endMs = await waitUntilPlacementIsIdle(cluster);
+  const settledMs = (await waitForSlowStores(cluster, admin)) ?? endMs;
   const figures = (await ReplicaMap.read(admin)).changesSince(before);
   const moves = figures['replicas moved'] ?? 0;
   if (moves === 0) throw new Error(`placement moved no replica within ${placementIdleMs} ms`);
@@ -109,7 +110,24 @@ async function change(cluster: LocalCluster, admin: AdminClient, applyChange: ()
   const copies = operators.flatMap(({ progress }) => progress?.copiedBytes ?? []);
   // Placement keeps a limited history, so the sum is unknown after very many moves.
   const copiedBytes = copies.length < moves ? NaN : copies.reduce((a, b) => a + b);
-  return { startMs, endMs, figures: { 'copied GB': copiedBytes / 1e9, ...figures } };
+  const settled = { 'last operator s': (settledMs - startMs) / 1_000, 'copied GB': copiedBytes / 1e9 };
+  return { startMs, endMs, figures: { ...settled, ...figures } };
+}
+
+/**
+ * Copies can make a store slow, and it then gets its leaders only after a stable period. Returns the time of the last
+ * operator after that period, or null if no store is marked.
+ */
+async function waitForSlowStores(cluster: LocalCluster, admin: AdminClient): Promise<number | null> {
+  const startMs = performance.now();
+  let wasMarked = false;
+  while ((await admin.listStores()).some(({ slowCause }) => slowCause !== undefined)) {
+    wasMarked = true;
+    if (performance.now() - startMs > rebalanceMsMax) throw new Error(`a store was slow for ${rebalanceMsMax} ms`);
+    await pause(500);
+  }
+  for (const { text } of (await admin.listEvents({ kind: 'store' })).events) console.log(text);
+  return wasMarked ? waitUntilPlacementIsIdle(cluster) : null;
 }
 
 /**
