@@ -1,6 +1,8 @@
 import t from 'tap';
+import { must } from '../../../src/base/assert.js';
 import { Store, StoreState } from '../../../src/gen/skerry/v1/meta.js';
 import { exitCodes } from '../../../src/tools/cli/command_errors.js';
+import { shardCommand } from '../../../src/tools/cli/commands/shard_command.js';
 import { parseStoreName, resolveStoreId } from '../../../src/tools/cli/store_argument.js';
 import { assertRejects } from '../../support/assertions.js';
 
@@ -20,4 +22,13 @@ t.test('a store is named by its id, its address or a host label that only it has
   await assertRejects(t, resolve('b'), { exitCode: exitCodes.usage, message: /stores 2, 3/ });
   await assertRejects(t, resolve('d'), { exitCode: exitCodes.notFound });
   for (const text of ['0', '-1', '']) t.throws(() => parseStoreName(text), /at least 1/);
+});
+
+t.test('transfer-leader takes its store from --store or, like move-replica, from --to', async (t) => {
+  for (const args of [['--store', '4'], ['--store=4'], ['--to', '4'], ['--to=4']]) {
+    const found = shardCommand().commands.find((command) => command.name() === 'transfer-leader');
+    const transfer = must(found, 'the command');
+    transfer.parseOptions(args);
+    t.equal(transfer.getOptionValue('store'), 4, args.join(' '));
+  }
 });

@@ -158,7 +158,7 @@ export function shardCommand(): Command {
     'transfer leadership to the replica on a store',
     (admin, shard, { store, wait, force }) =>
       admin.transferLeader({ shardId: shard, storeId: store, wait, ...(force && { force }) }),
-  ).requiredOption('--store <store>', `the store that should lead: ${storeNameHelp}`, parseStoreName);
+  ).requiredOption('--to, --store <store>', `the store that should lead: ${storeNameHelp}`, parseStoreName);
   for (const command of [add, move, remove, promote, transfer])
     command.option('--force', 'make the change even if placement would undo it immediately');
   const release = operatorCommand(
