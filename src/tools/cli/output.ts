@@ -139,14 +139,17 @@ export function formatBar(share: number): string {
  */
 export class ProgressBar {
   readonly #what: string;
+  readonly #singular: string;
   readonly #total: number;
   readonly #startMs = performance.now();
   readonly #live = process.stderr.isTTY;
   #done = 0;
   #drawnMs = this.#live ? 0 : this.#startMs;
 
-  constructor(what: string, total: number) {
+  /** `singular` replaces `what` while the count is 1. */
+  constructor(what: string, total: number, singular = what) {
     this.#what = what;
+    this.#singular = singular;
     this.#total = total;
   }
 
@@ -164,7 +167,8 @@ export class ProgressBar {
   #line(fraction: number | null): string {
     const elapsedMs = Math.max(1, performance.now() - this.#startMs);
     const rate = Math.round((this.#done * 1000) / elapsedMs);
-    const counts = `${this.#done.toLocaleString('en')} ${this.#what}, ${rate.toLocaleString('en')}/s`;
+    const what = this.#done === 1 ? this.#singular : this.#what;
+    const counts = `${this.#done.toLocaleString('en')} ${what}, ${rate.toLocaleString('en')}/s`;
     if (fraction === null) return counts;
     const share = Math.min(1, fraction);
     const left =

@@ -83,7 +83,7 @@ t.test('the systemd unit mirrors between clusters with their own CAs and users, 
   assertMatch(t, await run(atStandby, 'mirror status'), { code: 0, stdout: status });
   assertMatch(t, await run(mirrorUser, 'mirror reset'), { code: 2, stderr: /add --confirm orders/ });
   first.child.kill('SIGTERM');
-  assertMatch(t, await first.exit, { code: 0, stderr: /^copying .*\n.*entries copied.*\nfollowing .*\n$/ });
+  assertMatch(t, await first.exit, { code: 0, stderr: /^copying .*\n1 entry copied.*\nfollowing .*\n$/ });
   assertMatch(t, await run(atStandby, 'mirror status'), { stdout: /MIRROR RUNNING +no\nLINEAGE +unchecked/ });
 
   for (const line of ['history off orders', 'history set orders --retain 1h']) await run(atSource, `keyspace ${line}`);

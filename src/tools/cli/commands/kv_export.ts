@@ -31,7 +31,7 @@ export async function* readLines(entries: AsyncIterable<KeyEntry>, base64 = fals
 }
 
 async function exportTo(client: SkerryClient, file: string | undefined, flags: ExportFlags): Promise<void> {
-  const progress = new ProgressBar('records exported', 0);
+  const progress = new ProgressBar('records exported', 0, 'record exported');
   // In this command, --base64 applies only to the output.
   const prefix =
     flags.prefix === undefined ? undefined : parsePrefixArgument(flags.prefix, { ...flags, base64: false });

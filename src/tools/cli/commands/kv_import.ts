@@ -22,7 +22,8 @@ async function importFrom(client: SkerryClient | null, file: string | undefined,
   const input = file === undefined ? process.stdin : createReadStream(file);
   if (file === undefined) printInputPrompt('records');
   const report = new ImportReport();
-  const progress = new ProgressBar(client === null ? 'records checked' : 'records imported', 0);
+  const verb = client === null ? 'checked' : 'imported';
+  const progress = new ProgressBar(`records ${verb}`, 0, `record ${verb}`);
   const count = (): void =>
     progress.add(1, fileBytes > 0 && 'bytesRead' in input ? input.bytesRead / fileBytes : undefined);
   try {

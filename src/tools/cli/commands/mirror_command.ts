@@ -193,7 +193,8 @@ function runCommand(): Command {
         stopping.abort();
       });
       let bar: ProgressBar | null = null;
-      const progress = (entries: number): void => (bar ??= new ProgressBar('entries copied', 0)).add(entries);
+      const progress = (entries: number): void =>
+        (bar ??= new ProgressBar('entries copied', 0, 'entry copied')).add(entries);
       const log = (text: string): void => {
         bar?.finish();
         bar = null;
