@@ -191,6 +191,7 @@ export class DenoKvServer {
     const { streams, runtime } = this.#options;
     const need = { of: 'keys', grant: 'read', keys } as const;
     access.require(need);
+    exchange.markLongLived();
     const disconnected = new AbortController();
     const { signal } = disconnected;
     void exchange.closed.then(() => disconnected.abort());

@@ -160,6 +160,8 @@ export const httpRequestMsMax = 5_000;
 export const httpStalledMsMax = 60_000;
 /** The concurrent requests on one HTTP/2 connection. The client queues any further ones. */
 export const httpStreamsMax = 256;
+/** That limit doubles, up to this maximum, whenever long-lived responses take more than this share of it. */
+export const httpStreamsGrowth = { longLivedShare: 0.25, streamsMax: 4_096 } as const;
 /** The interval at which an HTTP/2 connection of the Deno KV port is checked. */
 export const httpCheckIntervalMs = 1_000;
 /** The consecutive checks without a byte after which a client is pinged, and after which it is disconnected. */

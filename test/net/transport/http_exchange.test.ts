@@ -1,7 +1,7 @@
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { request as requestHttp1 } from 'node:http';
-import { connect } from 'node:http2';
+import { type ClientHttp2Stream, connect, constants } from 'node:http2';
 import { request as requestHttps, type RequestOptions } from 'node:https';
 import { connect as connectTcp } from 'node:net';
 import { text } from 'node:stream/consumers';
@@ -10,6 +10,7 @@ import { silentLogger } from '../../../src/base/logger.js';
 import { nodeRuntime } from '../../../src/base/node_runtime.js';
 import { certificatePaths, writeCertificates } from '../../../src/tools/certificates/certificates.js';
 import { loadServerTls } from '../../../src/server/tls_settings.js';
+import { httpStreamsMax } from '../../../src/net/transport/limits.js';
 import { type HttpExchange, startHttpExchanges } from '../../../src/net/transport/port/http_exchanges.js';
 import {
   getSocketIdentity,
@@ -63,6 +64,38 @@ const received = { status: 201, method: 'POST', url: '/a?b', name: 'ada', body: 
 t.test('clients of HTTP/1.1 and HTTP/2 are served at one port', async (t) => {
   const url = await serve(t, null);
   for (const client of [overHttp1, overHttp2]) assertMatch(t, await client(url, {}), received);
+});
+
+/** Returns a function that opens endless responses on one connection, and resolves with those that were accepted. */
+async function serveEndless(t: Test, isMarked: boolean): Promise<(count: number) => Promise<ClientHttp2Stream[]>> {
+  const server = await startHttpExchanges({ address: '127.0.0.1:0', tls: null, logger: silentLogger }, (exchange) => {
+    if (isMarked) exchange.markLongLived();
+    exchange.respond(200, 'text/plain');
+  });
+  const session = connect(`http://${server.address}`);
+  t.teardown(() => (session.destroy(), server.close()));
+  await once(session, 'remoteSettings');
+  return async (count) => {
+    const streams = Array.from({ length: count }, () => session.request());
+    await Promise.allSettled(streams.map((stream) => once(stream, 'response')));
+    return streams.filter(({ closed }) => !closed);
+  };
+}
+
+t.test('long-lived responses can be replaced at once, and do not block other requests', async (t) => {
+  const open = await serveEndless(t, true);
+  for (const stream of await open(httpStreamsMax)) stream.close(constants.NGHTTP2_CANCEL);
+  t.equal((await open(httpStreamsMax)).length, httpStreamsMax);
+  t.equal((await open(1)).length, 1);
+});
+
+t.test('a connection survives the replacement of its requests at the limit on streams', async (t) => {
+  const open = await serveEndless(t, false);
+  const [kept, ...others] = await open(httpStreamsMax);
+  for (const stream of others) stream.close(constants.NGHTTP2_CANCEL);
+  await open(others.length - 1);
+  t.equal((await open(1)).length, 1);
+  t.equal(kept?.closed, false);
 });
 
 t.test('a connection whose request never ends is closed', async (t) => {

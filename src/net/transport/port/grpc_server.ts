@@ -35,7 +35,7 @@ import { boundCalls, rejectTooLarge } from './incoming_messages.js';
 import { type FramesAcceptor, PortListener, type PortListenerOptions } from './port_listener.js';
 import { addReflection } from './reflection.js';
 import { limitHealthAndReflection, limitOpenCalls, limitRequests } from './request_bounds.js';
-import { destroyWhenSilent, resetLimits, retireBeforeResetLimit } from './session_watch.js';
+import { destroyWhenSilent, retireBeforeResetLimit, sessionOptions } from './session_watch.js';
 import { getCallIdentity, hashCallToken } from './tls_acceptor.js';
 
 export interface GrpcService {
@@ -117,7 +117,7 @@ export async function startGrpcServer(options: GrpcServerOptions): Promise<GrpcS
   setServing(options.isServing ?? true);
   health.addToServer(server);
   addReflection(server, [...serviceNames, 'grpc.health.v1.Health']);
-  const hasResetLimits = addHttp2Options(server, resetLimits);
+  const hasResetLimits = addHttp2Options(server, sessionOptions);
   const injector = server.createConnectionInjector(ServerCredentials.createInsecure());
   const injected: ServerHttp2Session[] = [];
   const guard = new ConnectionGuard(logger);

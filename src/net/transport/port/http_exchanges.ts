@@ -13,8 +13,9 @@ import {
   httpStreamsMax,
 } from '../limits.js';
 import { ConnectionGuard } from './connection_guard.js';
-import { resetLimits, retireBeforeResetLimit } from './session_watch.js';
+import { retireBeforeResetLimit, sessionOptions } from './session_watch.js';
 import { peekFirstBytes, SocketServer } from './socket_server.js';
+import { StreamLimits } from './stream_limits.js';
 import { httpOverSockets, type HttpServerOptions } from './http_server.js';
 
 /** A request and its response, independent of the HTTP version. */
@@ -32,6 +33,8 @@ export interface HttpExchange {
   respond(status: number, type: string): Writable;
   /** Aborts the response in a way that the client can detect. */
   readonly cut: () => void;
+  /** Declares that the response continues until the client cancels it. Call it before respond(). */
+  readonly markLongLived: () => void;
 }
 
 /**
@@ -52,13 +55,16 @@ export function startHttpExchanges(
         hasResponded: () => response.headersSent,
         respond: (status, type) => response.writeHead(status, { 'content-type': type }),
         cut: () => void response.destroy(),
+        // In HTTP/1.1, such a response has its own connection.
+        markLongLived: () => undefined,
       });
     },
     guard,
     stalledMsMax,
   );
+  const streamLimits = new StreamLimits();
   const http2 = createHttp2Server({
-    ...resetLimits,
+    ...sessionOptions,
     settings: { maxConcurrentStreams: httpStreamsMax, initialWindowSize: receiveWindowBytes },
   });
   http2.on('session', (session) => {
@@ -81,6 +87,7 @@ export function startHttpExchanges(
         return stream;
       },
       cut: () => void stream.destroy(),
+      markLongLived: () => streamLimits.addLongLived(stream),
     });
   });
   const accept = (socket: Socket): void => {

@@ -1,4 +1,4 @@
-import { constants, type ServerHttp2Session, type ServerHttp2Stream } from 'node:http2';
+import { constants, type ServerHttp2Session, type ServerHttp2Stream, type ServerOptions } from 'node:http2';
 import type { Socket } from 'node:net';
 import type { Runtime } from '../../../base/runtime.js';
 import * as limits from '../limits.js';
@@ -40,6 +40,12 @@ const [nodeMajor = 0, nodeMinor = 0] = process.versions.node.split('.').map(Numb
 /** The options of an HTTP/2 server that limit the resets of a connection. Node.js 22.10 introduced them. */
 export const resetLimits: limits.ResetLimits =
   nodeMajor > 22 || (nodeMajor === 22 && nodeMinor >= 10) ? limits.raisedResetLimits : limits.defaultResetLimits;
+
+/**
+ * The options of every HTTP/2 server. Node.js 24 counts a reset stream until the end of the event loop iteration, so
+ * it may reject the streams that replace it. By default, 100 such rejections would fail the whole connection.
+ */
+export const sessionOptions: ServerOptions = { ...resetLimits, maxSessionRejectedStreams: limits.concurrentStreamsMax };
 
 /**
  * A client ends a watch by resetting its stream. Above its limit on resets, nghttp2 fails the connection with
