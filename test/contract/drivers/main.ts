@@ -1,5 +1,6 @@
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
+import { setImmediate as nextIteration } from 'node:timers/promises';
 import { pathToFileURL } from 'node:url';
 import type { connect, ConnectOptions } from '../../../src/client/index.js';
 import type { open } from '../../../src/embedded/index.js';
@@ -28,10 +29,20 @@ async function createWorker(settings: ProcessSettings): Promise<LocalWorker> {
   return new JavaScriptWorker(await client.connect({ placement: address, connectTimeoutMs: 60_000, ...options }));
 }
 
-const worker = await createWorker(JSON.parse(process.argv[2] ?? '') as ProcessSettings);
+/**
+ * A caller of the gateway is disconnected if it pauses for 4 seconds (docs/grpc.md). On a busy machine, grpc-js
+ * needs that long to open or cancel a thousand streams, so the driver lets it acknowledge pings in between.
+ */
+const streamsPerIterationMax = 100;
+
+const settings = JSON.parse(process.argv[2] ?? '') as ProcessSettings;
+const worker = await createWorker(settings);
+let streams = 0;
 for await (const line of createInterface({ input: process.stdin })) {
   const request = JSON.parse(line) as WorkerRequest & { readonly id: number };
   void worker.call(request, request.id).then((response) => process.stdout.write(`${JSON.stringify(response)}\n`));
+  const isGatewayStream = settings.driver === 'gateway' && (request.op === 'watch' || request.op === 'cancel');
+  if (isGatewayStream && ++streams % streamsPerIterationMax === 0) await nextIteration();
 }
 // The process exits only if this leaves nothing running.
 await worker.close();
