@@ -169,6 +169,8 @@ LOCK_TTL_MIN = 1.0
 LOCK_CONFIRM_SHARE = 1 / 8
 # It moves to another store if a response takes this share. A healthy store may wait for a tenth of the TTL.
 LOCK_CONFIRM_TIMEOUT_SHARE = 1 / 4
+# How often in that time the client measures the delay of its own event loop, which does not count.
+LOCK_CONFIRM_CHECKS = 4
 # How long the client tries to release a lock, a lease or a message before it leaves it to expire.
 LOCK_RELEASE_TIMEOUT = 3.0
 

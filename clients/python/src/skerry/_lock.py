@@ -143,7 +143,11 @@ class Tenure:
             while not confirming.done():
                 if stream.ended.done() or now() >= (due := min(self._valid_until, self._response_due)):
                     raise stream.to_error()
-                await wait_until(min(due, now() + self._confirm_timeout), confirming, stream.ended)
+                check_at = min(due, now() + self._confirm_timeout / limits.LOCK_CONFIRM_CHECKS)
+                await wait_until(check_at, confirming, stream.ended)
+                # The delays of this event loop are not the store's, and a move would need many more iterations.
+                asked_at = self._response_due - self._confirm_timeout
+                self._response_due += max(0, now() - max(check_at, asked_at))
                 if now() >= self._response_due:
                     # After a long iteration of the event loop, the response may only be waiting to be read.
                     await asyncio.sleep(limits.TICK)
