@@ -47,7 +47,7 @@ export type BlockingReason =
   | { readonly kind: 'operatorRunning'; readonly operatorId: number };
 
 /** Why a store cannot accept a replica of a shard. */
-const rejectionTexts = {
+export const rejectionTexts = {
   holdsReplica: 'already holds a replica',
   growing: 'must wait until the growing cluster has three copies of the shard',
   sharesHost: 'shares its host with another replica',

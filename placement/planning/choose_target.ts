@@ -29,7 +29,10 @@ export function leaderCount({ leaders }: StoreLoad): number {
 }
 
 /** Returns why a store cannot accept a replica of any shard, or null if it can. */
-export function findRejection(view: ClusterView, load: StoreLoad): RejectionKind | null {
+export function findRejection(
+  view: ClusterView,
+  load: Pick<StoreLoad, 'store' | 'acceptsReplicas'>,
+): RejectionKind | null {
   const { store } = load;
   if (load.acceptsReplicas) return null;
   if (store.state === 'draining') return 'draining';

@@ -4,6 +4,8 @@ import { alreadyExists, failedPrecondition, operatorNotFound } from '../../src/m
 import { isJointShard, mayMergeAt, replicaOn } from '../../src/model/shard_rules.js';
 import type { PlanReplicaChangeRequest } from '../../src/gen/skerry/v1/admin.js';
 import { Partitioning, type Replica, ReplicaRole, StoreState } from '../../src/gen/skerry/v1/meta.js';
+import { rejectionTexts } from '../planning/blocking_reason.js';
+import { findRejection } from '../planning/choose_target.js';
 import { isOnSeparateHost } from '../planning/isolation.js';
 import { leaderWaitMs, operatorWaitMs, replicaCountMax } from '../limits.js';
 import { computePlanEffect, isFinished, type OperatorPlan } from '../operators/operator.js';
@@ -258,8 +260,11 @@ function checkNewHolder(ctx: LeaderContext, shard: ShardRecord, storeId: number,
     const problem = `store ${link.fromStoreId} leads shard ${shard.shardId} and cannot reach store ${storeId}`;
     rejectPrecondition('STORE_NOT_UP', `${problem}: see skerry cluster health`);
   }
-  if (!view.acceptsReplicas(store)) {
-    rejectPrecondition('STORE_NOT_UP', `store ${storeId} cannot accept replicas right now`);
+  const kind = findRejection(view, { store, acceptsReplicas: view.acceptsReplicas(store) });
+  if (kind !== null) {
+    const cause = store.state === 'tombstone' ? 'was removed' : rejectionTexts[kind];
+    const problem = `store ${storeId} cannot accept replicas right now, because it ${cause}`;
+    rejectPrecondition('STORE_NOT_UP', `${problem}; see skerry cluster health`);
   }
   const { voters, learners } = readLayout(view.state, shard);
   const others = [...voters, ...learners].filter((other) => other.storeId !== withoutStoreId);

@@ -40,10 +40,8 @@ function pollIntervalMs({ member, work }: LeaderContext, by: string, blocker: Bl
 export function drainStatus({ member, work }: LeaderContext, storeId: number): Omit<GetDrainResponse, 'error'> {
   const store = member.state.stores.find(storeId);
   const progress = work.monitor.measureDrain(storeId);
-  if (progress === null) {
-    const message = `store ${storeId} is ${store.state}: it is neither being drained nor in maintenance`;
-    rejectPrecondition('NOT_DRAINING', message);
-  }
+  if (progress === null)
+    rejectPrecondition('NOT_DRAINING', `store ${storeId} is neither being drained nor in maintenance`);
   const { left, perSecond, remainingMs, copies } = progress;
   return {
     store: storeToWire(store, member.state, work.view),

@@ -142,4 +142,8 @@ t.test('a disconnected store gets no replica', async (t) => {
   cluster.store(free).disconnect();
   const { error } = await cluster.call(AdminService.addReplica, { shardId, storeId: free });
   t.equal(reasonOf(error), 'failedPrecondition STORE_NOT_UP');
+  t.match(error?.message, /cannot be reached; see skerry cluster health/);
+  const drain = await cluster.call(AdminService.getDrain, { storeId: free });
+  t.equal(reasonOf(drain.error), 'failedPrecondition NOT_DRAINING');
+  t.notMatch(drain.error?.message, /is up/, 'another error does not claim the opposite');
 });
