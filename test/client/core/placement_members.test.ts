@@ -269,11 +269,19 @@ t.test('a client with a cluster id skips members of other clusters', async (t) =
     duplex: unexpectedCall,
     close: () => undefined,
   });
-  const connect = (clusterId?: number): Promise<PlacementClient> =>
-    PlacementClient.connect({ addresses: ['a:1', 'b:1'], runtime, dial, clusterId }, within(5_000));
+  const clock = new VirtualClock();
+  const virtual = new VirtualRuntime(clock, 1);
+  // On a busy machine, the last pause can end after the deadline.
+  const after = virtual.after.bind(virtual);
+  virtual.after = (delayMs, fn) => after(delayMs + 100, fn);
+  const options = { addresses: ['a:1', 'b:1'], runtime: virtual, dial };
+  const connect = (clusterId?: number, limitMs = 5_000): Promise<PlacementClient> =>
+    clock.resolve(PlacementClient.connect({ ...options, clusterId }, virtual.nowMs() + limitMs));
   t.equal((await connect()).clusterId, 1);
   t.equal((await connect(2)).clusterId, 2);
-  t.equal((await errorOf(connect(3))).code, 'CLUSTER_MISMATCH');
+  for (let limitMs = 500; limitMs < 1_000; limitMs += 50) {
+    t.equal((await errorOf(connect(3, limitMs))).code, 'CLUSTER_MISMATCH');
+  }
 });
 
 t.test('the reason for a rejected connection is reported although later attempts fail otherwise', async (t) => {

@@ -13,8 +13,8 @@ import type { Dial } from '../../../net/rpc/channel.js';
 import { backoffMs } from '../../../base/backoff.js';
 import { clusterMismatch } from '../../../model/wire_errors.js';
 import { currentWireVersion, valuesWireVersion } from '../../../net/wire/wire_version.js';
-import { SkerryError } from '../../errors.js';
-import { lookupKeysMax, routesPageMax, retryDelays } from '../../limits.js';
+import { hasErrorCode, SkerryError } from '../../errors.js';
+import { lookupKeysMax, memberConnectMs, routesPageMax, retryDelays } from '../../limits.js';
 import { toSkerryError } from '../router/retry_table.js';
 import { PlacementMembers } from './placement_members.js';
 
@@ -237,22 +237,32 @@ async function findCluster(
   deadlineMs: number,
   expectedId?: number,
 ): Promise<GetClusterInfoResponse> {
+  let reason: SkerryError | null = null;
   for (let attempt = 0; ; attempt++) {
-    const info = await members.call(PlacementService.getClusterInfo, {}, { deadlineMs, repeatable: true });
+    const isLate = deadlineMs - runtime.nowMs() < memberConnectMs;
+    let info: GetClusterInfoResponse;
+    try {
+      info = await members.call(PlacementService.getClusterInfo, {}, { deadlineMs, repeatable: true });
+    } catch (error) {
+      // An attempt that the deadline cuts short must not hide what placement has already said.
+      throw reason !== null && isLate && hasErrorCode(error, 'PLACEMENT_UNAVAILABLE') ? reason : error;
+    }
     const isOther = expectedId !== undefined && info.clusterId !== expectedId;
     if (isOther) members.advancePast(members.current);
     else members.learn(info.memberList);
     if (info.clusterId !== 0 && !isOther) return info;
+    reason = isOther ? toSkerryError(clusterMismatch(expectedId, info.clusterId)) : notBootstrappedError();
     const pauseMs = backoffMs(attempt, retryDelays, runtime.random());
-    if (runtime.nowMs() + pauseMs >= deadlineMs) {
-      if (isOther) throw toSkerryError(clusterMismatch(expectedId, info.clusterId));
-      throw new SkerryError('FAILED_PRECONDITION', 'the cluster is not bootstrapped yet: start its stores', {
-        retryable: true,
-        details: { reason: 'NOT_BOOTSTRAPPED' },
-      });
-    }
+    if (runtime.nowMs() + pauseMs >= deadlineMs) throw reason;
     await sleep(runtime, pauseMs);
   }
+}
+
+function notBootstrappedError(): SkerryError {
+  return new SkerryError('FAILED_PRECONDITION', 'the cluster is not bootstrapped yet: start its stores', {
+    retryable: true,
+    details: { reason: 'NOT_BOOTSTRAPPED' },
+  });
 }
 
 /** Placement does not respond while it waits for the stores on which to create the keyspace `default`. */
