@@ -54,9 +54,6 @@
  *   saturated (load/load_control.ts).
  * - Retries go first, and new writes wait before they would evict an outcome that a retry needs from the
  *   shard. router/operation.ts has the diagram of a write's outcomes.
- *
- * Not implemented: the case in which a merge brings two parts of a split batch into one shard while their
- * outcome is unknown.
  */
 export { AdminClient } from './admin_client.js';
 export type {
