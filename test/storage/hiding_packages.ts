@@ -7,7 +7,8 @@ export function hidingPackages(...names: string[]): string {
     Module.register(${JSON.stringify(moduleUrl(hooks))});
     const { require } = Module.prototype;
     Module.prototype.require = function (name) { ${check} return require.call(this, name); };`;
-  return `--import=${moduleUrl(preload)}`;
+  // Node.js 26 deprecates Module.register(), but Node.js 20 lacks its successor.
+  return `--disable-warning=DEP0205 --import=${moduleUrl(preload)}`;
 }
 
 function moduleUrl(source: string): string {
