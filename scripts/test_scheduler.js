@@ -34,8 +34,8 @@ const exclusiveFiles = [
   /\/contract\/(plain|tls)\./,
 ];
 
-/** The number of files for which another process is started, if a core is left for it. */
-const filesPerGroup = 150;
+/** The maximum number of files in one process. More would save little, and leave a core idle at the end. */
+const groupFilesMax = 150;
 /** These quick files get a process of their own, as all long files do. */
 const isolatedFiles = [
   // It checks which modules its process has loaded.
@@ -43,15 +43,13 @@ const isolatedFiles = [
 ];
 
 /**
- * Divides the files into groups that each run in one process. Every process loads and optimizes the product again, so
- * groups beyond the number of cores only add work. On one machine, the same files always give the same groups, so a
- * failure that depends on an earlier file can be repeated.
+ * Divides the files into groups that each run in one process. The same files always give the same groups, so
+ * a failure that depends on an earlier file can be repeated.
  */
 export function groupFiles(files) {
   const isIsolated = (file) => isLong(file) || isolatedFiles.some((part) => file.includes(part));
   const shared = files.filter((file) => !isIsolated(file)).sort();
-  const useful = Math.min(Math.ceil(shared.length / filesPerGroup), cpus().length);
-  const count = Math.max(useful, Math.min(shared.length, jobsMin));
+  const count = Math.max(Math.ceil(shared.length / groupFilesMax), Math.min(shared.length, jobsMin));
   const boundary = (index) => Math.round((index * shared.length) / count);
   const groups = Array.from({ length: count }, (_, index) => shared.slice(boundary(index), boundary(index + 1)));
   return [...groups, ...files.filter(isIsolated).map((file) => [file])];
