@@ -8,13 +8,14 @@ import {
   type Kv,
   SkerryClient,
 } from '../../../src/client/index.js';
-import { VirtualClock, VirtualRuntime } from '../../../src/testing/simulated/virtual_runtime.js';
+import { VirtualRuntime } from '../../../src/testing/simulated/virtual_runtime.js';
 import { SimCluster } from '../../sim/cluster.js';
 import { keyspaceName } from '../../sim/workload.js';
+import { SimClock } from '../../sim/sim_clock.js';
 
 /** Three stores and a placement member in this process, on virtual time, with real clients. */
 export class SimWorld {
-  readonly clock = new VirtualClock();
+  readonly clock = new SimClock();
   readonly cluster: SimCluster;
   #clients = 0;
 

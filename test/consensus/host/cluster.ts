@@ -17,7 +17,7 @@ import type { MultiRaftOptionsInput } from '../../../src/consensus/host/options.
 import { type LogRecord, openRaftLog, type RaftLog } from '../../../src/consensus/log/raft_log.js';
 import { MemoryNetwork, MemoryTransport } from '../../../src/testing/simulated/memory_network/memory_network.js';
 import { MemoryDisk } from '../../../src/testing/simulated/memory_disk.js';
-import { VirtualClock, VirtualRuntime } from '../../../src/testing/simulated/virtual_runtime.js';
+import { VirtualRuntime } from '../../../src/testing/simulated/virtual_runtime.js';
 import {
   emptyConfState,
   readRecords,
@@ -27,6 +27,7 @@ import {
   type ToyRecord,
 } from './toy_state_machine.js';
 import { withOverrides } from '../../support/overrides.js';
+import { SimClock } from '../../sim/sim_clock.js';
 
 /** Where every initial replica's log begins. */
 export const origin = { index: 5, term: 5 };
@@ -68,7 +69,7 @@ export interface ClusterOptions {
 
 /** A few hosts in one process on a virtual clock, network and disk, with toy state machines. */
 export class Cluster {
-  readonly clock = new VirtualClock();
+  readonly clock = new SimClock();
   readonly hosts = new Map<number, TestHost>();
   readonly network: MemoryNetwork;
   readonly #settings: ClusterOptions;

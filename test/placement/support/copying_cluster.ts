@@ -6,7 +6,8 @@ import { type CopyProgress, CopyState } from '../../../src/gen/skerry/v1/admin.j
 import { DashboardService, LookRequest } from '../../../src/gen/skerry/v1/dashboard.js';
 import type { Moves } from '../../../src/model/dashboard_responses.js';
 import { MachineCluster } from '../../../src/testing/machines/machine_cluster.js';
-import { VirtualClock, VirtualRuntime } from '../../../src/testing/simulated/virtual_runtime.js';
+import { type VirtualClock, VirtualRuntime } from '../../../src/testing/simulated/virtual_runtime.js';
+import { SimClock } from '../../sim/sim_clock.js';
 
 const valueBytes = 64 * 1024;
 export const shardBytes = 64 * valueBytes;
@@ -27,7 +28,7 @@ export class CopyingCluster {
   }
 
   static async start(t: Test, { shards = 1, stores = 4 } = {}): Promise<CopyingCluster> {
-    const clock = new VirtualClock();
+    const clock = new SimClock();
     const shape = { stores: stores + 1, placements: 1, clockDrift: 0, syncMs: 1, diskBytes: 2 ** 30 };
     const machines = new MachineCluster(clock, shape, 1, {
       log: () => undefined,

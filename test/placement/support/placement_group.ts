@@ -6,14 +6,15 @@ import type { PlacementMember } from '../../../placement/group/placement_member.
 import { MachineCluster } from '../../../src/testing/machines/machine_cluster.js';
 import type { SimNet } from '../../../src/testing/machines/net.js';
 import { PlacementMachine } from '../../../src/testing/machines/placement_machine.js';
-import { VirtualClock, VirtualRuntime } from '../../../src/testing/simulated/virtual_runtime.js';
+import { VirtualRuntime } from '../../../src/testing/simulated/virtual_runtime.js';
+import { SimClock } from '../../sim/sim_clock.js';
 
 /**
  * The simulated cluster with placement members only. The test fails if a process exits
  * on a fatal error.
  */
 export class PlacementGroup {
-  readonly clock = new VirtualClock();
+  readonly clock = new SimClock();
   readonly #cluster: MachineCluster;
   readonly #callers = new VirtualRuntime(this.clock, 99);
 

@@ -1,9 +1,10 @@
 import type { Test } from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { type AdminClient, type CreateKeyspaceOptions, SkerryClient } from '../../../src/client/index.js';
-import { VirtualClock, VirtualRuntime } from '../../../src/testing/simulated/virtual_runtime.js';
+import { VirtualRuntime } from '../../../src/testing/simulated/virtual_runtime.js';
 import { SimCluster } from '../../sim/cluster.js';
 import { keyspaceName } from '../../sim/workload.js';
+import { SimClock } from '../../sim/sim_clock.js';
 
 /** Starts a simulated cluster of real stores and placement members. A process that exits fails the test. */
 export async function startWholeCluster(
@@ -11,7 +12,7 @@ export async function startWholeCluster(
   shape: { readonly stores: number; readonly placements: number; readonly labels?: readonly Record<string, string>[] },
   keyspace: CreateKeyspaceOptions = { splitKeys: ['m'] },
 ) {
-  const clock = new VirtualClock();
+  const clock = new SimClock();
   const hooks = { log: () => undefined, unexpected: (error: Error) => void t.error(error, 'no process exits') };
   const cluster = new SimCluster(clock, { ...shape, clockDrift: 0, syncMs: 1 }, 1, hooks);
   for (const [at, machine] of cluster.stores.entries())

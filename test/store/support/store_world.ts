@@ -44,9 +44,10 @@ import { PlacementCalls, type PlacementConnector } from '../../../store/placemen
 import { Store } from '../../../store/store.js';
 import { write } from './machine_driver.js';
 import type { MemoryDisk } from '../../../src/testing/simulated/memory_disk.js';
-import { VirtualClock, type VirtualRuntime } from '../../../src/testing/simulated/virtual_runtime.js';
+import { type VirtualRuntime } from '../../../src/testing/simulated/virtual_runtime.js';
 import { RecordedVersion } from '../../../store/placement/recorded_version.js';
 import { supportedVersions } from '../../../src/model/cluster_version.js';
+import { SimClock } from '../../sim/sim_clock.js';
 
 const clusterId = 77;
 
@@ -246,7 +247,7 @@ class ScriptedStoreMachine extends Machine {
  * commands that placement would send.
  */
 export class StoreWorld {
-  readonly clock = new VirtualClock();
+  readonly clock = new SimClock();
   readonly placement = new FakePlacement();
   readonly network: MemoryNetwork;
   /** The running stores. */

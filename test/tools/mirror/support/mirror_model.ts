@@ -4,13 +4,14 @@ import { isMirrorRejection } from '../../../../src/client/core/history/mirror_ac
 import { SkerryError } from '../../../../src/client/index.js';
 import { isStandby, isWritable } from '../../../../src/model/mirror_state.js';
 import { type MirrorRecord, MirrorRole } from '../../../../src/gen/skerry/v1/mirror.js';
-import { VirtualClock } from '../../../../src/testing/simulated/virtual_runtime.js';
+import type { VirtualClock } from '../../../../src/testing/simulated/virtual_runtime.js';
 import { runMirror } from '../../../../src/tools/mirror/mirror.js';
 import { forcePromotion, type Promotion, switchOver } from '../../../../src/tools/mirror/promote.js';
 import { resetStandby } from '../../../../src/tools/mirror/standby.js';
 import { classifyLineage, describePromotion } from '../../../../src/tools/mirror/statements.js';
 import { killAt, type Tamper } from './mirror_rig.js';
 import { keyspace, ModelSite } from './model_sites.js';
+import { SimClock } from '../../../sim/sim_clock.js';
 
 /**
  * Runs commands on three clusters, and checks what they claim. Every write has a key of its own, and the
@@ -48,7 +49,7 @@ export class MirrorModel {
 
   /** `plant` changes the mirrors' clients of their sources, to make them claim too much. */
   static async start(seed: number, plant?: Tamper): Promise<MirrorModel> {
-    const clock = new VirtualClock();
+    const clock = new SimClock();
     const sites: ModelSite[] = [];
     for (const number of [0, 1, 2]) sites.push(await ModelSite.start(clock, 3 * seed + number));
     await clock.advance(2_000);
