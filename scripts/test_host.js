@@ -12,6 +12,10 @@ import { nextFileLine, reportUsage } from './test_usage.js';
 const files = JSON.parse(process.env.SKERRY_TEST_FILES);
 const timeout = root.options.timeout;
 root.setTimeout(0);
+
+/** A group of this many files loads most of the product, which takes half the time before the hook is registered. */
+const preloadFilesMin = 50;
+if (files.length >= preloadFilesMin) await import('../dist/src/testing/index.js');
 register('./test_host_hooks.js', import.meta.url);
 
 /** The time that a file's sockets and timers may stay open after its last test. */

@@ -43,12 +43,19 @@ const isolatedFiles = [
 ];
 
 /**
+ * The lower layers come first, and so share a process. Their large buffers cause many major collections, which are
+ * expensive in a heap that still holds the clusters of earlier files.
+ */
+const lowerLayers = /\/test\/(base|consensus|fuzz|linearizability|model|net|raft|storage)\//;
+
+/**
  * Divides the files into groups that each run in one process. The same files always give the same groups, so
  * a failure that depends on an earlier file can be repeated.
  */
 export function groupFiles(files) {
   const isIsolated = (file) => isLong(file) || isolatedFiles.some((part) => file.includes(part));
   const shared = files.filter((file) => !isIsolated(file)).sort();
+  shared.sort((a, b) => lowerLayers.test(b) - lowerLayers.test(a));
   const count = Math.max(Math.ceil(shared.length / groupFilesMax), Math.min(shared.length, jobsMin));
   const boundary = (index) => Math.round((index * shared.length) / count);
   const groups = Array.from({ length: count }, (_, index) => shared.slice(boundary(index), boundary(index + 1)));
