@@ -32,8 +32,8 @@ export const rangeRulesMax = 1_024;
 export const rangeBytesMax: number = 4 * 1024 * 1024;
 /** Maximum size of the ranges of all keyspaces. A store receives them in one frame, with the rest of the catalog. */
 export const clusterRangeBytesMax: number = 4 * rangeBytesMax;
-/** The changes of one keyspace's policy that wait for each other. Further ones get ServerIsBusy. */
-export const policyEditsWaitingMax = 256;
+/** The changes of one policy, or of the stores' states, that wait for each other. Further ones get ServerIsBusy. */
+export const changesWaitingMax = 256;
 /** Maximum bytes of ranges that are decoded at once, which takes a few milliseconds. One range must fit. */
 export const eagerRangeBytesMax: number = 16 * 1024;
 /** Maximum replica overrides in a cluster. Each is a row of the catalog. */

@@ -80,6 +80,7 @@ import { checkOverrides, checkRanges } from './range_checks.js';
 import { requireClusterVersion } from './version_check.js';
 import { adminMethods, hasRanges, readRanges } from './encoded_ranges.js';
 import { checkStoreRemoval } from './store_removal.js';
+import { ChangeQueues } from './change_queues.js';
 
 /** The service for administrators and tools. The leader serves most calls, because only it has store reports. */
 export function adminService(member: PlacementMember): AdminServer {
@@ -113,7 +114,9 @@ export function adminService(member: PlacementMember): AdminServer {
     listStores: atLeader(member, methods.listStores, (_request, { work }) => ({
       stores: [...member.state.stores.all()].map((store) => storeToWire(store, member.state, work.view)),
     })),
-    drainStore: serveChange(member, methods.drainStore, { apply: drainStore }),
+    drainStore: serveChange(member, methods.drainStore, {
+      apply: (request, ctx) => drainQueues.run(ctx, 'all stores', () => drainStore(request, ctx)),
+    }),
     planDrain: atLeader(member, methods.planDrain, async ({ storeId }, ctx) => {
       await waitForStoreReports(ctx);
       return planDrain(ctx, storeId);
@@ -409,6 +412,9 @@ function* listShards(
   }
   return { shards, more: false };
 }
+
+/** Whether a store may leave depends on the drains of all others. */
+const drainQueues = new ChangeQueues('placement.drains');
 
 async function drainStore(
   { storeId, cancel, leadersOnly }: DrainStoreRequest,

@@ -1,4 +1,3 @@
-import { getOrInsert } from '../../src/base/maps.js';
 import { plural } from '../../src/base/plural.js';
 import type {
   PolicyUpdate,
@@ -9,9 +8,7 @@ import type {
 } from '../../src/gen/skerry/v1/admin.js';
 import { policyEditVersion } from '../../src/model/cluster_version.js';
 import { nameRange } from '../../src/model/range_policy.js';
-import { serverIsBusy } from '../../src/model/wire_errors.js';
-import type { LeaderWork } from '../leader/leader_work.js';
-import { listedIssuesMax, policyEditsWaitingMax } from '../limits.js';
+import { listedIssuesMax } from '../limits.js';
 import type { PlacementRules } from '../planning/rules/placement_rules.js';
 import { planPolicy } from '../planning/rules/policy_plan.js';
 import { resolvePolicy } from '../planning/rules/resolved_policy.js';
@@ -19,7 +16,7 @@ import type { ClusterState } from '../state/cluster_state.js';
 import { type HexSpan, toHexSpan, toKeySpan } from '../state/hex_spans.js';
 import { listRanges } from '../state/policy_export.js';
 import type { KeyspaceRecord, RangeRecord, RangeSet } from '../state/state_records.js';
-import { rejectArgument, rejectPrecondition, TypedFailure } from '../typed_failure.js';
+import { rejectArgument, rejectPrecondition } from '../typed_failure.js';
 import type { ChangeContext } from './changes.js';
 import { readRanges } from './encoded_ranges.js';
 import { comparePolicies, computeRevision, describeDifferences, type PolicyDifference } from './policy_diff.js';
@@ -28,6 +25,7 @@ import { findWildcardHint } from './policy_status.js';
 import { checkKeys, checkRanges } from './range_checks.js';
 import { catchUp, type LeaderContext, timeoutError, type UnaryContext } from './unary.js';
 import { requireClusterVersion } from './version_check.js';
+import { ChangeQueues } from './change_queues.js';
 
 /**
  * Changes the policy of a keyspace. Each change reads the policy, checks the new one in slices, and proposes
@@ -35,7 +33,6 @@ import { requireClusterVersion } from './version_check.js';
  * during the leadership in which it has read the policy.
  */
 
-const busyRetryMs = 100;
 /** Of each kind of difference, an event lists this many, so that it fits into eventTextMax. */
 const eventDifferencesMax = 2;
 
@@ -103,35 +100,16 @@ function* spliceRanges(keyspace: KeyspaceRecord, omitted: number, added?: RangeP
   if (added !== undefined) yield added;
 }
 
-interface EditQueue {
-  last: Promise<unknown>;
-  length: number;
-}
+const editQueues = new ChangeQueues('placement.policy_edits');
 
-/** The queues of each leadership, by the name of the keyspace. */
-const allQueues = new WeakMap<LeaderWork, Map<string, EditQueue>>();
-
-async function enqueueEdit(ctx: ChangeContext<EditResult>, request: EditRequest, edit: Edit): Promise<EditResult> {
-  if (request.plan) return applyEdit(ctx, request, edit);
-  const queues = getOrInsert(allQueues, ctx.work, () => new Map<string, EditQueue>());
-  const queue = getOrInsert(queues, request.keyspace, () => ({ last: Promise.resolve(), length: 0 }));
-  if (queue.length === policyEditsWaitingMax)
-    throw new TypedFailure(serverIsBusy('placement.policy_edits', busyRetryMs));
-  const run = (): Promise<EditResult> => applyEdit(ctx, request, edit);
-  const result = queue.last.then(run, run);
-  queue.last = result;
-  queue.length++;
-  try {
-    return await result;
-  } finally {
-    if (--queue.length === 0) queues.delete(request.keyspace);
-  }
+function enqueueEdit(ctx: ChangeContext<EditResult>, request: EditRequest, edit: Edit): Promise<EditResult> {
+  const apply = (): Promise<EditResult> => applyEdit(ctx, request, edit);
+  return request.plan ? apply() : editQueues.run(ctx, request.keyspace, apply);
 }
 
 async function applyEdit(ctx: ChangeContext<EditResult>, request: EditRequest, edit: Edit): Promise<EditResult> {
   const { member, work } = ctx;
   const { paced } = member;
-  if (member.leading !== work || ctx.remainingMs() === 0) throw timeoutError(ctx);
   const keyspace = member.state.keyspaces.findNamed(request.keyspace);
   const { keyspaceId, name, partitioning } = keyspace;
   const revision = await paced.run(computeRevision(keyspace));

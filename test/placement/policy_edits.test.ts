@@ -1,6 +1,6 @@
 import t, { type Test } from 'tap';
 import { redactRequest } from '../../placement/audit_log.js';
-import { policyEditsWaitingMax } from '../../placement/limits.js';
+import { changesWaitingMax } from '../../placement/limits.js';
 import { adminMethods } from '../../placement/services/encoded_ranges.js';
 import { must } from '../../src/base/assert.js';
 import { PolicyState } from '../../src/client/index.js';
@@ -153,6 +153,6 @@ t.test('gRPC clients can write keys as text, and their edits queue up to a limit
     'invalidArgument CONFLICTING_OPTIONS',
   );
   t.strictSame(redactRequest({ range: { prefixText: 'acme/' } }), { range: { prefixText: '5 bytes' } });
-  const burst = await Promise.all(Array.from({ length: 2 * policyEditsWaitingMax }, () => set({ prefixText: 'a' })));
+  const burst = await Promise.all(Array.from({ length: 2 * changesWaitingMax }, () => set({ prefixText: 'a' })));
   t.strictSame(new Set(burst.map(({ error }) => error?.detail?.$case)), new Set([undefined, 'serverIsBusy']));
 });

@@ -265,3 +265,23 @@ t.test('a new learner that the shard has not reported yet is not destroyed', asy
   await cluster.until('the store gets a command', () => destroyed().length > 0);
   t.strictSame([...new Set(destroyed().map(({ value }) => value.shardId))], [old.shardId]);
 });
+
+t.test('concurrent drains are checked one after the other', async (t) => {
+  const cluster = await ScriptedCluster.start(5, withoutBalance);
+  await cluster.createKeyspace('wide', { shards: 10 });
+  const drains = [1, 2, 3, 4].map((storeId) => cluster.begin(AdminService.drainStore, { storeId }));
+  const responses = await cluster.group.clock.resolve(Promise.all(drains));
+  const reasons = responses.flatMap(({ error }) => (error === undefined ? [] : reasonOf(error)));
+  t.strictSame(reasons, Array(2).fill('failedPrecondition TOO_FEW_STORES'));
+  await cluster.until('every accepted drain finishes', async () => {
+    const { stores } = await cluster.call(AdminService.listStores, {});
+    return stores.every(({ state, replicaCount }) => state === StoreState.UP || replicaCount === 0);
+  });
+});
+
+t.test('maintenance does not cancel a concurrent drain', async (t) => {
+  const cluster = await ScriptedCluster.start(4, withoutBalance);
+  const calls = [false, true].map((leadersOnly) => cluster.begin(AdminService.drainStore, { storeId: 4, leadersOnly }));
+  await cluster.group.clock.resolve(Promise.all(calls));
+  t.equal((await cluster.call(AdminService.listStores, {})).stores[3]?.state, StoreState.DRAINING);
+});
