@@ -3,7 +3,7 @@
 //   skerry-client   the client and its adapters, without dependencies
 //   skerry          the client, servers, command-line tool and test helpers
 // Neither depends on the other. src/base/shared_class.ts lets a program use both. Plain `npm pack` also
-// builds a complete skerry package, but that one has the declarations of all internal modules.
+// builds a complete skerry package, but that one has the declarations of most internal modules.
 import { spawnSync } from 'node:child_process';
 import { cpSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { dirname, join, relative, resolve } from 'node:path';
@@ -146,6 +146,9 @@ function makeServers(directory) {
   // A program can import only the exports, so it needs only the declarations that those refer to.
   const typed = exported.map(([, { types }]) => types.slice(2).replace(/\.d\.ts$/, '.js'));
   const declarations = [...closure(typed, (path) => [typesOf(path)])].map(typesOf);
+  const untypedFolders = whole.files.flatMap((pattern) => /^!(.+\/)\*\*\/\*\.d\.ts$/.exec(pattern)?.[1] ?? []);
+  const missing = declarations.find((file) => untypedFolders.some((folder) => file.startsWith(folder)));
+  if (missing !== undefined) throw new Error(`an export needs ${missing}, which "files" in package.json leaves out`);
   const code = compiledProductFiles().filter((file) => file.endsWith('.js') && hasSource(file));
   for (const file of [...code, ...declarations]) write(directory, file, readCompiled(file));
   for (const path of [programsFolder, ...whole.files.filter((path) => !/^!?dist\//.test(path))]) {
