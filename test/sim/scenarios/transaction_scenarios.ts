@@ -27,6 +27,8 @@ const keys = ['a', 'z'];
 const mutations = keys.map((key) => ({ type: 'set', key, value: 'written' }) as const);
 /** Random delays sometimes let one transaction finish before the other validates its reads. */
 const crossingRounds = 5;
+/** In about one round of four, the random delay of a scan ends when the transaction has no lock. */
+const overtakingRounds = 6;
 
 /**
  * A coordinator crashes directly after its commit, and the leaders of its two shards cannot reach each other.
@@ -161,19 +163,26 @@ export async function scanIsOvertaken(stage: Stage): Promise<void> {
     for await (const { key } of skerry.scan({ prefix })) found.push(key.toString());
     return found;
   };
-  await clock.resolve(Promise.all(keys.map(listKeys)));
-  for (const machine of stores) machine.slowReadMs = transactionMsMax / 2;
-  const pages = Promise.all(keys.map(listKeys));
-  await clock.advance(transactionMsMax / 20);
-  for (const machine of stores) machine.slowReadMs = 0;
-  // The stores would resolve the locks of a killed coordinator before the scans continue.
-  const coordinator = await runUntilCommitted(stage, [left, right]);
-  coordinator.stall(2 * transactionMsMax);
-  await clock.resolve(Promise.all(keys.map((key) => skerry.set(`${key}-later`, ''))));
-  for (const page of await clock.resolve(pages)) {
-    if (page.length === 1) throw new SafetyError(`a scan returned ${page.join()} without the write before it`);
+  const laterKeys = keys.map((key) => `${key}-later`);
+  for (let round = 0; round < overtakingRounds; round++) {
+    await clock.resolve(Promise.all([...keys, ...laterKeys].map((key) => skerry.delete(key))));
+    await expectRecovery(cluster, () => (listLocks(cluster, [left, right]).length > 0 ? 'a lock remains' : null));
+    await clock.resolve(Promise.all(keys.map(listKeys)));
+    for (const machine of stores) machine.slowReadMs = transactionMsMax / 2;
+    const pages = Promise.all(keys.map(listKeys));
+    await clock.advance(transactionMsMax / 20);
+    for (const machine of stores) machine.slowReadMs = 0;
+    // The stores would resolve the locks of a killed coordinator before the scans continue.
+    const coordinator = await runUntilCommitted(stage, [left, right]);
+    coordinator.stall(2 * transactionMsMax);
+    await clock.resolve(Promise.all(laterKeys.map((key) => skerry.set(key, ''))));
+    // A page with only the transaction's write is correct: that scan ran between the two writes.
+    for (const [first] of await clock.resolve(pages)) {
+      if (first !== undefined && laterKeys.includes(first))
+        throw new SafetyError(`a scan returned ${first} without the write before it`);
+    }
+    coordinator.kill();
   }
-  coordinator.kill();
 }
 
 /** Writes `keys` in a transaction, and kills its coordinator before it has resolved the locks. */
