@@ -25,7 +25,7 @@ import {
   type TypedError,
 } from '../../src/model/wire_errors.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
-import { type Mutation, needsFullEntry } from '../../src/net/wire/kv_codec.js';
+import { type Mutation, needsFullEntry, type WriteCommand } from '../../src/net/wire/kv_codec.js';
 import type { ShardKeys } from '../shard/shard_keys.js';
 import type { ShardWrite } from '../shard/shard_write.js';
 import { needsInteractiveVersion } from '../transactions/keyed_step.js';
@@ -53,8 +53,6 @@ export function checkWrite(
     const stepError = checkStep(shard, keys, write, step, revisions);
     if (stepError !== null || !carriesWrite(step)) return stepError;
   }
-  if (mutations.length + checks.length === 0)
-    return invalidMutation('BATCH_EMPTY', 'a write needs at least one mutation or check');
   for (let at = 0; at < mutations.length; at++) {
     const mutation = must(mutations[at], 'a mutation');
     const isInShard =
@@ -65,6 +63,13 @@ export function checkWrite(
   }
   const outside = write.checkKeys.findIndex((key) => !keys.contains(key));
   if (outside >= 0) return keyNotInShard(shard, must(checks[outside], 'a check').key);
+  return checkWriteLimits(write.command);
+}
+
+/** Validates the sizes of a write's mutations and checks. The result is the same on every replica. */
+export function checkWriteLimits({ mutations, checks = [] }: WriteCommand): TypedError | null {
+  if (mutations.length + checks.length === 0)
+    return invalidMutation('BATCH_EMPTY', 'a write needs at least one mutation or check');
   let bytes = 0;
   for (const { key } of checks) {
     const keyError = checkKey(key);

@@ -33,6 +33,7 @@ import { ShardWrite } from '../shard/shard_write.js';
 import type { ShardGroup } from '../shard/write_outcome.js';
 import { type Forward, forwardCall, forwardingStore } from './forward_call.js';
 import { type Caller, KvCall, type KvCallContext, opTimeoutMs } from './kv_call.js';
+import { checkWriteLimits } from './kv_checks.js';
 import type { KeyspaceOperation, ShardOperation } from './shard_operation.js';
 import type { OperationTable } from './operations/operation_table.js';
 import { findPriority, type Priority } from './write_priority.js';
@@ -214,8 +215,11 @@ export class RequestPipeline {
     if (!op.allowForward || operation?.forwardedFor === 'nobody' || !isElsewhere) return notLeader;
     // Authorize here, because the leader does not learn the client's identity.
     const denied = permissions === null ? null : authorizeForwarding(operation, op, machine, permissions);
-    const mutations = op.kind === OpKind.write ? decodeWriteCommand(op.body).mutations : noMutations;
-    if (denied !== null) return this.#auditRejection(caller, machine, mutations, denied);
+    const write = op.kind === OpKind.write ? decodeWriteCommand(op.body) : null;
+    const mutations = write?.mutations ?? noMutations;
+    // If the leader's rejection were lost, an invalid write would end as undetermined.
+    const rejection = denied ?? (write === null || write.transaction !== undefined ? null : checkWriteLimits(write));
+    if (rejection !== null) return this.#auditRejection(caller, machine, mutations, rejection);
     const call = this.#admit(op, machine, group, caller, mutations, 'ordinary');
     if (!(call instanceof KvCall)) return call;
     this.#parts.context.counters.forwards++;

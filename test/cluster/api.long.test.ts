@@ -24,11 +24,19 @@ await cluster.withAdmin((admin) => admin.createKeyspace(keyspaceName, { shards: 
 const client = await SkerryClient.connect({ ...cluster.connection, keyspace: keyspaceName, timeoutMs: 60_000 });
 t.teardown(() => client.close());
 
-/** Repeats a call until the store has learned who leads the shard, which every gRPC client has to do. */
-function callLeader(store: ReflectionClient, method: string, request: object): Promise<Record<string, unknown>> {
+/**
+ * Repeats a call as every gRPC client has to: until the store has learned who leads the shard, and if it has lost
+ * its connection to the leader, which a pause of 0.7 s causes.
+ */
+function callLeader(
+  store: ReflectionClient,
+  method: string,
+  request: object,
+  repeatedErrors = ['notLeader', 'undetermined'],
+): Promise<Record<string, unknown>> {
   return eventually(`${method} reaches the leader`, async () => {
     const reply = await store.call(method, request);
-    return (reply['error'] as { detail: string } | null)?.detail === 'notLeader' ? null : reply;
+    return repeatedErrors.includes((reply['error'] as { detail: string } | null)?.detail ?? '') ? null : reply;
   });
 }
 
@@ -169,7 +177,7 @@ t.test('bad requests get a typed error that says how to fix them', async (t) => 
   const header = { clusterId, keyspaceId, allowForward: true, timeoutMs: 20_000 };
   const kv = { key: Buffer.from('k'), value: Buffer.from('v') };
   const detailOf = async (request: object): Promise<unknown> =>
-    ((await callLeader(store, 'Set', request))['error'] as { detail: string } | null)?.detail;
+    ((await callLeader(store, 'Set', request, ['notLeader']))['error'] as { detail: string } | null)?.detail;
 
   t.equal(await detailOf({ ...kv, header: { ...header, clusterId: clusterId + 1 } }), 'clusterMismatch');
   t.equal(await detailOf({ ...kv, header: { ...header, clusterId: 0 } }), 'clusterMismatch');

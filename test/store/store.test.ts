@@ -5,7 +5,14 @@ import { Consistency } from '../../src/gen/skerry/v1/kv.js';
 import { ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
 import type { ReplicaChange } from '../../src/gen/skerry/v1/placement.js';
 import { MsgType, newMessage } from '../../src/raft/message.js';
-import { encodeKeyList, encodeScanOp, encodeWriteCommand, OpKind, type ScanOp } from '../../src/net/wire/kv_codec.js';
+import {
+  encodeKeyList,
+  encodeScanOp,
+  encodeWriteCommand,
+  type Mutation,
+  OpKind,
+  type ScanOp,
+} from '../../src/net/wire/kv_codec.js';
 import { opOverheadBytes, sessionSequencesMax, shardBytesMax } from '../../store/limits.js';
 import { assertMatch } from '../support/assertions.js';
 import { del, set, swap } from './support/machine_driver.js';
@@ -61,6 +68,24 @@ t.test('a follower returns the leader, or forwards the operation if that is allo
   t.strictSame(await world.write(2, [set('a', '1')], {}, { allowForward: true }), applied);
   t.strictSame(await world.get(3, 'a', { allowForward: true }), { value: '1' });
   t.equal(world.store(2).store.kv.counters.forwards, 1);
+  await world.close();
+});
+
+t.test('a follower rejects a write above the limits itself, so its outcome is never undetermined', async (t) => {
+  const world = await StoreWorld.withShard();
+  const forwarded = async (mutations: Mutation[]): Promise<OpResult> => {
+    world.network.partition(1, 2);
+    const result = await world.write(2, mutations, {}, { allowForward: true });
+    world.network.healAll();
+    await world.clock.advance(5_000);
+    return result;
+  };
+  assertMatch(t, await forwarded([set('a', '1')]), { error: /^undetermined/ });
+  t.strictSame(await forwarded([set('a', 'x'.repeat(valueBytesMax + 1))]), {
+    error: 'invalidArgument VALUE_TOO_LARGE',
+  });
+  t.strictSame(await forwarded([set('a'.repeat(keyBytesMax + 1), '1')]), { error: 'invalidArgument KEY_TOO_LARGE' });
+  t.strictSame(await forwarded([]), { error: 'invalidArgument BATCH_EMPTY' });
   await world.close();
 });
 
