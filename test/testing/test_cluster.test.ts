@@ -1,3 +1,6 @@
+import { setTimeout as sleep } from 'node:timers/promises';
+import { setFlagsFromString } from 'node:v8';
+import { runInNewContext } from 'node:vm';
 import t from 'tap';
 import type { Test } from 'tap';
 import { valueBytesMax } from '../../src/base/limits.js';
@@ -217,4 +220,21 @@ t.test('placement replaces the replicas of a crashed store within one long advan
   await cluster.advance(3_600_000);
   t.equal((await admin.listShards('default', 1).next()).done, true);
   admin.close();
+});
+
+t.test('a stopped cluster leaves nothing in memory', async (t) => {
+  setFlagsFromString('--expose-gc');
+  const collect = runInNewContext('gc') as () => void;
+  const stopped = await (async () => {
+    const cluster = await startCluster();
+    await (await cluster.connect()).set('key', 'value');
+    await cluster.stop();
+    return new WeakRef(cluster);
+  })();
+  // The last packets and the timeouts of the closed connections are still due.
+  for (let round = 0; round < 20 && stopped.deref() !== undefined; round++) {
+    await sleep(250);
+    collect();
+  }
+  t.equal(stopped.deref(), undefined);
 });

@@ -67,6 +67,8 @@ export class LiveClock extends VirtualClock {
   /** Lets the process exit although the clock keeps running. */
   unref(): void {
     this.#keepsProcess = false;
+    // Until it is due, a timer of a dead process would keep all processes of this clock in memory.
+    this.timers.removeObsolete();
     this.#disarm();
     this.#arm();
   }
@@ -83,9 +85,9 @@ export class LiveClock extends VirtualClock {
     while (this.now < untilMs);
   }
 
-  override addTimer(delayMs: number, fn: () => void): Timer {
+  override addTimer(delayMs: number, fn: () => void, owner?: Timer['owner']): Timer {
     this.now = this.nowMs;
-    const timer = super.addTimer(delayMs, fn);
+    const timer = super.addTimer(delayMs, fn, owner);
     this.#arm();
     return timer;
   }

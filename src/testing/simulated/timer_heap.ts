@@ -2,6 +2,8 @@ export interface Timer {
   readonly atMs: number;
   readonly sequence: number;
   readonly fn: () => void;
+  /** The process that has set the timer, if any. */
+  readonly owner: { readonly isAlive: boolean } | null;
   cancelled: boolean;
 }
 
@@ -28,6 +30,11 @@ export class TimerHeap {
       at = parentAt;
     }
     heap[at] = timer;
+  }
+
+  /** Removes the timers that can no longer have an effect. */
+  removeObsolete(): void {
+    for (const timer of this.#heap.splice(0)) if (!timer.cancelled && timer.owner?.isAlive !== false) this.add(timer);
   }
 
   removeFirst(): void {

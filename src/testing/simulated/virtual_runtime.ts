@@ -21,8 +21,8 @@ export class VirtualClock {
     return this.now;
   }
 
-  addTimer(delayMs: number, fn: () => void): Timer {
-    const timer = { atMs: this.now + Math.max(0, delayMs), sequence: this.#sequence++, fn, cancelled: false };
+  addTimer(delayMs: number, fn: () => void, owner: Timer['owner'] = null): Timer {
+    const timer = { atMs: this.now + Math.max(0, delayMs), sequence: this.#sequence++, fn, owner, cancelled: false };
     this.timers.add(timer);
     return timer;
   }
@@ -166,15 +166,15 @@ export class VirtualRuntime implements Runtime {
     let timer: Timer;
     const arm = (remainingMs: number): void => {
       const irregularMs = this.#sleptMs + this.#clock.skippedMs;
-      timer = this.#clock.addTimer(remainingMs / this.#rate, () =>
+      const fire = (): void =>
         this.run(() => {
           // The timer may have been cancelled while the event loop was paused.
           if (timer.cancelled) return;
           const leftMs = dueMs - this.nowMs();
           if (this.#sleptMs + this.#clock.skippedMs > irregularMs && leftMs > 0) arm(leftMs);
           else fn();
-        }),
-      );
+        });
+      timer = this.#clock.addTimer(remainingMs / this.#rate, fire, this);
     };
     arm(delayMs);
     return { cancel: () => void (timer.cancelled = true) };
