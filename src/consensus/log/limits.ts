@@ -16,6 +16,8 @@ export const cacheBytesMaxDefault = 64 * MiB;
  * arena.
  */
 export const arenaBytesMax = 1 * MiB;
+/** Arenas grow from this size with the cache, because a test or a simulation opens many short logs. */
+export const firstArenaBytes = 64 * KiB;
 /** The maximum number of free arenas kept for reuse. More are freed together only after a disk stall. */
 export const spareArenasMax = 4;
 /** The size of the cache of entries loaded from disk. Above it, the oldest entries are evicted. */

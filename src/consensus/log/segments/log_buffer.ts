@@ -1,6 +1,6 @@
 import { assert, must } from '../../../base/assert.js';
 import { firstIndex } from '../../../base/first_index.js';
-import { spareArenasMax } from '../limits.js';
+import { firstArenaBytes, spareArenasMax } from '../limits.js';
 
 /** A region of the log that is in memory. Address A in [start, end) is at buffer[A - shift]. */
 export interface Piece {
@@ -96,10 +96,11 @@ export class LogBuffer {
   }
 
   #allocateArena(bytes: number): void {
+    const arenaBytes = Math.min(this.#arenaBytes, Math.max(firstArenaBytes, this.bytes));
     // Bypass Node's pool of small buffers. An oversized frame gets its own arena.
     this.buffer =
       (bytes <= this.#arenaBytes ? this.#spares.pop() : undefined) ??
-      Buffer.allocUnsafeSlow(Math.max(this.#arenaBytes, bytes));
+      Buffer.allocUnsafeSlow(Math.max(arenaBytes, bytes));
     this.pos = 0;
     this.bytes += this.buffer.length;
   }
