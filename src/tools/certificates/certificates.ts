@@ -1,4 +1,4 @@
-import { createPublicKey, generateKeyPair, randomBytes, X509Certificate } from 'node:crypto';
+import { createPublicKey, generateKeyPair, randomBytes, sign, X509Certificate } from 'node:crypto';
 import { appendFile, mkdir, readFile } from 'node:fs/promises';
 import { isIP } from 'node:net';
 import { join } from 'node:path';
@@ -165,6 +165,11 @@ async function issueCertificate({ name, days, extensions, key, ca }: Request): P
     { name: 'subjectKeyIdentifier' },
     { name: 'authorityKeyIdentifier', keyIdentifier },
   ]);
-  certificate.sign(pki.privateKeyFromPem(ca?.key ?? key), forge.md.sha256.create());
+  // The RSA implementation of node-forge is written in JavaScript, and is far slower than that of Node.js.
+  const signBody = (): string => {
+    const body = Buffer.from(asn1.toDer(certificate.tbsCertificate).getBytes(), 'latin1');
+    return sign('sha256', body, ca?.key ?? key).toString('latin1');
+  };
+  certificate.sign({ sign: signBody }, forge.md.sha256.create());
   return pki.certificateToPem(certificate).replaceAll('\r', '');
 }

@@ -1,7 +1,7 @@
 /** The part of node-forge that certificates.ts uses. The package has no types. */
 declare module 'node-forge' {
   interface PrivateKey {
-    readonly n: unknown;
+    sign(): string;
   }
   interface PublicKey {
     readonly e: unknown;
@@ -14,6 +14,8 @@ declare module 'node-forge' {
   interface Certificate {
     publicKey: PublicKey;
     serialNumber: string;
+    /** The signed part. sign() sets it before it calls the key. */
+    readonly tbsCertificate: object;
     readonly validity: { notBefore: Date; notAfter: Date };
     readonly subject: { readonly attributes: Attribute[] };
     setSubject(attributes: readonly Attribute[]): void;
@@ -24,14 +26,13 @@ declare module 'node-forge' {
     sign(key: PrivateKey, digest: object): void;
   }
   const forge: {
-    readonly asn1: { readonly Type: { readonly UTF8: number } };
+    readonly asn1: { readonly Type: { readonly UTF8: number }; toDer(value: object): { getBytes(): string } };
     readonly util: { decodeUtf8(bytes: string): string; hexToBytes(hex: string): string };
     readonly md: { readonly sha256: { create(): object } };
     readonly pki: {
       createCertificate(): Certificate;
       certificateFromPem(pem: string): Certificate;
       certificateToPem(certificate: Certificate): string;
-      privateKeyFromPem(pem: string): PrivateKey;
       publicKeyFromPem(pem: string): PublicKey;
     };
   };
