@@ -72,6 +72,18 @@ void t.test('the pause between two bursts does not get the second one refused', 
   t.end();
 });
 
+void t.test('the calls that are served in an unfinished interval count towards the rate', (t) => {
+  const { shedder, stall } = createLoad();
+  shedder.recordServed();
+  t.ok(shedder.admits(565, 70, 290));
+  // The first response of a distant store ends an interval, and the others follow it closely.
+  stall(400);
+  for (let at = 0; at < 120; at++) shedder.recordServed();
+  stall(130);
+  t.ok(shedder.admits(565, 70, 320));
+  t.end();
+});
+
 void t.test('a flood is shed in the iteration in which it reaches its size', (t) => {
   const { stall, serve, admits } = createLoad();
   serve();

@@ -138,7 +138,10 @@ export class LoadShedder {
     const currentMs = this.#isGrowing() ? this.#countedMs(this.#lastActiveMs) : 0;
     const intervals = this.#growthIntervals + (currentMs >= limits.overloadIntervalMs ? 1 : 0);
     if (intervals >= limits.flood.intervals && this.#unserved > floodCalls) return true;
-    if (this.#unserved <= (this.#dropped > 0 ? this.#servedPerMs : this.#peakPerMs) * timeoutMs) return false;
+    // The earlier intervals may have had only a single response, so the current one counts for the rate too.
+    const currentPerMs = this.#servedInInterval / Math.max(currentMs, limits.overloadIntervalMs);
+    const perMs = this.#dropped > 0 ? this.#servedPerMs : Math.max(this.#peakPerMs, currentPerMs);
+    if (this.#unserved <= perMs * timeoutMs) return false;
     return this.#growthMs + currentMs > sustainedMs;
   }
 
