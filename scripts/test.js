@@ -1,26 +1,29 @@
 // Runs the compiled test files, and ends with a line that counts the tests: N passed, N failed.
-//   node scripts/test.js               the quick tier, to run before each commit
-//   node scripts/test.js --long        the long files of .ci/run
-//   node scripts/test.js --part NAME   a part of the nightly tier (test_tiers.js)
-//   node scripts/test.js --all         all tiers
-//   node scripts/test.js raft kv       the files of all tiers whose path contains one of the words
-// --changed keeps only the files that the uncommitted changes can affect, and --list prints the files instead
-// of running them. JOBS=N runs a fixed number of processes at a time, ISOLATE=1 gives each file a process of
-// its own, and FAIL_ON_SKIP=1 counts a skipped test as a failure, unless its reason contains EXPECTED_SKIPS.
-// --share K/N keeps the K-th of N equal shares of the files.
-// Each file gets a random seed, which is printed with its failures. SKERRY_TEST_SEED=N sets it instead.
+//   node scripts/test.js              the cheapest quick files (test_times.js); ALL_ROUNDS=1 runs all quick files
+//   node scripts/test.js --job NAME   the files that a job owns (job_table.js)
+//   node scripts/test.js --all        all files
+//   node scripts/test.js raft kv      the files of all jobs whose path contains one of the words
+// --changed selects by the uncommitted changes instead of by cost, --list prints the files instead of running
+// them, and --record saves the CPU times of all quick files. JOBS=N runs a fixed number of processes at a time,
+// ISOLATE=1 gives each file a process of its own, and FAIL_ON_SKIP=1 counts a skipped test as a failure, unless
+// its reason contains EXPECTED_SKIPS. Each file gets its own seed, which follows from --seed or is random, and
+// is printed with its failures. SKERRY_TEST_SEED=N sets it directly.
+import { randomInt } from 'node:crypto';
 import { existsSync, readdirSync, writeFileSync } from 'node:fs';
 import { cpus } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
+import { crc32 } from 'node:zlib';
+import { findJob, isLong } from './job_table.js';
 import { listChangedFiles, selectAffected } from './test_affected.js';
+import { exitWithUsageError, readNumber } from './test_options.js';
 import { runInProcess } from './test_process.js';
 import { groupFiles, idleCoreMeter, runGroups } from './test_scheduler.js';
-import { findTier, isInPart, isLong, nightlyParts } from './test_tiers.js';
+import { recordTimes, selectCheapest } from './test_times.js';
 
 const root = 'dist/test';
 /**
- * The CPU time in seconds that a file of each tier should not exceed. The runner only names the files above
+ * The CPU time in seconds that a quick or a long file should not exceed. The runner only names the files above
  * it, because machines differ in speed.
  */
 const cpuSecondsBudget = { quick: 8, long: 90 };
@@ -42,8 +45,9 @@ const formatSeconds = (seconds) => seconds.toFixed(1).padStart(6);
 
 /** Returns the command that runs a file again with the same seed and the same tests. */
 function formatRepeat({ name, seed }) {
-  const variables = Object.entries({ SKERRY_TEST_SEED: seed, ...env }).map((pair) => pair.join('='));
-  return `${variables.join(' ')} npm test -- ${name.replace(/\.ts$/, '')}`;
+  const variables = Object.entries({ SEED: process.env.SEED, SKERRY_TEST_SEED: seed, ...env });
+  const assignments = variables.flatMap(([key, value]) => (value ? [`${key}=${value}`] : []));
+  return `${assignments.join(' ')} npm test -- ${name.replace(/\.ts$/, '')}`;
 }
 
 function report(result) {
@@ -55,29 +59,10 @@ function report(result) {
   if (failures.length > 0) console.log(`To repeat: ${formatRepeat(result)}\n`);
 }
 
-function exitWithUsageError(message) {
-  console.error(message);
-  process.exit(2);
-}
-
-function readNumber(variable) {
-  const text = process.env[variable] ?? '';
-  if (text === '') return undefined;
-  return /^[1-9]\d*$/.test(text)
-    ? Number(text)
-    : exitWithUsageError(`${variable} must be a positive integer, not "${text}"`);
-}
-
 function readArguments() {
   const flag = { type: 'boolean' };
-  const options = {
-    all: flag,
-    long: flag,
-    changed: flag,
-    list: flag,
-    part: { type: 'string' },
-    share: { type: 'string' },
-  };
+  const text = { type: 'string' };
+  const options = { all: flag, changed: flag, list: flag, record: flag, job: text, seed: text };
   try {
     return parseArgs({ options, allowPositionals: true });
   } catch (error) {
@@ -87,51 +72,44 @@ function readArguments() {
 
 const jobs = readNumber('JOBS');
 const { values: flags, positionals: words } = readArguments();
-if (flags.part !== undefined && !Object.hasOwn(nightlyParts, flags.part)) {
-  exitWithUsageError(`there is no nightly part "${flags.part}"; the parts are ${Object.keys(nightlyParts).join(', ')}`);
+const isQuick = !flags.all && flags.job === undefined && words.length === 0;
+const env = { ALL_ROUNDS: process.env.ALL_ROUNDS || (isQuick ? '0' : '1') };
+if (flags.record && (!isQuick || flags.changed || env.ALL_ROUNDS === '1')) {
+  exitWithUsageError('--record measures the first rounds of all quick files, so it accepts no selection');
 }
-if (nightlyParts[flags.part]?.command !== undefined) {
-  exitWithUsageError(`the part "${flags.part}" has no test files; run .ci/nightly ${flags.part}`);
-}
-const isQuickTier = !flags.all && !flags.long && flags.part === undefined && words.length === 0;
 
 function isWanted(path) {
   if (words.length > 0 && !words.some((word) => path.includes(word))) return false;
-  if (flags.part !== undefined) return isInPart(path, flags.part);
-  if (flags.long) return findTier(path) === 'long';
-  return !isQuickTier || findTier(path) === 'quick';
+  return isQuick || flags.job !== undefined ? findJob(path) === (flags.job ?? 'quick') : true;
 }
 let wanted = testFiles().filter(isWanted);
 if (wanted.length === 0) {
   exitWithUsageError(
-    existsSync(root) ? `no test file matches ${words.join(' ')}` : 'nothing is built: run npm run build',
+    existsSync(root)
+      ? `no test file matches ${process.argv.slice(2).join(' ')}`
+      : 'nothing is built: run npm run build',
   );
 }
 if (flags.changed) wanted = selectAffected(wanted, listChangedFiles());
-if (flags.share !== undefined) {
-  const [k = 0, n = 0] = /^\d+\/\d+$/.test(flags.share) ? flags.share.split('/').map(Number) : [];
-  if (k < 1 || k > n) exitWithUsageError('--share must be K/N, with K from 1 to N');
-  wanted = wanted.toSorted().filter((_, at) => at % n === k - 1);
-}
+const candidates = wanted.length;
+if (isQuick && env.ALL_ROUNDS !== '1' && !flags.changed && !flags.record) wanted = selectCheapest(wanted);
 if (flags.list) {
   // The write is synchronous, so that a pipe receives the whole list before the exit.
-  writeFileSync(1, wanted.map((path) => `${findTier(path)} ${sourceOf(path)}\n`).join(''));
+  writeFileSync(1, wanted.map((path) => `${findJob(path)} ${sourceOf(path)}\n`).join(''));
   process.exit(0);
 }
 
-const seed = readNumber('SEED') ?? 1;
-const partEnv = nightlyParts[flags.part]?.env?.(seed);
-if (partEnv !== undefined) console.log(`To repeat this run: SEED=${seed} .ci/nightly ${flags.part}`);
-// The other parts keep their fixed seeds, because some files run fewer or longer cases with a chosen one.
-const fixedSeeds = flags.part === undefined ? {} : { SEED: '' };
-const env = { ALL_ROUNDS: process.env.ALL_ROUNDS || (isQuickTier ? '0' : '1'), ...fixedSeeds, ...partEnv };
+const runSeed = readNumber('--seed', flags.seed) ?? randomInt(1, 2 ** 32);
+const fileSeed = readNumber('SKERRY_TEST_SEED');
+const withSeed = (file) => ({ file, seed: String(fileSeed ?? (crc32(`${runSeed} ${file}`) || 1)) });
 
 const beginMs = performance.now();
 const measureIdleCores = idleCoreMeter();
 // A file that shared a process would continue the sequence of seeds that the previous file has begun.
-const isIsolated = readNumber('SKERRY_TEST_SEED') !== undefined || Boolean(process.env.ISOLATE);
+const isIsolated = fileSeed !== undefined || Boolean(process.env.ISOLATE);
 const groups = isIsolated ? wanted.map((file) => [file]) : groupFiles(wanted);
-await runGroups(groups, (files) => runInProcess(files, report, env), { jobs });
+await runGroups(groups, (files) => runInProcess(files.map(withSeed), report, env), { jobs });
+if (flags.record) recordTimes(results);
 
 const sum = (field) => results.reduce((total, result) => total + result[field], 0);
 const seconds = ((performance.now() - beginMs) / 1000).toFixed(0);
@@ -153,8 +131,8 @@ for (const skip of results.flatMap((result) => result.skips)) {
 }
 if (env.ALL_ROUNDS !== '1') {
   console.log(
-    `${sum('leftOut')} further tests were left out, and the heaviest files ran only their first rounds. ` +
-      'ALL_ROUNDS=1 runs everything, as .ci/run does.',
+    `${candidates - wanted.length} slower files and ${sum('leftOut')} further tests were left out, and the heaviest ` +
+      'files ran only their first rounds. To run them too: ALL_ROUNDS=1 npm test',
   );
 }
 for (const result of results) if (result.failures.length > 0) console.log(`To repeat: ${formatRepeat(result)}`);

@@ -9,11 +9,11 @@ const sharedInputs = /^(package(-lock)?\.json|tsconfig.*\.json|bin\/|proto\/|scr
 const startsPrograms = /\bbin\/(skerry|\$\{)|'bin'/;
 const programs = ['dist/src/tools/cli/main.js', 'dist/store/run_store.js', 'dist/placement/run_placement.js'];
 
-/** Returns the files that differ from the last commit, including deleted and untracked ones. */
-export function listChangedFiles() {
+/** Returns the files that differ from a commit, including deleted and untracked ones. */
+export function listChangedFiles(commit = 'HEAD') {
   const git = (...args) => execFileSync('git', args, { encoding: 'utf8' }).split('\0').slice(0, -1);
   return [
-    ...git('diff', '-z', '--name-only', '--no-renames', 'HEAD'),
+    ...git('diff', '-z', '--name-only', '--no-renames', commit),
     ...git('ls-files', '-z', '-o', '--exclude-standard'),
   ];
 }

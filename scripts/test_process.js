@@ -1,6 +1,5 @@
 // Runs test files in one process, and turns their TAP output into a result for each file.
 import { spawn } from 'node:child_process';
-import { randomInt } from 'node:crypto';
 import { once } from 'node:events';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
@@ -131,14 +130,14 @@ class FileResult {
   }
 }
 
-/** Calls `report` with the result of each file. After a failure, the remaining files get a new process. */
+/** Calls `report` with the result of each `{ file, seed }`. After a failure, the remaining files get a new process. */
 export async function runInProcess(files, report, env) {
   const isShared = files.length > 1;
-  const waiting = files.map((file) => ({ file, seed: process.env.SKERRY_TEST_SEED || String(randomInt(1, 2 ** 32)) }));
+  const waiting = [...files];
   const runEnv = { SKERRY_TEST_FILES: JSON.stringify(waiting), SKERRY_TEST_SEED: waiting[0].seed };
   const child = spawn(
     process.execPath,
-    [...v8Flags, '--import', script('test_setup.js'), isShared ? script('test_host.js') : files[0]],
+    [...v8Flags, '--import', script('test_setup.js'), isShared ? script('test_host.js') : files[0].file],
     { stdio: ['ignore', 'pipe', 'pipe'], env: { ...testEnv, ...env, ...runEnv } },
   );
   const timer = setTimeout(() => child.kill('SIGKILL'), killSecondsMax * 1000);
@@ -161,6 +160,5 @@ export async function runInProcess(files, report, env) {
   const [code, signal] = await once(child, 'close');
   clearTimeout(timer);
   report(result.end(cpuSeconds - cpuAtStart, code === 0 ? undefined : (signal ?? `exit code ${code}`)));
-  const remaining = waiting.map(({ file }) => file);
-  if (remaining.length > 0) await runInProcess(remaining, report, env);
+  if (waiting.length > 0) await runInProcess(waiting, report, env);
 }

@@ -1,7 +1,8 @@
 // Decides which test files share a process, and when each process starts. Many files mostly wait for timeouts
 // and elections, and others keep every core busy, so the number of processes follows the measured CPU use.
 import { cpus } from 'node:os';
-import { isLong } from './test_tiers.js';
+import { isLong } from './job_table.js';
+import { findSeconds } from './test_times.js';
 
 /** This many processes always run. */
 const jobsMin = 2;
@@ -34,7 +35,7 @@ const exclusiveFiles = [
   /\/contract\/(plain|tls)\./,
 ];
 
-/** The maximum number of files in one process. More would save little, and leave a core idle at the end. */
+/** The maximum average number of files in one process. More would save little, and leave a core idle at the end. */
 const groupFilesMax = 150;
 /** These quick files get a process of their own, as all long files do. */
 const isolatedFiles = [
@@ -49,17 +50,22 @@ const isolatedFiles = [
 const lowerLayers = /\/test\/(base|consensus|fuzz|linearizability|model|net|raft|storage)\//;
 
 /**
- * Divides the files into groups that each run in one process. The same files always give the same groups, so
- * a failure that depends on an earlier file can be repeated.
+ * Divides the files into groups of equal recorded time, which each run in one process. The same files always
+ * give the same groups, so a failure that depends on an earlier file can be repeated.
  */
 export function groupFiles(files) {
   const isIsolated = (file) => isLong(file) || isolatedFiles.some((part) => file.includes(part));
   const shared = files.filter((file) => !isIsolated(file)).sort();
   shared.sort((a, b) => lowerLayers.test(b) - lowerLayers.test(a));
-  const count = Math.max(Math.ceil(shared.length / groupFilesMax), Math.min(shared.length, jobsMin));
-  const boundary = (index) => Math.round((index * shared.length) / count);
-  const groups = Array.from({ length: count }, (_, index) => shared.slice(boundary(index), boundary(index + 1)));
-  return [...groups, ...files.filter(isIsolated).map((file) => [file])];
+  const count = jobsMin * Math.ceil(shared.length / groupFilesMax / jobsMin);
+  const groupSeconds = shared.reduce((sum, file) => sum + findSeconds(file), 0) / count;
+  const groups = Array.from({ length: count }, () => []);
+  let seconds = 0;
+  for (const file of shared) {
+    groups[Math.floor((seconds + findSeconds(file) / 2) / groupSeconds)].push(file);
+    seconds += findSeconds(file);
+  }
+  return [...groups.filter((group) => group.length > 0), ...files.filter(isIsolated).map((file) => [file])];
 }
 
 function startRank(group) {

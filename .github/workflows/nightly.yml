@@ -6,54 +6,31 @@ on:
   workflow_dispatch:
     inputs:
       seed:
-        description: The first seed, to repeat an earlier night
+        description: The seed, to repeat an earlier night
         required: false
 
 permissions:
   contents: read
 
 jobs:
-  part:
-    name: ${{ matrix.part }}
+  list:
     runs-on: ubuntu-24.04
-    timeout-minutes: 40
+    outputs:
+      names: ${{ steps.list.outputs.names }}
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+      - id: list
+        run: echo "names=$(node scripts/jobs.js | cut -d ' ' -f 1 | jq -Rnc '[inputs]')" >>"$GITHUB_OUTPUT"
+
+  job:
+    name: ${{ matrix.job }}
+    needs: list
+    runs-on: ubuntu-24.04
+    timeout-minutes: 130
     strategy:
       fail-fast: false
       matrix:
-        part:
-          [
-            runtimes,
-            harper,
-            releases,
-            faults,
-            recovery,
-            contract,
-            clients,
-            embedded,
-            tools,
-            commands,
-            load,
-            model,
-            seeds,
-            seeds2,
-            seeds3,
-            seeds4,
-            lifecycle,
-            layouts,
-            random,
-            node22,
-            node26,
-            mutants,
-            mutants2,
-            sim-mutants,
-            fuzz,
-            harper-upgrade,
-            kills,
-            changes,
-            network,
-            partitions,
-            soak,
-          ]
+        job: ${{ fromJSON(needs.list.outputs.names) }}
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
@@ -62,12 +39,10 @@ jobs:
       - uses: ./.github/actions/setup
         with:
           node: '24'
-      # Each run takes the next 500 seeds. Power cuts and partitions need root.
-      - run: |
-          seed=${SEED_INPUT:-$((GITHUB_RUN_NUMBER * 500 + 1))}
-          sudo --preserve-env=EXPECTED_SKIPS env "PATH=$PATH" CI=true FAIL_ON_SKIP=1 "SEED=$seed" .ci/nightly "$PART"
+      # Power cuts and partitions need root. The last step prints the row for .ci/results.tsv.
+      - run: sudo env "PATH=$PATH" CI=true "SEED=$SEED" node scripts/jobs.js "$JOB"
         env:
-          # The development engine runs only on Node.js 20, so its tests are skipped.
-          EXPECTED_SKIPS: its binary crashes under Node.js
-          PART: ${{ matrix.part }}
-          SEED_INPUT: ${{ inputs.seed }}
+          JOB: ${{ matrix.job }}
+          SEED: ${{ inputs.seed }}
+      - if: always()
+        run: git diff .ci/results.tsv

@@ -2,7 +2,7 @@ import type { Test } from 'tap';
 
 /*
  * `npm test` runs only the first rounds of the heaviest quick files. ALL_ROUNDS=1 adds the further rounds.
- * The runner sets it for `.ci/run`, for `--all`, and for files that are selected by a word.
+ * The runner sets it for `--all`, for `--job`, and for files that are selected by a word, and so does `.ci/run`.
  */
 export const hasAllRounds = process.env['ALL_ROUNDS'] === '1';
 

@@ -160,7 +160,10 @@ furtherTest(t, 'the further tests that were left out are counted', async (t) => 
     a: `${prefix} t.test('light', async (t) => t.pass()); ${further} ${further}`,
     b: `${prefix} t.test('outer', async (t) => { t.pass(); ${further} });`,
   };
-  t.match(runFiles(t, code, { ALL_ROUNDS: '' }).stdout, /\n3 further tests were left out.*\n2 passed, 0 failed\n$/);
+  t.match(
+    runFiles(t, code, { ALL_ROUNDS: '' }).stdout,
+    /\n0 slower files and 3 further tests were left out.*ALL_ROUNDS=1 npm test\n2 passed, 0 failed\n$/,
+  );
   t.match(runFiles(t, code, { ALL_ROUNDS: '1' }).stdout, /idle\n5 passed, 0 failed\n$/);
 });
 

@@ -13,7 +13,7 @@ function assertRejected({ error, message, mayBeApplied }: WorkerResponse): void 
 }
 
 /**
- * The largest write or watch takes many seconds of CPU time. Only the nightly variant, which has TLS, sends
+ * The largest write or watch takes many seconds of CPU time. Only the variant with TLS sends
  * one to each port of the store. The clients share these paths, and send one that is merely large.
  */
 function chooseSize({ tls }: Venue, { name, model }: Role, limit: number, large: number): number {

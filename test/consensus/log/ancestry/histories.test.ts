@@ -2,7 +2,7 @@ import t from 'tap';
 import { type Exception, exploreHistories, type Subject } from './histories.js';
 import { connectStores, Server } from './servers.js';
 
-/** Each further step takes about six times as long. The nightly part `random` explores 7. */
+/** Each further step takes about six times as long. The job `random` explores 7. */
 const depth = Number(process.env['HISTORY_STEPS'] ?? 5);
 
 for (const subject of ['store', 'member'] satisfies Subject[]) {

@@ -1,0 +1,230 @@
+// The jobs that scripts/jobs.js runs. Every test file belongs to exactly one of them.
+//   subject   what the job tests
+//   in        the selections that include it: `ci` for .ci/run, and `release` for .ci/release
+//   files     the long test files that it owns, as prefixes of their paths below test/
+//   command   a command line that runs instead of the files; it finds the job's seed in $S
+//   node      the major version of Node.js, if it is not the default
+//   covers    the prefixes of the paths whose changes make its result stale; without them, all paths do
+//   setup     a command after which the job continues in the background, at the same time as the next one
+
+const servers = 'src/raft src/consensus src/model src/net src/storage src/server proto store placement';
+const simulator = `${servers} src/client src/testing test/sim`;
+const formats = `${servers} src/compat src/client src/tools clients test/compat test/release`;
+const entryPoints = `${servers} src/client src/frontends src/access clients`;
+const tools = `${servers} src/client src/tools`;
+
+const test = 'node scripts/test.js --seed $S';
+const release = ['release'];
+const below = (directory, names) => names.split(/\s+/).map((name) => `${directory}/${name}.`);
+
+export const jobs = {
+  quick: { subject: 'All quick files, with all rounds', in: ['ci', 'release'], command: 'ALL_ROUNDS=1 npm test' },
+  check: {
+    subject: 'Formatting, lint, types, generated code and packages',
+    in: ['ci', 'release'],
+    // The checks begin with this build, which must not change files while the next job loads them.
+    setup: 'npm run --silent build:product',
+    command: 'nice -n 10 npm run check',
+  },
+  long: { subject: 'The long files that no other job owns', in: ['ci', 'release'] },
+
+  node20: { subject: '`npm test` on the oldest Node.js', in: release, node: 20, command: test },
+  install: { subject: 'An installation from a git URL', in: release, command: 'node dist/test/release/git_install.js' },
+  conformance: {
+    subject: "The scripted cases of Raft, and Go's verification of certificates",
+    in: release,
+    command: 'node dist/test/conformance/main.js test/conformance/cases && node dist/test/interop/main.js',
+  },
+  upgrade: {
+    subject: 'An upgrade of a cluster, its standby and all clients under load',
+    in: release,
+    command: 'node dist/test/release/combined_upgrade.js',
+  },
+  rollback: {
+    subject: 'Rollbacks, also during a merge',
+    in: release,
+    files: below('compat', 'rollback merges_in_flight'),
+  },
+  seeds: {
+    subject: '125 seeds of the simulator',
+    in: release,
+    files: ['sim/many_seeds.'],
+    command: `SEED=$S ${test} --job seeds`,
+  },
+  lifecycle: {
+    subject: '600 seeds of the profiles for splits, merges and moves',
+    in: release,
+    command: 'node dist/test/sim/main.js --focus lifecycle --seeds $S..$((S + 599))',
+  },
+  scenario: {
+    subject: 'Kills, moves and network faults on real processes',
+    in: release,
+    files: below('cluster', 'scenario network_faults'),
+    command: `SEED=$S ${test} --job scenario`,
+  },
+  harper: {
+    subject: 'The engine, kills and power cuts on the second RocksDB binding',
+    in: release,
+    files: ['cluster', 'compat', 'storage'].map((directory) => `${directory}/harper_binding.`),
+  },
+  contract: { subject: 'The guarantees of all clients and frontends', in: release, files: ['contract/'] },
+  overload: { subject: 'An overloaded client', in: release, files: ['client/core/overload.'] },
+  soak: {
+    subject: '4 minutes of splits, moves, merges and kills; it needs an idle machine',
+    in: release,
+    command: 'node dist/test/release/soak.js --minutes 4 --changes 20',
+  },
+
+  'stored-data': {
+    subject: 'The directories and backups of the older releases',
+    files: below(
+      'compat',
+      `format1 migration placement_recovery
+       stored_data_4643a14e stored_data_317fdd80 stored_data_6c698baf stored_data_742047d5`,
+    ),
+    covers: formats,
+  },
+  releases: {
+    subject: 'The clients and servers of the older releases',
+    files: below(
+      'compat',
+      `bounded_staleness client_histories cluster_version consumers mirror older_clients older_upgrades
+       settled_layout wire_version1`,
+    ),
+    covers: formats,
+  },
+  regressions: {
+    subject: 'The bugs that the simulator has found, and the loss of placement',
+    files: below('sim', 'regressions placement_loss'),
+    covers: simulator,
+  },
+  runtimes: {
+    subject: 'Other versions of Node.js, Bun, Deno, pnpm, test runners and the adapters',
+    files: ['packages/runtimes.', 'sim/runtimes.', 'frontends/deno_kv/deno.', 'client/adapters/', 'support/'],
+    covers: 'src/client src/testing src/frontends/deno_kv scripts package.json',
+  },
+  faults: {
+    subject: 'Fuzzers, and crashes of clients, engines, backups, mirrors and salvage',
+    files: [
+      ...['fuzz/', 'cluster/client_exit.', ...below('storage/accelerator', 'crashes slow_disk_contract')],
+      ...below('tools', 'backup/model mirror/kills mirror/large_writes mirror/partial_rollback salvage/crashes'),
+    ],
+    covers: `${tools} src/access src/frontends`,
+  },
+  recovery: {
+    subject: 'The recovery from lost or copied disks',
+    files: [
+      ...below(
+        'cluster',
+        'accelerator admin_script blob_files copied_directory placement_recovery recover repair_time',
+      ),
+      'tools/salvage/salvage.',
+    ],
+    covers: tools,
+  },
+  clients: {
+    subject: 'Concurrent workloads of the JavaScript, Go and Python clients',
+    files: below('clients', 'bank histories mixed'),
+    covers: entryPoints,
+  },
+  embedded: {
+    subject: 'The embedded database: its host process, takeovers, power cuts and growth',
+    files: below('embedded', 'damage growth guest hosts mishaps takeover transfers'),
+    covers: `${servers} src/embedded src/client/core`,
+  },
+  tools: {
+    subject: 'The benchmarks, the playground and the dashboard',
+    files: ['bench/', 'examples/sqlite_copy.', 'tools/cli/playground.', 'tools/dashboard/'],
+    covers: 'bench examples src/tools placement/dashboard',
+  },
+  commands: {
+    subject: 'Further tests of the `skerry` command, backups, mirrors and the supervisor',
+    files: [
+      ...below('tools/cli', 'debug_bundle kv_with_application lock meta placement_member store_inspect usage'),
+      ...[...below('tools', 'backup/point_in_time backup/s3 mirror/faults'), 'store/supervisor/'],
+    ],
+    covers: 'src/tools store/supervisor',
+  },
+  load: {
+    subject: 'Large values, large keyspaces, full logs and many sites',
+    files: [
+      ...below('client/core', 'outcomes routing transactions/large'),
+      ...['frontends/redis/large_', 'frontends/redis/memory_budget.', 'quotas/rate_limit.', 'store/kv/large_values.'],
+      ...['consensus/host/log_full.', 'consensus/log/damage.', 'storage/size_map.', 'storage/rocksdb_readers.'],
+      ...['placement/planning/sim_cases.', 'placement/services/large_keyspace.', 'cluster/hostile.', 'cluster/sites.'],
+      'server/setting_bounds.',
+    ],
+    covers: `${servers} src/client/core src/frontends/redis`,
+  },
+  model: {
+    subject: 'The largest cases of the model of splits and merges',
+    files: ['lifecycle_model/large_cases.'],
+    covers: 'src/model/shard_lifecycle.ts',
+  },
+  random: {
+    subject: 'The other randomized tests, with new seeds',
+    files: ['storage/harper_histories.'],
+    command: `SEED=$S HISTORY_STEPS=7 ${test} storage/harper_histories. storage/rocksdb_metamorphic. raft/random_group. \
+      consensus/host/chaos. consensus/log/ancestry/histories. consensus/log/model. cluster/network_partitions. \
+      redis/extremes. redis/random_pipelines. redis/rank_index. sim/recovery/disasters. mirror/random_commands.`,
+    covers: `${simulator} src/frontends/redis src/tools/mirror`,
+  },
+  layouts: {
+    subject: '5,000 random clusters in which the planner must agree with brute force',
+    command: `SEED=$S SEED_COUNT=5000 ${test} placement/planning/layouts.`,
+    covers: 'placement/planning test/placement/planning',
+  },
+  'more-seeds': {
+    subject: '375 further seeds of the simulator',
+    command: 'node dist/test/sim/main.js --seeds $((S + 125))..$((S + 499))',
+    covers: simulator,
+  },
+  node22: { subject: 'The job `quick` on Node.js 22', node: 22, command: `ALL_ROUNDS=1 ${test}` },
+  node26: { subject: 'The job `quick` on Node.js 26', node: 26, command: `ALL_ROUNDS=1 ${test}` },
+  mutants: {
+    subject: 'The tests of the Raft core detect all of its mutants',
+    command: 'node dist/test/mutants/main.js',
+    covers: 'src/raft test/raft test/mutants',
+  },
+  'sim-mutants': {
+    subject: 'The simulator detects all of its mutants',
+    command: 'node dist/test/sim/main.js --mutants --seed $S',
+    covers: simulator,
+  },
+  fuzz: {
+    subject: '15 minutes of the fuzzers of all decoders',
+    command: 'node dist/test/fuzz/main.js --minutes 15 --seed $S',
+    covers: `${entryPoints} test/fuzz`,
+  },
+  'harper-upgrade': {
+    subject: 'The job `upgrade` on the second RocksDB binding',
+    command: 'node dist/test/release/combined_upgrade_harper.js',
+    covers: formats,
+  },
+  kills: {
+    subject: '50 kills of all stores, 10 power cuts, and 10 minutes of kills during splits',
+    command: `KILLS=50 SHARDS=64 node dist/test/cluster/scenario.long.test.js && \
+      CUTS=10 node dist/test/cluster/power_cut.long.test.js && \
+      MINUTES=10 SHARDS=64 node dist/test/cluster/scenario.long.test.js`,
+    covers: `${servers} test/cluster`,
+  },
+  network: {
+    subject: '15 minutes of network faults, and 10 minutes of partitions',
+    command: `SEED=$S MINUTES=15 node dist/test/cluster/network_faults.long.test.js && \
+      SEED=$S MINUTES=10 node dist/test/cluster/network_partitions.long.test.js`,
+    covers: 'src/net src/client/core/connections test/cluster',
+  },
+  'long-soak': {
+    subject: 'The job `soak` for 25 minutes',
+    command: 'node dist/test/release/soak.js --minutes 25 --changes 30',
+    covers: `${servers} src/client/core test/release`,
+  },
+};
+
+export const isLong = (file) => /\.long\.test\.[jt]s$/.test(file);
+
+/** Returns the name of the job that owns a test file. */
+export function findJob(file) {
+  const owns = (name) => jobs[name].files?.some((prefix) => file.replace(/^dist\//, '').startsWith(`test/${prefix}`));
+  return isLong(file) ? (Object.keys(jobs).find(owns) ?? 'long') : 'quick';
+}
