@@ -8,6 +8,12 @@ import { KillLoad } from './kill_load.js';
 import { LoopDisk, NoLoopDiskError } from './loop_disk.js';
 import { clusterFor, eventually, readKnob } from './support.js';
 
+/*
+ * Killing a process loses none of its written data, but a power cut loses the data that was not synced. This
+ * test cuts the power of a real file system (loop_disk.ts), and needs root, loop devices, and perl or python3.
+ * It does not cover disks that acknowledge a sync without flushing their cache. The simulator covers torn writes.
+ */
+
 /** For more power cuts, run: CUTS=20 node dist/test/cluster/power_cut.long.test.js */
 const cuts = readKnob('CUTS', 2, 1);
 const diskBytes = 1024 * 1024 * 1024;

@@ -24,8 +24,14 @@ import {
 
 /*
  * The schedule of faults and administrative changes for one cluster of real processes. The checkers in
- * scenario/ run throughout, and each asserts its guarantee after every phase. docs/internals/testing.md
- * describes the variables KILLS, MINUTES and SHARDS, which make a run larger.
+ * scenario/ run throughout, and each asserts its guarantee after every phase. The phase with a slow
+ * disk needs Linux and a C compiler.
+ *
+ * These variables make a run larger, as in `KILLS=50 node dist/test/cluster/scenario.long.test.js`:
+ *
+ *   KILLS     how often all stores are killed at once under load
+ *   MINUTES   how long the stores are killed in turn during splits and leader transfers, instead of once each
+ *   SHARDS    the number of shards of the registers and the bank
  */
 
 // The timeout only detects hangs. It is generous because the machine may be busy.

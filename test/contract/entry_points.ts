@@ -1,4 +1,7 @@
-/** The columns of the contract. A new entry point needs a row here and a driver in stage.ts. */
+/**
+ * The columns of the contract. A new entry point needs a row here and a driver in stage.ts, which translates the
+ * requests of test/clients/workers.ts. A guarantee that does not apply to it must give the reason in guarantees.ts.
+ */
 
 export interface EntryPoint {
   /** Entry points with the same data model share their entries and locks. */

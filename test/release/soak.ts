@@ -7,7 +7,12 @@ import { z } from 'zod';
 import { packageRoot } from '../../src/base/package_root.js';
 import { testDirectory } from '../support/test_directory.js';
 
-/* A release check that runs the soak benchmark with its own arguments. The benchmark itself only reports. */
+/*
+ * A release check that runs the soak benchmark with its own arguments. The benchmark itself only reports.
+ *
+ * Run it on an otherwise idle machine. It chooses its load from the throughput that it measures at the start, so
+ * other work that begins later overloads the cluster, and the client rejects operations.
+ */
 
 t.setTimeout(0);
 

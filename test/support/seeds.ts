@@ -9,7 +9,7 @@ function readPositiveInteger(variable: string): number | undefined {
 
 const chosenSeed = readPositiveInteger('SEED');
 
-/** True if SEED is set, as it is at night. Some tests then search longer. */
+/** True if SEED is set, as it is in the job `random`. Some tests then search longer. */
 export const isSeedChosen = chosenSeed !== undefined;
 
 export const firstSeed = chosenSeed ?? 1;

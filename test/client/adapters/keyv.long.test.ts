@@ -6,7 +6,10 @@ import { KeyvSkerry } from '../../../src/client/adapters/keyv.js';
 import { assertRejects } from '../../support/assertions.js';
 import { kvFor } from './support.js';
 
-/** Runs the conformance suite of Keyv against real servers. */
+/**
+ * Runs the conformance suite of Keyv against real servers. The suite depends on large packages that it does not
+ * use, so the `overrides` in package.json replace them with a tiny placeholder package.
+ */
 
 const kv = await kvFor(t);
 

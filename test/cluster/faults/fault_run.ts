@@ -7,6 +7,24 @@ import { type Fault, type FaultyNetwork, outageMs, pick } from './network.js';
 import type { TestProcess } from './test_process.js';
 import { createRandom } from '../../support/random.js';
 
+/*
+ * The simulator replaces the code that owns sockets, so this test runs that code in real processes. The faults
+ * come from a TCP proxy in front of every port (proxy_network.ts, relay.ts) or from nftables rules
+ * (namespace_network.ts). A member, a store and a client process are also paused.
+ *
+ * Each seed starts three placement members, three stores, an application for each `storeProtocol`, and a
+ * process that calls the other ports. The load is light, and no check depends on speed. After the faults:
+ *
+ * - No process has exited, so no exception or rejection was left unhandled.
+ * - Every kind of operation succeeds again, at every port.
+ * - No socket is leaked: each is listening or established, no server holds more connections than its clients
+ *   do, and no process holds more connections to one address than it needs.
+ * - The clients exit by themselves after close(), and the servers exit with code 0 on SIGTERM.
+ *
+ * A failure may take several runs to repeat. Add a test for its cause to test/net/rpc/grpc_channel_lifecycle.test.ts,
+ * or to the connection_faults.test.ts of test/net/transport or test/frontends/redis.
+ */
+
 /**
  * Runs the fault test with the seeds that the environment selects. Even seeds use TLS. A seed determines the
  * schedule of the faults, but not the timing of the processes.
@@ -14,6 +32,7 @@ import { createRandom } from '../../support/random.js';
  * - By default, the given seeds run.
  * - SEED runs one seed, or the first of SEED_COUNT.
  * - MINUTES runs consecutive seeds for that time, starting at SEED or at a random seed.
+ * - CHECKOUT names another built checkout, whose servers and client library are then tested.
  */
 export async function runSeeds(t: Test, seeds: readonly number[], create: () => Promise<FaultyNetwork>): Promise<void> {
   const minutes = readNumber('MINUTES');

@@ -9,7 +9,18 @@ import { skipWithoutValkey, startValkey } from './valkey_server.js';
 
 /**
  * Sends the same random commands to Skerry and to Valkey, and compares the replies and the resulting data.
- * SEED and SEED_COUNT select other seeds, and `FAMILY=zset` one family of commands.
+ * SEED and SEED_COUNT select other seeds, and `FAMILY=zset` one family of commands. The test needs
+ * valkey-server on the PATH.
+ *
+ * A seed runs several episodes for each family (differential/episodes.ts). An episode fills two keys and sends
+ * commands, transactions and scripts, in RESP2 or RESP3, pipelined or one by one. Some arguments are boundary
+ * values, and some commands are malformed. A failure prints the two replies, and then the commands that remain
+ * after those that do not matter have been removed. These files in differential/ define the comparison:
+ *
+ *   templates.ts     the syntax of each command; a new command must be added there
+ *   arguments.ts     the usual and the boundary values of each kind of argument
+ *   unspecified.ts   what is not compared: unspecified orders, random choices, and times
+ *   intended.ts      the intended differences
  */
 const seeds = listSeeds(1);
 const chosenFamilies = process.env['FAMILY']?.split(',') ?? Object.keys(families);

@@ -15,8 +15,10 @@ import { redisFor } from './support.js';
 import { WireClient } from './wire_client.js';
 
 /*
- * Connections at three stores send random pipelines while leaders move and stores pause. SEED chooses the
- * commands and the faults, but not their timing, so a failure prints its whole history.
+ * Connections at three stores send random pipelines while leaders move and stores pause. The test searches for
+ * one order of all commands in which a single Redis server would have given the same replies. SEED chooses the
+ * commands and the faults, but not their timing, so a failure prints its whole history. EPISODES sets the
+ * number of histories.
  */
 const seed = firstSeed;
 const episodes = Number(process.env['EPISODES'] ?? 12);

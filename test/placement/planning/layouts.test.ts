@@ -3,6 +3,13 @@ import { rounds } from '../../support/rounds.js';
 import { firstSeed, listSeeds } from '../../support/seeds.js';
 import { LayoutTrial } from './layouts/layout_property.js';
 
+/*
+ * Each seed draws stores, a policy and a starting layout, and runs the planner until it rests past all
+ * cooldowns. The test then tries all layouts of each shard. The planner must have met the rules if any layout
+ * does, must have broken no rule that was met, and must have balanced equivalent stores. SEED and SEED_COUNT
+ * select the cases.
+ */
+
 const seeds = listSeeds(rounds(200));
 
 t.test(`the planner agrees with brute force on ${seeds.length} random clusters from seed ${firstSeed}`, async (t) => {

@@ -6,7 +6,7 @@ interface Regression extends SimMutant {
   readonly mark: MarkName;
 }
 
-/** These mutants reintroduce bugs that the simulator has found. CI plants each one (regressions.long.test.ts). */
+/** These mutants reintroduce bugs that the simulator has found. The job `regressions` plants each one. */
 export const regressions: readonly Regression[] = [
   {
     name: 'learner-stays-idle',

@@ -24,7 +24,8 @@ import { testDirectory } from '../../support/test_directory.js';
 /*
  * Two clusters share a location, and a seed chooses a sequence of writes, backups with retention, archiving,
  * drops, restores, kills and damaged files. The model remembers what each keyspace held at each backup and at
- * each archived revision. SEED selects another sequence, and STEPS its length.
+ * each archived revision. Every backup that verifies must restore exactly, no keyspace may lose its newest
+ * restorable backup, and the files of other programs must stay. SEED selects another sequence, and STEPS its length.
  */
 
 isolateAws(t);

@@ -14,7 +14,18 @@ import { LoadBalancer } from './load_balancer.js';
 
 /**
  * Runs programs that were written for Redis against three store processes behind a load balancer.
- * docs/internals/testing.md describes the options.
+ * It needs Go and Python 3.10 or newer with venv, and installs the programs' packages in .build/redis-programs.
+ *
+ *     npm run redis-programs                             all programs
+ *     npm run redis-programs -- rq celery --scale 0.1    two programs, with a tenth of the work
+ *     npm run redis-programs -- bullmq --fault kill      only the run in which a store is killed
+ *     npm run redis-programs -- --valkey                 the same programs on Valkey, for comparison
+ *
+ * Each program runs twice. In the first run, no request may fail. In the second, the store with most of the
+ * program's connections is killed. The program may then repeat a request whose connection was lost, and RQ and
+ * Celery may abandon the jobs that a worker held, as they do when they lose their connection to Redis. An error
+ * reply or the loss of an acknowledged write fails either run. With --valkey, Bee-Queue fails the second run,
+ * because a restarted Valkey has forgotten its scripts and Bee-Queue does not load them again.
  *
  * A program reads REDIS_URL, SCALE (a factor for its amount of work) and FAULT (`none` or `kill`). It prints
  * the line HALFWAY in the middle of its work, which is when a store is killed. It checks its own results, and
