@@ -6,7 +6,7 @@ const timesFile = new URL('../test/cpu_seconds.json', import.meta.url);
 const times = JSON.parse(readFileSync(timesFile, 'utf8'));
 
 /** The recorded CPU time that `npm test` may select. */
-const selectedSecondsMax = 200;
+const selectedSecondsMax = 170;
 /** This file starts a cluster of real processes, and moves a replica. */
 const alwaysSelected = 'cluster/kv';
 /** A file without a record counts as the cheapest, so a new test always runs. */

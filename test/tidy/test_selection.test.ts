@@ -1,5 +1,5 @@
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import t from 'tap';
 import { packageRoot } from '../../src/base/package_root.js';
@@ -19,6 +19,10 @@ const { jobs, findJob, isLong } = await load<{
   findJob: (file: string) => string;
   isLong: (file: string) => boolean;
 }>('job_table.js');
+const { selectCheapest, findSeconds } = await load<{
+  selectCheapest: (files: string[]) => string[];
+  findSeconds: (file: string) => number;
+}>('test_times.js');
 const { selectAffected } = await load<{
   selectAffected: (tests: string[], changed: string[], read?: (file: string) => string | undefined) => string[];
 }>('test_affected.js');
@@ -36,7 +40,7 @@ t.test('every test file belongs to one job, which runs it', async (t) => {
   const isRun = (file: string): boolean => {
     const name = findJob(file);
     const { command } = jobs[name] ?? { command: '' };
-    return command === undefined || command === 'ALL_ROUNDS=1 npm test'
+    return command === undefined || command === 'ALL_ROUNDS=1 npm test -- --seed $S'
       ? (command === undefined) === isLong(file)
       : command.endsWith(`--job ${name}`) || listWords(command).some((word) => file.includes(word));
   };
@@ -91,6 +95,15 @@ t.test('CONTRIBUTING.md has the table of jobs', async (t) => {
       (job.in ?? []).map((selection) => selections[selection]).join(', '),
     ]),
   );
+});
+
+t.test('`npm test` has every directory, the move of a replica and new files, and leaves out the slowest', async (t) => {
+  const quick = [...testFiles.filter((file) => findJob(file) === 'quick'), 'test/raft/new.test.ts'];
+  const selected = selectCheapest(quick);
+  const sum = (files: string[]): number => files.reduce((seconds, file) => seconds + findSeconds(file), 0);
+  t.strictSame(new Set(selected.map(dirname)), new Set(quick.map(dirname)));
+  for (const file of ['test/cluster/kv.test.ts', 'test/raft/new.test.ts']) t.ok(selected.includes(file), file);
+  t.ok(sum(selected) < sum(quick) / 2, `${sum(selected)} s of ${sum(quick)} s`);
 });
 
 t.test('a change selects the tests that import, start or read the file', async (t) => {
