@@ -5,12 +5,12 @@
 //   command   a command line that runs instead of the files; it finds the job's seed in $S
 //   node      the major version of Node.js, if it is not the default
 //   covers    the prefixes of the paths whose changes make its result stale; without them, all paths do
-//   setup     a command after which the job continues in the background, at the same time as the next one
+//   setup     in CI, a command after which the job continues in the background, beside the next one
 
 const servers = 'src/raft src/consensus src/model src/net src/storage src/server proto store placement';
-const simulator = `${servers} src/client src/testing test/sim`;
-const formats = `${servers} src/compat src/client src/tools clients test/compat test/release`;
 const entryPoints = `${servers} src/client src/frontends src/access clients`;
+const simulator = `${entryPoints} src/testing test/sim test/linearizability`;
+const formats = `${entryPoints} src/compat src/embedded src/tools test/compat test/release`;
 const tools = `${servers} src/client src/tools`;
 
 const test = 'node scripts/test.js --seed $S';
@@ -18,7 +18,11 @@ const release = ['release'];
 const below = (directory, names) => names.split(/\s+/).map((name) => `${directory}/${name}.`);
 
 export const jobs = {
-  quick: { subject: 'All quick files, with all rounds', in: ['ci', 'release'], command: 'ALL_ROUNDS=1 npm test' },
+  quick: {
+    subject: 'All quick files, with all rounds',
+    in: ['ci', 'release'],
+    command: 'ALL_ROUNDS=1 npm test -- --seed $S',
+  },
   check: {
     subject: 'Formatting, lint, types, generated code and packages',
     in: ['ci', 'release'],
@@ -28,7 +32,12 @@ export const jobs = {
   },
   long: { subject: 'The long files that no other job owns', in: ['ci', 'release'] },
 
-  node20: { subject: '`npm test` on the oldest Node.js', in: release, node: 20, command: test },
+  node20: {
+    subject: 'The first rounds of all quick files on the oldest Node.js',
+    in: release,
+    node: 20,
+    command: `ALL_ROUNDS=0 ${test} --job quick`,
+  },
   install: { subject: 'An installation from a git URL', in: release, command: 'node dist/test/release/git_install.js' },
   conformance: {
     subject: "The scripted cases of Raft, and Go's verification of certificates",
@@ -60,7 +69,7 @@ export const jobs = {
     subject: 'Kills, moves and network faults on real processes',
     in: release,
     files: below('cluster', 'scenario network_faults'),
-    command: `SEED=$S ${test} --job scenario`,
+    command: `SEED=$S SEED_COUNT=2 ${test} --job scenario`,
   },
   harper: {
     subject: 'The engine, kills and power cuts on the second RocksDB binding',
@@ -135,6 +144,8 @@ export const jobs = {
   tools: {
     subject: 'The benchmarks, the playground and the dashboard',
     files: ['bench/', 'examples/sqlite_copy.', 'tools/cli/playground.', 'tools/dashboard/'],
+    // The playground's test includes the development engine, which runs only on this version.
+    node: 20,
     covers: 'bench examples src/tools placement/dashboard',
   },
   commands: {
@@ -167,7 +178,6 @@ export const jobs = {
     command: `SEED=$S HISTORY_STEPS=7 ${test} storage/harper_histories. storage/rocksdb_metamorphic. raft/random_group. \
       consensus/host/chaos. consensus/log/ancestry/histories. consensus/log/model. cluster/network_partitions. \
       redis/extremes. redis/random_pipelines. redis/rank_index. sim/recovery/disasters. mirror/random_commands.`,
-    covers: `${simulator} src/frontends/redis src/tools/mirror`,
   },
   layouts: {
     subject: '5,000 random clusters in which the planner must agree with brute force',

@@ -13,7 +13,10 @@ import { exitWithUsageError, readNumber } from './test_options.js';
 const defaultNode = 24;
 /** A job that takes longer has hung. */
 const jobMsMax = (readNumber('JOB_SECONDS_MAX') ?? 2 * 3600) * 1000;
+/** With --minutes, a job that has never run is assumed to take this long. */
+const unknownSeconds = 1800;
 const killDelayMs = 30_000;
+const stopped = 'was stopped at its time limit';
 /** tap exits with 0 if a test has ended before its remaining assertions, so these count as skipped. */
 const skipPattern = /^SKIPPED: |^ *((ok|1\.\.0) .*# SKIP|Error: (assertion|cannot create subtest) after )/;
 
@@ -72,12 +75,12 @@ async function run(name, command, { variables = {}, print = console.log, needsCo
   let failed = Number(counts?.[2] ?? 0);
   if (failed === 0 && (code !== 0 || (needsCounts && counts === null))) {
     failed++;
-    const end = elapsedMs >= limitMs ? 'was stopped at its time limit' : `ended with ${signal ?? `exit code ${code}`}`;
+    const end = elapsedMs >= limitMs ? stopped : `ended with ${signal ?? `exit code ${code}`}`;
     notes.push(`FAILED: ${name} ${end}, and reported no failed test`);
   }
   if (failsOnSkip) failed += notes.filter((note) => note.startsWith('SKIPPED') && !isExpected(note)).length;
   const passed = Number(counts?.[1] ?? (failed === 0 ? 1 : 0));
-  return { name, passed, failed, notes, seconds: Math.round(elapsedMs / 1000) };
+  return { name, code, passed, failed, notes, seconds: Math.round(elapsedMs / 1000) };
 }
 
 /** Installs what the tests need. In CI, `npm test` must work on a checkout that nothing else has built. */
@@ -85,13 +88,13 @@ async function prepare() {
   mkdirSync('.build/jobs', { recursive: true });
   const build = flags.ci ? 'npm ci' : '{ [ -d node_modules ] || npm ci; } && npm run --silent build';
   const outcome = await run('install-tools', `.ci/install_tools .build/tools & ${build}; s=$?; wait; exit $s`);
-  if (outcome.passed === 0 && !flags.ci) exitWithUsageError('the installation or the build has failed, so no job ran');
+  if (outcome.code !== 0 && !flags.ci) exitWithUsageError('the installation or the build has failed, so no job ran');
   // The checks and the long tests would otherwise both compile gRPC. They report any error of this build.
   if (flags.ci) void run('go-cache', 'nice -n 19 go -C clients/go build -race ./...', { print: () => {} });
   return { ...outcome, passed: 0 };
 }
 
-/** Returns null if the time of --minutes has ended before the job. */
+/** Returns null if the time of --minutes ends before the job has passed or reported a failure. */
 async function runJob(name, print) {
   const { command = `node scripts/test.js --seed $S --job ${name}`, node = defaultNode } = jobs[name];
   if (flags.ci) return run(name, command, { variables: { S: randomInt(1, 2 ** 31) }, print, needsCounts: true });
@@ -102,7 +105,9 @@ async function runJob(name, print) {
     variables: { S: seed, PATH: `${`${directory}`.trim()}:${env.PATH}` },
     print,
   });
-  if (outcome.failed > 0 && performance.now() >= deadlineMs) return null;
+  if (performance.now() >= deadlineMs && outcome.notes.find((note) => note.startsWith('FAILED'))?.includes(stopped)) {
+    return null;
+  }
   const [verdict, ended] = [outcome.failed > 0 ? 'failed' : 'passed', new Date().toISOString().slice(0, 16)];
   if (commit !== null && findCleanCommit() === commit) {
     recordResult({ job: name, verdict, commit, seed, seconds: outcome.seconds, ended });
@@ -133,8 +138,8 @@ if (flags.release && commit === null) exitWithUsageError('the working tree diffe
 const selected = selectJobs();
 const pending = selected.length > 0 ? [await prepare()] : [];
 for (const name of selected) {
-  if (performance.now() + (readResults()[name]?.seconds ?? 0) * 1000 >= deadlineMs) continue;
-  if (jobs[name].setup === undefined) pending.push(await runJob(name));
+  if (performance.now() + (readResults()[name]?.seconds ?? unknownSeconds) * 1000 >= deadlineMs) continue;
+  if (!flags.ci || jobs[name].setup === undefined) pending.push(await runJob(name));
   else {
     // If the setup fails, the job fails in the same way.
     await run(`${name}-setup`, jobs[name].setup, { print: () => {} });

@@ -37,7 +37,7 @@ jobs:
           EXPECTED_SKIPS: its binary crashes under Node.js 24
 
   quick:
-    name: npm test on ${{ matrix.name }}
+    name: quick files on ${{ matrix.name }}
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 30
     strategy:
@@ -57,8 +57,9 @@ jobs:
         run: |
           sudo apt-get update
           sudo apt-get install -y --no-install-recommends prometheus valkey-server
-      - run: npm ci && npm test
+      - run: npm ci && npm test -- --job quick
         env:
+          ALL_ROUNDS: '0'
           FAIL_ON_SKIP: ${{ runner.os == 'Linux' && '1' || '' }}
           # The binding that these tests are about has no binary for Linux on arm64.
           EXPECTED_SKIPS: ${{ runner.arch == 'ARM64' && 'nxtedition' || '' }}

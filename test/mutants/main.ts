@@ -15,9 +15,8 @@ import { coreTests, Workspace } from './workspace.js';
  * - 2 for a usage error, a mutant that no longer matches the sources, or tests that fail without a mutant.
  */
 
-const usage = `usage: mutants [--only NAME]... [--part K/N] [--jobs N]
+const usage = `usage: mutants [--only NAME]... [--jobs N]
   --only NAME   run only this mutant
-  --part K/N    run the K-th of N equal parts of the mutants
   --jobs N      the number of mutants that run concurrently (default 2)`;
 
 type MutantResult =
@@ -121,17 +120,13 @@ function abandon(workspaces: readonly Workspace[]): void {
 function parseOptions(args: string[]): { chosen: readonly Mutant[]; jobs: number } {
   const options = {
     only: { type: 'string', multiple: true },
-    part: { type: 'string', default: '1/1' },
     jobs: { type: 'string', default: '2' },
   } as const;
-  const { only, part, jobs } = parseArgs({ args, options }).values;
+  const { only, jobs } = parseArgs({ args, options }).values;
   const unknown = only?.find((name) => !mutants.some((m) => m.name === name));
   if (unknown !== undefined) throw new Error(`no mutant is called ${unknown}`);
   if (!/^[1-9]\d*$/.test(jobs)) throw new Error('--jobs must be a positive integer');
-  const [k = 0, n = 0] = /^\d+\/\d+$/.test(part) ? part.split('/').map(Number) : [];
-  if (k < 1 || k > n) throw new Error('--part must be K/N, with K from 1 to N');
-  const named = mutants.filter((m) => only?.includes(m.name) ?? true);
-  return { chosen: named.filter((_, at) => at % n === k - 1), jobs: Number(jobs) };
+  return { chosen: mutants.filter((m) => only?.includes(m.name) ?? true), jobs: Number(jobs) };
 }
 
 async function main(args: string[]): Promise<number> {

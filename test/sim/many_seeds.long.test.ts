@@ -5,8 +5,7 @@ import t from 'tap';
 import { firstSeed, listSeeds } from '../support/seeds.js';
 
 const count = listSeeds(125).length;
-const focus = process.env['FOCUS'];
-const args = ['--seeds', `${firstSeed}..${firstSeed + count - 1}`, ...(focus === undefined ? [] : ['--focus', focus])];
+const args = ['--seeds', `${firstSeed}..${firstSeed + count - 1}`];
 
 t.test(`the simulator passes with ${args.join(' ')}`, async (t) => {
   const main = fileURLToPath(import.meta.resolve('./main.js'));

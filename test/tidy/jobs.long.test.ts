@@ -75,7 +75,7 @@ function runCi(t: Test, changed: Partial<typeof passing>, command = '.ci/run'): 
   return new Repository(t, null, {
     '.ci/install_tools': tools,
     go: 'true',
-    npm: `case "$*" in ci) ${ci};; test) ${test};; "run check") ${check};; *build:product) ;; *) exit 9;; esac`,
+    npm: `case "$*" in ci) ${ci};; test\\ --\\ --seed*) ${test};; "run check") ${check};; *build:product) ;; *) exit 9;; esac`,
     node: `case "$*" in *test.js*--job\\ long) ${long};; *) exec "${process.execPath}" "$@";; esac`,
   }).run(command);
 }
@@ -169,11 +169,13 @@ t.test('with --minutes, the failed and then the stalest jobs run, if they fit', 
   const rows = [
     'old passed 0 1 5 2021',
     'oldest passed 0 1 5 2020',
-    'long passed 0 1 61 2019',
+    'long passed 0 1 1861 2019',
     'failed failed 0 1 5 2022',
   ];
   writeFileSync(join(repository.options.cwd, '.ci/results.tsv'), ['header', ...rows].join('\n').replaceAll(' ', '\t'));
-  assertMatch(t, repository.run('run --minutes 1'), { status: 0, ran: 'failed new oldest old' });
+  assertMatch(t, repository.run('run --minutes 31'), { status: 0, ran: 'failed new oldest old' });
+  repository.run('git checkout .ci/results.tsv');
+  assertMatch(t, repository.run('run --minutes 1'), { status: 0, ran: '' });
 });
 
 t.test('a job fails if it skips a test, crashes after its counts, or exceeds the time limit', async (t) => {
@@ -191,6 +193,12 @@ t.test('a job fails if it skips a test, crashes after its counts, or exceeds the
   repository.run('run skip tap assertion subtest crash expected');
   assertMatch(t, repository.run('JOB_SECONDS_MAX=3 run slow'), { status: 1, output: /stopped at its time limit/ });
   t.match(repository.listStates(), /^(\w+ failed, ){6}expected passed$/);
+});
+
+t.test('a skipped installation fails the run, but the jobs run and are recorded', async (t) => {
+  const repository = new Repository(t, { a: { command: 'true' } }, { '.ci/install_tools': 'echo "SKIPPED: helm"' });
+  assertMatch(t, repository.run('run a'), { status: 1, total: '1 passed, 1 failed' });
+  t.equal(repository.listStates(), 'a passed');
 });
 
 t.test('nothing is recorded after a typo, a failed build, or a change of the files', async (t) => {
