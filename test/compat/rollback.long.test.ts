@@ -11,7 +11,7 @@ import { testedBinding } from '../storage/tested_binding.js';
 import { collect, pollCommand, SkerryCommand } from './support/command.js';
 import { buildRelease, type Release, requiresRelease } from './support/releases.js';
 
-for (const release of ['6c698baf', '742047d5', '92f21a8c'] as const) {
+for (const release of ['6c698baf', '742047d5', '92f21a8c', '50163e2a'] as const) {
   t.test(`${release} opens upgraded directories, which then upgrade again`, requiresRelease(release), (t) =>
     rollBack(t, release),
   );

@@ -60,6 +60,7 @@ const changedMessages: Readonly<Record<Release, readonly string[]>> = {
   '6c698baf': [],
   '742047d5': [],
   '92f21a8c': [],
+  '50163e2a': [],
 };
 
 let current: Promise<Surface> | null = null;

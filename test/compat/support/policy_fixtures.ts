@@ -70,3 +70,30 @@ export const policyFixtures: readonly Fixture[] = [
     },
   },
 ];
+
+/** The voters per location and the excluded values, which 50163e2a introduced. They need three stores. */
+export const locationFixture: Fixture = {
+  name: 'a policy with locations, and a range that was set alone and excludes a host',
+  async create(user) {
+    const waitForStores = (admin: AdminClient): Promise<true> =>
+      eventually('the shards of located follow their rules', async () => {
+        const shards = (await shardsOf(admin, 'located')).filter(isSettled);
+        const layouts = shards.map((shard) => storesOf(shard).join()).sort();
+        return layouts.join(' ') === '1,2 1,2 1,3' || null;
+      });
+    const policy = await withAdmin(user, async (admin) => {
+      const locations = [{ count: 1, on: { host: 'h1' } }];
+      await admin.createKeyspace('located', { policy: { voters: 2, on: { host: { not: 'h3' } }, locations } });
+      await admin.setKeyspaceRange('located', { prefix: 'far/', on: { host: { not: 'h2' } } });
+      await waitForStores(admin);
+      return admin.getKeyspacePolicy('located');
+    });
+    await (await user.kv('located')).set('far/1', 1);
+    return (user) =>
+      withAdmin(user, async (admin) => {
+        assertContains(await admin.getKeyspacePolicy('located'), policy);
+        await waitForStores(admin);
+        same((await (await user.kv('located')).get('far/1')).value, 1);
+      });
+  },
+};

@@ -26,6 +26,7 @@ export const releases = {
   '6c698baf': { commit: '6c698bafa2670efe97c8e88c8520519e6b2e481a', clusterVersion: 6 },
   '742047d5': { commit: '742047d52610fb5125705df57e29493330497102', clusterVersion: 8 },
   '92f21a8c': { commit: '92f21a8cec20f4a6473417cdb6dfe2649e467ccb', clusterVersion: 11 },
+  '50163e2a': { commit: '50163e2a6bf772a1fa8fa45c2af8f7e98e403e43', clusterVersion: 12 },
 } as const;
 export type Release = keyof typeof releases;
 

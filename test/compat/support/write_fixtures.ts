@@ -1,4 +1,4 @@
-import { deepStrictEqual as same } from 'node:assert/strict';
+import { deepStrictEqual as same, ok } from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { credentials } from '@grpc/grpc-js';
 import { must } from '../../../src/base/assert.js';
@@ -75,3 +75,16 @@ export const writeFixtures: readonly Fixture[] = [
     },
   },
 ];
+
+/** 50163e2a commits such writes in groups. This fixture needs the keyspace of `writeFixtures`. */
+export const groupCommitFixture: Fixture = {
+  name: 'writes across shards that shared a commit',
+  async create(user) {
+    const kv = await user.kv(keyspace);
+    const orders = Array.from({ length: 50 }, (_, i) => `order/${i}`);
+    await Promise.all(orders.map((key) => kv.atomic().sum('grouped', 1n).set(key, key).commit()));
+    const revisions = new Set((await kv.getMany(orders)).map(({ revision }) => revision));
+    ok(revisions.size < orders.length, 'some writes have the same revision');
+    return async (user) => same(await readValues(user, ['grouped', ...orders]), [50n, ...orders]);
+  },
+};
