@@ -47,8 +47,7 @@ interface FeedCopy {
  * - An archiver reads the whole change log. It must contain exactly the writes that the writers here have
  *   committed, each complete and at its revision, and its replay must equal the final keyspace.
  * - A snapshot at revision T must equal the replay of the log up to T, and cover every acknowledged write.
- * - Feeds start with a snapshot, and are interrupted and resumed, also during that snapshot. They must miss
- * no
+ * - Feeds start with a snapshot, and are interrupted and resumed, also during that snapshot. They must miss no
  *   change, and their copies must equal the keyspace. An ordered feed's copy never has half of a write.
  *
  * Rows with an expiry may be missing from any state, because expiry is not logged.
@@ -70,6 +69,11 @@ export class HistoryReaders {
   #closed = 0;
   #clients = 0;
   #isStopped = false;
+  /**
+   * True while the feeds must catch up. Their consumers then stop interrupting them: with small pages, a consumer
+   * that pauses after every few batches is slower than the writers were, however fast its feed is.
+   */
+  #isChecking = false;
 
   constructor(around: MachineEnvironment, plan: Plan) {
     this.#around = around;
@@ -118,6 +122,7 @@ export class HistoryReaders {
     const client = this.#newClient();
     const skerry = await clock.resolve(client.connect());
     const untilMs = clock.nowMs + catchUpMs;
+    this.#isChecking = true;
     const after = await clock.resolve(skerry.history.closeRevision({ timeoutMs: catchUpMs }));
     const stored = await clock.resolve(readAll(skerry));
     await clock.resolve(skerry.write({ mutations: [{ type: 'set', key: lastKey, value: '' }], after }));
@@ -290,7 +295,7 @@ export class HistoryReaders {
           if (copy.isOrdered && !batch.isInitial) {
             this.#copiedMarkers.push(new Map([...copy.rows].filter(([name]) => name.includes('marker'))));
           }
-          if (client.prng.chance(batch.isInitial ? 0.5 : 0.05)) break;
+          if (!this.#isChecking && client.prng.chance(batch.isInitial ? 0.5 : 0.05)) break;
         }
       } catch (error) {
         const mayExpire = this.#plan.retainMs < catchUpMs;
