@@ -120,6 +120,6 @@ function logKey(keyspaceId: number, shardId: number, revision: number, order = 0
   return key;
 }
 
-function deletesRange(key: Buffer): boolean {
+export function deletesRange(key: Buffer): boolean {
   return (key[orderOffset] ?? 0) % 2 === 1;
 }

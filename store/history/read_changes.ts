@@ -2,7 +2,9 @@ import { assert } from '../../src/base/assert.js';
 import {
   endOfPrefix,
   hasPrefix,
+  inRange,
   type KeySpan,
+  noKey,
   partitioningHash,
   tokenBytes,
   keyAfter,
@@ -13,9 +15,16 @@ import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import { asBuffer } from '../../src/net/wire/generated_messages.js';
 import { pageRowsMax } from '../limits.js';
 import { streamsPerPageMax } from './limits.js';
-import { affectsSpan, decodeChange, keyAtPosition, readRowPosition, readRowRevision, streamRange } from './log_rows.js';
-
-const noPosition: Buffer = Buffer.alloc(0);
+import {
+  affectsSpan,
+  decodeChange,
+  deletesRange,
+  keyAtPosition,
+  positionHeadBytes,
+  readRowPosition,
+  readRowRevision,
+  streamRange,
+} from './log_rows.js';
 
 export interface ChangeQuery extends KeySpan {
   readonly prefix: Buffer;
@@ -39,6 +48,67 @@ export async function readChanges(
   streams: readonly LogStream[],
   query: ChangeQuery,
 ): Promise<ChangePage> {
+  const prefix = partitioning === partitioningHash ? query.prefix : noKey;
+  const { rows, resolved, position } = await readPage(
+    (from) => scanStreams(engine, keyspaceId, streams, { ...query, position: from }),
+    query,
+    (key) => inRange(key, query.startKey, query.endKey) && hasPrefix(key.subarray(tokenBytes), prefix),
+  );
+  let changes = rows.map((row) => decodeChange(row, query));
+  assert(
+    changes.every(
+      ({ revision }, at) => revision >= (changes[at - 1]?.revision ?? query.after + 1) && revision <= query.upTo,
+    ),
+    'INV-70: a page has the changes between the cursor and the resolved revision, in order',
+  );
+  if (prefix.length > 0) changes = changes.flatMap((change) => narrowToPrefix(change, prefix) ?? []);
+  return { changes, resolved, position, more: resolved < query.upTo };
+}
+
+/**
+ * Chooses the end of a page. A position contains a key, and the caller may be allowed to read only its own keys.
+ * A page therefore ends within a revision only at such a key, and reads on through that revision if it has none.
+ */
+async function readPage(
+  scan: (position: Buffer) => Promise<ScannedRows>,
+  query: ChangeQuery,
+  isOwnKey: (key: Buffer) => boolean,
+): Promise<{ readonly rows: readonly Row[]; readonly resolved: number; readonly position: Buffer }> {
+  const isOwnRow = ({ key }: Row): boolean => isOwnKey(readRowPosition(key).subarray(positionHeadBytes));
+  /** Range deletions that begin at other keys, from the earlier scans of one revision. */
+  let earlier: Row[] = [];
+  for (let from = query.position; ;) {
+    const { rows: scanned, upTo, cut } = await scan(from);
+    const rows = [...earlier, ...scanned];
+    const resolved = cut === null ? upTo : readRowRevision(cut) - 1;
+    const whole = rows.filter(({ key }) => readRowRevision(key) <= resolved);
+    if (cut === null || whole.length > 0) return { rows: whole, resolved, position: noKey };
+    const known = rows.filter(({ key }) => compareRows(key, cut) <= 0);
+    const last = known.findLast(isOwnRow);
+    if (last !== undefined) {
+      return { rows: known.slice(0, known.indexOf(last) + 1), resolved, position: readRowPosition(last.key) };
+    }
+    if (resolved > query.after) return { rows: [], resolved, position: noKey };
+    earlier = known.filter(({ key }) => deletesRange(key));
+    from = readRowPosition(cut);
+  }
+}
+
+interface ScannedRows {
+  /** The rows that affect the span, in the order of their positions. */
+  readonly rows: readonly Row[];
+  /** The rows are complete up to this revision, or only up to the row `cut` if that is not null. */
+  readonly upTo: number;
+  readonly cut: Buffer | null;
+}
+
+/** Reads one page of each stream. */
+async function scanStreams(
+  engine: Pick<Engine, 'scan'>,
+  keyspaceId: number,
+  streams: readonly LogStream[],
+  query: ChangeQuery,
+): Promise<ScannedRows> {
   const { after, position, pageBytes } = query;
   let { upTo } = query;
   let rows: Row[] = [];
@@ -64,24 +134,7 @@ export async function readChanges(
     rows = rows.concat(page.rows.filter((row) => affectsSpan(row, query)));
   }
   if (relevant.length > 1) rows.sort((a, b) => compareRows(a.key, b.key));
-  const cut = lastKnown !== null && readRowRevision(lastKnown) <= upTo ? lastKnown : null;
-  const resolved = cut === null ? upTo : readRowRevision(cut) - 1;
-  const isWithinRevision = cut !== null && !rows.some(({ key }) => readRowRevision(key) <= resolved);
-  rows = rows.filter(({ key }) => (isWithinRevision ? compareRows(key, cut) <= 0 : readRowRevision(key) <= resolved));
-  let changes = rows.map((row) => decodeChange(row, query));
-  assert(
-    changes.every(({ revision }, at) => revision >= (changes[at - 1]?.revision ?? after + 1) && revision <= query.upTo),
-    'INV-70: a page has the changes between the cursor and the resolved revision, in order',
-  );
-  if (partitioning === partitioningHash && query.prefix.length > 0) {
-    changes = changes.flatMap((change) => narrowToPrefix(change, query.prefix) ?? []);
-  }
-  return {
-    changes,
-    resolved,
-    position: isWithinRevision ? readRowPosition(cut) : noPosition,
-    more: resolved < query.upTo,
-  };
+  return { rows, upTo, cut: lastKnown !== null && readRowRevision(lastKnown) <= upTo ? lastKnown : null };
 }
 
 function compareRows(one: Buffer, other: Buffer): number {
