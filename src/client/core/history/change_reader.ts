@@ -27,6 +27,8 @@ export interface LogBatch {
 /** A key span, and the revision up to which its changes have been delivered. */
 export interface SpanPosition extends KeySpan {
   readonly after: number;
+  /** Where the delivered changes end, if that is within the next revision. */
+  readonly position?: Buffer;
 }
 
 export interface ChangeReaderOptions {
@@ -57,6 +59,8 @@ interface Part {
   position: Buffer;
   /** Every change up to this revision has been passed to the consumer. */
   delivered: number;
+  /** The position up to which the next revision has been passed on. An ordered reader has none. */
+  deliveredPosition: Buffer;
   /** The changes that were received but not delivered, in revision order. */
   buffer: LoggedChange[];
   bufferBytes: number;
@@ -101,12 +105,21 @@ export class ChangeReader {
   constructor(core: ClientCore, options: ChangeReaderOptions) {
     this.#core = core;
     this.#options = options;
-    this.#parts = options.positions.map((position) => newPart(position, position.after, position.after, noKey));
+    this.#parts = options.positions.map((span) => {
+      // An ordered reader delivers whole revisions, so it repeats one that another reader has begun.
+      const position = options.isOrdered ? noKey : (span.position ?? noKey);
+      return newPart(span, { received: span.after, position, delivered: span.after, deliveredPosition: position });
+    });
   }
 
   /** The position after the last batch. */
   get positions(): SpanPosition[] {
-    return this.#parts.map(({ startKey, endKey, delivered }) => ({ startKey, endKey, after: delivered }));
+    return this.#parts.map(({ startKey, endKey, delivered, deliveredPosition }) => ({
+      startKey,
+      endKey,
+      after: delivered,
+      position: deliveredPosition,
+    }));
   }
 
   /** Yields a batch whenever there are changes or the resolved revision has advanced. */
@@ -138,8 +151,7 @@ export class ChangeReader {
     const wait = { time: { timeoutMs, endMs: this.#core.runtime.nowMs() + timeoutMs }, signal: this.#options.signal };
     const parts: Part[] = [];
     for (const whole of this.#parts) {
-      for (const span of await this.#core.divideSpan(whole, wait))
-        parts.push(newPart(span, whole.received, whole.delivered, noKey));
+      for (const span of await this.#core.divideSpan(whole, wait)) parts.push(newPart(span, whole));
     }
     this.#parts = parts;
   }
@@ -155,6 +167,7 @@ export class ChangeReader {
     const taken: LoggedChange[][] = [];
     for (const part of this.#parts) {
       part.delivered = Math.max(part.delivered, Math.min(part.received, upTo));
+      if (!isOrdered) part.deliveredPosition = part.position;
       const count = part.buffer.findLastIndex(({ revision }) => revision <= upTo) + 1;
       if (count === 0) continue;
       const changes = part.buffer.splice(0, count);
@@ -246,7 +259,7 @@ export class ChangeReader {
   #accept(part: Part, result: HistoryResult): void {
     const rest = spanFrom(asBuffer(result.endKey), part);
     if (rest !== null) {
-      this.#parts.splice(this.#parts.indexOf(part) + 1, 0, newPart(rest, part.received, part.delivered, part.position));
+      this.#parts.splice(this.#parts.indexOf(part) + 1, 0, newPart(rest, part));
       part.endKey = rest.startKey;
     }
     const changes = result.changes.map(toLoggedChange);
@@ -299,7 +312,9 @@ export class ChangeReader {
   }
 }
 
-function newPart({ startKey, endKey }: KeySpan, received: number, delivered: number, position: Buffer): Part {
+type Progress = Pick<Part, 'received' | 'position' | 'delivered' | 'deliveredPosition'>;
+
+function newPart({ startKey, endKey }: KeySpan, { received, position, delivered, deliveredPosition }: Progress): Part {
   const idle = {
     isCaughtUp: false,
     isPolling: false,
@@ -316,6 +331,7 @@ function newPart({ startKey, endKey }: KeySpan, received: number, delivered: num
     received,
     position,
     delivered,
+    deliveredPosition,
     buffer: [],
     bufferBytes: 0,
     closed: 0,

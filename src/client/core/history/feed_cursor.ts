@@ -39,13 +39,17 @@ export class CursorCodec {
   encode({ spans, snapshotFrom }: FeedPosition, timeline: number | null): string {
     const encoded: FeedCursor['spans'] = [];
     const starts = findGroupStarts(spans);
+    let previous: SpanPosition | undefined;
     for (const [index, at] of starts.entries()) {
       const group = spans.slice(at, starts[index + 1]);
-      const after = Math.min(...group.map((span) => span.after));
-      if (encoded.at(-1)?.after !== after)
-        encoded.push({ startKey: at === 0 ? noKey : (group[0]?.startKey ?? noKey), after });
+      const lowest = group.reduce((one, other) => (compareProgress(one, other) <= 0 ? one : other));
+      if (previous === undefined || compareProgress(previous, lowest) !== 0) {
+        const startKey = at === 0 ? noKey : (group[0]?.startKey ?? noKey);
+        encoded.push({ startKey, after: lowest.after, position: lowest.position ?? noKey });
+      }
+      previous = lowest;
     }
-    if (snapshotFrom !== null) encoded.push({ startKey: spans.length === 0 ? noKey : snapshotFrom });
+    if (snapshotFrom !== null) encoded.push({ startKey: spans.length === 0 ? noKey : snapshotFrom, position: noKey });
     const content = encodeGenerated(FeedCursor, {
       subject: this.#subject,
       spans: encoded,
@@ -74,16 +78,21 @@ export class CursorCodec {
     const spans: SpanPosition[] = [];
     for (const [at, start] of starts.entries()) {
       const next = starts[at + 1];
-      const after = cursor.spans[at]?.after;
+      const { after, position = noKey } = cursor.spans[at] ?? {};
+      const within = position.length === 0 ? {} : { position: Buffer.from(position) };
       if (!inRange(start, startKey, endKey) || (next !== undefined && next.compare(start) <= 0))
         throw malformedCursorError();
-      if (after !== undefined) spans.push({ startKey: start, endKey: next ?? endKey, after });
+      if (after !== undefined) spans.push({ startKey: start, endKey: next ?? endKey, after, ...within });
       else if (next === undefined) return { spans, snapshotFrom: start, timeline };
       else throw malformedCursorError();
     }
     if (spans.length === 0) throw malformedCursorError();
     return { spans, snapshotFrom: null, timeline };
   }
+}
+
+function compareProgress(one: SpanPosition, other: SpanPosition): number {
+  return one.after - other.after || (one.position ?? noKey).compare(other.position ?? noKey);
 }
 
 /**

@@ -284,6 +284,8 @@ export interface CursorSpan {
   startKey: Uint8Array;
   /** Every change up to this revision has been delivered. Absent if the initial entries are still to come. */
   after?: number | undefined;
+  /** HistoryResult.position, if the next revision has been delivered in part. A client that ignores it repeats that part. */
+  position: Uint8Array;
 }
 
 function createBaseHistoryOp(): HistoryOp {
@@ -2508,7 +2510,7 @@ export const FeedCursor: MessageFns<FeedCursor> = {
 };
 
 function createBaseCursorSpan(): CursorSpan {
-  return { startKey: new Uint8Array(0), after: undefined };
+  return { startKey: new Uint8Array(0), after: undefined, position: new Uint8Array(0) };
 }
 
 export const CursorSpan: MessageFns<CursorSpan> = {
@@ -2518,6 +2520,9 @@ export const CursorSpan: MessageFns<CursorSpan> = {
     }
     if (message.after !== undefined) {
       writer.uint32(16).uint64(message.after);
+    }
+    if (message.position.length !== 0) {
+      writer.uint32(26).bytes(message.position);
     }
     return writer;
   },
@@ -2551,6 +2556,14 @@ export const CursorSpan: MessageFns<CursorSpan> = {
             message.after = longToNumber(reader.uint64());
             continue;
           }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.position = reader.bytes();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2570,6 +2583,7 @@ export const CursorSpan: MessageFns<CursorSpan> = {
     const message = createBaseCursorSpan();
     message.startKey = object.startKey ?? new Uint8Array(0);
     message.after = object.after ?? undefined;
+    message.position = object.position ?? new Uint8Array(0);
     return message;
   },
 };
