@@ -89,7 +89,7 @@ export const jobs = {
     files: below(
       'compat',
       `format1 migration placement_recovery
-       stored_data_4643a14e stored_data_317fdd80 stored_data_6c698baf stored_data_742047d5`,
+       stored_data_4643a14e stored_data_317fdd80 stored_data_6c698baf stored_data_742047d5 stored_data_92f21a8c`,
     ),
     covers: formats,
   },
