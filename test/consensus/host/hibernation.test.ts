@@ -395,6 +395,7 @@ t.test('hibernating groups move their leadership away from a stalled disk', asyn
 
 t.test('hibernation loses no write under lost, delayed and duplicated messages', async (t) => {
   let wakes = 0;
+  let checkedReads = 0;
   for (let seed = 1; seed <= 6; seed++) {
     const cluster = await grown(2, { seed });
     const policy = { delayMinMs: 0, delayMaxMs: 120, dropRate: 0.15, duplicateRate: 0.1, reorderRate: 0.2 };
@@ -408,15 +409,24 @@ t.test('hibernation loses no write under lost, delayed and duplicated messages',
       if (outcome.status !== 'applied') continue;
       acknowledged = value;
       const read = await cluster.clock.resolve(cluster.read(leader, 1, 'a'));
-      if (typeof read === 'string') t.ok(Number(read) >= Number(acknowledged), `seed ${String(seed)}`);
+      // A failed read proves nothing, but null means that the value is missing.
+      if (typeof read === 'object' && read !== null) continue;
+      t.equal(read, acknowledged, `seed ${String(seed)}: a read returns the acknowledged value`);
+      checkedReads++;
     }
     cluster.network.setDefaultPolicy({ ...policy, delayMaxMs: 1, dropRate: 0, duplicateRate: 0, reorderRate: 0 });
     await cluster.clock.until(
       () => [1, 2].every((groupId) => hibernatingHosts(cluster, groupId).length === 3),
       `seed ${String(seed)}: all replicas eventually hibernate`,
     );
+    const values = await cluster.clock.resolve(Promise.all([1, 2, 3].map((host) => cluster.machine(host, 1).get('a'))));
+    const [last = null] = values;
+    t.strictSame(values, [last, last, last], `seed ${String(seed)}: all replicas are equal`);
+    // A later write with an unknown outcome may have been applied too.
+    t.ok(last !== null && Number(last) >= Number(acknowledged), `seed ${String(seed)}: the last write is kept`);
     for (const { multiRaft } of cluster.hosts.values()) wakes += multiRaft.stats().wakes;
     await cluster.close();
   }
+  t.ok(checkedReads >= 48, `${String(checkedReads)} of 72 reads were checked`);
   t.ok(wakes > 20, `${String(wakes)} replicas woke`);
 });
