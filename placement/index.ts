@@ -109,12 +109,14 @@
  * is recent or still needed, but it can undo a manual split after the cooldown. Merges have the lowest
  * priority: few run concurrently, and they count against the limits for balancing, not those for repairs.
  *
- * Unsafe recovery restores shards that have permanently lost a majority of their voters (recovery/,
- * services/recover_service.ts, store/replicas/replica_recovery.ts; INV-47). It runs only when an
- * administrator requests it, names the dead stores, and types a confirmation of the data loss. It has five
- * steps:
+ * Unsafe recovery gives an owner to keys that no shard serves (recovery/, services/recover_service.ts,
+ * store/replicas/replica_recovery.ts; INV-47). It runs only when an administrator requests it and confirms
+ * its plan. Usually the administrator names dead stores, with which shards have lost their majority. Without
+ * any, it reconciles a restore of all machines, or ends a merge that nothing can decide. A shard that still
+ * has a majority keeps its members and writes. If a lost history contradicts it, or it waits for such a merge,
+ * it is renewed through its own log (recovery/range_plan.ts). The other keys are recovered as follows:
  *
- * 1. The dead stores must be disconnected. They first become tombstones in the log, so that their messages
+ * 1. Any dead stores must be disconnected. They first become tombstones in the log, so that their messages
  *    are ignored from then on. The administrator is responsible for confirming that they are no longer
  *    running.
  * 2. All other stores must report their replicas. This identifies, for each key, the shard that still has a
