@@ -13,7 +13,7 @@ interface Timeout {
 interface Invalid {
   field: string;
   reason: string;
-  /** What the schema has reported. */
+  /** The messages and paths of the first issues that the schema has reported. */
   issues: readonly { readonly message: string }[];
 }
 

@@ -283,6 +283,9 @@ export const openDelays: DelayBounds = { firstMs: 100, maxMs: 2_000 };
 /** The interval in milliseconds at which a client polls for a keyspace after an interrupted create call. */
 export const keyspaceCheckMs = 500;
 
+/** What the error of a schema keeps of its issues. Applications log errors, and a large value has many issues. */
+export const schemaIssueLimits = { issues: 10, messageLength: 256, pathDepth: 16, keyLength: 64 } as const;
+
 assert((keyQueueSlots & (keyQueueSlots - 1)) === 0, 'the table of keys has a power of two of slots');
 assert(batchBytesTarget + commandBytesMax <= frameBytesMax, 'a full frame and the largest command fit a frame');
 assert(batchKeysMax >= commandOpsMax, 'an atomic batch is no larger than other batches');

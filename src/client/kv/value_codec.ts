@@ -1,6 +1,7 @@
 import { errorMessage } from '../../base/thrown.js';
 import { hasErrorCode, invalidArgument, SkerryError } from '../errors.js';
 import { codecs, type Codec, decodeJson } from './codecs.js';
+import { createSchemaError, type SchemaIssue } from './schema_error.js';
 import { isReadBack, isSameJson, undoTransforms } from './stored_form.js';
 
 /** A synchronous Standard Schema (standardschema.dev), such as one from Zod, Valibot or ArkType. */
@@ -12,11 +13,6 @@ export interface Schema<T> {
 }
 
 type SchemaResult<T> = { readonly value: T; readonly issues?: undefined } | { readonly issues: readonly SchemaIssue[] };
-
-interface SchemaIssue {
-  readonly message: string;
-  readonly path?: readonly (PropertyKey | { readonly key: PropertyKey })[] | undefined;
-}
 
 /** A value in its stored form. */
 interface StoredValue {
@@ -167,17 +163,10 @@ export class ValueCodec {
       throw invalidArgument('schema', 'ASYNCHRONOUS', 'the schema must validate synchronously');
     }
     if (result.issues === undefined) return result.value;
-    const { issues } = result;
-    const message = `the value does not match the schema: ${issues.map(describeIssue).join('; ')}`;
-    throw new SkerryError(code, message, { details: { field: 'value', reason: 'SCHEMA', issues } });
+    throw createSchemaError(code, result.issues);
   }
 }
 
 function copyView({ buffer, byteOffset, byteLength }: ArrayBufferView): Buffer {
   return Buffer.from(new Uint8Array(buffer, byteOffset, byteLength));
-}
-
-function describeIssue({ message, path = [] }: SchemaIssue): string {
-  const names = path.map((step) => String(typeof step === 'object' ? step.key : step));
-  return names.length === 0 ? message : `${names.join('.')}: ${message}`;
 }

@@ -1,8 +1,10 @@
+import { inspect } from 'node:util';
 import t from 'tap';
 import { z } from 'zod';
 import { SkerryError } from '../../../src/client/errors.js';
 import { codecs, type Codec } from '../../../src/client/kv/codecs.js';
-import { ValueCodec } from '../../../src/client/kv/value_codec.js';
+import { type Schema, ValueCodec } from '../../../src/client/kv/value_codec.js';
+import { schemaIssueLimits } from '../../../src/client/limits.js';
 import { assertMatch } from '../../support/assertions.js';
 
 const byJson = new ValueCodec(codecs.json, null);
@@ -118,4 +120,45 @@ t.test('a schema validates each value on write and on read', async (t) => {
   );
   const slow = byJson.typed(z.string().refine(async () => Promise.resolve(true)));
   t.equal(errorOf(() => slow.encode('x')).details['reason'], 'ASYNCHRONOUS');
+});
+
+/** Returns the errors of a write and of a read of the value. */
+function errorsOf(schema: Schema<unknown>, value: unknown): SkerryError[] {
+  const typed = byJson.typed(schema);
+  return [errorOf(() => typed.encode(value)), errorOf(() => typed.decode(byJson.encode(value)))];
+}
+
+t.test('the error of a schema has only the messages and paths of its issues', async (t) => {
+  const validate = (input: unknown) => {
+    // The key of a Map can be any value.
+    const path = [{ input, key: 'tags' }, 3, { input, key: [JSON.stringify(input)] as unknown as string }];
+    const issues = [
+      { input, message: 'expected a number', path },
+      { input, message: 'too old' },
+    ];
+    return { issues };
+  };
+  for (const error of errorsOf({ '~standard': { version: 1, validate } }, { password: 'hunter2' })) {
+    t.equal(error.message, 'the value does not match the schema: tags.3.?: expected a number; too old');
+    t.strictSame(error.details['issues'], [
+      { message: 'expected a number', path: [{ key: 'tags' }, 3, { key: '?' }] },
+      { message: 'too old' },
+    ]);
+    t.notMatch(inspect(error, { depth: null }), /hunter2/);
+  }
+});
+
+t.test('the error of a schema limits the number of issues, and their messages and paths', async (t) => {
+  for (const error of errorsOf(z.array(z.string()), Array<number>(1_000).fill(1))) {
+    t.match(error.message, /; 9: [^;]*; and 990 more$/);
+    t.equal((error.details['issues'] as unknown[]).length, schemaIssueLimits.issues);
+  }
+  const long = 'x'.repeat(10_000);
+  const validate = () => ({ issues: [{ message: long, path: Array<string>(1_000).fill(long) }] });
+  const { messageLength, pathDepth, keyLength } = schemaIssueLimits;
+  const path = [...Array<string>(pathDepth).fill(`${long.slice(0, keyLength)}...`), '...'];
+  for (const error of errorsOf({ '~standard': { version: 1, validate } }, 1)) {
+    t.strictSame(error.details['issues'], [{ message: `${long.slice(0, messageLength)}...`, path }]);
+    t.ok(error.message.length < 2_000);
+  }
 });
