@@ -55,7 +55,9 @@ export function* placeInSteps(options: InitialPlacement): Steps<number[][] | nul
   const widest = compileSlots({ ...rules, spreadOver: 0 });
   const loads = options.loads.filter(({ store }) => mayHold(slots, 'voter', store));
   const stores = options.loads.map(({ store }) => store);
-  const goal = [slots, compileSlots({ ...rules, learners: [] })].find((one) => searchLayout(one, stores) !== null);
+  const goal = [slots, compileSlots({ ...rules, learners: [] })].find(
+    (one) => searchLayout(one, stores).kind === 'found',
+  );
   const replicaCount = rules.voters;
   if (distinctHosts(loads.map((l) => l.store)) < replicaCount) return null;
   const caps = fairCaps(loads, shards, replicaCount);
@@ -81,7 +83,8 @@ export function* placeInSteps(options: InitialPlacement): Steps<number[][] | nul
     const first = { voters: toStores(chooseStores(order, widest, locations)), learners: [] };
     // The checkers add the learners later, but the voters must leave their stores free.
     const isIncomplete = goal !== undefined && findViolation(computeFit(goal, first)) !== null;
-    const layout = (isIncomplete ? searchLayout(goal, [...toStores(order), ...stores], first) : null) ?? first;
+    const result = isIncomplete ? searchLayout(goal, [...toStores(order), ...stores], first) : null;
+    const layout = result?.kind === 'found' ? result.layout : first;
     const chosen = layout.voters.map(({ storeId }) => must(bins.get(storeId), 'a store for voters'));
     reserved.push(layout.learners);
     for (const bin of chosen) bin.replicas++;

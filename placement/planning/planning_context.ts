@@ -8,7 +8,7 @@ import { machineName } from './isolation.js';
 import { growingShardsMax, type MoveLimits, type PlanningSettings, type ShardSizes } from './planning_settings.js';
 import { locationPath, type PlacementRules } from './rules/placement_rules.js';
 import { SchedulerCursors } from './schedulers/cursors.js';
-import { searchLayout } from './rules/search.js';
+import { searchLayout, type SearchResult } from './rules/search.js';
 import { findShortage } from './rules/shortage.js';
 import { compileSlots, mayHold, type Slots } from './rules/slots.js';
 import { StorePeers } from './store_peers.js';
@@ -32,7 +32,7 @@ export class PlanningContext {
   readonly #values = new Map<string, number>();
   readonly #machineCounts = new Map<string, number>();
   readonly #classes = new Map<string, StoreClasses>();
-  readonly #layouts = new Map<string, boolean>();
+  readonly #layouts = new Map<string, SearchResult['kind']>();
   readonly #shortages = new Map<string, string | null>();
 
   constructor(
@@ -82,13 +82,13 @@ export class PlanningContext {
     return getOrInsert(this.#classes, slots.id, () => new StoreClasses(slots, this.loads));
   }
 
-  /** Whether the stores that can keep replicas have a layout at all. This spares each shard a vain search. */
-  hasLayout(slots: Slots): boolean {
+  /** Searches all stores that can keep replicas. The result `none` spares each shard a vain search. */
+  searchAllStores(slots: Slots): SearchResult['kind'] {
     return getOrInsert(this.#layouts, slots.id, () => {
       const stores = [...this.loads.values()].flatMap(({ store, isDown }) =>
         isDown || store.state === 'draining' ? [] : store,
       );
-      return searchLayout(slots, stores) !== null;
+      return searchLayout(slots, stores).kind;
     });
   }
 

@@ -233,7 +233,7 @@ export class ShardLayout {
 
   #searchFor(slots: Slots): Layout | null {
     const { shard, context, current } = this;
-    if (!context.hasLayout(slots)) return null;
+    if (context.searchAllStores(slots) === 'none') return null;
     const leaving = [...current.voters, ...current.learners]
       .filter(({ storeId, state }) => state === 'draining' || this.isLost(storeId))
       .map(({ storeId }) => storeId);
@@ -247,7 +247,8 @@ export class ShardLayout {
       .filter(({ store: { storeId } }) => !leaving.includes(storeId) && context.view.canCopyTo(shard.shardId, storeId))
       .sort((a, b) => rank(a) - rank(b) || compareLoads(a, b))
       .map(({ store }) => store);
-    return searchLayout(slots, targets, this.without(...leaving));
+    const result = searchLayout(slots, targets, this.without(...leaving));
+    return result.kind === 'found' ? result.layout : null;
   }
 
   /** Stores that the rules treat alike differ only in their disks, their machines and their scores. */

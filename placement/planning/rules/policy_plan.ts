@@ -15,7 +15,7 @@ import type { ResolvedPolicy } from './resolved_policy.js';
 import { namePolicy } from './shard_policy.js';
 import { previewSteps } from '../../operators/plans.js';
 import { ShardLayout } from '../shard_layout.js';
-import type { Slots } from './slots.js';
+import { compileSlots, type Slots } from './slots.js';
 import { getOrInsert } from '../../../src/base/maps.js';
 import { boundarySplitKind } from '../checkers/split_checker.js';
 import { listSelectors } from '../../../src/model/placement_policy.js';
@@ -156,6 +156,10 @@ function* findShortages(context: PlanningContext, { name }: KeyspaceRecord, poli
   for (const [rules, range] of policy.distinct) {
     const shortage = context.findShortage(rules);
     if (shortage !== null && !lines.has(shortage)) lines.set(shortage, `${namePolicy({ range }, name)} ${shortage}`);
+    if (shortage === null && !lines.has('gaveUp') && context.searchAllStores(compileSlots(rules)) === 'gaveUp') {
+      const problem = `placement gave up its search for a layout that meets ${namePolicy({ range }, name)}`;
+      lines.set('gaveUp', `${problem}: if shards stay blocked, simplify the rules or keep each host in one zone`);
+    }
     // A mistyped exclusion is always met, so nothing else would reveal it.
     const excluded = listSelectors(rules).flatMap((on) =>
       on.flatMap(({ key, excluded }) => (excluded ? { key, ...excluded } : [])),

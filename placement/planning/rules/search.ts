@@ -21,15 +21,22 @@ interface Seat {
   readonly zones: ReadonlySet<string>;
 }
 
+export type SearchResult =
+  | { readonly kind: 'found'; readonly layout: Layout }
+  /** No layout exists. */
+  | { readonly kind: 'none' }
+  /** The search has run out of steps. A layout may exist, and another order of the stores may find it. */
+  | { readonly kind: 'gaveUp' };
+
 /**
- * Finds a layout that meets all requirements, or returns null if there is none. It tries to keep the replicas
- * of `current`. `targets` are the stores that can take any role, in order of preference.
+ * Searches for a layout that meets all requirements. It tries to keep the replicas of `current`.
+ * `targets` are the stores that can take any role, in order of preference.
  */
 export function searchLayout(
   slots: Slots,
   targets: readonly StoreRecord[],
   current: Layout = { voters: [], learners: [] },
-): Layout | null {
+): SearchResult {
   const { rules, pinned } = slots;
   const zoneOf = (store: StoreRecord): string => labelValue(store, rules.spread) ?? '';
   const createSeat = (role: SlotRole, accepts: (store: StoreRecord) => boolean): Seat => {
@@ -64,7 +71,8 @@ export function searchLayout(
       if (best === null || countKept(current, found) > countKept(current, best)) best = found;
     }
   }
-  return best;
+  if (best !== null) return { kind: 'found', layout: best };
+  return { kind: budget.steps < 0 ? 'gaveUp' : 'none' };
 }
 
 /** Lists the different ways to take `size` of the slots. Equal slots are adjacent. */
@@ -101,7 +109,8 @@ function fillSeats(
     const failed = new Set<string | undefined>();
     for (const [at, store] of seat.stores.entries()) {
       if (at < from || failed.has(kinds?.get(store)) || hosts.has(hostLabel(store))) continue;
-      if (budget.steps-- <= 0) return null;
+      budget.steps--;
+      if (budget.steps < 0) return null;
       // Equal seats take their stores in order, so that no permutation is tried again.
       const found = extend([...chosen, store], next === seat ? at + 1 : 0);
       if (found !== null) return found;

@@ -15,7 +15,7 @@ import { searchLayout } from './search.js';
 import { compileSlots, mayHold } from './slots.js';
 
 /**
- * Says why the stores that accept replicas have no layout for the rules, or returns null if they have one.
+ * Says why the stores that accept replicas have no layout for the rules, or returns null unless that is proven.
  * The text continues the name of a policy. `leavingId` is a store that is about to be drained, or 0.
  */
 export function findShortage(
@@ -27,7 +27,7 @@ export function findShortage(
   const slots = compileSlots(rules);
   const others = [...loads.values()].filter(({ store }) => store.storeId !== leavingId);
   const stores = others.filter((load) => load.acceptsReplicas).map(({ store }) => store);
-  if (searchLayout(slots, stores) !== null) return null;
+  if (searchLayout(slots, stores).kind !== 'none') return null;
   const existing = [...loads.values()].map(({ store }) => store);
   const explain = (on: readonly LabelRule[]): string => {
     const rejected = others.flatMap((load): Rejection[] => {
