@@ -21,14 +21,14 @@ import { findNeverRule } from '../planning/rules/leader_rank.js';
 import { labelsText } from '../planning/rules/placement_rules.js';
 import { rejectPrecondition, rejectArgument, TypedFailure } from '../typed_failure.js';
 import { operatorToWire } from './convert.js';
-import type { ChangeContext } from './changes.js';
+import { type ChangeContext, hasRequestId } from './changes.js';
 import { waitForShardLeader } from './first_reports.js';
 import type { OperatorResponse } from './operator_waits.js';
 import type { LeaderContext } from './unary.js';
 import { judgeManualChange } from '../planning/manual_change.js';
 import { readLayout } from '../planning/rules/fit.js';
 import { ShardLayout } from '../planning/shard_layout.js';
-import { lifecycleVersion, lostVoterVersion } from '../../src/model/cluster_version.js';
+import { adminRequestVersion, lifecycleVersion, lostVoterVersion } from '../../src/model/cluster_version.js';
 
 /**
  * Operators that administrators request.
@@ -73,7 +73,9 @@ export async function startOperator(
   if (partnerShardId !== shardId) await waitUntilFree(ctx, partnerShardId);
   // Read the shard after waiting, because the previous operator may have changed it.
   const shard = member.state.shards.find(shardId);
-  return begin(ctx, shard, checkChange(ctx, shard, changeFor, force));
+  // A client that cannot force a change must not lose it. Clients of 0.6.0 can, but omit `force` unless it is
+  // true. Their request id tells them from earlier ones.
+  return begin(ctx, shard, checkChange(ctx, shard, changeFor, force ?? !hasRequestId(ctx)));
 }
 
 /** Gives connected followers time to catch up. They are behind for a moment after an election. */
@@ -92,7 +94,7 @@ function checkChange(
   { work: { view, planner } }: LeaderContext,
   shard: ShardRecord,
   changeFor: ChangeFor,
-  force = false,
+  force: boolean,
 ): CheckedChange {
   const { shardId } = shard;
   if (view.findLiveLeader(shardId) === undefined) {
@@ -137,8 +139,16 @@ export async function planReplicaChange(
   if (removeStoreId === 0) changeFor = addReplica(ctx, addStoreId, learner);
   else if (addStoreId === 0) changeFor = removeReplica(ctx, removeStoreId);
   const plan = checkChange(ctx, shard, changeFor, true);
-  const rejection = plan.isUndone && force !== true ? ['the change will be rejected without --force'] : [];
+  const rejection = plan.isUndone ? predictRejection(ctx, force) : [];
   return { steps: plan.steps.map((step) => describeStep(step)), warnings: [...plan.warnings, ...rejection] };
+}
+
+/** A dry run has no request id, so without `force` it does not show which release its client has. */
+function predictRejection({ member }: LeaderContext, force: boolean | undefined): string[] {
+  const warning = 'the change will be rejected without --force';
+  if (force !== undefined) return force ? [] : [warning];
+  const hasRequestIds = member.state.clusterVersion.active >= adminRequestVersion;
+  return hasRequestIds ? [`${warning}, unless the client is older than 0.6.0`] : [];
 }
 
 /** The operator reserves the shard immediately, but sends no command until it is recorded in the log. */

@@ -1,5 +1,8 @@
 import t, { type Test } from 'tap';
 import { must } from '../../src/base/assert.js';
+import { AdminCaller } from '../../src/client/admin/admin_caller.js';
+import { connectToPlacement } from '../../src/client/core/connections/cluster_options.js';
+import { AdminService } from '../../src/gen/skerry/v1/admin.js';
 import { ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
 import { startCluster } from '../../src/testing/index.js';
 import { parsePolicy } from '../../src/tools/cli/placement_policy.js';
@@ -127,6 +130,22 @@ t.test('a manual change is rejected only if placement would undo it', async (t) 
   t.strictSame([layout(), find('us', true)], ['eu eu eu us?', toStoreId], 'the moved learner stays');
   const added = await admin((a) => a.addReplica({ ...ids, storeId: find('us', false) }));
   assertMatch(t, added.warnings?.values, [/would not meet its policy/], 'no store in eu could take a fourth voter');
+});
+
+t.test('a request with neither `force` nor a request id is from a client that cannot force it', async (t) => {
+  const whole = await setUp(t, 'eu eu eu us', '{ voters: 3, on: { region: eu } }');
+  const { cluster, clock, find, shard, admin, runtime, dial } = whole;
+  const options = { placement: cluster.environment.placementSeeds(), runtime, dial };
+  const caller = new AdminCaller(await clock.resolve(connectToPlacement(options)), 60_000);
+  t.teardown(() => caller.connection.placement.close());
+  const move = { shardId: shard().shardId, fromStoreId: find('eu', true), toStoreId: find('us', false), wait: false };
+  const sendWithoutId = (force?: boolean) =>
+    clock.resolve(caller.call(AdminService.moveReplica, { ...move, force }, caller.limits(false, false)));
+  await assertRejects(t, sendWithoutId(false), undone);
+  await assertRejects(t, clock.resolve(caller.change(AdminService.moveReplica, move)), undone, 'as 0.6.0 sends it');
+  const { warnings } = await admin((a) => a.moveReplica({ ...move, dryRun: true }));
+  t.equal(warnings.at(-1), 'the change will be rejected without --force', 'the current client sends false');
+  assertMatch(t, (await sendWithoutId()).operator?.warnings?.values, [/placement would undo/]);
 });
 
 t.test('shards with learners are merged, and a learner replaces a lost voter until it returns', async (t) => {

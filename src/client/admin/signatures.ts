@@ -139,7 +139,8 @@ const accessChange: Shape<unknown> = (value, at) => {
   return lenient({ $case: text, value: shape })(value, at);
 };
 
-const force = optional(flag);
+/** An omitted `force` is sent as false. Placement forces the changes of a client that does not know the field. */
+const force = flag;
 const onStore = { shardId: id, storeId: id, wait: flag, force };
 const filter = { keyspace: textOrAll, storeId: idOrAll, shardId: idOrAll, limit };
 const policyOptions = withDefault(strict({ dryRun: flag, expectedRevision: optional(text), wait: flag }), {});
