@@ -28,7 +28,7 @@ export const collectionFixture: Fixture = {
     for (const member of [ada, grace]) await members.set(member);
     return async (user) => {
       const members = await openMembers(user, false);
-      same((await members.index('byEmail').get([ada.email]))?.value, ada);
+      same((await members.index('byEmail').get([ada.email])).value, ada);
       const team = await collect(members.index('byTeam').list({ prefix: ['core'] }));
       same(
         team.map(({ value }) => value),
