@@ -1,12 +1,13 @@
 import { createPublicKey, generateKeyPair, randomBytes, sign, X509Certificate } from 'node:crypto';
-import { appendFile, mkdir, readFile } from 'node:fs/promises';
+import { appendFile, mkdir, readdir, readFile } from 'node:fs/promises';
 import { isIP } from 'node:net';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { identityUri, type Identity } from '../../model/identity.js';
 import { realWallMs } from '../../base/real_time.js';
-import { replaceFile } from '../../base/replace_file.js';
+import { replaceFile, type ReplaceOptions } from '../../base/replace_file.js';
 import { ignoreCodes } from '../../base/thrown.js';
+import { findIssueProblem, findSigningCa, type Pair, parseKey, rejectCertificates } from './certificate_checks.js';
 import { normalizeHost } from './host_names.js';
 
 /**
@@ -24,11 +25,6 @@ export interface Certificates {
   readonly users: readonly string[];
   /** The validity period from now. Zero or less creates expired certificates. */
   readonly days: number;
-}
-
-interface Pair {
-  readonly cert: string;
-  readonly key: string;
 }
 
 /** Returns the paths of a certificate and its key. */
@@ -49,15 +45,19 @@ const keyBits = 2_048;
 /** RFC 5280, appendix A. A longer name is cut, because only the URI identifies its owner. */
 const commonNameLengthMax = 64;
 
-/** Writes certificates signed by the directory's CA. An existing CA and existing keys are reused. */
+/**
+ * Writes certificates signed by the directory's CA. An existing CA and existing keys are reused. Running servers
+ * reload these files, so all of them are verified before the first one is written.
+ */
 export async function writeCertificates({ directory, hosts, users, days }: Certificates): Promise<string[]> {
   const hostNames = hosts.map(toAltName);
   await mkdir(directory, { recursive: true });
-  const ca = await loadOrCreateCa(directory);
+  const files: NewFiles = new Map();
+  const ca = await loadOrCreateCa(directory, files);
   const roles = hosts.length === 0 ? [] : (['store', 'placement'] as const);
   const subjects: Subject[] = [
     ...roles.map((role): Subject => ({ name: role, identity: { kind: 'server', role } })),
-    ...users.map((name): Subject => ({ name: `user-${name}`, identity: { kind: 'user', name } })),
+    ...[...new Set(users)].map((name): Subject => ({ name: `user-${name}`, identity: { kind: 'user', name } })),
   ];
   for (const { name, identity } of subjects) {
     const altNames = [{ type: 6, value: identityUri(identity) }, ...(identity.kind === 'server' ? hostNames : [])];
@@ -67,12 +67,18 @@ export async function writeCertificates({ directory, hosts, users, days }: Certi
       { name: 'extKeyUsage', clientAuth: true, serverAuth: identity.kind === 'server' },
       { name: 'subjectAltName', altNames },
     ];
-    const key = await loadOrCreateKey(directory, name);
-    await replaceFile(
-      certificatePaths(directory, name).cert,
-      await issueCertificate({ name, days, extensions, key, ca }),
-    );
+    const paths = certificatePaths(directory, name);
+    // The certificate of a user "ada-key" has the path of ada's key.
+    if (files.has(paths.cert) || files.has(paths.key) || (await isKeyFile(paths.cert))) {
+      rejectCertificates(`the files of ${name} would overwrite those of another user`, 'choose another user name');
+    }
+    const key = await loadOrCreateKey(paths.key, files);
+    const cert = await issueCertificate({ name, days, extensions, key, ca });
+    const problem = findIssueProblem({ cert, key }, ca.cert);
+    if (problem !== null) rejectCertificates(`the new ${paths.cert} ${problem}`, `check ca.pem and ${paths.key}`);
+    files.set(paths.cert, { text: cert, options: {} });
   }
+  for (const [path, { text, options }] of files) await replaceFile(path, text, options);
   // Creates the file if it is missing, and otherwise leaves it unchanged.
   await appendFile(revokedPath(directory), '');
   return ['ca', ...subjects.map(({ name }) => name)].map((name) => certificatePaths(directory, name).cert);
@@ -96,29 +102,49 @@ function toAltName(text: string): object {
   return isIP(host) === 0 ? { type: 2, value: host } : { type: 7, ip: host };
 }
 
-async function loadOrCreateCa(directory: string): Promise<Pair> {
-  const key = await loadOrCreateKey(directory, 'ca');
-  const file = certificatePaths(directory, 'ca').cert;
-  const known = await readIfExists(file);
-  if (known !== null) return { cert: known, key };
+/** The files that have yet to be written, by path. A key precedes its certificate, and the CA precedes all others. */
+type NewFiles = Map<string, { readonly text: string; readonly options: ReplaceOptions }>;
+
+async function loadOrCreateCa(directory: string, files: NewFiles): Promise<Pair> {
+  const paths = certificatePaths(directory, 'ca');
+  const known = await readIfExists(paths.cert);
+  if (known !== null) {
+    const knownKey = await readIfExists(paths.key);
+    if (knownKey === null) rejectCertificates(`${paths.key} is missing`, `put back the key of ${paths.cert}`);
+    return findSigningCa({ cert: known, key: knownKey }, paths);
+  }
+  // The owners of these certificates would reject a new CA. Deleting both of its files requests one regardless.
+  const issued = (await readdir(directory)).find((file) => /^(store|placement|user-.+)(?<!-key)\.pem$/.test(file));
+  if (issued !== undefined && (await readIfExists(paths.key)) !== null) {
+    const remedy = `put it back, or also delete ${paths.key} to create a new CA`;
+    rejectCertificates(`${paths.cert} is missing, although ${issued} exists`, remedy);
+  }
+  // A key without any certificate is the result of an interrupted first run.
+  const key = await loadOrCreateKey(paths.key, files);
   const extensions = [
     { name: 'basicConstraints', cA: true, critical: true },
     { name: 'keyUsage', keyCertSign: true, cRLSign: true, critical: true },
   ];
   const name = `Skerry development authority ${randomBytes(4).toString('hex')}`;
   const cert = await issueCertificate({ name, days: caValidityDays, extensions, key, ca: null });
-  await replaceFile(file, cert);
+  files.set(paths.cert, { text: cert, options: {} });
   return { cert, key };
 }
 
-async function loadOrCreateKey(directory: string, name: string): Promise<string> {
-  const file = certificatePaths(directory, name).key;
+async function loadOrCreateKey(file: string, files: NewFiles): Promise<string> {
   const known = await readIfExists(file);
-  if (known !== null) return known;
+  if (known !== null) {
+    parseKey(known, file);
+    return known;
+  }
   const { privateKey } = await promisify(generateKeyPair)('rsa', { modulusLength: keyBits });
   const key = privateKey.export({ type: 'pkcs1', format: 'pem' }).toString();
-  await replaceFile(file, key, { mode: 0o600 });
+  files.set(file, { text: key, options: { mode: 0o600 } });
   return key;
+}
+
+async function isKeyFile(file: string): Promise<boolean> {
+  return file.endsWith('-key.pem') && (await readIfExists(file))?.includes('PRIVATE KEY-----') === true;
 }
 
 async function readIfExists(file: string): Promise<string | null> {
