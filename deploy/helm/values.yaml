@@ -39,7 +39,8 @@ store:
   # Serve Redis clients on port 6379, and Deno KV clients on 4512, each through one Service in front of all stores.
   redis: false
   denoKv: false
-  # The seconds that a stopping store has to transfer its leaders and close its Raft log.
+  # The seconds that a stopping store has to wait until its shards can spare it (up to 60), transfer its leaders
+  # (up to 30 more) and close its Raft log.
   terminationGracePeriodSeconds: 120
 
 # A CronJob that takes incremental backups (docs/backup.md).

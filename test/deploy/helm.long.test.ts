@@ -57,6 +57,7 @@ interface Resource {
 }
 
 interface Container {
+  readonly lifecycle?: { readonly preStop: { readonly exec: { readonly command: readonly string[] } } };
   readonly command: readonly string[];
   readonly securityContext?: unknown;
   readonly readinessProbe?: { readonly exec?: { readonly command: readonly string[] } };
@@ -396,4 +397,19 @@ t.test('a pod with several stores drains, probes and monitors each of them', { s
   assertMatch(t, specsOf<MonitorSpec>('ServiceMonitor', settings).get('db')?.endpoints, ports);
   t.match(JSON.stringify(specsOf('Service', settings).get('db-store')), /\{"name":"metrics-2","port":9102\}/);
   t.throws(() => renderPod('store', 'tls.insecure=true,store.processes=auto'), /set store.processes to a whole/);
+});
+
+t.test('a stopping pod moves its leaders regardless only if the check has failed', { skip }, async (t) => {
+  const folder = testDirectory(t);
+  // Only the second store is safe to stop.
+  const node = `#!/bin/sh
+    echo "$*"
+    case "$*" in *:4101*|*--force) ;; *) exit 6 ;; esac`;
+  writeFileSync(join(folder, 'node'), node, { mode: 0o755 });
+  const [container] = renderPod('store', 'tls.insecure=true,store.processes=2')?.containers ?? [];
+  const [program = '', ...args] = container?.lifecycle?.preStop.exec.command ?? [];
+  const env = { PATH: `${folder}:${process.env['PATH']}`, SKERRY_STORE_ADVERTISE_ADDRESS: 'pod:4100' };
+  const lines = spawnSync(program, args, { env, encoding: 'utf8' }).stdout.trim().split('\n');
+  const drain = (port: number): string => `bin/skerry.js store drain pod:${port} --leaders-only --wait`;
+  t.strictSame(lines.sort(), [drain(4100), `${drain(4100)} --force`, drain(4101)]);
 });

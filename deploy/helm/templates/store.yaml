@@ -78,7 +78,8 @@ spec:
             {{- end }}
           # The metrics port opens when the store serves, whereas the client port opens before recovery.
           {{- include "skerry.readiness" (dict "root" . "ports" (untilStep 9100 (add 9100 $processes | int) 1)) | nindent 10 }}
-          # Leaders are transferred first, to avoid elections. The remaining time is for closing the Raft log.
+          # The pod waits until every shard can spare it, and transfers its leaders to avoid elections. A hook cannot
+          # prevent the stop, so the leaders then move regardless. The remaining time is for closing the Raft log.
           lifecycle:
             preStop:
               exec:
@@ -87,7 +88,8 @@ spec:
                   - -c
                   - |
                     for port in {{ $ports }}; do
-                      timeout 60 node bin/skerry.js store drain "${SKERRY_STORE_ADVERTISE_ADDRESS%:*}:$port" --leaders-only --wait &
+                      drain="node bin/skerry.js store drain ${SKERRY_STORE_ADVERTISE_ADDRESS%:*}:$port --leaders-only --wait"
+                      { timeout 60 $drain || timeout 30 $drain --force; } &
                     done
                     wait
           resources: {{- toYaml .Values.store.resources | nindent 12 }}
