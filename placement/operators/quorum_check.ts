@@ -1,13 +1,10 @@
 import { markReached } from '../../src/base/coverage_marks.js';
 import { type Replica, ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
+import type { VoterChange } from '../../src/model/shard_rules.js';
 import type { ShardRecord } from '../state/state_records.js';
 import type { ClusterView } from '../view/cluster_view.js';
 
-/** The stores whose replicas a membership change makes voters, and those whose replicas it removes. */
-export interface VoterChange {
-  readonly promote: readonly number[];
-  readonly remove: readonly number[];
-}
+export type { VoterChange };
 
 export interface QuorumLoss {
   readonly reason: string;
@@ -18,14 +15,15 @@ export interface QuorumLoss {
 /**
  * Returns why a change would leave the shard without a majority of live, caught-up voters, or null if it
  * would not. Placement checks this when it accepts a request, and again before each step of any operator. A
- * replica that does not exist yet counts as live, because its operator waits until it has caught up.
+ * replica that does not exist yet counts as live, because its operator waits until it has caught up. A store
+ * in maintenance does not, because it may have been declared safe to stop, and may do so at any time.
  */
 export function findQuorumLoss(
   view: ClusterView,
   shard: ShardRecord,
   { promote, remove }: VoterChange,
 ): QuorumLoss | null {
-  const isLive = ({ storeId, replicaId }: Replica): boolean => {
+  const isRunning = ({ storeId, replicaId }: Replica): boolean => {
     // A new leader has not reported its followers yet.
     const progress = view.findProgress(shard.shardId, replicaId);
     return (
@@ -33,14 +31,22 @@ export function findQuorumLoss(
     );
   };
   const voters = shard.replicas.filter(({ role }) => role === ReplicaRole.VOTER);
+  const isInMaintenance = (storeId: number): boolean => view.state.stores.get(storeId)?.state === 'maintenance';
+  // A shard that already depends on such a store must be able to gain the voters that end the dependence.
+  const canSpareMaintenance =
+    2 * voters.filter((voter) => isRunning(voter) && !isInMaintenance(voter.storeId)).length > voters.length;
+  const mayStop = (storeId: number): boolean => canSpareMaintenance && isInMaintenance(storeId);
+  const isLive = (voter: Replica): boolean => isRunning(voter) && !mayStop(voter.storeId);
   // Removing only voters that do not count, or only learners, cannot cost a majority.
   if (promote.length === 0 && !voters.some((voter) => remove.includes(voter.storeId) && isLive(voter))) return null;
   const remaining = voters.filter(({ storeId }) => !remove.includes(storeId));
   const storeIds = remaining.filter((voter) => !isLive(voter)).map(({ storeId }) => storeId);
+  storeIds.push(...promote.filter(mayStop));
   const count = remaining.length + promote.length;
   if (2 * (count - storeIds.length) > count) return null;
   markReached('change-would-lose-quorum');
-  const cause = `the voters on store ${storeIds.join(', ')} are down or behind`;
+  const condition = storeIds.some(mayStop) ? 'down, behind or in maintenance' : 'down or behind';
+  const cause = `the voters on store ${storeIds.join(', ')} are ${condition}`;
   return {
     storeIds,
     reason: `only ${count - storeIds.length} of the ${count} remaining voters would be live, because ${cause}`,

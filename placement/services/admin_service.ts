@@ -1,17 +1,13 @@
-import { plural } from '../../src/base/plural.js';
 import { keyspaceNotFound } from '../../src/model/wire_errors.js';
 import type {
   AdminServer,
   CreateKeyspaceRequest,
   CreateKeyspaceResponse,
-  DrainStoreRequest,
   DropKeyspaceRequest,
   DropKeyspaceResponse,
   ListShardsRequest,
   ShardStatus,
 } from '../../src/gen/skerry/v1/admin.js';
-import type { Store } from '../../src/gen/skerry/v1/meta.js';
-import { findDrainError } from '../planning/drain_check.js';
 import {
   withRanges,
   createKeyspace,
@@ -23,7 +19,6 @@ import { removeKeyspace } from '../leader/keyspace_drops.js';
 import { recountWaitMs, shardsPerPageDefault, shardsPerPageMax, sliceWorkMax } from '../limits.js';
 import type { Steps } from '../paced_work.js';
 import { lockedShards } from '../operators/operator.js';
-import { findQuorumLoss } from '../operators/quorum_check.js';
 import { chooseReplicaCount } from '../leader/growth.js';
 import type { PlacementMember } from '../group/placement_member.js';
 import { rejectPrecondition, TypedFailure } from '../typed_failure.js';
@@ -60,7 +55,6 @@ import {
   requireRequestIds,
   serveChange,
 } from './changes.js';
-import { waitForLeaderCount, waitForStoreReports } from './first_reports.js';
 import { awaitOutcome, waitOperator } from './operator_waits.js';
 import { getLimits, setLimits } from './limits_service.js';
 import { replicaRemoval } from './replica_removal.js';
@@ -68,11 +62,10 @@ import { checkPolicy, checkPolicyFits, checkRangeRules, findNewContradiction } f
 import { getPolicy } from './policy_service.js';
 import { checkRevisionVersion, removeRange, setPolicy, setRange } from './policy_edits.js';
 import { getPolicyStatus, locateKey } from './policy_status.js';
-import { decisionsToWire, drainStatus, verifyShard } from './admin_responses.js';
+import { decisionsToWire, verifyShard } from './admin_responses.js';
 import { explainShard, explainStore } from '../planning/explain.js';
 import { setSettings } from './settings_service.js';
 import { repairTime } from './time_service.js';
-import { findDrainWarnings } from './zone_warnings.js';
 import { rangePolicyVersion } from '../../src/model/cluster_version.js';
 import { rangePolicyName } from '../../src/model/range_policy.js';
 import { getOverrides, removeOverrides } from './override_service.js';
@@ -80,7 +73,7 @@ import { checkOverrides, checkRanges } from './range_checks.js';
 import { requireClusterVersion } from './version_check.js';
 import { adminMethods, hasRanges, readRanges } from './encoded_ranges.js';
 import { checkStoreRemoval } from './store_removal.js';
-import { ChangeQueues } from './change_queues.js';
+import { drainCalls } from './drain_service.js';
 
 /** The service for administrators and tools. The leader serves most calls, because only it has store reports. */
 export function adminService(member: PlacementMember): AdminServer {
@@ -113,19 +106,10 @@ export function adminService(member: PlacementMember): AdminServer {
     ...operatorCalls(member),
     listStores: atLeader(member, methods.listStores, (_request, { work }) => ({
       stores: [...member.state.stores.all()].map((store) => storeToWire(store, member.state, work.view)),
+      servesCheckStop: true,
     })),
-    drainStore: serveChange(member, methods.drainStore, {
-      apply: (request, ctx) => drainQueues.run(ctx, 'all stores', () => drainStore(request, ctx)),
-    }),
-    planDrain: atLeader(member, methods.planDrain, async ({ storeId }, ctx) => {
-      await waitForStoreReports(ctx);
-      return planDrain(ctx, storeId);
-    }),
+    ...drainCalls(member),
     removeStore: serveChange(member, methods.removeStore, { apply: ({ storeId }, ctx) => removeStore(ctx, storeId) }),
-    getDrain: atLeader(member, methods.getDrain, async ({ storeId }, ctx) => {
-      await waitForLeaderCount(ctx, storeId);
-      return drainStatus(ctx, storeId);
-    }),
     listSchedules: atLeader(member, methods.listSchedules, () => {
       const { runtime, settings } = member.options;
       return { schedules: settings.schedules?.(runtime.wallMs()) ?? [] };
@@ -411,46 +395,6 @@ function* listShards(
     yield workPerStatus;
   }
   return { shards, more: false };
-}
-
-/** Whether a store may leave depends on the drains of all others. */
-const drainQueues = new ChangeQueues('placement.drains');
-
-async function drainStore(
-  { storeId, cancel, leadersOnly }: DrainStoreRequest,
-  ctx: ChangeContext<{ store: Store }>,
-): Promise<{ store: Store }> {
-  const { member, work, caller } = ctx;
-  if (!cancel && !leadersOnly) checkDrain(ctx, storeId);
-  const store = member.state.stores.find(storeId);
-  // Maintenance, as requested before a restart, must not cancel a drain, which moves leaders too.
-  if (leadersOnly && store.state === 'draining') return { store: storeToWire(store, member.state, work.view) };
-  const state = cancel ? 'up' : leadersOnly ? 'maintenance' : 'draining';
-  const response = { store: storeToWire({ ...store, state }, member.state, work.view) };
-  await work.eventWatch.onBehalfOf(caller.author.user, [`store ${storeId}`], () =>
-    ctx.commit({ kind: 'setStoreState', storeId, state }, response),
-  );
-  return response;
-}
-
-/** Rejects a drain that could never finish. */
-function checkDrain({ member, work }: LeaderContext, storeId: number): void {
-  member.state.stores.find(storeId);
-  const rejection = findDrainError(work.planner.context(), storeId);
-  if (rejection !== null) throw new TypedFailure(rejection);
-}
-
-/** Returns what a drain would move and its risks, or rejects it as the drain itself would be rejected. */
-function planDrain(ctx: LeaderContext, storeId: number): { replicas: number; warnings: string[] } {
-  checkDrain(ctx, storeId);
-  const { view } = ctx.work;
-  const shards = [...view.state.shards.idsOn(storeId)].map((shardId) => view.state.shards.find(shardId));
-  const warnings = findDrainWarnings(view, storeId);
-  // The replacement is not chosen yet, so 0 stands for its store.
-  const waiting = shards.filter((shard) => findQuorumLoss(view, shard, { promote: [0], remove: [storeId] }) !== null);
-  if (waiting.length > 0)
-    warnings.push(`${plural(waiting.length, 'shard')} would wait for voters that are down or behind`);
-  return { replicas: shards.length, warnings };
 }
 
 /** Removes a stopped store. The state machine checks that it holds no replicas. */

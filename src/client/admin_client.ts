@@ -21,6 +21,7 @@ import {
   type ReplicaOverride,
   type Schedule,
   type ShardStatus,
+  type StopCheck,
   type VerifyShardResponse,
 } from '../gen/skerry/v1/admin.js';
 import type { AccessChange, AccessChangeResponse, AccessRules } from '../gen/skerry/v1/access.js';
@@ -54,6 +55,7 @@ import type {
 } from './admin/options.js';
 import { applyPolicy, editRange, readPolicy, readPolicyStatus, waitForPolicy } from './admin/policy_calls.js';
 import { connectSignature, listShardsSignature, signatures } from './admin/signatures.js';
+import { checkStopFromLists } from './admin/stop_from_lists.js';
 import { validateTimeoutMs } from './core/arguments.js';
 import { connectToPlacement, type PlacementConnection } from './core/connections/cluster_options.js';
 import { invalidArgument } from './errors.js';
@@ -308,17 +310,17 @@ export class AdminClient {
     cancel: boolean | (DrainOptions & Partial<DryRun>) = false,
     leadersOnly = false,
   ): Promise<object> {
-    const options = typeof cancel === 'object' ? cancel : { cancel, leadersOnly };
+    const options: DrainOptions & Partial<DryRun> = typeof cancel === 'object' ? cancel : { cancel, leadersOnly };
     if (options.dryRun === true) {
       if (options.cancel !== true && options.leadersOnly !== true) return this.planDrain(storeId);
       throw invalidArgument(
         'dryRun',
         'CONFLICTING_OPTIONS',
-        'only a full drain has a dry run: omit cancel and leadersOnly',
+        'only a full drain has a dry run: omit cancel and leadersOnly, or call checkStop()',
       );
     }
     const request = { storeId, cancel: options.cancel ?? false, leadersOnly: options.leadersOnly ?? false };
-    const { store } = await this.#caller.change(AdminService.drainStore, request);
+    const { store } = await this.#caller.change(AdminService.drainStore, { ...request, ifSafe: options.ifSafe });
     return must(store, 'a store in the reply');
   }
 
@@ -329,6 +331,19 @@ export class AdminClient {
   async planDrain(storeId: number): Promise<{ replicas: number; warnings: string[] }> {
     const { replicas, warnings } = await this.#caller.read(AdminService.planDrain, { storeId });
     return { replicas, warnings };
+  }
+
+  /**
+   * Reports whether every shard keeps a majority of current voters without these stores. Other stores that are
+   * in maintenance or being drained count as stopped. The result reserves nothing, so start the maintenance of
+   * the stores, and stop them once the result is `safe` and has no `leaders`.
+   * @throws SkerryError STORE_NOT_FOUND
+   */
+  async checkStop(storeIds: number | readonly number[]): Promise<StopCheck> {
+    const request = { storeIds: [storeIds].flat() };
+    const { stores, servesCheckStop } = await this.#caller.read(AdminService.listStores, {});
+    if (servesCheckStop !== true) return checkStopFromLists(this, stores, request.storeIds);
+    return must((await this.#caller.read(AdminService.checkStop, request)).check, 'a check in the reply');
   }
 
   /**

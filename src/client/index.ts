@@ -85,6 +85,7 @@ export type {
   RulesInput,
 } from './keyspace_policy.js';
 export { PolicyState } from '../gen/skerry/v1/admin.js';
+export type { StopCheck, StopObstacle } from '../gen/skerry/v1/admin.js';
 export type {
   BatchWriteOptions,
   ConsistencyName,

@@ -6,6 +6,12 @@ import { lifecycleVersion } from './cluster_version.js';
  * change, and the store checks them again when it applies the change.
  */
 
+/** The stores whose replicas a membership change makes voters, and those whose replicas it removes. */
+export interface VoterChange {
+  readonly promote: readonly number[];
+  readonly remove: readonly number[];
+}
+
 /** True while the shard is between entering and leaving a joint configuration. */
 export function isJointShard(shard: Shard): boolean {
   return shard.replicas.some((r) => r.role !== ReplicaRole.VOTER && r.role !== ReplicaRole.LEARNER);

@@ -83,6 +83,7 @@ const calls: Readonly<Record<string, string>> = {
   'Admin.ListReplicaOverrides': 'UDDDD+++',
   'Admin.RemoveReplicaOverrides': 'UDDDD+++',
   'Admin.PlanDrain': 'UDDDD+++',
+  'Admin.CheckStop': 'UDDDD+++',
   'Admin.GetSettings': 'UDDDD+++',
   'Admin.SetSettings': 'UDDDD+++',
   'Admin.ListEvents': 'UDDDD+++',

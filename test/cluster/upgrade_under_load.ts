@@ -31,7 +31,8 @@ export async function upgradeUnderLoad(t: Test, release: Release): Promise<void>
 
   const restartStore = async (store: ServerProcess): Promise<void> => {
     await load.intensify(0, async () => {
-      await steps.drainLeaders(store);
+      // The keyspace with the manual changes has a shard with two voters.
+      await steps.drainLeaders(store, { force: manual !== null });
       await store.stop();
     });
     await store.start();

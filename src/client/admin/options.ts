@@ -41,6 +41,11 @@ export interface KeyspaceLimitsOptions {
 export interface DrainOptions {
   readonly cancel?: boolean | undefined;
   readonly leadersOnly?: boolean | undefined;
+  /**
+   * With `leadersOnly`: fails with FAILED_PRECONDITION (QUORUM_AT_RISK) unless checkStop() finds the store safe
+   * to stop. Of two concurrent calls that conflict, only one succeeds. Servers up to 0.6.0 ignore this option.
+   */
+  readonly ifSafe?: boolean | undefined;
 }
 
 /** Exactly one field must be set. */

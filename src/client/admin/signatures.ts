@@ -213,10 +213,11 @@ export const signatures = {
   listStores: {},
   drainStore: {
     storeId: id,
-    options: flagOr(strict({ cancel: flag, leadersOnly: flag, dryRun: flag })),
+    options: flagOr(strict({ cancel: flag, leadersOnly: flag, ifSafe: flag, dryRun: flag })),
     leadersOnly: namedFlag('leadersOnly'),
   },
   planDrain: { storeId: id },
+  checkStop: { storeIds: oneOrMore(id) },
   getDrain: { storeId: id },
   removeStore: { storeId: id },
   whyStore: { storeId: id },

@@ -23,8 +23,9 @@ export class UpgradeSteps {
     await this.command.waitUntilHealthy();
   }
 
-  async drainLeaders(store: ServerProcess): Promise<void> {
-    await this.command.text(`store drain ${store.address} --leaders-only --wait`);
+  /** `force` is for a cluster that has a shard with fewer than three voters. */
+  async drainLeaders(store: ServerProcess, { force = false } = {}): Promise<void> {
+    await this.command.text(`store drain ${store.address} --leaders-only --wait${force ? ' --force' : ''}`);
   }
 
   async cancelDrain(store: ServerProcess): Promise<void> {

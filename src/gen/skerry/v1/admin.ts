@@ -333,7 +333,11 @@ export interface AddReplicaRequest {
   storeId: number;
   learner: boolean;
   wait: boolean;
-  /** Allows a change that placement would undo at once. */
+  /**
+   * Concerns a change that placement would undo at once. If false, placement rejects the change with
+   * WOULD_BE_UNDONE, and if true, it makes the change. If absent, as from a client of 0.5.0, placement makes the
+   * change and warns.
+   */
   force?: boolean | undefined;
 }
 
@@ -350,7 +354,11 @@ export interface MoveReplicaRequest {
   fromStoreId: number;
   toStoreId: number;
   wait: boolean;
-  /** Allows a change that placement would undo at once. */
+  /**
+   * Concerns a change that placement would undo at once. If false, placement rejects the change with
+   * WOULD_BE_UNDONE, and if true, it makes the change. If absent, as from a client of 0.5.0, placement makes the
+   * change and warns.
+   */
   force?: boolean | undefined;
 }
 
@@ -366,7 +374,11 @@ export interface RemoveReplicaRequest {
   shardId: number;
   storeId: number;
   wait: boolean;
-  /** Allows a change that placement would undo at once. */
+  /**
+   * Concerns a change that placement would undo at once. If false, placement rejects the change with
+   * WOULD_BE_UNDONE, and if true, it makes the change. If absent, as from a client of 0.5.0, placement makes the
+   * change and warns.
+   */
   force?: boolean | undefined;
 }
 
@@ -384,7 +396,11 @@ export interface PlanReplicaChangeRequest {
   removeStoreId: number;
   /** Whether the added replica is a learner. */
   learner: boolean;
-  /** Allows a change that placement would undo at once. */
+  /**
+   * Concerns a change that placement would undo at once. If false, placement rejects the change with
+   * WOULD_BE_UNDONE, and if true, it makes the change. If absent, as from a client of 0.5.0, placement makes the
+   * change and warns.
+   */
   force?: boolean | undefined;
 }
 
@@ -402,7 +418,11 @@ export interface PromoteLearnerRequest {
   shardId: number;
   storeId: number;
   wait: boolean;
-  /** Allows a change that placement would undo at once. */
+  /**
+   * Concerns a change that placement would undo at once. If false, placement rejects the change with
+   * WOULD_BE_UNDONE, and if true, it makes the change. If absent, as from a client of 0.5.0, placement makes the
+   * change and warns.
+   */
   force?: boolean | undefined;
 }
 
@@ -418,7 +438,11 @@ export interface TransferLeaderRequest {
   shardId: number;
   storeId: number;
   wait: boolean;
-  /** Allows a change that placement would undo at once. */
+  /**
+   * Concerns a change that placement would undo at once. If false, placement rejects the change with
+   * WOULD_BE_UNDONE, and if true, it makes the change. If absent, as from a client of 0.5.0, placement makes the
+   * change and warns.
+   */
   force?: boolean | undefined;
 }
 
@@ -437,6 +461,8 @@ export interface ListStoresRequest {
 export interface ListStoresResponse {
   error: Error | undefined;
   stores: Store[];
+  /** True if this member and the placement leader serve CheckStop. Servers up to 0.6.0 do not. */
+  servesCheckStop?: boolean | undefined;
 }
 
 /**
@@ -449,6 +475,12 @@ export interface DrainStoreRequest {
   storeId: number;
   cancel: boolean;
   leadersOnly: boolean;
+  /**
+   * With leaders_only: starts maintenance only if CheckStop finds the store safe to stop, and otherwise fails with
+   * FailedPrecondition QUORUM_AT_RISK. Of two concurrent requests that conflict, only one succeeds. Servers up to
+   * 0.6.0 ignore this field.
+   */
+  ifSafe?: boolean | undefined;
 }
 
 /** DrainStoreResponse shows the store. */
@@ -1194,6 +1226,52 @@ export interface PlanDrainResponse {
   replicas: number;
   /** For example, the loss of zone safety. */
   warnings: string[];
+}
+
+/** CheckStopRequest names the stores that would be stopped together: at least one, and at most 1,024. */
+export interface CheckStopRequest {
+  clusterId: number;
+  storeIds: number[];
+}
+
+/** CheckStopResponse contains the result of the check. */
+export interface CheckStopResponse {
+  error: Error | undefined;
+  check: StopCheck | undefined;
+}
+
+/**
+ * StopCheck says whether some stores can be stopped now. Other stores that are in maintenance or being drained
+ * count as stopped, because they may stop at any time. The result reserves nothing, so start the maintenance of
+ * the stores, and check again before you stop them.
+ */
+export interface StopCheck {
+  /** True if every shard with a voter on the stores is known to keep a majority of current voters without them. */
+  safe: boolean;
+  shardsAtRisk: number;
+  /** At most 10 of the shards at risk. Those with the reason TOO_FEW_VOTERS come first. */
+  risks: StopObstacle[];
+  /** The number of shards that the stores lead. */
+  leaders: number;
+  /** How many of those shards have no other voter that can take over now. */
+  stuckLeaders: number;
+  /** At most 10 of the shards whose leader is stuck. */
+  stuck: StopObstacle[];
+}
+
+/** StopObstacle is a shard that stands in the way of stopping some stores. */
+export interface StopObstacle {
+  shardId: number;
+  /**
+   * One of:
+   *   TOO_FEW_VOTERS  the other stores hold no majority of the voters, and waiting will not change that
+   *   NO_MAJORITY     too many of the other voters are down, behind or about to stop
+   *   NOT_KNOWN_YET   the shard has no leader, or its current state has not been reported
+   *   NO_SUCCESSOR    no other voter can take over the leadership
+   */
+  reason: string;
+  /** A sentence that names the shard and the cause. */
+  message: string;
 }
 
 function createBaseOperator(): Operator {
@@ -4002,7 +4080,7 @@ export const ListStoresRequest: MessageFns<ListStoresRequest> = {
 };
 
 function createBaseListStoresResponse(): ListStoresResponse {
-  return { error: undefined, stores: [] };
+  return { error: undefined, stores: [], servesCheckStop: undefined };
 }
 
 export const ListStoresResponse: MessageFns<ListStoresResponse> = {
@@ -4012,6 +4090,9 @@ export const ListStoresResponse: MessageFns<ListStoresResponse> = {
     }
     for (const v of message.stores) {
       Store.encode(v!, writer.uint32(18).fork()).join();
+    }
+    if (message.servesCheckStop !== undefined) {
+      writer.uint32(24).bool(message.servesCheckStop);
     }
     return writer;
   },
@@ -4045,6 +4126,14 @@ export const ListStoresResponse: MessageFns<ListStoresResponse> = {
             message.stores.push(Store.decode(reader, reader.uint32()));
             continue;
           }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.servesCheckStop = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4064,12 +4153,13 @@ export const ListStoresResponse: MessageFns<ListStoresResponse> = {
     const message = createBaseListStoresResponse();
     message.error = object.error !== undefined && object.error !== null ? Error.fromPartial(object.error) : undefined;
     message.stores = object.stores?.map((e) => Store.fromPartial(e)) || [];
+    message.servesCheckStop = object.servesCheckStop ?? undefined;
     return message;
   },
 };
 
 function createBaseDrainStoreRequest(): DrainStoreRequest {
-  return { clusterId: 0, storeId: 0, cancel: false, leadersOnly: false };
+  return { clusterId: 0, storeId: 0, cancel: false, leadersOnly: false, ifSafe: undefined };
 }
 
 export const DrainStoreRequest: MessageFns<DrainStoreRequest> = {
@@ -4085,6 +4175,9 @@ export const DrainStoreRequest: MessageFns<DrainStoreRequest> = {
     }
     if (message.leadersOnly !== false) {
       writer.uint32(32).bool(message.leadersOnly);
+    }
+    if (message.ifSafe !== undefined) {
+      writer.uint32(40).bool(message.ifSafe);
     }
     return writer;
   },
@@ -4134,6 +4227,14 @@ export const DrainStoreRequest: MessageFns<DrainStoreRequest> = {
             message.leadersOnly = reader.bool();
             continue;
           }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.ifSafe = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4155,6 +4256,7 @@ export const DrainStoreRequest: MessageFns<DrainStoreRequest> = {
     message.storeId = object.storeId ?? 0;
     message.cancel = object.cancel ?? false;
     message.leadersOnly = object.leadersOnly ?? false;
+    message.ifSafe = object.ifSafe ?? undefined;
     return message;
   },
 };
@@ -11412,6 +11514,349 @@ export const PlanDrainResponse: MessageFns<PlanDrainResponse> = {
   },
 };
 
+function createBaseCheckStopRequest(): CheckStopRequest {
+  return { clusterId: 0, storeIds: [] };
+}
+
+export const CheckStopRequest: MessageFns<CheckStopRequest> = {
+  encode(message: CheckStopRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.clusterId !== 0) {
+      writer.uint32(8).uint64(message.clusterId);
+    }
+    if (message.storeIds.length !== 0) {
+      writer.uint32(18).fork();
+      for (const v of message.storeIds) {
+        writer.uint64(v);
+      }
+      writer.join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CheckStopRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCheckStopRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.clusterId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag === 16) {
+              message.storeIds.push(longToNumber(reader.uint64()));
+
+              continue;
+            }
+
+            if (tag === 18) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.storeIds.push(longToNumber(reader.uint64()));
+              }
+
+              continue;
+            }
+
+            break;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<CheckStopRequest>): CheckStopRequest {
+    return CheckStopRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<CheckStopRequest>): CheckStopRequest {
+    const message = createBaseCheckStopRequest();
+    message.clusterId = object.clusterId ?? 0;
+    message.storeIds = object.storeIds?.map((e) => e) || [];
+    return message;
+  },
+};
+
+function createBaseCheckStopResponse(): CheckStopResponse {
+  return { error: undefined, check: undefined };
+}
+
+export const CheckStopResponse: MessageFns<CheckStopResponse> = {
+  encode(message: CheckStopResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.error !== undefined) {
+      Error.encode(message.error, writer.uint32(10).fork()).join();
+    }
+    if (message.check !== undefined) {
+      StopCheck.encode(message.check, writer.uint32(18).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CheckStopResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCheckStopResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.error = Error.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.check = StopCheck.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<CheckStopResponse>): CheckStopResponse {
+    return CheckStopResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<CheckStopResponse>): CheckStopResponse {
+    const message = createBaseCheckStopResponse();
+    message.error = object.error !== undefined && object.error !== null ? Error.fromPartial(object.error) : undefined;
+    message.check =
+      object.check !== undefined && object.check !== null ? StopCheck.fromPartial(object.check) : undefined;
+    return message;
+  },
+};
+
+function createBaseStopCheck(): StopCheck {
+  return { safe: false, shardsAtRisk: 0, risks: [], leaders: 0, stuckLeaders: 0, stuck: [] };
+}
+
+export const StopCheck: MessageFns<StopCheck> = {
+  encode(message: StopCheck, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.safe !== false) {
+      writer.uint32(8).bool(message.safe);
+    }
+    if (message.shardsAtRisk !== 0) {
+      writer.uint32(16).uint32(message.shardsAtRisk);
+    }
+    for (const v of message.risks) {
+      StopObstacle.encode(v!, writer.uint32(26).fork()).join();
+    }
+    if (message.leaders !== 0) {
+      writer.uint32(32).uint32(message.leaders);
+    }
+    if (message.stuckLeaders !== 0) {
+      writer.uint32(40).uint32(message.stuckLeaders);
+    }
+    for (const v of message.stuck) {
+      StopObstacle.encode(v!, writer.uint32(50).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): StopCheck {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseStopCheck();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.safe = reader.bool();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.shardsAtRisk = reader.uint32();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.risks.push(StopObstacle.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.leaders = reader.uint32();
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.stuckLeaders = reader.uint32();
+            continue;
+          }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.stuck.push(StopObstacle.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<StopCheck>): StopCheck {
+    return StopCheck.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<StopCheck>): StopCheck {
+    const message = createBaseStopCheck();
+    message.safe = object.safe ?? false;
+    message.shardsAtRisk = object.shardsAtRisk ?? 0;
+    message.risks = object.risks?.map((e) => StopObstacle.fromPartial(e)) || [];
+    message.leaders = object.leaders ?? 0;
+    message.stuckLeaders = object.stuckLeaders ?? 0;
+    message.stuck = object.stuck?.map((e) => StopObstacle.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseStopObstacle(): StopObstacle {
+  return { shardId: 0, reason: '', message: '' };
+}
+
+export const StopObstacle: MessageFns<StopObstacle> = {
+  encode(message: StopObstacle, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.shardId !== 0) {
+      writer.uint32(8).uint64(message.shardId);
+    }
+    if (message.reason !== '') {
+      writer.uint32(18).string(message.reason);
+    }
+    if (message.message !== '') {
+      writer.uint32(26).string(message.message);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): StopObstacle {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseStopObstacle();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.shardId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.reason = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.message = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<StopObstacle>): StopObstacle {
+    return StopObstacle.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<StopObstacle>): StopObstacle {
+    const message = createBaseStopObstacle();
+    message.shardId = object.shardId ?? 0;
+    message.reason = object.reason ?? '';
+    message.message = object.message ?? '';
+    return message;
+  },
+};
+
 /**
  * Admin is the administration API. Every placement member serves it.
  *
@@ -11615,6 +12060,19 @@ export const AdminService = {
     requestDeserialize: (value: Buffer): PlanDrainRequest => PlanDrainRequest.decode(value),
     responseSerialize: (value: PlanDrainResponse): Buffer => Buffer.from(PlanDrainResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): PlanDrainResponse => PlanDrainResponse.decode(value),
+  },
+  /**
+   * CheckStop reports whether every shard keeps a majority of current voters without some stores. It changes
+   * nothing.
+   */
+  checkStop: {
+    path: '/skerry.v1.Admin/CheckStop' as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: CheckStopRequest): Buffer => Buffer.from(CheckStopRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): CheckStopRequest => CheckStopRequest.decode(value),
+    responseSerialize: (value: CheckStopResponse): Buffer => Buffer.from(CheckStopResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): CheckStopResponse => CheckStopResponse.decode(value),
   },
   /**
    * RemoveStore removes a store that has no replicas and is not connected. Otherwise it fails with
@@ -11953,6 +12411,11 @@ export interface AdminServer extends UntypedServiceImplementation {
   drainStore: handleUnaryCall<DrainStoreRequest, DrainStoreResponse>;
   /** PlanDrain is a dry run of DrainStore. */
   planDrain: handleUnaryCall<PlanDrainRequest, PlanDrainResponse>;
+  /**
+   * CheckStop reports whether every shard keeps a majority of current voters without some stores. It changes
+   * nothing.
+   */
+  checkStop: handleUnaryCall<CheckStopRequest, CheckStopResponse>;
   /**
    * RemoveStore removes a store that has no replicas and is not connected. Otherwise it fails with
    * FailedPrecondition STORE_NOT_EMPTY or STORE_CONNECTED. The store's data directory cannot rejoin

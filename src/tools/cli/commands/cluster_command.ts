@@ -5,7 +5,7 @@ import { exitCodes } from '../command_errors.js';
 import { describePartitioning, keyspaceViews } from './keyspace_command.js';
 import { describeMirror } from './mirror_view.js';
 import { type Column, message, print, table } from '../output.js';
-import { storeColumns, storeView } from './store_command.js';
+import { storeColumns, storeView } from './store_view.js';
 import { versionCommand, versionSummary, versionView } from './version_command.js';
 import { waitCommand } from './cluster_wait.js';
 import { repairTimeCommand } from './repair_time_command.js';

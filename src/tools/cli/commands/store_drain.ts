@@ -1,0 +1,169 @@
+import { setTimeout } from 'node:timers/promises';
+import { type Command, Option } from 'commander';
+import { must } from '../../../base/assert.js';
+import { formatSize } from '../../../base/format_size.js';
+import { plural } from '../../../base/plural.js';
+import type { AdminClient } from '../../../client/index.js';
+import { CopyState, type GetDrainResponse } from '../../../gen/skerry/v1/admin.js';
+import { StoreState } from '../../../gen/skerry/v1/meta.js';
+import { adminCommand } from '../command_context.js';
+import { CommandError, exitCodes } from '../command_errors.js';
+import { CopyBar, copyView, describeCopy, describeCopyView } from '../copy_progress.js';
+import { drainCheckMs, drainReportMs } from '../limits.js';
+import { readThroughOutage } from '../outages.js';
+import { type Column, enumName, message, print, printRows } from '../output.js';
+import { parseStoreName, resolveStoreId, resolveStoreIds, type StoreName, storeNameHelp } from '../store_argument.js';
+import { prepareStop, printStopCheck } from './store_maintenance.js';
+import { storeColumns, storeView } from './store_view.js';
+
+function drainView(drain: GetDrainResponse) {
+  const { store, leaders, replicas, bytes, measured, replicasPerS, bytesPerS, remainingMs } = drain;
+  return {
+    storeId: store?.storeId ?? 0,
+    state: enumName(StoreState, store?.state ?? StoreState.UNSPECIFIED),
+    leaders,
+    replicas,
+    bytes,
+    // The rates are null until they have been measured for long enough.
+    replicasPerS: measured ? replicasPerS : null,
+    bytesPerS: measured ? bytesPerS : null,
+    remainingMs: remainingMs ?? null,
+    progress: copyView(drain.progress),
+  };
+}
+
+const drainColumns: readonly Column<ReturnType<typeof drainView>>[] = [
+  { title: 'STORE', value: (d) => d.storeId },
+  { title: 'STATE', value: (d) => d.state },
+  { title: 'LEADERS', value: (d) => d.leaders },
+  { title: 'REPLICAS', value: (d) => d.replicas },
+  { title: 'BYTES', value: (d) => formatSize(d.bytes) },
+  { title: 'REPLICAS/S', value: (d) => d.replicasPerS?.toFixed(2) ?? 'unknown' },
+  { title: 'BYTES/S', value: (d) => (d.bytesPerS === null ? 'unknown' : formatSize(d.bytesPerS)) },
+  { title: 'TIME LEFT', value: (d) => (d.remainingMs === null ? 'unknown' : `${Math.ceil(d.remainingMs / 1_000)} s`) },
+  { title: 'COPIED', value: (d) => (d.progress === null ? '-' : describeCopyView(d.progress)) },
+];
+
+interface DrainFlags {
+  readonly dryRun?: boolean;
+  readonly cancel?: boolean;
+  readonly force?: boolean;
+  readonly leadersOnly?: boolean;
+  readonly status?: boolean;
+  readonly wait?: boolean;
+}
+
+/**
+ * Shows a bar on a terminal, and otherwise reports what is left from time to time. If nothing moves, it also
+ * says what holds the drain back.
+ */
+async function waitUntilDrained(admin: AdminClient, storeId: number): Promise<void> {
+  const bar = new CopyBar();
+  let reported = { left: '', why: '', atMs: performance.now() };
+  for (let polls = 0; ; polls++) {
+    if (polls > 0) await setTimeout(drainCheckMs);
+    const { leaders, replicas, progress } = await readThroughOutage(() => admin.getDrain(storeId));
+    if (leaders === 0 && replicas === 0) return;
+    const left = `${plural(leaders, 'leader')} and ${plural(replicas, 'replica')} left`;
+    const hasBytes = progress !== undefined && progress.totalBytes > 0;
+    bar.show(progress, hasBytes ? plural(replicas, 'replica') : left);
+    if (performance.now() - reported.atMs < drainReportMs) continue;
+    const isMoving = left !== reported.left || progress?.state === CopyState.COPYING;
+    const decisions = isMoving ? [] : await readThroughOutage(() => admin.whyStore(storeId));
+    const reasons = decisions.filter(({ wants, heldBy }) => wants !== '' && heldBy !== '').map(({ detail }) => detail);
+    const why = [...new Set(reasons)].join('; ');
+    if (!process.stderr.isTTY) message([left, why, hasBytes && describeCopy(progress)].filter(Boolean).join('; '));
+    else if (why !== '' && why !== reported.why) message(`${left}; ${why}`);
+    reported = { left, why, atMs: performance.now() };
+  }
+}
+
+/** Describes the next step after a completed drain. */
+function describeNextStep(storeId: number): string {
+  return `store ${storeId} may be stopped; then: skerry store remove ${storeId}`;
+}
+
+async function printStatus(admin: AdminClient, storeIds: readonly number[]): Promise<void> {
+  const drains = (await Promise.all(storeIds.map((storeId) => admin.getDrain(storeId)))).map(drainView);
+  await printRows(drains, drainColumns);
+  for (const { storeId, state, replicas } of drains) {
+    if (state === 'draining' && replicas === 0) message(describeNextStep(storeId));
+  }
+}
+
+async function printPlan(admin: AdminClient, storeId: number): Promise<void> {
+  const plan = await admin.planDrain(storeId);
+  const lines = [`${plural(plan.replicas, 'replica')} would move`, ...plan.warnings.map((text) => `warning: ${text}`)];
+  await print(plan, `${lines.join('\n')}\n`);
+}
+
+/** Starts or cancels drains or maintenance, without waiting. */
+async function changeStores(admin: AdminClient, storeIds: readonly number[], flags: DrainFlags): Promise<void> {
+  const { cancel = false, leadersOnly = false } = flags;
+  const stores = [];
+  for (const storeId of storeIds) stores.push(storeView(await admin.drainStore(storeId, cancel, leadersOnly)));
+  await printRows(stores, storeColumns);
+  for (const { storeId, state } of stores) message(`store ${storeId} is ${state}`);
+  if (cancel) return;
+  const named = storeIds.join(' ');
+  message(`to see the progress: skerry store drain ${named} --status`);
+  if (leadersOnly) message(`to wait until stopping is safe: skerry store drain ${named} --leaders-only --wait`);
+  else message(`to see what it is waiting for: skerry store why ${named}`);
+}
+
+/** A full drain takes one store, so that a host label never empties more stores than intended. */
+async function resolveStores(admin: AdminClient, names: readonly StoreName[], flags: DrainFlags): Promise<number[]> {
+  if (flags.leadersOnly !== true && flags.cancel !== true && flags.status !== true) {
+    if (names.length > 1) throw new CommandError(exitCodes.usage, 'a full drain takes one store: give one id');
+    return [await resolveStoreId(admin, names[0])];
+  }
+  const storeIds = new Set<number>();
+  for (const name of names) for (const storeId of await resolveStoreIds(admin, name)) storeIds.add(storeId);
+  return [...storeIds];
+}
+
+async function runDrain(admin: AdminClient, names: readonly StoreName[], flags: DrainFlags): Promise<void> {
+  const { leadersOnly = false, force = false } = flags;
+  if (force && !leadersOnly) throw new CommandError(exitCodes.usage, '--force needs --leaders-only');
+  const storeIds = await resolveStores(admin, names, flags);
+  const storeId = must(storeIds[0], 'a store');
+  if (flags.status === true) return printStatus(admin, storeIds);
+  if (flags.dryRun === true) return leadersOnly ? printStopCheck(admin, storeIds) : printPlan(admin, storeId);
+  if (flags.wait !== true || flags.cancel === true) return changeStores(admin, storeIds, flags);
+  if (leadersOnly) return prepareStop(admin, storeIds, { force });
+  await admin.drainStore(storeId);
+  await waitUntilDrained(admin, storeId);
+  message(describeNextStep(storeId));
+}
+
+export function storeDrainCommand(): Command {
+  const addName = (text: string, names: readonly StoreName[] = []): StoreName[] => [...names, parseStoreName(text)];
+  return adminCommand('drain')
+    .description('move all replicas off a store, or prepare stores for maintenance')
+    .argument('<store...>', `${storeNameHelp}; a full drain takes only one store`, addName)
+    .option(
+      '--leaders-only',
+      'for maintenance: move only the leaders; with --cancel: end maintenance, but not a full drain',
+    )
+    .option(
+      '--wait',
+      'wait until the replicas or leaders have moved; with --leaders-only, also until every shard keeps a ' +
+        'majority without the stores',
+    )
+    .addOption(
+      new Option('--force', 'with --leaders-only --wait: continue even if shards would lose their majority').conflicts([
+        'cancel',
+        'status',
+        'dryRun',
+      ]),
+    )
+    .option('--cancel', 'cancel the drain and return the store to service')
+    .addOption(
+      new Option(
+        '--dry-run',
+        `only check the drain, and print its risks; with --leaders-only, exit with ${exitCodes.conflict} if stopping is unsafe`,
+      ).conflicts(['cancel', 'status']),
+    )
+    .option('--status', 'show what is left on the store, and how long the rest may take')
+    .run(runDrain);
+}
