@@ -335,8 +335,8 @@ export interface AddReplicaRequest {
   wait: boolean;
   /**
    * Concerns a change that placement would undo at once. If false, placement rejects the change with
-   * WOULD_BE_UNDONE, and if true, it makes the change. If absent, as from a client of 0.5.0, placement makes the
-   * change and warns.
+   * WOULD_BE_UNDONE, and if true, it makes the change. If absent, it counts as false in a change with a request id,
+   * as from a client of 0.6.0. Without an id, as from a client of 0.5.0, placement makes the change and warns.
    */
   force?: boolean | undefined;
 }
@@ -356,8 +356,8 @@ export interface MoveReplicaRequest {
   wait: boolean;
   /**
    * Concerns a change that placement would undo at once. If false, placement rejects the change with
-   * WOULD_BE_UNDONE, and if true, it makes the change. If absent, as from a client of 0.5.0, placement makes the
-   * change and warns.
+   * WOULD_BE_UNDONE, and if true, it makes the change. If absent, it counts as false in a change with a request id,
+   * as from a client of 0.6.0. Without an id, as from a client of 0.5.0, placement makes the change and warns.
    */
   force?: boolean | undefined;
 }
@@ -376,8 +376,8 @@ export interface RemoveReplicaRequest {
   wait: boolean;
   /**
    * Concerns a change that placement would undo at once. If false, placement rejects the change with
-   * WOULD_BE_UNDONE, and if true, it makes the change. If absent, as from a client of 0.5.0, placement makes the
-   * change and warns.
+   * WOULD_BE_UNDONE, and if true, it makes the change. If absent, it counts as false in a change with a request id,
+   * as from a client of 0.6.0. Without an id, as from a client of 0.5.0, placement makes the change and warns.
    */
   force?: boolean | undefined;
 }
@@ -398,8 +398,8 @@ export interface PlanReplicaChangeRequest {
   learner: boolean;
   /**
    * Concerns a change that placement would undo at once. If false, placement rejects the change with
-   * WOULD_BE_UNDONE, and if true, it makes the change. If absent, as from a client of 0.5.0, placement makes the
-   * change and warns.
+   * WOULD_BE_UNDONE, and if true, it makes the change. If absent, it counts as false in a change with a request id,
+   * as from a client of 0.6.0. Without an id, as from a client of 0.5.0, placement makes the change and warns.
    */
   force?: boolean | undefined;
 }
@@ -420,8 +420,8 @@ export interface PromoteLearnerRequest {
   wait: boolean;
   /**
    * Concerns a change that placement would undo at once. If false, placement rejects the change with
-   * WOULD_BE_UNDONE, and if true, it makes the change. If absent, as from a client of 0.5.0, placement makes the
-   * change and warns.
+   * WOULD_BE_UNDONE, and if true, it makes the change. If absent, it counts as false in a change with a request id,
+   * as from a client of 0.6.0. Without an id, as from a client of 0.5.0, placement makes the change and warns.
    */
   force?: boolean | undefined;
 }
@@ -440,8 +440,8 @@ export interface TransferLeaderRequest {
   wait: boolean;
   /**
    * Concerns a change that placement would undo at once. If false, placement rejects the change with
-   * WOULD_BE_UNDONE, and if true, it makes the change. If absent, as from a client of 0.5.0, placement makes the
-   * change and warns.
+   * WOULD_BE_UNDONE, and if true, it makes the change. If absent, it counts as false in a change with a request id,
+   * as from a client of 0.6.0. Without an id, as from a client of 0.5.0, placement makes the change and warns.
    */
   force?: boolean | undefined;
 }
