@@ -59,6 +59,15 @@ export function describeError(error: unknown): string {
   return error instanceof SkerryError ? `${error.message} [${error.code}]` : redactSecrets(errorMessage(error));
 }
 
+/**
+ * Formats the error that ends a command. A server's message can quote any user, so it is one line. Other errors can
+ * list several problems, which are indented so that none looks like a result.
+ */
+export function listErrorLines(error: unknown): string[] {
+  const text = `error: ${describeError(error)}`;
+  return error instanceof SkerryError ? [text] : text.replaceAll('\n', '\n  ').split('\n');
+}
+
 /** Formats an error for `--output json`. Errors other than SkerryError use the name of their exit code. */
 export function errorJson(error: unknown): object {
   const exitCode = chooseExitCode(error);

@@ -1,7 +1,7 @@
 import { Command, CommanderError } from 'commander';
 import { redactSecrets } from '../../base/redact.js';
 import { addCommonOptions, commonOptions } from './command_context.js';
-import { CommandError, describeError, errorJson, chooseExitCode, exitCodes } from './command_errors.js';
+import { CommandError, errorJson, chooseExitCode, exitCodes, listErrorLines } from './command_errors.js';
 import { attachDatabase } from './database_option.js';
 import { escapeLines, message, printAs } from './output.js';
 import { packageVersion } from '../../base/package_root.js';
@@ -81,8 +81,9 @@ function usageError({ code, message: text }: CommanderError): CommandError {
 /** Runs one command line (without node and script) and sets the exit code. */
 export async function main(args: readonly string[]): Promise<void> {
   const json = asksForJson(args);
-  const printError = (error: unknown): void =>
-    message(json ? JSON.stringify(errorJson(error)) : `error: ${describeError(error)}`);
+  const printError = (error: unknown): void => {
+    for (const line of json ? [JSON.stringify(errorJson(error))] : listErrorLines(error)) message(line);
+  };
   process.stdout.on('error', (error: NodeJS.ErrnoException) => {
     // A reader that exits early (`skerry kv scan | head`) is not an error.
     if (error.code === 'EPIPE') process.exit(exitCodes.ok);

@@ -2,7 +2,8 @@ import { escapeUnprintable } from '../../model/text_form/literals.js';
 
 /**
  * Data goes to standard output, and human-readable messages go to standard error. Both may contain users'
- * text, so this file escapes the characters that a terminal would interpret.
+ * text, so this file escapes the characters that a terminal would interpret. Commands pass their text as a list
+ * of lines, because a line feed in a joined text could be a user's.
  */
 
 export type Format = 'table' | 'json';
@@ -34,8 +35,18 @@ export async function writeRaw(text: string | Buffer): Promise<void> {
   await new Promise((resolve) => process.stdout.once('drain', resolve));
 }
 
+/** Writes text whose line feeds can be trusted, such as JSON. */
 export function write(text: string): Promise<void> {
   return writeRaw(escapeLines(text));
+}
+
+/** Ends each line, and escapes its unprintable characters other than tabs. */
+export function formatLines(lines: readonly string[]): string {
+  return lines.map((line) => `${line.replace(/[^\t]+/g, escapeUnprintable)}\n`).join('');
+}
+
+export function writeLines(lines: readonly string[]): Promise<void> {
+  return writeRaw(formatLines(lines));
 }
 
 /** Writes the raw bytes of a value. A terminal gets text and a newline, so that the prompt does not hide it. */
@@ -61,18 +72,25 @@ export function clearLiveLine(): void {
   hasLiveLine = false;
 }
 
+/** Writes one line to standard error. */
 export function message(text: string): void {
   clearLiveLine();
-  process.stderr.write(`${escapeLines(text)}\n`);
+  process.stderr.write(formatLines([text]));
 }
 
 export async function printJson(value: unknown): Promise<void> {
   await write(`${JSON.stringify(value, null, 2)}\n`);
 }
 
+/** Prints a value as JSON, or else text whose line feeds can be trusted, such as YAML. */
 export async function print(value: unknown, text: string): Promise<void> {
   if (wantsJson()) await printJson(value);
   else await write(text);
+}
+
+export async function printLines(value: unknown, lines: readonly string[]): Promise<void> {
+  if (wantsJson()) await printJson(value);
+  else await writeLines(lines);
 }
 
 /** Prints rows as an aligned table, or unchanged as JSON. */
@@ -92,15 +110,18 @@ function formatCell(value: string | number): string {
 }
 
 export function table<Row>(rows: readonly Row[], columns: readonly Column<Row>[]): string {
+  return `${tableLines(rows, columns).join('\n')}\n`;
+}
+
+export function tableLines<Row>(rows: readonly Row[], columns: readonly Column<Row>[]): string[] {
   const cells = [columns.map((c) => c.title), ...rows.map((row) => columns.map((c) => formatCell(c.value(row))))];
   const widths = columns.map((_, i) => Math.max(...cells.map((line) => line[i]?.length ?? 0)));
-  const lines = cells.map((line) =>
+  return cells.map((line) =>
     line
       .map((cell, i) => cell.padEnd(widths[i] ?? 0))
       .join('  ')
       .trimEnd(),
   );
-  return `${lines.join('\n')}\n`;
 }
 
 /** Formats events per second. A decimal keeps a low rate from looking like none. */

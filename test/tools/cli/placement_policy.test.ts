@@ -76,6 +76,6 @@ t.test('a problem names its line and its path', async (t) => {
 
 t.test('an edit is called empty only if placement has compared the policies', async (t) => {
   const empty = { differences: [], changes: [] };
-  t.equal(describeEdit({ ...empty, revision: 'r' }), 'nothing to change');
-  t.ok(describeEdit({ ...empty, revision: '' }).includes('removed ranges are not listed'));
+  t.strictSame(describeEdit({ ...empty, revision: 'r' }), ['nothing to change']);
+  t.ok(describeEdit({ ...empty, revision: '' })[0]?.includes('removed ranges are not listed'));
 });

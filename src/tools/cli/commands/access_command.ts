@@ -2,7 +2,7 @@ import { type Command } from 'commander';
 import { plural } from '../../../base/plural.js';
 import { adminCommand, duration, noun, wholeNumber } from '../command_context.js';
 import { grantsOf, formatGrant } from '../grant_text.js';
-import { message, print, printRows } from '../output.js';
+import { message, print, printLines, printRows } from '../output.js';
 
 /** Reports a change, and the unreachable stores that will enforce it only after they reconnect. */
 async function reportChange(
@@ -24,8 +24,8 @@ export function accessCommand(): Command {
       const { required, users } = await admin.accessRules();
       const administrators = users.filter(({ roles }) => roles.includes('admin')).map(({ name }) => name);
       const who = administrators.length === 0 ? 'none' : administrators.join(', ');
-      const text = `access: ${required ? 'required' : 'open to everybody'}\nadministrators: ${who}\n`;
-      await print({ required, administrators }, text);
+      const lines = [`access: ${required ? 'required' : 'open to everybody'}`, `administrators: ${who}`];
+      await printLines({ required, administrators }, lines);
     });
   const change = (name: string, value: boolean, description: string, done: string): Command =>
     adminCommand(name)

@@ -4,7 +4,7 @@ import { adminCommand, noun } from '../command_context.js';
 import { exitCodes } from '../command_errors.js';
 import { describePartitioning, keyspaceViews } from './keyspace_command.js';
 import { describeMirror } from './mirror_view.js';
-import { type Column, message, print, table } from '../output.js';
+import { type Column, formatLines, message, print, table } from '../output.js';
 import { storeColumns, storeView } from './store_view.js';
 import { versionCommand, versionSummary, versionView } from './version_command.js';
 import { waitCommand } from './cluster_wait.js';
@@ -97,7 +97,7 @@ export function clusterText(view: ClusterReport): string {
     `health     ${describeHealth(view.health)}`,
   ];
   const findings = listIssues(view);
-  const parts = [`${lines.join('\n')}\n`, table(view.stores, storeColumns)];
+  const parts = [formatLines(lines), table(view.stores, storeColumns)];
   return [...parts, ...(findings.length === 0 ? [] : [table(findings, issueColumns)])].join('\n');
 }
 

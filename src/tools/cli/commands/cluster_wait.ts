@@ -6,7 +6,7 @@ import { StoreState } from '../../../gen/skerry/v1/meta.js';
 import { adminCommand, milliseconds } from '../command_context.js';
 import { chooseExitCode, CommandError, describeError, exitCodes } from '../command_errors.js';
 import { memberLagEntriesMax, replicationPollMs, replicationStablePolls, replicationWaitMsDefault } from '../limits.js';
-import { message, print } from '../output.js';
+import { message, print, printLines } from '../output.js';
 
 /**
  * `skerry cluster wait` is the pause between two restarts of a rolling upgrade. Unlike `cluster health`, it
@@ -96,7 +96,7 @@ export function waitCommand(): Command {
     .run(async (admin, { within, host }: { readonly within: number; readonly host?: string }) => {
       if (host !== undefined) {
         await waitUntilSolved(() => findHostProblem(admin, host), within, exitCodes.failure);
-        await print({ replicated: true }, `the replicas at ${host} have caught up\n`);
+        await printLines({ replicated: true }, [`the replicas at ${host} have caught up`]);
         return;
       }
       await waitUntilSolved(() => findReplicationProblem(admin), within, exitCodes.unavailable);

@@ -10,7 +10,7 @@ import { StoreState } from '../../../gen/skerry/v1/meta.js';
 import { adminCommand, noun, wholeNumber } from '../command_context.js';
 import { CommandError, describeError, exitCodes } from '../command_errors.js';
 import { inspectionsAtOnceMax } from '../limits.js';
-import { message, print } from '../output.js';
+import { message, printLines } from '../output.js';
 import { clusterView } from './cluster_command.js';
 import { eventView } from './events_command.js';
 import { operatorView } from './operator_command.js';
@@ -97,7 +97,7 @@ export function debugCommand(): Command {
       const { files, errors } = bundle;
       if (errors.length > 0) await bundle.write('errors.txt', `${errors.join('\n')}\n`);
       for (const error of errors) message(`not collected: ${error}`);
-      await print({ directory, files: files.sort(), errors }, `${plural(files.length, 'file')} in ${directory}\n`);
+      await printLines({ directory, files: files.sort(), errors }, [`${plural(files.length, 'file')} in ${directory}`]);
       if (!files.includes('status.json')) process.exitCode = exitCodes.failure;
     });
   return noun('debug', 'collect information for a bug report', [bundleCommand]);

@@ -4,7 +4,7 @@ import { type Keyspace, KeyspaceState, Partitioning } from '../../../gen/skerry/
 import { adminCommand, noun, wholeNumber, withAdmin } from '../command_context.js';
 import { CommandError, exitCodes } from '../command_errors.js';
 import { parseKeyArgument } from '../key_arguments.js';
-import { type Column, message, enumName, print, printRows } from '../output.js';
+import { type Column, enumName, message, printLines, printRows } from '../output.js';
 import { historyCommand } from './history_command.js';
 import { limitsCommand } from './limits_command.js';
 import { describeMirror, mirrorView } from './mirror_view.js';
@@ -80,7 +80,7 @@ export function keyspaceCommand(): Command {
       };
       if (flags.dryRun === true) {
         const changes = await admin.planKeyspace(name, options);
-        await print({ plan: true, changes }, `${changes.join('\n')}\n`);
+        await printLines({ plan: true, changes }, changes);
         message('nothing was created');
         return;
       }

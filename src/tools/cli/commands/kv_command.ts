@@ -24,7 +24,7 @@ import {
   withLiteralOption,
 } from '../key_arguments.js';
 import { transferInFlightMax, undoLookupMs } from '../limits.js';
-import { message, print, printJson, wantsJson, write, writeValue } from '../output.js';
+import { message, print, printJson, wantsJson, write, writeLines, writeValue } from '../output.js';
 import { standardInputLines } from '../standard_input.js';
 import { formatStoredValue, type TaggedValue, withCodecOptions } from '../value_codecs.js';
 
@@ -125,7 +125,7 @@ async function scan(client: SkerryClient, flags: ScanFlags): Promise<void> {
     if (asJson) {
       const row = flags.keysOnly === true ? keyToJson(key, flags.base64) : entryToJson(entry, flags.base64);
       await write(`${JSON.stringify(row)}\n`);
-    } else await write(`${showKey(key, flags)}${flags.keysOnly === true ? '' : `\t${showValue(entry, flags)}`}\n`);
+    } else await writeLines([`${showKey(key, flags)}${flags.keysOnly === true ? '' : `\t${showValue(entry, flags)}`}`]);
     if (++count === limit) break;
   }
   message(plural(count, 'row'));
@@ -168,7 +168,7 @@ async function watch(client: SkerryClient, key: string | undefined, flags: Watch
   const range = { prefix: parsePrefixArgument(flags.prefix ?? '', flags), fullScan: flags.fullScan };
   let left = flags.limit ?? Infinity;
   for await (const changes of client.watch(key === undefined ? range : await resolveKey(client, key, flags))) {
-    for (const change of changes.slice(0, left)) await write(`${formatLine(change)}\n`);
+    for (const change of changes.slice(0, left)) await writeLines([formatLine(change)]);
     left -= changes.length;
     if (left <= 0) return;
   }

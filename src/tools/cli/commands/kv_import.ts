@@ -10,7 +10,7 @@ import { ImportReport } from '../import/import_report.js';
 import { type ImportFlags, readEntries } from '../import/read_entries.js';
 import type { ImportedEntry } from '../import/record_mapping.js';
 import { withLiteralOption } from '../key_arguments.js';
-import { message, ProgressBar, write } from '../output.js';
+import { message, ProgressBar, writeLines } from '../output.js';
 import { printInputPrompt } from '../standard_input.js';
 import { codecName, formatStoredValue, withCodecOptions } from '../value_codecs.js';
 
@@ -40,7 +40,7 @@ async function importFrom(client: SkerryClient | null, file: string | undefined,
 async function printEntries(entries: AsyncIterable<ImportedEntry>, count: () => void): Promise<void> {
   for await (const entry of entries) {
     const expiry = entry.expiresAt === undefined ? [] : [new Date(entry.expiresAt).toISOString()];
-    await write(`${[formatKey(entry.key), formatStoredValue(entry), codecName(entry.tag), ...expiry].join('\t')}\n`);
+    await writeLines([[formatKey(entry.key), formatStoredValue(entry), codecName(entry.tag), ...expiry].join('\t')]);
     count();
   }
 }

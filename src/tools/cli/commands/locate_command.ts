@@ -5,7 +5,7 @@ import { StoreState } from '../../../gen/skerry/v1/meta.js';
 import { formatKey } from '../../../model/text_form/keys.js';
 import { adminCommand } from '../command_context.js';
 import { parseKeyArgument, type SyntaxFlags, withLiteralOption } from '../key_arguments.js';
-import { enumName, print, table } from '../output.js';
+import { enumName, printLines, tableLines } from '../output.js';
 import { rangeText, shardView } from './shard_view.js';
 
 export function locateCommand(): Command {
@@ -31,7 +31,7 @@ export function locateCommand(): Command {
       const lines = [
         `key ${key} is in shard ${shard.shardId} (${rangeText(shard)})`,
         `${source}: ${rules}; ${state}${detail === '' ? '' : `: ${detail}`}`,
-        table(stores, [
+        ...tableLines(stores, [
           { title: 'STORE', value: (s) => s.storeId },
           { title: 'ROLE', value: (s) => s.role },
           { title: 'STATE', value: (s) => s.state },
@@ -45,6 +45,6 @@ export function locateCommand(): Command {
           },
         ]),
       ];
-      await print({ key, shard, stores, source, rules, state, detail }, lines.join('\n'));
+      await printLines({ key, shard, stores, source, rules, state, detail }, lines);
     });
 }

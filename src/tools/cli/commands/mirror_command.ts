@@ -37,7 +37,7 @@ import {
   withCluster,
 } from '../command_context.js';
 import { chooseExitCode, CommandError, exitCodes } from '../command_errors.js';
-import { type Column, enumName, message, print, printOne, ProgressBar } from '../output.js';
+import { type Column, enumName, message, printLines, printOne, ProgressBar } from '../output.js';
 import { onStopSignal } from '../stop_signals.js';
 
 /** The commands of `skerry mirror`. The common options name the standby's cluster. */
@@ -316,8 +316,8 @@ function copySettingsCommand(): Command {
           await copy?.();
           (copy === undefined ? left : copied).push(problem);
         }
-        const lines = [...copied.map((text) => `fixed: ${text}\n`), ...left.map((text) => `left: ${text}\n`)];
-        await print({ copied, left }, lines.join('') || 'nothing to copy\n');
+        const lines = [...copied.map((text) => `fixed: ${text}`), ...left.map((text) => `left: ${text}`)];
+        await printLines({ copied, left }, lines.length > 0 ? lines : ['nothing to copy']);
         if (left.length > 0) message('an administrator must decide on the differences that are left');
       });
     });

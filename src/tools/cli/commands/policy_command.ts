@@ -3,7 +3,7 @@ import { type Command, Option } from 'commander';
 import type { AdminClient, KeyspacePolicy, PolicyOptions, PolicyRange, PolicyResult } from '../../../client/index.js';
 import { adminCommand, type ClientCommand, noun } from '../command_context.js';
 import { CommandError, exitCodes } from '../command_errors.js';
-import { message, print, wantsJson, write } from '../output.js';
+import { message, print, wantsJson, writeLines } from '../output.js';
 import type * as PolicyText from '../placement_policy.js';
 import { followPolicy, reportEffect, statusCommand } from './policy_status.js';
 
@@ -38,9 +38,10 @@ function editCommand(name: string, description: string): ClientCommand<AdminClie
 }
 
 /** A leader of an earlier release returns neither a revision nor differences, even if it removes a range. */
-export function describeEdit({ revision, differences, changes }: PolicyResult): string {
+export function describeEdit({ revision, differences, changes }: PolicyResult): string[] {
   const unknown = 'changed rules and removed ranges are not listed, because placement runs an earlier release';
-  return [...(revision === '' ? [unknown] : differences), ...changes].join('\n') || 'nothing to change';
+  const lines = [...(revision === '' ? [unknown] : differences), ...changes];
+  return lines.length > 0 ? lines : ['nothing to change'];
 }
 
 async function runEdit(
@@ -52,7 +53,7 @@ async function runEdit(
   // A cluster that cannot report the status must fail before the change.
   if (wait) await admin.getPolicyStatus(keyspace);
   const result = await edit({ dryRun, expectedRevision: ifRevision });
-  if (!wantsJson()) await write(`${describeEdit(result)}\n`);
+  if (!wantsJson()) await writeLines(describeEdit(result));
   let inEffect = false;
   if (dryRun) message('nothing was changed');
   else if (wait) {

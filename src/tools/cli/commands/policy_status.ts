@@ -5,7 +5,7 @@ import { type AdminClient, type PolicyStatus, SkerryError } from '../../../clien
 import { CopyState, PolicyState, type RangeStatus } from '../../../gen/skerry/v1/admin.js';
 import { adminCommand } from '../command_context.js';
 import { CopyBar, copyView, describeCopy } from '../copy_progress.js';
-import { type Column, enumName, message, print, table } from '../output.js';
+import { type Column, enumName, message, printLines, tableLines } from '../output.js';
 
 /** Shows whether a policy is in effect, and waits for that. */
 
@@ -37,11 +37,11 @@ export function statusCommand(): Command {
       const status = await admin.getPolicyStatus(keyspace);
       const { revision, state, shards, unmetShards, blockedShards, progress } = status;
       const ranges = status.ranges.map(rangeView);
-      const notes = ranges.filter(({ detail }) => detail !== '').map(({ name, detail }) => `${name}: ${detail}\n`);
+      const notes = ranges.filter(({ detail }) => detail !== '').map(({ name, detail }) => `${name}: ${detail}`);
       const isCopying =
         state !== PolicyState.MET && progress !== undefined && progress.totalBytes > progress.copiedBytes;
-      if (isCopying) notes.push(`copied: ${describeCopy(progress)}\n`);
-      await print(
+      if (isCopying) notes.push(`copied: ${describeCopy(progress)}`);
+      await printLines(
         {
           revision,
           state: enumName(PolicyState, state),
@@ -51,7 +51,7 @@ export function statusCommand(): Command {
           progress: copyView(progress),
           ranges,
         },
-        `${table(ranges, columns)}${notes.join('')}the policy of ${keyspace} ${describeState(status)}\n`,
+        [...tableLines(ranges, columns), ...notes, `the policy of ${keyspace} ${describeState(status)}`],
       );
     });
 }

@@ -7,7 +7,7 @@ import { nodeRuntime } from '../../../base/node_runtime.js';
 import { parseHostPort } from '../../../net/transport/port/host_port.js';
 import { noun } from '../command_context.js';
 import { CommandError, exitCodes } from '../command_errors.js';
-import { type Column, message, print, printJson, table, wantsJson } from '../output.js';
+import { type Column, message, printJson, printLines, tableLines, wantsJson } from '../output.js';
 
 /** `skerry recover placement` recovers a placement service that has permanently lost its majority. */
 
@@ -81,7 +81,7 @@ async function recover(
   }
 }
 
-function formatPlan(plan: PlacementRecoveryPlan): string {
+function formatPlan(plan: PlacementRecoveryPlan): string[] {
   const { survivor, member, access } = plan;
   const source =
     survivor === null ? 'the stores' : `this member (term ${survivor.term}, index ${survivor.index}) and the stores`;
@@ -93,13 +93,16 @@ function formatPlan(plan: PlacementRecoveryPlan): string {
       `${plural(access.users, 'user')}, ${plural(access.roles, 'role')}, ${plural(access.tokens, 'token')}`,
     `metadata  ${plural(plan.metadataEntries, 'entry', 'entries')}`,
   ];
-  const warnings = plan.warnings.map((warning) => `warning: ${warning}\n`).join('');
+  const warnings = plan.warnings.map((warning) => `warning: ${warning}`);
   return [
-    `${lines.join('\n')}\n`,
-    table(plan.stores, storeColumns),
-    table(plan.keyspaces, keyspaceColumns),
-    warnings,
-  ].join('\n');
+    ...lines,
+    '',
+    ...tableLines(plan.stores, storeColumns),
+    '',
+    ...tableLines(plan.keyspaces, keyspaceColumns),
+    '',
+    ...warnings,
+  ];
 }
 
 export function recoverPlacementCommand(): Command {
@@ -107,7 +110,7 @@ export function recoverPlacementCommand(): Command {
     .description('show what a stopped member and the stores can recover')
     .action(async (flags: TargetFlags) => {
       const found = await recover(flags, null);
-      await print({ ...found, confirmation }, formatPlan(found));
+      await printLines({ ...found, confirmation }, formatPlan(found));
       if (wantsJson()) return;
       const config = flags.config === undefined ? '' : ` --config ${flags.config}`;
       const stores = flags.stores === undefined ? '' : ` --stores ${flags.stores.join(',')}`;

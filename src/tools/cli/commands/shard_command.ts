@@ -7,7 +7,7 @@ import { adminCommand, noun, wholeNumber } from '../command_context.js';
 import { CommandError, exitCodes } from '../command_errors.js';
 import { operatorColumns, operatorView } from './operator_command.js';
 import { withOperatorBar } from '../operator_bar.js';
-import { message, print, printOne, printRows } from '../output.js';
+import { message, printLines, printOne, printRows } from '../output.js';
 import { parseStoreName, resolveStoreId, type StoreName, storeNameHelp } from '../store_argument.js';
 import { shardVerifyCommand } from './shard_verify.js';
 import { compareShards, shardColumns, shardDetailColumns, shardView } from './shard_view.js';
@@ -61,7 +61,7 @@ function operatorCommand(
           ...(flags.force && { force: true }),
           ...toDryRun(flags),
         });
-        await print(plan, `${[...plan.steps, ...plan.warnings.map((text) => `warning: ${text}`)].join('\n')}\n`);
+        await printLines(plan, [...plan.steps, ...plan.warnings.map((text) => `warning: ${text}`)]);
         message('nothing was changed');
         return;
       }

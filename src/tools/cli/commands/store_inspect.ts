@@ -16,7 +16,7 @@ import { bytesToJson } from '../byte_text.js';
 import { wholeNumber } from '../command_context.js';
 import { CommandError, exitCodes } from '../command_errors.js';
 import { keyPreviewBytesMax, damagedShardsShownMax } from '../limits.js';
-import { printJson, table, wantsJson, write, type Column } from '../output.js';
+import { type Column, printJson, tableLines, wantsJson, write, writeLines } from '../output.js';
 import { formatSize } from '../../../base/format_size.js';
 import { plural } from '../../../base/plural.js';
 
@@ -163,9 +163,9 @@ async function printInspected({ directory, identity, raftLog, engine }: Inspecte
       ? 'no identity: no store ever started in it'
       : `cluster ${identity.clusterId}, store ${identity.storeId}, incarnation ${identity.incarnation}, ` +
         `format ${identity.formatVersion}, directory id ${identity.directoryId}`;
-  await write(`${directory}\n${who}\n\n${table(raftLog.segments, segmentColumns)}\n`);
-  await write(`${table(raftLog.groups, shardColumns)}\n${describeCorruption(raftLog).join('\n')}\n`);
-  if (raftLog.refusal !== null) await write(`REFUSED AS AN OLD COPY OR A CLONE: ${raftLog.refusal}\n`);
+  await writeLines([directory, who, '', ...tableLines(raftLog.segments, segmentColumns), '']);
+  await writeLines([...tableLines(raftLog.groups, shardColumns), '', ...describeCorruption(raftLog)]);
+  if (raftLog.refusal !== null) await writeLines([`REFUSED AS AN OLD COPY OR A CLONE: ${raftLog.refusal}`]);
   await write(`engine: ${plural(engine.files, 'file')}, ${formatSize(engine.bytes)}; its rows are not read\n`);
 }
 
@@ -181,7 +181,7 @@ async function printEntries(inspection: LogInspection, shardId: number, json: bo
         continue;
       }
       const head = `${entry.index} @${entry.term} ${entry.content.kind} ${entry.bytes} B`;
-      await write(`${[head, ...contentLines(entry).map((line) => `    ${line}`)].join('\n')}\n`);
+      await writeLines([head, ...contentLines(entry).map((line) => `    ${line}`)]);
     }
   }
   if (json) await write('\n]\n');

@@ -6,7 +6,7 @@ import { type AdminClient, SkerryError } from '../../../client/index.js';
 import { ActivityOrder, RequestRates } from '../../../gen/skerry/v1/activity.js';
 import { adminCommand, wholeNumber } from '../command_context.js';
 import { describeError } from '../command_errors.js';
-import { type Column, formatRate, print, table, wantsJson, writeRaw } from '../output.js';
+import { type Column, formatRate, printLines, tableLines, wantsJson, writeRaw } from '../output.js';
 import { formatSize } from '../../../base/format_size.js';
 import { addFilterOptions, type FilterFlags, formatMs, keyCell, keyView, toFilter } from './activity_text.js';
 
@@ -96,7 +96,7 @@ function formatSections({ findings, stores, shards, keys }: TopView): string[][]
   const disconnected = stores.filter((store) => !store.connected);
   const notes = [...disconnected.map((s) => `store ${s.storeId} at ${s.address} does not report`), ...findings];
   const lines = <Row>(rows: readonly Row[], columns: readonly Column<Row>[], none: string): string[] =>
-    rows.length === 0 ? [none] : table(rows, columns).trimEnd().split('\n');
+    rows.length === 0 ? [none] : tableLines(rows, columns);
   return [
     notes.map((note) => `! ${note}`),
     lines(connected, storeLoadColumns, 'No store is reporting.'),
@@ -198,7 +198,9 @@ export function topCommand(): Command {
         return;
       }
       const view = await fetchView(admin, flags);
-      const sections = formatSections(view).map((lines) => lines.join('\n'));
-      await print(view, `${sections.join('\n\n')}\n`);
+      await printLines(
+        view,
+        formatSections(view).flatMap((lines, at) => (at === 0 ? lines : ['', ...lines])),
+      );
     });
 }

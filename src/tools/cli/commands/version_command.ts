@@ -3,7 +3,7 @@ import { initialClusterVersion, supportedVersions, versionHoldKey } from '../../
 import type { GetClusterStatusResponse } from '../../../gen/skerry/v1/admin.js';
 import { adminCommand, metadataCommand, withMeta } from '../command_context.js';
 import { CommandError, exitCodes } from '../command_errors.js';
-import { print } from '../output.js';
+import { print, printLines } from '../output.js';
 
 export interface VersionView {
   /** The version whose features are in use. */
@@ -33,7 +33,7 @@ export function versionSummary({ active, required, held, blockers }: VersionView
 
 function printVersion(view: VersionView): Promise<void> {
   const title = view.required > view.active || view.held ? versionSummary(view) : `${view.active}`;
-  return print(view, [`cluster version ${title}`, ...view.blockers.map((line) => `  ${line}`), ''].join('\n'));
+  return printLines(view, [`cluster version ${title}`, ...view.blockers.map((line) => `  ${line}`)]);
 }
 
 /** `skerry cluster version` shows the cluster version, and its subcommands hold and release it. */
