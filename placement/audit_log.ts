@@ -1,6 +1,8 @@
 import { appendFileSync } from 'node:fs';
+import { abbreviate } from '../src/base/abbreviate.js';
 import type { Logger } from '../src/base/logger.js';
 import type { RangeDeleteRecord } from '../src/gen/skerry/v1/activity.js';
+import { quotedTextMax } from './limits.js';
 
 /** An administrative call or a range delete, whether it succeeded or failed. */
 export interface AuditEntry {
@@ -63,6 +65,7 @@ const keyTextFields: ReadonlySet<string> = new Set(['prefixText', 'startText', '
 export function redactRequest(request: object): Record<string, unknown> {
   const redact = (value: unknown): unknown => {
     if (value instanceof Uint8Array) return `${value.length} bytes`;
+    if (typeof value === 'string') return abbreviate(value, quotedTextMax);
     if (Array.isArray(value)) return value.map(redact);
     return typeof value === 'object' && value !== null ? redactRequest(value) : value;
   };

@@ -1,5 +1,12 @@
 import { assert } from '../src/base/assert.js';
-import { hashShardsMax, placementCallTimeoutMs } from '../src/base/limits.js';
+import {
+  commandBytesMax,
+  frameBytesMax,
+  hashShardsMax,
+  placementCallTimeoutMs,
+  valueBytesMax,
+} from '../src/base/limits.js';
+import { engineValueBytesMax } from '../src/storage/limits.js';
 
 /** Limits of the placement service. The relations between them are asserted when the module loads. */
 
@@ -28,13 +35,32 @@ export const keyspacesMax = 10_000;
 export const rangesMax = 10_000;
 /** Maximum different sets of rules among them. Each set is compared with all stores. */
 export const rangeRulesMax = 1_024;
-/** Maximum size of a keyspace's ranges as text. They then fit the default message size of gRPC clients. */
+/** Maximum characters of a keyspace's ranges as text. In ASCII, they fit the default message size of gRPC clients. */
 export const rangeBytesMax: number = 4 * 1024 * 1024;
 /** Maximum size of the ranges of all keyspaces. A store receives them in one frame, with the rest of the catalog. */
 export const clusterRangeBytesMax: number = 4 * rangeBytesMax;
+/** Maximum size of a keyspace's row. Like the largest value, it then fits a snapshot chunk. */
+export const keyspaceRowBytesMax: number = valueBytesMax;
+/** Above this size, applying a command rejects a row. All releases must agree on it (state/row_sizes.ts). */
+export const appliedRowBytesMax: number = 64 * 1024 * 1024;
+/** Maximum stored size of the rules of a keyspace or of one range. The row has room for the ranges beside them. */
+export const rulesBytesMax: number = (keyspaceRowBytesMax - rangeBytesMax) / 2;
+/** Maximum label values in those rules. A request that sets them again stays below requestNumbersMax. */
+export const rulesValuesMax = 50_000;
+/**
+ * Maximum stored size of each part of the catalog that callers can enlarge. A store receives all parts in one
+ * frame. They have separate limits, so that large policies can block neither a new store nor a manual move.
+ */
+export const catalogBytesMax = Object.freeze({
+  keyspaces: clusterRangeBytesMax + keyspaceRowBytesMax,
+  overrides: 4 * rangeBytesMax,
+  labels: 4 * 1024 * 1024,
+});
+/** The characters of a text in an error, an audit entry or a description of rules. The middle of more is omitted. */
+export const quotedTextMax = 2_048;
 /** The changes of one policy, or of the stores' states, that wait for each other. Further ones get ServerIsBusy. */
 export const changesWaitingMax = 256;
-/** Maximum bytes of ranges that are decoded at once, which takes a few milliseconds. One range must fit. */
+/** Maximum bytes of ranges that are decoded at once, which takes a few milliseconds. */
 export const eagerRangeBytesMax: number = 16 * 1024;
 /** Maximum replica overrides in a cluster. Each is a row of the catalog. */
 export const overridesMax = 65_536;
@@ -159,6 +185,8 @@ export const drainMeasureMs = 5 * drainSampleMs;
  */
 export const requestRecordsMax = 4_096;
 export const requestRecordBytesMax: number = 8 * 1024 * 1024;
+/** The texts of a larger response are shortened for its record, so that it cannot displace the other records. */
+export const recordedResponseBytesMax: number = requestRecordBytesMax / 256;
 
 /** How many finished operators are kept in the history. */
 export const operatorHistoryMax = 512;
@@ -476,6 +504,17 @@ export const splitKeysBytesMax = 16 * 1024 * 1024;
 export const engineCacheBytes = 8 * 1024 * 1024;
 export const engineWriteBufferBytes = 32 * 1024 * 1024;
 
+assert(appliedRowBytesMax <= engineValueBytesMax, 'the engine stores every row that is applied');
+assert(keyspaceRowBytesMax + 2 * rangeBytesMax <= commandBytesMax, 'a keyspace and its overrides fit a command');
+// The frame repeats the keys of ranges in the leader rankings, and the labels and access rules in their own fields.
+assert(
+  catalogBytesMax.keyspaces +
+    clusterRangeBytesMax / 2 +
+    catalogBytesMax.overrides +
+    2 * (catalogBytesMax.labels + accessBytesMax) <
+    frameBytesMax,
+  'the catalog fits the first frame to a store',
+);
 assert(diskBalanceRatioMax < diskEvacuationRatio, 'balancing does not fill a store until it must be evacuated');
 assert(shardsPerCreateMax <= shardsCreatingMax, 'all shards of one command can be created concurrently');
 assert(recordsPerCommandMax <= journalBacklogMax, 'the pending changes fit in a few commands');

@@ -1,13 +1,19 @@
+import { abbreviateTexts } from '../src/base/abbreviate.js';
 import { failedPrecondition, invalidArgument, type TypedError } from '../src/model/wire_errors.js';
+import { quotedTextMax } from './limits.js';
 
-/** Carries a typed error up to the service, which returns it to the caller. It does not indicate a bug. */
+/**
+ * Carries a typed error up to the service, which returns it to the caller. It does not indicate a bug. Errors
+ * quote their input, which protobuf does not bound, so their texts are abbreviated here.
+ */
 export class TypedFailure extends Error {
   override readonly name = 'TypedFailure';
   readonly typed: TypedError;
 
   constructor(typed: TypedError) {
-    super(typed.message);
-    this.typed = typed;
+    const bounded = abbreviateTexts(typed, quotedTextMax);
+    super(bounded.message);
+    this.typed = bounded;
   }
 
   /** Returns the same error, with a message that begins with its subject. */

@@ -32,6 +32,7 @@ import type { MemberConnections } from '../members/member_connections.js';
 import { Membership } from '../members/placement_membership.js';
 import { PacedWork } from '../paced_work.js';
 import { PlacementStateMachine } from './placement_state_machine.js';
+import { CatalogSpace } from './catalog_space.js';
 import { Proposer } from './proposer.js';
 import { RemovalWatch } from '../members/removal_watch.js';
 import { RouteFeed } from '../leader/route_feed.js';
@@ -103,6 +104,7 @@ export class PlacementMember {
   /** Runs the requests whose work grows with the cluster. */
   readonly paced: PacedWork;
   readonly proposer: Proposer;
+  readonly catalogSpace: CatalogSpace = new CatalogSpace(() => this.state);
   readonly generationCheck: GenerationCheck;
   readonly options: PlacementMemberOptions;
   /** The address on which this member actually listens, if the configuration did not fix the port. */
@@ -153,7 +155,7 @@ export class PlacementMember {
       hasSpareCapacity: options.hasSpareCapacity,
     });
     this.waiters = new Waiters(runtime);
-    this.proposer = new Proposer(group, () => this.leaderAddress());
+    this.proposer = new Proposer(group, () => this.leaderAddress(), this.catalogSpace);
     this.generationCheck = new GenerationCheck({
       ...options,
       paced,

@@ -1,6 +1,7 @@
 import { placementUnavailable, serverIsBusy, type TypedError, undetermined } from '../../src/model/wire_errors.js';
 import type { Group, ProposalOutcome } from '../../src/consensus/host/host.js';
 import { proposalsInFlightMax } from '../limits.js';
+import type { CatalogSpace } from './catalog_space.js';
 import { placementCommandKind } from './placement_state_machine.js';
 import { encodeCommand } from '../state/command_codec.js';
 import type { CommandOutcome, PlacementCommand } from '../state/commands.js';
@@ -13,8 +14,10 @@ export class Proposer {
   #inFlight = 0;
   readonly #group: Group<CommandOutcome>;
   readonly #leaderAddress: () => string;
+  readonly #space: CatalogSpace;
 
-  constructor(group: Group<CommandOutcome>, leaderAddress: () => string) {
+  constructor(group: Group<CommandOutcome>, leaderAddress: () => string, space: CatalogSpace) {
+    this.#space = space;
     this.#group = group;
     this.#leaderAddress = leaderAddress;
   }
@@ -25,12 +28,13 @@ export class Proposer {
 
   /**
    * Returns the outcome of the command, which may be a rejection by the state machine.
-   * @throws TypedFailure if the command was dropped or its outcome is unknown
+   * @throws TypedFailure if the command does not fit the catalog, was dropped, or its outcome is unknown
    */
   async tryPropose(command: PlacementCommand, unknownOutcomeError: TypedError | null = null): Promise<CommandOutcome> {
     if (this.#inFlight >= proposalsInFlightMax) {
       throw new TypedFailure(serverIsBusy('placement.proposals_in_flight', busyRetryMs));
     }
+    const release = this.#space.reserve(command);
     this.#inFlight++;
     try {
       const outcome = await new Promise<ProposalOutcome<CommandOutcome>>((resolve) =>
@@ -39,6 +43,7 @@ export class Proposer {
       return this.#toCommandOutcome(outcome, unknownOutcomeError);
     } finally {
       this.#inFlight--;
+      release();
     }
   }
 

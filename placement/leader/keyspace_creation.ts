@@ -146,6 +146,20 @@ function rangeStartKeys(splitKeys: readonly Uint8Array[]): Buffer[] {
   return [Buffer.alloc(0), ...sorted];
 }
 
+function toCreateCommand(spec: KeyspaceSpec): PlacementCommand {
+  const { name, partitioning, rules, startKeys } = spec;
+  return {
+    kind: 'createKeyspace',
+    name,
+    partitioning,
+    replicaCount: rules.voters,
+    initialShards: startKeys.length,
+    ...(spec.hasPolicy ? { rules } : {}),
+    ...(spec.resolved?.ranges && { ranges: spec.resolved.ranges }),
+    ...(spec.overrides && { overrides: spec.overrides }),
+  };
+}
+
 type AddShardsCommand = Extract<PlacementCommand, { kind: 'addShards' }>;
 
 /** Plans the keyspace's shards and writes them to the log. Returns the keyspace's id. */
@@ -159,17 +173,7 @@ export async function createKeyspace(
     rejectPrecondition('TOO_MANY_KEYSPACES', `a cluster can have at most ${keyspacesMax} keyspaces: drop one first`);
   }
   const plans = await planKeyspace(ctx, spec);
-  const { name, partitioning, rules, startKeys } = spec;
-  const keyspaceId = await member.proposer.propose({
-    kind: 'createKeyspace',
-    name,
-    partitioning,
-    replicaCount: rules.voters,
-    initialShards: startKeys.length,
-    ...(spec.hasPolicy ? { rules } : {}),
-    ...(spec.resolved?.ranges && { ranges: spec.resolved.ranges }),
-    ...(spec.overrides && { overrides: spec.overrides }),
-  });
+  const keyspaceId = await member.proposer.propose(toCreateCommand(spec));
   // Propose the commands sequentially. Applying thousands of shards in one batch would block the event loop
   // and every connection.
   for (let at = 0; at < plans.length; at += shardsPerCommandMax) {
@@ -219,6 +223,7 @@ export async function makeDefaultKeyspace(ctx: LeaderContext): Promise<KeyspaceR
 
 /** Plans the placement of the keyspace's shards, after the stores have had time to report. */
 export async function planKeyspace(ctx: LeaderContext, spec: KeyspaceSpec): Promise<ShardPlan[]> {
+  ctx.member.catalogSpace.check(toCreateCommand(spec));
   await waitForStores(ctx, spec.rules);
   for (const [rules, range] of spec.resolved?.distinct ?? []) {
     if (range === undefined) continue;

@@ -1,8 +1,10 @@
 import type { MethodDefinition } from '@grpc/grpc-js';
+import { abbreviateTexts } from '../../src/base/abbreviate.js';
 import { assert } from '../../src/base/assert.js';
 import { adminRequestVersion } from '../../src/model/cluster_version.js';
 import { requestIdKey } from '../../src/net/rpc/member_rotation.js';
 import type { PlacementMember } from '../group/placement_member.js';
+import { quotedTextMax, recordedResponseBytesMax } from '../limits.js';
 import type { PlacementCommand } from '../state/commands.js';
 import { rejectExpiredRequest, type RequestClaim, type RequestRecord } from '../state/request_table.js';
 import { rejectArgument, TypedFailure } from '../typed_failure.js';
@@ -49,6 +51,8 @@ type RequestIdentity = Omit<RequestClaim, 'response'>;
 
 /** The share of the remaining time that one wait may use, so that a rejection still reaches the caller. */
 const waitShare = 0.8;
+/** The lines to which the lists of a large response are cut first. They are halved until the response fits. */
+const recordedLinesMax = 256;
 
 export function serveChange<Q extends object, A extends UnaryReply>(
   member: PlacementMember,
@@ -101,6 +105,15 @@ function isRejection(error: unknown): error is TypedFailure {
   if (!(error instanceof TypedFailure)) return false;
   const kind = error.typed.detail?.$case;
   return kind !== 'placementUnavailable' && kind !== 'serverIsBusy' && kind !== 'deadlineExceeded';
+}
+
+/** Only the texts for people can make a response large, so a retry still gets every field that programs read. */
+function encodeForRecord<Q, A>(method: MethodDefinition<Q, A>, fields: object): Buffer {
+  const response = { ...method.responseDeserialize(Buffer.alloc(0)), ...fields };
+  let encoded = method.responseSerialize(response);
+  for (let lines = recordedLinesMax; lines >= 1 && encoded.length > recordedResponseBytesMax; lines /= 2)
+    encoded = method.responseSerialize(abbreviateTexts(response, quotedTextMax, lines));
+  return encoded;
 }
 
 type ApplyChange<A> = (ctx: ChangeContext<ResponseBody<A>>) => Promise<ResponseBody<A>>;
@@ -184,8 +197,7 @@ class ChangeAttempt<Q, A extends UnaryReply> {
   async #commit(command: PlacementCommand, identity: RequestIdentity, fields: object): Promise<number> {
     // The decision was based on the view of a leadership that has ended.
     if (this.#ctx.member.leading !== this.#ctx.work) throw timeoutError(this.#ctx);
-    const empty = this.#method.responseDeserialize(Buffer.alloc(0));
-    const response = this.#method.responseSerialize({ ...empty, ...fields }).toString('base64');
+    const response = encodeForRecord(this.#method, fields).toString('base64');
     return this.#propose({ ...command, claim: { ...identity, response } });
   }
 

@@ -8,6 +8,9 @@ import {
   RangePolicy,
   SetKeyspacePolicyRequest,
 } from '../../src/gen/skerry/v1/admin.js';
+import { usualRequestBounds } from '../../src/net/transport/limits.js';
+import { UndecodableRequest } from '../../src/net/transport/port/deferred_request.js';
+import { decodeRequest } from '../../src/net/transport/port/request_decoder.js';
 import { eagerRangeBytesMax, rangeBytesMax } from '../limits.js';
 import type { Steps } from '../paced_work.js';
 import { rejectArgument } from '../typed_failure.js';
@@ -32,6 +35,8 @@ class EncodedRanges implements RangePolicies {
 
 /** The number of the only field of RangePolicies. */
 const listField = 1;
+/** rangeBytesMax counts UTF-16 code units, and the wire format has UTF-8. */
+const bytesPerCharacterMax = 3;
 
 export function hasRanges(list: RangePolicies | undefined): boolean {
   return list instanceof EncodedRanges || (list?.ranges.length ?? 0) > 0;
@@ -43,7 +48,7 @@ export function* readRanges(list: RangePolicies | undefined): Generator<RangePol
     yield* list?.ranges ?? [];
     return;
   }
-  if (list.encoded.length > rangeBytesMax) rejectLargeRanges();
+  if (list.encoded.length > bytesPerCharacterMax * rangeBytesMax) rejectLargeRanges();
   const reader = new BinaryReader(list.encoded);
   while (reader.pos < reader.len) yield decodeNext(reader);
 }
@@ -52,12 +57,19 @@ function decodeNext(reader: BinaryReader): RangePolicy {
   try {
     const [field, type] = reader.tag();
     if (field !== listField || type !== WireType.LengthDelimited) throw new Error(`field ${field} is not a range`);
-    const bytes = reader.bytes();
-    if (bytes.length > eagerRangeBytesMax) throw new Error(`a range has more than ${eagerRangeBytesMax} bytes`);
-    return RangePolicy.decode(bytes);
+    return decodeRange(reader.bytes());
   } catch (error) {
     rejectArgument('ranges', 'RANGE_INVALID', `the ranges cannot be decoded: ${errorMessage(error)}`);
   }
+}
+
+/** A range in a list has the bounds of a request, so that it may be as large as one that is set alone. */
+function decodeRange(bytes: Uint8Array): RangePolicy {
+  if (bytes.length <= eagerRangeBytesMax) return RangePolicy.decode(bytes);
+  const codec = { requestDeserialize: (input: Buffer): RangePolicy => RangePolicy.decode(input) };
+  const decoded = decodeRequest(codec, Buffer.from(bytes), usualRequestBounds.single, Infinity);
+  if (decoded instanceof UndecodableRequest) throw new Error(decoded.status.details);
+  return decoded.request as RangePolicy;
 }
 
 /** Encoding a range costs about as much as this many visits to a shard. */

@@ -13,6 +13,7 @@ import { addressBytesMax, memberCallTimeoutMs } from '../limits.js';
 import { describeLag } from '../members/member_changes.js';
 import type { PlacementMember } from '../group/placement_member.js';
 import { rejectArgument, rejectPrecondition, TypedFailure } from '../typed_failure.js';
+import { checkCharacters } from './text_checks.js';
 import { atLeader, findClusterError, type LeaderContext, local, timeoutError, serve } from './unary.js';
 
 /** Requests about the placement group's members. The leader's Membership class carries out the changes. */
@@ -143,4 +144,5 @@ function checkAddress(address: string): void {
   if (!parseHostPort(address)?.port) rejectArgument('address', 'NOT_AN_ADDRESS', `"${address}" is not host:port`);
   if (isWildcard(address)) rejectArgument('address', 'ADDRESS_WILDCARD', wildcardProblem(address));
   if (Buffer.byteLength(address, 'utf8') > addressBytesMax) rejectArgument('address', 'ADDRESS_TOO_LONG');
+  checkCharacters('address', 'NOT_AN_ADDRESS', [address]);
 }

@@ -75,7 +75,7 @@ export function placementService(member: PlacementMember): PlacementServer {
     }),
     registerStore: atLeader(member, methods.registerStore, async (request, { work }) => {
       checkGeneration(member, request);
-      checkRegistration(request);
+      checkRegistration(member, request);
       const refusal = checkRegisteringDirectory(member, work, request);
       const refused = refusal === null ? null : { storeId: 0, clusterId: 0, ...refusal };
       if (refused !== null && !mayReclaimAddress(member, work, request)) return refused;

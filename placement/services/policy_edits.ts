@@ -121,6 +121,9 @@ async function applyEdit(ctx: ChangeContext<EditResult>, request: EditRequest, e
   const { rules = old.base, ranges: requested, span } = edit(keyspace);
   const ranges = requested ? await paced.run(checkRanges(requested, partitioning)) : keyspace.ranges;
   const resolved = await paced.run(checkRangeRules(member, name, rules, ranges));
+  const replaced = requested !== undefined && member.state.usesOverrides ? { ranges: ranges ?? null } : {};
+  const command = { kind: 'setKeyspaceRules', keyspaceId, rules, ...replaced } as const;
+  if (request.plan) member.catalogSpace.check(command);
   const contradiction = await paced.run(findNewContradiction(name, resolved, old));
   if (contradiction !== null && !request.plan) rejectPrecondition('RULES_CONFLICT', contradiction);
   const found = await paced.run(comparePolicies(old, resolved));
@@ -133,9 +136,8 @@ async function applyEdit(ctx: ChangeContext<EditResult>, request: EditRequest, e
   ];
   if (request.plan) return { changes, update: { revision, differences } };
   const update = { revision: await paced.run(computeRevision({ ...keyspace, rules, ranges })), differences };
-  const replaced = requested !== undefined && member.state.usesOverrides ? { ranges: ranges ?? null } : {};
   if (member.leading !== work) throw timeoutError(ctx);
-  await ctx.commit({ kind: 'setKeyspaceRules', keyspaceId, rules, ...replaced }, { changes, update });
+  await ctx.commit(command, { changes, update });
   recordEdit(ctx, keyspace, found);
   return { changes, update };
 }

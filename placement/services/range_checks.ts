@@ -22,6 +22,8 @@ import { identifyFields } from '../planning/rules/rule_ids.js';
 
 /** Decoding and checking a range costs about as much as this many visits to a shard. */
 const workPerRange = 8;
+/** Long rules cost another visit for this many characters. */
+const charactersPerWork = 256;
 
 /**
  * Checks the keys of a policy's ranges, and converts the ranges to their stored form. Returns undefined for
@@ -48,10 +50,11 @@ export function* checkRanges(ranges: Iterable<RangePolicy>, partitioning: Partit
     positions.set(id, position);
     const { start, end } = toHexSpan(span);
     list.push({ start, end, rules: position });
-    bytes += start.length + end.length + JSON.stringify(named).length;
+    const { length } = JSON.stringify(named);
+    bytes += start.length + end.length + length;
     checkRuleCount(rules.length);
     if (bytes > rangeBytesMax) rejectLargeRanges();
-    yield workPerRange;
+    yield workPerRange + Math.floor(length / charactersPerWork);
   }
   if (list.length === 0) return undefined;
   list.sort(compareRanges);

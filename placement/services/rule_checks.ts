@@ -20,13 +20,14 @@ import type { RangeSet } from '../state/state_records.js';
 import { rejectArgument } from '../typed_failure.js';
 import { checkRangeSpace, checkRuleCount } from './range_checks.js';
 import { checkLeaderLabels, checkSpreadLabels } from './policy_labels.js';
+import { checkRuleTexts } from './text_checks.js';
 import { requireClusterVersion } from './version_check.js';
 import { findContradiction } from '../planning/rules/contradictions.js';
 import { compileSlots } from '../planning/rules/slots.js';
 import { namePolicy } from '../planning/rules/shard_policy.js';
 
 /**
- * Resolves a policy, and checks the rules that each of its ranges has after inheritance.
+ * Resolves a policy, and checks its texts and the rules that each of its ranges has after inheritance.
  * @throws TypedFailure that names the range
  */
 export function* checkRangeRules(
@@ -35,6 +36,7 @@ export function* checkRangeRules(
   base: PlacementRules,
   ranges: RangeSet | undefined,
 ): Steps<ResolvedPolicy> {
+  yield* checkRuleTexts(member.state, name, { rules: base, ranges });
   const resolved = new ResolvedPolicy(base, ranges);
   if (ranges === undefined) return resolved;
   requireClusterVersion(member.state, rangePolicyVersion, rangePolicyName);
@@ -122,11 +124,7 @@ function checkRefinedRules(policy: PlacementPolicy, spread: string): Partial<Pla
   const fallbacks = policy.leaderFallbacks?.selectors ?? [];
   const never = policy.neverLead?.selectors ?? [];
   const levels = [spread, ...keys];
-  if (
-    levels.length > spreadLevelsMax ||
-    new Set(levels).size < levels.length ||
-    (keys.length > 0 && !levels.every(fits))
-  ) {
+  if (levels.length > spreadLevelsMax || new Set(levels).size < levels.length || !levels.every(fits)) {
     const message = `spread takes up to ${spreadLevelsMax} different labels, each of 1 to ${labelBytesMax} bytes`;
     rejectArgument('policy.spread_within', 'SPREAD_LEVELS_INVALID', message);
   }

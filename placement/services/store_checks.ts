@@ -11,11 +11,12 @@ import type { PlacementMember } from '../group/placement_member.js';
 import { storeRemoved } from '../state/store_table.js';
 import { rejectPrecondition, rejectArgument, TypedFailure } from '../typed_failure.js';
 import { findGenerationError } from './call_guard.js';
+import { checkStoreTexts } from './text_checks.js';
 import { findClusterError } from './unary.js';
 
 /* The checks that a store must pass to register or to open a session. */
 
-export function checkRegistration(request: RegisterStoreRequest): void {
+export function checkRegistration({ state }: PlacementMember, request: RegisterStoreRequest): void {
   const bytes = (text: string): number => Buffer.byteLength(text, 'utf8');
   if (request.address === '') rejectArgument('address', 'ADDRESS_EMPTY');
   if (isWildcard(request.address)) rejectArgument('address', 'ADDRESS_WILDCARD', wildcardProblem(request.address));
@@ -29,6 +30,7 @@ export function checkRegistration(request: RegisterStoreRequest): void {
     if (bytes(key) > labelBytesMax || bytes(value) > labelBytesMax) rejectArgument('labels', 'LABEL_TOO_LONG');
   }
   if (new Set(request.labels.map((l) => l.key)).size !== request.labels.length) rejectArgument('labels', 'LABEL_TWICE');
+  checkStoreTexts(state, request);
 }
 
 /** A store may register any address, unless another connected store already advertises it. */

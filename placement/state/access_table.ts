@@ -164,16 +164,16 @@ function checkRole({ name, grants }: Role, isKeyspace: (id: number) => boolean):
   }
 }
 
+/** @throws TypedFailure FailedPrecondition */
+export function checkAccessBytes(bytes: number): void {
+  if (bytes <= accessBytesMax) return;
+  throw preconditionFailure('ACCESS_FULL', `roles, users and tokens must not exceed ${accessBytesMax} bytes in total`);
+}
+
 /** @throws TypedFailure if the new rules are too large or would lock their author out */
 function checkRules(rules: AccessRules, author: AccessAuthor, nowMs: number): void {
   // Connecting clients must not be able to fill the rules. Their part has its own limit.
-  const bytes = AccessRules.encode({ ...rules, sessions: undefined }).finish().length;
-  if (bytes > accessBytesMax) {
-    throw preconditionFailure(
-      'ACCESS_FULL',
-      `roles, users and tokens must not exceed ${accessBytesMax} bytes in total`,
-    );
-  }
+  checkAccessBytes(AccessRules.encode({ ...rules, sessions: undefined }).finish().length);
   if (!rules.required || author.isServer) return;
   const isAdmin = rules.users.some(({ name, roles }) => name === author.user && roles.includes(adminRole));
   const token = rules.tokens.find(({ tokenId }) => tokenId === author.tokenId);

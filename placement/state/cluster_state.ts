@@ -20,7 +20,7 @@ import type { CommandOutcome, PlacementCommand, ScrubResult, ShardPlan } from '.
 import { GapTable } from './gap_table.js';
 import { wholeKeyspace } from './hex_spans.js';
 import { containsId, excludeId } from './id_ranges.js';
-import { KeyspaceTable } from './keyspace_table.js';
+import { KeyspaceTable, withRules } from './keyspace_table.js';
 import { type MemberCommand, MemberTable } from './member_table.js';
 import { MetadataTable } from './metadata_table.js';
 import { OperatorRecords } from './operator_records.js';
@@ -38,6 +38,7 @@ import type {
 import { defaultKeyspaceName, epochIsNewer, isCompletedBy, mayChooseAgain, toShardRecord } from './state_records.js';
 import { ShardRecords } from './record_table.js';
 import { RequestTable } from './request_table.js';
+import { checkRowFits } from './row_sizes.js';
 import { ShardTable } from './shard_table.js';
 import { skipAccessCounters, skipCounters } from './skipped_ids.js';
 import { StateChanges } from './state_changes.js';
@@ -282,9 +283,9 @@ export class ClusterState {
       throw new TypedFailure(alreadyExists(`keyspace ${JSON.stringify(name)}`));
     }
     const keyspaceId = this.#meta.nextKeyspaceId;
-    this.#setMeta({ nextKeyspaceId: keyspaceId + 1 });
     const requested = { ...(rules && { rules }), ...(ranges && { ranges }) };
     this.#putKeyspace({ keyspaceId, name, partitioning, replicaCount, initialShards, phase: 'planning', ...requested });
+    this.#setMeta({ nextKeyspaceId: keyspaceId + 1 });
     if (overrides !== undefined) this.#overrideCommands.putOverrides({ keyspaceId, ...wholeKeyspace }, overrides);
     return keyspaceId;
   }
@@ -349,9 +350,9 @@ export class ClusterState {
     }
   }
 
-  #setKeyspaceRules({ keyspaceId, rules, ranges }: StateCommand<'setKeyspaceRules'>): number {
-    const changed = { rules, replicaCount: rules.voters, ...(ranges !== undefined && { ranges: ranges ?? undefined }) };
-    this.#putKeyspace({ ...this.keyspaces.find(keyspaceId), ...changed });
+  #setKeyspaceRules(command: StateCommand<'setKeyspaceRules'>): number {
+    const { keyspaceId } = command;
+    this.#putKeyspace(withRules(this.keyspaces.find(keyspaceId), command));
     this.#changes.ruleSpans.push({ keyspaceId, ...wholeKeyspace });
     return keyspaceId;
   }
@@ -607,7 +608,9 @@ export class ClusterState {
     if (store.state === 'tombstone') this.#overrideCommands.forgetLearnersOn(store.storeId);
   }
 
+  /** It rejects a record that is too large, so a command that enlarges one calls it before any other change. */
   #putKeyspace(keyspace: KeyspaceRecord): void {
+    checkRowFits(keyspace);
     this.keyspaces.put(keyspace);
     this.#changes.keyspaces.add(keyspace.keyspaceId);
   }

@@ -1,5 +1,6 @@
 import { keyspaceNotFound } from '../../src/model/wire_errors.js';
 import { rejectPrecondition, TypedFailure } from '../typed_failure.js';
+import type { PlacementCommand } from './commands.js';
 import { RecordTable } from './record_table.js';
 import type { KeyspaceRecord } from './state_records.js';
 
@@ -51,4 +52,17 @@ export class KeyspaceTable extends RecordTable<KeyspaceRecord> {
     this.byId.delete(keyspaceId);
     this.#idByName.delete(name);
   }
+}
+
+/** Returns the record of a keyspace after the command. */
+export function withRules(
+  keyspace: KeyspaceRecord,
+  { rules, ranges }: Extract<PlacementCommand, { kind: 'setKeyspaceRules' }>,
+): KeyspaceRecord {
+  return {
+    ...keyspace,
+    rules,
+    replicaCount: rules.voters,
+    ...(ranges !== undefined && { ranges: ranges ?? undefined }),
+  };
 }

@@ -1,6 +1,7 @@
 import { failedPrecondition, requestExpiredReason, serverIsBusy } from '../../src/model/wire_errors.js';
 import { requestRecordBytesMax, requestRecordsMax } from '../limits.js';
 import { TypedFailure } from '../typed_failure.js';
+import { checkRowFits } from './row_sizes.js';
 
 /** The point in the history of the table at which a request id was issued. It is part of the id. */
 export interface RequestOrigin {
@@ -67,6 +68,8 @@ export class RequestTable {
     // The caller's next attempt finds the record.
     if (this.#byKey.has(claim.key)) throw new TypedFailure(serverIsBusy('placement.request_id', 0));
     if (!this.isCompleteSince(claim, generation)) rejectExpiredRequest();
+    // Only a rejection of an earlier release is that long, and its result is 0.
+    checkRowFits({ ...claim, sequence: this.#lastSequence + 1, result: 0 });
     const result = execute();
     this.put({ ...claim, sequence: this.#lastSequence + 1, result });
     changed.add(this.#lastSequence);

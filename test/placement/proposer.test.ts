@@ -2,12 +2,17 @@ import t from 'tap';
 import { storeNotFound } from '../../src/model/wire_errors.js';
 import type { Group, ProposalOutcome } from '../../src/consensus/host/host.js';
 import { proposalsInFlightMax } from '../../placement/limits.js';
+import { CatalogSpace } from '../../placement/group/catalog_space.js';
+import { ClusterState } from '../../placement/state/cluster_state.js';
 import { Proposer } from '../../placement/group/proposer.js';
 import type { CommandOutcome } from '../../placement/state/commands.js';
 import { TypedFailure } from '../../placement/typed_failure.js';
 import { assertMatch } from '../support/assertions.js';
 
 type Done = (outcome: ProposalOutcome<CommandOutcome>) => void;
+
+const state = new ClusterState();
+const space = new CatalogSpace(() => state);
 
 /** A group whose proposals are decided by the test. */
 function stubGroup(): { readonly group: Group<CommandOutcome>; readonly waiting: Done[] } {
@@ -19,7 +24,7 @@ function stubGroup(): { readonly group: Group<CommandOutcome>; readonly waiting:
 
 async function outcomeOf(decided: ProposalOutcome<CommandOutcome>): Promise<string> {
   const { group, waiting } = stubGroup();
-  const result = new Proposer(group, () => 'leader:1').propose({ kind: 'allocateIds', count: 1 });
+  const result = new Proposer(group, () => 'leader:1', space).propose({ kind: 'allocateIds', count: 1 });
   waiting[0]?.(decided);
   try {
     return `value ${await result}`;
@@ -43,7 +48,7 @@ t.test('maps each proposal outcome to its result or error', async (t) => {
 
 t.test('above the limit of proposals in flight, a caller gets ServerIsBusy', async (t) => {
   const { group, waiting } = stubGroup();
-  const proposer = new Proposer(group, () => '');
+  const proposer = new Proposer(group, () => '', space);
   const command = { kind: 'allocateIds', count: 1 } as const;
   const all = Array.from({ length: proposalsInFlightMax }, () => proposer.propose(command));
   const refused: unknown = await proposer.propose(command).catch((error: unknown) => error);

@@ -2,7 +2,8 @@ import { hostLabelKey } from '../../../src/model/store_labels.js';
 import type { LabelRule, PlacementPolicy } from '../../../src/gen/skerry/v1/admin.js';
 import type { Label } from '../../../src/gen/skerry/v1/meta.js';
 import { getOrInsert } from '../../../src/base/maps.js';
-import { labelValuesListedMax } from '../../limits.js';
+import { abbreviate } from '../../../src/base/abbreviate.js';
+import { labelValuesListedMax, quotedTextMax } from '../../limits.js';
 
 /** A validated placement policy for the replicas of a keyspace or of a single shard. */
 export type PlacementRules = Readonly<PlacementPolicy>;
@@ -62,5 +63,5 @@ export function labelsText(labels: readonly LabelRule[]): string {
     const rest = values.length > labelValuesListedMax ? `|(${values.length - labelValuesListedMax} more)` : '';
     return `${rule.key}${rule.excluded ? '!=' : '='}${values.slice(0, labelValuesListedMax).join('|')}${rest}`;
   };
-  return labels.map(format).join(',');
+  return abbreviate(labels.map(format).join(','), quotedTextMax);
 }

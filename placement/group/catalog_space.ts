@@ -1,0 +1,124 @@
+import { formatSize } from '../../src/base/format_size.js';
+import { AccessChange } from '../../src/gen/skerry/v1/access.js';
+import { catalogBytesMax, keyspaceRowBytesMax } from '../limits.js';
+import { checkAccessBytes } from '../state/access_table.js';
+import type { ClusterState } from '../state/cluster_state.js';
+import type { PlacementCommand } from '../state/commands.js';
+import { withRules } from '../state/keyspace_table.js';
+import { measureRecord } from '../state/row_sizes.js';
+import { rejectArgument, rejectPrecondition } from '../typed_failure.js';
+
+type CatalogPart = keyof typeof catalogBytesMax;
+
+/** The bytes that a command adds to parts of the catalog, apart from a few ids. */
+type Growth = Readonly<Partial<Record<CatalogPart, number>>>;
+
+interface PartDescription {
+  readonly name: string;
+  readonly remedy: string;
+  readonly list: (state: ClusterState) => Iterable<object>;
+}
+
+const parts: Readonly<Record<CatalogPart, PartDescription>> = {
+  keyspaces: {
+    name: 'the keyspaces with their policies',
+    remedy: 'shorten some policies, or drop a keyspace',
+    list: ({ keyspaces }) => keyspaces.all(),
+  },
+  overrides: {
+    name: 'the replica overrides',
+    remedy: 'remove some with skerry keyspace overrides remove',
+    list: ({ overrides }) => overrides.all(),
+  },
+  labels: {
+    name: 'the labels of all stores',
+    remedy: 'use shorter labels, or remove stores that are gone',
+    list: ({ stores }) => Array.from(stores.all(), ({ labels }) => labels),
+  },
+};
+const partNames = Object.keys(parts) as CatalogPart[];
+
+/**
+ * Limits what the state stores after a command, so that each row fits a snapshot chunk, and the catalog a frame.
+ *
+ * The leader decides this before it proposes. How members apply a command thus stays the same in all releases. A
+ * command that adds nothing always passes, so whatever an earlier release has stored can be set again or reduced.
+ */
+export class CatalogSpace {
+  readonly #state: () => ClusterState;
+  /** The growth of the commands that are proposed but not yet applied. */
+  readonly #reserved: Record<CatalogPart, number> = { keyspaces: 0, overrides: 0, labels: 0 };
+
+  constructor(state: () => ClusterState) {
+    this.#state = state;
+  }
+
+  /** @throws TypedFailure if the command does not fit */
+  check(command: PlacementCommand): void {
+    this.reserve(command)();
+  }
+
+  /**
+   * Holds the space for a command, and returns the function that releases it.
+   * @throws TypedFailure if the command does not fit
+   */
+  reserve(command: PlacementCommand): () => void {
+    const state = this.#state();
+    const growth = measureGrowth(state, command);
+    const growing = partNames.map((part) => ({ part, bytes: growth[part] ?? 0 })).filter(({ bytes }) => bytes > 0);
+    for (const { part, bytes } of growing) {
+      const { name, remedy, list } = parts[part];
+      if (measureAll(list(state)) + this.#reserved[part] + bytes <= catalogBytesMax[part]) continue;
+      rejectPrecondition('CATALOG_FULL', `${name} must not exceed ${formatSize(catalogBytesMax[part])}: ${remedy}`);
+    }
+    for (const { part, bytes } of growing) this.#reserved[part] += bytes;
+    return () => {
+      for (const { part, bytes } of growing) this.#reserved[part] -= bytes;
+    };
+  }
+}
+
+/** @throws TypedFailure if a single row would be too large */
+function measureGrowth(state: ClusterState, command: PlacementCommand): Growth {
+  switch (command.kind) {
+    case 'createKeyspace': {
+      const { overrides = [], ...keyspace } = command;
+      return { keyspaces: measureKeyspaceGrowth(0, keyspace), overrides: measureAll(overrides) };
+    }
+    case 'setKeyspaceRules': {
+      const before = state.keyspaces.get(command.keyspaceId);
+      if (before === undefined) return {};
+      return { keyspaces: measureKeyspaceGrowth(measureRecord(before), withRules(before, command)) };
+    }
+    case 'startOperator': {
+      const { override } = command;
+      if (override === undefined) return {};
+      return {
+        overrides: measureAll(state.overrides.preview(override)) - measureAll(state.overrides.within(override)),
+      };
+    }
+    case 'registerStore':
+      return { labels: measureRecord(command.labels) - measureRecord(state.stores.get(command.storeId)?.labels ?? []) };
+    case 'changeAccess':
+      // The state limits the resulting rules, but only after the change has passed through the log.
+      checkAccessBytes(AccessChange.encode(command.change).finish().length);
+      return {};
+    default:
+      return {};
+  }
+}
+
+function measureKeyspaceGrowth(bytesBefore: number, after: object): number {
+  const bytes = measureRecord(after);
+  if (bytes > Math.max(bytesBefore, keyspaceRowBytesMax)) {
+    const problem = `a policy with its ranges must not exceed ${formatSize(keyspaceRowBytesMax)}`;
+    rejectArgument('policy', 'POLICY_TOO_LARGE', `${problem}: use shorter label rules or fewer ranges`);
+  }
+  return bytes - bytesBefore;
+}
+
+function measureAll(records: Iterable<object>): number {
+  let bytes = 0;
+  for (const record of records) bytes += measureRecord(record);
+  return bytes;
+}
