@@ -4,7 +4,7 @@ import { must } from '../../src/base/assert.js';
 import type { Prng } from '../../src/base/prng.js';
 
 /** The parts of a protobuf field descriptor that are used here. */
-interface Field {
+export interface Field {
   readonly name: string;
   readonly number: number;
   readonly label: string;
@@ -16,6 +16,18 @@ const files = ['access', 'admin', 'kv', 'members', 'metadata', 'placement', 'rec
 const types = loadSync([...files.map((name) => `skerry/v1/${name}.proto`), 'skerry/gateway/v1/gateway.proto'], {
   includeDirs: ['proto'],
 });
+
+/** Returns the fields of a message type, or null for the entry of a map, which has no descriptor of its own. */
+export function listFields(type: string, scope = 'skerry.v1'): readonly Field[] | null {
+  return (types[`${scope}.${type}`]?.type as { readonly field: readonly Field[] } | undefined)?.field ?? null;
+}
+
+/** Returns the name of the request type of the RPC with the given path. */
+export function findRequestType(path: string): string {
+  const [, service = '', method = ''] = path.split('/');
+  const calls = must(types[service], service) as ServiceDefinition;
+  return (must(calls[method], method).requestType.type as { readonly name: string }).name;
+}
 
 const depthMax = 6;
 const numbers = [0, 1, 1, 2, 3, 11, 255, 4_097, 2 ** 31, 2 ** 32 - 1, 2 ** 53 - 1] as const;
@@ -46,15 +58,12 @@ export class MessageMaker {
 
   /** Generates a request for the RPC with the given path. */
   request(path: string): Buffer {
-    const [, service = '', method = ''] = path.split('/');
-    const calls = must(types[service], service) as ServiceDefinition;
-    const { name } = must(calls[method], method).requestType.type as { readonly name: string };
-    return this.message(name, 0, service.slice(0, service.lastIndexOf('.')));
+    return this.message(findRequestType(path), 0, path.slice(1, path.lastIndexOf('.')));
   }
 
   /** Generates a message. `type` is its name in the .proto files. */
   message(type: string, depth = 0, scope = 'skerry.v1'): Buffer {
-    const { field: fields } = must(types[`${scope}.${type}`], type).type as { readonly field: readonly Field[] };
+    const fields = must(listFields(type, scope), type);
     const writer = new BinaryWriter();
     for (const field of fields) {
       const isKnown = field.name in this.#known;
