@@ -19,6 +19,7 @@
  *  12  the bounds of shards have marks; placement keeps the versions of gaps; recovery by key range;
  *      request ids of administrative changes; group commits with tickets; evictions of sessions have bounds;
  *      session ids name their whole user; stores persist the limits of keyspaces
+ *  13  a drain can be forced
  *
  * Placement raises the version in two steps (placement/leader/version_upgrade.ts). First it makes the version
  * required, and every server records that on disk in a form that older binaries refuse to open. When all
@@ -39,7 +40,7 @@ export interface ClusterVersion {
 }
 
 /** The cluster versions that this binary supports. */
-export const supportedVersions: VersionRange = Object.freeze({ min: 1, max: 12 });
+export const supportedVersions: VersionRange = Object.freeze({ min: 1, max: 13 });
 
 /** The first version in which a shard's expiry time is separate from its revisions. */
 export const shardTimeVersion = 2;
@@ -138,6 +139,9 @@ export const storedLimitsVersion = 12;
 
 /** Stores keep large values in blob files. Earlier releases read those, but do not collect their garbage. */
 export const blobFileVersion = 12;
+
+/** The first version in which the record of a store can say that its drain is forced. */
+export const forcedDrainVersion = 13;
 
 /** The version of a cluster that has never been raised. */
 export const initialClusterVersion: ClusterVersion = Object.freeze({ active: 1, required: 1 });

@@ -112,9 +112,9 @@ t.test('servers that are too old or too new are rejected with both versions', as
   const cluster = await ScriptedCluster.start(0);
   await cluster.group.clock.advance(3_000);
   const cases = [
-    [{}, /supports cluster version 0, but the cluster has version 12: upgrade/],
-    [{ raftTiming }, /supports cluster version 1, but the cluster has version 12: upgrade/],
-    [{ supportedVersions: { min: 13, max: 14 } }, /supports cluster versions 13 to 14, but the cluster has version 12/],
+    [{}, /supports cluster version 0, but the cluster has version 13: upgrade/],
+    [{ raftTiming }, /supports cluster version 1, but the cluster has version 13: upgrade/],
+    [{ supportedVersions: { min: 14, max: 15 } }, /supports cluster versions 14 to 15, but the cluster has version 13/],
   ] as const;
   for (const [part, message] of cases) {
     const { error } = await cluster.call(PlacementService.registerStore, { address: 'a:1', directoryId: 'a', ...part });
@@ -123,7 +123,7 @@ t.test('servers that are too old or too new are rejected with both versions', as
   }
   const { transportId } = cluster.group.memberOf(cluster.group.leader).options;
   const { error } = await cluster.call(MembersService.meet, { transportId, memberId: 2, directoryId: 'b' });
-  t.match(error?.message, /placement member 2 supports cluster version 1, but the cluster has version 12/);
+  t.match(error?.message, /placement member 2 supports cluster version 1, but the cluster has version 13/);
 });
 
 t.test('a store that was rolled back gets no session', async (t) => {
