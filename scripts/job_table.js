@@ -98,7 +98,7 @@ export const jobs = {
     files: below(
       'compat',
       `bounded_staleness client_histories cluster_version consumers mirror older_clients older_upgrades
-       settled_layout wire_version1`,
+       rejections settled_layout wire_version1`,
     ),
     covers: formats,
   },

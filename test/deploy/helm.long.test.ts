@@ -373,8 +373,7 @@ for (const release of [...(Object.keys(releases) as Release[]).slice(-2), null])
     const settings = 'store.redis=true,store.denoKv=true,store.processes=2';
     const [member, store] = ['placement', 'store'].map((server) => startPod(server, 1, folder, settings, image));
     for (const pod of [member, store]) assertMatch(t, pod, { status: 0, stderr: /the configuration is valid/ });
-    const hasBudget = store?.stdout.includes(`SKERRY_STORE_MEMORY_BYTES=${2 ** 31}\n`);
-    t.equal(hasBudget, release !== '742047d5', 'a store that knows the setting gets its memory request');
+    t.ok(store?.stdout.includes(`SKERRY_STORE_MEMORY_BYTES=${2 ** 31}\n`), 'the store gets its memory request');
   });
 }
 
