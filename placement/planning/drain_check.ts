@@ -6,11 +6,17 @@ import { namePolicy } from './rules/shard_policy.js';
 import { compileSlots } from './rules/slots.js';
 import { type NewReplica, ShardLayout } from './shard_layout.js';
 
+type DrainPurpose = 'rule' | 'forced';
+
 /**
  * Returns an error if the store's replicas cannot leave without breaking a rule, and otherwise null. It tries
  * one of the shards that depend on the store in the same way. The checkers protect each of the others.
  */
-export function findDrainError(context: PlanningContext, storeId: number): TypedError | null {
+export function findDrainError(
+  context: PlanningContext,
+  storeId: number,
+  purpose: DrainPurpose = 'rule',
+): TypedError | null {
   const { view } = context;
   const tried = new Set<string>();
   for (const shardId of view.state.shards.idsOn(storeId)) {
@@ -27,7 +33,7 @@ export function findDrainError(context: PlanningContext, storeId: number): Typed
     ].join();
     if (tried.has(name)) continue;
     tried.add(name);
-    if (canLeave(layout, storeId)) continue;
+    if (canLeave(layout, storeId, purpose)) continue;
     const what =
       rules.voters === policyVoters
         ? namePolicy({ range }, view.state.keyspaces.find(shard.keyspaceId).name)
@@ -40,9 +46,10 @@ export function findDrainError(context: PlanningContext, storeId: number): Typed
 }
 
 /** Whether a replica can leave although the other stores cannot meet all rules of its shard. */
-function canLeave(layout: ShardLayout, from: number): boolean {
+function canLeave(layout: ShardLayout, from: number, purpose: DrainPurpose): boolean {
   const isLost = !layout.context.view.isReachable(from);
-  const addition: NewReplica = { role: layout.roleOn(from), from, purpose: isLost ? 'repair' : 'rule' };
+  const role = layout.roleOn(from);
+  const addition: NewReplica = { role, from, purpose: isLost ? 'repair' : role === 'voter' ? purpose : 'rule' };
   if (addition.role === 'learner')
     return (
       isLost ||

@@ -33,10 +33,11 @@ export interface NewReplica {
   readonly from: number;
   /**
    * - `repair` replaces a lost voter, which meets no rule any more. It takes the best store that is left.
+   * - `forced` empties a store whose drain is forced. It keeps only the hosts, labels and capacities.
    * - `rule` makes no requirement worse.
    * - `balance` makes no criterion worse.
    */
-  readonly purpose: 'repair' | 'rule' | 'balance';
+  readonly purpose: 'repair' | 'forced' | 'rule' | 'balance';
 }
 
 const rejections: Readonly<Record<Criterion, RejectionKind>> = {
@@ -55,6 +56,13 @@ const rejections: Readonly<Record<Criterion, RejectionKind>> = {
   innerPairs: 'fewerZones',
   missingSuccessors: 'successorPlace',
   machinePairs: 'sharesMachine',
+};
+
+/** The criteria that a change must not make worse. Undefined stands for all. */
+const keptCriteria: Readonly<Record<'forced' | 'rule' | 'balance', readonly Criterion[] | undefined>> = {
+  forced: ['sharedHosts', 'misplacedVoters', 'overfilledDisks'],
+  rule: requirements,
+  balance: undefined,
 };
 
 const roomRanks: Readonly<Record<DiskRoom, number>> = { ample: 0, filling: 1, overfilled: 2 };
@@ -304,7 +312,7 @@ export class ShardLayout {
       // Nearly full stores may even out their replicas.
       before = { ...before, fillingDisks: 1 };
     }
-    const criterion = purpose === 'rule' ? findRegression(before, after, requirements) : findRegression(before, after);
+    const criterion = findRegression(before, after, keptCriteria[purpose]);
     return criterion === null ? null : rejections[criterion];
   }
 }

@@ -32,7 +32,6 @@ import type {
   RecoveryRecord,
   ShardRecord,
   ShardTarget,
-  StoredStoreState,
   StoreRecord,
 } from './state_records.js';
 import { defaultKeyspaceName, epochIsNewer, isCompletedBy, mayChooseAgain, toShardRecord } from './state_records.js';
@@ -152,7 +151,7 @@ export class ClusterState {
     registerStore: (command) => this.#registerStore(command),
     requireVersion: (command) => this.#requireVersion(command),
     activateVersion: (command) => this.#activateVersion(command),
-    setStoreState: ({ storeId, state }) => this.#setStoreState(storeId, state),
+    setStoreState: (command) => this.#setStoreState(command),
     removeStore: ({ storeId }) => this.#removeStore(storeId),
     createKeyspace: (command) => this.#createKeyspace(command),
     addShards: (command) => this.#addShards(command),
@@ -222,6 +221,7 @@ export class ClusterState {
       address: command.address,
       labels: command.labels,
       state: before?.state ?? 'up',
+      ...(before?.isDrainForced && { isDrainForced: true }),
       version: command.version,
       engine: command.engine,
       directoryId: command.directoryId,
@@ -252,15 +252,15 @@ export class ClusterState {
     this.#changes.clusterVersion = true;
   }
 
-  #setStoreState(storeId: number, state: StoredStoreState): number {
-    const store = this.stores.find(storeId);
-    if (store.state === state) return storeId;
+  #setStoreState({ storeId, state, isDrainForced }: StateCommand<'setStoreState'>): number {
+    const { isDrainForced: wasForced, ...store } = this.stores.find(storeId);
+    if (store.state === state && wasForced === isDrainForced) return storeId;
     if (store.state === 'tombstone') throw new TypedFailure(storeRemoved(storeId));
     if (state === 'tombstone' && (store.state !== 'draining' || this.shards.idsOn(storeId).size > 0)) {
       const message = `store ${storeId} must be drained before it is removed`;
       rejectPrecondition('STORE_NOT_EMPTY', message);
     }
-    this.#putStore({ ...store, state });
+    this.#putStore({ ...store, state, ...(isDrainForced && { isDrainForced }) });
     return storeId;
   }
 

@@ -60,7 +60,12 @@ type CommandBody =
    */
   | { readonly kind: 'activateVersion'; readonly version: number; readonly nextStoreId: number }
   /** Result: the store id. */
-  | { readonly kind: 'setStoreState'; readonly storeId: number; readonly state: StoredStoreState }
+  | {
+      readonly kind: 'setStoreState';
+      readonly storeId: number;
+      readonly state: StoredStoreState;
+      readonly isDrainForced?: true;
+    }
   /** Removes a store without replicas. Its id is never used again. Result: the store id. */
   | { readonly kind: 'removeStore'; readonly storeId: number }
   /** Creates a keyspace in the phase `planning`. Result: its id. */

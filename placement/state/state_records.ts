@@ -14,6 +14,8 @@ export interface StoreRecord {
   readonly address: string;
   readonly labels: readonly Label[];
   readonly state: StoredStoreState;
+  /** Set while the store's voters may leave although their shards then lack a location, a zone or their leader's. */
+  readonly isDrainForced?: true;
   readonly version: string;
   readonly engine: string;
   /** A random id, generated once per data directory. A store that does not know its id is identified by it. */

@@ -298,7 +298,10 @@ export class AdminClient {
   }
 
   /** The same as planDrain(). */
-  drainStore(storeId: number, options: DryRun): Promise<{ replicas: number; warnings: string[] }>;
+  drainStore(
+    storeId: number,
+    options: DryRun & Pick<DrainOptions, 'force'>,
+  ): Promise<{ replicas: number; warnings: string[] }>;
   /**
    * Starts or cancels the drain of a store. With `leadersOnly`, starts or cancels maintenance instead, which
    * moves the leaders away but keeps the replicas. A full drain in progress then continues, even if `cancel`
@@ -311,8 +314,9 @@ export class AdminClient {
     leadersOnly = false,
   ): Promise<object> {
     const options: DrainOptions & Partial<DryRun> = typeof cancel === 'object' ? cancel : { cancel, leadersOnly };
+    const { ifSafe, force = false } = options;
     if (options.dryRun === true) {
-      if (options.cancel !== true && options.leadersOnly !== true) return this.planDrain(storeId);
+      if (options.cancel !== true && options.leadersOnly !== true) return this.planDrain(storeId, { force });
       throw invalidArgument(
         'dryRun',
         'CONFLICTING_OPTIONS',
@@ -320,7 +324,7 @@ export class AdminClient {
       );
     }
     const request = { storeId, cancel: options.cancel ?? false, leadersOnly: options.leadersOnly ?? false };
-    const { store } = await this.#caller.change(AdminService.drainStore, { ...request, ifSafe: options.ifSafe });
+    const { store } = await this.#caller.change(AdminService.drainStore, { ...request, ifSafe, force });
     return must(store, 'a store in the reply');
   }
 
@@ -328,8 +332,14 @@ export class AdminClient {
    * A dry run of drainStore().
    * @throws SkerryError the error with which the drain would be rejected
    */
-  async planDrain(storeId: number): Promise<{ replicas: number; warnings: string[] }> {
-    const { replicas, warnings } = await this.#caller.read(AdminService.planDrain, { storeId });
+  async planDrain(
+    storeId: number,
+    options: Pick<DrainOptions, 'force'> = {},
+  ): Promise<{ replicas: number; warnings: string[] }> {
+    const { replicas, warnings } = await this.#caller.read(AdminService.planDrain, {
+      storeId,
+      force: options.force ?? false,
+    });
     return { replicas, warnings };
   }
 

@@ -127,8 +127,6 @@ t.test('the programs of 92f21a8c restore a policy, and drain its stores', requir
   await command.text(['backup', 'restore', '--from', backup, '--policies']);
   t.strictSame((await admin.getKeyspacePolicy(keyspace)).leaderOn, us);
 
-  // The servers of 92f21a8c made this drain. No client can force it now, but every client can follow the remedy.
-  await assertRejects(t, admin.drainStore(usStoreId), /add a store or change the policy first/);
-  await admin.setKeyspacePolicy(keyspace, { ...ledInUs, leaderOn: [] });
-  await t.resolves(command.text(`store drain ${usStoreId} --wait`));
+  await t.resolves(command.text(`store drain ${usStoreId} --dry-run`));
+  await t.resolves(command.text(`store drain ${usStoreId} --wait`), "the leader's only location is drained");
 });

@@ -96,6 +96,16 @@ t.test('rejects new stores above the limit', async (t) => {
   t.equal(ok(state.apply(registration('d7'))), 8, 'known stores can still register');
 });
 
+t.test('a drain stays forced when its store registers again, and not after a change of state', async (t) => {
+  const state = populated();
+  ok(state.apply({ kind: 'setStoreState', storeId: 1, state: 'draining' }));
+  ok(state.apply({ kind: 'setStoreState', storeId: 1, state: 'draining', isDrainForced: true }));
+  ok(state.apply(registration('d1', { storeId: 1, version: '2' })));
+  t.equal(state.stores.find(1).isDrainForced, true);
+  ok(state.apply({ kind: 'setStoreState', storeId: 1, state: 'up' }));
+  t.equal(state.stores.find(1).isDrainForced, undefined);
+});
+
 t.test('a store becomes a tombstone only when it is drained and empty, and stays one', async (t) => {
   const state = populated();
   t.equal(rejection(state.apply({ kind: 'setStoreState', storeId: 1, state: 'tombstone' })), 'STORE_NOT_EMPTY');
@@ -256,7 +266,7 @@ t.test('every command survives an encoding round trip', async (t) => {
   const commands: PlacementCommand[] = [
     { kind: 'bootstrap', clusterId: 2 ** 52 - 1 },
     registration('d1', { labels: [{ key: 'host', value: 'ü' }] }),
-    { kind: 'setStoreState', storeId: 3, state: 'draining' },
+    { kind: 'setStoreState', storeId: 3, state: 'draining', isDrainForced: true },
     creation,
     { kind: 'addShards', keyspaceId: 1, shards: [plan('', 'f'), plan('f', '\u0000')] },
     { kind: 'abandonKeyspace', keyspaceId: 1 },

@@ -37,8 +37,11 @@ function* listChanges(layout: ShardLayout): Iterable<CheckResult> {
   for (const { storeId } of voters) {
     if (view.isDown(storeId)) yield replace(layout, storeId, 'replace-down-replica', 'is down');
   }
-  for (const { storeId, state } of layout.current.voters) {
+  for (const { storeId, state, isDrainForced } of layout.current.voters) {
     if (state === 'draining') yield replace(layout, storeId, 'drain-replica', 'is being drained');
+    if (isDrainForced === undefined) continue;
+    const desired = { kind: 'drain-replica', reason: `store ${storeId} is being drained by force` };
+    yield planAddition(layout, desired, { role: 'voter', from: storeId, purpose: 'forced' });
   }
   if (voters.length < required) {
     const desired = { kind: 'add-replica', reason: `${voters.length} of ${required} voters` };

@@ -46,6 +46,8 @@ export interface DrainOptions {
    * to stop. Of two concurrent calls that conflict, only one succeeds. Servers up to 0.6.0 ignore this option.
    */
   readonly ifSafe?: boolean | undefined;
+  /** Makes a full drain although shards then lack a location, a required zone or their leader's first location. */
+  readonly force?: boolean | undefined;
 }
 
 /** Exactly one field must be set. */

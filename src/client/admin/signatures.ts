@@ -213,10 +213,10 @@ export const signatures = {
   listStores: {},
   drainStore: {
     storeId: id,
-    options: flagOr(strict({ cancel: flag, leadersOnly: flag, ifSafe: flag, dryRun: flag })),
+    options: flagOr(strict({ cancel: flag, leadersOnly: flag, ifSafe: flag, force, dryRun: flag })),
     leadersOnly: namedFlag('leadersOnly'),
   },
-  planDrain: { storeId: id },
+  planDrain: { storeId: id, options: withDefault(strict({ force }), {}) },
   checkStop: { storeIds: oneOrMore(id) },
   getDrain: { storeId: id },
   removeStore: { storeId: id },

@@ -481,6 +481,11 @@ export interface DrainStoreRequest {
    * 0.6.0 ignore this field.
    */
   ifSafe?: boolean | undefined;
+  /**
+   * Makes a full drain although shards then lack a location, a required zone or their leader's first location. If it
+   * is absent, only a request without a request id is forced. It needs cluster version 13.
+   */
+  force?: boolean | undefined;
 }
 
 /** DrainStoreResponse shows the store. */
@@ -1217,6 +1222,8 @@ export interface ListEventsResponse {
 export interface PlanDrainRequest {
   clusterId: number;
   storeId: number;
+  /** If it is absent, a drain that needs DrainStoreRequest.force gets a warning instead of an error. */
+  force?: boolean | undefined;
 }
 
 /** PlanDrainResponse has the error with which the drain would be rejected, or its effect. */
@@ -4159,7 +4166,7 @@ export const ListStoresResponse: MessageFns<ListStoresResponse> = {
 };
 
 function createBaseDrainStoreRequest(): DrainStoreRequest {
-  return { clusterId: 0, storeId: 0, cancel: false, leadersOnly: false, ifSafe: undefined };
+  return { clusterId: 0, storeId: 0, cancel: false, leadersOnly: false, ifSafe: undefined, force: undefined };
 }
 
 export const DrainStoreRequest: MessageFns<DrainStoreRequest> = {
@@ -4178,6 +4185,9 @@ export const DrainStoreRequest: MessageFns<DrainStoreRequest> = {
     }
     if (message.ifSafe !== undefined) {
       writer.uint32(40).bool(message.ifSafe);
+    }
+    if (message.force !== undefined) {
+      writer.uint32(48).bool(message.force);
     }
     return writer;
   },
@@ -4235,6 +4245,14 @@ export const DrainStoreRequest: MessageFns<DrainStoreRequest> = {
             message.ifSafe = reader.bool();
             continue;
           }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.force = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4257,6 +4275,7 @@ export const DrainStoreRequest: MessageFns<DrainStoreRequest> = {
     message.cancel = object.cancel ?? false;
     message.leadersOnly = object.leadersOnly ?? false;
     message.ifSafe = object.ifSafe ?? undefined;
+    message.force = object.force ?? undefined;
     return message;
   },
 };
@@ -11369,7 +11388,7 @@ export const ListEventsResponse: MessageFns<ListEventsResponse> = {
 };
 
 function createBasePlanDrainRequest(): PlanDrainRequest {
-  return { clusterId: 0, storeId: 0 };
+  return { clusterId: 0, storeId: 0, force: undefined };
 }
 
 export const PlanDrainRequest: MessageFns<PlanDrainRequest> = {
@@ -11379,6 +11398,9 @@ export const PlanDrainRequest: MessageFns<PlanDrainRequest> = {
     }
     if (message.storeId !== 0) {
       writer.uint32(16).uint64(message.storeId);
+    }
+    if (message.force !== undefined) {
+      writer.uint32(24).bool(message.force);
     }
     return writer;
   },
@@ -11412,6 +11434,14 @@ export const PlanDrainRequest: MessageFns<PlanDrainRequest> = {
             message.storeId = longToNumber(reader.uint64());
             continue;
           }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.force = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -11431,6 +11461,7 @@ export const PlanDrainRequest: MessageFns<PlanDrainRequest> = {
     const message = createBasePlanDrainRequest();
     message.clusterId = object.clusterId ?? 0;
     message.storeId = object.storeId ?? 0;
+    message.force = object.force ?? undefined;
     return message;
   },
 };

@@ -91,17 +91,18 @@ async function printStatus(admin: AdminClient, storeIds: readonly number[]): Pro
   }
 }
 
-async function printPlan(admin: AdminClient, storeId: number): Promise<void> {
-  const plan = await admin.planDrain(storeId);
+async function printPlan(admin: AdminClient, storeId: number, { force }: DrainFlags): Promise<void> {
+  const plan = await admin.planDrain(storeId, { force });
   const lines = [`${plural(plan.replicas, 'replica')} would move`, ...plan.warnings.map((text) => `warning: ${text}`)];
   await print(plan, `${lines.join('\n')}\n`);
 }
 
 /** Starts or cancels drains or maintenance, without waiting. */
 async function changeStores(admin: AdminClient, storeIds: readonly number[], flags: DrainFlags): Promise<void> {
-  const { cancel = false, leadersOnly = false } = flags;
+  const { cancel = false, leadersOnly = false, force } = flags;
   const stores = [];
-  for (const storeId of storeIds) stores.push(storeView(await admin.drainStore(storeId, cancel, leadersOnly)));
+  for (const storeId of storeIds)
+    stores.push(storeView(await admin.drainStore(storeId, { cancel, leadersOnly, force })));
   await printRows(stores, storeColumns);
   for (const { storeId, state } of stores) message(`store ${storeId} is ${state}`);
   if (cancel) return;
@@ -124,14 +125,15 @@ async function resolveStores(admin: AdminClient, names: readonly StoreName[], fl
 
 async function runDrain(admin: AdminClient, names: readonly StoreName[], flags: DrainFlags): Promise<void> {
   const { leadersOnly = false, force = false } = flags;
-  if (force && !leadersOnly) throw new CommandError(exitCodes.usage, '--force needs --leaders-only');
+  if (force && leadersOnly && flags.dryRun === true)
+    throw new CommandError(exitCodes.usage, 'with --leaders-only, --force skips the check that --dry-run makes');
   const storeIds = await resolveStores(admin, names, flags);
   const storeId = must(storeIds[0], 'a store');
   if (flags.status === true) return printStatus(admin, storeIds);
-  if (flags.dryRun === true) return leadersOnly ? printStopCheck(admin, storeIds) : printPlan(admin, storeId);
+  if (flags.dryRun === true) return leadersOnly ? printStopCheck(admin, storeIds) : printPlan(admin, storeId, flags);
   if (flags.wait !== true || flags.cancel === true) return changeStores(admin, storeIds, flags);
   if (leadersOnly) return prepareStop(admin, storeIds, { force });
-  await admin.drainStore(storeId);
+  await admin.drainStore(storeId, { force });
   await waitUntilDrained(admin, storeId);
   message(describeNextStep(storeId));
 }
@@ -151,11 +153,11 @@ export function storeDrainCommand(): Command {
         'majority without the stores',
     )
     .addOption(
-      new Option('--force', 'with --leaders-only --wait: continue even if shards would lose their majority').conflicts([
-        'cancel',
-        'status',
-        'dryRun',
-      ]),
+      new Option(
+        '--force',
+        "drain even if shards then lack a zone or their leader's location; " +
+          'with --leaders-only --wait: continue even if shards would lose their majority',
+      ).conflicts(['cancel', 'status']),
     )
     .option('--cancel', 'cancel the drain and return the store to service')
     .addOption(
