@@ -17,7 +17,7 @@ import { type HexSpan, toHexSpan, toKeySpan } from '../state/hex_spans.js';
 import { listRanges } from '../state/policy_export.js';
 import type { KeyspaceRecord, RangeRecord, RangeSet } from '../state/state_records.js';
 import { rejectArgument, rejectPrecondition } from '../typed_failure.js';
-import type { ChangeContext } from './changes.js';
+import { type ChangeContext, hasRequestId } from './changes.js';
 import { readRanges } from './encoded_ranges.js';
 import { comparePolicies, computeRevision, describeDifferences, type PolicyDifference } from './policy_diff.js';
 import { checkPolicy, checkPolicyFits, checkRangeRules, findNewContradiction } from './rule_checks.js';
@@ -125,11 +125,12 @@ async function applyEdit(ctx: ChangeContext<EditResult>, request: EditRequest, e
   const command = { kind: 'setKeyspaceRules', keyspaceId, rules, ...replaced } as const;
   if (request.plan) member.catalogSpace.check(command);
   const contradiction = await paced.run(findNewContradiction(name, resolved, old));
-  if (contradiction !== null && !request.plan) rejectPrecondition('RULES_CONFLICT', contradiction);
+  // Clients before 0.6.0 could set such rules, so they only get a warning. They send no request id.
+  if (contradiction !== null && !request.plan && hasRequestId(ctx)) rejectPrecondition('RULES_CONFLICT', contradiction);
   const found = await paced.run(comparePolicies(old, resolved));
   const differences = describeDifferences(found);
   const changes = [
-    ...(contradiction === null ? [] : [`the policy would be rejected, because ${contradiction}`]),
+    ...(contradiction === null ? [] : [(request.plan ? 'the policy would be rejected, because ' : '') + contradiction]),
     ...(await paced.run(planPolicy(work.planner.context(), keyspace, resolved, span))),
     ...describeKept(member.state, keyspace, requested === undefined ? 'kept' : ranges),
     ...listWildcards(found),

@@ -81,6 +81,19 @@ const requests: readonly Request[] = [
     rejection: /placement would undo/,
     send: ({ admin, shardId, euStoreId }) => admin.transferLeader({ shardId, storeId: euStoreId, wait: true }),
   },
+  {
+    name: 'a policy whose rules contradict each other',
+    policy: inEu,
+    rejection: /contradict each other/,
+    send: ({ admin, keyspace }) => admin.setKeyspacePolicy(keyspace, { ...inEu, leaderOn: us }),
+  },
+  {
+    name: 'a range that contradicts an inherited rule',
+    policy: ledInUs,
+    rejection: /contradict each other/,
+    send: ({ admin, keyspace }) =>
+      admin.setKeyspacePolicy(keyspace, { ...ledInUs, ranges: [{ prefix: 'eu/', votersOn: eu }] }),
+  },
 ];
 
 async function startCluster(t: Test, clientRoot: string, serverRoot: string): Promise<Clients> {
