@@ -12,7 +12,7 @@ import { normalizeHost } from '../../certificates/host_names.js';
 import { CommandError, exitCodes } from '../command_errors.js';
 import { wholeNumber } from '../command_context.js';
 import { certificateDaysMax } from '../limits.js';
-import { message, print } from '../output.js';
+import { message, printLines } from '../output.js';
 
 interface CertFlags {
   readonly dir: string;
@@ -64,7 +64,7 @@ export function certCommand(): Command {
         users: users ?? (first ? ['admin'] : []),
         days,
       });
-      await print({ files }, `${files.join('\n')}\n`);
+      await printLines({ files }, files);
     });
 }
 

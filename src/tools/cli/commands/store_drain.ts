@@ -11,7 +11,7 @@ import { CommandError, exitCodes } from '../command_errors.js';
 import { CopyBar, copyView, describeCopy, describeCopyView } from '../copy_progress.js';
 import { drainCheckMs, drainReportMs } from '../limits.js';
 import { readThroughOutage } from '../outages.js';
-import { type Column, enumName, message, print, printRows } from '../output.js';
+import { type Column, enumName, message, printLines, printRows } from '../output.js';
 import { parseStoreName, resolveStoreId, resolveStoreIds, type StoreName, storeNameHelp } from '../store_argument.js';
 import { prepareStop, printStopCheck } from './store_maintenance.js';
 import { storeColumns, storeView } from './store_view.js';
@@ -94,7 +94,7 @@ async function printStatus(admin: AdminClient, storeIds: readonly number[]): Pro
 async function printPlan(admin: AdminClient, storeId: number, { force }: DrainFlags): Promise<void> {
   const plan = await admin.planDrain(storeId, { force });
   const lines = [`${plural(plan.replicas, 'replica')} would move`, ...plan.warnings.map((text) => `warning: ${text}`)];
-  await print(plan, `${lines.join('\n')}\n`);
+  await printLines(plan, lines);
 }
 
 /** Starts or cancels drains or maintenance, without waiting. */

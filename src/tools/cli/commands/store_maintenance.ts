@@ -7,7 +7,7 @@ import { isLastingRisk } from '../../../model/stop_check.js';
 import { CommandError, exitCodes } from '../command_errors.js';
 import { drainCheckMs, drainReportMs } from '../limits.js';
 import { readThroughOutage } from '../outages.js';
-import { message, print } from '../output.js';
+import { message, printLines } from '../output.js';
 
 /*
  * `skerry store drain --leaders-only` with `--wait` or `--dry-run`.
@@ -50,7 +50,7 @@ export async function printStopCheck(admin: AdminClient, storeIds: readonly numb
         ...describeStuckLeaders(check),
       ]
     : describeRisks(storeIds, check);
-  await print({ storeIds, ...check }, `${lines.join('\n')}\n`);
+  await printLines({ storeIds, ...check }, lines);
   if (!check.safe) process.exitCode = exitCodes.conflict;
 }
 
