@@ -179,6 +179,12 @@ export const jobs = {
       consensus/host/chaos. consensus/log/ancestry/histories. consensus/log/model. cluster/network_partitions. \
       redis/extremes. redis/random_pipelines. redis/rank_index. sim/recovery/disasters. mirror/random_commands.`,
   },
+  'admin-limits': {
+    subject: 'Every field of every admin request, and the catalog, at and beyond their limits',
+    files: below('placement', 'catalog_limits field_limits oversized_entry'),
+    command: `SEED=$S ${test} --job admin-limits`,
+    covers: 'placement proto src/access src/net/rpc test/fuzz',
+  },
   layouts: {
     subject: '5,000 random clusters in which the planner must agree with brute force',
     command: `SEED=$S SEED_COUNT=5000 ${test} placement/planning/layouts.`,
