@@ -71,6 +71,13 @@ const [shared, single] = await Promise.all([
   }),
 ]);
 
+// A single file has no require(), so a CommonJS package that calls it would fail only when the file is loaded.
+for (const [file, { imports }] of Object.entries(single.metafile.outputs)) {
+  const required = imports.find(({ kind }) => kind === 'require-call');
+  if (required !== undefined)
+    throw new Error(`${file} has a package that requires ${required.path}: remove its import`);
+}
+
 const licences = [
   ['skerry.licenses.txt', 'The files of the skerry command contain', shared],
   ['embedded.licenses.txt', 'embedded.js and its threads contain', single],

@@ -8,9 +8,8 @@ import {
   RangePolicy,
   SetKeyspacePolicyRequest,
 } from '../../src/gen/skerry/v1/admin.js';
+import { BoundedReader, describeExcess } from '../../src/net/transport/bounded_reader.js';
 import { usualRequestBounds } from '../../src/net/transport/limits.js';
-import { UndecodableRequest } from '../../src/net/transport/port/deferred_request.js';
-import { decodeRequest } from '../../src/net/transport/port/request_decoder.js';
 import { eagerRangeBytesMax, rangeBytesMax } from '../limits.js';
 import type { Steps } from '../paced_work.js';
 import { rejectArgument } from '../typed_failure.js';
@@ -66,10 +65,9 @@ function decodeNext(reader: BinaryReader): RangePolicy {
 /** A range in a list has the bounds of a request, so that it may be as large as one that is set alone. */
 function decodeRange(bytes: Uint8Array): RangePolicy {
   if (bytes.length <= eagerRangeBytesMax) return RangePolicy.decode(bytes);
-  const codec = { requestDeserialize: (input: Buffer): RangePolicy => RangePolicy.decode(input) };
-  const decoded = decodeRequest(codec, Buffer.from(bytes), usualRequestBounds.single, Infinity);
-  if (decoded instanceof UndecodableRequest) throw new Error(decoded.status.details);
-  return decoded.request as RangePolicy;
+  const bounds = usualRequestBounds.single;
+  if (bytes.length > bounds.bytesMax) throw new Error(describeExcess(`${bounds.bytesMax} bytes`));
+  return RangePolicy.decode(new BoundedReader(Buffer.from(bytes), bounds, Infinity));
 }
 
 /** Encoding a range costs about as much as this many visits to a shard. */

@@ -4,7 +4,8 @@ import { describeMemoryLack, type MemoryAccount } from '../../../base/memory_acc
 import { realTimers } from '../../../base/real_time.js';
 import { builtInRequestBytesMax } from '../limits.js';
 import { findStream } from './http2_sessions.js';
-import { describeExcess, toTooLargeStatus } from './request_decoder.js';
+import { describeExcess } from '../bounded_reader.js';
+import { toTooLargeStatus } from './request_decoder.js';
 
 /** A gRPC message starts with a flags byte and the length of its content. */
 const headerBytes = 5;
