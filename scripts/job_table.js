@@ -172,10 +172,15 @@ export const jobs = {
     files: ['lifecycle_model/large_cases.'],
     covers: 'src/model/shard_lifecycle.ts',
   },
+  'harper-random': {
+    subject: 'New random histories of the engine on the second RocksDB binding',
+    files: ['storage/harper_histories.'],
+    command: `SEED=$S ${test} --job harper-random`,
+    covers: 'src/storage',
+  },
   random: {
     subject: 'The other randomized tests, with new seeds',
-    files: ['storage/harper_histories.'],
-    command: `SEED=$S HISTORY_STEPS=7 ${test} storage/harper_histories. storage/rocksdb_metamorphic. raft/random_group. \
+    command: `SEED=$S HISTORY_STEPS=7 ${test} storage/rocksdb_metamorphic. raft/random_group. \
       consensus/host/chaos. consensus/log/ancestry/histories. consensus/log/model. cluster/network_partitions. \
       redis/extremes. redis/random_pipelines. redis/rank_index. sim/recovery/disasters. mirror/random_commands.`,
   },

@@ -42,7 +42,7 @@ t.test('every test file belongs to one job, which runs it', async (t) => {
     const { command } = jobs[name] ?? { command: '' };
     return command === undefined || command === 'ALL_ROUNDS=1 npm test -- --seed $S'
       ? (command === undefined) === isLong(file)
-      : command.endsWith(`--job ${name}`) || listWords(command).some((word) => file.includes(word));
+      : command.endsWith(`--job ${name}`);
   };
   t.strictSame(
     testFiles.filter((file) => listOwners(file).length > 1 || !isRun(file)),
