@@ -1,7 +1,7 @@
 import { markReached } from '../../src/base/coverage_marks.js';
 import { type Replica, ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
 import type { VoterChange } from '../../src/model/shard_rules.js';
-import type { ShardRecord } from '../state/state_records.js';
+import type { ShardRecord, StoredStoreState } from '../state/state_records.js';
 import type { ClusterView } from '../view/cluster_view.js';
 
 export type { VoterChange };
@@ -21,7 +21,27 @@ export interface QuorumLoss {
 export function findQuorumLoss(
   view: ClusterView,
   shard: ShardRecord,
+  change: VoterChange,
+  { ignoresMaintenance = false }: { readonly ignoresMaintenance?: boolean | undefined } = {},
+): QuorumLoss | null {
+  return findLoss(view, shard, change, ignoresMaintenance ? [] : ['maintenance']);
+}
+
+/**
+ * Returns why a change would make the shard depend on a store in maintenance or being drained, or null. Either may
+ * have been declared safe to stop. This is for manual changes, because a drain must not hold back the automatic
+ * changes that precede its own.
+ */
+export function findStopConflict(view: ClusterView, shard: ShardRecord, change: VoterChange): QuorumLoss | null {
+  // A shard that already depends on the stores of both kinds together may still be able to spare the first kind.
+  return findQuorumLoss(view, shard, change) ?? findLoss(view, shard, change, ['maintenance', 'draining']);
+}
+
+function findLoss(
+  view: ClusterView,
+  shard: ShardRecord,
   { promote, remove }: VoterChange,
+  stoppingStates: readonly StoredStoreState[],
 ): QuorumLoss | null {
   const isRunning = ({ storeId, replicaId }: Replica): boolean => {
     // A new leader has not reported its followers yet.
@@ -31,11 +51,12 @@ export function findQuorumLoss(
     );
   };
   const voters = shard.replicas.filter(({ role }) => role === ReplicaRole.VOTER);
-  const isInMaintenance = (storeId: number): boolean => view.state.stores.get(storeId)?.state === 'maintenance';
+  const isStopping = (storeId: number): boolean =>
+    stoppingStates.some((state) => view.state.stores.get(storeId)?.state === state);
   // A shard that already depends on such a store must be able to gain the voters that end the dependence.
-  const canSpareMaintenance =
-    2 * voters.filter((voter) => isRunning(voter) && !isInMaintenance(voter.storeId)).length > voters.length;
-  const mayStop = (storeId: number): boolean => canSpareMaintenance && isInMaintenance(storeId);
+  const canSpareStopping =
+    2 * voters.filter((voter) => isRunning(voter) && !isStopping(voter.storeId)).length > voters.length;
+  const mayStop = (storeId: number): boolean => canSpareStopping && isStopping(storeId);
   const isLive = (voter: Replica): boolean => isRunning(voter) && !mayStop(voter.storeId);
   // Removing only voters that do not count, or only learners, cannot cost a majority.
   if (promote.length === 0 && !voters.some((voter) => remove.includes(voter.storeId) && isLive(voter))) return null;
@@ -45,7 +66,8 @@ export function findQuorumLoss(
   const count = remaining.length + promote.length;
   if (2 * (count - storeIds.length) > count) return null;
   markReached('change-would-lose-quorum');
-  const condition = storeIds.some(mayStop) ? 'down, behind or in maintenance' : 'down or behind';
+  const stopping = stoppingStates.includes('draining') ? 'being drained' : 'in maintenance';
+  const condition = storeIds.some(mayStop) ? `down, behind or ${stopping}` : 'down or behind';
   const cause = `the voters on store ${storeIds.join(', ')} are ${condition}`;
   return {
     storeIds,

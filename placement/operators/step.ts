@@ -22,11 +22,15 @@ import { findQuorumLoss, type VoterChange } from './quorum_check.js';
 export type Step =
   /** Complete when the learner has caught up. A replicaId of 0 is replaced by a new id at admission. */
   | { readonly kind: 'addLearner'; readonly storeId: number; readonly replicaId: number }
-  | { readonly kind: 'promoteLearner'; readonly storeId: number }
+  | ({ readonly kind: 'promoteLearner'; readonly storeId: number } & VoterStep)
   /** One joint change that promotes learners and removes voters together. */
-  | { readonly kind: 'enterJoint'; readonly promote: readonly number[]; readonly remove: readonly number[] }
+  | ({
+      readonly kind: 'enterJoint';
+      readonly promote: readonly number[];
+      readonly remove: readonly number[];
+    } & VoterStep)
   | { readonly kind: 'leaveJoint' }
-  | { readonly kind: 'removePeer'; readonly storeId: number; readonly replicaId: number }
+  | ({ readonly kind: 'removePeer'; readonly storeId: number; readonly replicaId: number } & VoterStep)
   | { readonly kind: 'transferLeader'; readonly storeId: number }
   | {
       readonly kind: 'splitShard';
@@ -46,6 +50,11 @@ export type Step =
       /** The shard's version when the step was planned. */
       readonly version: number;
     };
+
+interface VoterStep {
+  /** Lets a forced change make the shard depend on a store in maintenance. */
+  readonly ignoresMaintenance?: true;
+}
 
 export type StepState =
   | { readonly state: 'done' }
@@ -174,6 +183,12 @@ export function stepEffect<K extends StepKind>(step: StepOf<K>): StepEffect {
   return stepRules[step.kind].effect?.(step) ?? {};
 }
 
+/** Returns the step as part of a forced change, which does not wait for the end of a store's maintenance. */
+export function ignoreMaintenance(step: Step): Step {
+  const changesVoters = step.kind === 'promoteLearner' || step.kind === 'enterJoint' || step.kind === 'removePeer';
+  return changesVoters ? { ...step, ignoresMaintenance: true } : step;
+}
+
 /** Returns the step with an id from `nextId` in each place that its plan left open. */
 export function assignStepIds<K extends StepKind>(step: StepOf<K>, nextId: () => number): StepOf<K> {
   return stepRules[step.kind].assignIds?.(step, nextId) ?? step;
@@ -240,24 +255,26 @@ export function describeAbsentStores({ replicas }: ShardRecord, view: ClusterVie
   return absent.length === 0 ? null : absent.map(({ storeId }) => `store ${storeId} is not connected`).join(', ');
 }
 
-function checkQuorum(shard: ShardRecord, view: ClusterView, change: VoterChange): StepState | null {
-  const loss = findQuorumLoss(view, shard, change);
+function checkQuorum(shard: ShardRecord, view: ClusterView, change: VoterChange, step: VoterStep): StepState | null {
+  const loss = findQuorumLoss(view, shard, change, step);
   return loss === null ? null : wait(loss.reason);
 }
 
-function promoteLearner({ storeId }: StepOf<'promoteLearner'>, shard: ShardRecord, view: ClusterView): StepState {
+function promoteLearner(step: StepOf<'promoteLearner'>, shard: ShardRecord, view: ClusterView): StepState {
+  const { storeId } = step;
   const existing = replicaOn(shard, storeId);
   if (existing === undefined) return broken(`no replica on store ${storeId}`);
   if (existing.role === ReplicaRole.VOTER) return done;
   if (existing.role !== ReplicaRole.LEARNER) return broken('the shard is in a joint configuration');
   return (
     checkStoresPresent([storeId], view) ??
-    checkQuorum(shard, view, { promote: [storeId], remove: [] }) ??
+    checkQuorum(shard, view, { promote: [storeId], remove: [] }, step) ??
     changeReplicas(shard, [{ ...existing, role: ReplicaRole.VOTER }], false)
   );
 }
 
-function enterJoint({ promote, remove }: StepOf<'enterJoint'>, shard: ShardRecord, view: ClusterView): StepState {
+function enterJoint(step: StepOf<'enterJoint'>, shard: ShardRecord, view: ClusterView): StepState {
+  const { promote, remove } = step;
   const incoming = promote.map((storeId) => replicaOn(shard, storeId));
   const outgoing = remove.map((storeId) => replicaOn(shard, storeId));
   const entered =
@@ -276,19 +293,20 @@ function enterJoint({ promote, remove }: StepOf<'enterJoint'>, shard: ShardRecor
   }
   return (
     checkStoresPresent(promote, view) ??
-    checkQuorum(shard, view, { promote, remove }) ??
+    checkQuorum(shard, view, { promote, remove }, step) ??
     transferFirst(remove, shard, view) ??
     changeReplicas(shard, changes, true)
   );
 }
 
-function removePeer({ storeId, replicaId }: StepOf<'removePeer'>, shard: ShardRecord, view: ClusterView): StepState {
+function removePeer(step: StepOf<'removePeer'>, shard: ShardRecord, view: ClusterView): StepState {
+  const { storeId, replicaId } = step;
   const existing = replicaOn(shard, storeId);
   if (existing === undefined || existing.replicaId !== replicaId) return done;
   if (isJointShard(shard)) return broken('the shard is in a joint configuration');
   const removed = { ...existing, role: ReplicaRole.UNSPECIFIED };
   return (
-    checkQuorum(shard, view, { promote: [], remove: [storeId] }) ??
+    checkQuorum(shard, view, { promote: [], remove: [storeId] }, step) ??
     transferFirst([storeId], shard, view) ??
     changeReplicas(shard, [removed], false)
   );

@@ -12,10 +12,18 @@ import { computePlanEffect, isFinished, type OperatorPlan } from '../operators/o
 import { toRecord } from '../operators/operator_record.js';
 import { releaseKind } from '../operators/operator_table.js';
 import { addSteps, moveSteps, previewSteps, removeSteps } from '../operators/plans.js';
-import { findQuorumLoss, type QuorumLoss, type VoterChange } from '../operators/quorum_check.js';
-import { describeAbsentStores, describeStep, mergeBlocker, type Step, stepEffect } from '../operators/step.js';
+import { findQuorumLoss, findStopConflict, type QuorumLoss, type VoterChange } from '../operators/quorum_check.js';
+import {
+  describeAbsentStores,
+  describeStep,
+  ignoreMaintenance,
+  mergeBlocker,
+  type Step,
+  stepEffect,
+} from '../operators/step.js';
 import { toHexSpan } from '../state/hex_spans.js';
 import type { DesiredReplicas, OverrideChange, ReplicaRequest, ShardRecord } from '../state/state_records.js';
+import type { ClusterView } from '../view/cluster_view.js';
 import { storeLoads } from '../view/store_loads.js';
 import { findNeverRule } from '../planning/rules/leader_rank.js';
 import { labelsText } from '../planning/rules/placement_rules.js';
@@ -50,6 +58,8 @@ type ChangeFor = (shard: ShardRecord) => RequestedChange;
 interface CheckedChange extends RequestedChange {
   readonly warnings: string[];
   readonly isUndone?: true;
+  /** Set if the shard will depend on a store that may have been declared safe to stop. */
+  readonly stopConflict?: QuorumLoss;
 }
 
 interface StartOptions {
@@ -75,7 +85,10 @@ export async function startOperator(
   const shard = member.state.shards.find(shardId);
   // A client that cannot force a change must not lose it. Clients of 0.6.0 can, but omit `force` unless it is
   // true. Their request id tells them from earlier ones.
-  return begin(ctx, shard, checkChange(ctx, shard, changeFor, force ?? !hasRequestId(ctx)));
+  const change = checkChange(ctx, shard, changeFor, force ?? !hasRequestId(ctx));
+  // Servers up to 0.6.0 made such a change, and only later clients send false.
+  if (change.stopConflict !== undefined && force === false) throw stopConflictError(shardId, change.stopConflict);
+  return begin(ctx, shard, change);
 }
 
 /** Gives connected followers time to catch up. They are behind for a moment after an election. */
@@ -83,7 +96,7 @@ async function waitForFollowers({ work, until }: LeaderContext, shardId: number,
   const { view } = work;
   const isDecided = (): boolean => {
     const shard = view.state.shards.get(shardId);
-    const loss = shard === undefined ? null : findQuorumLoss(view, shard, voters);
+    const loss = shard === undefined ? null : findQuorumLoss(view, shard, voters, { ignoresMaintenance: true });
     return loss === null || !loss.storeIds.some((storeId) => view.isConnected(storeId));
   };
   if (!isDecided()) await until(isDecided, operatorWaitMs);
@@ -101,15 +114,34 @@ function checkChange(
     rejectPrecondition('NO_LEADER', `no reachable store leads shard ${shardId}`);
   }
   if (isJointShard(shard)) rejectPrecondition('JOINT', `shard ${shardId} is in a joint configuration`);
-  const change = changeFor(shard);
-  const loss = findQuorumLoss(view, shard, toVoterChange(change));
-  if (loss !== null) throw quorumAtRisk(shardId, loss);
-  const { undoneBecause, warnings } = judgeManualChange(planner.context(), shard, change);
+  const change = checkVoters(view, shard, changeFor(shard));
+  const { undoneBecause, warnings: ruleWarnings } = judgeManualChange(planner.context(), shard, change);
+  const warnings = [...ruleWarnings, ...change.warnings];
   if (undoneBecause === null) return { ...change, warnings };
   const problem = `placement would undo this change of shard ${shardId} at once (${undoneBecause})`;
   if (!force)
     rejectPrecondition('WOULD_BE_UNDONE', `${problem}: choose another store, change the policy, or use --force`);
   return { ...change, warnings: [...warnings, problem], isUndone: true };
+}
+
+/** @throws TypedFailure if the change would take the shard's quorum even while all running stores keep running */
+function checkVoters(view: ClusterView, shard: ShardRecord, change: RequestedChange): CheckedChange {
+  const voters = toVoterChange(change);
+  const loss = findQuorumLoss(view, shard, voters, { ignoresMaintenance: true });
+  if (loss !== null) throw quorumAtRisk(shard.shardId, loss);
+  const stopConflict = findStopConflict(view, shard, voters);
+  if (stopConflict === null) return { ...change, warnings: [] };
+  const warnings = [describeStopConflict(shard.shardId, stopConflict)];
+  return { ...change, steps: change.steps.map(ignoreMaintenance), warnings, stopConflict };
+}
+
+function describeStopConflict(shardId: number, { reason }: QuorumLoss): string {
+  return `shard ${shardId} would depend on a store that may be stopped at any time: ${reason}`;
+}
+
+function stopConflictError(shardId: number, conflict: QuorumLoss): TypedFailure {
+  const message = `${describeStopConflict(shardId, conflict)}; end the maintenance or drain first, or use --force`;
+  return new TypedFailure(failedPrecondition('QUORUM_AT_RISK', message, conflict.storeIds));
 }
 
 function quorumAtRisk(shardId: number, { reason, storeIds }: QuorumLoss): TypedFailure {
@@ -139,7 +171,8 @@ export async function planReplicaChange(
   if (removeStoreId === 0) changeFor = addReplica(ctx, addStoreId, learner);
   else if (addStoreId === 0) changeFor = removeReplica(ctx, removeStoreId);
   const plan = checkChange(ctx, shard, changeFor, true);
-  const rejection = plan.isUndone ? predictRejection(ctx, force) : [];
+  const needsForce = plan.isUndone === true || (plan.stopConflict !== undefined && force === false);
+  const rejection = needsForce ? predictRejection(ctx, force) : [];
   return { steps: plan.steps.map((step) => describeStep(step)), warnings: [...plan.warnings, ...rejection] };
 }
 

@@ -44,13 +44,13 @@ export function drainCalls(member: PlacementMember): Pick<AdminServer, DrainCall
 const drainQueues = new ChangeQueues('placement.drains');
 
 async function drainStore(
-  { storeId, cancel, leadersOnly, ifSafe, force }: DrainStoreRequest,
+  { storeId, cancel, leadersOnly, ifSafe, stoppingWith, force }: DrainStoreRequest,
   ctx: ChangeContext<{ store: Store }>,
 ): Promise<{ store: Store }> {
   const { member, work, caller } = ctx;
   // A client that cannot force a drain must not lose it. Those of 0.6.0 and later send a request id.
   const isForced = !cancel && !leadersOnly && checkDrain(ctx, storeId, { force: force ?? !hasRequestId(ctx) }) !== null;
-  if (!cancel && leadersOnly && ifSafe === true) await requireSafeStop(ctx, storeId);
+  if (!cancel && leadersOnly && ifSafe === true) await requireSafeStop(ctx, storeId, stoppingWith);
   const store = member.state.stores.find(storeId);
   // Maintenance, as requested before a restart, must not cancel a drain, which moves leaders too.
   if (leadersOnly && store.state === 'draining') return { store: storeToWire(store, member.state, work.view) };
@@ -107,8 +107,12 @@ async function checkStop(ctx: LeaderContext, storeIds: readonly number[]): Promi
   return check;
 }
 
-async function requireSafeStop(ctx: LeaderContext, storeId: number): Promise<void> {
-  const [risk] = (await checkStop(ctx, [storeId])).risks;
+/**
+ * Callers that reserve several stores, one request at a time, cannot deadlock: the last one to succeed has had all
+ * its stores checked against every reservation, so its remaining requests succeed too.
+ */
+async function requireSafeStop(ctx: LeaderContext, storeId: number, stoppingWith: readonly number[]): Promise<void> {
+  const [risk] = (await checkStop(ctx, [...new Set([storeId, ...stoppingWith])])).risks;
   if (risk === undefined) return;
   rejectPrecondition('QUORUM_AT_RISK', `store ${storeId} is not safe to stop, so nothing was changed: ${risk.message}`);
 }

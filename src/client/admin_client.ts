@@ -324,7 +324,8 @@ export class AdminClient {
       );
     }
     const request = { storeId, cancel: options.cancel ?? false, leadersOnly: options.leadersOnly ?? false };
-    const { store } = await this.#caller.change(AdminService.drainStore, { ...request, ifSafe, force });
+    const conditions = { ifSafe, stoppingWith: [...(options.stoppingWith ?? [])], force };
+    const { store } = await this.#caller.change(AdminService.drainStore, { ...request, ...conditions });
     return must(store, 'a store in the reply');
   }
 

@@ -1,7 +1,10 @@
 import t, { type Test } from 'tap';
 import { must } from '../../src/base/assert.js';
 import { Prng } from '../../src/base/prng.js';
+import { AdminCaller } from '../../src/client/admin/admin_caller.js';
+import { connectToPlacement } from '../../src/client/core/connections/cluster_options.js';
 import { hasErrorCode } from '../../src/client/errors.js';
+import { AdminService, OperatorState } from '../../src/gen/skerry/v1/admin.js';
 import { stopStoresMax } from '../../src/model/stop_check.js';
 import { assertMatch, assertRejects } from '../support/assertions.js';
 import { listSeeds } from '../support/seeds.js';
@@ -107,4 +110,62 @@ t.test('of two concurrent requests for maintenance that conflict, exactly one su
     const tooMany = admin((client) => client.checkStop(Array.from({ length }, () => 1)));
     await assertRejects(t, tooMany, { code: 'INVALID_ARGUMENT', message: /name 1 to/ });
   }
+});
+
+t.test('of two callers that reserve several stores in turns, one gets all its stores', async (t) => {
+  const { clock, admin } = await startWholeCluster(t, { stores: 5, placements: 1 }, { replicas: 5 });
+  await clock.advance(5_000);
+  const reserve = (storeId: number, stoppingWith: number[]) =>
+    admin((client) => client.drainStore(storeId, { leadersOnly: true, ifSafe: true, stoppingWith }));
+  await reserve(1, [2]);
+  await assertRejects(t, reserve(3, [4]), { details: { reason: 'QUORUM_AT_RISK' } });
+  await reserve(2, [1]);
+  t.equal((await admin((client) => client.checkStop([1, 2]))).safe, true);
+});
+
+t.test('a change that makes a shard depend on a store in maintenance can be forced', async (t) => {
+  const shape = { stores: 3, placements: 1 };
+  const { clock, cluster, admin, runtime, dial } = await startWholeCluster(t, shape, { splitKeys: ['g', 'm'] });
+  const options = { placement: cluster.environment.placementSeeds(), runtime, dial };
+  const caller = new AdminCaller(await clock.resolve(connectToPlacement(options)), 60_000);
+  t.teardown(() => caller.connection.placement.close());
+  await admin((client) => client.drainStore(2, { leadersOnly: true }));
+  await clock.advance(5_000);
+  const removal = (at: number) => ({ shardId: must(cluster.shards()[at], 'a shard').shardId, storeId: 3, wait: true });
+  await assertRejects(
+    t,
+    admin((client) => client.removeReplica(removal(0))),
+    { details: { reason: 'QUORUM_AT_RISK' }, message: /in maintenance; end the maintenance .* --force/ },
+  );
+  const plan = await admin((client) => client.removeReplica({ ...removal(0), dryRun: true }));
+  t.equal(plan.warnings.at(-1), 'the change will be rejected without --force');
+
+  const forced = await admin((client) => client.removeReplica({ ...removal(0), force: true }));
+  const of060 = await clock.resolve(caller.operator(AdminService.removeReplica, removal(1)));
+  const of050 = await clock.resolve(caller.call(AdminService.removeReplica, removal(2), caller.limits(false, true)));
+  for (const operator of [forced, of060, of050.operator]) {
+    t.equal(operator?.state, OperatorState.SUCCESS);
+    t.match(operator?.warnings?.values.join(), /would depend on a store that may be stopped/);
+  }
+});
+
+t.test('no manual change makes a shard depend on a store that is being drained', async (t) => {
+  const { clock, cluster, admin } = await startWholeCluster(t, { stores: 4, placements: 1 }, { replicas: 3 });
+  await clock.advance(5_000);
+  const { shardId, replicas } = must(cluster.shards()[0], 'a shard');
+  const [drained = 0, removed = 0] = replicas.map(({ storeId }) => storeId);
+  const spare = must(
+    cluster.stores.find(({ storeId }) => replicas.every((replica) => replica.storeId !== storeId)),
+    'a store',
+  );
+  // The drain stays unfinished while its only target is silent.
+  spare.pause();
+  await admin((client) => client.drainStore(drained));
+  await clock.advance(30_000);
+  t.equal((await admin((client) => client.checkStop(drained))).safe, true);
+  await assertRejects(
+    t,
+    admin((client) => client.removeReplica({ shardId, storeId: removed })),
+    { details: { reason: 'QUORUM_AT_RISK' }, message: /being drained/ },
+  );
 });

@@ -46,6 +46,11 @@ export interface DrainOptions {
    * to stop. Of two concurrent calls that conflict, only one succeeds. Servers up to 0.6.0 ignore this option.
    */
   readonly ifSafe?: boolean | undefined;
+  /**
+   * With `ifSafe`: the other stores that will be stopped at the same time. The check includes them, so that two
+   * callers with several stores each never wait for each other. Each store needs a call of its own.
+   */
+  readonly stoppingWith?: readonly number[] | undefined;
   /** Makes a full drain although shards then lack a location, a required zone or their leader's first location. */
   readonly force?: boolean | undefined;
 }
@@ -78,7 +83,7 @@ export interface ShardChange {
 
 export interface ReplicaChange extends ShardChange {
   storeId: number;
-  /** Allows a change that placement would undo at once. */
+  /** Allows a change that placement would undo at once, or that makes the shard depend on a store in maintenance. */
   force?: boolean | undefined;
 }
 

@@ -213,7 +213,16 @@ export const signatures = {
   listStores: {},
   drainStore: {
     storeId: id,
-    options: flagOr(strict({ cancel: flag, leadersOnly: flag, ifSafe: flag, force, dryRun: flag })),
+    options: flagOr(
+      strict({
+        cancel: flag,
+        leadersOnly: flag,
+        ifSafe: flag,
+        stoppingWith: optional(listOf(id)),
+        force,
+        dryRun: flag,
+      }),
+    ),
     leadersOnly: namedFlag('leadersOnly'),
   },
   planDrain: { storeId: id, options: withDefault(strict({ force }), {}) },

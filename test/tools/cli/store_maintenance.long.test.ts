@@ -2,6 +2,7 @@ import t, { type Test } from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { exitCodes } from '../../../src/base/config/exit_codes.js';
 import { packageRoot } from '../../../src/base/package_root.js';
+import { prepareStop } from '../../../src/tools/cli/commands/store_maintenance.js';
 import { clusterFor, eventually } from '../../cluster/support.js';
 import { SkerryCommand } from '../../compat/support/command.js';
 import { buildRelease, requiresRelease } from '../../compat/support/releases.js';
@@ -40,6 +41,10 @@ async function checkMaintenance(t: Test, serverRoot: string): Promise<void> {
   assertMatch(t, await drain(`${first} ${second} --leaders-only --dry-run`), unsafe);
   assertMatch(t, await drain(`${first} ${second}`), { code: exitCodes.usage, text: /takes one store/ });
 
+  for (const flags of ['--leaders-only', '--leaders-only --wait --force'])
+    assertMatch(t, await drain(`${first} 99 ${flags}`), { code: exitCodes.notFound, text: /no store 99/ });
+  t.notMatch(await command.text('store list'), /maintenance/, 'a command with an unknown store changes no other');
+
   await third.stop();
   await eventually('the dry run fails', async () => (await drain(`${first} --leaders-only --dry-run`)).code || null);
   const blocked = await startWaiting(`${first}`, /store \d is not connected/);
@@ -62,3 +67,19 @@ t.test('maintenance waits until every shard can spare the store', (t) => checkMa
 t.test('it also does with servers that predate the check', requiresRelease('50163e2a'), async (t) =>
   checkMaintenance(t, await buildRelease('50163e2a')),
 );
+
+t.test('two commands that each name several stores do not wait for each other', async (t) => {
+  const cluster = await clusterFor(t, { stores: 5 });
+  await cluster.createKeyspace('default', { replicas: 5 });
+  await cluster.withAdmin(async (admin) => {
+    await eventually('two stores can stop', async () => (await admin.checkStop([1, 2])).safe || null);
+    let finished = 0;
+    const maintain = async (storeIds: readonly number[]): Promise<void> => {
+      await prepareStop(admin, storeIds, { force: false });
+      for (const storeId of storeIds) await admin.drainStore(storeId, { cancel: true });
+      finished++;
+    };
+    const both = Promise.all([maintain([1, 2]), maintain([3, 4])]);
+    await t.resolves(Promise.race([both, eventually('both commands finish', () => finished === 2 || null)]));
+  });
+});

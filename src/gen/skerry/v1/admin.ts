@@ -337,6 +337,8 @@ export interface AddReplicaRequest {
    * Concerns a change that placement would undo at once. If false, placement rejects the change with
    * WOULD_BE_UNDONE, and if true, it makes the change. If absent, it counts as false in a change with a request id,
    * as from a client of 0.6.0. Without an id, as from a client of 0.5.0, placement makes the change and warns.
+   * Only an explicit false makes placement reject, with QUORUM_AT_RISK, a change after which the shard would
+   * depend on a store in maintenance or being drained.
    */
   force?: boolean | undefined;
 }
@@ -358,6 +360,8 @@ export interface MoveReplicaRequest {
    * Concerns a change that placement would undo at once. If false, placement rejects the change with
    * WOULD_BE_UNDONE, and if true, it makes the change. If absent, it counts as false in a change with a request id,
    * as from a client of 0.6.0. Without an id, as from a client of 0.5.0, placement makes the change and warns.
+   * Only an explicit false makes placement reject, with QUORUM_AT_RISK, a change after which the shard would
+   * depend on a store in maintenance or being drained.
    */
   force?: boolean | undefined;
 }
@@ -378,6 +382,8 @@ export interface RemoveReplicaRequest {
    * Concerns a change that placement would undo at once. If false, placement rejects the change with
    * WOULD_BE_UNDONE, and if true, it makes the change. If absent, it counts as false in a change with a request id,
    * as from a client of 0.6.0. Without an id, as from a client of 0.5.0, placement makes the change and warns.
+   * Only an explicit false makes placement reject, with QUORUM_AT_RISK, a change after which the shard would
+   * depend on a store in maintenance or being drained.
    */
   force?: boolean | undefined;
 }
@@ -422,6 +428,8 @@ export interface PromoteLearnerRequest {
    * Concerns a change that placement would undo at once. If false, placement rejects the change with
    * WOULD_BE_UNDONE, and if true, it makes the change. If absent, it counts as false in a change with a request id,
    * as from a client of 0.6.0. Without an id, as from a client of 0.5.0, placement makes the change and warns.
+   * Only an explicit false makes placement reject, with QUORUM_AT_RISK, a change after which the shard would
+   * depend on a store in maintenance or being drained.
    */
   force?: boolean | undefined;
 }
@@ -486,6 +494,12 @@ export interface DrainStoreRequest {
    * is absent, only a request without a request id is forced. It needs cluster version 13.
    */
   force?: boolean | undefined;
+  /**
+   * With if_safe: the other stores that the caller will stop at the same time. The check includes them, but their
+   * maintenance needs requests of its own. Callers that set this never wait for each other. At most 1,024 stores
+   * are checked.
+   */
+  stoppingWith: number[];
 }
 
 /** DrainStoreResponse shows the store. */
@@ -4166,7 +4180,15 @@ export const ListStoresResponse: MessageFns<ListStoresResponse> = {
 };
 
 function createBaseDrainStoreRequest(): DrainStoreRequest {
-  return { clusterId: 0, storeId: 0, cancel: false, leadersOnly: false, ifSafe: undefined, force: undefined };
+  return {
+    clusterId: 0,
+    storeId: 0,
+    cancel: false,
+    leadersOnly: false,
+    ifSafe: undefined,
+    force: undefined,
+    stoppingWith: [],
+  };
 }
 
 export const DrainStoreRequest: MessageFns<DrainStoreRequest> = {
@@ -4188,6 +4210,13 @@ export const DrainStoreRequest: MessageFns<DrainStoreRequest> = {
     }
     if (message.force !== undefined) {
       writer.uint32(48).bool(message.force);
+    }
+    if (message.stoppingWith.length !== 0) {
+      writer.uint32(58).fork();
+      for (const v of message.stoppingWith) {
+        writer.uint64(v);
+      }
+      writer.join();
     }
     return writer;
   },
@@ -4253,6 +4282,24 @@ export const DrainStoreRequest: MessageFns<DrainStoreRequest> = {
             message.force = reader.bool();
             continue;
           }
+          case 7: {
+            if (tag === 56) {
+              message.stoppingWith.push(longToNumber(reader.uint64()));
+
+              continue;
+            }
+
+            if (tag === 58) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.stoppingWith.push(longToNumber(reader.uint64()));
+              }
+
+              continue;
+            }
+
+            break;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4276,6 +4323,7 @@ export const DrainStoreRequest: MessageFns<DrainStoreRequest> = {
     message.leadersOnly = object.leadersOnly ?? false;
     message.ifSafe = object.ifSafe ?? undefined;
     message.force = object.force ?? undefined;
+    message.stoppingWith = object.stoppingWith?.map((e) => e) || [];
     return message;
   },
 };

@@ -160,7 +160,10 @@ export function shardCommand(): Command {
       admin.transferLeader({ shardId: shard, storeId: store, wait, ...(force && { force }) }),
   ).requiredOption('--to, --store <store>', `the store that should lead: ${storeNameHelp}`, parseStoreName);
   for (const command of [add, move, remove, promote, transfer])
-    command.option('--force', 'make the change even if placement would undo it immediately');
+    command.option(
+      '--force',
+      'make the change even if placement would undo it immediately, or the shard would depend on a store in maintenance',
+    );
   const release = operatorCommand(
     'release',
     'let the balancer move a shard again after a manual change',

@@ -120,7 +120,16 @@ async function resolveStores(admin: AdminClient, names: readonly StoreName[], fl
   }
   const storeIds = new Set<number>();
   for (const name of names) for (const storeId of await resolveStoreIds(admin, name)) storeIds.add(storeId);
+  if (storeIds.size > 1) await requireStores(admin, [...storeIds]);
   return [...storeIds];
+}
+
+/** Stores are changed one at a time, so a wrong id would otherwise fail the command after some have changed. */
+async function requireStores(admin: AdminClient, storeIds: readonly number[]): Promise<void> {
+  const known = new Set((await admin.listStores()).map(({ storeId }) => storeId));
+  const unknown = storeIds.find((storeId) => !known.has(storeId));
+  if (unknown !== undefined)
+    throw new CommandError(exitCodes.notFound, `no store ${unknown}: see \`skerry store list\``);
 }
 
 async function runDrain(admin: AdminClient, names: readonly StoreName[], flags: DrainFlags): Promise<void> {

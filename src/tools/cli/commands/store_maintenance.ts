@@ -15,7 +15,7 @@ import { message, printLines } from '../output.js';
  *     wait until stopping is safe ──▶ start maintenance ──▶ wait until it is safe and the leaders have moved
  *
  * Maintenance is the reservation, because every other check counts the store as stopped from then on. It starts
- * only when stopping is safe, so that two commands do not wait for each other.
+ * only when stopping all the named stores is safe, so that two commands do not wait for each other.
  */
 
 function nameStores(storeIds: readonly number[]): string {
@@ -92,7 +92,8 @@ async function startMaintenance(
   { ifSafe }: { readonly ifSafe: boolean },
 ): Promise<boolean> {
   try {
-    for (const storeId of storeIds) await admin.drainStore(storeId, { leadersOnly: true, ifSafe });
+    for (const storeId of storeIds)
+      await admin.drainStore(storeId, { leadersOnly: true, ifSafe, stoppingWith: storeIds });
     return true;
   } catch (error) {
     if (hasErrorCode(error, 'FAILED_PRECONDITION') && error.details['reason'] === 'QUORUM_AT_RISK') return false;
