@@ -6,6 +6,8 @@ import { connectToPlacement } from '../../src/client/core/connections/cluster_op
 import { hasErrorCode } from '../../src/client/errors.js';
 import { AdminService, OperatorState } from '../../src/gen/skerry/v1/admin.js';
 import { stopStoresMax } from '../../src/model/stop_check.js';
+import { parsePolicy } from '../../src/tools/cli/placement_policy.js';
+import { keyspaceName } from '../sim/workload.js';
 import { assertMatch, assertRejects } from '../support/assertions.js';
 import { listSeeds } from '../support/seeds.js';
 import { startWholeCluster } from './support/whole_cluster.js';
@@ -169,3 +171,23 @@ t.test('no manual change makes a shard depend on a store that is being drained',
     { details: { reason: 'QUORUM_AT_RISK' }, message: /being drained/ },
   );
 });
+
+for (const [replicas, voters] of [
+  [3, 1],
+  [5, 1],
+  [5, 3],
+] as const) {
+  t.test(`maintenance does not keep shards from going from ${replicas} voters to ${voters}`, async (t) => {
+    const shape = { stores: replicas + 1, placements: 1 };
+    const { clock, cluster, admin } = await startWholeCluster(t, shape, {
+      splitKeys: [...splitKeys, 'e', 'f'],
+      replicas,
+    });
+    await admin((client) => client.drainStore(1, { leadersOnly: true }));
+    await clock.advance(5_000);
+    await admin((client) => client.setKeyspacePolicy(keyspaceName, parsePolicy(`voters: ${voters}`)));
+    await clock.advance(30_000);
+    t.strictSame(new Set(cluster.shards().map((shard) => shard.replicas.length)), new Set([voters]));
+    t.equal((await admin((client) => client.checkStop(1))).safe, true);
+  });
+}

@@ -2,6 +2,7 @@ import { type Replica, ReplicaRole } from '../../../src/gen/skerry/v1/meta.js';
 import { replicaScore } from '../choose_target.js';
 import type { ClusterView } from '../../view/cluster_view.js';
 import { removeSteps, renewSteps } from '../../operators/plans.js';
+import { findQuorumLoss } from '../../operators/quorum_check.js';
 import type { ShardRecord } from '../../state/state_records.js';
 import { compareFits, findRegression, requirements } from '../rules/fit.js';
 import { blocked, type CheckResult, chooseResult, repair, healthy } from './check_result.js';
@@ -107,7 +108,15 @@ function removeExtra(layout: ShardLayout, voters: readonly Replica[]): CheckResu
     if (isLive && findRegression(layout.fit, fit, requirements) !== null) return [];
     const load = loads.get(storeId);
     const isBehind = !view.isConnected(storeId) || !view.isCaughtUp(shard.shardId, replicaId);
-    const faults = [load?.isDown ?? true, view.isQuarantined(replicaId), isBehind, load?.store.state === 'draining'];
+    // Any other removal would wait, for example until the maintenance of another store has ended.
+    const keepsQuorum = findQuorumLoss(view, shard, { promote: [], remove: [storeId] }) === null;
+    const faults = [
+      keepsQuorum,
+      load?.isDown ?? true,
+      view.isQuarantined(replicaId),
+      isBehind,
+      load?.store.state === 'draining',
+    ];
     const ease = [Number(storeId !== leaderStoreId), load === undefined ? 0 : replicaScore(load)];
     return { storeId, replicaId, fit, faults: faults.map(Number), ease };
   });
