@@ -5,7 +5,7 @@ import { must } from '../../src/base/assert.js';
 import { connect } from '../../src/client/index.js';
 import type { ServerProcess } from '../../src/tools/local_cluster/server_process.js';
 import { skip } from '../storage/accelerator/availability.js';
-import { changeShard, clusterFor, eventually, leaderOf, shardId, storesOf } from './support.js';
+import { changeShard, clusterFor, eventually, leaderOf, reasonOf, shardId, storesOf } from './support.js';
 
 const count = 1_500;
 const valueOf = (i: number): string => `${i},`.padEnd(16_000, 'v');
@@ -40,7 +40,11 @@ void t.test('stores with and without the accelerator exchange a shard, despite a
         async (shard) => {
           if (storesOf(shard).join() === String(toStoreId)) return true;
           if (storesOf(shard).includes(toStoreId)) return null;
-          await admin.moveReplica({ shardId: shardId(shard), fromStoreId: leaderOf(shard), toStoreId, wait: false });
+          const move = { shardId: shardId(shard), fromStoreId: leaderOf(shard), toStoreId, wait: false };
+          await admin.moveReplica(move).catch((error: unknown) => {
+            // A move ends if its target restarts slowly, and can be repeated only when that store is back.
+            if (store !== receiver || reasonOf(error) !== 'STORE_NOT_UP') throw error;
+          });
           return null;
         },
       ),
