@@ -7,7 +7,7 @@ import type { ShardRecord } from '../../../placement/state/state_records.js';
 import type { WholeCluster } from '../support/whole_cluster.js';
 
 /** The calls that change nothing. Every other call of the service needs a row in `changes`. */
-export const readOnlyCalls = /^(get|list|plan|why|locate|verify|wait)[A-Z]|^newRequestId$/;
+export const readOnlyCalls = /^(check|get|list|plan|why|locate|verify|wait)[A-Z]|^newRequestId$/;
 
 export interface Scene {
   readonly whole: WholeCluster;
