@@ -1,8 +1,9 @@
 import { type Replica, ReplicaRole } from '../../../src/gen/skerry/v1/meta.js';
 import { replicaScore } from '../choose_target.js';
 import type { ClusterView } from '../../view/cluster_view.js';
-import { removeSteps, renewSteps } from '../../operators/plans.js';
+import { layoutSteps, removeSteps, renewSteps } from '../../operators/plans.js';
 import { findQuorumLoss } from '../../operators/quorum_check.js';
+import { ignoreMaintenance, type Step } from '../../operators/step.js';
 import type { ShardRecord } from '../../state/state_records.js';
 import { compareFits, findRegression, requirements } from '../rules/fit.js';
 import { blocked, type CheckResult, chooseResult, repair, healthy } from './check_result.js';
@@ -108,7 +109,6 @@ function removeExtra(layout: ShardLayout, voters: readonly Replica[]): CheckResu
     if (isLive && findRegression(layout.fit, fit, requirements) !== null) return [];
     const load = loads.get(storeId);
     const isBehind = !view.isConnected(storeId) || !view.isCaughtUp(shard.shardId, replicaId);
-    // Any other removal would wait, for example until the maintenance of another store has ended.
     const keepsQuorum = findQuorumLoss(view, shard, { promote: [], remove: [storeId] }) === null;
     const faults = [
       keepsQuorum,
@@ -118,17 +118,20 @@ function removeExtra(layout: ShardLayout, voters: readonly Replica[]): CheckResu
       load?.store.state === 'draining',
     ];
     const ease = [Number(storeId !== leaderStoreId), load === undefined ? 0 : replicaScore(load)];
-    return { storeId, replicaId, fit, faults: faults.map(Number), ease };
+    return { storeId, replicaId, keepsQuorum, fit, faults: faults.map(Number), ease };
   });
   const [first] = removals.sort(
     (a, b) => compareLists(b.faults, a.faults) || compareFits(a.fit, b.fit) || compareLists(b.ease, a.ease),
   );
+  // If the policy keeps a voter whose store is in maintenance, the shard depends on that store at its owner's request.
+  const remove = (steps: readonly Step[], keepsQuorum: boolean): CheckResult =>
+    repair(shard, desired.kind, desired.reason, keepsQuorum ? steps : steps.map(ignoreMaintenance));
   if (first !== undefined)
-    return repair(shard, desired.kind, desired.reason, removeSteps(view, shard, first.storeId, first.replicaId, loads));
+    return remove(removeSteps(view, shard, first.storeId, first.replicaId, loads), first.keepsQuorum);
   const found = layout.search('voters');
   return found === null
     ? blocked(desired.kind, desired.reason, { kind: 'indispensable' })
-    : planLayout(layout, desired, found);
+    : remove(layoutSteps(view, shard, found, loads), !found.voters.some(({ state }) => state === 'maintenance'));
 }
 
 function compareLists(a: readonly number[], b: readonly number[]): number {
