@@ -23,13 +23,8 @@ import { rebuildTtlIndex } from '../expiry/ttl_index.js';
 import type { Replicas } from './replicas.js';
 import { historyRowId, ShardState } from '../shard/shard_state.js';
 import { ShardStateMachine } from '../shard/shard_state_machine.js';
-import {
-  installShardSnapshot,
-  loadSessions,
-  rowsIn,
-  type ShardTables,
-  SnapshotFormatError,
-} from '../snapshots/shard_snapshot.js';
+import { installShardSnapshot, type ShardTables } from '../snapshots/install_snapshot.js';
+import { loadSessions, rowsIn, SnapshotFormatError } from '../snapshots/shard_snapshot.js';
 import type { StoreParts } from '../store_parts.js';
 import { LockTable } from '../transactions/lock_table.js';
 import { keyspaceLog } from '../history/log_rows.js';

@@ -11,7 +11,8 @@ import { isLost, type LostRows } from '../../src/storage/rocksdb/rebuild.js';
 import type { TimeSource } from '../clock/leader_clock.js';
 import { queriedReplicasMax } from '../limits.js';
 import { dropRows, encodeSessionRecord } from '../shard/replica_records.js';
-import { type FormerReplica, type RemnantHost, rowsIn } from '../snapshots/shard_snapshot.js';
+import type { FormerReplica, RemnantHost } from '../snapshots/install_snapshot.js';
+import { rowsIn } from '../snapshots/shard_snapshot.js';
 import { LocalRanges } from './held_ranges.js';
 
 const rowPrefix = 'remnant/';

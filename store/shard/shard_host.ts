@@ -2,7 +2,7 @@ import type { Row } from '../../src/storage/engine.js';
 import type { MergingInto, Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { Readiness } from '../../src/consensus/host/host.js';
 import type { TimeSource } from '../clock/leader_clock.js';
-import type { SnapshotHost } from '../snapshots/shard_snapshot.js';
+import type { SnapshotHost } from '../snapshots/install_snapshot.js';
 import type { ChecksumRequest } from './checksums.js';
 import type { ShardState } from './shard_state.js';
 

@@ -24,12 +24,8 @@ import { TtlIndexer } from '../expiry/ttl_index.js';
 import { ChangeLogWriter } from '../history/log_rows.js';
 import { applyHistoryCommand, dropChanges, listStreams } from '../history/shard_history.js';
 import { applyMirrorCommand, isIncomplete } from '../mirror/shard_mirror.js';
-import {
-  giveUpRows,
-  installShardSnapshot,
-  openShardSnapshot,
-  snapshotFormatVersion,
-} from '../snapshots/shard_snapshot.js';
+import { giveUpRows, installShardSnapshot } from '../snapshots/install_snapshot.js';
+import { openShardSnapshot, snapshotFormatVersion } from '../snapshots/shard_snapshot.js';
 import { LockTable } from '../transactions/lock_table.js';
 import { AppliedChanges } from './applied_changes.js';
 import { applyTimeline } from './apply_timeline.js';

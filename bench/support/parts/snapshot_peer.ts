@@ -16,7 +16,7 @@ import type { GrpcServer } from '../../../src/net/transport/port/grpc_server.js'
 import type { TcpTransport } from '../../../src/net/transport/frames/tcp_transport.js';
 import type { SnapshotHeadInfo, SnapshotSink } from '../../../src/net/transport/transport.js';
 import { TtlIndex } from '../../../store/expiry/ttl_index.js';
-import { installShardSnapshot } from '../../../store/snapshots/shard_snapshot.js';
+import { installShardSnapshot } from '../../../store/snapshots/install_snapshot.js';
 import { listen, newTransport, receiverId, senderId, ignoringHandlers } from './bare_host.js';
 
 export function benchShard(): Shard {

@@ -370,7 +370,7 @@ export const simMutants: readonly SimMutant[] = [
   {
     name: 'snapshot-without-hints',
     area: 'expiry',
-    file: 'store/snapshots/shard_snapshot.js',
+    file: 'store/snapshots/install_snapshot.js',
     find: '?.mayExpire === true',
     replace: '?.mayExpire === null',
     about: 'a replica that began with a snapshot never removes expired entries (INV-50)',

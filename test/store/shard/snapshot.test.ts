@@ -9,7 +9,8 @@ import type { StagedSnapshot, StateSnapshot } from '../../../src/consensus/host/
 import { decodeRow } from '../../../src/net/wire/row_codec.js';
 import { toConfState } from '../../../store/shard/descriptor.js';
 import { snapshotChunkBytesMax } from '../../../store/limits.js';
-import { installShardSnapshot, RowTag, SnapshotFormatError } from '../../../store/snapshots/shard_snapshot.js';
+import { installShardSnapshot } from '../../../store/snapshots/install_snapshot.js';
+import { RowTag, SnapshotFormatError } from '../../../store/snapshots/shard_snapshot.js';
 import { assertMatch, assertRejects } from '../../support/assertions.js';
 import {
   locksOf,
