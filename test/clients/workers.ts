@@ -1,7 +1,6 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { join } from 'node:path';
-import { createInterface } from 'node:readline';
 import { PassThrough } from 'node:stream';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { z } from 'zod';
@@ -141,10 +140,17 @@ export function spawnWorker(language: string, [command = '', ...args]: readonly 
   let lastId = 0;
   // The callback of the write reports a worker that has exited.
   child.stdin.on('error', () => undefined);
-  createInterface({ input: child.stdout }).on('line', (line) => {
-    const response = workerResponse.parse(JSON.parse(line));
-    must(pending.get(response.id), 'the request of a response')(response);
-    pending.delete(response.id);
+  // Unlike readline, this drops the incomplete last line of a worker that is killed within a large response.
+  let incomplete = '';
+  child.stdout.setEncoding('utf8').on('data', (text: string) => {
+    const lines = text.split('\n');
+    lines[0] = `${incomplete}${lines[0]}`;
+    incomplete = lines.pop() ?? '';
+    for (const line of lines) {
+      const response = workerResponse.parse(JSON.parse(line));
+      must(pending.get(response.id), 'the request of a response')(response);
+      pending.delete(response.id);
+    }
   });
   const closed = once(child, 'close').finally(() => {
     process.removeListener('exit', kill);
