@@ -48,6 +48,10 @@ const testEnv = {
   TAP_TIMEOUT: String(fileSecondsMax),
 };
 
+function keepLast(lines, line) {
+  if (lines.push(line) > linesShownMax) lines.shift();
+}
+
 /** The result of one file, which is built from its output. */
 class FileResult {
   passed = 0;
@@ -59,6 +63,7 @@ class FileResult {
   #hasTests = false;
   #parser = new Parser();
   #lastLines = [];
+  #lastErrorLines = [];
   #beginMs = performance.now();
 
   constructor({ file, seed }) {
@@ -70,11 +75,12 @@ class FileResult {
   addOutput(line) {
     if (line.trimStart().startsWith(leftOutPrefix)) this.leftOut++;
     this.#parser.write(`${line}\n`);
-    this.addErrorOutput(line);
+    keepLast(this.#lastLines, line);
   }
 
   addErrorOutput(line) {
-    if (this.#lastLines.push(line) > linesShownMax) this.#lastLines.shift();
+    keepLast(this.#lastLines, line);
+    keepLast(this.#lastErrorLines, line);
   }
 
   /** `abnormalEnd` is the signal or exit code that ended the file's process, if that was not a success. */
@@ -82,6 +88,11 @@ class FileResult {
     this.#parser.end();
     this.cpuSeconds = cpuSeconds;
     this.seconds = (performance.now() - this.#beginMs) / 1000;
+    // Tap reports an uncaught error only as "test unfinished" in its output.
+    const lastFailure = this.failures.at(-1);
+    if (lastFailure !== undefined && this.#lastErrorLines.length > 0) {
+      lastFailure.details += `\nThe standard error output ended with:\n${this.#lastErrorLines.join('\n')}`;
+    }
     // The file failed without a failed test: it crashed, was killed, or produced incomplete TAP output.
     if ((abnormalEnd !== undefined || !this.#parser.ok) && this.failures.length === 0) {
       this.#fail([this.name], [`it ended with ${abnormalEnd ?? 'invalid output'}:`, ...this.#lastLines]);

@@ -113,6 +113,11 @@ furtherTest(t, 'every way to fail is reported for its own file, and the files af
   t.equal(status, 1);
 });
 
+furtherTest(t, 'an uncaught error that ends a test is shown with that test', async (t) => {
+  const code = "t.test('waits', () => new Promise(() => setTimeout(() => { throw new Error('un' + 'caught'); }, 10)));";
+  t.match(runFiles(t, { a: code }).stdout, /FAILED: test\/a.*waits.*Error: uncaught/s);
+});
+
 furtherTest(t, 'a file fails if its teardown makes tap end it before its last test', async (t) => {
   const endEarly = 'await new Promise((resolve) => { t.teardown(() => { setTimeout(resolve, 10); }); t.pass(); });';
   const { status, stdout } = runFiles(t, { a: `${endEarly} t.fail();`, b: `${endEarly} t.test('late', () => {});` });
