@@ -26,7 +26,7 @@ const workloads: Readonly<Record<string, string>> = {
   failover: 'the time from kill -9 of a store until all shards accept writes',
   'slow-store': 'one store with a slow disk, network or CPU, compared with etcd',
   'slow-disk': 'reads and conditional writes of a store with 1 ms per disk read',
-  rebalance: 'adding one store and draining another, under a steady load',
+  rebalance: 'adding, draining or replacing a store, under a steady load',
   pauses: 'the longest put during a split, a merge and a move',
   growth: 'throughput, latency, memory and restart time as a store fills',
   'large-values': 'CPU time, written bytes and disk space by engine settings, compared with another revision',

@@ -17,7 +17,7 @@ export const keyspace = 'bench';
 
 interface BenchClusterOptions extends Pick<
   LocalClusterOptions,
-  'stores' | 'tls' | 'redis' | 'storeFlags' | 'storeEnvironment'
+  'stores' | 'tls' | 'redis' | 'storeFlags' | 'storeEnvironment' | 'placementFlags' | 'dataDir' | 'root'
 > {
   readonly nodeOptions?: string;
 }

@@ -15,6 +15,8 @@ export const openLoopPaceMs = 5;
  * cooldown after a transfer.
  */
 export const placementIdleMs = 20_000;
+/** The interval at which the locations of replicas and leaders are read meanwhile, in milliseconds. */
+export const placementPollMs = 500;
 /** The timeout for rebalancing to finish after a store is added or drained, in milliseconds. */
 export const rebalanceMsMax = 3_600_000;
 /** The backoff before retrying a write that was rejected without a retry delay, in milliseconds. */

@@ -65,6 +65,17 @@ function readIoBytes(pid: number, field: string): number {
     : NaN;
 }
 
+/**
+ * Returns the bytes that all programs have written to the block device of a directory, or NaN if Linux does not
+ * tell. The figure of a process is useless for this: it counts a whole folio for each small write to the Raft log.
+ */
+export function deviceWrittenBytes(directory: string): number {
+  const { dev } = statSync(directory);
+  const file = `/sys/dev/block/${(dev >> 8) & 0xfff}:${(dev & 0xff) | ((dev >> 12) & 0xfff00)}/stat`;
+  const sectorBytes = 512;
+  return existsSync(file) ? sectorBytes * Number(readFileSync(file, 'utf8').trim().split(/\s+/)[6]) : NaN;
+}
+
 /** Returns the total size of the files in a directory and its subdirectories. */
 export function directoryBytes(directory: string): number {
   const names = readdirSync(directory, { recursive: true, encoding: 'utf8' });
