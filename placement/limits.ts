@@ -283,6 +283,13 @@ export const loopPauseMs = 25;
 export const busyCpuCores = 0.7;
 /** The event loop lag of a starting store is ignored for this many milliseconds, while it catches up. */
 export const storeWarmUpMs = 10_000;
+/**
+ * Receiving snapshots explains this much of a store's event loop lag, in milliseconds. A receiver with more could not
+ * serve clients well even as a follower.
+ */
+export const receiverLagMs = 100;
+/** Balancing gives no leaders to a lagging receiver, but only for this many milliseconds after its copies began. */
+export const receiverHoldMsMax = 60_000;
 /** The interval at which stores are compared, in milliseconds. */
 export const slowCheckMs = 500;
 /** The fraction of the stores that may be marked as slow, although one of two always may. */

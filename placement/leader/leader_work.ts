@@ -282,6 +282,7 @@ export class LeaderWork {
       const { leaderChanged, descriptorNewer } = this.view.shardReport(storeId, report);
       if (descriptorNewer && report.shard !== undefined) this.#descriptors.add(shardId, report.shard);
       if (leaderChanged) this.#leaderChanged(shardId);
+      this.#slowStoreWatch.shardReported(report);
       const isCaughtUp = report.progress.every(({ down, pending }) => !down && !pending);
       this.planner.shardReported(shardId, isFirst && isCaughtUp && !descriptorNewer);
     }
@@ -447,7 +448,7 @@ export class LeaderWork {
 
   #checkSlowStores(): void {
     this.view.areEvictionsPaused = this.settings.isPaused('evictions');
-    this.#slowStoreWatch.check();
+    this.#slowStoreWatch.check(this.planner.table.running());
   }
 
   #leaderChanged(shardId: number): void {

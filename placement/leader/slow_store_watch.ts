@@ -1,3 +1,5 @@
+import type { ShardReport } from '../../src/gen/skerry/v1/placement.js';
+import type { Operator } from '../operators/operator.js';
 import { describeSlowMark, setSlowMarks, type SlowMark } from '../state/slow_marks.js';
 import type { ClusterView } from '../view/cluster_view.js';
 import type { EventLog } from './event_log.js';
@@ -19,7 +21,20 @@ export class SlowStoreWatch {
     this.#queue = new LogQueue({ ...toLog, toCommand, itemsPerCommandMax: 1, backlogMax: 1 });
   }
 
-  check(): void {
+  /** A follower that was too far behind receives a snapshot without an operator. */
+  shardReported({ shard, progress }: ShardReport): void {
+    for (const { replicaId, pending, snapshot } of progress) {
+      if (!pending || snapshot === undefined || snapshot.stalled) continue;
+      const replica = shard?.replicas.find((one) => one.replicaId === replicaId);
+      if (replica !== undefined) this.#view.slowStores.delays.noteReceiving(replica.storeId, this.#view.nowMs);
+    }
+  }
+
+  check(running: Iterable<Operator>): void {
+    for (const { plan, currentStep } of running) {
+      const step = plan.steps[currentStep];
+      if (step?.kind === 'addLearner') this.#view.slowStores.delays.noteReceiving(step.storeId, this.#view.nowMs);
+    }
     this.#view.judgeSlowStores();
     const marks = this.#view.slowStores.list();
     const added = marks.filter((mark) => !this.#recorded.includes(mark));

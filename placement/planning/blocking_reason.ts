@@ -15,6 +15,7 @@ const plainTexts = {
   merging: 'its stores will complete or roll back the merge once the target shard has a quorum',
   unhealthy: 'not all of its replicas are up to date and in their final roles',
   hot: 'moving it would leave the target store with more load than the source',
+  receiving: 'the store with the fewest leaders is busy receiving replicas',
   indivisible: 'the last attempt found no key that divides its load, as with one hot key or ascending keys',
   unsettled: 'not all stores have reported to this placement leader yet',
   contradiction: 'it may have the only copy of acknowledged writes, so an administrator must remove it',

@@ -9,7 +9,10 @@ import {
   linkWindowMs,
   loopPauseMs,
   outlierFactor,
+  receiverHoldMsMax,
+  receiverLagMs,
   slowAfterMs,
+  slowCheckMs,
   slowDiskSyncMs,
   slowLoopLagMs,
   slowReadMs,
@@ -31,8 +34,8 @@ interface Interval {
   readonly cpu: number | undefined;
   readonly disk: number | undefined;
   readonly reads: number | undefined;
-  /** True if the store had a whole core, so that its event loop lags because of its own work. */
-  readonly isBusy: boolean;
+  /** How much of the event loop's lag the store's own work explains. */
+  readonly ownLagMs: number;
   /** True if the event loop paused for long enough to make round trips late. */
   readonly hasPaused: boolean;
   readonly peers: readonly PeerRoundTrips[];
@@ -74,6 +77,23 @@ export class StoreDelays {
   readonly #intervals = new Map<number, Interval[]>();
   /** The intervals in which the event loop paused, which are usually none. */
   readonly #pauses = new Map<number, Interval[]>();
+  /** The latest period in which each store received snapshots. Short gaps between them do not end it. */
+  readonly #receptions = new Map<number, { readonly fromMs: number; readonly toMs: number }>();
+
+  /** Must be called at least every slowCheckMs while the store receives or installs a snapshot. */
+  noteReceiving(storeId: number, nowMs: number): void {
+    const last = this.#receptions.get(storeId);
+    const fromMs = last !== undefined && nowMs - last.toMs < delayMemoryMs ? last.fromMs : nowMs;
+    this.#receptions.set(storeId, { fromMs, toMs: nowMs });
+  }
+
+  /** Whether the store is not slow, but would serve new leaders badly because of the snapshots that it receives. */
+  isBusyReceiving(storeId: number, nowMs: number): boolean {
+    const reception = this.#receptions.get(storeId);
+    if (reception === undefined || nowMs - reception.toMs > 2 * slowCheckMs) return false;
+    if (nowMs - reception.fromMs >= receiverHoldMsMax) return false;
+    return this.#since(storeId, nowMs - slowAfterMs).some(({ cpu = 0 }) => cpu >= slowLoopLagMs);
+  }
 
   record(storeId: number, activity: StoreActivity, load: StoreLoad | undefined, nowMs: number): void {
     // Stores of earlier releases do not measure enough to tell the causes apart.
@@ -81,13 +101,16 @@ export class StoreDelays {
     const { intervalMs, uptimeMs, cpuUs, syncUs, delays } = activity;
     const toMs = (us: number | undefined): number | undefined => (us === undefined ? undefined : us / 1_000);
     const intervals = this.#since(storeId, nowMs - delayMemoryMs);
+    const isBusy = uptimeMs < storeWarmUpMs || cpuUs / 1_000 >= busyCpuCores * intervalMs;
+    const hasReceived = nowMs - (this.#receptions.get(storeId)?.toMs ?? -Infinity) <= intervalMs + slowCheckMs;
+    const receivingLagMs = hasReceived ? receiverLagMs : 0;
     intervals.push({
       atMs: nowMs,
       durationMs: intervalMs,
       cpu: toMs(load?.eventLoopLagMeanUs),
       disk: toMs(syncUs),
       reads: toMs(delays.engineReadUs),
-      isBusy: uptimeMs < storeWarmUpMs || cpuUs / 1_000 >= busyCpuCores * intervalMs,
+      ownLagMs: isBusy ? Infinity : receivingLagMs,
       hasPaused: (load?.eventLoopLagP99Us ?? 0) / 1_000 >= loopPauseMs,
       peers: delays.peers,
       isLate: delays.peers.some(({ lateCount }) => lateCount > 0),
@@ -102,6 +125,7 @@ export class StoreDelays {
   forget(storeId: number): void {
     this.#intervals.delete(storeId);
     this.#pauses.delete(storeId);
+    this.#receptions.delete(storeId);
   }
 
   /** Whether the store has recently measured what `cause` is about. */
@@ -247,7 +271,7 @@ function isLongEnough(intervals: readonly Interval[]): boolean {
 /** The part of a measurement that the store's own work does not explain. */
 function unexplainedMs(interval: Interval, cause: TimedCause): number {
   const lagMs = interval.cpu ?? 0;
-  if (cause === 'cpu') return interval.isBusy ? 0 : lagMs;
+  if (cause === 'cpu') return lagMs > interval.ownLagMs ? lagMs : 0;
   // A completed call waits for up to one iteration of the event loop, which is twice the mean lag.
   return (interval[cause] ?? 0) - 2 * lagMs;
 }

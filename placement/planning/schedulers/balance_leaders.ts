@@ -36,7 +36,7 @@ function nextTransfer(context: PlanningContext, plannedShardIds: ReadonlySet<num
 
 /** Returns why no leadership should be transferred from one store to the other, or null if it may be. */
 export function leaderPairBlocker(
-  { limits, peers }: PlanningContext,
+  { view, limits, peers }: PlanningContext,
   source: StoreLoad,
   target: StoreLoad,
 ): BlockingReason | null {
@@ -45,6 +45,7 @@ export function leaderPairBlocker(
   if (larger - smaller <= tolerance) {
     return { kind: 'tolerance', larger, smaller, tolerance };
   }
+  if (view.slowStores.delays.isBusyReceiving(target.store.storeId, view.nowMs)) return { kind: 'receiving' };
   for (const { transfers, store } of [source, target]) {
     if (transfers >= limits.transfersPerStore) return limitBlocker('transfersPerStore', store.storeId, limits);
   }

@@ -1,9 +1,16 @@
 import t from 'tap';
-import { healthyAfterMs, relapseFactor } from '../../../placement/limits.js';
+import {
+  healthyAfterMs,
+  receiverHoldMsMax,
+  receiverLagMs,
+  relapseFactor,
+  slowLoopLagMs,
+} from '../../../placement/limits.js';
 import { SlowStores } from '../../../placement/view/slow_stores.js';
 import { StoreActivity } from '../../../src/gen/skerry/v1/activity.js';
 import { StoreLoad } from '../../../src/gen/skerry/v1/placement.js';
-import { furtherTest } from '../../support/rounds.js';
+import { createRandom } from '../../support/random.js';
+import { furtherTest, rounds } from '../../support/rounds.js';
 
 /** What a store measures in each second. `null` means that it has nothing to measure. */
 interface Condition {
@@ -16,6 +23,7 @@ interface Condition {
   readonly late?: number;
   readonly lateTo?: number;
   readonly isOld?: boolean;
+  readonly isReceiving?: boolean;
 }
 type Conditions = Readonly<Record<number, Condition>>;
 
@@ -37,6 +45,10 @@ class Cluster {
       this.slow.judge(this.storeIds, () => true, this.#nowMs);
     }
     return this.slow.list().map(({ storeId, cause }) => `${storeId} ${cause}`);
+  }
+
+  isBusyReceiving(storeId: number): boolean {
+    return this.slow.delays.isBusyReceiving(storeId, this.#nowMs);
   }
 
   secondsUntilReleased(conditions: Conditions = {}): number {
@@ -68,6 +80,7 @@ class Cluster {
       delays: isOld ? undefined : { engineReadUs: toUs(readMs), peers },
     });
     const load = StoreLoad.create({ eventLoopLagMeanUs: lagMs * 1_000, eventLoopLagP99Us: 2 * lagMs * 1_000 });
+    if (conditions[storeId]?.isReceiving === true) this.slow.delays.noteReceiving(storeId, this.#nowMs);
     this.slow.delays.record(storeId, activity, load, this.#nowMs);
   }
 }
@@ -168,4 +181,38 @@ t.test('a slow store that was removed does not keep the next one from being mark
   t.strictSame(cluster.run(5, { 1: slowDisk }), ['1 disk']);
   cluster.storeIds = [2, 3, 4];
   t.strictSame(cluster.run(5, { 2: slowDisk }), ['2 disk']);
+});
+
+t.test('a receiver is never marked for its copies, and waits for leaders only while it lags', async (t) => {
+  const random = createRandom();
+  for (let round = 0; round < rounds(40); round++) {
+    const cluster = new Cluster(3 + random.int(0, 3));
+    const copySeconds = 1 + random.int(0, 150);
+    const lagShare = [0, 0.2, 1][round % 3] ?? 0;
+    let [calmSeconds, mistakes] = [Infinity, 0];
+    for (let second = 0; second < copySeconds; second++) {
+      const lags = random.chance(lagShare);
+      const lagMs = lags ? random.int(slowLoopLagMs, receiverLagMs) : random.int(0, slowLoopLagMs - 1);
+      calmSeconds = lags ? 0 : calmSeconds + 1;
+      mistakes += cluster.run(1, { 2: { lagMs, syncMs: 2 + lagMs, isReceiving: true } }).length;
+      const shouldWait = calmSeconds < 3 && second * 1_000 < receiverHoldMsMax;
+      if (cluster.isBusyReceiving(2) !== shouldWait || cluster.isBusyReceiving(1)) mistakes++;
+    }
+    t.equal(mistakes, 0, `${copySeconds} s of copies`);
+    t.strictSame(cluster.run(2, { 2: { lagMs: 50 } }), [], 'the last installations');
+    t.notOk(cluster.isBusyReceiving(2));
+  }
+});
+
+t.test('a slow store is found while it receives, and a lag that outlasts the copies afterwards', async (t) => {
+  const random = createRandom();
+  const starved = { lagMs: receiverLagMs + 1 + random.int(0, 500) };
+  for (const [cause, fault] of Object.entries({ ...faults, cpu: starved })) {
+    const cluster = new Cluster(4);
+    t.strictSame(cluster.run(random.int(0, 100), { 2: { isReceiving: true } }), []);
+    t.strictSame(cluster.run(3, { 2: { ...fault, isReceiving: true } }), [`2 ${cause}`]);
+  }
+  const cluster = new Cluster(4);
+  t.strictSame(cluster.run(1 + random.int(0, 100), { 2: { lagMs: 30, isReceiving: true } }), []);
+  t.strictSame(cluster.run(4, { 2: { lagMs: 30 } }), ['2 cpu']);
 });
