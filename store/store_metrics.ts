@@ -81,6 +81,11 @@ function hostMetrics({ counter, gauge }: Meter, store: Store): void {
   counter('elections_started_total', 'Elections started on this store.', () => host().electionsStarted);
   counter('snapshots_sent_total', 'Snapshots sent.', () => host().snapshotsSent);
   counter('snapshots_received_total', 'Snapshots received.', () => host().snapshotsReceived);
+  counter(
+    'snapshots_staged_as_tables_total',
+    'Received snapshots whose rows were written only once, as table files.',
+    () => host().snapshotsWithAttachments,
+  );
   gauge(
     'disk_sync_age_seconds',
     'How long the oldest unsynced write of the Raft log has waited.',

@@ -19,7 +19,7 @@
  *  12  the bounds of shards have marks; placement keeps the versions of gaps; recovery by key range;
  *      request ids of administrative changes; group commits with tickets; evictions of sessions have bounds;
  *      session ids name their whole user; stores persist the limits of keyspaces
- *  13  a drain can be forced
+ *  13  a drain can be forced; snapshots are staged as table files
  *
  * Placement raises the version in two steps (placement/leader/version_upgrade.ts). First it makes the version
  * required, and every server records that on disk in a form that older binaries refuse to open. When all
@@ -142,6 +142,9 @@ export const blobFileVersion = 12;
 
 /** The first version in which the record of a store can say that its drain is forced. */
 export const forcedDrainVersion = 13;
+
+/** Stores stage the rows of snapshots as table files. Earlier releases cannot finish such an installation. */
+export const stagedTablesVersion = 13;
 
 /** The version of a cluster that has never been raised. */
 export const initialClusterVersion: ClusterVersion = Object.freeze({ active: 1, required: 1 });

@@ -5,13 +5,16 @@ import type {
   Engine,
   EngineBatch,
   EngineLoader,
+  EngineStager,
   EngineStats,
   EngineView,
   LoadTarget,
   RangeSize,
   RangeScan,
   RangePage,
+  StagedTables,
 } from './engine.js';
+import type { RowRange } from './keys.js';
 import { getManyBytesMax, getManyKeysMax, heldBytesMax, heldOperationsMax, heldOperationsMin } from './limits.js';
 import { deleteRangeOp, OpBatch, putOp } from './op_batch.js';
 import { checkTotalSize } from './scan_options.js';
@@ -85,7 +88,7 @@ interface HeldBatch {
 export class CachedEngine implements Engine, EngineCache, PageEncoder {
   readonly #inner: Engine;
   readonly #cache: ValueCache;
-  readonly #loading = new Set<readonly LoadTarget[]>();
+  readonly #loading = new Set<readonly RowRange[]>();
   #held: HeldBatch | null = null;
   /** The number of operations at which a held batch is written. */
   #heldOperations = heldOperationsMin;
@@ -232,16 +235,22 @@ export class CachedEngine implements Engine, EngineCache, PageEncoder {
   async openLoader(targets: readonly LoadTarget[]): Promise<EngineLoader> {
     this.writeHeld();
     const loader = await this.#inner.openLoader(targets);
-    for (const { start, end } of targets) this.#cache.dropRange(start, end);
-    this.#loading.add(targets);
-    const onDone = (): void => {
-      if (this.#loading.delete(targets)) this.#cache.invalidateFills();
-    };
+    const onDone = this.#bypassCache(targets);
     return {
       write: (chunk) => loader.write(chunk),
       finish: () => loader.finish().finally(onDone),
       close: () => loader.close().finally(onDone),
     };
+  }
+
+  openStager(sorted: LoadTarget, pathPrefix: string): Promise<EngineStager> {
+    return this.#inner.openStager(sorted, pathPrefix);
+  }
+
+  loadTables(range: RowRange, staged: StagedTables): Promise<void> {
+    this.writeHeld();
+    const onDone = this.#bypassCache([range]);
+    return this.#inner.loadTables(range, staged).finally(onDone);
   }
 
   approximateSize(start: Buffer, end: Buffer, thorough?: boolean): Promise<RangeSize> {
@@ -263,6 +272,15 @@ export class CachedEngine implements Engine, EngineCache, PageEncoder {
   close(): Promise<void> {
     this.writeHeld();
     return this.#inner.close();
+  }
+
+  /** Caches nothing in the ranges until the result is called. */
+  #bypassCache(ranges: readonly RowRange[]): () => void {
+    for (const { start, end } of ranges) this.#cache.dropRange(start, end);
+    this.#loading.add(ranges);
+    return () => {
+      if (this.#loading.delete(ranges)) this.#cache.invalidateFills();
+    };
   }
 
   #isLoading(key: Buffer): boolean {

@@ -56,6 +56,17 @@ export interface Engine {
    */
   openLoader(targets: readonly LoadTarget[]): Promise<EngineLoader>;
   /**
+   * Opens a writer of table files, whose paths begin with `pathPrefix`. The caller must remove them. It counts
+   * as an open loader, and rejects with `unsupported` unless the engine is accelerated.
+   */
+  openStager(sorted: LoadTarget, pathPrefix: string): Promise<EngineStager>;
+  /**
+   * Adds the rows of a stager's files to the empty range of its target, like a loader. The files remain. It
+   * does not need the accelerator. Rejects with a non-fatal `corruption` error if reopened files are missing
+   * or corrupt.
+   */
+  loadTables(range: RowRange, staged: StagedTables): Promise<void>;
+  /**
    * Estimates the size of [start, end). Each call scans only a bounded slice (size_map.ts). With `thorough`,
    * it scans after smaller changes, so that repeated calls follow the size closely.
    */
@@ -210,9 +221,37 @@ export interface EngineLoader {
 }
 
 /**
+ * Writes the packed rows of a sorted target to table files, which the engine can later adopt without writing
+ * the rows again. It changes nothing in the engine, so none of its errors is fatal. An error closes it.
+ */
+export interface EngineStager {
+  /**
+   * Takes the next chunk, as EngineLoader.write() does. Resolves with the packed rows of all other targets
+   * that end in this chunk.
+   */
+  write(chunk: Buffer): Promise<Buffer>;
+  /**
+   * Resolves once the content of all files is on disk, though not their names. `end` is the closing count of
+   * the rows that write() has returned.
+   */
+  finish(): Promise<{ readonly end: Buffer; readonly list: Buffer }>;
+  /** Once it has resolved, no further file appears. */
+  close(): Promise<void>;
+}
+
+export interface StagedTables {
+  readonly pathPrefix: string;
+  /** The description of the files that EngineStager.finish() returned. */
+  readonly list: Buffer;
+  /** True if another process staged them. Their rows are then verified and copied. */
+  readonly isReopened: boolean;
+}
+
+/**
  * Why an engine call failed.
  *
- *   unsupported   no RocksDB binding loads here, or the data directory belongs to another binding
+ *   unsupported   no RocksDB binding loads here, the data directory belongs to another binding, or a call
+ *                 needs the accelerator
  *   locked        another process has the directory open
  *   corruption    a file is corrupt, or packed rows are malformed or out of range
  *   io            a file system error (full disk, failed sync, missing permissions)

@@ -51,6 +51,8 @@ export function withHoles(engine: Engine, holes: readonly RowRange[]): Engine {
     write: (batch) => engine.write(batch),
     sync: () => engine.sync(),
     openLoader: (targets) => engine.openLoader(targets),
+    openStager: (sorted, pathPrefix) => engine.openStager(sorted, pathPrefix),
+    loadTables: (range, staged) => engine.loadTables(range, staged),
     approximateSize: (start, end, thorough) => engine.approximateSize(start, end, thorough),
     diskBytes: () => engine.diskBytes(),
     allowBlobFiles: () => engine.allowBlobFiles(),

@@ -11,7 +11,7 @@ export const getManyKeysMax = 16_384;
 export const getManyBytesMax = 128 * 1024 * 1024;
 /** The maximum number of open views. Each pins obsolete files and memory. Snapshots need far fewer. */
 export const openViewsMax = 64;
-/** The maximum number of open loaders. Each buffers at most one row. Snapshots need far fewer. */
+/** The maximum number of open loaders and stagers. Each buffers at most one row. Snapshots need far fewer. */
 export const openLoadersMax = 64;
 /** The maximum size of a packed row: any row of an engine, with its header. A larger one is corrupt. */
 export const packedRowBytesMax = engineKeyBytesMax + engineValueBytesMax + 9;
@@ -96,6 +96,8 @@ export const ingestedFileBytes = 64 * 1024 * 1024;
 export const tableWritebackBytes = 1024 * 1024;
 /** The rows of an incoming table file that stay in memory to train its dictionary, which samples 1.6 MB. */
 export const tableDictionaryBufferBytes = 2 * 1024 * 1024;
+/** The block cache for reading one staged table file from start to end. It needs to hold only the index. */
+export const tableReaderCacheBytes = 16 * 1024 * 1024;
 /** Ingestion waits while level 0 has this many files. RocksDB compacts it at 4, and slows writes at 20. */
 export const ingestLevel0FilesMax = 8;
 export const ingestPollMs = 50;

@@ -59,7 +59,7 @@ export function packedEnd(rows: number): Buffer {
 }
 
 /** Receives the row at `at`, whose key and value follow its header. It may overwrite the row's bytes. */
-type RowHandler = (tag: number, bytes: Buffer, at: number, keyLength: number, valueLength: number) => void;
+export type RowHandler = (tag: number, bytes: Buffer, at: number, keyLength: number, valueLength: number) => void;
 
 /** Parses rows from chunks that may be split at any byte. It copies an incomplete row, and keeps no chunk. */
 export class RowUnpacker {

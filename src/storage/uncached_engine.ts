@@ -2,12 +2,15 @@ import {
   type EngineBatch,
   EngineError,
   type EngineLoader,
+  type EngineStager,
   type EngineStats,
   type EngineView,
   type LoadTarget,
   type RangePage,
   type RangeScan,
+  type StagedTables,
 } from './engine.js';
+import type { RowRange } from './keys.js';
 import { openLoadersMax, openViewsMax } from './limits.js';
 import { OpBatch, RowSlabs } from './op_batch.js';
 import { rowLoader, type RowUnpacker } from './packed_rows.js';
@@ -40,6 +43,15 @@ export abstract class UncachedEngine {
   /** Only the RocksDB engine has blob files. */
   allowBlobFiles(): Promise<void> {
     return Promise.resolve();
+  }
+
+  /** Only the RocksDB engine writes and reads table files. */
+  openStager(_sorted: LoadTarget, _pathPrefix: string): Promise<EngineStager> {
+    return Promise.reject(new EngineError('unsupported', 'this engine cannot stage table files'));
+  }
+
+  loadTables(_range: RowRange, { pathPrefix }: StagedTables): Promise<void> {
+    return Promise.reject(new EngineError('corruption', `this engine cannot read the table files ${pathPrefix}*`));
   }
 
   close(): Promise<void> {

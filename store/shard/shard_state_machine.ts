@@ -1,5 +1,10 @@
 import { assert } from '../../src/base/assert.js';
-import { describeVersionRange, mergedSessionsVersion, supportedVersions } from '../../src/model/cluster_version.js';
+import {
+  describeVersionRange,
+  mergedSessionsVersion,
+  stagedTablesVersion,
+  supportedVersions,
+} from '../../src/model/cluster_version.js';
 import { cacheOf } from '../../src/storage/cached_engine.js';
 import { lockKey, replicaKey, sessionKey } from '../../src/storage/keys.js';
 import type { ChecksumCommand, CommitMergeCommand, SplitCommand } from '../../src/gen/skerry/v1/kv.js';
@@ -12,6 +17,8 @@ import type {
   GroupSpec,
   Readiness,
   StagedSnapshot,
+  StagingFile,
+  StagingWriter,
   StateMachine,
   StateMachineHooks,
   StateSnapshot,
@@ -26,6 +33,7 @@ import { applyHistoryCommand, dropChanges, listStreams } from '../history/shard_
 import { applyMirrorCommand, isIncomplete } from '../mirror/shard_mirror.js';
 import { giveUpRows, installShardSnapshot } from '../snapshots/install_snapshot.js';
 import { openShardSnapshot, snapshotFormatVersion } from '../snapshots/shard_snapshot.js';
+import { TableStaging } from '../snapshots/table_staging.js';
 import { LockTable } from '../transactions/lock_table.js';
 import { AppliedChanges } from './applied_changes.js';
 import { applyTimeline } from './apply_timeline.js';
@@ -327,6 +335,12 @@ export class ShardStateMachine implements StateMachine<WriteOutcome>, Required<S
 
   openSnapshot(): Promise<StateSnapshot> {
     return openShardSnapshot(this.#host.engine, this.shardId);
+  }
+
+  wrapStagingFile(descriptor: Buffer, file: StagingFile): StagingWriter {
+    const { engine, time } = this.#host;
+    const stagesTables = engine.stats.isAccelerated && time.clusterVersion.current.active >= stagedTablesVersion;
+    return stagesTables ? new TableStaging(engine, Shard.decode(descriptor), file) : file;
   }
 
   async installSnapshot(meta: SnapshotMeta, descriptor: Buffer, staged: StagedSnapshot): Promise<void> {

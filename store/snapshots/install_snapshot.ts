@@ -1,5 +1,5 @@
 import type { LimitFunction } from 'p-limit';
-import { assert, must } from '../../src/base/assert.js';
+import { assert } from '../../src/base/assert.js';
 import type { EngineBatch, EngineLoader, Row } from '../../src/storage/engine.js';
 import { type Engine, EngineError, isCorruptionError } from '../../src/storage/engine.js';
 import { keyedRanges, replicaKey, sessionRange } from '../../src/storage/keys.js';
@@ -7,11 +7,12 @@ import { type ReplicaRecord, ReplicaState, type SessionRecord } from '../../src/
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { GroupSpec, StagedSnapshot } from '../../src/consensus/host/host.js';
 import { type TtlIndex, rebuildTtlIndex } from '../expiry/ttl_index.js';
-import { snapshotLoadBytesMax } from '../limits.js';
 import { dropRows, encodeReplicaRecord, tombstoneReplica } from '../shard/replica_records.js';
 import { headerRowId, type ShardState } from '../shard/shard_state.js';
 import { logLoadTarget } from '../history/log_transfer.js';
+import { ChunkWindow } from './chunk_window.js';
 import { loadSessions, rowsIn, RowTag, SnapshotFormatError, snapshotTargets } from './shard_snapshot.js';
+import { findDataTarget } from './table_staging.js';
 
 /** The rows of a shard that its state machine also keeps in memory. */
 export interface ShardTables {
@@ -70,11 +71,12 @@ interface Installation extends Pick<ReplicaRecord, 'replicaId' | 'appliedIndex' 
  * Installs a staged snapshot (INV-26) and returns its tables. Each step is durable before the next begins:
  *
  * 1. One batch writes an INSTALLING record with the staged file's name and gives up the old rows.
- * 2. The engine loads the new rows in bounded batches or as files, and their TTL index is rebuilt.
+ * 2. The engine adopts the staged table files (table_staging.ts) and loads the rows of the staged file. Their
+ *    TTL index is rebuilt.
  * 3. A NORMAL record with the snapshot's position is written.
  *
  * A crash before step 1 leaves the old state, and a crash after step 3 leaves the new one. In between, the
- * record makes the next start repeat the installation from the same file. Step 1 therefore also clears the
+ * record makes the next start repeat the installation from the same files. Step 1 therefore also clears the
  * new range.
  * @throws SnapshotFormatError if the snapshot is corrupt
  */
@@ -98,7 +100,7 @@ export async function installShardSnapshot(
   startBatch.put(replicaKey(shard.shardId), encodeReplicaRecord(installing));
   await engine.write(startBatch);
   await engine.sync();
-  const tables = await loading(() => loadSnapshotRows(engine, shard, staged.read(true)));
+  const tables = await loading(() => loadSnapshotRows(engine, shard, staged));
   if (tables.sessions.get(headerRowId)?.mayExpire === true) await rebuildTtlIndex(engine, ttlIndex, shard);
   await engine.sync();
   const done = engine.newBatch();
@@ -112,11 +114,12 @@ export async function installShardSnapshot(
  * Loads the rows of a snapshot into the shard's empty range of the engine. The event loop only forwards
  * chunks without decoding them. It then reads back the sessions and locks.
  */
-async function loadSnapshotRows(engine: Engine, shard: Shard, chunks: AsyncIterable<Buffer>): Promise<ShardTables> {
+async function loadSnapshotRows(engine: Engine, shard: Shard, staged: StagedSnapshot): Promise<ShardTables> {
   const { shardId } = shard;
   const loader = await engine.openLoader([...snapshotTargets(shard), logLoadTarget(shard, RowTag.log)]);
   try {
-    await pipe(chunks, loader);
+    if (staged.attachments !== undefined) await engine.loadTables(findDataTarget(shard), staged.attachments);
+    await pipe(staged.read(true), loader);
     await loader.finish();
   } catch (error) {
     await loader.close();
@@ -132,19 +135,7 @@ async function loadSnapshotRows(engine: Engine, shard: Shard, chunks: AsyncItera
 
 /** Passes the chunks on in order, a few at a time. Rejects with the first failure. */
 async function pipe(chunks: AsyncIterable<Buffer>, loader: EngineLoader): Promise<void> {
-  const inFlight: { readonly bytes: number; readonly written: Promise<void> }[] = [];
-  let bytes = 0;
-  for await (const chunk of chunks) {
-    const written = loader.write(chunk);
-    // The failure is reported below, after those of earlier chunks.
-    written.catch(() => undefined);
-    inFlight.push({ bytes: chunk.length, written });
-    bytes += chunk.length;
-    while (bytes > snapshotLoadBytesMax) {
-      const oldest = must(inFlight.shift(), 'bytes in flight belong to a chunk');
-      bytes -= oldest.bytes;
-      await oldest.written;
-    }
-  }
-  for (const { written } of inFlight) await written;
+  const window = new ChunkWindow();
+  for await (const chunk of chunks) await window.add(chunk.length, loader.write(chunk));
+  await window.drain();
 }

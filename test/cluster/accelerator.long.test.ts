@@ -1,6 +1,7 @@
 import { readdirSync, watch } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
+import { scrape } from '../../bench/support/prometheus_text.js';
 import { must } from '../../src/base/assert.js';
 import { connect } from '../../src/client/index.js';
 import type { ServerProcess } from '../../src/tools/local_cluster/server_process.js';
@@ -10,6 +11,10 @@ import { changeShard, clusterFor, eventually, leaderOf, reasonOf, shardId, store
 const count = 1_500;
 const valueOf = (i: number): string => `${i},`.padEnd(16_000, 'v');
 const idOf = (store: ServerProcess): number => must(store.ready.storeId, 'a store id');
+
+async function countStagedAsTables({ ready }: ServerProcess): Promise<number | undefined> {
+  return (await scrape(must(ready.metrics, 'a metrics address'))).get('skerry_snapshots_staged_as_tables_total');
+}
 
 void t.test('stores with and without the accelerator exchange a shard, despite a crash', { skip }, async (t) => {
   const storeEnvironment = { SKERRY_STORE_ENGINE_ACCELERATOR: 'true' };
@@ -55,7 +60,9 @@ void t.test('stores with and without the accelerator exchange a shard, despite a
     t.equal(intact, count, `store ${toStoreId} has all rows`);
   };
   await moveTo(plain);
+  t.equal(await countStagedAsTables(plain), 0);
 
+  // The receiver crashes while it installs table files, and restarts without the accelerator.
   const directory = join(cluster.dataDir, receiver.name, 'engine');
   const watcher = watch(directory);
   t.teardown(() => watcher.close());
@@ -63,11 +70,15 @@ void t.test('stores with and without the accelerator exchange a shard, despite a
     watcher.on('change', (_, name) => {
       if (!String(name).endsWith('.incoming')) return;
       watcher.close();
+      storeEnvironment.SKERRY_STORE_ENGINE_ACCELERATOR = 'false';
       resolve(receiver.kill().then(() => receiver.start()));
     });
   });
   await Promise.all([moveTo(receiver), restarted]);
   t.notOk(readdirSync(directory).some((name) => name.endsWith('.incoming')));
+  t.strictSame(readdirSync(join(cluster.dataDir, receiver.name, 'staging')), []);
   // This store has the tombstones of its earlier replica.
-  await moveTo(must(cluster.stores[0], 'a store'));
+  const first = must(cluster.stores[0], 'a store');
+  await moveTo(first);
+  t.equal(await countStagedAsTables(first), 1, 'the snapshot was staged as table files');
 });

@@ -229,6 +229,8 @@ export interface StateMachineHooks {
    * guides elections and transfers (liveness/leader_preference.ts). Replicas need not agree on it.
    */
   leaderRank?(replicaId: number): number;
+  /** Lets the state machine stage an incoming snapshot in its own way, on top of the host's file. */
+  wrapStagingFile?(descriptor: Buffer, file: StagingFile): StagingWriter;
   /** Called when the group hibernates, to release caches. A host may have ten thousand idle groups. */
   trim?(): void;
 }
@@ -265,6 +267,33 @@ export interface StagedSnapshot {
   readonly path: string;
   /** With `isBorrowed`, each chunk is valid only until the next one is requested. */
   read(isBorrowed?: boolean): AsyncIterable<Buffer>;
+  readonly attachments?: StagedAttachments | undefined;
+}
+
+/** Further files of a staged snapshot, which the state machine has written. The host deletes them with it. */
+export interface StagedAttachments {
+  readonly pathPrefix: string;
+  /** The state machine's description of the files. */
+  readonly list: Buffer;
+  /** True after a restart. */
+  readonly isReopened: boolean;
+}
+
+/** Only one call may be in progress. */
+export interface StagingWriter {
+  /** Keeps the chunk. `crc32` is its checksum, if that is known. */
+  write(chunk: Buffer, crc32?: number): Promise<void>;
+  /** Resolves once the snapshot is durable. */
+  finish(): Promise<StagedSnapshot>;
+  /** Deletes all files, even if they are finished. */
+  abort(): Promise<void>;
+}
+
+export interface StagingFile extends StagingWriter {
+  /** Announces attachments, and returns how their paths must begin. */
+  attach(): string;
+  /** With attachments, their content must be on disk, and `list` describes them. */
+  finish(list?: Buffer): Promise<StagedSnapshot>;
 }
 
 /** A fully staged snapshot, with the MsgSnap that lets the core decide whether to install it. */
@@ -341,6 +370,8 @@ export const noCounts = {
   electionsStarted: 0,
   snapshotsSent: 0,
   snapshotsReceived: 0,
+  /** The received snapshots that had attachments. */
+  snapshotsWithAttachments: 0,
   beatsSent: 0,
   /** Compact records written. */
   compactions: 0,

@@ -13,7 +13,7 @@ import type { ReplyBody } from '../rocksdb/rocksdb_protocol.js';
  *   only together with another table format.
  * - It reads a whole page of rows in one call, in the form in which the page is sent. The binding creates two
  *   buffers for each row.
- * - It writes table files and ingests them (ingesting_loader.ts). The rows of a snapshot then bypass the WAL,
+ * - It writes table files and ingests them (table_files.ts). The rows of a snapshot then bypass the WAL,
  *   the write buffer and most compactions, and so do not stall other writes.
  * - It keeps large values in blob files, which compactions do not copy (blob_collector.ts).
  *
@@ -38,6 +38,8 @@ export interface Accelerator {
   /** Opens a view of the database as it is now. */
   openView(): PackingView;
   openTable(path: string): TableFile;
+  /** Moves a finished table file into the database, atomically and durably. */
+  ingest(path: string): Promise<unknown>;
   /** From now on, values of at least `bytesMin` go to blob files. With 0, none do. */
   useBlobFiles(bytesMin: number, compression: boolean): BlobStore;
 }
@@ -88,7 +90,6 @@ export interface PackingView {
 export interface TableFile {
   append(prefix: Buffer, runs: readonly Buffer[]): Promise<unknown>;
   finish(): Promise<unknown>;
-  ingest(): Promise<unknown>;
-  /** Leaves the file in place unless it was ingested. */
+  /** Leaves the file in place. */
   close(): void;
 }

@@ -80,14 +80,16 @@ export class NativeAccelerator implements Accelerator {
   }
 
   openTable(path: string): TableFile {
-    const name = Buffer.from(path);
-    const table = this.#addon.openTable(this.#db, name, tableWritebackBytes, tableDictionaryBufferBytes);
+    const table = this.#addon.openTable(this.#db, Buffer.from(path), tableWritebackBytes, tableDictionaryBufferBytes);
     return {
       append: (prefix, runs) => inSharedPool(() => this.#addon.appendRows(this.#db, table, prefix, runs)),
       finish: () => inSharedPool(() => this.#addon.finishTable(this.#db, table)),
-      ingest: () => inSharedPool(() => this.#addon.ingest(this.#db, name)).catch(rethrow),
       close: () => this.#addon.close(this.#db, table),
     };
+  }
+
+  ingest(path: string): Promise<unknown> {
+    return inSharedPool(() => this.#addon.ingest(this.#db, Buffer.from(path))).catch(rethrow);
   }
 
   useBlobFiles(bytesMin: number, compression: boolean): BlobStore {

@@ -8,13 +8,16 @@ import {
   type EngineBatch,
   EngineError,
   type EngineLoader,
+  type EngineStager,
   type EngineView,
   type LoadTarget,
   type RangePage,
   type RangeScan,
   type RangeSize,
   type Row,
+  type StagedTables,
 } from '../engine.js';
+import type { RowRange } from '../keys.js';
 import {
   blobCollection,
   engineKeyBytesMax,
@@ -27,6 +30,7 @@ import {
   writeBacklogBytesMax,
 } from '../limits.js';
 import { OpBatch } from '../op_batch.js';
+import { packedEnd } from '../packed_rows.js';
 import { assertScan } from '../scan_options.js';
 import { UncachedEngine } from '../uncached_engine.js';
 import { copyShared } from '../shared_copy.js';
@@ -125,6 +129,10 @@ interface Pending {
 const noop = (): void => undefined;
 const emptyBuffer = Buffer.alloc(0);
 
+function toBuffer({ packed }: StorageReply): Buffer {
+  return packed === undefined ? emptyBuffer : Buffer.from(packed);
+}
+
 /**
  * The main thread's side of the RocksDB engine. Each call packs its request immediately, so callers may reuse
  * their buffers. Requests are sent in order, with at most one message per event loop iteration and at most
@@ -214,15 +222,32 @@ class RocksdbEngine extends UncachedEngine implements Engine, PageEncoder {
   }
 
   async openLoader(targets: readonly LoadTarget[]): Promise<EngineLoader> {
-    const kinds = targets.map(({ tag, keyBytes, isSorted }) => ({ tag, keyBytes, isSorted }));
-    const call = { kind: 'openLoader', targets: kinds } as const;
-    const bounds = targets.flatMap(({ prefix, start, end }) => [prefix, start, end]);
-    const loader = await this.#request(call, bounds, ({ id }) => id);
+    const loader = await this.#openLoader(targets);
     return {
-      write: (chunk) => this.#load(loader, chunk),
+      write: (chunk) => this.#load(loader, chunk, noop),
       finish: () => this.#request({ kind: 'finishLoader', loader }, null, ({ rows }) => rows),
       close: () => this.#release({ kind: 'closeLoader', loader }),
     };
+  }
+
+  override async openStager(sorted: LoadTarget, pathPrefix: string): Promise<EngineStager> {
+    const loader = await this.#openLoader([sorted], pathPrefix);
+    return {
+      write: (chunk) => this.#load(loader, chunk, toBuffer),
+      finish: () =>
+        this.#request({ kind: 'finishLoader', loader }, null, (reply) => ({
+          end: packedEnd(reply.rows),
+          list: toBuffer(reply),
+        })),
+      close: () => this.#release({ kind: 'closeLoader', loader }),
+    };
+  }
+
+  override loadTables(_range: RowRange, { list, pathPrefix, isReopened }: StagedTables): Promise<void> {
+    return this.#request({ kind: 'loadTables', pathPrefix, isReopened }, [list], noop, {
+      writeBytes: 0,
+      isRead: false,
+    });
   }
 
   approximateSize(start: Buffer, end: Buffer, thorough = false): Promise<RangeSize> {
@@ -272,13 +297,19 @@ class RocksdbEngine extends UncachedEngine implements Engine, PageEncoder {
     await exited;
   }
 
+  #openLoader(targets: readonly LoadTarget[], stagingPrefix?: string): Promise<number> {
+    const kinds = targets.map(({ tag, keyBytes, isSorted }) => ({ tag, keyBytes, isSorted }));
+    const bounds = targets.flatMap(({ prefix, start, end }) => [prefix, start, end]);
+    return this.#request({ kind: 'openLoader', targets: kinds, stagingPrefix }, bounds, ({ id }) => id);
+  }
+
   /** The chunk travels in a slab, because new memory for each would cause full garbage collections. */
-  #load(loader: number, chunk: Buffer): Promise<void> {
+  #load<T>(loader: number, chunk: Buffer, toResult: (reply: StorageReply) => T): Promise<T> {
     const part = this.slabs.begin(chunk.length, rowSlabBytes);
     const { slab, start, end } = part;
     copyShared(chunk, slab.bytes, start);
     const call = { kind: 'load', loader, parts: [{ memory: slab.bytes.buffer, start, end }] } as const;
-    const loaded = this.#request(call, null, noop, { writeBytes: chunk.length, isRead: false });
+    const loaded = this.#request(call, null, toResult, { writeBytes: chunk.length, isRead: false });
     return loaded.finally(() => this.slabs.release([part]));
   }
 

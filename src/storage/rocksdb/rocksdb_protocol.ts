@@ -1,5 +1,14 @@
 import type { EncodedPage, EncodedScan } from '../encoded_page.js';
-import type { EngineError, LoadTarget, PackedPage, PackOptions, RangePage, RangeScan, RangeSize } from '../engine.js';
+import type {
+  EngineError,
+  LoadTarget,
+  PackedPage,
+  PackOptions,
+  RangePage,
+  RangeScan,
+  RangeSize,
+  StagedTables,
+} from '../engine.js';
 import { cutChunks, nextStart, packedBytes, packRows } from '../packed_rows.js';
 
 /**
@@ -40,7 +49,14 @@ export type StorageCall =
   /** Sends start and end. */
   | { readonly kind: 'size'; readonly thorough: boolean }
   /** Sends the prefix, start and end of each target. The request's id becomes the loader's id. */
-  | { readonly kind: 'openLoader'; readonly targets: readonly Pick<LoadTarget, 'tag' | 'keyBytes' | 'isSorted'>[] }
+  | {
+      readonly kind: 'openLoader';
+      readonly targets: readonly Pick<LoadTarget, 'tag' | 'keyBytes' | 'isSorted'>[];
+      /** Opens a stager instead, which takes the same requests as a loader. */
+      readonly stagingPrefix?: string | undefined;
+    }
+  /** Sends the list. */
+  | ({ readonly kind: 'loadTables' } & Omit<StagedTables, 'list'>)
   /** Refers to one chunk, whose memory is reused after the reply. */
   | { readonly kind: 'load'; readonly loader: number; readonly parts: readonly [MemoryPart] }
   | { readonly kind: 'finishLoader'; readonly loader: number }
@@ -69,7 +85,10 @@ interface ReplyBodies {
   readonly pack: Packed & { readonly rows: number; readonly rowBytes: number };
   /** Packs the middle of the range, or null. */
   readonly size: Packed & { readonly size: Omit<RangeSize, 'middle'> };
-  readonly finishLoader: { readonly rows: number };
+  /** For a stager, the memory has the rows of the other targets, if there are any. */
+  readonly load: Partial<Packed>;
+  /** For a stager, it counts the rows of the other targets, and the memory has the list of its files. */
+  readonly finishLoader: Partial<Packed> & { readonly rows: number };
   readonly reclaim: { readonly hasMoreWork: boolean };
   readonly collectBlobs: { readonly hasMoreWork: boolean };
   readonly diskBytes: { readonly bytes: number; readonly debtBytes: number; readonly level0Files: number };
@@ -111,6 +130,14 @@ export function packBuffers(buffers: readonly (Buffer | null | undefined)[]): Ar
     out.set(buffer, at);
     at += buffer.length;
   }
+  return out.buffer;
+}
+
+/** Joins the buffers in new memory that can be transferred. */
+export function concatForTransfer(buffers: readonly Buffer[]): ArrayBufferLike {
+  const out = Buffer.allocUnsafeSlow(buffers.reduce((sum, { length }) => sum + length, 0));
+  let at = 0;
+  for (const buffer of buffers) at += buffer.copy(out, at);
   return out.buffer;
 }
 

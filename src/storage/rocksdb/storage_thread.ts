@@ -4,11 +4,10 @@ import { AssertionError, must } from '../../base/assert.js';
 import { errorMessage } from '../../base/thrown.js';
 import { blockingCalls, pooledCalls } from '../../base/file_calls.js';
 import { BlobCollector } from '../accelerator/blob_collector.js';
-import type { IngestedRange } from '../accelerator/ingesting_loader.js';
-import { removeAbandonedTables, TableFiles } from '../accelerator/table_files.js';
+import { removeAbandonedTables, TableFiles, type TableRange } from '../accelerator/table_files.js';
 import { directoryBytes, freeBytes } from '../directory_space.js';
 import { EmptySpans } from '../empty_spans.js';
-import { EngineError, type RangeScan, type RangeSize } from '../engine.js';
+import { EngineError, type RangeScan, type RangeSize, type StagedTables } from '../engine.js';
 import {
   blobBytesMinDefault,
   getManyKeysMax,
@@ -16,6 +15,7 @@ import {
   slowGetMs,
   slowSeekMs,
   storageGarbageBytes,
+  tableReaderCacheBytes,
 } from '../limits.js';
 import { putOp, visitAll } from '../op_batch.js';
 import { SizeMap } from '../size_map.js';
@@ -58,6 +58,13 @@ interface ThreadSettings extends StorageSettings {
   readonly clock: ClockKind;
 }
 
+interface OpenedDatabase {
+  readonly db: Database;
+  readonly isNew: boolean;
+  /** Opens a small database in another directory. */
+  readonly openDatabase: (path: string) => Promise<Database>;
+}
+
 const done: ReplyBody = Object.freeze({});
 
 const emptyBuffer = Buffer.alloc(0);
@@ -98,7 +105,8 @@ class Storage {
   #mustReleaseWalSpace: boolean;
   readonly #avoidsPool: boolean;
 
-  constructor(db: Database, readers: ReaderPool, clock: StorageClock, settings: ThreadSettings, isNew: boolean) {
+  constructor(opened: OpenedDatabase, readers: ReaderPool, clock: StorageClock, settings: ThreadSettings) {
+    const { db, isNew, openDatabase } = opened;
     const { path: directory, alwaysUsesReaders = false, releasesWalSpace = false, avoidsPool = false } = settings;
     const { blobBytesMin = blobBytesMinDefault, compression = false } = settings;
     this.#db = db;
@@ -121,8 +129,14 @@ class Storage {
         isBusy: () => db.compactionState().isBusy,
         nowMs: clock.nowMs,
       });
-    const tables = db.accelerator && new TableFiles(db.accelerator, directory, () => db.compactionState().level0Files);
-    this.#loaders = new OpenLoaders({ tables, put: this.#loadRow, onIngested: this.#noteIngested });
+    const tables =
+      db.accelerator &&
+      new TableFiles(db.accelerator, {
+        directory,
+        countLevel0Files: () => db.compactionState().level0Files,
+        onIngested: this.#noteIngested,
+      });
+    this.#loaders = new OpenLoaders({ directory, tables, put: this.#loadRow, flush: this.#flushRows, openDatabase });
     removeAbandonedTables(directory);
     try {
       this.#applier.redo();
@@ -177,6 +191,9 @@ class Storage {
         return;
       case 'finishLoader':
         this.#read(id, () => this.#finishLoader(id, call.loader));
+        return;
+      case 'loadTables':
+        this.#read(id, () => this.#loadTables(id, { ...call, list: start }));
         return;
       case 'closeLoader':
         this.#closeLoader(id, call.loader);
@@ -244,7 +261,12 @@ class Storage {
     this.#applier.put(key, value);
   };
 
-  readonly #noteIngested = (range: IngestedRange): void => {
+  readonly #flushRows = (): void => {
+    this.#flushWrites();
+    if (this.#failure !== null) throw new Error(this.#failure.message);
+  };
+
+  readonly #noteIngested = (range: TableRange): void => {
     this.#sizes.noteRange(range.start, range.end, range);
     this.#emptySpans.noteIngested(range);
   };
@@ -254,9 +276,9 @@ class Storage {
     const chunk = Buffer.from(memory, start, end - start);
     this.#flushReads();
     try {
-      const ingested = this.#failure === null ? this.#loaders.push(loaderId, chunk)?.then(() => done) : undefined;
-      if (ingested !== undefined) {
-        this.#replyAfterIngestion(id, loaderId, ingested);
+      const loaded = this.#failure === null ? this.#loaders.push(loaderId, chunk) : null;
+      if (loaded !== null) {
+        this.#replyAfterLoad(id, loaderId, loaded);
         if (this.#applier.full) this.#flushWrites();
         return;
       }
@@ -274,10 +296,15 @@ class Storage {
   }
 
   #finishLoader(id: number, loaderId: number): ReplyBody<'finishLoader'> | null {
-    const toReply = (rows: number): ReplyBody<'finishLoader'> => ({ rows });
-    const rows = this.#loaders.finish(loaderId);
-    if (typeof rows === 'number') return toReply(rows);
-    this.#replyAfterIngestion(id, loaderId, rows.then(toReply));
+    const body = this.#loaders.finish(loaderId);
+    if (!(body instanceof Promise)) return body;
+    this.#replyAfterLoad(id, loaderId, body);
+    return null;
+  }
+
+  #loadTables(id: number, staged: StagedTables): null {
+    const loaded = this.#loaders.loadTables(staged).then(() => done);
+    this.#replyAfterLoad(id, null, loaded);
     return null;
   }
 
@@ -288,9 +315,9 @@ class Storage {
   }
 
   /** As with other loaders, malformed rows close the loader, and a failed write is fatal for the engine. */
-  #replyAfterIngestion(id: number, loaderId: number, body: Promise<ReplyBody>): void {
+  #replyAfterLoad(id: number, loaderId: number | null, body: Promise<ReplyBody>): void {
     const onError = (error: unknown): void => {
-      this.#loaders.forget(loaderId);
+      if (loaderId !== null) this.#loaders.forget(loaderId);
       if (error instanceof EngineError) {
         this.#replyWithError(id, error);
         return;
@@ -534,7 +561,9 @@ async function open(): Promise<Storage> {
     clock,
   );
   if (settings.alwaysUsesReaders === true) await readers.start();
-  return new Storage(db, readers, clock, settings, isNew);
+  const openDatabase = (path: string): Promise<Database> =>
+    binding.open({ ...settings, path, cacheBytes: tableReaderCacheBytes, accelerator: false });
+  return new Storage({ db, isNew, openDatabase }, readers, clock, settings);
 }
 
 open().then(

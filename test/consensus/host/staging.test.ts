@@ -67,6 +67,39 @@ t.test('a file that was not finished is not a snapshot, wherever the power was c
   }
 });
 
+async function stageWithAttachment(disk: MemoryDisk, name: string): Promise<StagedFileWriter> {
+  const writer = await StagedFileWriter.create(disk, '/staging', name);
+  const attachment = await disk.open(`${writer.attach()}table`, { create: true });
+  await attachment.close();
+  await writer.write(Buffer.from('one'));
+  await writer.finish(Buffer.from('the list'));
+  return writer;
+}
+
+t.test('attachments survive a power cut with their list, in which no flipped byte goes unnoticed', async (t) => {
+  const disk = new MemoryDisk();
+  const { path } = await stageWithAttachment(disk, 'a.staged');
+  disk.powerCut();
+  t.strictSame((await disk.list('/staging')).sort(), ['a.staged', 'a.staged.table']);
+  const { attachments } = await openStagedSnapshot(disk, path);
+  t.strictSame(attachments, { pathPrefix: `${path}.`, list: Buffer.from('the list'), isReopened: true });
+  const bytes = disk.contents(path);
+  for (let at = 0; at < bytes.length; at++) {
+    bytes[at] = (bytes[at] ?? 0) ^ 0x01;
+    await assertRejects(t, chunksOf(disk, path), StagedFileError, `byte ${at}`);
+    bytes[at] = (bytes[at] ?? 0) ^ 0x01;
+  }
+  t.strictSame(await chunksOf(disk, path), ['one']);
+});
+
+t.test('an abort removes the attachments of its own snapshot', async (t) => {
+  const disk = new MemoryDisk();
+  const writer = await stageWithAttachment(disk, 'a.staged');
+  await stageWithAttachment(disk, 'a.staged2');
+  await writer.abort();
+  t.strictSame((await disk.list('/staging')).sort(), ['a.staged2', 'a.staged2.table']);
+});
+
 t.test('no flipped byte goes unnoticed', async (t) => {
   const disk = new MemoryDisk();
   const path = await stage(disk, [Buffer.from('one'), Buffer.from('two')]);

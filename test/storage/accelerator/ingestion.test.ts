@@ -79,10 +79,13 @@ void t.test('files wait while level 0 is full, and each one checks it after the 
   const seen: number[] = [];
   const done = (): Promise<void> => Promise.resolve();
   const ingest = (): Promise<number> => Promise.resolve(seen.push(level0Files++));
-  const file = { append: done, finish: done, ingest, close: () => undefined };
+  const file = { append: done, finish: done, close: () => undefined };
   // A compaction finishes after each check that finds level 0 full.
   const count = (): number => (level0Files < ingestLevel0FilesMax ? level0Files : level0Files--);
-  const tables = new TableFiles({ openTable: () => file }, tmpdir(), count);
-  await Promise.all([1, 2, 3].map(() => tables.create().ingest()));
+  const tables = new TableFiles(
+    { openTable: () => file, ingest },
+    { directory: tmpdir(), countLevel0Files: count, onIngested: () => undefined },
+  );
+  await Promise.all([1, 2, 3].map(() => tables.create().complete([])));
   t.strictSame(seen, Array<number>(3).fill(ingestLevel0FilesMax - 1));
 });

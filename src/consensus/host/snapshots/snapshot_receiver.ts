@@ -1,9 +1,9 @@
 import type { Message, SnapshotMeta } from '../../../raft/message.js';
 import type { SnapshotHeadInfo, SnapshotSink } from '../../../net/transport/transport.js';
-import type { StagedForInstall } from '../host.js';
+import type { StagedForInstall, StagingWriter } from '../host.js';
 import { isRunning, type HostContext } from '../host_context.js';
 import type { Replica } from '../replica/replica.js';
-import { StagedFileWriter } from './staging.js';
+import { removeStagedFiles, StagedFileWriter } from './staging.js';
 
 /** A rejected snapshot. The message is returned to the sender. */
 class SnapshotRefusedError extends Error {
@@ -45,20 +45,20 @@ export class SnapshotReceiver {
     if (this.#receiving.size >= this.#host.options.limits.snapshotsReceiving) {
       throw new SnapshotRefusedError('too many snapshots are being received');
     }
-    this.#checkAcceptable(fromHost, head);
+    const { stateMachine } = this.#checkAcceptable(fromHost, head);
     this.#receiving.add(groupId);
     try {
       this.#count++;
       const name = `${String(groupId)}-${String(meta.index)}-${String(meta.term)}-${String(this.#count)}.staged`;
-      const writer = await StagedFileWriter.create(this.#host.disk, this.#host.stagingDirectory, name);
-      return this.#createSink(fromHost, head, writer);
+      const file = await StagedFileWriter.create(this.#host.disk, this.#host.stagingDirectory, name);
+      return this.#createSink(fromHost, head, stateMachine.wrapStagingFile?.(head.descriptor, file) ?? file);
     } catch (error) {
       this.#receiving.delete(groupId);
       throw error;
     }
   }
 
-  #createSink(fromHost: number, head: SnapshotHeadInfo, writer: StagedFileWriter): SnapshotSink {
+  #createSink(fromHost: number, head: SnapshotHeadInfo, writer: StagingWriter): SnapshotSink {
     const { groupId } = head;
     return {
       write: async (chunk, crc32) => {
@@ -115,17 +115,18 @@ export class SnapshotReceiver {
       this.discard(snapshot);
       if (this.#host.failed) return;
       this.#host.counters.snapshotsReceived++;
+      if (snapshot.staged.attachments !== undefined) this.#host.counters.snapshotsWithAttachments++;
       done();
     } catch (error) {
       this.#host.fail(error);
     }
   }
 
-  /** Removes a staged file that is no longer needed. If that fails, the store's next start removes it. */
+  /** Removes a staged snapshot that is no longer needed. If that fails, the store's next start removes it. */
   discard(snapshot: StagedForInstall): void {
-    const { path } = snapshot.staged;
+    const { path, attachments } = snapshot.staged;
     this.#stagedBytes.delete(snapshot.head.groupId);
-    const removed = this.#host.disk.unlink(path).catch((error: unknown) => {
+    const removed = removeStagedFiles(this.#host.disk, path, attachments !== undefined).catch((error: unknown) => {
       this.#host.logger.warn({ err: error, path }, 'staged snapshot could not be removed');
     });
     this.#removing.add(removed);

@@ -1,7 +1,8 @@
 import { crc32 } from 'node:zlib';
+import { assert } from '../../../base/assert.js';
 import type { Disk, DiskFile } from '../../../base/disk.js';
 import { hasCode } from '../../../base/thrown.js';
-import type { StagedSnapshot } from '../host.js';
+import type { StagedAttachments, StagedSnapshot, StagingFile } from '../host.js';
 import { stagedUnwrittenBytesMax, stagedChunkBytesMax, stagedReadBytes, stagedSyncBytes } from '../limits.js';
 
 /*
@@ -11,10 +12,16 @@ import { stagedUnwrittenBytesMax, stagedChunkBytesMax, stagedReadBytes, stagedSy
  *     trailer  0xffffffff (4) chunks (8) crc32 of the 12 bytes before (4)
  *
  * The trailer is written and synced last: a file without a valid trailer is not a snapshot (INV-26).
+ *
+ * A snapshot may have attachments: files in the same directory whose names begin with its name and a dot. Its
+ * trailer then begins with 0xfffffffe, and follows their description:
+ *
+ *     list     `length` bytes  then length (4) crc32 (4)
  */
 const chunkPrefixBytes = 8;
 const trailerBytes = 16;
 const trailerMagic = 0xffff_ffff;
+const attachedTrailerMagic = 0xffff_fffe;
 
 /** A staged file is incomplete, corrupt, or not a staged snapshot. */
 export class StagedFileError extends Error {
@@ -25,7 +32,7 @@ export class StagedFileError extends Error {
  * Writes one staged file, which is complete only after finish() resolves. Chunks are written in the
  * background, and those that arrive during one write are batched into the next.
  */
-export class StagedFileWriter {
+export class StagedFileWriter implements StagingFile {
   readonly path: string;
   readonly #disk: Disk;
   readonly #directory: string;
@@ -41,6 +48,7 @@ export class StagedFileWriter {
   #failure: { readonly error: unknown } | null = null;
   #chunks = 0;
   #closed = false;
+  #hasAttachments = false;
 
   private constructor(disk: Disk, directory: string, path: string, file: DiskFile) {
     this.#disk = disk;
@@ -62,19 +70,23 @@ export class StagedFileWriter {
    */
   async write(chunk: Buffer, checksum = crc32(chunk)): Promise<void> {
     if (chunk.length > stagedChunkBytesMax) throw new StagedFileError('a snapshot chunk is too large');
-    const prefix = Buffer.allocUnsafe(chunkPrefixBytes);
-    prefix.writeUInt32LE(chunk.length, 0);
-    prefix.writeUInt32LE(checksum, 4);
-    this.#put([prefix, chunk]);
+    this.#put([encodeChunkPrefix(chunk.length, checksum), chunk]);
     this.#chunks++;
     while (this.#unwrittenBytes > stagedUnwrittenBytesMax && this.#writing !== null) await this.#writing;
     this.#checkDisk();
   }
 
-  /** Completes the file. Resolves once its content and name are on disk. */
-  async finish(): Promise<StagedSnapshot> {
+  attach(): string {
+    this.#hasAttachments = true;
+    return toAttachmentPrefix(this.path);
+  }
+
+  /** Completes the file. Resolves once its content, its name and the names of its attachments are on disk. */
+  async finish(list?: Buffer): Promise<StagedSnapshot> {
+    assert(this.#hasAttachments === (list !== undefined), 'attachments have a list');
+    if (list !== undefined) this.#put([list, encodeChunkPrefix(list.length, crc32(list))]);
     const trailer = Buffer.allocUnsafe(trailerBytes);
-    trailer.writeUInt32LE(trailerMagic, 0);
+    trailer.writeUInt32LE(list === undefined ? trailerMagic : attachedTrailerMagic, 0);
     trailer.writeDoubleLE(this.#chunks, 4);
     trailer.writeUInt32LE(crc32(trailer.subarray(0, 12)), 12);
     this.#put([trailer]);
@@ -83,7 +95,8 @@ export class StagedFileWriter {
     await this.#file.datasync();
     await this.#close();
     await this.#disk.syncDirectory(this.#directory);
-    return stagedSnapshot(this.#disk, this.path, this.#chunks);
+    const attachments = list && { pathPrefix: toAttachmentPrefix(this.path), list, isReopened: false };
+    return stagedSnapshot(this.#disk, this.path, this.#chunks, attachments);
   }
 
   /** Closes and deletes the file, even if it is finished. */
@@ -91,7 +104,7 @@ export class StagedFileWriter {
     this.#waiting = [];
     await this.#untilIdle();
     await this.#close();
-    await this.#disk.unlink(this.path);
+    await removeStagedFiles(this.#disk, this.path, this.#hasAttachments);
   }
 
   async #untilIdle(): Promise<void> {
@@ -150,6 +163,29 @@ export class StagedFileWriter {
   }
 }
 
+function encodeChunkPrefix(length: number, checksum: number): Buffer {
+  const prefix = Buffer.allocUnsafe(chunkPrefixBytes);
+  prefix.writeUInt32LE(length, 0);
+  prefix.writeUInt32LE(checksum, 4);
+  return prefix;
+}
+
+function toAttachmentPrefix(path: string): string {
+  return `${path}.`;
+}
+
+export function removeStagedFiles(disk: Disk, path: string, hasAttachments: boolean): Promise<void> {
+  return hasAttachments ? removeAttachments(disk, path).finally(() => disk.unlink(path)) : disk.unlink(path);
+}
+
+async function removeAttachments(disk: Disk, path: string): Promise<void> {
+  const directory = path.slice(0, path.lastIndexOf('/'));
+  for (const name of await disk.list(directory)) {
+    const other = `${directory}/${name}`;
+    if (other.startsWith(toAttachmentPrefix(path))) await disk.unlink(other);
+  }
+}
+
 /**
  * Reopens a staged file after a crash during its installation.
  * @throws StagedFileError
@@ -161,20 +197,35 @@ export async function openStagedSnapshot(disk: Disk, path: string): Promise<Stag
   try {
     const size = await file.size();
     const trailer = await file.read(Math.max(0, size - trailerBytes), trailerBytes);
-    if (trailer.length !== trailerBytes || trailer.readUInt32LE(0) !== trailerMagic) {
+    const magic = trailer.length === trailerBytes ? trailer.readUInt32LE(0) : 0;
+    if (magic !== trailerMagic && magic !== attachedTrailerMagic) {
       throw new StagedFileError(`${path} has no trailer`);
     }
     if (trailer.readUInt32LE(12) !== crc32(trailer.subarray(0, 12))) {
       throw new StagedFileError(`${path} has a corrupt trailer`);
     }
-    return stagedSnapshot(disk, path, trailer.readDoubleLE(4));
+    const list = magic === attachedTrailerMagic ? await readList(file, size - trailerBytes, path) : undefined;
+    const attachments = list && { pathPrefix: toAttachmentPrefix(path), list, isReopened: true };
+    return stagedSnapshot(disk, path, trailer.readDoubleLE(4), attachments);
   } finally {
     await file.close();
   }
 }
 
-function stagedSnapshot(disk: Disk, path: string, chunks: number): StagedSnapshot {
-  return { path, read: (isBorrowed = false) => readChunks(disk, path, chunks, isBorrowed) };
+/** Reads the description of the attachments, which ends at `end`. */
+async function readList(file: DiskFile, end: number, path: string): Promise<Buffer> {
+  const listEnd = end - chunkPrefixBytes;
+  const suffix = listEnd < 0 ? null : await file.read(listEnd, chunkPrefixBytes);
+  if (suffix !== null && suffix.readUInt32LE(0) <= listEnd) {
+    const length = suffix.readUInt32LE(0);
+    const list = await file.read(listEnd - length, length);
+    if (crc32(list) === suffix.readUInt32LE(4)) return list;
+  }
+  throw new StagedFileError(`${path} has a corrupt list of attachments`);
+}
+
+function stagedSnapshot(disk: Disk, path: string, chunks: number, attachments?: StagedAttachments): StagedSnapshot {
+  return { path, attachments, read: (isBorrowed = false) => readChunks(disk, path, chunks, isBorrowed) };
 }
 
 /** Yields the chunks in order. It reads in blocks and prefetches the next block. */

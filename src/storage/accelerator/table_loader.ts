@@ -2,22 +2,16 @@ import { must } from '../../base/assert.js';
 import { hasCode } from '../../base/thrown.js';
 import { isBelow, keyAfter } from '../../model/encoded_key.js';
 import { EngineError, type LoadTarget } from '../engine.js';
-import type { RowRange } from '../keys.js';
-import { ingestAfterBytes, ingestedFileBytes } from '../limits.js';
-import { headBytes, rowWriter, RowUnpacker } from '../packed_rows.js';
-import type { IncomingTable, TableFiles } from './table_files.js';
+import { ingestedFileBytes } from '../limits.js';
+import { headBytes, type RowHandler, RowUnpacker } from '../packed_rows.js';
+import type { IncomingTable, TableRange } from './table_files.js';
 
-/** A range in which all rows were ingested, with their number and the bytes of their keys and values. */
-export interface IngestedRange extends RowRange {
-  readonly keys: number;
-  readonly bytes: number;
-}
-
-export interface LoadDestination {
-  readonly tables: Pick<TableFiles, 'create'>;
-  /** Writes a row that is not ingested. */
-  put(key: Buffer, value: Buffer): void;
-  onIngested(range: IngestedRange): void;
+export interface TableDestination {
+  /** The rows of the sorted target go to takeRow() until they have this many bytes. */
+  readonly tablesAfterBytes: number;
+  createTable(): IncomingTable;
+  /** Receives the rows that go to no table file. */
+  readonly takeRow: RowHandler;
 }
 
 /** Adjacent packed rows in [from, to) of a chunk. The last one starts at `lastAt`. */
@@ -32,18 +26,15 @@ interface Run {
 const noop = (): void => undefined;
 
 /**
- * Loads packed rows, and ingests those of one sorted target as table files. The first ingestAfterBytes of
- * that target and the rows of all others are written as usual, so that small shards create no small files.
- *
- * Each file is ingested as soon as it is full. A load need not be atomic, because a replica is marked as
- * installing until its load is complete and synced (INV-26).
+ * Parses packed rows, and writes those of one sorted target to table files. It completes each file as soon as
+ * it is full, which either ingests the file or leaves it staged (table_files.ts).
  *
  * A method rejects with an EngineError if the rows are malformed. Any other error is a failed write. In both
- * cases the loader has stopped and has removed its file.
+ * cases the loader has stopped and has closed its file.
  */
-export class IngestingLoader {
+export class TableLoader {
   readonly #target: LoadTarget;
-  readonly #destination: LoadDestination;
+  readonly #destination: TableDestination;
   readonly #unpacker: RowUnpacker;
   #writtenBytes = 0;
   /** The rows that have been parsed, but not appended to a file. */
@@ -51,46 +42,45 @@ export class IngestingLoader {
   /** The key after the last appended row, or null before the first. */
   #next: Buffer | null = null;
   #table: IncomingTable | null = null;
-  #tableRanges: IngestedRange[] = [];
+  #tableRanges: TableRange[] = [];
   #tableBytes = 0;
   /** The last step. If one fails, all later ones fail with its error. */
   #last: Promise<void> = Promise.resolve();
   #isStopped = false;
 
-  constructor(targets: readonly LoadTarget[], sorted: LoadTarget, destination: LoadDestination) {
+  constructor(sorted: LoadTarget, destination: TableDestination) {
     this.#target = sorted;
     this.#destination = destination;
-    const write = rowWriter(targets, (key, value) => destination.put(key, value));
+    const { tablesAfterBytes, takeRow } = destination;
     this.#unpacker = new RowUnpacker((tag, chunk, at, keyLength, valueLength) => {
       const length = headBytes + keyLength + valueLength;
-      if (tag === sorted.tag && this.#writtenBytes >= ingestAfterBytes) {
+      if (tag === sorted.tag && this.#writtenBytes >= tablesAfterBytes) {
         this.#addToRun(chunk, at, length);
         return;
       }
       if (tag === sorted.tag) this.#writtenBytes += length;
-      write(tag, chunk, at, keyLength, valueLength);
+      takeRow(tag, chunk, at, keyLength, valueLength);
     });
   }
 
   /**
-   * Passes the rows that are not ingested to put() before it returns. It modifies the chunk, and uses it
-   * until the result has settled.
+   * Calls takeRow() before it returns. It uses the chunk until the result has settled.
    */
   push(chunk: Buffer): Promise<void> {
     return this.#parse(() => this.#unpacker.push(chunk));
   }
 
-  /** Resolves with the number of rows once all are in the database. */
+  /** Resolves with the number of rows once all files are complete. */
   async finish(): Promise<number> {
     let rows = 0;
     // The next step fails with the same error.
     this.#parse(() => (rows = this.#unpacker.finish())).catch(noop);
     this.#isStopped = true;
-    await this.#then(() => this.#ingest());
+    await this.#then(() => this.#complete());
     return rows;
   }
 
-  /** Aborts the load. Once this resolves, no further row appears in the database. */
+  /** Aborts the load. Once this resolves, no further file is written or completed. */
   async close(): Promise<void> {
     this.#isStopped = true;
     // A step that failed has reported its error, and has closed the table.
@@ -142,17 +132,17 @@ export class IngestingLoader {
     this.#runs = [];
     const range = this.#checkBounds(runs);
     const rows = runs.map(({ chunk, from, to }) => chunk.subarray(from, to));
-    this.#table ??= this.#destination.tables.create();
+    this.#table ??= this.#destination.createTable();
     await this.#table.append(this.#target.prefix, rows).catch((error: unknown) => {
       throw hasCode(error, 'UNSORTED') ? unsortedError() : error;
     });
     this.#tableRanges.push(range);
     this.#tableBytes += range.bytes;
-    if (this.#tableBytes >= ingestedFileBytes) await this.#ingest();
+    if (this.#tableBytes >= ingestedFileBytes) await this.#complete();
   }
 
   /** The table file checks that the keys ascend, so only the first and the last can be out of range. */
-  #checkBounds(runs: readonly Run[]): IngestedRange {
+  #checkBounds(runs: readonly Run[]): TableRange {
     const target = this.#target;
     const keyAt = (chunk: Buffer, at: number): Buffer =>
       Buffer.concat([target.prefix, chunk.subarray(at + headBytes, at + headBytes + chunk.readUInt32BE(at + 1))]);
@@ -169,10 +159,9 @@ export class IngestingLoader {
     return range;
   }
 
-  async #ingest(): Promise<void> {
+  async #complete(): Promise<void> {
     if (this.#table === null) return;
-    await this.#table.ingest();
-    for (const range of this.#tableRanges) this.#destination.onIngested(range);
+    await this.#table.complete(this.#tableRanges);
     await this.#closeTable();
   }
 
