@@ -23,7 +23,7 @@ WORKDIR /app
 COPY --from=dependencies /app/node_modules ./node_modules
 COPY package.json ./
 COPY scripts/accelerator_compiler.js scripts/build_accelerator.js ./scripts/
-COPY src/storage/accelerator/addon.cc src/storage/accelerator/get_threads.h ./src/storage/accelerator/
+COPY src/storage/accelerator/addon.cc src/storage/accelerator/*.h ./src/storage/accelerator/
 RUN node scripts/build_accelerator.js
 
 FROM node:24-bookworm-slim

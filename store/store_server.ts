@@ -11,7 +11,13 @@ import { resolveRaftTiming } from '../src/consensus/host/options.js';
 import { type AncestryOptions, AncestryTracker } from '../src/consensus/log/ancestry/ancestry_tracker.js';
 import { NodeDisk } from '../src/consensus/log/node_disk.js';
 import { openRaftLog, type RaftLog } from '../src/consensus/log/raft_log.js';
-import { makeAllocatorFrugal, openEngine, selectAccelerator, selectBinding } from '../src/storage/open_engine.js';
+import {
+  loadFastCrc32,
+  makeAllocatorFrugal,
+  openEngine,
+  selectAccelerator,
+  selectBinding,
+} from '../src/storage/open_engine.js';
 import { forgetLostRows, isLost, type LostRows, readLostRows } from '../src/storage/rocksdb/rebuild.js';
 import { replicaRange } from '../src/storage/keys.js';
 import { packageVersion } from '../src/base/package_root.js';
@@ -193,7 +199,11 @@ export class StoreServer {
     this.#raftLog = await openRaftLog({ ...logOptions, cacheBytesMax: cacheBytes });
     const ancestry = await this.#openAncestry(directory, { disk, log: this.#raftLog, wasRegistered });
     const ids = { hostId: storeId, clusterId, incarnation, ancestry, raftTiming: resolveRaftTiming(config.raft) };
-    const self = { ...ids, runtime, logger, snapshotBytesPerSecond: config.snapshotBytesPerSecond };
+    const snapshots = {
+      snapshotBytesPerSecond: config.snapshotBytesPerSecond,
+      ...(accelerator && { crc32: loadFastCrc32() }),
+    };
+    const self = { ...ids, ...snapshots, runtime, logger };
     const transport = new TcpTransport(self, this.#tls?.dialling('store'), network.connect);
     const store = (this.#store = await Store.open({
       clusterId,

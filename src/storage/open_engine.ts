@@ -4,6 +4,7 @@ import { assert } from '../base/assert.js';
 import type { Logger } from '../base/logger.js';
 import { DirectoryFault } from '../model/only_copy.js';
 import { loadAddon } from './accelerator/addon.js';
+import { createFastCrc32 } from './accelerator/fast_crc32.js';
 import { CachedEngine } from './cached_engine.js';
 import { loadDevBinding, openRocksdbDevEngine } from './dev/rocksdb_dev_engine.js';
 import { type Engine, EngineError } from './engine.js';
@@ -112,6 +113,13 @@ export function makeAllocatorFrugal(): void {
   const addon = loadAddon();
   assert(typeof addon !== 'string', 'the accelerator is available');
   addon.limitAllocator(frugalMappedBytes, frugalSpareBytes);
+}
+
+/** Returns the accelerator's CRC-32. */
+export function loadFastCrc32(): (bytes: Buffer) => number {
+  const addon = loadAddon();
+  assert(typeof addon !== 'string', 'the accelerator is available');
+  return createFastCrc32(addon);
 }
 
 interface EngineSettings extends Omit<RocksdbEngineOptions, 'binding'> {

@@ -1,3 +1,4 @@
+import { crc32 } from 'node:zlib';
 import { assert } from '../../base/assert.js';
 import type { Logger } from '../../base/logger.js';
 import type { Runtime, TimerHandle } from '../../base/runtime.js';
@@ -10,13 +11,15 @@ import { checkDialler, checkAncestries, exchangeHelloTo, stillConnected, type Ho
 import { handshakeTimeoutMs, peersMax, snapshotBytesPerSecondDefault } from './limits.js';
 import { type PeerStats, RemoteHost, type RemoteHostContext, unknownAddress } from './remote_host.js';
 import { Snapshots } from './snapshots/snapshots.js';
-import type { HeartbeatBatch, RemovalNotice, SnapshotSource, TransportHandlers } from './transport.js';
+import type { Crc32, HeartbeatBatch, RemovalNotice, SnapshotSource, TransportHandlers } from './transport.js';
 
 export interface StreamTransportOptions extends HostIdentity {
   readonly runtime: Runtime;
   readonly logger: Logger;
   /** The rate limit for all outgoing snapshots combined. */
   readonly snapshotBytesPerSecond?: number;
+  /** A faster function with the same results as that of zlib, for the chunks of snapshots. */
+  readonly crc32?: Crc32;
 }
 
 /**
@@ -48,7 +51,7 @@ export class StreamTransport {
       deliver: (event, isLocal) => this.#deliver(event, isLocal),
     };
     this.#ownSnapshotRate = options.snapshotBytesPerSecond ?? snapshotBytesPerSecondDefault;
-    this.#snapshots = new Snapshots(this.#context, this.#ownSnapshotRate);
+    this.#snapshots = new Snapshots(this.#context, this.#ownSnapshotRate, options.crc32 ?? crc32);
   }
 
   /** Overrides the rate limit for outgoing snapshots. 0 restores the configured one. */

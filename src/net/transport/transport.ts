@@ -24,6 +24,8 @@ export interface TransportHandlers {
   snapshot(fromHost: number, head: SnapshotHeadInfo): Promise<SnapshotSink>;
 }
 
+export type Crc32 = (bytes: Buffer) => number;
+
 export interface SnapshotSource {
   readonly head: SnapshotHeadInfo;
   /** Returns the next chunk of rows, of at most snapshotChunkBytesMax, or null at the end. */

@@ -4,7 +4,7 @@ import type { PackOptions } from '../engine.js';
 import type { ReplyBody } from '../rocksdb/rocksdb_protocol.js';
 
 /**
- * The accelerator is an optional native addon for the nxtedition binding. It does five things that the
+ * The accelerator is an optional native addon for the nxtedition binding. It does six things that the
  * binding cannot:
  *
  * - It reads single keys from a snapshot in native threads (get_threads.h). The binding has no snapshots, and
@@ -12,10 +12,11 @@ import type { ReplyBody } from '../rocksdb/rocksdb_protocol.js';
  * - It makes gets cheaper while the disk is fast. The memtables have Bloom filters, which the binding offers
  *   only together with another table format.
  * - It reads a whole page of rows in one call, in the form in which the page is sent. The binding creates two
- *   buffers for each row.
+ *   buffers for each row. A view reads its blobs ahead (blob_read_ahead.h).
  * - It writes table files and ingests them (table_files.ts). The rows of a snapshot then bypass the WAL,
  *   the write buffer and most compactions, and so do not stall other writes.
  * - It keeps large values in blob files, which compactions do not copy (blob_collector.ts).
+ * - It computes the checksums of snapshot chunks faster than zlib does (fast_crc32.ts).
  *
  * Its pages have the same bytes as those of the JavaScript code, and the binding reads all its files, so a
  * store can run with it or without it at any start.

@@ -23,12 +23,15 @@
 #include <stdexcept>
 #include <string>
 #include <unordered_map>
+#include <utility>
 #include <vector>
 
 #ifdef __GLIBC__
 #include <malloc.h>
 #endif
 
+#include "blob_read_ahead.h"
+#include "crc_folding.h"
 #include "get_threads.h"
 
 static_assert(ROCKSDB_MAJOR == 9 && ROCKSDB_MINOR == 7 && ROCKSDB_PATCH == 4, "review this file for a new binding");
@@ -73,6 +76,9 @@ napi_value toError(napi_env env, std::exception_ptr thrown) {
 
 // State
 
+/** The largest page whose memory is kept for the next one. */
+constexpr size_t spareBytesMax = 4 << 20;
+
 /** An iterator with its bounds, to which RocksDB keeps pointers. */
 struct Cursor {
   string start, end;
@@ -97,9 +103,23 @@ struct Cursor {
 struct Resource {
   bool isBusy = false;
   virtual ~Resource() = default;
+  /** Takes the bytes of a job's output back, once JavaScript has its copy. */
+  virtual void recycle(string) {}
 };
 
-struct View : Resource, Cursor {};
+struct View : Resource, Cursor {
+  BlobReadAhead readAhead;
+  /** The start of the page after the last one, if the iterator is at its first row. */
+  std::optional<string> nextStart;
+  /** The memory of the last page. New memory for each would cost a page fault for every 4 KiB. */
+  string spare;
+
+  explicit View(rocksdb::DB& db) : readAhead(db) {}
+
+  void recycle(string bytes) override {
+    if (bytes.capacity() <= spareBytesMax) spare = std::move(bytes);
+  }
+};
 
 struct Table : Resource {
   rocksdb::SstFileWriter writer;
@@ -262,6 +282,7 @@ struct Job {
     try {
       if (job->thrown) std::rethrow_exception(job->thrown);
       napi_resolve_deferred(env, job->deferred, job->output.toValue(env));
+      if (job->resource != nullptr) job->resource->recycle(std::move(job->output.bytes));
     } catch (const std::exception&) {
       napi_reject_deferred(env, job->deferred, toError(env, std::current_exception()));
     }
@@ -459,7 +480,6 @@ napi_value encodePage(const Call& call) {
   const auto seekTime = std::max(readClock() - began, std::chrono::nanoseconds(0));
 
   // New memory for each page would cost a page fault for every 4 KiB.
-  constexpr size_t spareBytesMax = 4 << 20;
   thread_local string spare;
   Output page{std::move(spare)};
   page.bytes.clear();
@@ -497,8 +517,8 @@ napi_value encodePage(const Call& call) {
 
 constexpr size_t headBytes = 9;
 
-void putLength(string& out, size_t length) {
-  for (int shift : {24, 16, 8, 0}) out += static_cast<char>(length >> shift);
+void putLength(char* at, size_t length) {
+  for (int shift : {24, 16, 8, 0}) *at++ = static_cast<char>(length >> shift);
 }
 
 size_t readLength(const char* at) {
@@ -511,7 +531,7 @@ napi_value openView(const Call& call) {
   Attachment& attachment = call.attachment();
   rocksdb::ReadOptions options;
   options.readahead_size = call.count(1);
-  auto view = std::make_unique<View>();
+  auto view = std::make_unique<View>(*attachment.db);
   view->open(*attachment.db, options);
   return toNumber(call.env, attachment.add(std::move(view)));
 }
@@ -519,26 +539,37 @@ napi_value openView(const Call& call) {
 napi_value packPage(const Call& call) {
   View& view = call.attachment().idle<View>(call.count(1));
   const size_t limit = call.count(4), maxBytes = call.count(5), tag = call.count(6), skip = call.count(7);
-  view.setBounds(call.bytes(2), call.bytes(3));
+  // A seek would discard what the iterator has read ahead.
+  const bool continues = std::exchange(view.nextStart, {}) == call.bytes(2).ToString() && view.upper == call.bytes(3);
+  if (!continues) view.setBounds(call.bytes(2), call.bytes(3));
   return startJob(call, &view, [=, &view](Output& page) {
     if (view.lower.compare(view.upper) >= 0) return;
     rocksdb::Iterator& iterator = *view.iterator;
+    if (!continues) {
+      view.readAhead.restart(view.upper);
+      iterator.Seek(view.lower);
+    }
+    page.bytes = std::move(view.spare);
+    page.bytes.clear();
     string last;
     size_t rows = 0, bytes = 0;
-    for (iterator.Seek(view.lower); iterator.Valid() && rows < limit && bytes < maxBytes; iterator.Next(), rows++) {
+    for (; iterator.Valid() && rows < limit && bytes < maxBytes; iterator.Next(), rows++) {
       const Slice key = iterator.key(), rest = withoutPrefix(key, skip), value = iterator.value();
       if (rows == 0) reservePage(page.bytes, key.size() + value.size() + 1, limit, maxBytes);
-      page.bytes += static_cast<char>(tag);
-      putLength(page.bytes, rest.size());
-      putLength(page.bytes, value.size());
-      page.bytes.append(rest.data(), rest.size()).append(value.data(), value.size());
+      view.readAhead.advance(key, value.size());
+      char head[headBytes] = {static_cast<char>(tag)};
+      putLength(head + 1, rest.size());
+      putLength(head + 5, value.size());
+      page.bytes.append(head, headBytes).append(rest.data(), rest.size()).append(value.data(), value.size());
       bytes += key.size() + value.size();
       last.assign(key.data(), key.size());
     }
     check(iterator.status());
     page.numbers[0] = rows;
     page.numbers[1] = page.bytes.size();
-    if (iterator.Valid()) page.bytes += last + '\0';
+    if (!iterator.Valid()) return;
+    view.nextStart = last + '\0';
+    page.bytes += *view.nextStart;
   });
 }
 
@@ -668,6 +699,18 @@ napi_value pushDown(const Call& call) {
   });
 }
 
+// Checksums
+
+napi_value foldCrc(const Call& call) {
+  const Slice bytes = call.bytes(0);
+  const size_t blocks = bytes.size() / crc_folding::blockBytes;
+  if (blocks < crc_folding::lanes || !crc_folding::isSupported()) return nullptr;
+  const auto folded = crc_folding::fold(bytes.data(), blocks);
+  napi_value result;
+  check(napi_create_buffer_copy(call.env, sizeof folded, &folded, nullptr, &result));
+  return result;
+}
+
 // The allocator
 
 napi_value limitAllocator([[maybe_unused]] const Call& call) {
@@ -698,6 +741,7 @@ NAPI_MODULE_INIT() {
       {"appendRows", exported<appendRows>},
       {"finishTable", exported<finishTable>},
       {"ingest", exported<ingest>},
+      {"foldCrc", exported<foldCrc>},
       {"limitAllocator", exported<limitAllocator>},
   };
   for (const auto& [name, callback] : functions) {

@@ -68,6 +68,11 @@ export interface Addon {
   /** Moves a finished file into the database, atomically and durably. */
   ingest(db: Attachment, path: Buffer): Promise<unknown>;
   /**
+   * Reduces the whole blocks of 16 bytes to one with the same CRC-32 remainder. Returns undefined for fewer than
+   * four blocks, or if the processor has no carry-less multiplication.
+   */
+  foldCrc(bytes: Buffer): Buffer | undefined;
+  /**
    * Makes glibc return each freed block of at least `mappedBytes` to the system, and keep at most
    * `spareBytes` at the end of a heap. It applies to the whole process, and only with glibc.
    */
@@ -88,7 +93,9 @@ function readField(path: string, field: string): unknown {
 }
 
 /** The files that scripts/build_accelerator.js compiles, in the order in which it hashes them. */
-const sources = ['addon.cc', 'get_threads.h'].map((name) => join(packageRoot, 'src/storage/accelerator', name));
+const sources = ['addon.cc', 'blob_read_ahead.h', 'crc_folding.h', 'get_threads.h'].map((name) =>
+  join(packageRoot, 'src/storage/accelerator', name),
+);
 
 function hashFiles(paths: readonly string[]): string {
   return paths.reduce((hash, path) => hash.update(readFileSync(path)), createHash('sha256')).digest('hex');

@@ -3,9 +3,12 @@ import { readdirSync, readFileSync, rmSync, statSync, truncateSync, writeFileSyn
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import t, { type Test } from 'tap';
+import { evictDataFiles } from '../../../bench/support/page_cache.js';
+import { diskReadBytes } from '../../../bench/support/process_meters.js';
 import { must } from '../../../src/base/assert.js';
 import { Prng } from '../../../src/base/prng.js';
 import type { Engine } from '../../../src/storage/engine.js';
+import { packedBytes, packRows } from '../../../src/storage/packed_rows.js';
 import { isLost, readLostRows } from '../../../src/storage/rocksdb/rebuild.js';
 import { openRocksdbEngine, type RocksdbEngineOptions } from '../../../src/storage/rocksdb/rocksdb_engine.js';
 import { testDirectory } from '../../support/test_directory.js';
@@ -246,4 +249,39 @@ void t.test('a missing blob file, or a flipped bit in its header, counts as corr
     // Without the marker, the next start keeps this database.
     rmSync(join(db.path, 'DAMAGED'));
   }
+});
+
+void t.test('a view reads its blobs ahead, and packs the same rows whatever lies ahead', { skip }, async (t) => {
+  const db = await new Database(t).open();
+  await db.write(scattered);
+  await db.write(scattered.slice(0, 500), 0);
+  await db.write(scattered.slice(500, 1_000), 600);
+  const batch = db.engine.newBatch();
+  // These values look like locations in a file that exists or does not, and like a truncated one.
+  for (const [row, value] of [Buffer.of(1, 9, 0, 127, 0), Buffer.of(1, 127, 0, 1, 0), Buffer.of(1, 200)].entries()) {
+    batch.put(toKey(row + 20), value);
+    db.model.set(row + 20, value);
+  }
+  await db.engine.write(batch);
+  await db.engine.close();
+  await db.open();
+  await evictDataFiles(db.path);
+  const view = await db.engine.openView();
+  const expected = [...db.model].sort(([a], [b]) => a - b).map(([row, value]) => ({ key: toKey(row), value }));
+  const limits = { end: toKey(rows), tag: 2, skip: 0, limit: 4_096, maxBytes: 256 << 10, chunkBytes: 1 << 20 };
+  const readBefore = diskReadBytes(process.pid);
+  let page = await view.pack({ start: toKey(0), ...limits });
+  const readBytes = diskReadBytes(process.pid) - readBefore;
+  // A file system in memory reads nothing.
+  t.ok(readBytes === 0 || readBytes > 16 * limits.maxBytes, `the first page has read ${readBytes} bytes`);
+  await db.deleteRange(2_000, 6_000);
+  const chunks = [...page.chunks];
+  while (page.next !== null) {
+    page = await view.pack({ start: page.next, ...limits });
+    chunks.push(...page.chunks);
+  }
+  await view.close();
+  const packed = Buffer.alloc(packedBytes(expected, 0));
+  packRows(packed, 0, expected, limits.tag, 0);
+  t.ok(Buffer.concat(chunks).equals(packed));
 });

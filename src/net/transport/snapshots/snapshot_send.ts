@@ -1,11 +1,10 @@
-import { crc32 } from 'node:zlib';
 import { must } from '../../../base/assert.js';
 import type { Hello } from '../../wire/raft_codec.js';
 import type { SnapshotFrame } from '../../wire/snapshot_codec.js';
 import { snapshotChunkBytesMax, snapshotWindowBytes } from '../limits.js';
 import type { RateLimiter } from './rate_limiter.js';
 import { type SnapshotChannel, SnapshotError } from './snapshot_channel.js';
-import type { SnapshotSource } from '../transport.js';
+import type { Crc32, SnapshotSource } from '../transport.js';
 
 /**
  * The sending side of a snapshot transfer:
@@ -25,6 +24,7 @@ export class OutgoingSnapshot {
   readonly snapshotId: number;
   readonly #source: SnapshotSource;
   readonly #limiter: RateLimiter;
+  readonly #crc32: Crc32;
   /** The chunks that were read from the source but not yet acknowledged. The first has the number `acked`. */
   readonly #unacked: Buffer[] = [];
   /** The number of chunks that the receiver has acknowledged. */
@@ -37,7 +37,8 @@ export class OutgoingSnapshot {
   #next = 0;
   #inFlightBytes = 0;
 
-  constructor(snapshotId: number, source: SnapshotSource, limiter: RateLimiter) {
+  constructor(snapshotId: number, source: SnapshotSource, limiter: RateLimiter, crc32: Crc32) {
+    this.#crc32 = crc32;
     this.snapshotId = snapshotId;
     this.#source = source;
     this.#limiter = limiter;
@@ -72,7 +73,7 @@ export class OutgoingSnapshot {
       await channel.pause(this.#limiter.take(data.length));
       this.#inFlightBytes += data.length;
       const sequence = this.#next++;
-      await channel.write({ kind: 'chunk', sequence, crc32: crc32(data), data });
+      await channel.write({ kind: 'chunk', sequence, crc32: this.#crc32(data), data });
     }
     await channel.write({ kind: 'end', chunks: this.#next, bytes: this.#bytes });
     while (!this.#done) await this.#readAck(channel);

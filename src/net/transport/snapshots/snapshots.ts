@@ -1,4 +1,3 @@
-import { crc32 } from 'node:zlib';
 import { sleep, type TimerHandle } from '../../../base/runtime.js';
 import { errorMessage } from '../../../base/thrown.js';
 import type { FrameStream } from '../frames/frame_stream.js';
@@ -16,7 +15,7 @@ import type { RemoteHost, RemoteHostContext } from '../remote_host.js';
 import { RateLimiter } from './rate_limiter.js';
 import { SnapshotChannel, SnapshotError, SnapshotInterruptedError } from './snapshot_channel.js';
 import { OutgoingSnapshot } from './snapshot_send.js';
-import type { SnapshotSink, SnapshotSource, TransportHandlers } from '../transport.js';
+import type { Crc32, SnapshotSink, SnapshotSource, TransportHandlers } from '../transport.js';
 
 /**
  * Manages the incoming and outgoing snapshots of one host. The sender opens a stream for each snapshot
@@ -27,6 +26,7 @@ import type { SnapshotSink, SnapshotSource, TransportHandlers } from '../transpo
 export class Snapshots {
   readonly #context: RemoteHostContext;
   readonly #limiter: RateLimiter;
+  readonly #crc32: Crc32;
   readonly #channels = new Set<SnapshotChannel>();
   readonly #tasks = new Set<Promise<void>>();
   /** Incoming snapshots that have a stream, by key. */
@@ -41,8 +41,9 @@ export class Snapshots {
   #closed = false;
 
   /** @param bytesPerSecond the rate limit for all outgoing snapshots combined */
-  constructor(context: RemoteHostContext, bytesPerSecond: number) {
+  constructor(context: RemoteHostContext, bytesPerSecond: number, crc32: Crc32) {
     this.#context = context;
+    this.#crc32 = crc32;
     this.#limiter = new RateLimiter(context.runtime, bytesPerSecond);
   }
 
@@ -52,7 +53,10 @@ export class Snapshots {
 
   /** Sends a snapshot to `peer`, which is null if the host is unknown. @throws SnapshotError */
   send(peer: RemoteHost | null, source: SnapshotSource): Promise<void> {
-    const sent = this.#sendResuming(peer, new OutgoingSnapshot(++this.#lastSnapshotId, source, this.#limiter));
+    const sent = this.#sendResuming(
+      peer,
+      new OutgoingSnapshot(++this.#lastSnapshotId, source, this.#limiter, this.#crc32),
+    );
     const close = (): Promise<void> =>
       source.close().catch((error: unknown) => {
         this.#context.logger.error({ error: errorMessage(error) }, 'closing a snapshot failed');
@@ -171,7 +175,7 @@ export class Snapshots {
       return;
     }
     try {
-      await receiveChunks(channel, incoming);
+      await receiveChunks(channel, incoming, this.#crc32);
       await incoming.sink.finish();
     } catch (error) {
       if (error instanceof SnapshotInterruptedError && incoming.chunks > 0 && !this.#closed) {
@@ -254,7 +258,7 @@ interface IncomingSnapshot {
  * and resolves once all chunks have arrived.
  * @throws SnapshotInterruptedError if the transfer can resume on another stream. Any other error is final.
  */
-async function receiveChunks(channel: SnapshotChannel, incoming: IncomingSnapshot): Promise<void> {
+async function receiveChunks(channel: SnapshotChannel, incoming: IncomingSnapshot, crc32: Crc32): Promise<void> {
   const { sink } = incoming;
   for (;;) {
     const { chunks, bytes } = incoming;
