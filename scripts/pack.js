@@ -98,7 +98,7 @@ ${description}, with its adapters and nothing else.
 
 ${example.replace("'skerry'", `'${clientName}'`)}
 The package \`skerry\` has all pages, the servers, and clusters for tests. Where it is installed,
-\`npx --no skerry playground\` starts a cluster on this machine.
+\`npx --no -- skerry playground\` starts a cluster on this machine.
 
 ${whole.license}. \`${wireCopy}\` is a part of \`@bufbuild/protobuf\`: Apache-2.0 and BSD-3-Clause, as its files say.
 `;

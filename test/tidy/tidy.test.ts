@@ -1,6 +1,7 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { dirname, join, normalize, relative } from 'node:path';
 import t from 'tap';
+import { manualPages } from '../support/pages.js';
 
 /** Repository checks that the linter does not cover, such as circular imports, focused tests and file names. */
 const roots = ['src', 'store', 'placement', 'test', 'bench'];
@@ -132,3 +133,13 @@ t.test('only the test rigs assemble servers', async (t) => {
     'test/store/support/store_world.ts',
   ]);
 });
+
+t.test(
+  'every npx command for skerry ends the options of npx, which would take --version and --placement',
+  async (t) => {
+    for (const page of [...manualPages, 'deploy/README.md', 'scripts/pack.js']) {
+      const commands = readFileSync(page, 'utf8').match(/\bnpx(\s+-\S*)*\s+skerry/g) ?? [];
+      for (const command of commands) t.match(command, /^npx --no -- skerry$/, page);
+    }
+  },
+);
