@@ -29,6 +29,8 @@ export interface RemoteHostContext {
 
 export const unknownAddress = 'its address is not known';
 const noResponse = `no response within ${handshakeTimeoutMs} ms`;
+/** A new store registers its address before it opens its engine, and accepts connections only after that. */
+const firstContactGraceMs = 10_000;
 
 const noTraffic = {
   framesSent: 0,
@@ -80,6 +82,8 @@ export class RemoteHost {
   #rejection: string | null = null;
   /** Ensures that an unreachable host is logged only once per outage. */
   #outageLogged = false;
+  /** Until then, a host that has not responded at its current address is assumed to be starting. */
+  #graceUntilMs = 0;
   /** The functions that end the running probes. */
   readonly #probes = new Set<(problem: string | null) => void>();
   readonly #counts = { ...noTraffic };
@@ -131,6 +135,7 @@ export class RemoteHost {
     if (!this.#dials) return;
     this.#drop();
     this.#failures = 0;
+    this.#graceUntilMs = this.#context.runtime.nowMs() + firstContactGraceMs;
     this.#dial();
   }
 
@@ -281,6 +286,7 @@ export class RemoteHost {
     this.#runId = hello?.lineage === undefined ? 0 : currentRunId(hello.lineage);
     this.#rejection = null;
     this.#outageLogged = false;
+    this.#graceUntilMs = 0;
     this.#failures = 0;
     this.#logger.info({ incarnation }, 'peer connected');
     this.#context.deliver((handlers) => handlers.peerUp(this.hostId, incarnation));
@@ -294,7 +300,7 @@ export class RemoteHost {
   }
 
   #logOutage(reason: string): void {
-    if (this.#outageLogged) return;
+    if (this.#outageLogged || this.#context.runtime.nowMs() < this.#graceUntilMs) return;
     this.#outageLogged = true;
     this.#logger.warn({ address: this.#address, reason }, 'host cannot be reached; retrying');
   }

@@ -223,3 +223,21 @@ t.test('a host of another cluster is rejected and retries only after a long back
   const attempts = a.transport.stats()[0]?.framesSent ?? 0;
   t.ok(attempts >= 3 && attempts <= 6, `${attempts} attempts in 24 s`);
 });
+
+t.test('a host that is still starting causes no warning, but one that never responds does', async (t) => {
+  const world = new World(1);
+  const { transport } = await world.start(1);
+  // A store registers its address before it opens its engine.
+  transport.setPeer(2, 'memory:2');
+  await world.run(5_000);
+  const joined = await world.start(2);
+  await world.run(60_000);
+  t.ok(transport.isConnected(2));
+  t.strictSame(world.warnings, []);
+  transport.setPeer(3, 'memory:3');
+  await world.run(60_000);
+  t.strictSame(world.warnings.splice(0), ['host cannot be reached; retrying'], 'once for each outage');
+  await joined.transport.close();
+  await world.run(3_000);
+  t.strictSame(world.warnings, ['host cannot be reached; retrying'], 'a host that was connected gets no time');
+});

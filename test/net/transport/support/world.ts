@@ -1,4 +1,4 @@
-import { silentLogger } from '../../../../src/base/logger.js';
+import { type Logger, silentLogger } from '../../../../src/base/logger.js';
 import {
   healthyLink,
   MemoryNetwork,
@@ -19,6 +19,13 @@ export class World {
   readonly runtime: VirtualRuntime;
   readonly network: MemoryNetwork;
   readonly members = new Map<number, Member>();
+  /** The messages that the hosts have logged as warnings. */
+  readonly warnings: string[] = [];
+  readonly #logger: Logger = {
+    ...silentLogger,
+    warn: (_fields, message) => this.warnings.push(message),
+    child: () => this.#logger,
+  };
 
   constructor(seed: number, policy: LinkPolicy = healthyLink) {
     this.runtime = new VirtualRuntime(this.clock, seed);
@@ -32,7 +39,7 @@ export class World {
       clusterId,
       incarnation,
       runtime: this.runtime,
-      logger: silentLogger,
+      logger: this.#logger,
       ...(snapshotBytesPerSecond === undefined ? {} : { snapshotBytesPerSecond }),
       network: this.network,
       address: `memory:${hostId}`,
