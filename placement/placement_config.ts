@@ -1,4 +1,5 @@
 import { z } from 'zod';
+import { pathSetting } from '../src/base/config/path_setting.js';
 import { must } from '../src/base/assert.js';
 import { securityProblems, serverSettings } from '../src/server/tls_settings.js';
 import { engineSelectionSchema } from '../src/storage/open_engine.js';
@@ -43,7 +44,7 @@ export const placementConfigSchema = z.object({
     .string()
     .default('')
     .describe('host:port to listen on; defaults to the address of this member in the member list'),
-  dataDir: z.string().min(1).describe('directory in which the member keeps its data'),
+  dataDir: pathSetting.min(1).describe('directory in which the member keeps its data'),
   metricsAddress: z
     .string()
     .default('127.0.0.1:0')
@@ -60,8 +61,7 @@ export const placementConfigSchema = z.object({
     .boolean()
     .default(false)
     .describe('disable access control, like skerry access open; use it when no administrator has a valid token'),
-  auditLog: z
-    .string()
+  auditLog: pathSetting
     .default('')
     .describe('file for the audit log, or stderr for standard error; an empty value disables the audit log'),
   ...serverSettings,

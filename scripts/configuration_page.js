@@ -58,6 +58,8 @@ each setting from the first of these sources that has it:
 In flags and environment variables, write lists as \`a,b\` and maps as \`k=v,k2=v2\`. A setting in milliseconds also accepts \`5s\`, \`10m\`, \`2h\` or \`1d\`, and one in bytes \`16MiB\` or \`1GB\`. A
 server refuses to start if a setting is unknown or invalid. With \`--check\`, it validates its configuration and exits.
 
+A path that begins with \`~/\` is rejected, because only a shell expands it. It is taken literally if the working directory has a directory named \`~\`.
+
 Changes take effect after a [restart](upgrading.md#changing-settings). For sample files, see
 [store.yaml](../deploy/config/store.yaml) and [placement.yaml](../deploy/config/placement.yaml).
 

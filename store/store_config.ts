@@ -1,4 +1,5 @@
 import { z } from 'zod';
+import { pathSetting } from '../src/base/config/path_setting.js';
 import { logSegmentBytesMax, segmentBytesMin } from '../src/consensus/log/limits.js';
 import { measureMemory } from '../src/server/machine_memory.js';
 import { securityProblems, serverSettings } from '../src/server/tls_settings.js';
@@ -37,7 +38,7 @@ export const storeConfigSchema = z.object({
     .optional()
     .describe('host:port at which clients and other stores connect to this store; defaults to the listen address'),
   placement: z.array(hostPort).min(1, 'must name at least one member').describe('addresses of the placement members'),
-  dataDir: z.string().min(1, 'must not be empty').describe('directory in which the store keeps its data'),
+  dataDir: pathSetting.min(1, 'must not be empty').describe('directory in which the store keeps its data'),
   labels: z
     .record(z.string().min(1), z.string().min(1, 'a label must have the form key=value'))
     .default({})

@@ -2,6 +2,7 @@ import { X509Certificate } from 'node:crypto';
 import { checkServerIdentity } from 'node:tls';
 import { z } from 'zod';
 import { ConfigError } from '../base/config/config_schema.js';
+import { pathSetting } from '../base/config/path_setting.js';
 import { identityUri, parseIdentity, type ServerRole } from '../model/identity.js';
 import type { Logger } from '../base/logger.js';
 import type { Runtime } from '../base/runtime.js';
@@ -14,16 +15,14 @@ import type { ServerTls } from '../net/transport/port/tls_acceptor.js';
 export const serverSettings = {
   tls: z
     .object({
-      cert: z.string().optional().describe('PEM file with the certificate of this server; enables TLS'),
-      key: z.string().optional().describe('PEM file with the private key of the certificate'),
+      cert: pathSetting.optional().describe('PEM file with the certificate of this server; enables TLS'),
+      key: pathSetting.optional().describe('PEM file with the private key of the certificate'),
       passphrase: z.string().optional().describe('passphrase of the private key, if it is encrypted'),
-      ca: z.string().optional().describe('PEM file with the CA certificates that verify other servers'),
-      clientCa: z
-        .string()
+      ca: pathSetting.optional().describe('PEM file with the CA certificates that verify other servers'),
+      clientCa: pathSetting
         .optional()
         .describe('PEM file with the CA certificates that verify clients; defaults to tls.ca'),
-      revoked: z
-        .string()
+      revoked: pathSetting
         .optional()
         .describe('PEM file with revoked certificates; any certificate with one of their keys is rejected'),
       requireCertificate: z

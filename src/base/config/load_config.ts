@@ -12,6 +12,7 @@ import {
   resolveConfig,
 } from './config_schema.js';
 import { errorMessage } from '../thrown.js';
+import { hasUnexpandedTilde, tildeProblem } from './tilde_path.js';
 import { decodeYaml, describeYamlError, findGarbledText } from './yaml_text.js';
 
 /**
@@ -73,6 +74,7 @@ export function readConfigSources(options: LoadConfigOptions<ConfigObject>): Con
 function readYaml(fileName: string): unknown {
   const unreadable = (reason: string): ConfigError =>
     new ConfigError([`cannot read the configuration file ${fileName}: ${reason}`]);
+  if (hasUnexpandedTilde(fileName)) throw unreadable(`its path ${tildeProblem}`);
   let text;
   try {
     text = decodeYaml(readFileSync(fileName));

@@ -17,6 +17,7 @@ import {
 import type { EmbeddedHandle } from '../../embedded/attachment.js';
 import { CommandError, exitCodes } from './command_errors.js';
 import type { Format } from './output.js';
+import { checkPaths } from './path_arguments.js';
 
 /** The connection options that all commands share. This file also opens and closes their clients. */
 export interface CommonOptions {
@@ -128,6 +129,7 @@ function resolveTls(options: CommonOptions): ClientTls | undefined {
   const given = [tlsCa, tlsCert, tlsKey, tlsServername].map((text) => (text === '' ? undefined : text));
   if (!tls && given.every((text) => text === undefined)) return undefined;
   const [ca, cert, key, servername] = given;
+  checkPaths([ca, cert, key]);
   // The passphrase has no flag, because other users can see a command line.
   return { ca, cert, key, servername, passphrase: process.env[passphraseVariable] };
 }

@@ -5,6 +5,7 @@ import { isDatabase } from '../../embedded/layout.js';
 import { openTimeoutMsDefault } from '../../embedded/limits.js';
 import type { CommonOptions } from './command_context.js';
 import { CommandError, exitCodes } from './command_errors.js';
+import { checkPaths } from './path_arguments.js';
 
 /** These commands use no connection, and some need the directory for themselves. */
 const standaloneCommands = /^(serve|playground|cert|store (inspect|salvage)|recover placement)( |$)/;
@@ -23,6 +24,7 @@ export async function attachDatabase(root: Command): Promise<Pick<EmbeddedHandle
     throw new CommandError(exitCodes.usage, 'specify either --placement or --database, or one of their variables');
   }
   if (isFlag('placement') && placement !== '') return null;
+  checkPaths([database]);
   if (!isDatabase(database) && !creatingCommands.test(root.args.join(' '))) {
     throw new CommandError(exitCodes.notFound, `${resolve(database)} is not an embedded database: check --database`);
   }

@@ -4,6 +4,7 @@ import { addCommonOptions, commonOptions } from './command_context.js';
 import { CommandError, errorJson, chooseExitCode, exitCodes, listErrorLines } from './command_errors.js';
 import { attachDatabase } from './database_option.js';
 import { escapeLines, message, printAs } from './output.js';
+import { checkPathArguments } from './path_arguments.js';
 import { packageVersion } from '../../base/package_root.js';
 
 /**
@@ -50,7 +51,8 @@ export async function program(json: boolean, firstArgument = ''): Promise<Comman
     .description('Skerry, a Multi-Raft sharded key-value store')
     .version(packageVersion)
     .addHelpText('after', `\nExit codes: ${codes.join(', ')}`)
-    .hook('preAction', (_program, command) => printAs(commonOptions(command).output));
+    .hook('preAction', (_program, command) => printAs(commonOptions(command).output))
+    .hook('preAction', (_program, command) => checkPathArguments(command));
   const named = subcommands.get(firstArgument);
   const loaders = named === undefined ? [...subcommands.values()] : [named];
   for (const command of await Promise.all(loaders.map((load) => load()))) root.addCommand(command);

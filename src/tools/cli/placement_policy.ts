@@ -1,7 +1,7 @@
-import { type Document, isNode, LineCounter, parseDocument } from 'yaml';
+import { type Document, isAlias, isMap, isNode, isScalar, isSeq, LineCounter, parseDocument } from 'yaml';
 import { errorMessage } from '../../base/thrown.js';
 import { policyShape, rangeShape } from '../../client/admin/policy_shapes.js';
-import { isRecord, type Shape, ShapeError } from '../../client/admin/shapes.js';
+import { checkEach, isRecord, type Position, rejectValue, ShapeError } from '../../client/admin/shapes.js';
 import type { KeyspacePolicy, PolicyRange } from '../../client/index.js';
 import { encodeRanges } from '../../client/keyspace_policy.js';
 import type { LabelRule, RangePolicy, StoreSelectors } from '../../gen/skerry/v1/admin.js';
@@ -11,6 +11,14 @@ import { describeYamlError, findGarbledText } from '../../base/config/yaml_text.
 
 /** Reads and writes policies as YAML. src/client/admin/policy_shapes.ts defines the language. */
 
+const fileRoot: Position = { path: [], isFile: true };
+const keyFields = ['prefix', 'start', 'end'];
+/**
+ * YAML reads `7n` as text and `0x00ff` as a number, whereas the command line means a bigint and bytes. It also
+ * reads `007` as 7, although leading zeros suggest an id that is text.
+ */
+const ambiguousPart = /^(-?\d+n|0x([\da-fA-F]{2})*|[-+]?0\d+(\.\d*)?([eE][-+]?\d+)?)$/;
+
 /** Reports an invalid policy. The message has one line per problem, with its position. */
 export class PolicyError extends Error {
   override readonly name = 'PolicyError';
@@ -18,15 +26,28 @@ export class PolicyError extends Error {
 
 /** @throws PolicyError */
 export function parsePolicy(text: string): KeyspacePolicy {
-  return parseYaml(text, policyShape, 'policy');
+  return parseYaml(text, 'policy', (document) => {
+    const policy = policyShape(parseContent(document), fileRoot);
+    checkEach(policy.ranges ?? [], (_range, at) => checkTupleParts(document, ['ranges', at], keyFields));
+    return policy;
+  });
 }
 
 /** Reads one entry of `ranges`. `keys` has those of its keys that are given as flags. @throws PolicyError */
 export function parseRange(text: string, keys: Readonly<Record<string, string>>): PolicyRange {
-  return parseYaml(text, (value, at) => rangeShape(isRecord(value) ? { ...value, ...keys } : value, at), 'range');
+  return parseYaml(text, 'range', (document) => {
+    const value = parseContent(document);
+    const range = rangeShape(isRecord(value) ? { ...value, ...keys } : value, fileRoot);
+    checkTupleParts(
+      document,
+      [],
+      keyFields.filter((field) => !(field in keys)),
+    );
+    return range;
+  });
 }
 
-function parseYaml<T>(text: string, shape: Shape<T>, subject: string): T {
+function parseYaml<T>(text: string, subject: string, read: (document: Document) => T): T {
   const lines = new LineCounter();
   const document = parseDocument(text, { lineCounter: lines });
   const garbled = findGarbledText(document, lines);
@@ -35,7 +56,7 @@ function parseYaml<T>(text: string, shape: Shape<T>, subject: string): T {
     throw new PolicyError(document.errors.map((e) => describeYamlError(e, lines)).join('\n'));
   }
   try {
-    return shape(parseContent(document), { path: [], isFile: true });
+    return read(document);
   } catch (error) {
     if (!(error instanceof ShapeError)) throw error;
     const problems = error.problems.map(
@@ -43,6 +64,29 @@ function parseYaml<T>(text: string, shape: Shape<T>, subject: string): T {
     );
     throw new PolicyError(problems.join('\n'));
   }
+}
+
+/** The wrong reading of a part would silently select none of the intended keys. @throws ShapeError */
+function checkTupleParts(document: Document, range: Position['path'], fields: readonly string[]): void {
+  checkEach(fields, (field) => {
+    const tuple = findNode(document, [...range, field]);
+    checkEach(isSeq(tuple) ? tuple.items : [], (_item, at) => {
+      const path = [...range, field, at];
+      const part = findNode(document, path);
+      const isBare = isScalar(part) && part.type === 'PLAIN' && part.tag === undefined;
+      if (!isBare || !ambiguousPart.test(part.source ?? '')) return;
+      const remedy = `put it in quotes if it is text, or write the whole tuple as text, as in '["id", 7, 7n, 0x07]'`;
+      rejectValue({ ...fileRoot, path }, `is ambiguous: ${remedy}`);
+    });
+  });
+}
+
+/** Unlike getIn(), this follows aliases. */
+function findNode(document: Document, path: Position['path']): unknown {
+  return path.reduce<unknown>((parent, step) => {
+    const node: unknown = isMap(parent) || isSeq(parent) ? parent.get(step, true) : undefined;
+    return isAlias(node) ? node.resolve(document) : node;
+  }, document.contents);
 }
 
 /** @throws PolicyError if an alias has no anchor, or if there are too many aliases */
