@@ -167,7 +167,7 @@ function* buildStoreDetail({ member, work }: PageContext, query: PageQuery): Ste
     samples: selectSamples(work.monitor.history.stores.get(storeId), query),
     roundTrips: work.view.slowStores.delays.listLinks(storeId, work.view.nowMs),
     shards: yield* listHostedShards(work, storeId),
-    wishes: listPendingChanges(work, explainStore(work.planner.explainContext(), store)),
+    wishes: listPendingChanges(work, yield* explainStore(work.planner.explainContext(), store)),
   };
 }
 

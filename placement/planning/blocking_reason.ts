@@ -4,7 +4,11 @@ import type { MoveLimits } from './planning_settings.js';
 /** The blocking reasons that have no parameters. */
 const plainTexts = {
   noLeader: 'the shard has no reachable leader',
-  noShard: 'no shard on the store can be moved, because of labels, health or a recent move',
+  noShard: 'the fuller stores have no shard that the emptier ones could take',
+  overshoot: 'the shard is so large that its move would reverse the difference',
+  repairing: 'repairs, drains and the moves of policies go first',
+  outranked: 'emptier stores are filled first',
+  leaderRank: 'the policy prefers other stores as leaders',
   noSuccessor: 'no other voter is caught up and on a store that accepts leaders',
   votes: 'a majority of the other voters must catch up first',
   switchedOff: 'balancing is switched off',
@@ -33,6 +37,8 @@ export type BlockingReason =
   | { readonly kind: keyof typeof plainTexts }
   /** No store can accept the replica. */
   | { readonly kind: 'noCandidate'; readonly rejected: readonly Rejection[] }
+  /** The state of one store holds the change back. */
+  | { readonly kind: 'store'; readonly storeId: number; readonly cause: StoreCause }
   /** A concurrency limit is reached. A storeId of 0 means a cluster-wide limit. */
   | { readonly kind: 'limit'; readonly limit: keyof MoveLimits; readonly storeId: number; readonly max: number }
   /** Another change of the shard must happen first. */
@@ -68,6 +74,16 @@ export const rejectionTexts = {
 } as const;
 export type RejectionKind = keyof typeof rejectionTexts;
 
+const storeTexts = {
+  ...rejectionTexts,
+  slow: 'is marked as slow',
+  stalled: 'has a disk that does not sync',
+  flapping: 'has disconnected repeatedly',
+  wrongClock: 'has a wrong clock',
+  lagging: 'has a replica that is not up to date',
+} as const;
+export type StoreCause = keyof typeof storeTexts;
+
 export interface Rejection {
   readonly storeId: number;
   readonly kind: RejectionKind;
@@ -102,6 +118,8 @@ export function describeBlockingReason(blocker: BlockingReason, nowMs: number): 
     case 'noCandidate':
       if (blocker.rejected.length === 0) return 'there is no other store';
       return `no store can accept the replica: ${describeRejections(blocker.rejected)}`;
+    case 'store':
+      return `store ${blocker.storeId} ${storeTexts[blocker.cause]}`;
     case 'limit': {
       const where = blocker.storeId === 0 ? '' : ` at store ${blocker.storeId}`;
       return `limits.${snakeCase(blocker.limit)} (${blocker.max}) is reached${where}`;

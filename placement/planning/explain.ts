@@ -1,26 +1,28 @@
 import type { PlanningContext } from './planning_context.js';
 import type { Blocked, CheckResult } from './checkers/check_result.js';
 import { leaderless, selectCheckers } from './checkers/check_shard.js';
-import {
-  leaderCount,
-  findLowestScore,
-  findRejection,
-  replicaScore,
-  eligibleSuccessors,
-  storeUsage,
-} from './choose_target.js';
-import type { BlockingReason, Rejection } from './blocking_reason.js';
+import { storeUsage } from './choose_target.js';
+import { surveyBalance, VerdictTally, type WantedChange } from './balance_survey.js';
+import { candidatesPerRoundMax } from '../limits.js';
+import type { Steps } from '../paced_work.js';
+import type { BlockingReason } from './blocking_reason.js';
 import { explainPolicy } from './explain_policy.js';
 import { checkLimitReached } from './move_limits.js';
 import { describeStep, evaluateStep } from '../operators/step.js';
-import { successorBlocker, leaderPairBlocker, transferBlocker } from './schedulers/balance_leaders.js';
-import { mayMoveBetween, moveBlocker, pairBlocker, locationRejection } from './schedulers/balance_replicas.js';
-import { evictionReason } from './schedulers/evict_leaders.js';
+import { leaderBalancer } from './schedulers/balance_leaders.js';
+import { replicaBalancer } from './schedulers/balance_replicas.js';
+import { type Balancer, rankStores, type Verdict } from './schedulers/balancer.js';
+import { decideEviction, evictionReason } from './schedulers/evict_leaders.js';
+import { decideRelief, needsRelief } from './schedulers/relieve_disks.js';
 import type { ShardRecord, StoreRecord } from '../state/state_records.js';
 import type { StoreLoad } from '../view/store_loads.js';
+import { getOrInsert } from '../../src/base/maps.js';
 import { plural } from '../../src/base/plural.js';
 import { ShardLayout } from './shard_layout.js';
 import { computeFairShares } from './store_peers.js';
+
+/** Maximum obstacles that are listed for one balancer. Each blocked store counts as one. */
+const obstaclesListedMax = 8;
 
 /** The change that one checker or scheduler would make, and what blocks it. */
 export interface Decision {
@@ -61,7 +63,7 @@ export function explainShard(context: ExplainContext, shard: ShardRecord): Decis
   const layout = new ShardLayout(context.planning, shard);
   for (const [name, check] of selectCheckers(context.planning, shard))
     decisions.push(toDecision(context, name, check(layout)));
-  decisions.push(explainReplicas(context, shard), explainLeader(context, shard));
+  decisions.push(balanceShard(context, replicaBalancer, shard), balanceShard(context, leaderBalancer, shard));
   return decisions;
 }
 
@@ -73,101 +75,132 @@ function toDecision(context: ExplainContext, by: string, result: CheckResult): D
   return { by, proposal, blocker: checkLimitReached(result.plan, context.planning) };
 }
 
-function explainReplicas({ planning, balance }: ExplainContext, shard: ShardRecord): Decision {
-  const by = 'balance-replicas';
-  const held = balance ?? moveBlocker(planning, shard);
-  if (held !== null) return { by, proposal: '', blocker: held };
-  const stores = [...planning.loads.values()].filter((load) => load.store.state === 'up');
-  const sources = stores.filter((load) => shard.replicas.some((r) => r.storeId === load.store.storeId));
-  const source = findLowestScore(sources, (load) => -replicaScore(load));
-  if (source === null) return { by, proposal: '', blocker: { kind: 'noShard' } };
-  const layout = new ShardLayout(planning, shard);
-  const rejected: Rejection[] = [];
-  let best: StoreLoad | null = null;
-  for (const target of stores) {
-    const { storeId } = target.store;
-    const kind = mayMoveBetween(source, target)
-      ? locationRejection(layout, source, target)
-      : (findRejection(planning.view, target) ?? 'diskFilling');
-    if (kind !== null) rejected.push({ storeId, kind });
-    else if (best === null || replicaScore(target) < replicaScore(best)) best = target;
+function balanceShard({ planning, balance }: ExplainContext, balancer: Balancer, shard: ShardRecord): Decision {
+  const by = balancer.name;
+  const tally = new VerdictTally();
+  const stores = rankStores(planning, balancer.getScore);
+  for (const source of stores.toReversed()) {
+    if (!balancer.listShards(planning, source).has(shard.shardId)) continue;
+    for (const verdict of balancer.decide(planning, shard, source, stores)) tally.add(shard.shardId, source, verdict);
   }
-  if (best === null) return { by, proposal: '', blocker: { kind: 'noCandidate', rejected } };
-  const proposal =
-    `move a replica from store ${source.store.storeId} to store ${best.store.storeId}, ` +
-    'if the scheduler selects this shard';
-  const blocker = pairBlocker(planning, source, best);
-  return { by, proposal: blocker?.kind === 'tolerance' ? '' : proposal, blocker };
+  const [wanted] = tally.listWanted(balance ?? balancer.findClusterBlocker(planning));
+  if (wanted !== undefined) {
+    const ends = `from store ${wanted.fromStoreId} to store ${wanted.toStoreId}`;
+    return { by, proposal: `${balancer.action} ${ends}, if the scheduler selects this shard`, blocker: wanted.blocker };
+  }
+  const blocker = balance ?? balancer.findShardBlocker(planning, shard) ?? tally.explainUnwanted();
+  return { by, proposal: '', blocker: blocker ?? { kind: balancer === leaderBalancer ? 'noSuccessor' : 'noShard' } };
 }
 
-function explainLeader({ planning, balance }: ExplainContext, shard: ShardRecord): Decision {
-  const by = 'balance-leaders';
-  const held = balance ?? transferBlocker(planning, shard);
-  if (held !== null) return { by, proposal: '', blocker: held };
+/** Explains a store's eviction or drain, its blocked shards, and what balancing wants from it or for it. */
+export function* explainStore(context: ExplainContext, store: StoreRecord): Steps<Decision[]> {
+  const { planning } = context;
   const { view, loads } = planning;
-  const source = loads.get(view.findLeader(shard.shardId)?.leaderStoreId ?? 0);
-  if (source === undefined) return { by, proposal: '', blocker: { kind: 'noLeader' } };
-  const successor = findLowestScore(eligibleSuccessors(planning, shard, source.store.storeId), leaderCount);
-  if (successor === null) return { by, proposal: '', blocker: { kind: 'noSuccessor' } };
-  const blocker = successorBlocker(planning, shard, source, successor);
-  const proposal = `transfer leadership to store ${successor.store.storeId}, if the scheduler selects this shard`;
-  return { by, proposal: blocker?.kind === 'tolerance' ? '' : proposal, blocker };
-}
-
-/** Explains a store's eviction or drain, its blocked shards, and its balancing targets. */
-export function explainStore(context: ExplainContext, store: StoreRecord): Decision[] {
-  const { planning, balance } = context;
-  const { view, loads } = planning;
+  const { storeId } = store;
   const decisions: Decision[] = [];
   const eviction = evictionReason(view, store);
-  const leaders = view.leaders.countOn(store.storeId);
   if (eviction !== null) {
+    const led = view.leaders.ledBy(storeId);
     decisions.push({
       by: 'evict-leaders',
-      proposal: `${plural(leaders, 'leader')} left to transfer; ${eviction}`,
-      blocker: null,
+      proposal: `${plural(led.size, 'leader')} left to transfer; ${eviction}`,
+      blocker: yield* findCommonBlocker(planning, led, 1, (shard) => decideEviction(planning, shard, store, eviction)),
     });
   }
+  const held = view.state.shards.idsOn(storeId);
   const waiting = blockedOnStore(context, store);
   if (store.state === 'draining') {
-    const left = view.state.shards.idsOn(store.storeId).size;
-    decisions.push({
-      by: 'replicas',
-      proposal: `${plural(left, 'replica')} left to move`,
-      blocker: waiting[0]?.blocker ?? null,
-    });
+    const proposal = `${plural(held.size, 'replica')} left to move`;
+    decisions.push({ by: 'replicas', proposal, blocker: waiting[0]?.blocker ?? null });
   }
   decisions.push(...waiting);
-  const load = loads.get(store.storeId);
+  const load = loads.get(storeId);
   if (store.state !== 'up' || load === undefined) return decisions;
+  if (needsRelief(planning, load)) {
+    const targets = [...loads.values()].filter((other) => other !== load);
+    const decide = (shard: ShardRecord): Verdict => decideRelief(planning, shard, load, targets);
+    const blocker = yield* findCommonBlocker(planning, held, targets.length, decide);
+    decisions.push({ by: 'relieve-disks', proposal: 'move replicas off its full disk', blocker });
+  }
   const up = planning.peers.listClosest(load, 'replicas').filter((l) => l.store.state === 'up');
-  const use = computeFairShares(up).usage;
-  decisions.push({
-    by: 'balance-replicas',
-    proposal: `replica score ${storeUsage(load).toFixed(1)}, target ${(use * load.weight).toFixed(1)}`,
-    blocker: balance ?? against(load, up, replicaScore, (a, b) => pairBlocker(planning, a, b)),
-  });
-  const leading = planning.peers.listClosest(load, 'leaders').filter((l) => l.acceptsLeaders);
-  const fair = computeFairShares(leading).leaders;
-  decisions.push({
-    by: 'balance-leaders',
-    proposal: `${plural(load.leaders, 'leader')}, target ${fair.toFixed(1)}`,
-    blocker: balance ?? against(load, leading, leaderCount, (a, b) => leaderPairBlocker(planning, a, b)),
-  });
+  const share = computeFairShares(up).usage * load.weight;
+  const score = `replica score ${storeUsage(load).toFixed(1)}, target ${share.toFixed(1)}`;
+  const moves = load.incoming + load.outgoing;
+  const standing = moves === 0 ? score : `${score}, counting ${plural(moves, 'running move')}`;
+  decisions.push(...(yield* balanceStore(context, replicaBalancer, { load, peers: up, standing })));
+  const peers = planning.peers.listClosest(load, 'leaders').filter((l) => l.acceptsLeaders);
+  const leaders = `${plural(load.leaders, 'leader')}, target ${computeFairShares(peers).leaders.toFixed(1)}`;
+  decisions.push(...(yield* balanceStore(context, leaderBalancer, { load, peers, standing: leaders })));
   return decisions;
 }
 
-/** Evaluates the pair of this store and the one whose score differs most from it, the higher score first. */
-function against(
-  load: StoreLoad,
-  stores: readonly StoreLoad[],
-  getScore: (load: StoreLoad) => number,
-  pair: (larger: StoreLoad, smaller: StoreLoad) => BlockingReason | null,
-): BlockingReason | null {
-  const others = stores.filter((other) => other !== load);
-  const other = findLowestScore(others, (o) => -Math.abs(getScore(o) - getScore(load)));
-  if (other === null) return { kind: 'noCandidate', rejected: [] };
-  return getScore(other) > getScore(load) ? pair(other, load) : pair(load, other);
+/** Returns null if one of the shards can be changed, and otherwise the most frequent blocker. */
+function* findCommonBlocker(
+  { view }: PlanningContext,
+  shardIds: ReadonlySet<number>,
+  workPerShard: number,
+  decide: (shard: ShardRecord) => Verdict,
+): Steps<BlockingReason | null> {
+  const counts = new Map<string, { readonly blocker: BlockingReason; count: number }>();
+  let left = candidatesPerRoundMax;
+  for (const shardId of shardIds) {
+    const shard = view.state.shards.get(shardId);
+    if (shard === undefined) continue;
+    const verdict = decide(shard);
+    if (verdict.kind === 'plan') return null;
+    const { blocker } = verdict;
+    getOrInsert(counts, blocker.kind, () => ({ blocker, count: 0 })).count++;
+    if (--left === 0) break;
+    yield workPerShard;
+  }
+  return [...counts.values()].sort((a, b) => b.count - a.count)[0]?.blocker ?? null;
+}
+
+interface StoreStanding {
+  readonly load: StoreLoad;
+  /** The stores that share its replicas or leaders. */
+  readonly peers: readonly StoreLoad[];
+  /** Describes its score and its target. */
+  readonly standing: string;
+}
+
+/** Returns one decision for each obstacle, or one that says why nothing is wanted. */
+function* balanceStore(
+  { planning, balance }: ExplainContext,
+  balancer: Balancer,
+  { load, peers, standing }: StoreStanding,
+): Steps<Decision[]> {
+  const by = balancer.name;
+  const tally = yield* surveyBalance(planning, balancer, load.store.storeId);
+  const wanted = tally.listWanted(balance ?? balancer.findClusterBlocker(planning));
+  if (wanted.length > 0) {
+    return wanted.slice(0, obstaclesListedMax).map((change, at) => ({
+      by,
+      proposal: `${at === 0 ? `${standing}; ` : ''}${describeChange(balancer, change)}`,
+      blocker: change.blocker,
+    }));
+  }
+  const { getScore } = balancer;
+  const distance = (other: StoreLoad): number => Math.abs(getScore(other) - getScore(load));
+  const others = peers.filter((other) => other !== load && !other.isDown).sort((a, b) => distance(b) - distance(a));
+  const gaps = others.map((other) =>
+    getScore(other) > getScore(load)
+      ? balancer.checkTolerance(planning, other, load)
+      : balancer.checkTolerance(planning, load, other),
+  );
+  const even: BlockingReason | null = gaps.includes(null) ? null : (gaps[0] ?? { kind: 'noCandidate', rejected: [] });
+  const blocker = balance ?? even ?? (load.isDown ? unreachable(load) : tally.explainUnwanted());
+  return [
+    { by, proposal: standing, blocker: blocker ?? { kind: balancer === leaderBalancer ? 'noShard' : 'outranked' } },
+  ];
+}
+
+function unreachable({ store }: StoreLoad): BlockingReason {
+  return { kind: 'store', storeId: store.storeId, cause: 'unreachable' };
+}
+
+export function describeChange({ action }: Balancer, { shardId, fromStoreId, toStoreId }: WantedChange): string {
+  return `${action} of shard ${shardId} from store ${fromStoreId} to store ${toStoreId}`;
 }
 
 /** Returns one decision per kind of blocking reason, with the number of shards and the first of them. */

@@ -93,10 +93,11 @@ export class Planner {
 
   /** Returns what explain.ts needs to explain the current decisions. */
   explainContext(): ExplainContext {
-    const balance: BlockingReason | null = this.#options.view.isWarmedUp()
-      ? this.#options.balanceBlocker()
-      : { kind: 'unsettled' };
-    return { planning: this.context(), balance, blocked: this.blocked };
+    return { planning: this.context(), balance: this.#findBalanceBlocker(), blocked: this.blocked };
+  }
+
+  #findBalanceBlocker(): BlockingReason | null {
+    return this.#options.view.isWarmedUp() ? this.#options.balanceBlocker() : { kind: 'unsettled' };
   }
 
   /** Called when the descriptor, the target or the health of the shard has changed. */
@@ -185,9 +186,9 @@ export class Planner {
 
   /** Runs one round of the schedulers. */
   *schedule(): Steps {
-    const { view, balanceBlocker } = this.#options;
+    const { view } = this.#options;
     yield* this.#run(repairSchedulers, () => view.isWarmedUp());
-    yield* this.#run(balanceSchedulers, () => view.isWarmedUp() && balanceBlocker() === null);
+    yield* this.#run(balanceSchedulers, () => this.#findBalanceBlocker() === null);
   }
 
   *#run(schedulers: readonly Scheduler[], mayRun: () => boolean): Steps {

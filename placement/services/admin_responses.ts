@@ -31,7 +31,7 @@ export function decisionsToWire(ctx: LeaderContext, decisions: readonly Decision
 function pollIntervalMs({ member, work }: LeaderContext, by: string, blocker: BlockingReason | null): number {
   const { patrolIntervalMs, scheduleIntervalMs } = member.options.settings;
   if (blocker?.kind === 'resting') return Math.max(0, blocker.untilMs - work.view.nowMs);
-  if (by.startsWith('balance-') || by === 'evict-leaders') return scheduleIntervalMs;
+  if (by.startsWith('balance-') || by === 'evict-leaders' || by === 'relieve-disks') return scheduleIntervalMs;
   if (by === 'operator' || blocker?.kind === 'limit') return patrolIntervalMs;
   return Math.ceil(member.state.shards.size / patrolPerTickMax) * patrolIntervalMs;
 }

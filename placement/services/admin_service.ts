@@ -129,9 +129,10 @@ export function adminService(member: PlacementMember): AdminServer {
     whyShard: atLeader(member, methods.whyShard, ({ shardId }, ctx) =>
       decisionsToWire(ctx, explainShard(ctx.work.planner.explainContext(), member.state.shards.find(shardId))),
     ),
-    whyStore: atLeader(member, methods.whyStore, ({ storeId }, ctx) =>
-      decisionsToWire(ctx, explainStore(ctx.work.planner.explainContext(), member.state.stores.find(storeId))),
-    ),
+    whyStore: atLeader(member, methods.whyStore, async ({ storeId }, ctx) => {
+      const store = member.state.stores.find(storeId);
+      return decisionsToWire(ctx, await member.paced.run(explainStore(ctx.work.planner.explainContext(), store)));
+    }),
     ...policyCalls(member),
     setKeyspaceLimits: serveChange(member, methods.setKeyspaceLimits, {
       apply: (request, ctx) => setLimits(ctx, request),

@@ -177,6 +177,11 @@ export class ClusterView {
     if (!this.#firstSeenMs.has(storeId)) this.#firstSeenMs.set(storeId, this.#now);
   }
 
+  /** Whether the store was registered after that time, as far as this view knows. */
+  hasJoinedSince(storeId: number, sinceMs: number): boolean {
+    return (this.#firstSeenMs.get(storeId) ?? -Infinity) > sinceMs;
+  }
+
   /** Records a heartbeat. Returns the shards whose replica on that store entered or left quarantine. */
   storeHeartbeat(storeId: number, report: StoreReport): number[] {
     if (this.#observations.has(storeId) && !this.isConnected(storeId))
@@ -517,9 +522,15 @@ export class ClusterView {
    * healthy disk and clock.
    */
   acceptsLeaders(store: StoreRecord): boolean {
-    const { storeId } = store;
-    if (!this.acceptsReplicas(store) || this.isStalled(storeId)) return false;
-    return !this.isTooSlowToLead(storeId) && !this.isFlapping(storeId) && this.#clocks.estimateError(storeId) === 0;
+    return this.acceptsReplicas(store) && this.findLeaderHandicap(store.storeId) === null;
+  }
+
+  /** Returns why a store that accepts replicas accepts no leaders, or null if it does. */
+  findLeaderHandicap(storeId: number): 'stalled' | 'slow' | 'flapping' | 'wrongClock' | null {
+    if (this.isStalled(storeId)) return 'stalled';
+    if (this.isTooSlowToLead(storeId)) return 'slow';
+    if (this.isFlapping(storeId)) return 'flapping';
+    return this.#clocks.estimateError(storeId) === 0 ? null : 'wrongClock';
   }
 
   /** The bytes that the store can use, or 0 if that is not known. */

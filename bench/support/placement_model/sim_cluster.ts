@@ -161,6 +161,7 @@ export class SimCluster {
       engine: 'sim',
       directoryId: name,
     });
+    this.view.trackStore(storeId);
     this.stores.set(storeId, { storeId, alive: true, capacityBytes, syncP99Us: 0 });
     this.#heartbeat(must(this.stores.get(storeId), 'the store'));
     return storeId;

@@ -1,12 +1,15 @@
+import { ReplicaRole } from '../../../src/gen/skerry/v1/meta.js';
 import { isJointShard } from '../../../src/model/shard_rules.js';
 import { leadersComparedMax } from '../../limits.js';
-import { leaderCount, findLowestScore, eligibleSuccessors } from '../choose_target.js';
+import { leaderCount, findRejection, eligibleSuccessors } from '../choose_target.js';
 import type { BlockingReason } from '../blocking_reason.js';
 import { clusterTransfersReached, limitBlocker } from '../move_limits.js';
 import type { OperatorPlan } from '../../operators/operator.js';
 import type { ShardRecord } from '../../state/state_records.js';
 import type { StoreLoad } from '../../view/store_loads.js';
 import type { PlanningContext } from '../planning_context.js';
+import { leaderRank, neverRank } from '../rules/leader_rank.js';
+import { type Balancer, block, decline, planUnless, type TargetVerdict, type Verdict } from './balancer.js';
 import { balanceTolerance, planRound, wouldOverload } from './scheduler.js';
 
 /**
@@ -18,38 +21,75 @@ export function balanceLeaders(context: PlanningContext): Iterable<OperatorPlan>
   return planRound(context, (plannedShardIds) => nextTransfer(context, plannedShardIds));
 }
 
+export const leaderBalancer: Balancer = {
+  name: 'balance-leaders',
+  action: 'transfer leadership',
+  getScore: leaderCount,
+  findClusterBlocker: ({ loads, limits }) => clusterTransfersReached(loads, limits),
+  findShardBlocker: transferBlocker,
+  checkTolerance,
+  selectTargets: (context, source, stores) => {
+    const end = stores.findIndex((target) => checkTolerance(context, source, target) !== null);
+    return stores.slice(0, end === -1 ? undefined : end);
+  },
+  listShards: ({ view }, { store }) => view.leaders.ledBy(store.storeId),
+  decide: (context, shard, source, targets) =>
+    decideTransfers(context, shard, source).filter(({ target }) => targets.includes(target)),
+};
+
 function nextTransfer(context: PlanningContext, plannedShardIds: ReadonlySet<number>): OperatorPlan | null {
-  const { loads, limits, cursors } = context;
-  if (clusterTransfersReached(loads, limits) !== null) return null;
-  const stores = [...loads.values()].filter((load) => load.acceptsLeaders);
+  const { loads, cursors } = context;
+  if (leaderBalancer.findClusterBlocker(context) !== null) return null;
+  const stores = [...loads.values()].filter((load) => findStoreBlocker(context, load) === null);
   stores.sort((a, b) => b.leaders - a.leaders);
   const smallest = stores.at(-1);
   if (smallest === undefined) return null;
-  const sources = stores.filter((source) => leaderPairBlocker(context, source, smallest)?.kind !== 'tolerance');
+  const sources = stores.filter((source) => checkTolerance(context, source, smallest) === null);
   for (const source of cursors.takeTurns('transfer', sources)) {
-    if (source.transfers >= limits.transfersPerStore) continue;
     const plan = findTransfer(context, source, plannedShardIds);
     if (plan !== null) return plan;
   }
   return null;
 }
 
-/** Returns why no leadership should be transferred from one store to the other, or null if it may be. */
-export function leaderPairBlocker(
-  { view, limits, peers }: PlanningContext,
-  source: StoreLoad,
-  target: StoreLoad,
-): BlockingReason | null {
+function checkTolerance({ peers }: PlanningContext, source: StoreLoad, target: StoreLoad): BlockingReason | null {
   const [larger, smaller] = [source.leaders, target.leaders];
   const tolerance = balanceTolerance(peers.targetScore(source, 'leaders'));
-  if (larger - smaller <= tolerance) {
-    return { kind: 'tolerance', larger, smaller, tolerance };
-  }
-  if (view.slowStores.delays.isBusyReceiving(target.store.storeId, view.nowMs)) return { kind: 'receiving' };
-  for (const { transfers, store } of [source, target]) {
-    if (transfers >= limits.transfersPerStore) return limitBlocker('transfersPerStore', store.storeId, limits);
-  }
-  return null;
+  return larger - smaller <= tolerance ? { kind: 'tolerance', larger, smaller, tolerance } : null;
+}
+
+/** Returns why balancing neither gives leaders to the store nor takes them from it now, or null. */
+function findStoreBlocker({ view, limits }: PlanningContext, load: StoreLoad): BlockingReason | null {
+  const { storeId } = load.store;
+  const cause = load.acceptsLeaders ? null : (findRejection(view, load) ?? view.findLeaderHandicap(storeId));
+  if (cause !== null) return { kind: 'store', storeId, cause };
+  return load.transfers >= limits.transfersPerStore ? limitBlocker('transfersPerStore', storeId, limits) : null;
+}
+
+/** Decides on a transfer to each other voter. Whether it is wanted comes first, and then what holds it back. */
+function decideTransfers(context: PlanningContext, shard: ShardRecord, source: StoreLoad): TargetVerdict[] {
+  const { view, loads } = context;
+  const rules = view.effectiveRules(shard);
+  const eligible = eligibleSuccessors(context, shard, source.store.storeId);
+  const rankMax = leaderRank(rules, (eligible[0] ?? source).store);
+  const decide = (target: StoreLoad): Verdict => {
+    const { storeId } = target.store;
+    const even = checkTolerance(context, source, target);
+    if (even !== null) return decline(even);
+    const rank = leaderRank(rules, target.store);
+    if (rank === neverRank || rank > rankMax) return decline({ kind: 'leaderRank' });
+    const plan = planTransfer(shard.shardId, source, target);
+    if (wouldUnbalanceLoad(context, plan, source, target)) return decline({ kind: 'hot' });
+    const blocker = findStoreBlocker(context, target) ?? findStoreBlocker(context, source);
+    if (blocker !== null) return block(blocker);
+    if (!eligible.includes(target)) return block({ kind: 'store', storeId, cause: 'lagging' });
+    if (view.slowStores.delays.isBusyReceiving(storeId, view.nowMs)) return block({ kind: 'receiving' });
+    return planUnless(transferBlocker(context, shard), plan);
+  };
+  return shard.replicas.flatMap(({ storeId, role }) => {
+    const target = role === ReplicaRole.LEARNER ? undefined : loads.get(storeId);
+    return target === undefined || target === source ? [] : { target, verdict: decide(target) };
+  });
 }
 
 function findTransfer(
@@ -67,18 +107,17 @@ function findTransfer(
     if (plannedShardIds.has(shardId)) continue;
     const shard = view.state.shards.get(shardId);
     if (shard === undefined || transferBlocker(context, shard) !== null) continue;
-    const eligible = eligibleSuccessors(context, shard, from).filter(
-      (load) => successorBlocker(context, shard, source, load) === null,
-    );
-    const successor = findLowestScore(eligible, leaderCount);
-    if (successor === null) continue;
+    const [choice] = decideTransfers(context, shard, source)
+      .flatMap(({ target, verdict }) => (verdict.kind === 'plan' ? { successor: target, plan: verdict.plan } : []))
+      .sort((a, b) => a.successor.leaders - b.successor.leaders);
+    if (choice === undefined) continue;
     if (view.isHot(shardId)) {
-      hot ??= planTransfer(shardId, source, successor);
+      hot ??= choice.plan;
       continue;
     }
-    const miss = Math.abs(view.shardOpsPerSecond(shardId) - fittingWork(source, successor));
+    const miss = Math.abs(view.shardOpsPerSecond(shardId) - fittingWork(source, choice.successor));
     if (miss < smallestMiss) {
-      best = planTransfer(shardId, source, successor);
+      best = choice.plan;
       smallestMiss = miss;
     }
     if (miss === 0 || ++compared === leadersComparedMax) break;
@@ -113,18 +152,14 @@ export function transferBlocker(
   return isJointShard(shard) ? { kind: 'unhealthy' } : null;
 }
 
-/** Returns why this shard's leadership should not go from one store to the other, or null if it may. */
-export function successorBlocker(
+/** Whether hotShards would undo the transfer. */
+function wouldUnbalanceLoad(
   context: PlanningContext,
-  shard: ShardRecord,
+  plan: OperatorPlan,
   source: StoreLoad,
   successor: StoreLoad,
-): BlockingReason | null {
-  const blocker = leaderPairBlocker(context, source, successor);
-  if (blocker !== null) return blocker;
-  const steps = [{ kind: 'transferLeader', storeId: successor.store.storeId } as const];
-  if (wouldOverload(context, { shardId: shard.shardId, steps })) return { kind: 'hot' };
-  if (!context.view.isHot(shard.shardId)) return null;
-  const work = context.view.shardOpsPerSecond(shard.shardId);
-  return source.work - work < successor.work + work ? { kind: 'hot' } : null;
+): boolean {
+  if (wouldOverload(context, plan)) return true;
+  const work = context.view.shardOpsPerSecond(plan.shardId);
+  return context.view.isHot(plan.shardId) && source.work - work < successor.work + work;
 }

@@ -1,13 +1,16 @@
 import { replicaOn } from '../../../src/model/shard_rules.js';
-import { replicaScore, shardUsage, storeUsage } from '../choose_target.js';
+import { moveCooldownMs } from '../../limits.js';
+import { findRejection, replicaScore, shardUsage, storeUsage } from '../choose_target.js';
 import type { BlockingReason, RejectionKind } from '../blocking_reason.js';
 import { clusterMovesReached, limitReached, limitBlocker } from '../move_limits.js';
 import { computePlanEffect, type OperatorPlan } from '../../operators/operator.js';
 import { moveSteps } from '../../operators/plans.js';
+import { isPolicyMove } from '../../operators/policy_moves.js';
 import type { ShardRecord } from '../../state/state_records.js';
 import { hasSpace, type StoreLoad } from '../../view/store_loads.js';
 import type { PlanningContext } from '../planning_context.js';
 import { isSettled, ShardLayout } from '../shard_layout.js';
+import { type Balancer, block, decline, planUnless, rankStores, type Verdict } from './balancer.js';
 import { balanceTolerance, planRound, wouldOverload } from './scheduler.js';
 
 /**
@@ -16,8 +19,6 @@ import { balanceTolerance, planRound, wouldOverload } from './scheduler.js';
  * imbalance, and none is undone later.
  */
 export function* balanceReplicas(context: PlanningContext): Iterable<OperatorPlan> {
-  // Repairs and drains already choose the emptiest stores, so an imbalance during them is temporary.
-  if (isRepairing(context)) return;
   for (const shardClass of shardClasses) {
     // Each choice gets its own budget, so that one that finds nothing cannot starve the next one.
     context.cursors.refill();
@@ -26,11 +27,62 @@ export function* balanceReplicas(context: PlanningContext): Iterable<OperatorPla
   }
 }
 
-function isRepairing({ operators }: PlanningContext): boolean {
+export const replicaBalancer: Balancer = {
+  name: 'balance-replicas',
+  action: 'move a replica',
+  getScore: replicaScore,
+  findClusterBlocker,
+  findShardBlocker: moveBlocker,
+  checkTolerance,
+  selectTargets,
+  listShards: ({ view }, { store }) => view.state.shards.idsOn(store.storeId),
+  *decide(context, shard, source, targets) {
+    const layout = new ShardLayout(context, shard);
+    for (const target of targets) yield { target, verdict: decideMove(layout, source, target) };
+  },
+};
+
+function findClusterBlocker({ operators, loads, limits }: PlanningContext): BlockingReason | null {
+  // Repairs and drains already choose the emptiest stores, so an imbalance during them is temporary.
   for (const { plan } of operators.running()) {
-    if (plan.source === 'checker' && computePlanEffect(plan).adds.length > 0) return true;
+    if (plan.source === 'checker' && computePlanEffect(plan).adds.length > 0) return { kind: 'repairing' };
   }
-  return false;
+  return clusterMovesReached(loads, limits);
+}
+
+/** The rejections that end without a change of the policy or the labels. */
+const passingRejections: ReadonlySet<RejectionKind> = new Set([
+  'growing',
+  'unsplit',
+  'unreachable',
+  'diskFull',
+  'diskFilling',
+  'noRoom',
+]);
+
+/** Decides on the move of one replica. Whether it is wanted comes first, and then what holds it back. */
+function decideMove(layout: ShardLayout, source: StoreLoad, target: StoreLoad): Verdict {
+  const { context, shard } = layout;
+  const [from, to] = [source.store.storeId, target.store.storeId];
+  const reject = (kind: RejectionKind): Verdict => decline({ kind: 'noCandidate', rejected: [{ storeId: to, kind }] });
+  if (replicaOn(shard, to) !== undefined) return reject('holdsReplica');
+  const even = checkTolerance(context, source, target);
+  if (even !== null) return decline(even);
+  const usage = shardUsage(context.view, shard.shardId);
+  // After the move, the source's score must still be at least as high as the target's.
+  if ((storeUsage(source) - usage) / source.weight < (storeUsage(target) + usage) / target.weight)
+    return decline({ kind: 'overshoot' });
+  const cause = locationRejection(layout, source, target);
+  if (cause !== null)
+    return passingRejections.has(cause) ? block({ kind: 'store', storeId: to, cause }) : reject(cause);
+  const blocker =
+    findSpaceBlocker(source, target) ??
+    moveBlocker(context, shard, [target]) ??
+    findSourceBlocker(context, source) ??
+    findTargetBlocker(context, target);
+  if (blocker !== null) return block(blocker);
+  const reason = `store ${from} has ${source.replicas} replicas, store ${to} has ${target.replicas}`;
+  return decideBalancingMove(context, shard, { from, to, kind: 'balance-replica', reason });
 }
 
 /** The class of shards that one pass considers. */
@@ -62,65 +114,74 @@ function nextMove(
   shardClass: ShardClass,
   plannedShardIds: ReadonlySet<number>,
 ): OperatorPlan | null {
-  const { view, limits } = context;
-  if (clusterMovesReached(context.loads, limits) !== null) return null;
-  const stores = [...context.loads.values()].filter((load) => load.store.state === 'up');
-  const sources = stores
-    .filter((l) => l.outgoing < limits.movesPerStore && view.isConnected(l.store.storeId))
-    .sort((a, b) => replicaScore(b) - replicaScore(a));
-  const targets = stores
-    .filter((l) => l.incoming < limits.movesPerStore && l.acceptsReplicas)
-    .sort((a, b) => replicaScore(a) - replicaScore(b));
+  if (findClusterBlocker(context) !== null) return null;
+  const stores = rankStores(context, replicaScore);
+  const sources = stores.filter((load) => findSourceBlocker(context, load) === null);
+  sources.sort((a, b) => replicaScore(b) - replicaScore(a));
+  const targets = stores.filter((load) => findTargetBlocker(context, load) === null);
   for (const source of context.cursors.takeTurns(`move ${shardClass.name}`, sources)) {
-    const eligible = selectTargets(context, source, targets);
+    const eligible = selectTargets(context, source, targets).filter(
+      (target) => findSpaceBlocker(source, target) === null,
+    );
     const plan = eligible.length === 0 ? null : findMove(context, shardClass, source, eligible, plannedShardIds);
     if (plan !== null) return plan;
   }
   return null;
 }
 
+function findSourceBlocker({ view, limits }: PlanningContext, { store, outgoing }: StoreLoad): BlockingReason | null {
+  const { storeId } = store;
+  if (!view.isConnected(storeId)) return { kind: 'store', storeId, cause: 'unreachable' };
+  return outgoing >= limits.movesPerStore ? limitBlocker('movesPerStore', storeId, limits) : null;
+}
+
+function findTargetBlocker({ view, limits }: PlanningContext, target: StoreLoad): BlockingReason | null {
+  const { storeId } = target.store;
+  const cause = findRejection(view, target);
+  if (cause !== null) return { kind: 'store', storeId, cause };
+  return target.incoming >= limits.movesPerStore ? limitBlocker('movesPerStore', storeId, limits) : null;
+}
+
 /** A store whose disk is nearly full accepts replicas only from other nearly full stores. */
-export function mayMoveBetween(source: StoreLoad, target: StoreLoad): boolean {
-  return hasSpace(target) || (target.acceptsReplicas && !hasSpace(source));
+function findSpaceBlocker(source: StoreLoad, target: StoreLoad): BlockingReason | null {
+  if (hasSpace(target) || !hasSpace(source)) return null;
+  return { kind: 'store', storeId: target.store.storeId, cause: 'diskFilling' };
 }
 
 /** How many target stores are considered in each pool of a source, lowest score first. */
 const targetsPerPoolMax = 16;
 
-/** A misplaced replica may go to a store of no such pool, so the emptiest of all stores count too. */
+/**
+ * A misplaced replica may go to a store of no such pool, so the emptiest of all stores count too. A store that
+ * is blocked takes the place of no other.
+ */
 function selectTargets(context: PlanningContext, source: StoreLoad, targets: readonly StoreLoad[]): StoreLoad[] {
-  const eligible: StoreLoad[] = [];
+  const selected: StoreLoad[] = [];
+  let unblocked = 0;
   let open = context.peers.poolsOf(source).map(({ storeIds }) => ({ storeIds, left: targetsPerPoolMax }));
   for (const target of targets) {
     const pools = open.filter(({ storeIds }) => storeIds.has(target.store.storeId));
-    if (!mayMoveBetween(source, target) || (pools.length === 0 && eligible.length >= targetsPerPoolMax)) continue;
-    const blocker = pairBlocker(context, source, target);
+    if (pools.length === 0 && unblocked >= targetsPerPoolMax) continue;
+    const even = checkTolerance(context, source, target);
     // A larger store further on may still have room for a shard that would tip this one.
-    if (blocker?.kind === 'tolerance' && blocker.larger - blocker.smaller <= blocker.tolerance) break;
-    if (blocker !== null) continue;
-    eligible.push(target);
+    if (even?.kind === 'tolerance' && even.larger - even.smaller <= even.tolerance) break;
+    if (even !== null) continue;
+    selected.push(target);
+    if ((findTargetBlocker(context, target) ?? findSpaceBlocker(source, target)) !== null) continue;
+    unblocked++;
     for (const pool of pools) pool.left--;
     open = open.filter(({ left }) => left > 0);
     if (open.length === 0) break;
   }
-  return eligible;
+  return selected;
 }
 
-/** Returns why no replica should move from one store to the other, or null if one may. */
-export function pairBlocker(
-  { limits, peers }: PlanningContext,
-  source: StoreLoad,
-  target: StoreLoad,
-): BlockingReason | null {
+function checkTolerance({ peers }: PlanningContext, source: StoreLoad, target: StoreLoad): BlockingReason | null {
   const [larger, smaller] = [replicaScore(source), replicaScore(target)];
   const tolerance = balanceTolerance(peers.targetScore(source, 'usage'));
   // Moving even the smallest shard must not reverse the difference.
-  if (larger - smaller <= tolerance || larger - smaller < 1 / source.weight + 1 / target.weight) {
-    return { kind: 'tolerance', larger, smaller, tolerance };
-  }
-  if (source.outgoing >= limits.movesPerStore) return limitBlocker('movesPerStore', source.store.storeId, limits);
-  if (target.incoming >= limits.movesPerStore) return limitBlocker('movesPerStore', target.store.storeId, limits);
-  return null;
+  const isEven = larger - smaller <= tolerance || larger - smaller < 1 / source.weight + 1 / target.weight;
+  return isEven ? { kind: 'tolerance', larger, smaller, tolerance } : null;
 }
 
 function findMove(
@@ -137,24 +198,35 @@ function findMove(
       continue;
     if (view.isHot(shardId) !== shardClass.hot) continue;
     const shard = view.state.shards.get(shardId);
-    if (shard === undefined || moveBlocker(context, shard) !== null) continue;
+    if (shard === undefined || moveBlocker(context, shard, targets) !== null) continue;
     const layout = new ShardLayout(context, shard);
     for (const target of targets) {
       if (shardClass.spreads && !improvesSpread(context, shard, source, target)) continue;
-      if (!mayMove(layout, source, target)) continue;
-      const to = target.store.storeId;
-      const reason = `store ${from} has ${source.replicas} replicas, store ${to} has ${target.replicas}`;
-      const plan = planBalancingMove(context, shard, { from, to, kind: 'balance-replica', reason });
-      if (plan !== null) return plan;
+      const verdict = decideMove(layout, source, target);
+      if (verdict.kind === 'plan') return verdict.plan;
     }
   }
   return null;
 }
 
-/** Returns why balancing may not move the shard to any store, or null if it may. */
-export function moveBlocker(context: PlanningContext, shard: ShardRecord): BlockingReason | null {
-  const blocker = context.operators.balanceBlocker(shard.shardId, context.view.nowMs);
-  return blocker ?? (isSettled(context, shard) ? null : { kind: 'unhealthy' });
+/**
+ * Returns why balancing may move the shard to none of the targets, or null if it may. The cooldown keeps
+ * balancing from revising its own choice, so it does not apply to a store that has joined since.
+ */
+export function moveBlocker(
+  context: PlanningContext,
+  shard: ShardRecord,
+  targets: readonly StoreLoad[] = [],
+): BlockingReason | null {
+  const { view, operators } = context;
+  const manual = operators.manualBlocker(shard.shardId, view.nowMs);
+  if (manual !== null) return manual;
+  const blocker = operators.balanceBlocker(shard.shardId, view.nowMs);
+  const isWaived =
+    blocker?.kind === 'resting' &&
+    targets.some(({ store }) => view.hasJoinedSince(store.storeId, blocker.untilMs - moveCooldownMs));
+  if (blocker !== null && !isWaived) return blocker;
+  return isSettled(context, shard) ? null : { kind: 'unhealthy' };
 }
 
 /** Whether the keyspace has fewer replicas on the target than on the source. */
@@ -162,13 +234,6 @@ function improvesSpread({ view }: PlanningContext, shard: ShardRecord, source: S
   const replicasPerWeight = (load: StoreLoad): number =>
     view.state.shards.countReplicas(shard.keyspaceId, load.store.storeId) / load.weight;
   return replicasPerWeight(target) < replicasPerWeight(source);
-}
-
-function mayMove(layout: ShardLayout, source: StoreLoad, target: StoreLoad): boolean {
-  const usage = shardUsage(layout.context.view, layout.shard.shardId);
-  // After the move, the source's score must still be at least as high as the target's.
-  if ((storeUsage(source) - usage) / source.weight < (storeUsage(target) + usage) / target.weight) return false;
-  return locationRejection(layout, source, target) === null;
 }
 
 /** Returns the constraint that forbids the move, or null if there is none. */
@@ -182,13 +247,27 @@ export function locationRejection(layout: ShardLayout, source: StoreLoad, target
   return layout.findRejection({ role: layout.roleOn(from), from, purpose: 'balance' }, target);
 }
 
+type BalancingMove = { readonly from: number; readonly to: number } & Pick<OperatorPlan, 'kind' | 'reason'>;
+
 /** Plans a move that evens out the stores. Returns null if it would exceed a limit or overload a store. */
 export function planBalancingMove(
   context: PlanningContext,
   shard: ShardRecord,
-  { from, to, kind, reason }: { readonly from: number; readonly to: number } & Pick<OperatorPlan, 'kind' | 'reason'>,
+  move: BalancingMove,
 ): OperatorPlan | null {
-  const steps = moveSteps(context.view, shard, from, to, context.loads);
+  const verdict = decideBalancingMove(context, shard, move);
+  return verdict.kind === 'plan' ? verdict.plan : null;
+}
+
+function decideBalancingMove(
+  context: PlanningContext,
+  shard: ShardRecord,
+  { from, to, kind, reason }: BalancingMove,
+): Verdict {
+  const { view, loads, limits, isPaused } = context;
+  const steps = moveSteps(view, shard, from, to, loads);
   const plan: OperatorPlan = { shardId: shard.shardId, kind, source: 'scheduler', steps, reason };
-  return limitReached(plan, context.loads, context.limits) === null && !wouldOverload(context, plan) ? plan : null;
+  if (wouldOverload(context, plan)) return decline({ kind: 'hot' });
+  if (isPaused('policyMoves') && isPolicyMove(plan, view)) return block({ kind: 'paused' });
+  return planUnless(limitReached(plan, loads, limits), plan);
 }

@@ -4,10 +4,11 @@ import type { ClusterView } from '../../view/cluster_view.js';
 import { operatorsPerRoundMax } from '../../limits.js';
 import { clusterTransfersReached, limitReached } from '../move_limits.js';
 import type { OperatorPlan } from '../../operators/operator.js';
-import type { StoreRecord } from '../../state/state_records.js';
+import type { ShardRecord, StoreRecord } from '../../state/state_records.js';
 import { addInFlight } from '../../view/store_loads.js';
 import type { PlanningContext } from '../planning_context.js';
 import { leaderRank, neverRank } from '../rules/leader_rank.js';
+import { block, planUnless, type Verdict } from './balancer.js';
 
 /**
  * Transfers leadership away from five kinds of stores:
@@ -20,7 +21,8 @@ import { leaderRank, neverRank } from '../rules/leader_rank.js';
  *
  * The stores share the round's budget equally, so one whose leaders cannot move does not starve the others.
  */
-export function evictLeaders({ view, operators, limits, loads, cursors }: PlanningContext): OperatorPlan[] {
+export function evictLeaders(context: PlanningContext): OperatorPlan[] {
+  const { view, limits, loads, cursors } = context;
   const plans: OperatorPlan[] = [];
   const sources = [...loads.values()].flatMap(({ store }) => {
     const reason = evictionReason(view, store);
@@ -31,20 +33,35 @@ export function evictLeaders({ view, operators, limits, loads, cursors }: Planni
     for (const shardId of cursors.iterate(`evict ${store.storeId}`, view.leaders.ledBy(store.storeId))) {
       if (plans.length >= operatorsPerRoundMax) return plans;
       const shard = view.state.shards.get(shardId);
-      if (shard === undefined || operators.onShard(shardId) !== undefined || isJointShard(shard)) continue;
-      const successor = chooseSuccessor(view, shard, store.storeId, loads);
-      if (successor === null) continue;
-      // Only a store that is about to stop gives way to one that should never lead.
-      if (store.state === 'up' && leaderRank(view.effectiveRules(shard), successor) === neverRank) continue;
-      const steps = [{ kind: 'transferLeader', storeId: successor.storeId } as const];
-      const plan: OperatorPlan = { shardId, kind: 'evict-leader', source: 'checker', steps, reason };
+      const verdict = shard && decideEviction(context, shard, store, reason);
+      if (verdict?.kind !== 'plan') continue;
+      plans.push(verdict.plan);
+      addInFlight(loads, view, verdict.plan);
       if (clusterTransfersReached(loads, limits) !== null) return plans;
-      if (limitReached(plan, loads, limits) !== null) continue;
-      plans.push(plan);
-      addInFlight(loads, view, plan);
     }
   }
   return plans;
+}
+
+/** Decides on the transfer of one leadership from a store that should not lead. */
+export function decideEviction(
+  { view, operators, limits, loads }: PlanningContext,
+  shard: ShardRecord,
+  store: StoreRecord,
+  reason: string,
+): Verdict {
+  const { shardId } = shard;
+  const running = operators.onShard(shardId);
+  if (running !== undefined) return block({ kind: 'operatorRunning', operatorId: running.operatorId });
+  if (isJointShard(shard)) return block({ kind: 'unhealthy' });
+  const successor = chooseSuccessor(view, shard, store.storeId, loads);
+  if (successor === null) return block({ kind: 'noSuccessor' });
+  // Only a store that is about to stop gives way to one that should never lead.
+  if (store.state === 'up' && leaderRank(view.effectiveRules(shard), successor) === neverRank)
+    return block({ kind: 'leaderRank' });
+  const steps = [{ kind: 'transferLeader', storeId: successor.storeId } as const];
+  const plan: OperatorPlan = { shardId, kind: 'evict-leader', source: 'checker', steps, reason };
+  return planUnless(limitReached(plan, loads, limits), plan);
 }
 
 /** Returns why a store should not lead any shard, or null if it may lead. */

@@ -3,10 +3,12 @@ import type { OperatorPlan } from '../../operators/operator.js';
 import { moveSteps } from '../../operators/plans.js';
 import type { ShardRecord } from '../../state/state_records.js';
 import { hasSpace, type StoreLoad } from '../../view/store_loads.js';
-import { replicaScore } from '../choose_target.js';
+import type { BlockingReason, Rejection } from '../blocking_reason.js';
+import { findRejection, replicaScore } from '../choose_target.js';
 import { clusterMovesReached, limitReached } from '../move_limits.js';
 import type { PlanningContext } from '../planning_context.js';
 import { locationRejection } from './balance_replicas.js';
+import { block, type Verdict } from './balancer.js';
 import { planRound } from './scheduler.js';
 import { isJointShard } from '../../../src/model/shard_rules.js';
 import { ShardLayout } from '../shard_layout.js';
@@ -22,8 +24,7 @@ export function relieveDisks(context: PlanningContext): Iterable<OperatorPlan> {
 function nextMove(context: PlanningContext, plannedShardIds: ReadonlySet<number>): OperatorPlan | null {
   const { view, loads, limits, cursors } = context;
   const sources = [...loads.values()].filter(
-    ({ store, bytes, outgoing }) =>
-      store.state === 'up' && outgoing < limits.movesPerStore && view.needsDiskRelief(store.storeId, bytes),
+    (load) => needsRelief(context, load) && load.outgoing < limits.movesPerStore,
   );
   if (sources.length === 0 || clusterMovesReached(loads, limits) !== null) return null;
   const targets = [...loads.values()].filter(hasSpace).sort((a, b) => replicaScore(a) - replicaScore(b));
@@ -32,44 +33,67 @@ function nextMove(context: PlanningContext, plannedShardIds: ReadonlySet<number>
     const from = source.store.storeId;
     for (const shardId of cursors.iterate(`relieve ${from}`, view.state.shards.idsOn(from))) {
       const shard = view.state.shards.get(shardId);
-      if (shard === undefined || plannedShardIds.has(shardId) || !isMovable(context, shard, from)) continue;
-      const plan = planMove(context, shard, source, targets);
-      if (plan !== null) return plan;
+      if (shard === undefined || plannedShardIds.has(shardId)) continue;
+      const verdict = decideRelief(context, shard, source, targets);
+      if (verdict.kind === 'plan') return verdict.plan;
     }
   }
   return null;
 }
 
+export function needsRelief({ view }: PlanningContext, { store, bytes }: StoreLoad): boolean {
+  return store.state === 'up' && view.needsDiskRelief(store.storeId, bytes);
+}
+
 /** The replica on the full store may lag, because that store can reject log entries. */
-function isMovable({ view, operators }: PlanningContext, shard: ShardRecord, fromStoreId: number): boolean {
+function findShardBlocker(
+  { view, operators }: PlanningContext,
+  shard: ShardRecord,
+  fromStoreId: number,
+): BlockingReason | null {
   const { shardId, replicas } = shard;
-  if (operators.moveBlocker(shardId, view.nowMs) !== null || view.findLiveLeader(shardId) === undefined) return false;
-  if (view.findContradicted(shard) !== undefined || isJointShard(shard)) return false;
-  return replicas.every(
+  const blocker = operators.moveBlocker(shardId, view.nowMs);
+  if (blocker !== null) return blocker;
+  if (view.findLiveLeader(shardId) === undefined) return { kind: 'noLeader' };
+  if (view.findContradicted(shard) !== undefined) return { kind: 'contradiction' };
+  const areOthersReady = replicas.every(
     ({ replicaId, storeId, role }) =>
       storeId === fromStoreId ||
       role === ReplicaRole.LEARNER ||
       (view.isConnected(storeId) && view.isCaughtUp(shardId, replicaId)),
   );
+  return areOthersReady && !isJointShard(shard) ? null : { kind: 'unhealthy' };
 }
 
-function planMove(
+/** Decides on the move of one replica off a full disk, to the first of the targets that can take it. */
+export function decideRelief(
   context: PlanningContext,
   shard: ShardRecord,
   source: StoreLoad,
   targets: readonly StoreLoad[],
-): OperatorPlan | null {
+): Verdict {
   const { view, loads, limits } = context;
   const { shardId } = shard;
-  const bytes = view.status(shardId)?.approximateBytes ?? 0;
   const from = source.store.storeId;
+  let blocker = findShardBlocker(context, shard, from);
+  if (blocker !== null) return block(blocker);
+  const bytes = view.status(shardId)?.approximateBytes ?? 0;
   const layout = new ShardLayout(context, shard);
+  const rejected: Rejection[] = [];
   for (const target of targets) {
-    if (target.spareBytes <= bytes || locationRejection(layout, source, target) !== null) continue;
-    const steps = moveSteps(view, shard, from, target.store.storeId, loads);
+    const { storeId } = target.store;
+    const kind =
+      findRejection(view, target) ??
+      (target.spareBytes <= bytes ? 'diskFilling' : locationRejection(layout, source, target));
+    if (kind !== null) {
+      rejected.push({ storeId, kind });
+      continue;
+    }
+    const steps = moveSteps(view, shard, from, storeId, loads);
     const reason = `the disk of store ${from} is too full`;
     const plan: OperatorPlan = { shardId, kind: 'relieve-disk', source: 'scheduler', steps, reason };
-    if (limitReached(plan, loads, limits) === null) return plan;
+    blocker = limitReached(plan, loads, limits);
+    if (blocker === null) return { kind: 'plan', plan };
   }
-  return null;
+  return block(blocker ?? { kind: 'noCandidate', rejected });
 }

@@ -69,7 +69,9 @@ t.test('explains the drain of a store and its blocked shards', async (t) => {
   const shardIds = spec.shards.map((_, at) => at + 1);
   const context = contextOf(spec, { blocked: new Map(shardIds.map((id) => [id, { desired, blocker }])) });
   const store = must(context.planning.view.state.stores.get(1), 'the store');
-  const found = explainStore(context, store).map((d) => `${d.by}: ${d.proposal}: ${d.blocker?.kind ?? 'nothing'}`);
+  const found = finish(explainStore(context, store)).map(
+    (d) => `${d.by}: ${d.proposal}: ${d.blocker?.kind ?? 'nothing'}`,
+  );
   t.strictSame(found, [
     'evict-leaders: 1 leader left to transfer; store 1 is being drained: nothing',
     'replicas: 1 replica left to move: noCandidate',

@@ -1,6 +1,7 @@
 import t from 'tap';
 import { SimCluster, type ShardProfile } from '../../../bench/support/placement_model/sim_cluster.js';
 import { candidatesPerRoundMax } from '../../../placement/limits.js';
+import { finish } from '../../../placement/paced_work.js';
 import { explainStore } from '../../../placement/planning/explain.js';
 import { plainRules } from '../../../placement/planning/rules/placement_rules.js';
 
@@ -41,6 +42,6 @@ t.test('neither a fuller region nor an emptier one hides an uneven region', asyn
     eu.map((storeId) => cluster.replicasPerStore().get(storeId)),
     [6, 6],
   );
-  const [why] = explainStore(cluster.planner.explainContext(), cluster.state.stores.find(eu[0] ?? 0));
+  const [why] = finish(explainStore(cluster.planner.explainContext(), cluster.state.stores.find(eu[0] ?? 0)));
   t.equal(why?.proposal, 'replica score 6.0, target 6.0');
 });
