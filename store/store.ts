@@ -5,6 +5,7 @@ import type { StoreReport } from '../src/gen/skerry/v1/placement.js';
 import { chooseTransferTarget } from '../src/consensus/host/host.js';
 import { MultiRaft } from '../src/consensus/host/multiraft.js';
 import { resolveRaftTiming } from '../src/consensus/host/options.js';
+import { snapshotPace } from '../src/net/transport/limits.js';
 import { withHoles } from '../src/storage/holed_engine.js';
 import type { RowRange } from '../src/storage/keys.js';
 import { StoreAccess } from './access/store_access.js';
@@ -54,6 +55,7 @@ import { ShardReports } from './placement/shard_reports.js';
 import { StoredCatalog } from './placement/stored_catalog.js';
 import { SizeRefresher } from './size_refresher.js';
 import { StaleReplicas } from './replicas/stale_replicas.js';
+import { CallerDelayMeter } from './snapshots/caller_delays.js';
 import type { StoreParts } from './store_parts.js';
 
 /** A running store, independent of the process that hosts it. */
@@ -247,7 +249,11 @@ export class Store {
       limiters: this.kv.limiters,
       measured: (shardId, size) => this.#reports.setQuotaSize(shardId, size),
     });
+    const callers = new CallerDelayMeter({ writes: this.kv.load.writes, reads: this.kv.meter.reads }, runtime.nowMs());
     this.#timers = [
+      runtime.every(snapshotPace.intervalMs, () =>
+        this.#parts.transport.snapshotPace.step(callers.take(runtime.nowMs())),
+      ),
       runtime.every(clockCheckMs, () => {
         this.clock.tick();
         this.#wallFollower.check();

@@ -62,6 +62,8 @@ export interface Group<Result = unknown> {
    * this replica is stopped.
    */
   transferLeader(toReplicaId: number): boolean;
+  /** On the leader, lets the snapshots for a learner that is about to be added yield to callers, in this term. */
+  allowYielding(learnerId: number): void;
   /**
    * On the leader, returns true once an entry appended after the last applied membership change is committed.
    * A majority of the new configuration has then persisted that the change is committed, so no crash can make

@@ -53,12 +53,23 @@ export const hostLimits = Object.freeze({
    * Further writes are dropped. The limit is a quarter of the default reserve that such a disk has left.
    */
   criticalBacklogBytes: 32 * 1024 * 1024,
-  /** Concurrent outgoing snapshots, each of which holds an engine view and uses I/O. Others are queued. */
+  /**
+   * Concurrent outgoing snapshots, each of which holds an engine view and uses I/O. Others are queued. Those
+   * that yield to callers may take long, so they do not count against those that do not.
+   */
   snapshotsSending: 4,
   /** Queued outgoing snapshots. Further ones are reported as failed, and the core retries later. */
   snapshotSendQueue: 64,
   /** Concurrent incoming snapshots. Further offers are rejected, and their senders retry later. */
   snapshotsReceiving: 8,
+  /** An offer that yields to callers is already rejected at this number, so that a repair does not wait for it. */
+  yieldingSnapshotsReceiving: 6,
+  /**
+   * A copy yields for at most this long, plus an allowance for each MiB that has arrived. Both are well below the time
+   * that placement gives it.
+   */
+  yieldingMsMax: 5 * 60_000,
+  yieldingMsPerMib: 500,
   /** Forwarded requests that await a response. At the limit, forward() rejects. */
   forwardsOutstanding: 16_384,
   /** Forwarded requests being served. Further ones are dropped, and their senders time out. */

@@ -180,6 +180,26 @@ export const snapshotWindowBytes = 4 * 1024 * 1024;
 export const snapshotBytesPerSecondDefault = 64 * 1024 * 1024;
 /** The burst allowed after an idle period, expressed as milliseconds at the configured rate. */
 export const snapshotBurstMs = 20;
+/** The constants of snapshot_pace.ts, for the snapshots that yield to callers. */
+export const snapshotPace = Object.freeze({
+  intervalMs: 250,
+  /** The floor, which lets every copy end, and the rate at which copies begin under load. */
+  bytesPerSecondMin: 8 * 1024 * 1024,
+  firstBytesPerSecond: 32 * 1024 * 1024,
+  /** A delay is too long above this multiple of its usual value, plus the slack. */
+  delayFactor: 2,
+  slackMs: 3,
+  /** The changes of the rate in one interval. */
+  decrease: 0.8,
+  increase: 1.03,
+  increaseBytesPerSecond: 2 * 1024 * 1024,
+  /** A host is idle after this long without a request, and calm after this long without a copy. */
+  idleMs: 1_000,
+  calmMs: 5_000,
+  /** The intervals from which a usual delay is computed. */
+  samplesMin: 8,
+  samplesMax: 80,
+});
 /** A snapshot stream fails if it makes no progress for this long. */
 export const snapshotIdleTimeoutMs = 30_000;
 /** How long a sender keeps its view of the shard open while it waits for the receiver to reconnect. */

@@ -10,6 +10,7 @@ import { type FrameQueue, newEnvelope } from './frames/outbox.js';
 import { checkDialler, checkAncestries, exchangeHelloTo, stillConnected, type HostIdentity } from './handshake.js';
 import { handshakeTimeoutMs, peersMax, snapshotBytesPerSecondDefault } from './limits.js';
 import { type PeerStats, RemoteHost, type RemoteHostContext, unknownAddress } from './remote_host.js';
+import type { SnapshotPace } from './snapshots/snapshot_pace.js';
 import { Snapshots } from './snapshots/snapshots.js';
 import type { Crc32, HeartbeatBatch, RemovalNotice, SnapshotSource, TransportHandlers } from './transport.js';
 
@@ -57,6 +58,11 @@ export class StreamTransport {
   /** Overrides the rate limit for outgoing snapshots. 0 restores the configured one. */
   setSnapshotRate(bytesPerSecond: number): void {
     this.#snapshots.setRate(bytesPerSecond === 0 ? this.#ownSnapshotRate : bytesPerSecond);
+  }
+
+  /** Limits the snapshots that yield to callers. Unless its owner advances it, they run at full speed. */
+  get snapshotPace(): SnapshotPace {
+    return this.#snapshots.pace;
   }
 
   /** Starts accepting connections and dialling peers. Handlers may be called from then on. */

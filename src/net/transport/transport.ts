@@ -30,6 +30,8 @@ export interface SnapshotSource {
   readonly head: SnapshotHeadInfo;
   /** Returns the next chunk of rows, of at most snapshotChunkBytesMax, or null at the end. */
   next(): Promise<Buffer | null>;
+  /** Whether the next chunk yields to the callers of both hosts (snapshot_pace.ts). By default it does not. */
+  yields?(): boolean;
   /** Called once for each chunk that the receiver has staged, even if it was sent on several streams. */
   acknowledged?(bytes: number): void;
   close(): Promise<void>;

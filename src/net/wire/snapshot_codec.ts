@@ -15,6 +15,8 @@ export interface SnapshotHeadInfo {
   /** The encoded Shard at that index; empty for placement. */
   readonly descriptor: Buffer;
   readonly formatVersion: number;
+  /** Set if the snapshot begins by yielding to callers, and so may take long. */
+  readonly yields?: true;
 }
 
 /** SnapshotFrame: the frames of a stream that carries one snapshot. */
@@ -25,7 +27,13 @@ export type SnapshotFrame =
       readonly snapshotId: number;
       readonly head: SnapshotHeadInfo;
     }
-  | { readonly kind: 'chunk'; readonly sequence: number; readonly crc32: number; readonly data: Buffer }
+  | {
+      readonly kind: 'chunk';
+      readonly sequence: number;
+      readonly crc32: number;
+      readonly data: Buffer;
+      readonly yields?: true;
+    }
   | { readonly kind: 'end'; readonly chunks: number; readonly bytes: number }
   | { readonly kind: 'ack'; readonly chunks: number; readonly done: boolean; readonly failure: string };
 
@@ -81,6 +89,7 @@ const headIdTag = (2 << 3) | 0;
 const headMessageTag = (3 << 3) | 2;
 const headShardTag = (4 << 3) | 2;
 const headFormatTag = (5 << 3) | 0;
+const headYieldsTag = (6 << 3) | 0;
 
 function encodeHead({ hello, snapshotId, head }: FrameOf<'head'>): Buffer {
   const helloBytes = hello === null ? null : encodeGenerated(HelloMessage, hello);
@@ -90,7 +99,8 @@ function encodeHead({ hello, snapshotId, head }: FrameOf<'head'>): Buffer {
     numberFieldSize(snapshotId) +
     bytesFieldSize(messageSize) +
     plainBytesFieldSize(head.descriptor) +
-    numberFieldSize(head.formatVersion);
+    numberFieldSize(head.formatVersion) +
+    numberFieldSize(head.yields ? 1 : 0);
   const writer = new Writer(bytesFieldSize(size));
   writer.messageHeader(headTag, size);
   writer.optionalBytesField(headHelloTag, helloBytes);
@@ -99,6 +109,7 @@ function encodeHead({ hello, snapshotId, head }: FrameOf<'head'>): Buffer {
   writeRaftMessage(writer, head.groupId, head.message);
   writer.plainBytesField(headShardTag, head.descriptor);
   writer.numberField(headFormatTag, head.formatVersion);
+  writer.numberField(headYieldsTag, head.yields ? 1 : 0);
   return writer.finish();
 }
 
@@ -110,6 +121,7 @@ function decodeHead(bytes: Buffer): FrameOf<'head'> {
   let message = newMessage(MsgType.MsgHup, 0, 0);
   let descriptor = emptyBytes;
   let formatVersion = 0;
+  let yields = false;
   while (reader.more()) {
     const tag = reader.tag();
     if (tag === headHelloTag) hello = decodeGenerated(HelloMessage, reader.bytes());
@@ -118,25 +130,34 @@ function decodeHead(bytes: Buffer): FrameOf<'head'> {
       ({ groupId, message } = reader.nested(readRaftMessage));
     } else if (tag === headShardTag) descriptor = reader.bytes();
     else if (tag === headFormatTag) formatVersion = reader.uint32();
+    else if (tag === headYieldsTag) yields = reader.bool();
     else reader.skip(tag);
   }
   if (message.type !== MsgType.MsgSnap || message.snapshot === null) {
     throw new WireError('a snapshot header has no MsgSnap');
   }
-  return { kind: 'head', hello, snapshotId, head: { groupId, message, descriptor, formatVersion } };
+  return {
+    kind: 'head',
+    hello,
+    snapshotId,
+    head: { groupId, message, descriptor, formatVersion, ...(yields && { yields }) },
+  };
 }
 
 const chunkSequenceTag = (1 << 3) | 0;
 const chunkCrcTag = (2 << 3) | 0;
 const chunkDataTag = (3 << 3) | 2;
+const chunkYieldsTag = (4 << 3) | 0;
 
 /** Encodes a chunk's frame up to its data, which the caller appends. */
-export function encodeChunkHeader({ sequence, crc32, data }: FrameOf<'chunk'>): Buffer {
-  const size = numberFieldSize(sequence) + numberFieldSize(crc32) + plainBytesFieldSize(data);
+export function encodeChunkHeader({ sequence, crc32, data, yields }: FrameOf<'chunk'>): Buffer {
+  const size =
+    numberFieldSize(sequence) + numberFieldSize(crc32) + numberFieldSize(yields ? 1 : 0) + plainBytesFieldSize(data);
   const writer = new Writer(bytesFieldSize(size) - data.length);
   writer.messageHeader(chunkTag, size);
   writer.numberField(chunkSequenceTag, sequence);
   writer.numberField(chunkCrcTag, crc32);
+  writer.numberField(chunkYieldsTag, yields ? 1 : 0);
   if (data.length > 0) writer.messageHeader(chunkDataTag, data.length);
   return writer.finish();
 }
@@ -146,12 +167,14 @@ function decodeChunk(bytes: Buffer): FrameOf<'chunk'> {
   let sequence = 0;
   let crc32 = 0;
   let data = emptyBytes;
+  let yields = false;
   while (reader.more()) {
     const tag = reader.tag();
     if (tag === chunkSequenceTag) sequence = reader.varint();
     else if (tag === chunkCrcTag) crc32 = reader.uint32();
     else if (tag === chunkDataTag) data = reader.bytes();
+    else if (tag === chunkYieldsTag) yields = reader.bool();
     else reader.skip(tag);
   }
-  return { kind: 'chunk', sequence, crc32, data };
+  return { kind: 'chunk', sequence, crc32, data, ...(yields && { yields }) };
 }

@@ -197,6 +197,10 @@ export class Peer<Result> implements Group<Result>, Replica {
     return true;
   }
 
+  allowYielding(learnerId: number): void {
+    this.#parts.sender.allowYielding(this, learnerId);
+  }
+
   /** A transfer blocks writes until it completes or times out, so its target must be able to complete it. */
   #canTakeOver(replicaId: number): boolean {
     return !this.hibernation.isDisconnected(replicaId) && !this.#parts.liveness.stalled.has(this.findHost(replicaId));

@@ -42,7 +42,8 @@ export class SnapshotReceiver {
     if (!isRunning(this.#host)) throw new SnapshotRefusedError('the host is closing');
     if (meta === null) throw new SnapshotRefusedError('the snapshot has no metadata');
     if (this.#receiving.has(groupId)) throw new SnapshotRefusedError('another snapshot of the group is being received');
-    if (this.#receiving.size >= this.#host.options.limits.snapshotsReceiving) {
+    const { snapshotsReceiving, yieldingSnapshotsReceiving } = this.#host.options.limits;
+    if (this.#receiving.size >= Math.min(snapshotsReceiving, head.yields ? yieldingSnapshotsReceiving : Infinity)) {
       throw new SnapshotRefusedError('too many snapshots are being received');
     }
     const { stateMachine } = this.#checkAcceptable(fromHost, head);

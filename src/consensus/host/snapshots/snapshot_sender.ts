@@ -20,12 +20,20 @@ interface SendJob {
  * There is at most one job per follower of a group. A few jobs run concurrently across all groups, and the
  * rest are queued. If the queue is full, the core is told that the snapshot failed, and retries when the
  * follower next responds.
+ *
+ * The snapshot for a move yields to callers if placement allows that. It stops yielding as soon as the group lacks a
+ * voter, or if it has taken too long. Any other snapshot is a repair, which never waits for one that yields.
  */
 export class SnapshotSender {
   readonly #host: HostContext;
   readonly #active = new Set<string>();
   readonly #queue: SendJob[] = [];
-  readonly #running = new Set<Promise<void>>();
+  readonly #running = new Map<Promise<void>, SendJob>();
+  /** The learner whose snapshots may yield. Placement adds one at a time. */
+  readonly #moves = new WeakMap<
+    Replica,
+    { readonly learnerId: number; readonly term: number; readonly atMs: number }
+  >();
   /** The last snapshot of each follower, by its replica id. */
   readonly #meters = new WeakMap<Replica, Map<number, SnapshotMeter>>();
 
@@ -36,6 +44,10 @@ export class SnapshotSender {
   /** False if the queue is full and the core should not start another snapshot. */
   get hasCapacity(): boolean {
     return this.#queue.length < this.#host.options.limits.snapshotSendQueue;
+  }
+
+  allowYielding(peer: Replica, learnerId: number): void {
+    this.#moves.set(peer, { learnerId, term: peer.term(), atMs: this.#host.runtime.nowMs() });
   }
 
   request(peer: Replica, message: Message): void {
@@ -60,19 +72,38 @@ export class SnapshotSender {
   /** Discards the queued jobs and waits for the running ones. */
   async close(): Promise<void> {
     this.#queue.length = 0;
-    await Promise.all(this.#running);
+    await Promise.all(this.#running.keys());
   }
 
   #startNext(): void {
-    while (this.#running.size < this.#host.options.limits.snapshotsSending) {
-      const job = this.#queue.shift();
-      if (job === undefined) return;
+    for (let job = this.#takeNext(); job !== undefined; job = this.#takeNext()) {
       const done = this.#run(job).then(() => {
         this.#running.delete(done);
         if (isRunning(this.#host)) this.#startNext();
       });
-      this.#running.add(done);
+      this.#running.set(done, job);
     }
+  }
+
+  /** Removes and returns the job that may start now, if there is one. Repairs come first. */
+  #takeNext(): SendJob | undefined {
+    const { snapshotsSending } = this.#host.options.limits;
+    const repairs = [...this.#running.values()].filter((job) => !this.#yields(job)).length;
+    if (repairs >= snapshotsSending) return undefined;
+    const at = this.#queue.findIndex((job) => !this.#yields(job));
+    if (at >= 0) return this.#queue.splice(at, 1)[0];
+    return this.#running.size < snapshotsSending ? this.#queue.shift() : undefined;
+  }
+
+  #yields({ peer, message: { to } }: SendJob): boolean {
+    const move = this.#moves.get(peer);
+    if (move?.learnerId !== to || move.term !== peer.term()) return false;
+    const { runtime, transport, options } = this.#host;
+    const { voters, learners } = peer.confState;
+    const isUp = (voter: number): boolean => voter === peer.replicaId || transport.isConnected(peer.findHost(voter));
+    if (!learners.includes(to) || !voters.every(isUp)) return false;
+    const arrivedMib = (this.findStatus(peer, to)?.bytes ?? 0) / 2 ** 20;
+    return runtime.nowMs() - move.atMs < options.limits.yieldingMsMax + arrivedMib * options.limits.yieldingMsPerMib;
   }
 
   async #run(job: SendJob): Promise<void> {
@@ -100,7 +131,8 @@ export class SnapshotSender {
     if (isRunning(this.#host)) peer.snapshotReported(message.to, ok && peer.term() === message.term);
   }
 
-  async #send({ peer, message }: SendJob): Promise<boolean> {
+  async #send(job: SendJob): Promise<boolean> {
+    const { peer, message } = job;
     const hostId = peer.findHost(message.to);
     if (peer.stopped || !peer.isLeader() || hostId === 0 || !this.#host.transport.isConnected(hostId)) return false;
     const snapshot = await peer.stateMachine.openSnapshot();
@@ -108,8 +140,10 @@ export class SnapshotSender {
     const { runtime, transport } = this.#host;
     const meter = this.#openMeter(peer, message);
     meter.beginAttempt(runtime.nowMs());
+    const head = { groupId: peer.groupId, message: { ...message, snapshot: meta }, descriptor, formatVersion };
     await transport.sendSnapshot(hostId, {
-      head: { groupId: peer.groupId, message: { ...message, snapshot: meta }, descriptor, formatVersion },
+      head: this.#yields(job) ? { ...head, yields: true } : head,
+      yields: () => this.#yields(job),
       next: () => {
         if (peer.stopped || !isRunning(this.#host)) return Promise.reject(new Error('the group was stopped'));
         return snapshot.next().catch((error: unknown) => {
@@ -117,7 +151,11 @@ export class SnapshotSender {
           throw error;
         });
       },
-      acknowledged: (bytes) => meter.acknowledge(bytes, runtime.nowMs()),
+      acknowledged: (bytes) => {
+        meter.acknowledge(bytes, runtime.nowMs());
+        // A queued move may have become a repair.
+        if (isRunning(this.#host)) this.#startNext();
+      },
       close: () => snapshot.close(),
     });
     meter.markDelivered();

@@ -6,12 +6,12 @@ import { snapshotBurstMs } from '../limits.js';
  * and the next one waits until the debt is repaid. This lets chunks larger than the bucket pass.
  */
 export class RateLimiter {
-  readonly #runtime: Runtime;
+  readonly #runtime: Pick<Runtime, 'nowMs'>;
   #bytesPerMs: number;
   /** The time at which the debt for all bytes taken so far is repaid. */
   #paidAtMs = -Infinity;
 
-  constructor(runtime: Runtime, bytesPerSecond: number) {
+  constructor(runtime: Pick<Runtime, 'nowMs'>, bytesPerSecond: number) {
     this.#runtime = runtime;
     this.#bytesPerMs = bytesPerSecond / 1000;
   }

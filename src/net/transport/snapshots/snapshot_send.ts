@@ -4,7 +4,16 @@ import type { SnapshotFrame } from '../../wire/snapshot_codec.js';
 import { snapshotChunkBytesMax, snapshotWindowBytes } from '../limits.js';
 import type { RateLimiter } from './rate_limiter.js';
 import { type SnapshotChannel, SnapshotError } from './snapshot_channel.js';
+import type { SnapshotPace } from './snapshot_pace.js';
 import type { Crc32, SnapshotSource } from '../transport.js';
+
+/** What all snapshots of a host share. */
+export interface ChunkControls {
+  /** The upper limit for all outgoing chunks. */
+  readonly limiter: RateLimiter;
+  readonly pace: SnapshotPace;
+  readonly crc32: Crc32;
+}
 
 /**
  * The sending side of a snapshot transfer:
@@ -23,8 +32,7 @@ import type { Crc32, SnapshotSource } from '../transport.js';
 export class OutgoingSnapshot {
   readonly snapshotId: number;
   readonly #source: SnapshotSource;
-  readonly #limiter: RateLimiter;
-  readonly #crc32: Crc32;
+  readonly #controls: ChunkControls;
   /** The chunks that were read from the source but not yet acknowledged. The first has the number `acked`. */
   readonly #unacked: Buffer[] = [];
   /** The number of chunks that the receiver has acknowledged. */
@@ -37,11 +45,10 @@ export class OutgoingSnapshot {
   #next = 0;
   #inFlightBytes = 0;
 
-  constructor(snapshotId: number, source: SnapshotSource, limiter: RateLimiter, crc32: Crc32) {
-    this.#crc32 = crc32;
+  constructor(snapshotId: number, source: SnapshotSource, controls: ChunkControls) {
     this.snapshotId = snapshotId;
     this.#source = source;
-    this.#limiter = limiter;
+    this.#controls = controls;
   }
 
   /** Sends the missing chunks and resolves once the receiver has the whole snapshot. @throws SnapshotError */
@@ -68,12 +75,14 @@ export class OutgoingSnapshot {
   }
 
   async #sendChunks(channel: SnapshotChannel): Promise<void> {
+    const { limiter, pace, crc32 } = this.#controls;
     for (let data = await this.#nextChunk(); data !== null; data = await this.#nextChunk()) {
       await this.#reserve(channel, data.length);
-      await channel.pause(this.#limiter.take(data.length));
+      const yields = this.#source.yields?.() === true;
+      await channel.pause(Math.max(limiter.take(data.length), yields ? pace.take(data.length) : 0));
       this.#inFlightBytes += data.length;
       const sequence = this.#next++;
-      await channel.write({ kind: 'chunk', sequence, crc32: this.#crc32(data), data });
+      await channel.write({ kind: 'chunk', sequence, crc32: crc32(data), data, ...(yields && { yields }) });
     }
     await channel.write({ kind: 'end', chunks: this.#next, bytes: this.#bytes });
     while (!this.#done) await this.#readAck(channel);

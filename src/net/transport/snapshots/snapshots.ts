@@ -14,7 +14,8 @@ import {
 import type { RemoteHost, RemoteHostContext } from '../remote_host.js';
 import { RateLimiter } from './rate_limiter.js';
 import { SnapshotChannel, SnapshotError, SnapshotInterruptedError } from './snapshot_channel.js';
-import { OutgoingSnapshot } from './snapshot_send.js';
+import { SnapshotPace } from './snapshot_pace.js';
+import { type ChunkControls, OutgoingSnapshot } from './snapshot_send.js';
 import type { Crc32, SnapshotSink, SnapshotSource, TransportHandlers } from '../transport.js';
 
 /**
@@ -24,9 +25,9 @@ import type { Crc32, SnapshotSink, SnapshotSource, TransportHandlers } from '../
  * open.
  */
 export class Snapshots {
+  readonly pace: SnapshotPace;
   readonly #context: RemoteHostContext;
-  readonly #limiter: RateLimiter;
-  readonly #crc32: Crc32;
+  readonly #controls: ChunkControls;
   readonly #channels = new Set<SnapshotChannel>();
   readonly #tasks = new Set<Promise<void>>();
   /** Incoming snapshots that have a stream, by key. */
@@ -43,20 +44,17 @@ export class Snapshots {
   /** @param bytesPerSecond the rate limit for all outgoing snapshots combined */
   constructor(context: RemoteHostContext, bytesPerSecond: number, crc32: Crc32) {
     this.#context = context;
-    this.#crc32 = crc32;
-    this.#limiter = new RateLimiter(context.runtime, bytesPerSecond);
+    this.pace = new SnapshotPace(context.runtime);
+    this.#controls = { limiter: new RateLimiter(context.runtime, bytesPerSecond), pace: this.pace, crc32 };
   }
 
   setRate(bytesPerSecond: number): void {
-    this.#limiter.setRate(bytesPerSecond);
+    this.#controls.limiter.setRate(bytesPerSecond);
   }
 
   /** Sends a snapshot to `peer`, which is null if the host is unknown. @throws SnapshotError */
   send(peer: RemoteHost | null, source: SnapshotSource): Promise<void> {
-    const sent = this.#sendResuming(
-      peer,
-      new OutgoingSnapshot(++this.#lastSnapshotId, source, this.#limiter, this.#crc32),
-    );
+    const sent = this.#sendResuming(peer, new OutgoingSnapshot(++this.#lastSnapshotId, source, this.#controls));
     const close = (): Promise<void> =>
       source.close().catch((error: unknown) => {
         this.#context.logger.error({ error: errorMessage(error) }, 'closing a snapshot failed');
@@ -175,7 +173,7 @@ export class Snapshots {
       return;
     }
     try {
-      await receiveChunks(channel, incoming, this.#crc32);
+      await receiveChunks(channel, incoming, this.#controls);
       await incoming.sink.finish();
     } catch (error) {
       if (error instanceof SnapshotInterruptedError && incoming.chunks > 0 && !this.#closed) {
@@ -258,7 +256,11 @@ interface IncomingSnapshot {
  * and resolves once all chunks have arrived.
  * @throws SnapshotInterruptedError if the transfer can resume on another stream. Any other error is final.
  */
-async function receiveChunks(channel: SnapshotChannel, incoming: IncomingSnapshot, crc32: Crc32): Promise<void> {
+async function receiveChunks(
+  channel: SnapshotChannel,
+  incoming: IncomingSnapshot,
+  { pace, crc32 }: ChunkControls,
+): Promise<void> {
   const { sink } = incoming;
   for (;;) {
     const { chunks, bytes } = incoming;
@@ -283,5 +285,7 @@ async function receiveChunks(channel: SnapshotChannel, incoming: IncomingSnapsho
     await sink.write(data, checksum);
     incoming.chunks++;
     incoming.bytes += data.length;
+    // The late acknowledgement slows the sender down.
+    if (frame.yields === true) await channel.pause(pace.take(data.length));
   }
 }
