@@ -7,6 +7,7 @@ import { toConfState } from '../../../store/shard/descriptor.js';
 import { errorMessage } from '../../base/thrown.js';
 import type { PlacementPolicy, RangePolicy, ReplicaOverride } from '../../gen/skerry/v1/admin.js';
 import type { Partitioning, Shard } from '../../gen/skerry/v1/meta.js';
+import type { CatalogUpdate } from '../../gen/skerry/v1/placement.js';
 import { getGeneration, type PlacementCopy } from './stopped_placement.js';
 import type { StoppedStore } from './stopped_store.js';
 import { listOverrides, listRanges } from '../../../placement/state/policy_export.js';
@@ -37,16 +38,20 @@ export async function findLatestCatalog(
     try {
       const catalog = await new StoredCatalog(engine).read();
       if (catalog === null) continue;
-      const { generation, index, rows } = catalog;
+      const { generation, index } = catalog;
       if (latest !== null && (generation - getGeneration(latest.state) || index - latest.index) <= 0) continue;
-      const state = new ClusterState();
-      for (const { key, value = [] } of rows) restoreRow(state, Buffer.from(key), Buffer.from(value));
-      latest = { state, index };
+      latest = { state: restoreCatalog(catalog), index };
     } catch (error) {
       warn(`${source.path}: its list of keyspaces cannot be read: ${errorMessage(error)}`);
     }
   }
   return latest?.state ?? null;
+}
+
+export function restoreCatalog({ rows }: CatalogUpdate): ClusterState {
+  const state = new ClusterState();
+  for (const { key, value = [] } of rows) restoreRow(state, Buffer.from(key), Buffer.from(value));
+  return state;
 }
 
 /**

@@ -29,11 +29,7 @@ export interface EngineCopy {
  * @throws EngineError
  */
 export async function openEngineCopy(source: SourceDirectory, workPath: string): Promise<EngineCopy> {
-  // During a rebuild the database is briefly under another name (src/storage/rocksdb/rebuild.ts).
-  const original = [source.enginePath, `${source.enginePath}.new`]
-    .map((path) => resolve(path))
-    .find((path) => existsSync(join(path, 'CURRENT')));
-  if (original === undefined) throw new EngineError('corruption', 'the file engine/CURRENT is missing');
+  const original = findEngine(source);
   const path = await mkdtemp(join(workPath, `${source.kind}-${source.id}-`));
   for (const entry of await readdir(original, { withFileTypes: true })) {
     if (entry.isDirectory() || skippedFile.test(entry.name)) continue;
@@ -60,6 +56,16 @@ export async function openEngineCopy(source: SourceDirectory, workPath: string):
       lostRows = coverRanges(lostRows ?? range, range);
     }
   }
+}
+
+/** Returns the absolute path of a directory's database. @throws EngineError */
+export function findEngine(source: SourceDirectory): string {
+  // During a rebuild the database is briefly under another name (src/storage/rocksdb/rebuild.ts).
+  const original = [source.enginePath, `${source.enginePath}.new`]
+    .map((path) => resolve(path))
+    .find((path) => existsSync(join(path, 'CURRENT')));
+  if (original === undefined) throw new EngineError('corruption', 'the file engine/CURRENT is missing');
+  return original;
 }
 
 /** Closing flushes the copy, which a corrupt table file can prevent. Nothing is lost, as it is discarded. */

@@ -2,7 +2,7 @@
  * Salvage reads the data directories of stopped servers and writes an ordinary backup. It needs no running
  * server and never changes the directories. docs/recovery.md is the user documentation.
  *
- *     identify the directories                      source_directory.ts
+ *     identify the directories                      source_directory.ts, lost_identity.ts
  *     open a copy of each engine, and each log      engine_copy.ts, table_manifest.ts, stopped_log.ts
  *     decide which entries were committed           commit_point.ts
  *     apply them with the servers' state machines   replay_shards.ts, stopped_store.ts, stopped_placement.ts
@@ -26,6 +26,7 @@ import { errorMessage } from '../../base/thrown.js';
 import { EngineError } from '../../storage/engine.js';
 import { describeProblem } from '../../model/only_copy.js';
 import { findLatestCatalog, listKeyspaces } from './catalog.js';
+import { deriveIdentity } from './lost_identity.js';
 import { byProgress, type ReplayedReplica, replayShards } from './replay_shards.js';
 import type { TransactionCounts } from './resolve_transactions.js';
 import { SalvageError } from './salvage_error.js';
@@ -91,11 +92,11 @@ async function salvageLocked(options: SalvageOptions): Promise<SalvageReport> {
 }
 
 function checkSources(sources: readonly SourceDirectory[]): void {
-  const stores = sources.filter(({ kind, id }) => kind === 'store' && id !== 0);
-  const [first] = stores;
-  if (first === undefined) throw new SalvageError('INVALID', 'none of the directories belongs to a store of a cluster');
-  const foreign = stores.find(({ clusterId }) => clusterId !== first.clusterId);
-  if (foreign !== undefined) throw differentClusters(first.path, foreign.path);
+  if (!sources.some(({ kind, id, isIdentityLost = false }) => kind === 'store' && (id !== 0 || isIdentityLost)))
+    throw new SalvageError('INVALID', 'none of the directories belongs to a store of a cluster');
+  const [first, ...others] = sources.filter(({ clusterId }) => clusterId !== 0);
+  const foreign = others.find(({ clusterId }) => clusterId !== first?.clusterId);
+  if (first !== undefined && foreign !== undefined) throw differentClusters(first.path, foreign.path);
   for (const source of sources) {
     const duplicate = sources.find(({ kind, id }) => kind === source.kind && id === source.id);
     if (duplicate === undefined || duplicate === source || source.id === 0) continue;
@@ -131,9 +132,10 @@ class SalvageRun {
     const startedAt = now();
     const target = await openLocation(to, environment, this.#options);
     const backup = newBackupName(runtime.wallMs(), runtime.random(), (await backupNames(target)).at(-1));
-    const clusterId = await this.#openStores();
+    const storesClusterId = await this.#openStores();
     const members = this.#sources.filter(({ kind }) => kind === 'placement');
     const placement = await readPlacementState(members, this.#workPath, this.#warn);
+    const clusterId = storesClusterId ?? placement?.state.clusterId ?? 0;
     if (placement !== null && placement.state.clusterId !== clusterId)
       throw differentClusters('the stores', 'placement');
     const replayed = await this.#replay(placement?.state);
@@ -163,24 +165,32 @@ class SalvageRun {
     for (const store of this.#stores) await store.close();
   }
 
-  /** Opens the stores that can be read, and returns their cluster id. */
-  async #openStores(): Promise<number> {
-    for (const source of this.#sources.filter(({ kind }) => kind === 'store')) {
+  /** Opens the stores that can be read, and returns their cluster id if one of them knows it. */
+  async #openStores(): Promise<number | undefined> {
+    const sources = this.#sources.filter(({ kind }) => kind === 'store');
+    for (const [at, given] of sources.entries()) {
+      let source = given;
       try {
+        if (source.isIdentityLost === true) {
+          source = sources[at] = await deriveIdentity(source, this.#workPath);
+          checkSources(sources);
+          this.#warn(`${source.path} has no readable identity file; its replicas belong to store ${source.id}`);
+        }
         if (source.id === 0) throw new Error('its store never joined a cluster');
         const store = await StoppedStore.open(source, this.#workPath, this.#options.runtime);
         this.#stores.push(store);
         for (const problem of store.problems) this.#warn(`${source.path}: ${problem}`);
       } catch (error) {
+        if (error instanceof SalvageError) throw error;
         // The data is intact, and another machine can read it.
         if (error instanceof EngineError && error.code === 'unsupported')
           throw new SalvageError('UNREADABLE', `${source.path}: ${describeProblem(error)}`);
         this.#warn(`${source.path} is skipped: ${describeProblem(error)}`);
       }
     }
-    const [first] = this.#stores;
-    if (first === undefined) throw new SalvageError('UNREADABLE', `no store can be read: ${this.#warnings.join('; ')}`);
-    return first.source.clusterId;
+    if (this.#stores.length === 0)
+      throw new SalvageError('UNREADABLE', `no store can be read: ${this.#warnings.join('; ')}`);
+    return sources.find(({ clusterId }) => clusterId !== 0)?.clusterId;
   }
 
   /**

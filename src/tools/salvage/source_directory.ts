@@ -18,6 +18,8 @@ export interface SourceDirectory {
   readonly id: number;
   /** The cluster id of a store. A member has it in its engine, so this is 0. */
   readonly clusterId: number;
+  /** True for a store without a readable identity file. The other fields are guesses until lost_identity.ts runs. */
+  readonly isIdentityLost?: true;
   readonly format: DirectoryFormat;
   readonly binding: BindingName | undefined;
   readonly enginePath: string;
@@ -76,26 +78,28 @@ export function checkOutside(output: string, sources: readonly SourceDirectory[]
 function readIdentity(path: string): Omit<SourceDirectory, 'path' | 'fingerprint'> {
   if (existsSync(join(path, 'identity.json'))) {
     const member = parseFile(join(path, 'identity.json'), memberIdentity);
+    if (member === null)
+      throw new SalvageError('UNREADABLE', `${join(path, 'identity.json')} is corrupt: omit the directory`);
     const { memberId, engineBinding: binding } = member;
     const format = needsMigration('placement', member) ? format1 : currentFormat;
     return { kind: 'placement', id: memberId, clusterId: 0, format, binding, ...storagePaths(path, member) };
   }
-  if (!existsSync(join(path, 'identity'))) throw notDataDirectory(path);
-  const identity = parseFile(join(path, 'identity'), storeIdentity);
-  const version = identity.clusterVersion?.required ?? 1;
-  if (version > supportedVersions.max) {
-    throw new SalvageError('UNREADABLE', `${path} has cluster version ${version}: use the release that wrote it`);
-  }
+  const store = { kind: 'store', enginePath: join(path, 'engine'), logPath: join(path, 'raftlog') } as const;
+  const hasFile = existsSync(join(path, 'identity'));
+  // The log of a placement member has another name.
+  if (!hasFile && !existsSync(store.logPath)) throw notDataDirectory(path);
+  const identity = hasFile ? parseFile(join(path, 'identity'), storeIdentity) : null;
+  if (identity === null)
+    return { ...store, id: 0, clusterId: 0, isIdentityLost: true, format: currentFormat, binding: undefined };
+  checkClusterVersion(path, identity.clusterVersion?.required);
   const { storeId: id, clusterId, engineBinding: binding } = identity;
-  return {
-    kind: 'store',
-    id,
-    clusterId,
-    format: needsMigration('store', identity) ? format1 : currentFormat,
-    binding,
-    enginePath: join(path, 'engine'),
-    logPath: join(path, 'raftlog'),
-  };
+  return { ...store, id, clusterId, format: needsMigration('store', identity) ? format1 : currentFormat, binding };
+}
+
+/** @throws SalvageError if a later release has written the directory */
+export function checkClusterVersion(path: string, required = 1): void {
+  if (required <= supportedVersions.max) return;
+  throw new SalvageError('UNREADABLE', `${path} has cluster version ${required}: use the release that wrote it`);
 }
 
 function notDataDirectory(path: string): SalvageError {
@@ -103,15 +107,13 @@ function notDataDirectory(path: string): SalvageError {
   return new SalvageError('NOT_FOUND', message);
 }
 
-function parseFile<T>(path: string, schema: z.ZodType<T>): T {
+/** Returns null if the file is corrupt. */
+function parseFile<T>(path: string, schema: z.ZodType<T>): T | null {
   const text = readFileSync(path, 'utf8');
   try {
     return schema.parse(JSON.parse(text));
   } catch {
-    throw new SalvageError(
-      'UNREADABLE',
-      `${path} is corrupt: repair it as docs/recovery.md shows, or omit the directory`,
-    );
+    return null;
   }
 }
 

@@ -52,6 +52,8 @@ export function emptyLog(applied: StoppedLogPosition, isIntact: boolean): Replic
 export class StoppedLog {
   /** Describes the files that are missing or unreadable. */
   readonly problems: string[] = [];
+  /** The format that its segments have, or the current one if none can be read. */
+  format = currentFormat;
   readonly #access = new EntryAccess(0);
   readonly #segments: Segment[] = [];
   #groups: ReadonlyMap<number, SegmentedGroup> = new Map();
@@ -126,6 +128,7 @@ export class StoppedLog {
       await file.close();
       return;
     }
+    this.format = format;
     const { logId, sequence, base, sizeBytes } = found.header;
     const segment = new Segment(sequence, base, sizeBytes, format.segmentSeed(logId, sequence));
     segment.file = file;
