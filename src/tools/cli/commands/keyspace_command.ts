@@ -3,6 +3,7 @@ import type { GetClusterStatusResponse } from '../../../gen/skerry/v1/admin.js';
 import { type Keyspace, KeyspaceState, Partitioning } from '../../../gen/skerry/v1/meta.js';
 import { adminCommand, noun, wholeNumber, withAdmin } from '../command_context.js';
 import { CommandError, exitCodes } from '../command_errors.js';
+import { withAdvice } from '../interrupts.js';
 import { parseKeyArgument } from '../key_arguments.js';
 import { type Column, enumName, message, printLines, printRows } from '../output.js';
 import { historyCommand } from './history_command.js';
@@ -84,7 +85,9 @@ export function keyspaceCommand(): Command {
         message('nothing was created');
         return;
       }
-      const keyspace = await admin.createKeyspace(name, options);
+      // Dropping would cancel it, but would also delete a keyspace that already had the name.
+      const advice = { work: `the creation of keyspace ${name}`, show: 'keyspace list' };
+      const keyspace = await withAdvice(advice, () => admin.createKeyspace(name, options));
       message(`keyspace ${name} was created`);
       await printRows([keyspaceView(keyspace)], columns);
     });

@@ -3,6 +3,7 @@ import { type Operator, OperatorState } from '../../../gen/skerry/v1/admin.js';
 import { adminCommand, noun, wholeNumber } from '../command_context.js';
 import { type Column, enumName, printRows } from '../output.js';
 import { copyView, describeCopyView } from '../copy_progress.js';
+import { adviseOnOperator, withAdvice } from '../interrupts.js';
 import { withOperatorBar } from '../operator_bar.js';
 
 export type OperatorView = ReturnType<typeof operatorView>;
@@ -59,14 +60,19 @@ export function operatorCommand(): Command {
     .argument('<operator>', 'operator id', wholeNumber(1))
     .option('--no-wait', 'do not wait until a merge is rolled back')
     .run(async (admin, operatorId: number, flags: { wait: boolean }) => {
-      const operator = await admin.cancelOperator(operatorId, flags.wait);
+      const operator = await withAdvice(
+        { work: `the rollback of operator ${operatorId}`, show: 'operator list --history' },
+        () => admin.cancelOperator(operatorId, flags.wait),
+      );
       await printRows([operatorView(operator)], operatorColumns);
     });
   const wait = adminCommand('wait')
     .description('wait until an operator has ended, and fail unless it has succeeded')
     .argument('<operator>', 'operator id', wholeNumber(1))
     .run(async (admin, operatorId: number) => {
-      const operator = await withOperatorBar(admin, { operatorId }, () => admin.waitOperator(operatorId));
+      const operator = await withAdvice(adviseOnOperator(operatorId), () =>
+        withOperatorBar(admin, { operatorId }, () => admin.waitOperator(operatorId)),
+      );
       await printRows([operatorView(operator)], operatorColumns);
     });
   return noun('operator', 'list, wait for and cancel operators', [list, history, wait, cancel]);

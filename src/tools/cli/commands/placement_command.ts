@@ -1,6 +1,7 @@
 import type { Command } from 'commander';
 import { MemberRole, type MemberStatus } from '../../../gen/skerry/v1/members.js';
 import { adminCommand, noun, wholeNumber } from '../command_context.js';
+import { withAdvice } from '../interrupts.js';
 import { type Column, message, enumName, printJson, printRows, wantsJson } from '../output.js';
 
 function memberView(member: MemberStatus) {
@@ -20,6 +21,7 @@ const memberColumns: readonly Column<ReturnType<typeof memberView>>[] = [
 ];
 
 export function placementCommand(): Command {
+  const show = 'placement member list';
   const list = adminCommand('list')
     .description('list the members')
     .run(async (admin) => printRows((await admin.listMembers()).map(memberView), memberColumns));
@@ -29,7 +31,8 @@ export function placementCommand(): Command {
     .option('--wait', 'wait until it is a voter')
     .run(async (admin, address: string, flags: { wait?: boolean }) => {
       const wait = flags.wait ?? false;
-      const memberId = await admin.addMember(address, wait);
+      const advice = { work: `the addition of ${address}`, show, cancel: 'placement member remove MEMBER' };
+      const memberId = await withAdvice(advice, () => admin.addMember(address, wait));
       if (wantsJson()) await printJson({ memberId, address });
       if (wait) message(`placement member ${memberId} is now a voter`);
       else
@@ -45,7 +48,8 @@ export function placementCommand(): Command {
     )
     .run(async (admin, memberId: number, flags: { wait?: boolean; force?: boolean }) => {
       const { wait = false, force = false } = flags;
-      await admin.removeMember(memberId, wait, force);
+      const advice = { work: `the removal of placement member ${memberId}`, show };
+      await withAdvice(advice, () => admin.removeMember(memberId, wait, force));
       message(wait ? `placement member ${memberId} is removed` : `placement member ${memberId} is being removed`);
     });
   const member = noun('member', 'list, add and remove placement members', [list, add, remove]);

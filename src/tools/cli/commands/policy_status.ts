@@ -5,6 +5,7 @@ import { type AdminClient, type PolicyStatus, SkerryError } from '../../../clien
 import { CopyState, PolicyState, type RangeStatus } from '../../../gen/skerry/v1/admin.js';
 import { adminCommand } from '../command_context.js';
 import { CopyBar, copyView, describeCopy } from '../copy_progress.js';
+import { withAdvice } from '../interrupts.js';
 import { type Column, enumName, message, printLines, tableLines } from '../output.js';
 
 /** Shows whether a policy is in effect, and waits for that. */
@@ -85,13 +86,20 @@ export async function reportEffect(admin: AdminClient, keyspace: string): Promis
 /** Waits until the policy is in effect, with a progress bar on a terminal. */
 export async function followPolicy(admin: AdminClient, keyspace: string): Promise<void> {
   const bar = new CopyBar();
+  const advice = {
+    work: `the moves for the policy of ${keyspace}`,
+    wait: `keyspace policy status ${keyspace} --wait`,
+    cancel: `keyspace policy set ${keyspace} --file EARLIER_POLICY`,
+  };
   try {
-    await admin.waitForPolicy(keyspace, ({ progress, unmetShards, blockedShards }) => {
-      bar.show(
-        progress,
-        `${plural(unmetShards, 'shard')} left${blockedShards > 0 ? `, ${blockedShards} blocked` : ''}`,
-      );
-    });
+    await withAdvice(advice, () =>
+      admin.waitForPolicy(keyspace, ({ progress, unmetShards, blockedShards }) => {
+        bar.show(
+          progress,
+          `${plural(unmetShards, 'shard')} left${blockedShards > 0 ? `, ${blockedShards} blocked` : ''}`,
+        );
+      }),
+    );
   } finally {
     bar.clear();
   }

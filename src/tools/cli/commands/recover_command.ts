@@ -4,6 +4,7 @@ import type { Keyspace } from '../../../gen/skerry/v1/meta.js';
 import type { ShardRecovery, ShardRecoveryStatus, UnrecoverableShard } from '../../../gen/skerry/v1/recover.js';
 import { adminCommand, noun } from '../command_context.js';
 import { CommandError, exitCodes } from '../command_errors.js';
+import { withAdvice } from '../interrupts.js';
 import { message, printJson, printRows, wantsJson, type Column } from '../output.js';
 import { parseStoreName, resolveStoreId, type StoreName, storeNameHelp } from '../store_argument.js';
 import { recoverPlacementCommand } from './recover_placement_command.js';
@@ -95,7 +96,9 @@ export function recoverCommand(): Command {
     .run(async (admin, flags: { deadStores?: StoreName[]; plan: string; confirm: string; wait?: boolean }) => {
       const { plan: planId, confirm, wait = false } = flags;
       const deadStores = await resolveStoreIds(admin, flags.deadStores);
-      const { shards, underWay } = await admin.applyRecovery(deadStores, planId, confirm, wait);
+      const { shards, underWay } = await withAdvice({ work: 'the recovery', show: 'recover status' }, () =>
+        admin.applyRecovery(deadStores, planId, confirm, wait),
+      );
       if (wantsJson()) await printJson({ shards, underWay });
       message(`recovering ${plural(shards, 'shard')}, ${underWay} of them not finished: see skerry recover status`);
       if (wait && underWay > 0)

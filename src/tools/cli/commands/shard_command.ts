@@ -6,6 +6,7 @@ import { parseKeyArgument } from '../key_arguments.js';
 import { adminCommand, noun, wholeNumber } from '../command_context.js';
 import { CommandError, exitCodes } from '../command_errors.js';
 import { operatorColumns, operatorView } from './operator_command.js';
+import { withOperatorAdvice } from '../interrupts.js';
 import { withOperatorBar } from '../operator_bar.js';
 import { message, printLines, printOne, printRows } from '../output.js';
 import { parseStoreName, resolveStoreId, type StoreName, storeNameHelp } from '../store_argument.js';
@@ -66,7 +67,9 @@ function operatorCommand(
         return;
       }
       const operator = operatorView(
-        await withOperatorBar(admin, { shardId: shard }, () => change(admin, shard, flags)),
+        await withOperatorAdvice(admin, shard, () =>
+          withOperatorBar(admin, { shardId: shard }, () => change(admin, shard, flags)),
+        ),
       );
       await printRows([operator], operatorColumns);
       for (const text of operator.warnings) message(`warning: ${text}`);
