@@ -6,6 +6,7 @@ import type { ClusterView } from '../view/cluster_view.js';
 import { type StoreLoad, storeLoads } from '../view/store_loads.js';
 import { machineName } from './isolation.js';
 import { growingShardsMax, type MoveLimits, type PlanningSettings, type ShardSizes } from './planning_settings.js';
+import type { StoreLookup } from './rules/fit.js';
 import { locationPath, type PlacementRules } from './rules/placement_rules.js';
 import { SchedulerCursors } from './schedulers/cursors.js';
 import { searchLayout, type SearchResult } from './rules/search.js';
@@ -14,6 +15,14 @@ import { compileSlots, mayHold, type Slots } from './rules/slots.js';
 import { StorePeers } from './store_peers.js';
 import { StorePools } from './store_pools.js';
 import { StoreClasses } from './store_classes.js';
+
+/** The cluster that a forecast plans for. */
+export interface Supposition {
+  /** Records that replace those of the state. These stores accept nothing. */
+  readonly stores: readonly StoreRecord[];
+  /** `lasting` ignores what passes within seconds. `none` ignores all links, and the size of the disks. */
+  readonly obstacles: 'lasting' | 'none';
+}
 
 /** The input of checkers and schedulers. It is valid until the planner pauses. */
 export class PlanningContext {
@@ -24,9 +33,14 @@ export class PlanningContext {
   readonly isPaused: (activity: 'splits' | 'merges' | 'policyMoves') => boolean;
   /** The store loads, including changes in flight. Code that plans a change must add it here. */
   readonly loads: Map<number, StoreLoad>;
+  /** The records of the stores. Checkers read them here, because a forecast replaces some. */
+  readonly stores: StoreLookup = {
+    get: (storeId) => this.loads.get(storeId)?.store ?? this.view.state.stores.get(storeId),
+  };
   /** The positions at which the previous round stopped. */
   readonly cursors: SchedulerCursors;
   readonly #pools: StorePools;
+  #obstacles: Supposition['obstacles'] | 'all' = 'all';
   #peers: StorePeers | undefined;
   #openStores: number | undefined;
   readonly #values = new Map<string, number>();
@@ -50,6 +64,30 @@ export class PlanningContext {
     this.loads = storeLoads(view, operators);
     this.cursors = cursors;
     this.#pools = pools;
+  }
+
+  /** Returns a context with loads of its own, in which the checkers plan for a supposed cluster. */
+  suppose({ stores, obstacles }: Supposition): PlanningContext {
+    const context = new PlanningContext(this.view, this.operators, this, this.cursors, this.#pools);
+    const { loads } = context;
+    context.#obstacles = obstacles;
+    for (const store of stores) {
+      const load = loads.get(store.storeId);
+      if (load !== undefined)
+        loads.set(store.storeId, { ...load, store, acceptsReplicas: false, acceptsLeaders: false });
+    }
+    // The planner counts a recent copy again although the store has usually reported it, but only for some seconds.
+    for (const [storeId, load] of loads)
+      load.freeBytes += obstacles === 'none' ? Infinity : this.view.disks.arrivedBytes(storeId);
+    return context;
+  }
+
+  /** Whether the shard's leader can send a new replica to the store. */
+  canCopyTo(shardId: number, storeId: number): boolean {
+    if (this.#obstacles === 'all') return this.view.canCopyTo(shardId, storeId);
+    const leaderStoreId = this.view.findLeader(shardId)?.leaderStoreId;
+    const broken = this.#obstacles === 'none' ? undefined : this.view.links.broken.get(storeId);
+    return broken?.some(({ fromStoreId }) => fromStoreId === leaderStoreId) !== true;
   }
 
   get peers(): StorePeers {
@@ -93,9 +131,9 @@ export class PlanningContext {
   }
 
   /** See rules/shortage.ts. */
-  findShortage(rules: PlacementRules, leavingId = 0): string | null {
-    return getOrInsert(this.#shortages, `${leavingId} ${compileSlots(rules).id}`, () =>
-      findShortage(this.view, this.loads, rules, leavingId),
+  findShortage(rules: PlacementRules, leavingIds: readonly number[] = []): string | null {
+    return getOrInsert(this.#shortages, `${leavingIds.join()} ${compileSlots(rules).id}`, () =>
+      findShortage(this.view, this.loads, rules, leavingIds),
     );
   }
 

@@ -2,7 +2,6 @@ import { ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
 import { isJointShard, replicaOn } from '../../src/model/shard_rules.js';
 import { hostLabelKey } from '../../src/model/store_labels.js';
 import type { ShardRecord, StoreRecord } from '../state/state_records.js';
-import type { ClusterView } from '../view/cluster_view.js';
 import { hasSpace, type StoreLoad } from '../view/store_loads.js';
 import type { Rejection, RejectionKind } from './blocking_reason.js';
 import { findRejection, replicaScore } from './choose_target.js';
@@ -76,11 +75,11 @@ export class ShardLayout {
   #fit: Fit | undefined;
   #bytes: number | undefined;
 
-  constructor(context: PlanningContext, shard: ShardRecord, slots = findSlots(context.view, shard)) {
+  constructor(context: PlanningContext, shard: ShardRecord, slots = findSlots(context, shard)) {
     this.context = context;
     this.shard = shard;
     this.slots = slots;
-    this.current = readLayout(context.view.state, shard);
+    this.current = readLayout(context, shard);
   }
 
   get fit(): Fit {
@@ -121,9 +120,9 @@ export class ShardLayout {
 
   /** An administrator drains a store that does not respond in order to rebuild its replicas at once. */
   isLost(storeId: number): boolean {
-    const { view } = this.context;
+    const { view, stores } = this.context;
     if (view.isDown(storeId) || view.isQuarantined(replicaOn(this.shard, storeId)?.replicaId ?? 0)) return true;
-    return view.state.stores.get(storeId)?.state === 'draining' && !view.isReachable(storeId);
+    return stores.get(storeId)?.state === 'draining' && !view.isReachable(storeId);
   }
 
   without(...storeIds: readonly number[]): Layout {
@@ -252,7 +251,7 @@ export class ShardLayout {
       .filter(
         (load) => load.acceptsReplicas && rank(load) < roomRanks.overfilled && !this.#keepsContradicted(load.store),
       )
-      .filter(({ store: { storeId } }) => !leaving.includes(storeId) && context.view.canCopyTo(shard.shardId, storeId))
+      .filter(({ store: { storeId } }) => !leaving.includes(storeId) && context.canCopyTo(shard.shardId, storeId))
       .sort((a, b) => rank(a) - rank(b) || compareLoads(a, b))
       .map(({ store }) => store);
     const result = searchLayout(slots, targets, this.without(...leaving));
@@ -298,7 +297,7 @@ export class ShardLayout {
     if (!load.acceptsReplicas) return findRejection(view, load);
     const { voters, learners } = this.without(from, store.storeId);
     if (!isOnSeparateHost(store, voters) || !isOnSeparateHost(store, learners)) return 'sharesHost';
-    return view.canCopyTo(this.shard.shardId, store.storeId) ? null : 'unreachable';
+    return this.context.canCopyTo(this.shard.shardId, store.storeId) ? null : 'unreachable';
   }
 
   #rejectFit({ role, from, purpose }: NewReplica, after: Fit): RejectionKind | null {
@@ -327,10 +326,10 @@ export function isSettled(context: PlanningContext, shard: ShardRecord): boolean
 }
 
 /** An override's learner is not required while its store is down or draining. */
-function findSlots(view: ClusterView, shard: ShardRecord): Slots {
+function findSlots({ view, stores }: PlanningContext, shard: ShardRecord): Slots {
   const { rules, override } = view.policyOf(shard);
   const pinned = override?.learnerStoreIds.filter((storeId) => {
-    const store = view.state.stores.get(storeId);
+    const store = stores.get(storeId);
     if (store === undefined || store.state === 'draining' || view.isDown(storeId)) return false;
     // A shard target keeps a learner, but does not bring it back.
     return view.state.usesOverrides || replicaOn(shard, storeId) !== undefined;

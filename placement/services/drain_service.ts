@@ -1,12 +1,19 @@
-import { plural } from '../../src/base/plural.js';
-import type { AdminServer, DrainStoreRequest, PlanDrainRequest, StopCheck } from '../../src/gen/skerry/v1/admin.js';
-import type { Store } from '../../src/gen/skerry/v1/meta.js';
-import { forcedDrainVersion } from '../../src/model/cluster_version.js';
+import type {
+  AdminServer,
+  DrainStoreRequest,
+  DrainStoreResponse,
+  PlanDrainRequest,
+  PlanDrainResponse,
+  StopCheck,
+} from '../../src/gen/skerry/v1/admin.js';
+import { forcedDrainVersion, groupDrainVersion } from '../../src/model/cluster_version.js';
 import { stopStoresMax } from '../../src/model/stop_check.js';
+import type { TypedError } from '../../src/model/wire_errors.js';
 import type { PlacementMember } from '../group/placement_member.js';
-import { findQuorumLoss } from '../operators/quorum_check.js';
-import { findDrainError } from '../planning/drain_check.js';
+import { type DrainForecast, forecastDrains } from '../planning/drain_forecast.js';
 import { examineStop } from '../planning/examine_stop.js';
+import type { PlacementCommand } from '../state/commands.js';
+import { storeRemoved } from '../state/store_table.js';
 import { rejectArgument, rejectPrecondition, TypedFailure } from '../typed_failure.js';
 import { drainStatus } from './admin_responses.js';
 import { ChangeQueues } from './change_queues.js';
@@ -14,7 +21,8 @@ import { type ChangeContext, hasRequestId, serveChange } from './changes.js';
 import { storeToWire } from './convert.js';
 import { adminMethods } from './encoded_ranges.js';
 import { waitForLeaderCount, waitForStoreReports } from './first_reports.js';
-import { atLeader, catchUp, type LeaderContext, timeoutError } from './unary.js';
+import { atLeader, catchUp, type LeaderContext, type ResponseBody, timeoutError } from './unary.js';
+import { requireClusterVersion } from './version_check.js';
 import { findDrainWarnings } from './zone_warnings.js';
 
 type DrainCall = 'drainStore' | 'planDrain' | 'getDrain' | 'checkStop';
@@ -43,52 +51,99 @@ export function drainCalls(member: PlacementMember): Pick<AdminServer, DrainCall
 /** Whether a store may leave depends on the drains of all others. */
 const drainQueues = new ChangeQueues('placement.drains');
 
-async function drainStore(
-  { storeId, cancel, leadersOnly, ifSafe, stoppingWith, force }: DrainStoreRequest,
-  ctx: ChangeContext<{ store: Store }>,
-): Promise<{ store: Store }> {
-  const { member, work, caller } = ctx;
-  // A client that cannot force a drain must not lose it. Those of 0.6.0 and later send a request id.
-  const isForced = !cancel && !leadersOnly && checkDrain(ctx, storeId, { force: force ?? !hasRequestId(ctx) }) !== null;
-  if (!cancel && leadersOnly && ifSafe === true) await requireSafeStop(ctx, storeId, stoppingWith);
+type DrainResult = ResponseBody<DrainStoreResponse>;
+
+async function drainStore(request: DrainStoreRequest, ctx: ChangeContext<DrainResult>): Promise<DrainResult> {
+  const { storeId, storeIds, cancel, leadersOnly, ifSafe, stoppingWith } = request;
+  if (!cancel && !leadersOnly) return startDrains(request, ctx);
+  if (storeIds.length > 0)
+    rejectArgument('store_ids', 'CONFLICTING_OPTIONS', 'with cancel or leaders_only, name one store in store_id');
+  if (!cancel && ifSafe === true) await requireSafeStop(ctx, storeId, stoppingWith);
+  const { member, work } = ctx;
   const store = member.state.stores.find(storeId);
   // Maintenance, as requested before a restart, must not cancel a drain, which moves leaders too.
-  if (leadersOnly && store.state === 'draining') return { store: storeToWire(store, member.state, work.view) };
-  const state = cancel ? 'up' : leadersOnly ? 'maintenance' : 'draining';
-  const response = { store: storeToWire({ ...store, state }, member.state, work.view) };
-  await work.eventWatch.onBehalfOf(caller.author.user, [`store ${storeId}`], () =>
-    ctx.commit({ kind: 'setStoreState', storeId, state, ...(isForced && { isDrainForced: true }) }, response),
-  );
-  return response;
+  if (leadersOnly && store.state === 'draining')
+    return { store: storeToWire(store, member.state, work.view), warnings: [] };
+  return commitState(ctx, { kind: 'setStoreState', storeId, state: cancel ? 'up' : 'maintenance' }, []);
 }
 
-/** Rejects a drain that could never finish. Returns the rule that a forced drain will break, or null. */
-function checkDrain({ member, work }: LeaderContext, storeId: number, { force }: { force: boolean }): string | null {
-  const { isDrainForced = false } = member.state.stores.find(storeId);
-  const context = work.planner.context();
-  const rejection = findDrainError(context, storeId);
-  if (rejection === null) return null;
-  const canForce =
-    member.state.clusterVersion.active >= forcedDrainVersion && findDrainError(context, storeId, 'forced') === null;
-  if (!canForce) throw new TypedFailure(rejection);
-  if (force || isDrainForced) return rejection.message;
-  throw new TypedFailure({ ...rejection, message: `${rejection.message}, or pass --force` });
+async function startDrains(request: DrainStoreRequest, ctx: ChangeContext<DrainResult>): Promise<DrainResult> {
+  const [storeId, ...otherStoreIds] = readStoreIds(ctx, request);
+  // A client that cannot force a drain must not lose it. Those of 0.6.0 and later send a request id.
+  const mayBreakRules = request.force ?? !hasRequestId(ctx);
+  const { isForced, warnings } = await checkDrains(ctx, [storeId, ...otherStoreIds], { ...request, mayBreakRules });
+  const options = { ...(isForced && { isDrainForced: isForced }), ...(otherStoreIds.length > 0 && { otherStoreIds }) };
+  return commitState(ctx, { kind: 'setStoreState', storeId, state: 'draining', ...options }, warnings);
 }
 
-/** Returns what a drain would move and its risks, or rejects it as the drain itself would be rejected. */
-function planDrain(ctx: LeaderContext, { storeId, force }: PlanDrainRequest): { replicas: number; warnings: string[] } {
-  // A dry run has no request id, so without `force` it does not show which release its client has.
-  const breach = checkDrain(ctx, storeId, { force: force ?? true });
-  const { view } = ctx.work;
-  const shards = [...view.state.shards.idsOn(storeId)].map((shardId) => view.state.shards.find(shardId));
-  const warnings = findDrainWarnings(view, storeId);
+async function commitState(
+  { member, work, caller, commit }: ChangeContext<DrainResult>,
+  command: Extract<PlacementCommand, { kind: 'setStoreState' }>,
+  warnings: string[],
+): Promise<DrainResult> {
+  const { storeId, otherStoreIds = [], state } = command;
+  const store = storeToWire({ ...member.state.stores.find(storeId), state }, member.state, work.view);
+  const subjects = [storeId, ...otherStoreIds].map((id) => `store ${id}` as const);
+  await work.eventWatch.onBehalfOf(caller.author.user, subjects, () => commit(command, { store, warnings }));
+  return { store, warnings };
+}
+
+function readStoreIds({ member }: LeaderContext, { storeId, storeIds }: PlanDrainRequest): [number, ...number[]] {
+  if (storeIds.length > 0 && storeId !== 0)
+    rejectArgument('store_ids', 'CONFLICTING_OPTIONS', 'set either store_id or store_ids');
+  if (storeIds.length > stopStoresMax)
+    rejectArgument('store_ids', 'OUT_OF_RANGE', `name 1 to ${stopStoresMax} stores, not ${storeIds.length}`);
+  const [first = storeId, ...others] = new Set(storeIds);
+  for (const id of [first, ...others])
+    if (member.state.stores.find(id).state === 'tombstone') throw new TypedFailure(storeRemoved(id));
+  if (others.length > 0) requireClusterVersion(member.state, groupDrainVersion, 'a drain of several stores at once');
+  return [first, ...others];
+}
+
+interface DrainPlan extends ResponseBody<PlanDrainResponse> {
+  readonly isForced: boolean;
+}
+
+/** Rejects drains that could never finish, and otherwise returns their forecast. */
+async function checkDrains(
+  ctx: LeaderContext,
+  storeIds: readonly number[],
+  { force, mayBreakRules }: { readonly force?: boolean | undefined; readonly mayBreakRules: boolean },
+): Promise<DrainPlan> {
+  const { member, work } = ctx;
+  const runForecast = async (isForced: boolean): Promise<DrainForecast> => {
+    const result = await member.paced.run(forecastDrains(work.planner.context(), { storeIds, isForced }));
+    if (member.leading !== work) throw timeoutError(ctx);
+    return result;
+  };
+  const wasForced = storeIds.every((storeId) => member.state.stores.find(storeId).isDrainForced === true);
+  let forecast = await runForecast(false);
+  const { rejection: breach } = forecast;
+  if (breach !== null) {
+    if (member.state.clusterVersion.active >= forcedDrainVersion) forecast = await runForecast(true);
+    if (forecast.rejection !== null) throw new TypedFailure(breach);
+    if (!mayBreakRules && !wasForced) throw suggestForce(breach);
+  }
+  const { conflict, replicas, blockedReplicas } = forecast;
+  // Released clients could start such a drain, and have no way to insist on it.
+  if (conflict !== null && force === false) throw suggestForce(conflict);
+  const warnings = [...findDrainWarnings(work.view, storeIds), ...forecast.warnings];
   const remark = force === undefined ? ' (a client older than 0.6.0 always forces a drain)' : '';
-  if (breach !== null) warnings.push(`without --force, ${breach}${remark}`);
-  // The replacement is not chosen yet, so 0 stands for its store.
-  const waiting = shards.filter((shard) => findQuorumLoss(view, shard, { promote: [0], remove: [storeId] }) !== null);
-  if (waiting.length > 0)
-    warnings.push(`${plural(waiting.length, 'shard')} would wait for voters that are down or behind`);
-  return { replicas: shards.length, warnings };
+  for (const error of [conflict, breach])
+    if (error !== null) warnings.push(`without --force, ${error.message}${remark}`);
+  return { isForced: breach !== null, replicas, blockedReplicas, warnings };
+}
+
+function suggestForce(rejection: TypedError): TypedFailure {
+  return new TypedFailure({ ...rejection, message: `${rejection.message}, or pass --force` });
+}
+
+/** Returns what drains would move and their risks, or rejects them as the drains themselves would be rejected. */
+async function planDrain(ctx: LeaderContext, request: PlanDrainRequest): Promise<ResponseBody<PlanDrainResponse>> {
+  // A dry run has no request id, so without `force` it does not show which release its client has.
+  const options = { ...request, mayBreakRules: request.force ?? true };
+  const { replicas, blockedReplicas, warnings } = await checkDrains(ctx, readStoreIds(ctx, request), options);
+  return { replicas, blockedReplicas, warnings };
 }
 
 async function checkStop(ctx: LeaderContext, storeIds: readonly number[]): Promise<StopCheck> {

@@ -25,9 +25,11 @@ export function findZoneWarnings(view: ClusterView): HealthWarning[] {
   return warnings;
 }
 
-/** Warns of keyspaces that would have too few zones without a store. */
-export function findDrainWarnings(view: ClusterView, storeId: number): string[] {
-  const others = [...view.state.stores.all()].filter((store) => store.state === 'up' && store.storeId !== storeId);
+/** Warns of keyspaces that would have too few zones without some stores. */
+export function findDrainWarnings(view: ClusterView, storeIds: readonly number[]): string[] {
+  const others = [...view.state.stores.all()].filter(
+    (store) => store.state === 'up' && !storeIds.includes(store.storeId),
+  );
   const warnings: string[] = [];
   /** Most keyspaces have the same rules, and each check of them visits all stores. */
   const safeRules = new Set<string>();

@@ -252,16 +252,23 @@ export class ClusterState {
     this.#changes.clusterVersion = true;
   }
 
-  #setStoreState({ storeId, state, isDrainForced }: StateCommand<'setStoreState'>): number {
+  #setStoreState(command: StateCommand<'setStoreState'>): number {
+    const { storeId, otherStoreIds = [] } = command;
+    const changed = [storeId, ...otherStoreIds].flatMap((id) => this.#prepareStoreState(id, command) ?? []);
+    for (const store of changed) this.#putStore(store);
+    return storeId;
+  }
+
+  /** Returns the store's new record, or null if it has that state already. */
+  #prepareStoreState(storeId: number, { state, isDrainForced }: StateCommand<'setStoreState'>): StoreRecord | null {
     const { isDrainForced: wasForced, ...store } = this.stores.find(storeId);
-    if (store.state === state && wasForced === isDrainForced) return storeId;
+    if (store.state === state && wasForced === isDrainForced) return null;
     if (store.state === 'tombstone') throw new TypedFailure(storeRemoved(storeId));
     if (state === 'tombstone' && (store.state !== 'draining' || this.shards.idsOn(storeId).size > 0)) {
       const message = `store ${storeId} must be drained before it is removed`;
       rejectPrecondition('STORE_NOT_EMPTY', message);
     }
-    this.#putStore({ ...store, state, ...(isDrainForced && { isDrainForced }) });
-    return storeId;
+    return { ...store, state, ...(isDrainForced && { isDrainForced }) };
   }
 
   #removeStore(storeId: number): number {

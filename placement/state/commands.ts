@@ -65,6 +65,8 @@ type CommandBody =
       readonly storeId: number;
       readonly state: StoredStoreState;
       readonly isDrainForced?: true;
+      /** Further stores that get the same state. It needs groupDrainVersion. */
+      readonly otherStoreIds?: readonly number[];
     }
   /** Removes a store without replicas. Its id is never used again. Result: the store id. */
   | { readonly kind: 'removeStore'; readonly storeId: number }

@@ -56,8 +56,13 @@ export class DiskPressure {
   /** The rest of the store's capacity. It counts recent copies, which the report may not show yet. */
   freeBytes(storeId: number, report: StoreReport | undefined): number {
     if (report === undefined || report.capacityBytes === 0 || report.usedBytes === 0) return Infinity;
+    return report.capacityBytes - report.usedBytes - this.arrivedBytes(storeId);
+  }
+
+  /** The bytes of the recent copies to the store. */
+  arrivedBytes(storeId: number): number {
     const { bytes = 0, earlierBytes = 0 } = this.#disks.get(storeId)?.arrived ?? {};
-    return report.capacityBytes - report.usedBytes - bytes - earlierBytes;
+    return bytes + earlierBytes;
   }
 
   /**

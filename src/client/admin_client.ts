@@ -1,6 +1,6 @@
 import { must } from '../base/assert.js';
 import { hashToken, newToken } from '../access/token.js';
-import { policyEditVersion, rangePolicyVersion } from '../model/cluster_version.js';
+import { policyEditVersion, rangePolicyVersion, groupDrainVersion } from '../model/cluster_version.js';
 import {
   AdminService,
   type ClusterEvent,
@@ -39,6 +39,7 @@ import type {
   AdminOptions,
   CreateKeyspaceOptions,
   DrainOptions,
+  DrainPlan,
   DryRun,
   KeyspaceInput,
   KeyspaceLimitsOptions,
@@ -298,10 +299,7 @@ export class AdminClient {
   }
 
   /** The same as planDrain(). */
-  drainStore(
-    storeId: number,
-    options: DryRun & Pick<DrainOptions, 'force'>,
-  ): Promise<{ replicas: number; warnings: string[] }>;
+  drainStore(storeId: number, options: DryRun & Pick<DrainOptions, 'force'>): Promise<DrainPlan>;
   /**
    * Starts or cancels the drain of a store. With `leadersOnly`, starts or cancels maintenance instead, which
    * moves the leaders away but keeps the replicas. A full drain in progress then continues, even if `cancel`
@@ -324,24 +322,48 @@ export class AdminClient {
       );
     }
     const request = { storeId, cancel: options.cancel ?? false, leadersOnly: options.leadersOnly ?? false };
-    const conditions = { ifSafe, stoppingWith: [...(options.stoppingWith ?? [])], force };
+    const conditions = { ifSafe, stoppingWith: [...(options.stoppingWith ?? [])], storeIds: [], force };
     const { store } = await this.#caller.change(AdminService.drainStore, { ...request, ...conditions });
     return must(store, 'a store in the reply');
   }
 
   /**
-   * A dry run of drainStore().
+   * Starts the full drains of all these stores, or of none. Placement checks them together with the running drains.
+   * @returns the warnings of planDrain()
+   * @throws SkerryError FAILED_PRECONDITION TOO_FEW_STORES, or VERSION_TOO_LOW for several stores
+   */
+  async drainStores(
+    storeIds: number | readonly number[],
+    options: Pick<DrainOptions, 'force'> = {},
+  ): Promise<{ warnings: string[] }> {
+    const request = { ...(await this.#nameDrainedStores(storeIds)), force: options.force ?? false };
+    const { warnings } = await this.#caller.change(AdminService.drainStore, {
+      ...request,
+      cancel: false,
+      leadersOnly: false,
+      stoppingWith: [],
+    });
+    return { warnings };
+  }
+
+  /**
+   * A dry run of drainStore() or drainStores().
    * @throws SkerryError the error with which the drain would be rejected
    */
-  async planDrain(
-    storeId: number,
-    options: Pick<DrainOptions, 'force'> = {},
-  ): Promise<{ replicas: number; warnings: string[] }> {
-    const { replicas, warnings } = await this.#caller.read(AdminService.planDrain, {
-      storeId,
-      force: options.force ?? false,
-    });
-    return { replicas, warnings };
+  async planDrain(storeId: number | readonly number[], options: Pick<DrainOptions, 'force'> = {}): Promise<DrainPlan> {
+    const request = { ...(await this.#nameDrainedStores(storeId)), force: options.force ?? false };
+    const { replicas, blockedReplicas, warnings } = await this.#caller.read(AdminService.planDrain, request);
+    return { replicas, ...(blockedReplicas !== undefined && { blockedReplicas }), warnings };
+  }
+
+  async #nameDrainedStores(given: number | readonly number[]): Promise<{ storeId: number; storeIds: number[] }> {
+    const storeIds = [...new Set([given].flat())];
+    const [storeId] = storeIds;
+    if (storeId === undefined) throw invalidArgument('storeIds', 'OUT_OF_RANGE', 'name at least one store');
+    if (storeIds.length === 1) return { storeId, storeIds: [] };
+    // Earlier servers would only say that there is no store 0.
+    await this.#caller.requireVersion(groupDrainVersion, 'a drain of several stores at once');
+    return { storeId: 0, storeIds };
   }
 
   /**

@@ -60,6 +60,7 @@ export type {
   AdminOptions,
   CreateKeyspaceOptions,
   DrainOptions,
+  DrainPlan,
   DryRun,
   KeyspaceInput,
   KeyspaceLimitsOptions,

@@ -143,6 +143,9 @@ export const blobFileVersion = 12;
 /** The first version in which the record of a store can say that its drain is forced. */
 export const forcedDrainVersion = 13;
 
+/** The first version in which one log command can start the drains of several stores. */
+export const groupDrainVersion = 13;
+
 /** Stores stage the rows of snapshots as table files. Earlier releases cannot finish such an installation. */
 export const stagedTablesVersion = 13;
 

@@ -9,6 +9,11 @@ import { checkReplicas } from './replica_checker.js';
 import { checkBoundary, checkSplit } from './split_checker.js';
 import { ShardLayout } from '../shard_layout.js';
 
+/** A check of a healthy shard costs about as much as this many visits to a shard. */
+export const workPerCheck = 4;
+/** More than the changes that replace every voter and learner of a shard. */
+export const changesPerShardMax = 32;
+
 type NamedChecker = readonly [name: string, check: (layout: ShardLayout) => CheckResult];
 
 /** Learners are checked before voters, because an orphaned learner may become the missing voter. */

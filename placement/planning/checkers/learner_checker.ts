@@ -17,7 +17,7 @@ import { findImprovement } from '../rules/fit.js';
  */
 export function checkLearners(layout: ShardLayout): CheckResult {
   const { shard, slots } = layout;
-  const { view, loads } = layout.context;
+  const { view, loads, stores } = layout.context;
   const spare = layout.listSpareLearners();
   for (const replica of shard.replicas) {
     const { storeId, replicaId, role } = replica;
@@ -30,7 +30,7 @@ export function checkLearners(layout: ShardLayout): CheckResult {
       const reason = `the learner on store ${storeId} lost data`;
       return repair(shard, 'replace-damaged-learner', reason, renewSteps(view, shard, replica, loads));
     }
-    const store = view.state.stores.get(storeId);
+    const store = stores.get(storeId);
     if (store !== undefined && !spare.includes(store)) continue;
     const promotion = store && findPromotion(layout, store);
     if (store !== undefined && promotion === undefined && layout.listStandIns().includes(store)) continue;

@@ -1,5 +1,4 @@
 import { ReplicaRole } from '../../../src/gen/skerry/v1/meta.js';
-import type { ClusterState } from '../../state/cluster_state.js';
 import type { ShardRecord, StoreRecord } from '../../state/state_records.js';
 import { countDistinct, countMachinePairs, countMostFrequent, distinctHosts, listValues } from '../isolation.js';
 import { hasLeaderRules, leaderRank } from './leader_rank.js';
@@ -87,8 +86,12 @@ const criteria: readonly Criterion[] = [
 /** The state of a store's disk after it has received a replica. */
 export type DiskRoom = 'ample' | 'filling' | 'overfilled';
 
+export interface StoreLookup {
+  get(storeId: number): StoreRecord | undefined;
+}
+
 /** Returns the layout that the shard has, or will have once it leaves its joint configuration. */
-export function readLayout({ stores }: ClusterState, { replicas }: ShardRecord): Layout {
+export function readLayout({ stores }: { readonly stores: StoreLookup }, { replicas }: ShardRecord): Layout {
   const voters: StoreRecord[] = [];
   const learners: StoreRecord[] = [];
   for (const { storeId, role } of replicas) {

@@ -9,7 +9,7 @@ import type { KeyspaceRecord, ShardRecord } from '../../state/state_records.js';
 import { addInFlight } from '../../view/store_loads.js';
 import { describeBlockingReason } from '../blocking_reason.js';
 import { type Blocked, checkWork } from '../checkers/check_result.js';
-import { checkLayout, checkShard } from '../checkers/check_shard.js';
+import { changesPerShardMax, checkLayout, checkShard, workPerCheck } from '../checkers/check_shard.js';
 import type { PlanningContext } from '../planning_context.js';
 import type { ResolvedPolicy } from './resolved_policy.js';
 import { namePolicy } from './shard_policy.js';
@@ -22,13 +22,8 @@ import { listSelectors } from '../../../src/model/placement_policy.js';
 import { describeUnknownLabel } from './shortage.js';
 import { countMissingCopies } from '../../view/missing_copies.js';
 
-/** A check of a healthy shard costs about as much as this many visits to a shard. */
-const workPerCheck = 4;
-
 /** The changes that a preview follows one by one. For further shards, it estimates the number of copies. */
 const previewedChangesMax = 16_384;
-/** More than the changes that replace every voter and learner of a shard. */
-const changesPerShardMax = 32;
 
 /** Previews a policy by running the checkers on the shards of a span until they have no more to do. */
 export function* planPolicy(

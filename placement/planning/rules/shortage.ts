@@ -16,16 +16,16 @@ import { compileSlots, mayHold } from './slots.js';
 
 /**
  * Says why the stores that accept replicas have no layout for the rules, or returns null unless that is proven.
- * The text continues the name of a policy. `leavingId` is a store that is about to be drained, or 0.
+ * The text continues the name of a policy. `leavingIds` are the stores that are about to be drained.
  */
 export function findShortage(
   view: ClusterView,
   loads: StoreLoads,
   rules: PlacementRules,
-  leavingId = 0,
+  leavingIds: readonly number[] = [],
 ): string | null {
   const slots = compileSlots(rules);
-  const others = [...loads.values()].filter(({ store }) => store.storeId !== leavingId);
+  const others = [...loads.values()].filter(({ store }) => !leavingIds.includes(store.storeId));
   const stores = others.filter((load) => load.acceptsReplicas).map(({ store }) => store);
   if (searchLayout(slots, stores).kind !== 'none') return null;
   const existing = [...loads.values()].map(({ store }) => store);
@@ -41,16 +41,17 @@ export function findShortage(
     const hosts = distinctHosts(stores.filter((store) => hasLabels(store, on)));
     if (hosts >= count) continue;
     const labels = on.length === 0 ? '' : ` with ${labelsText(on)}`;
-    const left = leavingId === 0 ? `the cluster has ${hosts}` : `only ${hosts} would be left`;
+    const left = leavingIds.length === 0 ? `the cluster has ${hosts}` : `only ${hosts} would be left`;
     return `needs ${plural(count, 'host')}${labels} for its replicas, but ${left}${explain(on)}`;
   }
   const voters = stores.filter((store) => mayHold(slots, 'voter', store));
   const zones = distinctValues(voters, rules.spread);
   if (zones < requiredZones(rules)) {
-    const left = leavingId === 0 ? `the stores that may hold them have ${zones}` : `only ${zones} would be left`;
+    const left =
+      leavingIds.length === 0 ? `the stores that may hold them have ${zones}` : `only ${zones} would be left`;
     return `needs voters in ${requiredZones(rules)} values of ${rules.spread}, but ${left}${explain(rules.votersOn)}`;
   }
-  const other = leavingId === 0 ? '' : 'other ';
+  const other = leavingIds.length === 0 ? '' : 'other ';
   if (!voters.some((store) => leaderRank(rules, store) === 0)) {
     const lack = `no ${other}such store may hold its voters`;
     return `prefers a leader on ${describeRank(rules, 0)}, but ${lack}${explain(rules.leaderOn)}`;

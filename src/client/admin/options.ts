@@ -55,6 +55,15 @@ export interface DrainOptions {
   readonly force?: boolean | undefined;
 }
 
+/** The forecast of the requested drains together with the running ones. */
+export interface DrainPlan {
+  /** The replicas on the named stores. */
+  replicas: number;
+  /** The replicas that would stay on any draining store if nothing else changes. Servers up to 0.6.0 omit it. */
+  blockedReplicas?: number;
+  warnings: string[];
+}
+
 /** Exactly one field must be set. */
 export interface OverrideSelection {
   readonly overrideId?: number | undefined;

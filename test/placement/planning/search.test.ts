@@ -1,7 +1,7 @@
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { finish } from '../../../placement/paced_work.js';
-import { findDrainError } from '../../../placement/planning/drain_check.js';
+import { forecastDrains } from '../../../placement/planning/drain_forecast.js';
 import { type PlacementRules, plainRules } from '../../../placement/planning/rules/placement_rules.js';
 import { planPolicy } from '../../../placement/planning/rules/policy_plan.js';
 import { resolvePolicy } from '../../../placement/planning/rules/resolved_policy.js';
@@ -38,7 +38,7 @@ function preview(context: PlanningContext): string {
 t.test('a search that runs out of steps proves no shortage', async (t) => {
   const context = createContext(20);
   t.equal(context.findShortage(rules), null);
-  t.equal(findDrainError(context, 5), null);
+  t.equal(finish(forecastDrains(context, { storeIds: [5], isForced: false })).rejection, null);
   t.match(preview(context), /gave up its search for a layout/);
 });
 

@@ -39,7 +39,8 @@ async function checkMaintenance(t: Test, serverRoot: string): Promise<void> {
 
   const unsafe = { code: exitCodes.conflict, text: /has 3 voters/ };
   assertMatch(t, await drain(`${first} ${second} --leaders-only --dry-run`), unsafe);
-  assertMatch(t, await drain(`${first} ${second}`), { code: exitCodes.usage, text: /takes one store/ });
+  const together = serverRoot === packageRoot ? /stores \d, \d cannot be drained/ : /needs cluster version 13/;
+  assertMatch(t, await drain(`${first} ${second}`), { code: exitCodes.conflict, text: together });
 
   for (const flags of ['--leaders-only', '--leaders-only --wait --force'])
     assertMatch(t, await drain(`${first} 99 ${flags}`), { code: exitCodes.notFound, text: /no store 99/ });

@@ -500,12 +500,20 @@ export interface DrainStoreRequest {
    * are checked.
    */
   stoppingWith: number[];
+  /**
+   * Instead of store_id: up to 1,024 stores whose full drains are checked together, and start all or not at all.
+   * More than one needs cluster version 13. Servers up to 0.6.0 reject the request, because they find no store 0.
+   */
+  storeIds: number[];
 }
 
 /** DrainStoreResponse shows the store. */
 export interface DrainStoreResponse {
   error: Error | undefined;
+  /** With store_ids: the first of them. */
   store: Store | undefined;
+  /** For a full drain: the warnings of PlanDrainResponse. */
+  warnings: string[];
 }
 
 /** RemoveStoreRequest names a store. */
@@ -1232,12 +1240,14 @@ export interface ListEventsResponse {
   more: boolean;
 }
 
-/** PlanDrainRequest names a store. */
+/** PlanDrainRequest names the stores to drain. The plan includes the drains that are running. */
 export interface PlanDrainRequest {
   clusterId: number;
   storeId: number;
   /** If it is absent, a drain that needs DrainStoreRequest.force gets a warning instead of an error. */
   force?: boolean | undefined;
+  /** Instead of store_id: the stores of DrainStoreRequest.store_ids. */
+  storeIds: number[];
 }
 
 /** PlanDrainResponse has the error with which the drain would be rejected, or its effect. */
@@ -1247,6 +1257,11 @@ export interface PlanDrainResponse {
   replicas: number;
   /** For example, the loss of zone safety. */
   warnings: string[];
+  /**
+   * The replicas that would stay on these stores or on others that are being drained, if nothing else changes.
+   * The warnings say why. Servers up to 0.6.0 omit it.
+   */
+  blockedReplicas?: number | undefined;
 }
 
 /** CheckStopRequest names the stores that would be stopped together: at least one, and at most 1,024. */
@@ -4188,6 +4203,7 @@ function createBaseDrainStoreRequest(): DrainStoreRequest {
     ifSafe: undefined,
     force: undefined,
     stoppingWith: [],
+    storeIds: [],
   };
 }
 
@@ -4214,6 +4230,13 @@ export const DrainStoreRequest: MessageFns<DrainStoreRequest> = {
     if (message.stoppingWith.length !== 0) {
       writer.uint32(58).fork();
       for (const v of message.stoppingWith) {
+        writer.uint64(v);
+      }
+      writer.join();
+    }
+    if (message.storeIds.length !== 0) {
+      writer.uint32(66).fork();
+      for (const v of message.storeIds) {
         writer.uint64(v);
       }
       writer.join();
@@ -4300,6 +4323,24 @@ export const DrainStoreRequest: MessageFns<DrainStoreRequest> = {
 
             break;
           }
+          case 8: {
+            if (tag === 64) {
+              message.storeIds.push(longToNumber(reader.uint64()));
+
+              continue;
+            }
+
+            if (tag === 66) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.storeIds.push(longToNumber(reader.uint64()));
+              }
+
+              continue;
+            }
+
+            break;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4324,12 +4365,13 @@ export const DrainStoreRequest: MessageFns<DrainStoreRequest> = {
     message.ifSafe = object.ifSafe ?? undefined;
     message.force = object.force ?? undefined;
     message.stoppingWith = object.stoppingWith?.map((e) => e) || [];
+    message.storeIds = object.storeIds?.map((e) => e) || [];
     return message;
   },
 };
 
 function createBaseDrainStoreResponse(): DrainStoreResponse {
-  return { error: undefined, store: undefined };
+  return { error: undefined, store: undefined, warnings: [] };
 }
 
 export const DrainStoreResponse: MessageFns<DrainStoreResponse> = {
@@ -4339,6 +4381,9 @@ export const DrainStoreResponse: MessageFns<DrainStoreResponse> = {
     }
     if (message.store !== undefined) {
       Store.encode(message.store, writer.uint32(18).fork()).join();
+    }
+    for (const v of message.warnings) {
+      writer.uint32(26).string(v!);
     }
     return writer;
   },
@@ -4372,6 +4417,14 @@ export const DrainStoreResponse: MessageFns<DrainStoreResponse> = {
             message.store = Store.decode(reader, reader.uint32());
             continue;
           }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.warnings.push(reader.string());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4391,6 +4444,7 @@ export const DrainStoreResponse: MessageFns<DrainStoreResponse> = {
     const message = createBaseDrainStoreResponse();
     message.error = object.error !== undefined && object.error !== null ? Error.fromPartial(object.error) : undefined;
     message.store = object.store !== undefined && object.store !== null ? Store.fromPartial(object.store) : undefined;
+    message.warnings = object.warnings?.map((e) => e) || [];
     return message;
   },
 };
@@ -11436,7 +11490,7 @@ export const ListEventsResponse: MessageFns<ListEventsResponse> = {
 };
 
 function createBasePlanDrainRequest(): PlanDrainRequest {
-  return { clusterId: 0, storeId: 0, force: undefined };
+  return { clusterId: 0, storeId: 0, force: undefined, storeIds: [] };
 }
 
 export const PlanDrainRequest: MessageFns<PlanDrainRequest> = {
@@ -11449,6 +11503,13 @@ export const PlanDrainRequest: MessageFns<PlanDrainRequest> = {
     }
     if (message.force !== undefined) {
       writer.uint32(24).bool(message.force);
+    }
+    if (message.storeIds.length !== 0) {
+      writer.uint32(34).fork();
+      for (const v of message.storeIds) {
+        writer.uint64(v);
+      }
+      writer.join();
     }
     return writer;
   },
@@ -11490,6 +11551,24 @@ export const PlanDrainRequest: MessageFns<PlanDrainRequest> = {
             message.force = reader.bool();
             continue;
           }
+          case 4: {
+            if (tag === 32) {
+              message.storeIds.push(longToNumber(reader.uint64()));
+
+              continue;
+            }
+
+            if (tag === 34) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.storeIds.push(longToNumber(reader.uint64()));
+              }
+
+              continue;
+            }
+
+            break;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -11510,12 +11589,13 @@ export const PlanDrainRequest: MessageFns<PlanDrainRequest> = {
     message.clusterId = object.clusterId ?? 0;
     message.storeId = object.storeId ?? 0;
     message.force = object.force ?? undefined;
+    message.storeIds = object.storeIds?.map((e) => e) || [];
     return message;
   },
 };
 
 function createBasePlanDrainResponse(): PlanDrainResponse {
-  return { error: undefined, replicas: 0, warnings: [] };
+  return { error: undefined, replicas: 0, warnings: [], blockedReplicas: undefined };
 }
 
 export const PlanDrainResponse: MessageFns<PlanDrainResponse> = {
@@ -11528,6 +11608,9 @@ export const PlanDrainResponse: MessageFns<PlanDrainResponse> = {
     }
     for (const v of message.warnings) {
       writer.uint32(26).string(v!);
+    }
+    if (message.blockedReplicas !== undefined) {
+      writer.uint32(32).uint32(message.blockedReplicas);
     }
     return writer;
   },
@@ -11569,6 +11652,14 @@ export const PlanDrainResponse: MessageFns<PlanDrainResponse> = {
             message.warnings.push(reader.string());
             continue;
           }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.blockedReplicas = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -11589,6 +11680,7 @@ export const PlanDrainResponse: MessageFns<PlanDrainResponse> = {
     message.error = object.error !== undefined && object.error !== null ? Error.fromPartial(object.error) : undefined;
     message.replicas = object.replicas ?? 0;
     message.warnings = object.warnings?.map((e) => e) || [];
+    message.blockedReplicas = object.blockedReplicas ?? undefined;
     return message;
   },
 };

@@ -1,6 +1,5 @@
 import { setTimeout } from 'node:timers/promises';
 import { type Command, Option } from 'commander';
-import { must } from '../../../base/assert.js';
 import { formatSize } from '../../../base/format_size.js';
 import { plural } from '../../../base/plural.js';
 import type { AdminClient } from '../../../client/index.js';
@@ -91,40 +90,50 @@ async function printStatus(admin: AdminClient, storeIds: readonly number[]): Pro
   }
 }
 
-async function printPlan(admin: AdminClient, storeId: number, { force }: DrainFlags): Promise<void> {
-  const plan = await admin.planDrain(storeId, { force });
+async function printPlan(admin: AdminClient, storeIds: readonly number[], { force }: DrainFlags): Promise<void> {
+  const plan = await admin.planDrain(storeIds, { force });
   const lines = [`${plural(plan.replicas, 'replica')} would move`, ...plan.warnings.map((text) => `warning: ${text}`)];
   await printLines(plan, lines);
 }
 
+async function startDrains(admin: AdminClient, storeIds: readonly number[], { force }: DrainFlags): Promise<void> {
+  const { warnings } = await admin.drainStores(storeIds, { force });
+  for (const text of warnings) message(`warning: ${text}`);
+}
+
 /** Starts or cancels drains or maintenance, without waiting. */
 async function changeStores(admin: AdminClient, storeIds: readonly number[], flags: DrainFlags): Promise<void> {
-  const { cancel = false, leadersOnly = false, force } = flags;
+  const { cancel = false, leadersOnly = false } = flags;
   const stores = [];
-  for (const storeId of storeIds)
-    stores.push(storeView(await admin.drainStore(storeId, { cancel, leadersOnly, force })));
+  if (cancel || leadersOnly) {
+    for (const storeId of storeIds) stores.push(storeView(await admin.drainStore(storeId, { cancel, leadersOnly })));
+  } else {
+    await startDrains(admin, storeIds, flags);
+    const all = await readThroughOutage(() => admin.listStores());
+    stores.push(...all.filter(({ storeId }) => storeIds.includes(storeId)).map(storeView));
+  }
   await printRows(stores, storeColumns);
   for (const { storeId, state } of stores) message(`store ${storeId} is ${state}`);
   if (cancel) return;
   const named = storeIds.join(' ');
   message(`to see the progress: skerry store drain ${named} --status`);
   if (leadersOnly) message(`to wait until stopping is safe: skerry store drain ${named} --leaders-only --wait`);
-  else message(`to see what it is waiting for: skerry store why ${named}`);
+  else for (const storeId of storeIds) message(`to see what it is waiting for: skerry store why ${storeId}`);
 }
 
-/** A full drain takes one store, so that a host label never empties more stores than intended. */
+/** For a full drain, each name must stand for one store, so that a host label never empties more stores than intended. */
 async function resolveStores(admin: AdminClient, names: readonly StoreName[], flags: DrainFlags): Promise<number[]> {
-  if (flags.leadersOnly !== true && flags.cancel !== true && flags.status !== true) {
-    if (names.length > 1) throw new CommandError(exitCodes.usage, 'a full drain takes one store: give one id');
-    return [await resolveStoreId(admin, names[0])];
-  }
+  const isFullDrain = flags.leadersOnly !== true && flags.cancel !== true && flags.status !== true;
   const storeIds = new Set<number>();
-  for (const name of names) for (const storeId of await resolveStoreIds(admin, name)) storeIds.add(storeId);
+  for (const name of names) {
+    const named = isFullDrain ? [await resolveStoreId(admin, name)] : await resolveStoreIds(admin, name);
+    for (const storeId of named) storeIds.add(storeId);
+  }
   if (storeIds.size > 1) await requireStores(admin, [...storeIds]);
   return [...storeIds];
 }
 
-/** Stores are changed one at a time, so a wrong id would otherwise fail the command after some have changed. */
+/** Maintenance changes one store at a time, so a wrong id would otherwise fail it after some have changed. */
 async function requireStores(admin: AdminClient, storeIds: readonly number[]): Promise<void> {
   const known = new Set((await admin.listStores()).map(({ storeId }) => storeId));
   const unknown = storeIds.find((storeId) => !known.has(storeId));
@@ -134,24 +143,30 @@ async function requireStores(admin: AdminClient, storeIds: readonly number[]): P
 
 async function runDrain(admin: AdminClient, names: readonly StoreName[], flags: DrainFlags): Promise<void> {
   const { leadersOnly = false, force = false } = flags;
-  if (force && leadersOnly && flags.dryRun === true)
-    throw new CommandError(exitCodes.usage, 'with --leaders-only, --force skips the check that --dry-run makes');
   const storeIds = await resolveStores(admin, names, flags);
-  const storeId = must(storeIds[0], 'a store');
   if (flags.status === true) return printStatus(admin, storeIds);
-  if (flags.dryRun === true) return leadersOnly ? printStopCheck(admin, storeIds) : printPlan(admin, storeId, flags);
+  if (flags.dryRun === true) return leadersOnly ? printStopCheck(admin, storeIds) : printPlan(admin, storeIds, flags);
   if (flags.wait !== true || flags.cancel === true) return changeStores(admin, storeIds, flags);
   if (leadersOnly) return prepareStop(admin, storeIds, { force });
-  await admin.drainStore(storeId, { force });
-  await waitUntilDrained(admin, storeId);
-  message(describeNextStep(storeId));
+  await startDrains(admin, storeIds, flags);
+  for (const storeId of storeIds) {
+    await waitUntilDrained(admin, storeId);
+    message(describeNextStep(storeId));
+  }
+}
+
+/** Runs before the command connects, like the checks of the pairs of flags that conflict. */
+function checkFlags(command: Command): void {
+  const { force, leadersOnly, dryRun } = command.opts<DrainFlags>();
+  if (force === true && leadersOnly === true && dryRun === true)
+    throw new CommandError(exitCodes.usage, 'with --leaders-only, --force skips the check that --dry-run makes');
 }
 
 export function storeDrainCommand(): Command {
   const addName = (text: string, names: readonly StoreName[] = []): StoreName[] => [...names, parseStoreName(text)];
   return adminCommand('drain')
-    .description('move all replicas off a store, or prepare stores for maintenance')
-    .argument('<store...>', `${storeNameHelp}; a full drain takes only one store`, addName)
+    .description('move all replicas off stores, or prepare stores for maintenance')
+    .argument('<store...>', `${storeNameHelp}; for a full drain, each must name one store`, addName)
     .option(
       '--leaders-only',
       'for maintenance: move only the leaders; with --cancel: end maintenance, but not a full drain',
@@ -172,9 +187,16 @@ export function storeDrainCommand(): Command {
     .addOption(
       new Option(
         '--dry-run',
-        `only check the drain, and print its risks; with --leaders-only, exit with ${exitCodes.conflict} if stopping is unsafe`,
+        'only check the drain, and print its risks; ' +
+          `with --leaders-only, exit with ${exitCodes.conflict} if stopping is unsafe`,
       ).conflicts(['cancel', 'status']),
     )
-    .option('--status', 'show what is left on the store, and how long the rest may take')
+    .addOption(
+      new Option('--status', 'show what is left on the store, and how long the rest may take').conflicts([
+        'cancel',
+        'wait',
+      ]),
+    )
+    .hook('preAction', checkFlags)
     .run(runDrain);
 }
