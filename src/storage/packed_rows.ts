@@ -64,10 +64,9 @@ export type RowHandler = (tag: number, bytes: Buffer, at: number, keyLength: num
 /** Parses rows from chunks that may be split at any byte. It copies an incomplete row, and keeps no chunk. */
 export class RowUnpacker {
   readonly #take: RowHandler;
-  /** The bytes of an incomplete row so far. `neededBytes` is the size of its header or of the whole row. */
-  #partial: Buffer[] = [];
+  /** The memory of an incomplete row, or of its header while that is incomplete, and the bytes that it has. */
+  #partial: Buffer | null = null;
   #partialBytes = 0;
-  #neededBytes = headBytes;
   #rows = 0;
   #ended = false;
 
@@ -77,14 +76,17 @@ export class RowUnpacker {
 
   /** @throws EngineError `corruption` on malformed bytes */
   push(chunk: Buffer): void {
-    let at = this.#partialBytes === 0 ? 0 : this.#complete(chunk);
+    let at = this.#partial === null ? 0 : this.#complete(chunk, 0);
     while (chunk.length - at >= headBytes) {
       const length = rowBytes(chunk, at);
       if (chunk.length - at < length) break;
       this.#row(chunk, at);
       at += length;
     }
-    if (at < chunk.length) this.#begin(Buffer.from(chunk.subarray(at)));
+    if (at === chunk.length) return;
+    this.#partial = Buffer.allocUnsafe(headBytes);
+    this.#partialBytes = 0;
+    this.#complete(chunk, at);
   }
 
   /**
@@ -92,34 +94,22 @@ export class RowUnpacker {
    * @throws EngineError `corruption` if the closing count is missing or wrong
    */
   finish(): number {
-    if (!this.#ended || this.#partialBytes > 0) throw malformedRowsError('the packed rows are truncated');
+    if (!this.#ended || this.#partial !== null) throw malformedRowsError('the packed rows are truncated');
     return this.#rows;
   }
 
-  #begin(part: Buffer): void {
-    this.#partial = [part];
-    this.#partialBytes = part.length;
-    this.#neededBytes = part.length < headBytes ? headBytes : rowBytes(part, 0);
-  }
-
-  /** Continues the incomplete row. Returns how many bytes of the chunk it used. */
-  #complete(chunk: Buffer): number {
-    let at = 0;
-    while (at < chunk.length && this.#partialBytes > 0) {
-      const part = chunk.subarray(at, at + this.#neededBytes - this.#partialBytes);
-      this.#partial.push(Buffer.from(part));
-      this.#partialBytes += part.length;
-      at += part.length;
-      if (this.#partialBytes < this.#neededBytes) continue;
-      const bytes = Buffer.concat(this.#partial);
-      const length = rowBytes(bytes, 0);
-      if (length > bytes.length) {
-        this.#begin(bytes);
-      } else {
-        this.#partial = [];
-        this.#partialBytes = 0;
-        this.#row(bytes, 0);
-      }
+  /** Continues the incomplete row with the bytes from `at`. Returns the position of the first unused byte. */
+  #complete(chunk: Buffer, at: number): number {
+    while (this.#partial !== null) {
+      const partial: Buffer = this.#partial;
+      const copied = chunk.copy(partial, this.#partialBytes, at);
+      this.#partialBytes += copied;
+      at += copied;
+      if (this.#partialBytes < partial.length) break;
+      const length = rowBytes(partial, 0);
+      this.#partial = length > partial.length ? Buffer.allocUnsafe(length) : null;
+      if (this.#partial === null) this.#row(partial, 0);
+      else partial.copy(this.#partial);
     }
     return at;
   }
@@ -127,9 +117,9 @@ export class RowUnpacker {
   #row(bytes: Buffer, at: number): void {
     if (this.#ended) throw malformedRowsError('the packed rows continue after their end marker');
     const tag = bytes[at] ?? 0;
-    const keyLength = bytes.readUInt32BE(at + 1);
+    const keyLength = readLength(bytes, at + 1);
     if (tag !== endTag) {
-      this.#take(tag, bytes, at, keyLength, bytes.readUInt32BE(at + 5));
+      this.#take(tag, bytes, at, keyLength, readLength(bytes, at + 5));
       this.#rows++;
       return;
     }
@@ -140,8 +130,14 @@ export class RowUnpacker {
   }
 }
 
+/** readUInt32BE() validates its argument, which costs more than the rest of a small row's parsing. */
+function readLength(bytes: Buffer, at: number): number {
+  const low = ((bytes[at + 1] ?? 0) << 16) | ((bytes[at + 2] ?? 0) << 8) | (bytes[at + 3] ?? 0);
+  return (bytes[at] ?? 0) * 0x100_0000 + low;
+}
+
 function rowBytes(bytes: Buffer, at: number): number {
-  const length = headBytes + bytes.readUInt32BE(at + 1) + bytes.readUInt32BE(at + 5);
+  const length = headBytes + readLength(bytes, at + 1) + readLength(bytes, at + 5);
   if (length > packedRowBytesMax) throw malformedRowsError(`a packed row of ${length} bytes is too large`);
   return length;
 }

@@ -188,6 +188,26 @@ void t.test('a range of few keys but many bytes is deleted with a range tombston
   });
 });
 
+void t.test('a range that is known to be large is deleted without reading it', async (t) => {
+  await withDirectory(async (path) => {
+    const db = await open(path);
+    const clock = createClock('stepped');
+    const sizes = new SizeMap(toSizeSource(db, new RangeReader(db, new EmptySpans(), clock.nowMs), clock));
+    fill(db);
+    sizes.noteRange(key(0), key(count), { keys: count, bytes: 3 * deleteRangePointBytesMax });
+    const unreadable = wrapDatabase(db, {
+      openCursor: () => {
+        throw new Error('the range was read');
+      },
+    });
+    const batch = newBatch();
+    batch.deleteRange(key(0), key(count));
+    new BatchApplier(unreadable, sizes, new EmptySpans(), clock).writeWithRanges(batch.packed);
+    t.strictSame(rowsOf(db), []);
+    await db.close();
+  });
+});
+
 void t.test('deleting an already deleted range does not scan its tombstones', async (t) => {
   await withDirectory(async (path) => {
     const db = await open(path);

@@ -41,6 +41,8 @@ export interface Accelerator {
   openTable(path: string): TableFile;
   /** Moves a finished table file into the database, atomically and durably. */
   ingest(path: string): Promise<unknown>;
+  /** Starts a flush of the write buffer unless it is empty, and does not wait for it. */
+  startFlush(): void;
   /** From now on, values of at least `bytesMin` go to blob files. With 0, none do. */
   useBlobFiles(bytesMin: number, compression: boolean): BlobStore;
 }

@@ -650,6 +650,15 @@ napi_value setOptionsLater(const Call& call) {
                   [db = call.attachment().db, text = call.bytes(1).ToString()](Output&) { applyOptions(*db, text); });
 }
 
+napi_value startFlush(const Call& call) {
+  rocksdb::FlushOptions options;
+  options.wait = false;
+  // Otherwise the call would block this thread until compactions have caught up.
+  options.allow_write_stall = true;
+  check(call.attachment().db->Flush(options));
+  return nullptr;
+}
+
 napi_value listFiles(const Call& call) {
   return startJob(call, nullptr, [db = call.attachment().db](Output& list) {
     const auto put = [&list](std::initializer_list<uint64_t> numbers) {
@@ -731,6 +740,7 @@ NAPI_MODULE_INIT() {
       {"close", exported<closeResource>},
       {"setOptions", exported<setOptions>},
       {"setOptionsLater", exported<setOptionsLater>},
+      {"startFlush", exported<startFlush>},
       {"listFiles", exported<listFiles>},
       {"pushDown", exported<pushDown>},
       {"startGet", exported<startGet>},

@@ -19,6 +19,8 @@ export interface Addon {
   /** Changes mutable options of RocksDB, given as `name=value;name=value`. It syncs several files. */
   setOptions(db: Attachment, options: Buffer): void;
   setOptionsLater(db: Attachment, options: Buffer): Promise<unknown>;
+  /** See Accelerator. */
+  startFlush(db: Attachment): void;
   /** The list has the fields of DataFiles as 64-bit numbers, with a table's row count as its last. */
   listFiles(db: Attachment): Promise<[list: Buffer, blobs: number]>;
   /** See BlobStore. */

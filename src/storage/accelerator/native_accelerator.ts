@@ -92,6 +92,10 @@ export class NativeAccelerator implements Accelerator {
     return inSharedPool(() => this.#addon.ingest(this.#db, Buffer.from(path))).catch(rethrow);
   }
 
+  startFlush(): void {
+    translateErrors(() => this.#addon.startFlush(this.#db));
+  }
+
   useBlobFiles(bytesMin: number, compression: boolean): BlobStore {
     const [addon, db] = [this.#addon, this.#db];
     const options = encodeOptions({

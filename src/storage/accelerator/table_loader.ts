@@ -115,7 +115,7 @@ export class TableLoader {
   }
 
   #addToRun(chunk: Buffer, at: number, length: number): void {
-    const run = this.#runs.at(-1);
+    const run = this.#runs[this.#runs.length - 1];
     if (run?.chunk !== chunk || run.to !== at) {
       this.#runs.push({ chunk, from: at, to: at + length, lastAt: at, rows: 1 });
       return;

@@ -80,8 +80,11 @@ export class BatchApplier {
   /** Writes one batch that has range deletes. Any merged operations must be flushed first. */
   writeWithRanges(parts: readonly Buffer[]): void {
     assert(!this.dirty, 'a batch with range deletes is applied alone');
+    const deletedBefore = this.#sizes.deletedBytes;
     visitAll(parts, this.#noteSize);
-    if (this.#addAsPoints(parts)) {
+    // Listing a range that is known to be large would only block the thread, with a read for each blob.
+    const isLarge = this.#sizes.deletedBytes - deletedBefore > 2 * deleteRangePointBytesMax;
+    if (!isLarge && this.#addAsPoints(parts)) {
       this.flush(false);
     } else {
       this.#batch.clear();

@@ -12,7 +12,7 @@ import { inSharedPool } from '../pool_share.js';
 import { readCompactionState } from './compaction_state.js';
 import { trimInfoLogs } from './info_log.js';
 import { rethrow, translateErrors } from './nxtedition_errors.js';
-import { flushByFilling } from './nxtedition_flush.js';
+import { flushByFilling, flushDirectly } from './nxtedition_flush.js';
 import type { NativeBatch, NativeDatabase, NativeIterator, NxteditionModule } from './nxtedition_module.js';
 import {
   type CompactionState,
@@ -149,6 +149,7 @@ class NxteditionDatabase implements Database {
   }
 
   prepareFlush(): () => boolean {
+    if (this.accelerator !== undefined) return flushDirectly(this.newBatch(), this.accelerator);
     const getBufferedBytes = (): number =>
       Number(this.#native.db_get_property(this.#db, 'rocksdb.cur-size-active-mem-table'));
     return flushByFilling(this.newBatch(), getBufferedBytes);
