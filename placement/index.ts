@@ -58,6 +58,10 @@
  * carried out returns a structured blocking reason (planning/blocking_reason.ts). planning/explain.ts calls
  * the same functions to explain the decisions about one shard or store.
  *
+ * A balancer decides each change in one function, which returns a plan, an obstacle, or why the change is not
+ * wanted (planning/schedulers/balancer.ts). The cluster is balanced if a survey of these verdicts finds neither
+ * a plan nor an obstacle (leader/balance_watch.ts).
+ *
  * One matcher rates the layout of a shard against its rules (planning/rules/fit.ts). Creation, checkers,
  * schedulers, drains and manual changes all ask it, and a change that is blocked holds back no other one.
  *
@@ -71,7 +75,7 @@
  * - Changes in flight are counted as complete.
  * - Scores within one shard, or one percent of the fair share, are considered equal.
  * - Store weights change in steps of one sixteenth.
- * - A shard has a cooldown after it was moved.
+ * - A shard has a cooldown after it was moved, except towards a store that has joined since.
  *
  * test/placement/planning/planner_sim.test.ts verifies this over 1,000 rounds.
  *
@@ -136,6 +140,7 @@
  * Missing:
  *
  * - Each new leader restarts the measurement of a drain's rate.
+ * - `why` does not explain the schedulers that spread keyspaces and relieve busy stores.
  * - A merge in progress can be rolled back only through the target's log, so the source shard is unavailable
  *   while the target has no quorum.
  * - A recovery that its store permanently rejects stays listed until an administrator intervenes.

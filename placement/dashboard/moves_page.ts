@@ -1,14 +1,18 @@
 import { toCopyView } from '../../src/model/copy_view.js';
-import type { Drain, Moves, OperatorRow } from '../../src/model/dashboard_responses.js';
+import type { Balance, Drain, Moves, OperatorRow, PendingChange } from '../../src/model/dashboard_responses.js';
 import { rowsShownMax } from '../limits.js';
 import { measureOperator } from '../operators/copy_progress.js';
 import { findEndpoints, isFinished, type Operator } from '../operators/operator.js';
 import { describeStep } from '../operators/step.js';
+import type { Steps } from '../paced_work.js';
+import { describeBlockingReason } from '../planning/blocking_reason.js';
+import type { Decision } from '../planning/explain.js';
 import { findKeyspaceName } from '../services/convert.js';
 import type { ClusterView } from '../view/cluster_view.js';
 import type { PageContext } from './page_query.js';
 
-export function buildMovesPage(context: PageContext): Moves {
+export function* buildMovesPage(context: PageContext): Steps<Moves> {
+  const balance = yield* buildBalance(context);
   const { view, planner, monitor } = context.work;
   const running = [...planner.table.running()];
   const rows = (operators: readonly Operator[]): OperatorRow[] =>
@@ -18,6 +22,7 @@ export function buildMovesPage(context: PageContext): Moves {
     runningLeftOut: Math.max(0, running.length - rowsShownMax),
     ended: rows(planner.table.history().slice(-rowsShownMax).reverse()),
     drains: listDrains(context, rowsShownMax),
+    ...balance,
     policies: monitor.copies
       .listPolicies(rowsShownMax)
       .map(({ keyspace, progress }) => ({ keyspace, progress: toCopyView(progress) })),
@@ -58,4 +63,22 @@ export function listDrains({ member, work: { monitor } }: PageContext, limit: nu
     if (rows.push({ storeId, state, ...drain.left, remainingMs: drain.remainingMs, progress }) === limit) break;
   }
   return rows;
+}
+
+/** Leaves the balance out if balancing has nothing to do. Drains and repairs are shown elsewhere. */
+export function* buildBalance({ work }: PageContext): Steps<{ balance?: Balance }> {
+  const { replicas, leaders, copies, remainingMs, obstacles } = yield* work.monitor.balance.glance();
+  if (replicas + leaders === 0) return {};
+  const progress = toCopyView(copies);
+  return { balance: { replicas, leaders, progress, remainingMs, obstacles: listPendingChanges(work, obstacles) } };
+}
+
+/** Omits decisions that have neither a goal nor a blocking reason. */
+export function listPendingChanges({ view }: PageContext['work'], decisions: readonly Decision[]): PendingChange[] {
+  const notable = decisions.filter(({ proposal, blocker }) => proposal !== '' || blocker !== null);
+  return notable.slice(0, rowsShownMax).map(({ by, proposal, blocker }) => ({
+    by,
+    wants: proposal,
+    heldBy: blocker === null ? '' : describeBlockingReason(blocker, view.nowMs),
+  }));
 }

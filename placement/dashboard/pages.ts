@@ -9,14 +9,12 @@ import type {
   StoreDetail,
   StoreList,
   StoreRow,
-  PendingChange,
 } from '../../src/model/dashboard_responses.js';
 import { Partitioning, ReplicaRole, StoreState } from '../../src/gen/skerry/v1/meta.js';
 import { rowsShownMax, slowDiskSyncMs } from '../limits.js';
 import { lockedShards } from '../operators/operator.js';
 import type { Steps } from '../paced_work.js';
-import { type Decision, explainShard, explainStore } from '../planning/explain.js';
-import { describeBlockingReason } from '../planning/blocking_reason.js';
+import { explainShard, explainStore } from '../planning/explain.js';
 import { findSlowCauses } from '../services/activity_findings.js';
 import { examineCluster } from '../services/cluster_status.js';
 import type { SlowCause } from '../state/slow_marks.js';
@@ -26,7 +24,7 @@ import { buildHotKeys, buildSlowList } from './activity_pages.js';
 import { buildBackupList } from './backup_page.js';
 import { buildKeyMap, buildShardRow } from './key_map.js';
 import { buildKeyspaceDetail, buildKeyspaceList } from './keyspace_pages.js';
-import { buildMovesPage, buildOperatorRow, listDrains } from './moves_page.js';
+import { buildBalance, buildMovesPage, buildOperatorRow, listDrains, listPendingChanges } from './moves_page.js';
 import { buildPlacementPage } from './placement_page.js';
 import { type PageContext, type PageQuery, parseIdParameter, selectSamples } from './page_query.js';
 
@@ -34,18 +32,16 @@ import { type PageContext, type PageQuery, parseIdParameter, selectSamples } fro
 type ViewPage = Exclude<Page, 'data'>;
 
 /** The pages that visit many shards, and are therefore built in steps. */
-type SteppedPage = 'store' | 'shard' | 'keys' | 'keyspace';
+type SteppedPage = 'overview' | 'moves' | 'store' | 'shard' | 'keys' | 'keyspace';
 
 /** The handlers of the other pages. They only read the leader's state and view. */
 const pages: {
   readonly [P in Exclude<ViewPage, SteppedPage>]: (context: PageContext, query: PageQuery) => PageResponses[P];
 } = {
-  overview: buildOverview,
   stores: buildStoreList,
   keyspaces: buildKeyspaceList,
   hot: buildHotKeys,
   slow: buildSlowList,
-  moves: buildMovesPage,
   events: buildEventList,
   backups: buildBackupList,
   placement: buildPlacementPage,
@@ -53,6 +49,8 @@ const pages: {
 
 /** @throws TypedFailure */
 export function* buildPage(context: PageContext, page: string, query: PageQuery): Steps<PageResponses[ViewPage]> {
+  if (page === 'overview') return yield* buildOverview(context, query);
+  if (page === 'moves') return yield* buildMovesPage(context);
   if (page === 'store') return yield* buildStoreDetail(context, query);
   if (page === 'shard') return yield* buildShardDetail(context, query);
   if (page === 'keyspace') return yield* buildKeyspaceDetail(context, query);
@@ -61,7 +59,8 @@ export function* buildPage(context: PageContext, page: string, query: PageQuery)
   return pages[page as keyof typeof pages](context, query);
 }
 
-function buildOverview(context: PageContext, query: PageQuery): Overview {
+function* buildOverview(context: PageContext, query: PageQuery): Steps<Overview> {
+  const balance = yield* buildBalance(context);
   const { member, work } = context;
   const { view, planner } = work;
   const { history, activity } = work.monitor;
@@ -76,6 +75,7 @@ function buildOverview(context: PageContext, query: PageQuery): Overview {
     warnings: warnings.slice(0, problemsShownMax).map(({ problem, command }) => ({ text: problem, cure: command })),
     findings: findSlowCauses(context).slice(0, problemsShownMax),
     drains: listDrains(context, drainsShownMax),
+    ...balance,
     insecure: member.options.insecure ?? false,
     storesUp: stores.filter(({ storeId }) => view.isReachable(storeId) && !view.links.isUnreachable(storeId)).length,
     stores: stores.length,
@@ -199,16 +199,6 @@ function* listHostedShards({ view, monitor }: PageContext['work'], storeId: numb
       role: view.findLiveLeader(shardId)?.leaderStoreId === storeId ? 'leader' : enumName(ReplicaRole, role),
     };
   });
-}
-
-/** Omits decisions that have neither a goal nor a blocking reason. */
-function listPendingChanges({ view }: PageContext['work'], decisions: readonly Decision[]): PendingChange[] {
-  const notable = decisions.filter(({ proposal, blocker }) => proposal !== '' || blocker !== null);
-  return notable.slice(0, rowsShownMax).map(({ by, proposal, blocker }) => ({
-    by,
-    wants: proposal,
-    heldBy: blocker === null ? '' : describeBlockingReason(blocker, view.nowMs),
-  }));
 }
 
 function* buildShardDetail({ member, work }: PageContext, query: PageQuery): Steps<ShardDetail> {

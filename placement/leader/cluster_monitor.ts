@@ -2,18 +2,21 @@ import { type CopyProgress, CopyState } from '../../src/gen/skerry/v1/admin.js';
 import type { StoreSessionRequest } from '../../src/gen/skerry/v1/placement.js';
 import { loadSampleMs, monitorTickMs } from '../limits.js';
 import type { Steps } from '../paced_work.js';
+import type { ExplainContext } from '../planning/explain.js';
 import type { PlacementCommand } from '../state/commands.js';
 import type { StateChanges } from '../state/state_changes.js';
 import type { ClusterView } from '../view/cluster_view.js';
 import { LoadHistory } from '../view/load_history.js';
 import { RecentActivity } from '../view/recent_activity.js';
 import { SlowRequests } from '../view/slow_requests.js';
+import { BalanceWatch } from './balance_watch.js';
 import { CopyWatch, type CopyWatchOptions } from './copy_watch.js';
 import { type DrainProgress, DrainWatch } from './drain_watch.js';
 import type { LeaderTasks } from './leader_tasks.js';
 
 export interface ClusterMonitorOptions extends CopyWatchOptions {
   readonly tasks: LeaderTasks;
+  readonly explainContext: () => ExplainContext;
   /** Writes the load history to the log. */
   readonly save: (command: PlacementCommand) => void;
   /** Called when the totals of the shards have caught up after a change. */
@@ -31,6 +34,7 @@ export class ClusterMonitor {
   readonly history: LoadHistory;
   readonly drains: DrainWatch;
   readonly copies: CopyWatch;
+  readonly balance: BalanceWatch;
   readonly #options: ClusterMonitorOptions;
   #isRecounting = false;
 
@@ -43,6 +47,7 @@ export class ClusterMonitor {
     this.history = new LoadHistory(view, this.activity);
     this.drains = new DrainWatch(view);
     this.copies = new CopyWatch(options);
+    this.balance = new BalanceWatch(view, this.copies, options.explainContext);
     tasks.every(monitorTickMs, () => this.#tick());
     tasks.everyInSteps(loadSampleMs, () => this.history.keys.sample(options.wallMs()));
     tasks.everyInSteps(loadSampleMs, () => this.#sample());
@@ -73,7 +78,8 @@ export class ClusterMonitor {
     if (drain === null) return null;
     const copies = this.copies.ofDrain(storeId);
     // The rates of the drain count only whole replicas, which is too coarse while large ones are copied.
-    const copyMs = copies?.state === CopyState.COPYING ? copies.remainingMs : undefined;
+    const isCopying = copies?.state === CopyState.COPYING || copies?.state === CopyState.INSTALLING;
+    const copyMs = isCopying ? copies.remainingMs : undefined;
     return { ...drain, remainingMs: copyMs ?? drain.remainingMs, copies };
   }
 

@@ -1,5 +1,9 @@
+import { z } from 'zod';
 import { StoreState } from '../../src/gen/skerry/v1/meta.js';
 import { findEndpoints, type Operator } from '../operators/operator.js';
+import { supportedVersions } from '../../src/model/cluster_version.js';
+import { clusterRecordPrefix, parseRecord, setRecord } from '../state/cluster_records.js';
+import type { PlacementCommand } from '../state/commands.js';
 import type { StateChanges } from '../state/state_changes.js';
 import type { StoreRecord } from '../state/state_records.js';
 import type { ClusterView } from '../view/cluster_view.js';
@@ -14,6 +18,9 @@ const stateTexts: Readonly<Partial<Record<StoreState, string>>> = {
   [StoreState.DRAINING]: 'is being drained',
   [StoreState.TOMBSTONE]: 'has left the cluster',
 };
+
+/** The record of the highest cluster version that the release which created the cluster supported. */
+const firstVersionRecord = 'first-version';
 
 /** What a request changes. A member has no id before it is added, so its address can stand for it. */
 type Subject = `${'store' | 'member' | 'shard'} ${number}` | `${'keyspace' | 'member at'} ${string}`;
@@ -32,11 +39,15 @@ export class EventWatch {
   readonly #keyspaces = new Map<number, string>();
   /** The requests whose commands are being proposed, in the order in which these will be applied. */
   readonly #requests = new Set<Request>();
+  readonly #save: (command: PlacementCommand) => void;
   #activeVersion: number;
+  #isBootstrapped: boolean;
 
-  constructor(view: ClusterView, log: EventLog) {
+  constructor(view: ClusterView, log: EventLog, save: (command: PlacementCommand) => void) {
     this.#view = view;
     this.#log = log;
+    this.#save = save;
+    this.#isBootstrapped = view.state.clusterId !== 0;
     const { stores, keyspaces, clusterVersion } = view.state;
     for (const store of stores.all()) this.#remember(store);
     for (const { keyspaceId, name, phase, isDropped } of keyspaces.all())
@@ -64,7 +75,7 @@ export class EventWatch {
   }
 
   stateChanged(changes: StateChanges): void {
-    const { stores, keyspaces, recoveries, members, clusterVersion } = this.#view.state;
+    const { stores, keyspaces, recoveries, members } = this.#view.state;
     for (const storeId of changes.stores) {
       const store = stores.get(storeId);
       const user = this.#findUser(`store ${storeId}`);
@@ -102,8 +113,20 @@ export class EventWatch {
       const user = this.#findUser(member?.leaving === false ? `member at ${member.address}` : `member ${memberId}`);
       this.#log.add('placement', `placement member ${memberId} ${text}`, { user });
     }
+    this.#checkVersion();
+  }
+
+  /** A new cluster rises through all versions of its release. That is no upgrade, unless a server had one. */
+  #checkVersion(): void {
+    const { clusterId, clusterVersion, metadata } = this.#view.state;
+    if (!this.#isBootstrapped && clusterId !== 0) {
+      this.#isBootstrapped = true;
+      this.#save(setRecord(firstVersionRecord, supportedVersions.max));
+    }
     if (clusterVersion.active === this.#activeVersion) return;
     this.#activeVersion = clusterVersion.active;
+    const firstVersion = parseRecord(metadata.get(clusterRecordPrefix + firstVersionRecord), z.int()) ?? 0;
+    if (clusterVersion.active <= firstVersion && this.#log.list({ kind: 'upgrade' }).events.length === 0) return;
     this.#log.add('upgrade', `the cluster version is ${clusterVersion.active}`);
   }
 

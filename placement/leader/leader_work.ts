@@ -24,6 +24,7 @@ import {
 import { CatalogFeed, type LogPosition } from './catalog_feed.js';
 import { ClusterMonitor } from './cluster_monitor.js';
 import { ClusterSettings, settingsKey } from './cluster_settings.js';
+import type { TallyLog } from './copy_tallies.js';
 import { EventLog } from './event_log.js';
 import { EventWatch } from './event_watch.js';
 import { planGrowth } from './growth.js';
@@ -139,7 +140,11 @@ export class LeaderWork {
     this.settings = new ClusterSettings(state, wallMs, settings);
     const save = (command: PlacementCommand): void => this.#background(command);
     const tasks = (this.#tasks = new LeaderTasks(runtime, options.paced, () => this.#readClock()));
-    this.monitor = this.#createMonitor();
+    const toLog = {
+      propose: (command: PlacementCommand) => proposer.tryPropose(command),
+      failed: (error: unknown) => this.#onFailure(error, 'could not write to the placement log; retrying'),
+    };
+    this.monitor = this.#createMonitor(toLog);
     this.removals = new MemberRemovals(this.view, (command) => proposer.propose(command));
     const catalog = new CatalogFeed(state(), options.applied);
     this.allowances = new KeyspaceAllowances(this.view);
@@ -150,12 +155,8 @@ export class LeaderWork {
     };
     this.sessions = new StoreSessions({ ...options, catalog, allowances: this.allowances, onClosed });
     this.#ids = new IdPool((count) => this.#refillIds(count));
-    const toLog = {
-      propose: (command: PlacementCommand) => proposer.tryPropose(command),
-      failed: (error: unknown) => this.#onFailure(error, 'could not write to the placement log; retrying'),
-    };
     this.events = new EventLog(state().metadata, wallMs, toLog);
-    this.eventWatch = new EventWatch(this.view, this.events);
+    this.eventWatch = new EventWatch(this.view, this.events, save);
     this.#storeAudit = new StoreAudit(this.events, options.audit);
     this.#slowStoreWatch = new SlowStoreWatch(this.view, this.events, toLog);
     this.#descriptors = new LogQueue({
@@ -400,6 +401,7 @@ export class LeaderWork {
     this.#tasks.close();
     for (const queue of [this.#descriptors, this.#journal, this.#scrubResults, this.events]) queue.close();
     this.#slowStoreWatch.close();
+    this.monitor.copies.close();
     this.sessions.endAll(leaderAddress);
   }
 
@@ -479,8 +481,10 @@ export class LeaderWork {
     }
   }
 
-  #createMonitor(): ClusterMonitor {
+  #createMonitor(toLog: TallyLog): ClusterMonitor {
     return new ClusterMonitor({
+      toLog,
+      explainContext: () => this.planner.explainContext(),
       wallMs: () => this.#options.runtime.wallMs(),
       tasks: this.#tasks,
       view: this.view,

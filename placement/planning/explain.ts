@@ -11,7 +11,7 @@ import { checkLimitReached } from './move_limits.js';
 import { describeStep, evaluateStep } from '../operators/step.js';
 import { leaderBalancer } from './schedulers/balance_leaders.js';
 import { replicaBalancer } from './schedulers/balance_replicas.js';
-import { type Balancer, rankStores, type Verdict } from './schedulers/balancer.js';
+import { type Balancer, rankStores, type ChangeVerdict } from './schedulers/balancer.js';
 import { decideEviction, evictionReason } from './schedulers/evict_leaders.js';
 import { decideRelief, needsRelief } from './schedulers/relieve_disks.js';
 import type { ShardRecord, StoreRecord } from '../state/state_records.js';
@@ -22,7 +22,7 @@ import { ShardLayout } from './shard_layout.js';
 import { computeFairShares } from './store_peers.js';
 
 /** Maximum obstacles that are listed for one balancer. Each blocked store counts as one. */
-const obstaclesListedMax = 8;
+export const obstaclesListedMax = 8;
 
 /** The change that one checker or scheduler would make, and what blocks it. */
 export interface Decision {
@@ -118,7 +118,7 @@ export function* explainStore(context: ExplainContext, store: StoreRecord): Step
   if (store.state !== 'up' || load === undefined) return decisions;
   if (needsRelief(planning, load)) {
     const targets = [...loads.values()].filter((other) => other !== load);
-    const decide = (shard: ShardRecord): Verdict => decideRelief(planning, shard, load, targets);
+    const decide = (shard: ShardRecord): ChangeVerdict => decideRelief(planning, shard, load, targets);
     const blocker = yield* findCommonBlocker(planning, held, targets.length, decide);
     decisions.push({ by: 'relieve-disks', proposal: 'move replicas off its full disk', blocker });
   }
@@ -139,7 +139,7 @@ function* findCommonBlocker(
   { view }: PlanningContext,
   shardIds: ReadonlySet<number>,
   workPerShard: number,
-  decide: (shard: ShardRecord) => Verdict,
+  decide: (shard: ShardRecord) => ChangeVerdict,
 ): Steps<BlockingReason | null> {
   const counts = new Map<string, { readonly blocker: BlockingReason; count: number }>();
   let left = candidatesPerRoundMax;

@@ -1,9 +1,14 @@
-import type { Decision as WireDecision, GetDrainResponse, VerifyShardResponse } from '../../src/gen/skerry/v1/admin.js';
+import type {
+  Decision as WireDecision,
+  GetBalanceResponse,
+  GetDrainResponse,
+  VerifyShardResponse,
+} from '../../src/gen/skerry/v1/admin.js';
 import { ReplicaCheckState, VerifyOutcome } from '../../src/gen/skerry/v1/admin.js';
 import { describeBlockingReason, type BlockingReason } from '../planning/blocking_reason.js';
 import { patrolPerTickMax } from '../limits.js';
 import type { Decision } from '../planning/explain.js';
-import { type LeaderContext, timeoutError } from './unary.js';
+import { catchUp, type LeaderContext, timeoutError } from './unary.js';
 import { rejectPrecondition, TypedFailure } from '../typed_failure.js';
 import { storeToWire } from './convert.js';
 import { serverIsBusy } from '../../src/model/wire_errors.js';
@@ -52,6 +57,24 @@ export function drainStatus({ member, work }: LeaderContext, storeId: number): O
     bytesPerS: perSecond?.bytes ?? 0,
     remainingMs: remainingMs ?? undefined,
     progress: copies,
+  };
+}
+
+export async function balanceStatus(ctx: LeaderContext): Promise<Omit<GetBalanceResponse, 'error'>> {
+  const { member, work } = ctx;
+  // A deposed leader would not know of a store that has joined its successor.
+  await catchUp(ctx);
+  const balance = await member.paced.run(work.monitor.balance.measure());
+  if (member.leading !== work) throw timeoutError(ctx);
+  const { isBalanced, replicas, leaders, copies, remainingMs, obstacles } = balance;
+  return {
+    balanced: isBalanced,
+    replicas,
+    leaders,
+    bytes: copies.totalBytes - copies.copiedBytes,
+    remainingMs: remainingMs ?? undefined,
+    progress: copies,
+    obstacles: decisionsToWire(ctx, obstacles).decisions,
   };
 }
 

@@ -62,7 +62,7 @@ import { checkPolicy, checkPolicyFits, checkRangeRules, findNewContradiction } f
 import { getPolicy } from './policy_service.js';
 import { checkRevisionVersion, removeRange, setPolicy, setRange } from './policy_edits.js';
 import { getPolicyStatus, locateKey } from './policy_status.js';
-import { decisionsToWire, verifyShard } from './admin_responses.js';
+import { balanceStatus, decisionsToWire, verifyShard } from './admin_responses.js';
 import { explainShard, explainStore } from '../planning/explain.js';
 import { setSettings } from './settings_service.js';
 import { repairTime } from './time_service.js';
@@ -133,6 +133,7 @@ export function adminService(member: PlacementMember): AdminServer {
       const store = member.state.stores.find(storeId);
       return decisionsToWire(ctx, await member.paced.run(explainStore(ctx.work.planner.explainContext(), store)));
     }),
+    getBalance: atLeader(member, methods.getBalance, (_request, ctx) => balanceStatus(ctx)),
     ...policyCalls(member),
     setKeyspaceLimits: serveChange(member, methods.setKeyspaceLimits, {
       apply: (request, ctx) => setLimits(ctx, request),

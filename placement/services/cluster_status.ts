@@ -203,10 +203,33 @@ function findHealthIssues(
   if (counts.withoutLeader > 0) {
     add(`${shards(counts.withoutLeader)} no reachable leader`, 'skerry store list');
   }
-  if (counts.underReplicated > 0) {
-    add(`${shards(counts.underReplicated)} fewer healthy voters than required`, 'skerry operator list');
-  }
+  if (counts.underReplicated > 0) found.push(describeUnderReplication(counts.underReplicated, work));
   return work === null ? found : [...found, ...findShardIssues(work)];
+}
+
+/** A silent store may only be restarting, so no operator replaces its replicas until it counts as down. */
+function describeUnderReplication(count: number, work: LeaderWork | null): HealthWarning {
+  const problem = `${shards(count)} fewer healthy voters than required`;
+  if (work === null) return { problem, command: 'skerry store list' };
+  const { view } = work;
+  const silent = view.state.stores
+    .withoutTombstones()
+    .filter(({ storeId, state }) => state !== 'draining' && view.state.shards.idsOn(storeId).size > 0)
+    .map(({ storeId }) => storeId)
+    .filter((storeId) => view.isWarmedUp() && !view.isReachable(storeId) && !view.isDown(storeId));
+  if (silent.length === 0) return { problem, command: suggestRepairCommand(work) };
+  const seconds = Math.ceil(Math.min(...silent.map((storeId) => view.msUntilDown(storeId))) / 1_000);
+  const delay = seconds < 120 ? `${seconds} s` : `${Math.ceil(seconds / 60)} min`;
+  const named = silent.slice(0, listedIssuesMax).join(', ') + (silent.length > listedIssuesMax ? ', ...' : '');
+  const stores = silent.length === 1 ? `store ${named} returns` : `stores ${named} return`;
+  return { problem: `${problem}: the repair starts in ${delay}, unless ${stores}`, command: 'skerry store list' };
+}
+
+/** Suggests the list of operators only if it has something to show. */
+function suggestRepairCommand({ planner: { table, blocked } }: LeaderWork): string {
+  if (table.size > 0) return 'skerry operator list';
+  const [shardId] = blocked.keys();
+  return shardId === undefined ? 'skerry shard list' : `skerry shard why ${shardId}`;
 }
 
 /** Names the first few shards whose replicas differ or whose changes are blocked, and counts the others. */
@@ -313,7 +336,8 @@ function findSilentStoreIssues({ view }: LeaderWork): HealthWarning[] {
   return found;
 }
 
-function findStoreIssues({ view, monitor }: LeaderWork): HealthWarning[] {
+function findStoreIssues(work: LeaderWork): HealthWarning[] {
+  const { view, monitor } = work;
   const { state } = view;
   const found: HealthWarning[] = [];
   const stores = state.stores.withoutTombstones();
@@ -343,7 +367,7 @@ function findStoreIssues({ view, monitor }: LeaderWork): HealthWarning[] {
     }
     if (report.certificateExpiresAtMs !== 0) found.push(expiry(`store ${storeId}`, report.certificateExpiresAtMs));
     const lostCount = report.quarantinedCount - report.contradicted.length;
-    if (lostCount > 0) add(`has ${plural(lostCount, 'replica')} that lost data`, 'skerry operator list');
+    if (lostCount > 0) add(`has ${plural(lostCount, 'replica')} that lost data`, suggestRepairCommand(work));
     const [first] = report.contradicted;
     if (first !== undefined) {
       const replicas = `${plural(report.contradicted.length, 'replica')} with a contradicting history`;

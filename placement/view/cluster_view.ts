@@ -26,6 +26,7 @@ import { epochIsNewer } from '../state/state_records.js';
 import { readGrowthPhase } from '../state/growth_phase.js';
 import { StoreUsage } from './store_use.js';
 import { DiskPressure } from './disk_pressure.js';
+import { InstallTimes } from './install_times.js';
 import { FlappingStores } from './flapping_stores.js';
 
 /** The times without a heartbeat after which a store counts as disconnected and as down. */
@@ -116,6 +117,7 @@ export class ClusterView {
   readonly usage = new StoreUsage();
   readonly #clocks = new WallClocks();
   readonly disks = new DiskPressure();
+  readonly installs = new InstallTimes();
   readonly #flapping = new FlappingStores();
   /** The policy that a dry run tries out. */
   #dryRun: { readonly keyspaceId: number; readonly policy: ResolvedPolicy } | null = null;
@@ -283,6 +285,7 @@ export class ClusterView {
     });
     // The decoder's array has room for 17 elements.
     const progress = report.progress.slice();
+    this.installs.shardReported(reported.shardId, progress, this.#now);
     // Until a new leader has measured the size, keep the size that the former leader reported.
     const former = this.#statuses.get(reported.shardId);
     if (former === undefined) this.#noteFirstReport();
@@ -499,6 +502,11 @@ export class ClusterView {
     return this.state.stores.get(storeId)?.state === 'tombstone' || this.#silenceMs(storeId) > this.times.storeDownMs;
   }
 
+  /** The time after which the store counts as down, if it stays silent. */
+  msUntilDown(storeId: number): number {
+    return Math.max(0, this.times.storeDownMs - this.#silenceMs(storeId));
+  }
+
   /** Whether the store is up and present, other stores can connect to it, and its disk is not full. */
   acceptsReplicas({ storeId, state }: StoreRecord): boolean {
     if (state !== 'up' || !this.isPresent(storeId)) return false;
@@ -618,6 +626,7 @@ export class ClusterView {
   /** Forgets the reports of a shard that is no longer in the state. */
   forgetShard(shardId: number): void {
     this.#statuses.delete(shardId);
+    this.installs.forget(shardId);
     this.#heldLoads.delete(shardId);
     this.usage.forget(shardId);
     this.leaders.forget(shardId);

@@ -37,7 +37,7 @@ const services: Readonly<Record<string, Readonly<Partial<Record<AccessRequiremen
     'cluster-read':
       'ListKeyspaces ListShards GetShard WhyShard PlanReplicaChange ListStores WaitOperator ' +
       'GetDrain WhyStore ListSchedules ListOperators GetClusterStatus GetActivity ListSlowRequests ' +
-      'GetSettings ListEvents PlanDrain CheckStop ListReplicaOverrides LocateKey',
+      'GetSettings ListEvents PlanDrain CheckStop ListReplicaOverrides LocateKey GetBalance',
     cluster:
       'SplitShard MergeShards VerifyShard AddReplica MoveReplica RemoveReplica PromoteLearner TransferLeader ' +
       'DrainStore RemoveStore CancelOperator RepairTime SetKeyspaceLimits ReleaseShard SetSettings ' +

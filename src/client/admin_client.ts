@@ -35,7 +35,9 @@ import type { Keyspace, Store } from '../gen/skerry/v1/meta.js';
 import { AdminCaller } from './admin/admin_caller.js';
 import { checkArguments, checkCalls } from './admin/checked_calls.js';
 import { planKeyspace, requestKeyspace } from './admin/keyspace_calls.js';
+import { waitForBalance } from './admin/balance_wait.js';
 import type {
+  BalanceStatus,
   AdminOptions,
   CreateKeyspaceOptions,
   DrainOptions,
@@ -394,6 +396,20 @@ export class AdminClient {
    */
   getDrain(storeId: number): Promise<GetDrainResponse> {
     return this.#caller.read(AdminService.getDrain, { storeId });
+  }
+
+  /** Reports what is left until replicas and leaders are balanced, as after adding a store, and what blocks it. */
+  getBalance(): Promise<BalanceStatus> {
+    return this.#caller.read(AdminService.getBalance, {});
+  }
+
+  /**
+   * Waits until replicas and leaders are balanced over the registered stores, through obstacles and changes of
+   * the placement leader. `onStatus` gets each status.
+   * @throws SkerryError DEADLINE_EXCEEDED NOT_BALANCED after `waitMs`, with the obstacles in its message
+   */
+  waitForBalance(onStatus?: (status: BalanceStatus) => void): Promise<void> {
+    return waitForBalance(this.#caller, onStatus);
   }
 
   /** Lists the scheduled tasks of the placement service. */

@@ -57,6 +57,7 @@
  */
 export { AdminClient } from './admin_client.js';
 export type {
+  BalanceStatus,
   AdminOptions,
   CreateKeyspaceOptions,
   DrainOptions,

@@ -74,6 +74,8 @@ export interface Overview {
   readonly findings: readonly Finding[];
   /** The stores that are being drained. If a drain is blocked, a problem gives the reason. */
   readonly drains: readonly Drain[];
+  /** Absent if the cluster is balanced. */
+  readonly balance?: Balance;
   /** True if TLS is off although other machines can connect. */
   readonly insecure: boolean;
   readonly storesUp: number;
@@ -412,8 +414,20 @@ export interface Moves {
   /** Newest first. */
   readonly ended: readonly OperatorRow[];
   readonly drains: readonly Drain[];
+  /** Absent if the cluster is balanced. */
+  readonly balance?: Balance;
   /** The keyspaces whose policy needs copies. */
   readonly policies?: readonly { readonly keyspace: string; readonly progress: CopyView }[];
+}
+
+/** What is left until replicas and leaders are balanced. The numbers are estimates. */
+export interface Balance {
+  readonly replicas: number;
+  readonly leaders: number;
+  readonly progress: CopyView;
+  /** null if balancing is blocked or has not been measured for long enough. */
+  readonly remainingMs: number | null;
+  readonly obstacles: readonly PendingChange[];
 }
 
 export interface Drain {

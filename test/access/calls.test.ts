@@ -58,6 +58,7 @@ const calls: Readonly<Record<string, string>> = {
   'Admin.ListStores': 'UDDDD+++',
   'Admin.DrainStore': 'UDDDD+++',
   'Admin.RemoveStore': 'UDDDD+++',
+  'Admin.GetBalance': 'UDDDD+++',
   'Admin.GetDrain': 'UDDDD+++',
   'Admin.ListSchedules': 'UDDDD+++',
   'Admin.GetActivity': 'UDDDD+++',

@@ -18,7 +18,7 @@ interface Fault {
 
 /** Effects of many faults, which name no cause. */
 const effects = [
-  /^\d+ shards? ha(s|ve) (no reachable leader|fewer healthy voters than required)$/,
+  /^\d+ shards? ha(s|ve) (no reachable leader|fewer healthy voters than required(: the repair starts in .*)?)$/,
   /^shard \d+: .*; the shard has no reachable leader$/,
 ];
 const keys = ['a', 'h', 'p', 'x'];

@@ -9,7 +9,7 @@ import type { ShardRecord } from '../../state/state_records.js';
 import type { StoreLoad } from '../../view/store_loads.js';
 import type { PlanningContext } from '../planning_context.js';
 import { leaderRank, neverRank } from '../rules/leader_rank.js';
-import { type Balancer, block, decline, planUnless, type TargetVerdict, type Verdict } from './balancer.js';
+import { type Balancer, block, decline, planUnless, type TargetVerdict, type ChangeVerdict } from './balancer.js';
 import { balanceTolerance, planRound, wouldOverload } from './scheduler.js';
 
 /**
@@ -72,7 +72,7 @@ function decideTransfers(context: PlanningContext, shard: ShardRecord, source: S
   const rules = view.effectiveRules(shard);
   const eligible = eligibleSuccessors(context, shard, source.store.storeId);
   const rankMax = leaderRank(rules, (eligible[0] ?? source).store);
-  const decide = (target: StoreLoad): Verdict => {
+  const decide = (target: StoreLoad): ChangeVerdict => {
     const { storeId } = target.store;
     const even = checkTolerance(context, source, target);
     if (even !== null) return decline(even);

@@ -10,7 +10,7 @@ import type { ShardRecord } from '../../state/state_records.js';
 import { hasSpace, type StoreLoad } from '../../view/store_loads.js';
 import type { PlanningContext } from '../planning_context.js';
 import { isSettled, ShardLayout } from '../shard_layout.js';
-import { type Balancer, block, decline, planUnless, rankStores, type Verdict } from './balancer.js';
+import { type Balancer, block, decline, planUnless, rankStores, type ChangeVerdict } from './balancer.js';
 import { balanceTolerance, planRound, wouldOverload } from './scheduler.js';
 
 /**
@@ -61,10 +61,11 @@ const passingRejections: ReadonlySet<RejectionKind> = new Set([
 ]);
 
 /** Decides on the move of one replica. Whether it is wanted comes first, and then what holds it back. */
-function decideMove(layout: ShardLayout, source: StoreLoad, target: StoreLoad): Verdict {
+function decideMove(layout: ShardLayout, source: StoreLoad, target: StoreLoad): ChangeVerdict {
   const { context, shard } = layout;
   const [from, to] = [source.store.storeId, target.store.storeId];
-  const reject = (kind: RejectionKind): Verdict => decline({ kind: 'noCandidate', rejected: [{ storeId: to, kind }] });
+  const reject = (kind: RejectionKind): ChangeVerdict =>
+    decline({ kind: 'noCandidate', rejected: [{ storeId: to, kind }] });
   if (replicaOn(shard, to) !== undefined) return reject('holdsReplica');
   const even = checkTolerance(context, source, target);
   if (even !== null) return decline(even);
@@ -263,7 +264,7 @@ function decideBalancingMove(
   context: PlanningContext,
   shard: ShardRecord,
   { from, to, kind, reason }: BalancingMove,
-): Verdict {
+): ChangeVerdict {
   const { view, loads, limits, isPaused } = context;
   const steps = moveSteps(view, shard, from, to, loads);
   const plan: OperatorPlan = { shardId: shard.shardId, kind, source: 'scheduler', steps, reason };

@@ -5,7 +5,7 @@ import type { BlockingReason } from '../blocking_reason.js';
 import type { PlanningContext } from '../planning_context.js';
 
 /** A scheduler's decision on one change. */
-export type Verdict =
+export type ChangeVerdict =
   | { readonly kind: 'plan'; readonly plan: OperatorPlan }
   /** The change would improve the balance, and waits until the blocker has gone. */
   | { readonly kind: 'blocked'; readonly blocker: BlockingReason }
@@ -15,7 +15,7 @@ export type Verdict =
 /** The decision on moving a shard's replica or leadership to one store. */
 export interface TargetVerdict {
   readonly target: StoreLoad;
-  readonly verdict: Verdict;
+  readonly verdict: ChangeVerdict;
 }
 
 /**
@@ -54,15 +54,15 @@ export function rankStores({ loads }: PlanningContext, getScore: Balancer['getSc
   return stores.sort((a, b) => getScore(a) - getScore(b));
 }
 
-export function block(blocker: BlockingReason): Verdict {
+export function block(blocker: BlockingReason): ChangeVerdict {
   return { kind: 'blocked', blocker };
 }
 
-export function decline(blocker: BlockingReason): Verdict {
+export function decline(blocker: BlockingReason): ChangeVerdict {
   return { kind: 'unwanted', blocker };
 }
 
 /** Returns the plan, unless there is a blocker. */
-export function planUnless(blocker: BlockingReason | null, plan: OperatorPlan): Verdict {
+export function planUnless(blocker: BlockingReason | null, plan: OperatorPlan): ChangeVerdict {
   return blocker === null ? { kind: 'plan', plan } : block(blocker);
 }

@@ -8,7 +8,7 @@ import type { ShardRecord, StoreRecord } from '../../state/state_records.js';
 import { addInFlight } from '../../view/store_loads.js';
 import type { PlanningContext } from '../planning_context.js';
 import { leaderRank, neverRank } from '../rules/leader_rank.js';
-import { block, planUnless, type Verdict } from './balancer.js';
+import { block, planUnless, type ChangeVerdict } from './balancer.js';
 
 /**
  * Transfers leadership away from five kinds of stores:
@@ -49,7 +49,7 @@ export function decideEviction(
   shard: ShardRecord,
   store: StoreRecord,
   reason: string,
-): Verdict {
+): ChangeVerdict {
   const { shardId } = shard;
   const running = operators.onShard(shardId);
   if (running !== undefined) return block({ kind: 'operatorRunning', operatorId: running.operatorId });

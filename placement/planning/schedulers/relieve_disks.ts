@@ -8,7 +8,7 @@ import { findRejection, replicaScore } from '../choose_target.js';
 import { clusterMovesReached, limitReached } from '../move_limits.js';
 import type { PlanningContext } from '../planning_context.js';
 import { locationRejection } from './balance_replicas.js';
-import { block, type Verdict } from './balancer.js';
+import { block, type ChangeVerdict } from './balancer.js';
 import { planRound } from './scheduler.js';
 import { isJointShard } from '../../../src/model/shard_rules.js';
 import { ShardLayout } from '../shard_layout.js';
@@ -71,7 +71,7 @@ export function decideRelief(
   shard: ShardRecord,
   source: StoreLoad,
   targets: readonly StoreLoad[],
-): Verdict {
+): ChangeVerdict {
   const { view, loads, limits } = context;
   const { shardId } = shard;
   const from = source.store.storeId;

@@ -1,4 +1,4 @@
-import type { GetPolicyStatusResponse, ReplicaOverride } from '../../gen/skerry/v1/admin.js';
+import type { GetBalanceResponse, GetPolicyStatusResponse, ReplicaOverride } from '../../gen/skerry/v1/admin.js';
 import type { ClusterOptions } from '../core/connections/cluster_options.js';
 import type { AdminKey, KeyspacePolicy, PolicyInput } from '../keyspace_policy.js';
 
@@ -135,3 +135,6 @@ export interface PolicyResult {
 }
 
 export type PolicyStatus = Omit<GetPolicyStatusResponse, 'error' | 'more'>;
+
+/** What is left until replicas and leaders are balanced, and what blocks it. */
+export type BalanceStatus = Omit<GetBalanceResponse, 'error'>;

@@ -143,6 +143,7 @@ const accessChange: Shape<unknown> = (value, at) => {
 const force = flag;
 const onStore = { shardId: id, storeId: id, wait: flag, force };
 const filter = { keyspace: textOrAll, storeId: idOrAll, shardId: idOrAll, limit };
+const onStatus = optional((value, at) => (typeof value === 'function' ? value : rejectType(value, at, 'a function')));
 const policyOptions = withDefault(strict({ dryRun: flag, expectedRevision: optional(text), wait: flag }), {});
 
 /** Programs share one object between all clients. connectToPlacement() checks the other values. */
@@ -176,7 +177,7 @@ export const signatures = {
   getPolicyStatus: { keyspace: text },
   waitForPolicy: {
     keyspace: text,
-    onStatus: optional((value, at) => (typeof value === 'function' ? value : rejectType(value, at, 'a function'))),
+    onStatus,
   },
   locateKey: { keyspace: text, key: keyShape },
   listReplicaOverrides: { keyspace: text },
@@ -229,6 +230,8 @@ export const signatures = {
   planDrain: { storeId: oneOrMore(id), options: withDefault(strict({ force }), {}) },
   checkStop: { storeIds: oneOrMore(id) },
   getDrain: { storeId: id },
+  getBalance: {},
+  waitForBalance: { onStatus },
   removeStore: { storeId: id },
   whyStore: { storeId: id },
 

@@ -22,6 +22,7 @@ export function describeCopyView(view: CopyView): string {
   if (estimated && copiedBytes === 0) return `${formatSize(totalBytes)} to copy, progress not reported`;
   const parts = [`${copied} of ${formatSize(totalBytes)}`];
   if (remainingMs === null) parts.push(state);
+  else if (state === 'installing') parts.push(state, `${formatDuration(remainingMs)} left`);
   else parts.push(`${formatSize(Math.round(bytesPerS ?? 0))}/s`, `${formatDuration(remainingMs)} left`);
   if (restarts > 0) parts.push(plural(restarts, 'restart'));
   return parts.join(', ');
@@ -30,7 +31,7 @@ export function describeCopyView(view: CopyView): string {
 /** Shows the progress of copies on standard error if that is a terminal, and otherwise prints nothing. */
 export class CopyBar {
   #last: CopyProgress | undefined;
-  /** The bytes that earlier placement leaders have counted, and that the current one leaves out. */
+  /** The bytes that earlier placement leaders have counted, and that one of release 0.6.0 leaves out. */
   #earlierBytes = 0;
   #stateSinceMs = 0;
 

@@ -1,18 +1,20 @@
+import type { Balance } from '../../model/dashboard_responses.js';
 import { Copied } from './copies.js';
 import { bytes, count, duration } from './format.js';
 import { KeyspaceLink, Operators, StoreLink, Table } from './parts.js';
-import { Fragment, h } from './vendor/preact.js';
+import { Fragment, h, type VNode } from './vendor/preact.js';
 import type { View } from './view.js';
 
 /** Shows placement's running and finished operators, with their reasons. */
 export const moves: View<'moves'> = {
   title: 'Moves',
   everyMs: 1_000,
-  show: ({ running, runningLeftOut, ended, drains, policies = [] }) => (
+  show: ({ running, runningLeftOut, ended, drains, balance, policies = [] }) => (
     <>
       <h2>In progress</h2>
       <Operators label="In progress" operators={running} none="No moves are in progress." />
       {runningLeftOut > 0 && <p>{`${count(runningLeftOut)} more are in progress.`}</p>}
+      {balance !== undefined && <Balancing balance={balance} />}
       {drains.length > 0 && (
         <>
           <h2>Stores being drained</h2>
@@ -57,3 +59,30 @@ export const moves: View<'moves'> = {
     </>
   ),
 };
+
+function Balancing({ balance }: { balance: Balance }): VNode {
+  return (
+    <>
+      <h2>Balancing</h2>
+      <Table
+        label="Balancing"
+        rows={[balance]}
+        keyOf={() => 0}
+        none=""
+        columns={[
+          { title: 'Copied', cell: ({ progress }) => <Copied progress={progress} /> },
+          { title: 'Leaders left', isNumber: true, cell: ({ leaders }) => count(leaders) },
+          { title: 'Replicas left', isNumber: true, cell: ({ replicas }) => count(replicas) },
+          {
+            title: 'Time left',
+            isNumber: true,
+            cell: ({ remainingMs }) => (remainingMs === null ? 'unknown' : duration(remainingMs)),
+          },
+        ]}
+      />
+      {balance.obstacles.map(({ wants, heldBy }) => (
+        <p key={wants + heldBy}>{`Placement cannot ${wants}: ${heldBy}.`}</p>
+      ))}
+    </>
+  );
+}

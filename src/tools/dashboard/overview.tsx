@@ -1,4 +1,4 @@
-import type { Drain, Overview } from '../../model/dashboard_responses.js';
+import type { Balance, Drain, Overview } from '../../model/dashboard_responses.js';
 import { bytes, count, duration, milliseconds, plural, rate } from './format.js';
 import { LoadCharts } from './load_charts.js';
 import { type Figure, Figures, State, StoreLink, Table } from './parts.js';
@@ -43,7 +43,7 @@ const texts = {
   'not known yet': 'Unknown: the new placement leader is waiting for heartbeats from the stores.',
 } as const;
 
-function Health({ health, problems, problemsLeftOut, warnings, drains, insecure }: Overview): VNode {
+function Health({ health, problems, problemsLeftOut, warnings, drains, balance, insecure }: Overview): VNode {
   return (
     <section class={`health ${health === 'unsound' ? 'bad' : ''}`} aria-label="Health" aria-live="polite">
       <h2>
@@ -74,11 +74,18 @@ function Health({ health, problems, problemsLeftOut, warnings, drains, insecure 
           <StoreLink id={drain.storeId} /> {drainText(drain)}
         </p>
       ))}
+      {balance !== undefined && <p>{balanceText(balance)}</p>}
       {insecure && (
         <p>TLS is off and other machines can connect. Anyone who can reach a port has full control of the cluster.</p>
       )}
     </section>
   );
+}
+
+function balanceText({ replicas, leaders, remainingMs, obstacles: [obstacle] }: Balance): string {
+  const left = `about ${plural(replicas, 'replica')} and ${plural(leaders, 'leader')} left`;
+  if (obstacle !== undefined) return `Balancing waits with ${left}. It cannot ${obstacle.wants}: ${obstacle.heldBy}.`;
+  return `The stores are being balanced: ${left}${remainingMs === null ? '' : `, about ${duration(remainingMs)}`}.`;
 }
 
 /** Maintenance moves only leaders off a store. A drain also moves its replicas. */

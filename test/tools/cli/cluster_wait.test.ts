@@ -1,7 +1,8 @@
 import t from 'tap';
-import { findReplicationProblem } from '../../../src/tools/cli/commands/cluster_wait.js';
-import { GetClusterStatusResponse, ShardStatus } from '../../../src/gen/skerry/v1/admin.js';
+import { findReplicationProblem, watchBalance } from '../../../src/tools/cli/commands/cluster_wait.js';
+import { GetBalanceResponse, GetClusterStatusResponse, ShardStatus } from '../../../src/gen/skerry/v1/admin.js';
 import { MemberStatus } from '../../../src/gen/skerry/v1/members.js';
+import { Store, StoreState } from '../../../src/gen/skerry/v1/meta.js';
 
 function find(
   status: Partial<GetClusterStatusResponse>,
@@ -25,4 +26,22 @@ t.test('cluster wait waits for replication, but not for other problems', async (
   t.equal(await find({ shardsWithoutLeader: 1 }), '1 shard has no leader');
   t.match(await find({ shardsUnderReplicated: 2 }), /^2 shards have fewer healthy voters/);
   t.equal(await find({}, {}, true), '1 shard has a replica that is catching up');
+});
+
+t.test('cluster wait --balanced waits for the stores, notices progress and names obstacles', async (t) => {
+  const states: StoreState[] = [StoreState.UP, StoreState.DISCONNECTED];
+  let status = GetBalanceResponse.create({ balanced: true });
+  const poll = watchBalance(
+    { listStores: async () => states.map((state) => Store.create({ state })), getBalance: async () => status },
+    2,
+  );
+  t.equal((await poll())?.problem, 'only 1 of 2 stores are up');
+  states[1] = StoreState.UP;
+  t.equal(await poll(), null);
+  status = GetBalanceResponse.create({ replicas: 2, leaders: 1 });
+  t.strictSame([(await poll())?.hasAdvanced, (await poll())?.hasAdvanced], [true, false]);
+  status = GetBalanceResponse.create({ replicas: 1, obstacles: [{ wants: 'move it', detail: 'it is paused' }] });
+  const blocked = await poll();
+  t.equal(blocked?.problem, 'about 1 replica and 0 leaders are left to move; cannot move it: it is paused');
+  t.equal(blocked?.hasAdvanced, false);
 });

@@ -175,7 +175,10 @@ export interface CopyProgress {
   totalBytes: number;
   /** The recent rate. Absent if it is not known. */
   bytesPerS?: number | undefined;
-  /** The time until the data has arrived, without its installation. Absent if the rate is 0 or not known. */
+  /**
+   * The time until the data has arrived and is installed. Absent if the rate is 0 or not known, and while an
+   * installation takes longer than expected.
+   */
   remainingMs?: number | undefined;
   /** How often the current leaders of the shards have started the running snapshots again. */
   restarts: number;
@@ -185,8 +188,8 @@ export interface CopyProgress {
    */
   estimated: boolean;
   /**
-   * For a drain or a policy, when the count began. A new placement leader leaves the copies that finished before
-   * its election out of both copied_bytes and total_bytes.
+   * For a drain, a policy or balancing, when the count began. If it changes, both copied_bytes and total_bytes
+   * leave out the copies that finished before.
    */
   sinceUnixMs?: number | undefined;
 }
@@ -553,6 +556,27 @@ export interface GetDrainResponse {
   remainingMs?: number | undefined;
   /** Absent for maintenance, which copies no data. */
   progress?: CopyProgress | undefined;
+}
+
+/** GetBalanceRequest asks how far the cluster is from balance. */
+export interface GetBalanceRequest {
+  clusterId: number;
+}
+
+/** GetBalanceResponse reports the progress of balancing, and what blocks it. */
+export interface GetBalanceResponse {
+  error: Error | undefined;
+  /** True if no replica or leader is moving and balancing wants no change, not even one that is blocked. */
+  balanced: boolean;
+  /** Estimates of the replicas, leaders and bytes that have yet to move, including those that are moving. */
+  replicas: number;
+  leaders: number;
+  bytes: number;
+  /** Absent if balancing is blocked or has not been measured for long enough. */
+  remainingMs?: number | undefined;
+  progress: CopyProgress | undefined;
+  /** What holds balancing back, with one of the changes that wait for it. Empty while replicas or leaders move. */
+  obstacles: Decision[];
 }
 
 /** Schedule is something that placement does at certain times. */
@@ -4822,6 +4846,210 @@ export const GetDrainResponse: MessageFns<GetDrainResponse> = {
     message.remainingMs = object.remainingMs ?? undefined;
     message.progress =
       object.progress !== undefined && object.progress !== null ? CopyProgress.fromPartial(object.progress) : undefined;
+    return message;
+  },
+};
+
+function createBaseGetBalanceRequest(): GetBalanceRequest {
+  return { clusterId: 0 };
+}
+
+export const GetBalanceRequest: MessageFns<GetBalanceRequest> = {
+  encode(message: GetBalanceRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.clusterId !== 0) {
+      writer.uint32(8).uint64(message.clusterId);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): GetBalanceRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseGetBalanceRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.clusterId = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<GetBalanceRequest>): GetBalanceRequest {
+    return GetBalanceRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<GetBalanceRequest>): GetBalanceRequest {
+    const message = createBaseGetBalanceRequest();
+    message.clusterId = object.clusterId ?? 0;
+    return message;
+  },
+};
+
+function createBaseGetBalanceResponse(): GetBalanceResponse {
+  return {
+    error: undefined,
+    balanced: false,
+    replicas: 0,
+    leaders: 0,
+    bytes: 0,
+    remainingMs: undefined,
+    progress: undefined,
+    obstacles: [],
+  };
+}
+
+export const GetBalanceResponse: MessageFns<GetBalanceResponse> = {
+  encode(message: GetBalanceResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.error !== undefined) {
+      Error.encode(message.error, writer.uint32(10).fork()).join();
+    }
+    if (message.balanced !== false) {
+      writer.uint32(16).bool(message.balanced);
+    }
+    if (message.replicas !== 0) {
+      writer.uint32(24).uint32(message.replicas);
+    }
+    if (message.leaders !== 0) {
+      writer.uint32(32).uint32(message.leaders);
+    }
+    if (message.bytes !== 0) {
+      writer.uint32(40).uint64(message.bytes);
+    }
+    if (message.remainingMs !== undefined) {
+      writer.uint32(48).uint64(message.remainingMs);
+    }
+    if (message.progress !== undefined) {
+      CopyProgress.encode(message.progress, writer.uint32(58).fork()).join();
+    }
+    for (const v of message.obstacles) {
+      Decision.encode(v!, writer.uint32(66).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): GetBalanceResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseGetBalanceResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.error = Error.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.balanced = reader.bool();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.replicas = reader.uint32();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.leaders = reader.uint32();
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.bytes = longToNumber(reader.uint64());
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.remainingMs = longToNumber(reader.uint64());
+            continue;
+          }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.progress = CopyProgress.decode(reader, reader.uint32());
+            continue;
+          }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.obstacles.push(Decision.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<GetBalanceResponse>): GetBalanceResponse {
+    return GetBalanceResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<GetBalanceResponse>): GetBalanceResponse {
+    const message = createBaseGetBalanceResponse();
+    message.error = object.error !== undefined && object.error !== null ? Error.fromPartial(object.error) : undefined;
+    message.balanced = object.balanced ?? false;
+    message.replicas = object.replicas ?? 0;
+    message.leaders = object.leaders ?? 0;
+    message.bytes = object.bytes ?? 0;
+    message.remainingMs = object.remainingMs ?? undefined;
+    message.progress =
+      object.progress !== undefined && object.progress !== null ? CopyProgress.fromPartial(object.progress) : undefined;
+    message.obstacles = object.obstacles?.map((e) => Decision.fromPartial(e)) || [];
     return message;
   },
 };
@@ -12269,6 +12497,16 @@ export const AdminService = {
     responseSerialize: (value: GetDrainResponse): Buffer => Buffer.from(GetDrainResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): GetDrainResponse => GetDrainResponse.decode(value),
   },
+  /** GetBalance reports what is left until replicas and leaders are balanced, as after adding a store. */
+  getBalance: {
+    path: '/skerry.v1.Admin/GetBalance' as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: GetBalanceRequest): Buffer => Buffer.from(GetBalanceRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): GetBalanceRequest => GetBalanceRequest.decode(value),
+    responseSerialize: (value: GetBalanceResponse): Buffer => Buffer.from(GetBalanceResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): GetBalanceResponse => GetBalanceResponse.decode(value),
+  },
   /** ListSchedules lists balance windows and scrubs, with their next runs. */
   listSchedules: {
     path: '/skerry.v1.Admin/ListSchedules' as const,
@@ -12595,6 +12833,8 @@ export interface AdminServer extends UntypedServiceImplementation {
   removeStore: handleUnaryCall<RemoveStoreRequest, RemoveStoreResponse>;
   /** GetDrain reports what remains on a store that is being drained, and estimates the remaining time. */
   getDrain: handleUnaryCall<GetDrainRequest, GetDrainResponse>;
+  /** GetBalance reports what is left until replicas and leaders are balanced, as after adding a store. */
+  getBalance: handleUnaryCall<GetBalanceRequest, GetBalanceResponse>;
   /** ListSchedules lists balance windows and scrubs, with their next runs. */
   listSchedules: handleUnaryCall<ListSchedulesRequest, ListSchedulesResponse>;
   /** ListOperators lists running operators and the last finished ones. */

@@ -7,6 +7,7 @@ import { describeMirror } from './mirror_view.js';
 import { type Column, formatLines, message, print, table } from '../output.js';
 import { storeColumns, storeView } from './store_view.js';
 import { versionCommand, versionSummary, versionView } from './version_command.js';
+import { balanceCommand } from './cluster_balance.js';
 import { waitCommand } from './cluster_wait.js';
 import { repairTimeCommand } from './repair_time_command.js';
 import { settingsCommand } from './settings_command.js';
@@ -125,6 +126,6 @@ export function clusterCommand(): Command {
   return noun(
     'cluster',
     'show the status, health and version of the cluster, change its settings, and repair its time',
-    [status, health, waitCommand(), settingsCommand(), versionCommand(), repairTimeCommand()],
+    [status, health, balanceCommand(), waitCommand(), settingsCommand(), versionCommand(), repairTimeCommand()],
   );
 }
