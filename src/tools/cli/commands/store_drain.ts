@@ -11,6 +11,7 @@ import { CopyBar, copyView, describeCopy, describeCopyView } from '../copy_progr
 import { drainCheckMs, drainReportMs } from '../limits.js';
 import { readThroughOutage } from '../outages.js';
 import { type Column, enumName, message, printLines, printRows } from '../output.js';
+import { withAdvice } from '../interrupts.js';
 import { parseStoreName, resolveStoreId, resolveStoreIds, type StoreName, storeNameHelp } from '../store_argument.js';
 import { prepareStop, printStopCheck } from './store_maintenance.js';
 import { storeColumns, storeView } from './store_view.js';
@@ -147,7 +148,18 @@ async function runDrain(admin: AdminClient, names: readonly StoreName[], flags: 
   if (flags.status === true) return printStatus(admin, storeIds);
   if (flags.dryRun === true) return leadersOnly ? printStopCheck(admin, storeIds) : printPlan(admin, storeIds, flags);
   if (flags.wait !== true || flags.cancel === true) return changeStores(admin, storeIds, flags);
-  if (leadersOnly) return prepareStop(admin, storeIds, { force });
+  const command = `store drain ${storeIds.join(' ')}${leadersOnly ? ' --leaders-only' : ''}`;
+  const advice = {
+    work: leadersOnly ? 'the maintenance, if it has begun' : 'the drain',
+    wait: `${command} --wait${force ? ' --force' : ''}`,
+    cancel: `${command} --cancel`,
+  };
+  return withAdvice(advice, () =>
+    leadersOnly ? prepareStop(admin, storeIds, { force }) : drainAndWait(admin, storeIds, flags),
+  );
+}
+
+async function drainAndWait(admin: AdminClient, storeIds: readonly number[], flags: DrainFlags): Promise<void> {
   await startDrains(admin, storeIds, flags);
   for (const storeId of storeIds) {
     await waitUntilDrained(admin, storeId);
