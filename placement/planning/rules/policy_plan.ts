@@ -1,6 +1,7 @@
 import { formatSize } from '../../../src/base/format_size.js';
 import { plural } from '../../../src/base/plural.js';
 import { formatBoundary } from '../../../src/model/range_policy.js';
+import { replicaOn } from '../../../src/model/shard_rules.js';
 import { listedIssuesMax } from '../../limits.js';
 import { computePlanEffect } from '../../operators/operator.js';
 import type { Steps } from '../../paced_work.js';
@@ -8,7 +9,7 @@ import { type HexSpan, toHexSpan, toKeySpan } from '../../state/hex_spans.js';
 import type { KeyspaceRecord, ShardRecord } from '../../state/state_records.js';
 import { addInFlight } from '../../view/store_loads.js';
 import { describeBlockingReason } from '../blocking_reason.js';
-import { type Blocked, checkWork } from '../checkers/check_result.js';
+import { type Blocked, type CheckResult, checkWork } from '../checkers/check_result.js';
 import { changesPerShardMax, checkLayout, checkShard, workPerCheck } from '../checkers/check_shard.js';
 import type { PlanningContext } from '../planning_context.js';
 import type { ResolvedPolicy } from './resolved_policy.js';
@@ -25,7 +26,13 @@ import { countMissingCopies } from '../../view/missing_copies.js';
 /** The changes that a preview follows one by one. For further shards, it estimates the number of copies. */
 const previewedChangesMax = 16_384;
 
-/** Previews a policy by running the checkers on the shards of a span until they have no more to do. */
+/** The changes that can have another cause than a policy. They count unless the present policy makes them too. */
+const upkeepKinds = /^(replace-.*|drain-replica|leave-joint|(promote|remove)-learner|split-shard|merge-shards)$/;
+
+/**
+ * Previews a policy by running the checkers on the shards of a span until they have no more to do. It starts
+ * from the results of the running operators, and lists only the changes that the policy causes.
+ */
 export function* planPolicy(
   context: PlanningContext,
   keyspace: KeyspaceRecord,
@@ -36,7 +43,7 @@ export function* planPolicy(
   const preview = new PolicyPreview(context, policy);
   for (const shard of context.view.state.shards.in(keyspace.keyspaceId, startKey, endKey))
     yield* preview.add(shard, span);
-  return [...preview.describe(), ...(yield* findShortages(context, keyspace, policy))];
+  return [...preview.describe(), ...(yield* findShortages(context, keyspace.name, policy))];
 }
 
 class PolicyPreview {
@@ -61,9 +68,11 @@ class PolicyPreview {
     this.#policy = policy;
   }
 
-  *add(shard: ShardRecord, changed: HexSpan): Steps {
-    const { view } = this.#context;
-    const { shardId } = shard;
+  *add(stored: ShardRecord, changed: HexSpan): Steps {
+    const { view, operators } = this.#context;
+    const { shardId } = stored;
+    const running = operators.onShard(shardId)?.plan;
+    const shard = running?.shardId === shardId ? previewSteps(stored, running.steps) : stored;
     const span = toHexSpan(shard);
     const [first, last] = this.#policy.locate(span);
     if (last > first) count(this.#kinds, boundarySplitKind);
@@ -116,17 +125,25 @@ class PolicyPreview {
     let copies = 0;
     for (let made = 0; made < changesPerShardMax; made++) {
       const { shard, slots } = layout;
-      const result = preview(() =>
-        made === 0 && shard.shardId !== 0 ? checkShard(context, shard) : checkLayout(layout),
-      );
+      // Only a shard that exists as such has a leader and a size.
+      const isStored = shard.replicas === view.state.shards.get(shard.shardId)?.replicas;
+      const result = preview(() => (isStored ? checkShard(context, shard) : checkLayout(layout)));
+      const change = nameUpkeep(result);
+      const isUnrelated =
+        change !== null &&
+        change === nameUpkeep(isStored ? checkShard(context, shard) : checkLayout(new ShardLayout(context, shard)));
       yield workPerCheck * checkWork(result, loads.size);
-      if (result.kind === 'blocked') this.#noteBlocked(result, slots);
+      if (result.kind === 'blocked' && !isUnrelated) this.#noteBlocked(result, slots);
       if (result.kind !== 'plan') break;
       this.#changes++;
-      kinds.add(result.plan.kind);
       const { adds, removes } = computePlanEffect(result.plan);
-      for (const storeId of adds) count(this.#arrivals, storeId);
-      copies += adds.length;
+      if (!isUnrelated) {
+        kinds.add(result.plan.kind);
+        // The promotion of a learner copies nothing.
+        const copied = adds.filter((storeId) => replicaOn(shard, storeId) === undefined || removes.includes(storeId));
+        for (const storeId of copied) count(this.#arrivals, storeId);
+        copies += copied.length;
+      }
       // Count the plan as in flight, so that the next choice takes it into account.
       addInFlight(loads, view, result.plan);
       if (adds.length + removes.length === 0) break;
@@ -144,8 +161,14 @@ class PolicyPreview {
   }
 }
 
-/** Gives each cause once, with the first rules that it concerns. */
-function* findShortages(context: PlanningContext, { name }: KeyspaceRecord, policy: ResolvedPolicy): Steps<string[]> {
+/** Identifies a result for a comparison, or returns null if it can only be due to the policy. */
+function nameUpkeep(result: CheckResult): string | null {
+  const kind = result.kind === 'plan' ? result.plan.kind : result.kind === 'blocked' ? result.desired.kind : '';
+  return upkeepKinds.test(kind) ? `${result.kind} ${kind}` : null;
+}
+
+/** Says why the stores cannot meet a policy. Gives each cause once, with the first rules that it concerns. */
+export function* findShortages(context: PlanningContext, name: string, policy: ResolvedPolicy): Steps<string[]> {
   const lines = new Map<string, string>();
   const stores = context.view.state.stores.withoutTombstones();
   for (const [rules, range] of policy.distinct) {
