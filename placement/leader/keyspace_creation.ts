@@ -39,6 +39,8 @@ import { ResolvedPolicy } from '../planning/rules/resolved_policy.js';
 import { type HexSpan, toKeySpan } from '../state/hex_spans.js';
 import { compileSlots, mayHold } from '../planning/rules/slots.js';
 import { findShortage } from '../planning/rules/shortage.js';
+import { findShortages } from '../planning/rules/policy_plan.js';
+import { planWarningPrefix } from '../../src/model/placement_policy.js';
 
 /** A validated request to create a keyspace, with defaults filled in. */
 export interface KeyspaceSpec {
@@ -222,7 +224,7 @@ export async function makeDefaultKeyspace(ctx: LeaderContext): Promise<KeyspaceR
 }
 
 /** Plans the placement of the keyspace's shards, after the stores have had time to report. */
-export async function planKeyspace(ctx: LeaderContext, spec: KeyspaceSpec): Promise<ShardPlan[]> {
+async function planKeyspace(ctx: LeaderContext, spec: KeyspaceSpec): Promise<ShardPlan[]> {
   ctx.member.catalogSpace.check(toCreateCommand(spec));
   await waitForStores(ctx, spec.rules);
   for (const [rules, range] of spec.resolved?.distinct ?? []) {
@@ -236,8 +238,17 @@ export async function planKeyspace(ctx: LeaderContext, spec: KeyspaceSpec): Prom
   return plans;
 }
 
+/** Returns the lines of a dry run. A keyspace can be created before there are stores for its learners. */
+export async function previewKeyspace(ctx: LeaderContext, spec: KeyspaceSpec): Promise<string[]> {
+  const lines = describePlan(await planKeyspace(ctx, spec));
+  if (!spec.hasPolicy) return lines;
+  const { name, resolved = new ResolvedPolicy(spec.rules) } = spec;
+  const shortages = await ctx.member.paced.run(findShortages(ctx.work.planner.context(), name, resolved));
+  return [...lines, ...shortages.map((text) => planWarningPrefix + text)];
+}
+
 /** Returns one line for each store that gets replicas. */
-export function describePlan(plans: readonly ShardPlan[]): string[] {
+function describePlan(plans: readonly ShardPlan[]): string[] {
   const shares = new Map<number, { replicas: number; leaders: number }>();
   for (const { storeIds } of plans) {
     for (const [at, storeId] of storeIds.entries()) {

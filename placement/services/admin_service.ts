@@ -8,13 +8,7 @@ import type {
   ListShardsRequest,
   ShardStatus,
 } from '../../src/gen/skerry/v1/admin.js';
-import {
-  withRanges,
-  createKeyspace,
-  checkKeyspaceRequest,
-  describePlan,
-  planKeyspace,
-} from '../leader/keyspace_creation.js';
+import { withRanges, createKeyspace, checkKeyspaceRequest, previewKeyspace } from '../leader/keyspace_creation.js';
 import { removeKeyspace } from '../leader/keyspace_drops.js';
 import { recountWaitMs, shardsPerPageDefault, shardsPerPageMax, sliceWorkMax } from '../limits.js';
 import type { Steps } from '../paced_work.js';
@@ -309,7 +303,7 @@ async function makeKeyspace(ctx: ChangeContext<NewKeyspace>, request: CreateKeys
   const overrides = checkOverrides(member.state, request.overrides?.overrides ?? [], partitioning);
   if (overrides.length > 0) requireClusterVersion(member.state, rangePolicyVersion, 'a keyspace with overrides');
   const spec = withRanges(basic, resolved, overrides);
-  if (request.plan) return { keyspace: undefined, changes: describePlan(await planKeyspace(ctx, spec)) };
+  if (request.plan) return { keyspace: undefined, changes: await previewKeyspace(ctx, spec) };
   // A new leader may still be removing what an earlier attempt had begun.
   await until(() => member.state.keyspaces.named(name)?.phase !== 'planning');
   const toResponse = (keyspaceId: number): NewKeyspace => ({

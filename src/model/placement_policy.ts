@@ -24,3 +24,6 @@ export function hasSlotRules(rules: RangeRules): boolean {
 }
 
 export const slotRulesName = 'a policy with locations or excluded label values';
+
+/** Begins the lines of a keyspace's dry run that name a rule that is accepted, but cannot be met yet. */
+export const planWarningPrefix = 'warning: ';

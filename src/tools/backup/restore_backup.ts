@@ -115,7 +115,7 @@ async function planCreation(
   admin: BackupCluster['admin'],
   keyspace: SavedKeyspace,
   options: RestoreOptions,
-): Promise<{ creation: CreateKeyspaceOptions; loss: string | null }> {
+): Promise<{ creation: CreateKeyspaceOptions; loss: string | null; warnings: readonly string[] }> {
   const { isHash, shards } = keyspace;
   const { prefix = Buffer.alloc(0) } = options;
   const starts = shards.slice(1).map(({ start }) => Buffer.from(start, 'base64'));
@@ -123,10 +123,10 @@ async function planCreation(
   // A keyspace can grow to more shards than it can be created with.
   const stride = Math.ceil(inPrefix.length / (hashShardsMax - 1));
   const layout = isHash ? { shards: shards.length } : { splitKeys: inPrefix.filter((_, at) => at % stride === 0) };
-  const { placement, loss } = await choosePolicy(keyspace, options, (tried) =>
+  const { placement, ...report } = await choosePolicy(keyspace, options, (tried) =>
     admin.planKeyspace(options.name, { ...tried, ...layout }),
   );
-  return { creation: { ...placement, ...layout }, loss };
+  return { creation: { ...placement, ...layout }, ...report };
 }
 
 /**
@@ -200,8 +200,9 @@ async function createKeyspace(
     await admin.dropKeyspace(name);
   }
   try {
-    const { creation, loss } = await planCreation(admin, plan.keyspace, options);
+    const { creation, loss, warnings } = await planCreation(admin, plan.keyspace, options);
     if (loss !== null) options.log(`warning: ${name} is restored without these rules of its policy: ${loss}`);
+    for (const text of warnings) options.log(`warning: ${text}; see skerry keyspace policy status ${name}`);
     const created = await admin.createKeyspace(name, { ...creation, wait: true });
     claim.marker.keyspaceId = created.keyspaceId;
   } catch (error) {

@@ -3,6 +3,7 @@ import { plural } from '../../base/plural.js';
 import { hasErrorCode } from '../../client/errors.js';
 import type { CreateKeyspaceOptions, KeyspacePolicy, PolicyRange } from '../../client/index.js';
 import { type LabelRule, PlacementPolicy } from '../../gen/skerry/v1/admin.js';
+import { planWarningPrefix } from '../../model/placement_policy.js';
 import type { RangeRules } from '../../model/range_policy.js';
 import type { SavedKeyspace } from './manifest.js';
 import { loadRanges } from './saved_ranges.js';
@@ -27,29 +28,36 @@ interface PolicyChoice {
   readonly placement: Placement;
   /** Says which saved rules are dropped and why, if any are. */
   readonly loss: string | null;
+  /** The kept rules that the cluster accepts but cannot meet yet, such as learners in a missing region. */
+  readonly warnings: readonly string[];
 }
 
 /** A message names this many rules, and counts the rest. */
 const namedRulesMax = 10;
 
-/** `check` rejects if the cluster cannot create such a keyspace. The last resort is returned unchecked. */
+/**
+ * `check` returns the lines of a dry run, and rejects if the cluster cannot create such a keyspace. The last
+ * resort is returned unchecked.
+ */
 export async function choosePolicy(
   keyspace: SavedKeyspace,
   { policies, replicas }: PolicyWishes,
-  check: (placement: Placement) => Promise<unknown>,
+  check: (placement: Placement) => Promise<readonly string[]>,
 ): Promise<PolicyChoice> {
   const saved = loadPolicy(keyspace, replicas);
-  if (policies === true) return { placement: saved, loss: null };
+  let warnings: string[] = [];
   let cause = policies === false ? '--no-policies is given' : null;
   const choose = (placement: Placement): PolicyChoice => {
     const dropped = listDropped(saved, placement);
     const more = dropped.length > namedRulesMax ? [`${dropped.length - namedRulesMax} more`] : [];
     const named = [...dropped.slice(0, namedRulesMax), ...more].join('; ');
-    return { placement, loss: dropped.length === 0 ? null : `${named} (${cause ?? ''})` };
+    return { placement, loss: dropped.length === 0 ? null : `${named} (${cause ?? ''})`, warnings };
   };
   const accepts: Accepts = async (placement) => {
     try {
-      await check(placement);
+      const lines = (await check(placement)).filter((line) => line.startsWith(planWarningPrefix));
+      // The last placement that is accepted is the chosen one.
+      warnings = lines.map((line) => line.slice(planWarningPrefix.length));
       return true;
     } catch (error) {
       if (!hasErrorCode(error, 'FAILED_PRECONDITION', 'INVALID_ARGUMENT')) throw error;
@@ -60,8 +68,9 @@ export async function choosePolicy(
   // Without rules, a keyspace gets no policy, so that it still gains replicas when its cluster grows.
   const plain = { replicas: replicas ?? keyspace.replicas };
   const hasRules = (placement: Placement): boolean => listDropped(placement, plain).length > 0;
-  if (policies === false || !hasRules(saved)) return choose(plain);
-  if (await accepts(saved)) return choose(saved);
+  if (policies === false || !hasRules(saved)) return choose(policies === true ? saved : plain);
+  // If a required policy is rejected, the creation reports that.
+  if ((await accepts(saved)) || policies === true) return choose(saved);
   const policy = await confine(saved.policy, accepts);
   return choose(hasRules({ policy }) ? { policy } : plain);
 }

@@ -17,13 +17,13 @@ t.test('a restore keeps as much of the confinement as the cluster can meet, and 
       policy: Buffer.from(PlacementPolicy.encode(policy).finish()).toString('base64'),
       ...saveRanges(encodeRanges(policy.ranges)?.ranges ?? [], []),
     };
-    const { placement, loss } = await admin((client) =>
+    const { placement, loss, warnings } = await admin((client) =>
       choosePolicy(saved, wishes, (tried) => client.planKeyspace('k', tried)),
     );
     const regions =
       placement.policy &&
       [placement.policy, ...(placement.policy.ranges ?? [])].map((one) => one.votersOn?.[0]?.values);
-    return `${regions?.join() ?? 'no policy'}: ${loss ?? 'complete'}`;
+    return `${regions?.join() ?? 'no policy'}: ${[loss ?? 'complete', ...warnings].join(', but ')}`;
   };
   const withRange = (region: string): string =>
     `on: { region: eu }, ranges: [{ prefix: a, on: { region: ${region} } }]`;
@@ -46,4 +46,10 @@ t.test('a restore keeps as much of the confinement as the cluster can meet, and 
   const larger = ['eu', 'us'].map((region) => `{ prefix: ${region}, voters: 2, on: { region: ${region} } }`);
   assertMatch(t, await choose(`ranges: [${larger.join()}]`), /^,eu,us: 2 voters for 1 range \(/);
   t.equal(await choose('on: { region: asia }', { policies: true }), 'asia: complete', 'its creation then fails');
+  const learners = (region: string): string => `learners: [{ on: { region: ${region} } }]`;
+  t.equal(await choose(`on: { region: eu }, ${learners('us')}`), 'eu: complete');
+  for (const wishes of [{}, { policies: true }]) {
+    for (const rules of [learners('asia'), `ranges: [{ prefix: a, ${learners('asia')} }]`])
+      assertMatch(t, await choose(rules, wishes), /: complete, but .* needs 1 host with region=asia/, rules);
+  }
 });
