@@ -6,8 +6,9 @@ import { finish } from '../../../placement/paced_work.js';
 import { planPolicy } from '../../../placement/planning/rules/policy_plan.js';
 import type { ExplainContext } from '../../../placement/planning/explain.js';
 import { explainShard, explainStore } from '../../../placement/planning/explain.js';
+import { describeBlockingReason } from '../../../placement/planning/blocking_reason.js';
 import { drive } from '../support/driven_controller.js';
-import type { FixedView, ViewSpec } from '../support/fixed_view.js';
+import type { FixedView, StoreSpec, ViewSpec } from '../support/fixed_view.js';
 import { fixedView } from '../support/fixed_view.js';
 import { ResolvedPolicy } from '../../../placement/planning/rules/resolved_policy.js';
 
@@ -77,6 +78,60 @@ t.test('explains the drain of a store and its blocked shards', async (t) => {
     'replicas: 1 replica left to move: noCandidate',
     'checkers: 1 shard is blocked, including shard 1: store 1 is being drained: noCandidate',
   ]);
+});
+
+function describeStore({ planning, ...rest }: ExplainContext, storeId: number, by: string): string[] {
+  const { view } = planning;
+  return finish(explainStore({ planning, ...rest }, view.state.stores.find(storeId)))
+    .filter((decision) => decision.by === by)
+    .map(({ blocker }) => (blocker === null ? 'nothing' : describeBlockingReason(blocker, view.nowMs)));
+}
+
+t.test('names the state of a store that keeps it from getting replicas or leaders', async (t) => {
+  const shards = Array.from({ length: 8 }, () => ({ replicas: three, leader: 1 }));
+  const ofReplicas = (store: StoreSpec): string[] =>
+    describeStore(contextOf({ stores: [{}, {}, {}, store], shards }), 4, 'balance-replicas');
+  t.strictSame(ofReplicas({}), ['nothing']);
+  t.strictSame(ofReplicas({ diskFull: true }), ['store 4 has a full disk']);
+  t.strictSame(ofReplicas({ state: 'silent' }), ['store 4 cannot be reached']);
+  const ofLeaders = (store: StoreSpec): string[] =>
+    describeStore(contextOf({ stores: [{}, {}, store], shards }), 3, 'balance-leaders');
+  t.strictSame(ofLeaders({}), ['nothing']);
+  t.strictSame(ofLeaders({ slow: true }), ['store 3 is marked as slow']);
+  t.strictSame(ofLeaders({ diskStalled: true }), ['store 3 has a disk that does not sync']);
+  t.strictSame(ofLeaders({ clockAheadMs: 600_000 }), ['store 3 has a wrong clock']);
+});
+
+t.test('names the limits and the repairs that balancing waits for', async (t) => {
+  const fixed = fixedView({
+    stores: [{}, {}, {}, {}],
+    shards: Array.from({ length: 12 }, () => ({ replicas: three })),
+  });
+  const { controller } = drive(fixed);
+  const add = (shardId: number, source: 'admin' | 'checker'): unknown =>
+    controller.admit({
+      shardId,
+      kind: 'add',
+      source,
+      steps: [{ kind: 'addLearner', storeId: 4, replicaId: 0 }],
+      reason: '',
+    });
+  const explain = (limits: Parameters<FixedView['context']>[0]): string | undefined =>
+    describeStore({ ...contextIn(fixed), planning: fixed.context(limits) }, 4, 'balance-replicas')[0];
+  add(1, 'admin');
+  t.equal(explain({ movesPerStore: 1 }), 'limits.moves_per_store (1) is reached at store 4');
+  t.equal(explain({ movesInCluster: 1 }), 'limits.moves_in_cluster (1) is reached');
+  add(2, 'checker');
+  t.match(explain({}), /^repairs, drains and/);
+});
+
+t.test('says why leaders stay on a store in maintenance, and replicas on a full disk', async (t) => {
+  const shards = [{ replicas: { 1: 'v', 2: 'v!', 3: 'v!' }, leader: 1 }];
+  const maintained = contextOf({ stores: [{ state: 'maintenance' }, {}, {}], shards });
+  t.match(describeStore(maintained, 1, 'evict-leaders')[0], /^no other voter is caught up/);
+  const full = { capacity: 1_000, used: 990 };
+  const crowded = contextOf({ stores: [full, {}, {}, full], shards: [{ replicas: three }] });
+  t.match(describeStore(crowded, 1, 'relieve-disks')[0], /store 4 has a disk that is nearly full$/);
 });
 
 t.test('a dry run counts the changes that a policy would cause, and changes nothing', async (t) => {

@@ -21,6 +21,10 @@ t.test('an administrator changes settings, reads the events and collects a bundl
       await admin.splitShard({ shardId: route?.shard?.shardId ?? 0, splitKey: 'private-key', wait: true });
     }
   });
+  assertMatch(t, await skerry('cluster', 'wait', '--stores', '3'), { code: 0, output: /are balanced/ });
+  assertMatch(t, await skerry('cluster', 'balance'), { code: 0, output: /^STATE .*\nbalanced +0 +0 / });
+  const tooFew = await skerry('cluster', 'wait', '--stores', '4', '--within', '0');
+  assertMatch(t, tooFew, { code: exitCodes.failure, output: /only 3 of 4 stores are up/ });
   assertMatch(t, await skerry('cluster', 'settings', 'set', 'pause.balancing=30m'), { code: 0, output: /until 20/ });
   assertMatch(t, await skerry('cluster', 'settings', 'set', 'pause'), { code: exitCodes.usage, output: /NAME=VALUE/ });
   assertMatch(t, await skerry('cluster', 'settings'), { code: 0, output: /store_down_ms +1800000/ });
