@@ -1,12 +1,14 @@
 import { assert } from '../../src/base/assert.js';
-import { type Step, stepEffect } from './step.js';
+import { type Replica, ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
+import type { ShardRecord } from '../state/state_records.js';
+import { namesOldReplica, type Step, stepEffect } from './step.js';
 import type { CopyProgress } from '../../src/gen/skerry/v1/admin.js';
 
 /** The origin of an operator. Administrators have priority over repairs, and repairs over balancing. */
 export type OperatorSource = 'admin' | 'checker' | 'scheduler';
 
-/** The rollback of a merge that the stores may have started. */
-export interface MergeRollback {
+/** The early end of an operator that has something to undo or to complete first. */
+export interface Rollback {
   /** The operator's final state after the rollback. */
   readonly to: 'canceled' | 'timeout';
   readonly why: string;
@@ -15,7 +17,7 @@ export interface MergeRollback {
 /** A change of one shard, requested by a checker, a scheduler or an administrator. */
 export interface OperatorPlan {
   readonly shardId: number;
-  /** For example: move-replica, balance-leader, replace-down-replica. */
+  /** For example: move-replica, balance-leader, replace-down-replica. It names the reason (objections.ts). */
   readonly kind: string;
   readonly source: OperatorSource;
   readonly steps: readonly Step[];
@@ -30,13 +32,13 @@ export interface OperatorPlan {
  *   created ──first command──▶ running ──last step done──▶ success
  *      │                         │
  *      └───────────┬─────────────┘
- *                  ├──▶ canceled   by an administrator, or by a permanent error from a store
- *                  ├──▶ timeout    a step took too long
+ *                  ├──▶ canceled   by an administrator, an objection, or a permanent error from a store
+ *                  ├──▶ timeout    a step stopped advancing
  *                  └──▶ replaced   the shard changed, and the plan no longer applies
  *
- * If the stores may have started a merge, the operator is not canceled or timed out immediately, because its
- * shard is unavailable. It runs until the stores have either rolled the merge back (rollback) or completed
- * it (success).
+ * A canceled operator keeps running while it rolls back: it removes the learners that it added, or waits for the
+ * stores to abort its merge. A merge that times out does so too, because its shard is unavailable. If the change
+ * turns out to have been made, the operator completes it and ends as a success.
  */
 export type OperatorState = 'created' | 'running' | 'success' | 'canceled' | 'timeout' | 'replaced';
 
@@ -78,6 +80,8 @@ export interface Operator {
   /** The index of the current step, or the number of steps when all are complete. */
   currentStep: number;
   stepStartedAtMs: number;
+  /** When the current step began or last made progress. Its timeout counts from here. */
+  advancedAtMs: number;
   /**
    * The first known size of the shard during the current step, which determines the step's timeout. With the
    * latest size, a stuck step of a growing shard might never time out.
@@ -88,10 +92,14 @@ export interface Operator {
   sentToStoreId: number;
   /** The id of that command, used to match its response. */
   commandId: number;
-  /** True if a store may have received the merge command of the current step. */
-  mergeSent: boolean;
-  /** The merge rollback in progress, or null. */
-  rollback: MergeRollback | null;
+  /** True if a store may have received the command that completes the current step. */
+  mayHaveSent: boolean;
+  /** The rollback in progress, or null. */
+  rollback: Rollback | null;
+  /** The keys of the objections that existed when the operator was created (objections.ts). */
+  waivers: readonly string[];
+  /** Whether its record has the waivers, which depends on the cluster version. */
+  recordsWaivers: boolean;
   finishedAtMs: number;
   /** Why the operator was created or, once it has finished, why it finished. */
   reason: string;
@@ -109,12 +117,15 @@ export function newOperator(operatorId: number, plan: OperatorPlan, nowMs: numbe
     state: 'created',
     currentStep: 0,
     stepStartedAtMs: nowMs,
+    advancedAtMs: nowMs,
     stepShardBytes: null,
     sentAtMs: -Infinity,
     sentToStoreId: 0,
     commandId: 0,
-    mergeSent: false,
+    mayHaveSent: false,
     rollback: null,
+    waivers: [],
+    recordsWaivers: false,
     finishedAtMs: 0,
     reason: plan.reason,
   };
@@ -143,6 +154,18 @@ export function hasFailed({ state, reason }: Operator): boolean {
 /** The shards that an operator locks against other operators: its own, and the target of a merge. */
 export function lockedShards({ shardId, steps }: Pick<OperatorPlan, 'shardId' | 'steps'>): number[] {
   return [shardId, ...steps.flatMap((step) => (step.kind === 'mergeShards' ? [step.targetShardId] : []))];
+}
+
+/**
+ * The learners that the operator has added and that nothing depends on yet. One that was added before the removal
+ * of another replica may be its replacement.
+ */
+export function listOwnLearners({ operatorId, plan, currentStep }: Operator, shard: ShardRecord): Replica[] {
+  const lastRemoval = plan.steps.findLastIndex(({ kind }, at) => at < currentStep && kind === 'removePeer');
+  const replicaIds = plan.steps
+    .slice(lastRemoval + 1)
+    .flatMap((step) => (step.kind === 'addLearner' && !namesOldReplica(step, operatorId) ? step.replicaId : []));
+  return shard.replicas.filter(({ replicaId, role }) => role === ReplicaRole.LEARNER && replicaIds.includes(replicaId));
 }
 
 /** True when the plan merges a shard into another one. */

@@ -4,7 +4,7 @@ import type { OperatorRecord } from '../state/operator_records.js';
 import { computePlanEffect, isFinished, type Operator } from './operator.js';
 import { type Clocks, toRecord } from './operator_record.js';
 
-/** Whether the next leader must resume the operator: an admin request, a merge rollback, or a data copy. */
+/** Whether the next leader must resume the operator: an admin request, a rollback, or a data copy. */
 export function outlivesLeader({ plan, rollback }: Operator): boolean {
   return plan.source === 'admin' || rollback !== null || computePlanEffect(plan).adds.length > 0;
 }

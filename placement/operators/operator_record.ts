@@ -29,6 +29,7 @@ export function toRecord(operator: Operator, { nowMs, wallMs }: Clocks): Operato
     createdAtWallMs: atWall(createdAtMs),
     endedAtWallMs: isFinished(operator) ? atWall(finishedAtMs) : 0,
     ...(rollback === null || isFinished(operator) ? {} : { takingBack: rollback }),
+    ...(operator.recordsWaivers && !isFinished(operator) && { waivers: operator.waivers }),
   };
 }
 
@@ -53,8 +54,10 @@ export function fromRecord(record: OperatorRecord, { nowMs, wallMs }: Clocks): O
     state: record.state as OperatorState,
     currentStep: record.currentStep,
     // An earlier leader may have sent it.
-    mergeSent: steps[record.currentStep]?.kind === 'mergeShards',
+    mayHaveSent: true,
     rollback: record.takingBack ?? null,
+    waivers: record.waivers ?? [],
+    recordsWaivers: record.waivers !== undefined,
     finishedAtMs: record.endedAtWallMs === 0 ? 0 : since(record.endedAtWallMs),
     reason: record.reason,
   };

@@ -66,6 +66,8 @@ export class OperatorTable {
     assert(!lockedShards(operator.plan).some((shardId) => this.#byShard.has(shardId)), 'one operator per shard');
     for (const shardId of lockedShards(operator.plan)) this.#byShard.set(shardId, operator);
     this.#byId.set(operator.operatorId, operator);
+    // The new shard of a split can report before the operator ends.
+    this.#inheritManualCooldowns(operator);
   }
 
   finish(operator: Operator, nowMs: number): void {
@@ -85,6 +87,7 @@ export class OperatorTable {
     if (operator.plan.source === 'admin' && operator.state === 'success')
       this.#startManualCooldown(operator, endedAtMs);
     this.#startReshapeCooldown(operator, endedAtMs);
+    this.#inheritManualCooldowns(operator);
   }
 
   /** Returns why a scheduler may not move the shard now (an operator or a cooldown), or null if it may. */
@@ -162,7 +165,8 @@ export class OperatorTable {
     const manual = [this.#manualReplicas, this.#manualLeaders];
     const splits = [this.#growthCooldowns, this.#retryCooldowns];
     for (const cooldowns of [...manual, ...splits, this.#moveCooldowns, this.#transferCooldowns]) {
-      // The map is in order of expiry, because all cooldowns of one kind have the same length.
+      // The map is in order of expiry, because all cooldowns of one kind have the same length. An inherited
+      // one is the exception, and is removed late.
       for (const [shardId, untilMs] of cooldowns) {
         if (untilMs > nowMs) break;
         cooldowns.delete(shardId);
@@ -194,6 +198,17 @@ export class OperatorTable {
     for (const cooldowns of isTransfer ? [this.#manualReplicas, this.#manualLeaders] : [this.#manualReplicas]) {
       cooldowns.delete(plan.shardId);
       cooldowns.set(plan.shardId, nowMs + manualCooldownMs);
+    }
+  }
+
+  /** An administrator's decision applies to both halves of a split. A split that failed may yet happen. */
+  #inheritManualCooldowns({ plan }: Operator): void {
+    for (const step of plan.steps) {
+      if (step.kind !== 'splitShard') continue;
+      for (const cooldowns of [this.#manualReplicas, this.#manualLeaders]) {
+        const untilMs = cooldowns.get(plan.shardId);
+        if (untilMs !== undefined) cooldowns.set(step.newShardId, untilMs);
+      }
     }
   }
 

@@ -40,6 +40,9 @@ export function layoutSteps(view: ClusterView, shard: ShardRecord, next: NextLay
   const transfer = includes(next.voters, leaderStoreId)
     ? []
     : transferLeaderSteps(view, { ...shard, replicas: staying }, leaderStoreId, loads);
+  // Requests leave a draining store first. The successor then sends the copy, which spreads the work of a drain.
+  if (view.state.stores.get(leaderStoreId)?.state === 'draining')
+    return [...transfer, ...voterSteps(shard, next, []), ...learnerSteps(shard, next)];
   return [...voterSteps(shard, next, transfer), ...learnerSteps(shard, next)];
 }
 

@@ -62,7 +62,7 @@ export type StepState =
   | { readonly state: 'send'; readonly command: NonNullable<StoreCommand['command']> }
   | { readonly state: 'wait'; readonly reason: string }
   /** The shard has changed, and the step no longer applies. */
-  | { readonly state: 'broken'; readonly reason: string };
+  | { readonly state: 'broken'; readonly reason: string; readonly absentStoreId?: number };
 
 const done: StepState = { state: 'done' };
 const broken = (reason: string): StepState => ({ state: 'broken', reason });
@@ -84,7 +84,7 @@ export interface StepEffect {
 interface StepRules<K extends StepKind> {
   readonly describe: (step: StepOf<K>) => string;
   readonly evaluate: (step: StepOf<K>, shard: ShardRecord, view: ClusterView) => StepState;
-  /** The timeout for an empty shard. */
+  /** The time without progress after which the step of an empty shard times out. */
   readonly timeoutMs: number;
   /** The additional time for each MiB of the shard, if the step's work grows with it. */
   readonly timeoutMsPerMib?: number;
@@ -246,7 +246,7 @@ function checkStoresPresent(storeIds: readonly number[], view: ClusterView): Ste
   if (storeId === undefined) return null;
   return view.isConnected(storeId)
     ? wait(`store ${storeId} is temporarily unreachable`)
-    : broken(`store ${storeId} is not connected`);
+    : { state: 'broken', reason: `store ${storeId} is not connected`, absentStoreId: storeId };
 }
 
 /** Names the disconnected stores that hold replicas of the shard, or returns null if there are none. */
@@ -316,13 +316,14 @@ function removePeer(step: StepOf<'removePeer'>, shard: ShardRecord, view: Cluste
 function transferFirst(leaving: readonly number[], shard: ShardRecord, view: ClusterView): StepState | null {
   const leader = view.findLeader(shard.shardId);
   if (leader === undefined || !leaving.includes(leader.leaderStoreId)) return null;
-  const successor = shard.replicas.find(
+  const successors = shard.replicas.filter(
     (r) =>
       r.role === ReplicaRole.VOTER &&
       !leaving.includes(r.storeId) &&
       view.isPresent(r.storeId) &&
       view.isCaughtUp(shard.shardId, r.replicaId),
   );
+  const successor = successors.find(({ storeId }) => view.state.stores.get(storeId)?.state === 'up') ?? successors[0];
   // Without a successor the leader removes itself, which Raft allows (thesis §4.2.2).
   return successor === undefined ? null : transferTo(shard, successor);
 }

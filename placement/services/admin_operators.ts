@@ -7,7 +7,7 @@ import { Partitioning, type Replica, ReplicaRole, StoreState } from '../../src/g
 import { rejectionTexts } from '../planning/blocking_reason.js';
 import { findRejection } from '../planning/choose_target.js';
 import { isOnSeparateHost } from '../planning/isolation.js';
-import { leaderWaitMs, operatorWaitMs, replicaCountMax } from '../limits.js';
+import { commandResendMs, leaderWaitMs, operatorWaitMs, replicaCountMax } from '../limits.js';
 import { computePlanEffect, isFinished, type OperatorPlan } from '../operators/operator.js';
 import { toRecord } from '../operators/operator_record.js';
 import { releaseKind } from '../operators/operator_table.js';
@@ -224,8 +224,8 @@ async function recordEndedOperators({ member, work }: LeaderContext, shardId: nu
 }
 
 /**
- * Cancels an operator. The response is sent once the log records its end or the rollback of its merge, so
- * that the next leader does not resume it.
+ * Cancels an operator. The response is sent once the log records its end or its rollback, so that the next
+ * leader does not continue it.
  */
 export async function cancelOperator(
   ctx: ChangeContext<OperatorResponse>,
@@ -233,11 +233,15 @@ export async function cancelOperator(
 ): Promise<OperatorResponse> {
   const { work } = ctx;
   const { user } = ctx.caller.author;
-  const operator = work.planner.controller.cancel(
-    operatorId,
-    `canceled by ${user === '' ? 'request' : `user ${user}`}`,
-  );
+  const { controller, table } = work.planner;
+  const plan = table.byOperatorId(operatorId)?.plan;
+  const again =
+    plan?.source === 'checker' ? `, but placement will try again while its reason lasts (${plan.reason})` : '';
+  const operator = controller.cancel(operatorId, `canceled by ${user === '' ? 'request' : `user ${user}`}${again}`);
   if (operator === null) throw new TypedFailure(operatorNotFound(operatorId));
+  // The removal of a learner takes a moment, and only its result shows whether the replica moves.
+  const isMerging = operator.plan.steps[operator.currentStep]?.kind === 'mergeShards';
+  if (!isMerging && !isFinished(operator)) await ctx.until(() => isFinished(operator), commandResendMs);
   const response = { operator: operatorToWire(operator, work.view) };
   await ctx.commit({ kind: 'recordOperators', operators: [toRecord(operator, work.clocks())] }, response);
   return response;

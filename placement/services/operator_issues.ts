@@ -4,13 +4,13 @@ import { hasFailed, type Operator } from '../operators/operator.js';
 import type { OperatorTable } from '../operators/operator_table.js';
 import { describeStep, stepCopyMs } from '../operators/step.js';
 
-/** Names the operators whose step is overdue. A step that copies data takes much longer to time out. */
+/** Names the operators whose step has stood still for long. A step that copies data takes much longer to time out. */
 export function findHangingOperators(table: OperatorTable, nowMs: number): HealthWarning[] {
   const found: HealthWarning[] = [];
-  for (const { operatorId, plan, currentStep, stepStartedAtMs, stepShardBytes } of table.running()) {
+  for (const { operatorId, plan, currentStep, stepStartedAtMs, advancedAtMs, stepShardBytes } of table.running()) {
     const step = plan.steps[currentStep];
     const waitedMs = nowMs - stepStartedAtMs;
-    if (step === undefined || waitedMs <= stepOverdueMs + stepCopyMs(step, stepShardBytes ?? 0)) continue;
+    if (step === undefined || nowMs - advancedAtMs <= stepOverdueMs + stepCopyMs(step, stepShardBytes ?? 0)) continue;
     const name = `operator ${operatorId} (${plan.kind}) of shard ${plan.shardId}`;
     found.push({
       problem: `${name} has been at the step "${describeStep(step)}" for ${Math.round(waitedMs / 1_000)} s`,

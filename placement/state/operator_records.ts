@@ -28,7 +28,9 @@ export interface OperatorRecord {
   readonly createdAtWallMs: number;
   /** When the operator finished, or 0 while it is running. */
   readonly endedAtWallMs: number;
-  /** Set during a merge rollback. `to` is the operator's final state after the rollback. */
+  /** From operatorReasonVersion: the objections that do not end the operator (operators/objections.ts). */
+  readonly waivers?: readonly string[];
+  /** Set during a rollback, with the operator's final state. Below operatorReasonVersion, only a merge has one. */
   readonly takingBack?: { readonly to: 'canceled' | 'timeout'; readonly why: string };
   /** The target to restore if the operator fails (0 voters for no target). Absent if it changes no target. */
   readonly targetBefore?: DesiredReplicas;

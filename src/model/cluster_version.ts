@@ -19,7 +19,7 @@
  *  12  the bounds of shards have marks; placement keeps the versions of gaps; recovery by key range;
  *      request ids of administrative changes; group commits with tickets; evictions of sessions have bounds;
  *      session ids name their whole user; stores persist the limits of keyspaces
- *  13  a drain can be forced; snapshots are staged as table files
+ *  13  a drain can be forced; snapshots are staged as table files; operators record waivers and rollbacks
  *
  * Placement raises the version in two steps (placement/leader/version_upgrade.ts). First it makes the version
  * required, and every server records that on disk in a form that older binaries refuse to open. When all
@@ -145,6 +145,9 @@ export const forcedDrainVersion = 13;
 
 /** The first version in which one log command can start the drains of several stores. */
 export const groupDrainVersion = 13;
+
+/** The first version in which the journal records the waivers of an operator, and the rollback of a move. */
+export const operatorReasonVersion = 13;
 
 /** Stores stage the rows of snapshots as table files. Earlier releases cannot finish such an installation. */
 export const stagedTablesVersion = 13;

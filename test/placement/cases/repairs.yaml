@@ -158,12 +158,12 @@ cases:
     stores: [draining, up, up, up]
     shards:
       - { replicas: '1 2 3', leader: 1 }
-    finds: 'drain-replica: add learner on store 4; transfer leader to store 2; enter joint: promote store 4, remove store 1; leave joint'
+    finds: 'drain-replica: transfer leader to store 2; add learner on store 4; enter joint: promote store 4, remove store 1; leave joint'
   - name: leadership is not transferred to a store whose disk is stalled
     stores: [draining, disk-stalled, up, up]
     shards:
       - { replicas: '1 2 3', leader: 1 }
-    finds: 'drain-replica: add learner on store 4; transfer leader to store 3; enter joint: promote store 4, remove store 1; leave joint'
+    finds: 'drain-replica: transfer leader to store 3; add learner on store 4; enter joint: promote store 4, remove store 1; leave joint'
   - name: with too many voters, one on a store that is down is removed first
     stores: [up, up, down, up]
     shards:

@@ -106,7 +106,7 @@ t.test('a merge that times out is rolled back automatically, and the rollback ha
   t.strictSame(back.sentKinds, ['mergeShard', 'cancelMerge']);
   t.equal(back.operator.state, 'running');
   back.report(3, false);
-  const late = `merge into shard 2 took more than ${mergeTimeoutMs} ms: the stores are merging it`;
+  const late = `merge into shard 2 made no progress for ${mergeTimeoutMs} ms: the stores are merging it`;
   assertMatch(t, back.operator, { state: 'timeout', reason: `${late}; rolled back` });
 
   const stuck = merging();

@@ -155,7 +155,10 @@ t.test('an operator survives a round trip through its record, with times convert
   const later = { nowMs: 100, wallMs: clocks.wallMs + 1_500 };
   const back = must(fromRecord(through, later), 'an operator');
   t.strictSame(back.plan.steps, operator.plan.steps);
-  t.strictSame({ ...back, plan: 0 }, { ...operator, plan: 0, createdAtMs: -4_400, stepStartedAtMs: 100 });
+  t.strictSame(
+    { ...back, plan: 0 },
+    { ...operator, plan: 0, createdAtMs: -4_400, stepStartedAtMs: 100, advancedAtMs: 100, mayHaveSent: true },
+  );
   t.equal(later.nowMs - back.createdAtMs, 4_500, 'it is as old as it is');
   const ahead = must(fromRecord(through, { nowMs: 100, wallMs: 5 }), 'an operator');
   t.equal(ahead.createdAtMs, 100, 'no time is in the future, even with clock skew');
@@ -293,8 +296,11 @@ t.test('an operator of an earlier leader continues at its step, unless another o
 
 t.test('the next leader assumes that an earlier one may have sent the merge', (t) => {
   const steps: Step[] = [{ kind: 'mergeShards', targetShardId: 2, version: 1 }];
-  t.equal(fromRecord(recordOf(1, { steps }), clocks)?.mergeSent, true);
-  t.equal(fromRecord(recordOf(1), clocks)?.mergeSent, false);
+  t.equal(fromRecord(recordOf(1, { steps }), clocks)?.mayHaveSent, true);
+  const { controller } = driveNeighbours();
+  const other = must(fromRecord(recordOf(1), clocks), 'an operator');
+  controller.resume(other);
+  t.equal(controller.cancel(1, 'enough')?.state, 'canceled', 'an operator of another kind has no merge to roll back');
   t.end();
 });
 

@@ -66,7 +66,9 @@ export class LayoutTrial {
     const [before, after] = [this.#read(former), this.#read(shard)];
     const fail = (problem: string): number =>
       this.problems.push(`${plan.kind} from ${format(before)} to ${format(after)} ${problem}`);
-    if (state !== 'success') fail(`failed: ${reason}`);
+    // An election takes the leader off a dead store before its eviction can.
+    const isOvertaken = plan.kind === 'evict-leader' && before.voters.some((store) => !this.#isAlive(store));
+    if (state !== 'success' && !(isOvertaken && state === 'canceled')) fail(`failed: ${reason}`);
     const rules = view.effectiveRules(shard);
     const isRepair = before.voters.some((store) => !this.#isAlive(store) && !after.voters.includes(store));
     // A replica on a dead store meets no rule.
