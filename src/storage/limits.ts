@@ -138,6 +138,12 @@ export const blobCollection = {
   /** After smaller changes, pushes are this far apart, and rewrite table files at no more than this rate. */
   pushIntervalMsMin: 300_000,
   pushBytesPerMs: 256,
+  /**
+   * A relocation waits while large ranges are deleted at intervals below `gapMs`, as when replicas leave the
+   * store. It waits for at most `waitMsMax`, because placement expects the space within five minutes, and
+   * only until the files have grown by `growthShare`.
+   */
+  removals: { gapMs: 60_000, waitMsMax: 180_000, growthShare: 0.05 },
   /** One compaction relocates this much, or this share of the blob files if that is less. */
   stepBytes: 256 * 1024 * 1024,
   stepShare: 1 / 8,

@@ -5,6 +5,8 @@ import type { BlobStore, DataFiles } from './accelerator.js';
 export interface BlobSurroundings {
   /** An estimate of the bytes of all rows that were deleted, and of all large values that were replaced. */
   releasedBytes(): number;
+  /** Increases whenever a large range is deleted. */
+  largeRanges(): number;
   freeBytes(): number;
   /** True while a flush or a compaction is running or due. */
   isBusy(): boolean;
@@ -34,7 +36,8 @@ interface Relocation {
  *    The table files hold only references, so they may never grow enough to cause one. The collector
  *    therefore has the upper levels compacted when much was released, and at a low rate otherwise.
  * 2. Relocation. RocksDB deletes a blob file once all its values are dead. While there is much garbage, the
- *    collector has it copy the live values of the oldest files, as few at a time as is efficient.
+ *    collector has it copy the live values of the oldest files, as few at a time as is efficient. While
+ *    replicas leave the store it waits for a while, because it would copy values that are about to be deleted.
  */
 export class BlobCollector {
   readonly #store: BlobStore;
@@ -52,6 +55,10 @@ export class BlobCollector {
   /** The number of files that the last complete relocation left. */
   #mergedFiles = 0;
   #limitsCompactions = false;
+  /** largeRanges() when it last changed, the time of that change, and the time since the one before. */
+  #removal = { count: 0, atMs: -Infinity, gapMs: Infinity };
+  /** When the relocation that is waiting became due, and the size of all files then. */
+  #waiting: { readonly sinceMs: number; readonly bytes: number } | null = null;
 
   constructor(store: BlobStore, around: BlobSurroundings) {
     this.#store = store;
@@ -73,6 +80,7 @@ export class BlobCollector {
     };
     // The other half is for the writes that continue.
     const roomBytes = (this.#around.freeBytes() - reclaimHeadroomBytes) / 2;
+    this.#noteRemovals();
     this.#updateRelocation(files, totals, isSpaceLow);
     await this.#relocate(files, totals, roomBytes);
     if (roomBytes < 0) return false;
@@ -133,7 +141,24 @@ export class BlobCollector {
     // Each flush with one large value adds a file, and RocksDB keeps them all open.
     const filesMax = Math.max(limits.smallFilesMax + allBytes / limits.smallFileBytes, 2 * this.#mergedFiles);
     const isMerging = !isSpaceLow && blobs.length > filesMax;
-    if (isMerging || hasGarbage(startShare)) this.#relocation = { lastFile: blobs.at(-1)?.number ?? 0, isMerging };
+    const isDue = isMerging || hasGarbage(startShare);
+    if (isDue && !isSpaceLow && this.#waitForRemovals(allBytes)) return;
+    this.#waiting = null;
+    if (isDue) this.#relocation = { lastFile: blobs.at(-1)?.number ?? 0, isMerging };
+  }
+
+  #noteRemovals(): void {
+    const [count, atMs] = [this.#around.largeRanges(), this.#around.nowMs()];
+    if (count !== this.#removal.count) this.#removal = { count, atMs, gapMs: atMs - this.#removal.atMs };
+  }
+
+  /** Returns true if a relocation that is due should not start yet. */
+  #waitForRemovals(allBytes: number): boolean {
+    const { gapMs, waitMsMax, growthShare } = limits.removals;
+    const nowMs = this.#around.nowMs();
+    const { sinceMs, bytes } = (this.#waiting ??= { sinceMs: nowMs, bytes: allBytes });
+    const areRemovalsOngoing = Math.max(this.#removal.gapMs, nowMs - this.#removal.atMs) < gapMs;
+    return areRemovalsOngoing && nowMs - sinceMs < waitMsMax && allBytes <= (1 + growthShare) * bytes;
   }
 
   async #relocate(files: DataFiles, { blobBytes }: Totals, roomBytes: number): Promise<void> {

@@ -125,6 +125,7 @@ class Storage {
       db.accelerator &&
       new BlobCollector(db.accelerator.useBlobFiles(blobBytesMin, compression), {
         releasedBytes: () => this.#sizes.deletedBytes + this.#sizes.replacedBytes,
+        largeRanges: () => this.#applier.largeRanges,
         freeBytes: () => freeBytes(directory),
         isBusy: () => db.compactionState().isBusy,
         nowMs: clock.nowMs,

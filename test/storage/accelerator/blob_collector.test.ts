@@ -15,6 +15,7 @@ class Model implements BlobStore {
   depth = 1;
   capacityBytes = Infinity;
   releasedBytes = 0;
+  largeRanges = 0;
   copiedBytes = 0;
   nowMs = 0;
   share = 0;
@@ -22,6 +23,7 @@ class Model implements BlobStore {
   #lastFile = 0;
   readonly #collector = new BlobCollector(this, {
     releasedBytes: () => this.releasedBytes,
+    largeRanges: () => this.largeRanges,
     freeBytes: () => this.capacityBytes - this.bytes,
     isBusy: () => this.share > 0,
     nowMs: () => this.nowMs,
@@ -99,6 +101,50 @@ t.test('space returns wherever the garbage is, with little free space and at mos
       failures.push(`seed ${seed}: size ${size}, ${copies} copies`);
   }
   t.strictSame(failures, []);
+});
+
+/** Removes one of 20 replicas, whose values are spread over all files, every `intervalMs`. */
+async function removeReplicas(model: Model, count: number, intervalMs: number, isSpaceLow = false): Promise<void> {
+  for (let removed = 0; removed < count; removed++) {
+    const liveBytes = model.liveBytes;
+    const share = 1 / (20 - model.largeRanges++);
+    for (const blob of model.blobs) blob.hiddenBytes += share * (blob.bytes - blob.garbageBytes - blob.hiddenBytes);
+    model.releasedBytes += liveBytes - model.liveBytes;
+    model.nowMs += intervalMs;
+    await model.runUntilRest(isSpaceLow);
+  }
+}
+
+function newFullModel(): Model {
+  const model = new Model();
+  for (let at = 0; at < 20; at++) model.add(blobFileBytes);
+  return model;
+}
+
+t.test('values are not copied while replicas leave, but soon afterwards', async (t) => {
+  const model = newFullModel();
+  await removeReplicas(model, 15, 5_000);
+  t.equal(model.copiedBytes, 0);
+  model.nowMs += blobCollection.removals.gapMs;
+  await model.runUntilRest();
+  t.ok(model.bytes < 1.5 * model.liveBytes);
+});
+
+t.test('removals delay a relocation only for a limited time, and not if space matters', async (t) => {
+  const slow = newFullModel();
+  await removeReplicas(slow, 15, blobCollection.removals.waitMsMax / 4);
+  t.ok(slow.copiedBytes > 0, 'the removals take long');
+
+  const full = newFullModel();
+  await removeReplicas(full, 10, 5_000);
+  await removeReplicas(full, 1, 5_000, true);
+  t.ok(full.copiedBytes > 0, 'the disk is full');
+
+  const growing = newFullModel();
+  await removeReplicas(growing, 10, 5_000);
+  growing.add(2 * blobCollection.removals.growthShare * growing.bytes);
+  await removeReplicas(growing, 1, 5_000);
+  t.ok(growing.copiedBytes > 0, 'the files grow');
 });
 
 t.test('many small files are merged once', async (t) => {
