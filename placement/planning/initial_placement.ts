@@ -101,7 +101,9 @@ export function* placeInSteps(options: InitialPlacement): Steps<number[][] | nul
 
 function buildRing(loads: readonly StoreLoad[]): HashRing {
   const servers: Record<string, { weight: number }> = {};
-  for (const load of loads) servers[toNodeName(load.store.storeId)] = { weight: Math.round(load.weight * 16) };
+  // The ring takes whole numbers. It only orders the stores, and the caps then give each its share.
+  for (const { store, weight } of loads)
+    servers[toNodeName(store.storeId)] = { weight: Math.max(1, Math.round(weight * 16)) };
   const vnodes = Math.ceil(vnodesPerStore * Math.min(1, ringStoresMax / loads.length));
   return new HashRing(servers, 'md5', { 'max cache size': 1, 'vnode count': vnodes });
 }

@@ -13,6 +13,7 @@ import type { KeyspaceRecord, ShardRecord, StoreRecord } from '../state/state_re
 import type { LeaderTable, ShardLeader } from './leader_table.js';
 import { dependsOnOneZone, findDependentMachines, findSharedMachine, findSpreadLabel } from './failure_domains.js';
 import { countMissingCopies } from './missing_copies.js';
+import { type RangeCounts, type RangeEntry, RangeReplicas } from './range_replicas.js';
 import { compileSlots } from '../planning/rules/slots.js';
 
 interface CountedStatus extends Pick<ShardReport, 'approximateBytes' | 'approximateKeys' | 'sizeKnown' | 'mirror'> {
@@ -55,6 +56,8 @@ export class KeyspaceTotals {
    * ranges are examined.
    */
   readonly unmet = new Map<string, Set<number>>();
+  /** Empty unless the keyspace has ranges. */
+  readonly ranges = new RangeReplicas();
   /** The number of shards to which an override gives fewer voters than the policy does. */
   lowered = 0;
   /** The copies that the policy needs and that have not begun, and their size. */
@@ -82,6 +85,8 @@ interface Entry {
   /** The id of its range, if it does not meet its policy. */
   readonly unmetIn: string | null;
   readonly machines: readonly string[];
+  /** Null unless its keyspace has ranges. */
+  readonly range: RangeEntry | null;
 }
 
 /** What the entries assume about a store. */
@@ -139,6 +144,12 @@ export class ShardCensus {
 
   keyspace(keyspaceId: number): Readonly<KeyspaceTotals> {
     return this.#keyspaces.get(keyspaceId) ?? noTotals;
+  }
+
+  /** The counts of the shard's range, if its keyspace has ranges. */
+  findRange(shardId: number): Readonly<RangeCounts> | undefined {
+    const entry = this.#entries.get(shardId);
+    return entry === undefined || entry.range === null ? undefined : entry.totals.ranges.get(entry.range.rangeId);
   }
 
   /** Counts a shard again, or removes it from the totals if it no longer exists. */
@@ -306,6 +317,7 @@ export class ShardCensus {
       isLowered: view.state.usesOverrides && rules.voters < policy.policyVoters,
       unmetIn: isUnmet ? toRangeId(range) : null,
       machines: findDependentMachines(shard, this.#machineOf),
+      range: hasRanges ? { rangeId: toRangeId(range), rules, replicas: shard.replicas } : null,
     };
   }
 
@@ -323,6 +335,7 @@ export class ShardCensus {
   #add(shardId: number, entry: Entry, by: 1 | -1): void {
     const { totals, status, leaderStoreId } = entry;
     totals.changes++;
+    if (entry.range !== null) totals.ranges[by === 1 ? 'add' : 'remove'](entry.range);
     if (entry.isWithoutLeader) this.#unhealthy.withoutLeader += by;
     if (entry.isUnderReplicated) this.#unhealthy.underReplicated += by;
     if (entry.isExposed) mark(totals.exposed, shardId, by);

@@ -34,21 +34,20 @@ export interface StoreLoad {
 
 export type StoreLoads = ReadonlyMap<number, StoreLoad>;
 
-/** Weights change in steps of one sixteenth, so that a small change in capacity does not cause moves. */
-const weightSteps = 16;
+/** A disk that is this much smaller than another counts as equal, so that small differences cause no moves. */
+const capacityTolerance = 1 / 32;
 
 /** The loads of all stores except tombstones. */
 export function storeLoads(view: ClusterView, operators: OperatorTable): Map<number, StoreLoad> {
   const loads = new Map<number, StoreLoad>();
-  const capacityMax = Math.max(
-    1,
-    ...[...view.state.stores.all()].map((s) => view.report(s.storeId)?.capacityBytes ?? 0),
-  );
-  for (const store of view.state.stores.all()) {
-    if (store.state === 'tombstone') continue;
+  const stores = view.state.stores.withoutTombstones();
+  const readCapacity = ({ storeId }: StoreRecord): number => view.report(storeId)?.capacityBytes ?? 0;
+  const weights = weighCapacities(stores.map(readCapacity));
+  for (const store of stores) {
     loads.set(store.storeId, {
       store,
-      weight: capacityWeight(view.report(store.storeId)?.capacityBytes ?? 0, capacityMax),
+      // A store that has not reported its capacity gets the highest weight until its next heartbeat.
+      weight: weights.get(readCapacity(store)) ?? 1,
       replicas: view.state.shards.idsOn(store.storeId).size,
       bytes: view.usage.on(store.storeId).bytes,
       spareBytes: spareBytes(view.capacityBytes(store.storeId), view.report(store.storeId)?.usedBytes ?? 0),
@@ -115,8 +114,15 @@ export function addInFlight(loads: StoreLoads, view: ClusterView, plan: Pick<Ope
   }
 }
 
-function capacityWeight(capacityBytes: number, capacityMax: number): number {
-  // A store that has not reported its capacity gets the highest weight until its next heartbeat.
-  if (capacityBytes === 0) return 1;
-  return Math.max(1, Math.round((capacityBytes / capacityMax) * weightSteps)) / weightSteps;
+/** Returns the weight of each reported capacity. */
+function weighCapacities(capacities: readonly number[]): Map<number, number> {
+  const descending = capacities.filter((bytes) => bytes > 0).sort((a, b) => b - a);
+  const [largest = 1] = descending;
+  const weights = new Map<number, number>();
+  let counted = largest;
+  for (const bytes of descending) {
+    if (bytes < counted * (1 - capacityTolerance)) counted = bytes;
+    weights.set(bytes, counted / largest);
+  }
+  return weights;
 }

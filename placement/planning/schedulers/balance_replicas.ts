@@ -12,6 +12,7 @@ import type { PlanningContext } from '../planning_context.js';
 import { isSettled, ShardLayout } from '../shard_layout.js';
 import { type Balancer, block, decline, planUnless, rankStores, type ChangeVerdict } from './balancer.js';
 import { balanceTolerance, planRound, wouldOverload } from './scheduler.js';
+import { countReplicas, findNarrowestGroup } from './spread_groups.js';
 
 /**
  * Equalizes the stores' usage per unit of weight. Every move goes from a store with a higher score to one
@@ -230,10 +231,10 @@ export function moveBlocker(
   return isSettled(context, shard) ? null : { kind: 'unhealthy' };
 }
 
-/** Whether the keyspace has fewer replicas on the target than on the source. */
+/** Whether the shard's keyspace or range has fewer replicas on the target than on the source. */
 function improvesSpread({ view }: PlanningContext, shard: ShardRecord, source: StoreLoad, target: StoreLoad): boolean {
-  const replicasPerWeight = (load: StoreLoad): number =>
-    view.state.shards.countReplicas(shard.keyspaceId, load.store.storeId) / load.weight;
+  const group = findNarrowestGroup(view, shard);
+  const replicasPerWeight = (load: StoreLoad): number => countReplicas(view, group, load.store.storeId) / load.weight;
   return replicasPerWeight(target) < replicasPerWeight(source);
 }
 

@@ -6,6 +6,11 @@ import type { StoreLoad } from '../../view/store_loads.js';
 /** The share of a round's budget that takeTurns() adds for the stores that the round did not reach. */
 const extraTurnShare = 1 / 16;
 
+interface Cursor<T> {
+  readonly of: ReadonlySet<T>;
+  at: IterableIterator<T>;
+}
+
 /** Measures for how long a condition has held for each of some ids. */
 class Durations {
   #sinceMs = new Map<number, number>();
@@ -32,7 +37,7 @@ class Durations {
 export class SchedulerCursors {
   /** The stores that are overloaded. */
   readonly overloads = new Durations();
-  readonly #iterators = new Map<string, { readonly of: ReadonlySet<number>; at: IterableIterator<number> }>();
+  readonly #iterators = new Map<string, Cursor<unknown>>();
   /** The last store that had an extra turn in vain, by the name of the search. */
   readonly #turns = new Map<string, number>();
   #left = candidatesPerRoundMax;
@@ -48,9 +53,11 @@ export class SchedulerCursors {
     return this.#left <= 0;
   }
 
-  /** Counts a candidate that iterate() did not yield. Returns false if the budget is used up. */
-  spend(): boolean {
-    return this.#left-- > 0;
+  /** Counts candidates that iterate() did not yield. Returns false if the budget is used up. */
+  spend(candidates = 1): boolean {
+    const hadBudget = this.#left > 0;
+    this.#left -= candidates;
+    return hadBudget;
   }
 
   /**
@@ -91,8 +98,9 @@ export class SchedulerCursors {
    * Iterates over the set from where the last round with this name stopped, yielding each member at most
    * once.
    */
-  *iterate(name: string, set: ReadonlySet<number>): IterableIterator<number> {
-    let cursor = this.#iterators.get(name);
+  *iterate<T>(name: string, set: ReadonlySet<T>): IterableIterator<T> {
+    // A cursor of another set is replaced below.
+    let cursor = this.#iterators.get(name) as Cursor<T> | undefined;
     if (cursor?.of !== set) this.#iterators.set(name, (cursor = { of: set, at: set.values() }));
     for (let seen = set.size; seen > 0 && this.#left > 0; seen--) {
       let next = cursor.at.next();
