@@ -65,6 +65,9 @@
  * One matcher rates the layout of a shard against its rules (planning/rules/fit.ts). Creation, checkers,
  * schedulers, drains and manual changes all ask it, and a change that is blocked holds back no other one.
  *
+ * A drain and its dry run start with one forecast of all drains (planning/drain_forecast.ts), which runs the
+ * checkers as if the stores were draining already.
+ *
  * Operators that copy data or that an administrator requested survive a change of the placement leader,
  * because the log records what the next leader needs to resume them (operators/operator_journal.ts).
  *
@@ -74,7 +77,8 @@
  *   score stays at least as high as the target's.
  * - Changes in flight are counted as complete.
  * - Scores within one shard, or one percent of the fair share, are considered equal.
- * - Store weights change in steps of one sixteenth.
+ * - A store's weight is its share of the largest capacity. Capacities within 1/32 count as equal.
+ * - Scattering a keyspace or a range keeps the scores within the tolerance, if necessary by an exchange.
  * - A shard has a cooldown after it was moved, except towards a store that has joined since.
  *
  * test/placement/planning/planner_sim.test.ts verifies this over 1,000 rounds.

@@ -138,7 +138,8 @@ class Scattering {
     const { source, target } = direction;
     const { keyspaceId, group } = subject;
     const whose = typeof group === 'number' ? 'keyspace' : 'range';
-    const reason = `its ${whose} has more replicas on store ${source.store.storeId} than on store ${target.store.storeId}`;
+    const [from, to] = [source.store.storeId, target.store.storeId];
+    const reason = `its ${whose} has more replicas on store ${from} than on store ${to}`;
     const isMember = (shard: ShardRecord): boolean =>
       typeof group === 'number' ? shard.keyspaceId === group : findNarrowestGroup(view, shard) === group;
     const members = this.#listMovable(`scatter ${keyspaceId}`, direction, isMember);
