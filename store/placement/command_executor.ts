@@ -236,7 +236,7 @@ interface LeaderReplica {
 
 async function changeReplicas(
   { machine, group }: LeaderReplica,
-  { shardId, epoch, changes, joint }: ChangeReplicas,
+  { shardId, epoch, changes, joint, yields }: ChangeReplicas,
 ): Promise<TypedError | null> {
   if (!sameEpoch(machine.shard.epoch, epoch)) return epochNotMatch([machine.shard]);
   const change = toConfChange(machine.shard, changes, joint);
@@ -244,6 +244,8 @@ async function changeReplicas(
     const reason = isJointShard(machine.shard) ? 'JOINT_STATE' : 'CHANGE_NOT_ACCEPTABLE';
     return failedPrecondition(reason, `shard ${shardId} cannot make this membership change`);
   }
+  const learner = changes.find(({ role }) => role === ReplicaRole.LEARNER);
+  if (yields === true && learner !== undefined) group.allowYielding(learner.replicaId);
   const outcome = await new Promise<ProposalOutcome<WriteOutcome>>((resolve) =>
     group.proposeConfChange(change, resolve),
   );

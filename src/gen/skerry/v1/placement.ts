@@ -431,6 +431,8 @@ export interface ChangeReplicas {
   changes: ReplicaChange[];
   /** If true, the shard enters a joint configuration, which a later empty change leaves. */
   joint: boolean;
+  /** True if the snapshots for the added learners repair nothing, and so yield to callers. Since cluster version 13. */
+  yields?: boolean | undefined;
 }
 
 /** TransferLeader: hand leadership to a voter. */
@@ -4350,7 +4352,7 @@ export const ReplicaChange: MessageFns<ReplicaChange> = {
 };
 
 function createBaseChangeReplicas(): ChangeReplicas {
-  return { shardId: 0, epoch: undefined, changes: [], joint: false };
+  return { shardId: 0, epoch: undefined, changes: [], joint: false, yields: undefined };
 }
 
 export const ChangeReplicas: MessageFns<ChangeReplicas> = {
@@ -4366,6 +4368,9 @@ export const ChangeReplicas: MessageFns<ChangeReplicas> = {
     }
     if (message.joint !== false) {
       writer.uint32(32).bool(message.joint);
+    }
+    if (message.yields !== undefined) {
+      writer.uint32(40).bool(message.yields);
     }
     return writer;
   },
@@ -4415,6 +4420,14 @@ export const ChangeReplicas: MessageFns<ChangeReplicas> = {
             message.joint = reader.bool();
             continue;
           }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.yields = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4436,6 +4449,7 @@ export const ChangeReplicas: MessageFns<ChangeReplicas> = {
     message.epoch = object.epoch !== undefined && object.epoch !== null ? Epoch.fromPartial(object.epoch) : undefined;
     message.changes = object.changes?.map((e) => ReplicaChange.fromPartial(e)) || [];
     message.joint = object.joint ?? false;
+    message.yields = object.yields ?? undefined;
     return message;
   },
 };

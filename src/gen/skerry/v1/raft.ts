@@ -190,6 +190,8 @@ export interface SnapshotHead {
   /** The shard at that index; absent for placement. */
   shard: Shard | undefined;
   formatVersion: number;
+  /** True if the snapshot begins by yielding to callers. The receiver keeps some capacity for those that do not. */
+  yields?: boolean | undefined;
 }
 
 /** SnapshotChunk is a run of rows. crc32 covers data. */
@@ -197,6 +199,8 @@ export interface SnapshotChunk {
   sequence: number;
   crc32: number;
   data: Uint8Array;
+  /** True if the receiver may delay its acknowledgement in favour of its callers. */
+  yields?: boolean | undefined;
 }
 
 /** SnapshotEnd closes a transfer; the counts are checked. */
@@ -1772,7 +1776,7 @@ export const Envelope: MessageFns<Envelope> = {
 };
 
 function createBaseSnapshotHead(): SnapshotHead {
-  return { hello: undefined, snapshotId: 0, message: undefined, shard: undefined, formatVersion: 0 };
+  return { hello: undefined, snapshotId: 0, message: undefined, shard: undefined, formatVersion: 0, yields: undefined };
 }
 
 export const SnapshotHead: MessageFns<SnapshotHead> = {
@@ -1791,6 +1795,9 @@ export const SnapshotHead: MessageFns<SnapshotHead> = {
     }
     if (message.formatVersion !== 0) {
       writer.uint32(40).uint32(message.formatVersion);
+    }
+    if (message.yields !== undefined) {
+      writer.uint32(48).bool(message.yields);
     }
     return writer;
   },
@@ -1848,6 +1855,14 @@ export const SnapshotHead: MessageFns<SnapshotHead> = {
             message.formatVersion = reader.uint32();
             continue;
           }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.yields = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1871,12 +1886,13 @@ export const SnapshotHead: MessageFns<SnapshotHead> = {
       object.message !== undefined && object.message !== null ? RaftMessage.fromPartial(object.message) : undefined;
     message.shard = object.shard !== undefined && object.shard !== null ? Shard.fromPartial(object.shard) : undefined;
     message.formatVersion = object.formatVersion ?? 0;
+    message.yields = object.yields ?? undefined;
     return message;
   },
 };
 
 function createBaseSnapshotChunk(): SnapshotChunk {
-  return { sequence: 0, crc32: 0, data: new Uint8Array(0) };
+  return { sequence: 0, crc32: 0, data: new Uint8Array(0), yields: undefined };
 }
 
 export const SnapshotChunk: MessageFns<SnapshotChunk> = {
@@ -1889,6 +1905,9 @@ export const SnapshotChunk: MessageFns<SnapshotChunk> = {
     }
     if (message.data.length !== 0) {
       writer.uint32(26).bytes(message.data);
+    }
+    if (message.yields !== undefined) {
+      writer.uint32(32).bool(message.yields);
     }
     return writer;
   },
@@ -1930,6 +1949,14 @@ export const SnapshotChunk: MessageFns<SnapshotChunk> = {
             message.data = reader.bytes();
             continue;
           }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.yields = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1950,6 +1977,7 @@ export const SnapshotChunk: MessageFns<SnapshotChunk> = {
     message.sequence = object.sequence ?? 0;
     message.crc32 = object.crc32 ?? 0;
     message.data = object.data ?? new Uint8Array(0);
+    message.yields = object.yields ?? undefined;
     return message;
   },
 };
