@@ -11,6 +11,7 @@ import { resolveRaftTiming } from '../src/consensus/host/options.js';
 import { type AncestryOptions, AncestryTracker } from '../src/consensus/log/ancestry/ancestry_tracker.js';
 import { NodeDisk } from '../src/consensus/log/node_disk.js';
 import { openRaftLog, type RaftLog } from '../src/consensus/log/raft_log.js';
+import { BufferCollector } from '../src/storage/buffer_collector.js';
 import {
   loadFastCrc32,
   makeAllocatorFrugal,
@@ -34,6 +35,7 @@ import { failedStartCloseMsMax } from './limits.js';
 import { timerDelayMsMax } from '../src/base/limits.js';
 import { measureMemory } from '../src/server/machine_memory.js';
 import { CallCounts } from './activity/call_counts.js';
+import { snapshotGarbageBytes } from './memory/limits.js';
 import { chooseMemoryBytes, describeExcessBudget, nameBudgetSource } from './memory/available_memory.js';
 import { countReaderThreads, watchProcessMemory } from './memory/process_memory.js';
 import { createStoreMemory, type StoreMemory } from './memory/store_memory.js';
@@ -199,7 +201,9 @@ export class StoreServer {
     this.#raftLog = await openRaftLog({ ...logOptions, cacheBytesMax: cacheBytes });
     const ancestry = await this.#openAncestry(directory, { disk, log: this.#raftLog, wasRegistered });
     const ids = { hostId: storeId, clusterId, incarnation, ancestry, raftTiming: resolveRaftTiming(config.raft) };
+    const buffers = new BufferCollector(snapshotGarbageBytes);
     const snapshots = {
+      collectGarbage: (): void => buffers.check(),
       snapshotBytesPerSecond: config.snapshotBytesPerSecond,
       ...(accelerator && { crc32: loadFastCrc32() }),
     };

@@ -74,6 +74,9 @@ export const requestBytesReserved: number = Object.values(requestAccountLimits).
   0,
 );
 
+/** The growth of its buffers at which the main thread collects young garbage while it copies snapshots. */
+export const snapshotGarbageBytes = 8 * 1024 * 1024;
+
 const { incoming, operations } = requestAccountLimits;
 assert(2 * valueBytesMax < incoming.reservedBytes, 'the largest value can always arrive');
 assert(commandBytesMax < operations.reservedBytes, 'the largest command can always be admitted');

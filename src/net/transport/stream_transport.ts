@@ -21,6 +21,11 @@ export interface StreamTransportOptions extends HostIdentity {
   readonly snapshotBytesPerSecond?: number;
   /** A faster function with the same results as that of zlib, for the chunks of snapshots. */
   readonly crc32?: Crc32;
+  /**
+   * Called after each chunk of a snapshot. Chunks leave many dead buffers and few dead objects, so V8 by itself would
+   * free them only with a full collection for every few dozen MiB.
+   */
+  readonly collectGarbage?: () => void;
 }
 
 /**
@@ -52,7 +57,10 @@ export class StreamTransport {
       deliver: (event, isLocal) => this.#deliver(event, isLocal),
     };
     this.#ownSnapshotRate = options.snapshotBytesPerSecond ?? snapshotBytesPerSecondDefault;
-    this.#snapshots = new Snapshots(this.#context, this.#ownSnapshotRate, options.crc32 ?? crc32);
+    this.#snapshots = new Snapshots(this.#context, this.#ownSnapshotRate, {
+      crc32: options.crc32 ?? crc32,
+      collectGarbage: options.collectGarbage ?? ((): void => undefined),
+    });
   }
 
   /** Overrides the rate limit for outgoing snapshots. 0 restores the configured one. */

@@ -13,6 +13,7 @@ export interface ChunkControls {
   readonly limiter: RateLimiter;
   readonly pace: SnapshotPace;
   readonly crc32: Crc32;
+  readonly collectGarbage: () => void;
 }
 
 /**
@@ -75,7 +76,7 @@ export class OutgoingSnapshot {
   }
 
   async #sendChunks(channel: SnapshotChannel): Promise<void> {
-    const { limiter, pace, crc32 } = this.#controls;
+    const { limiter, pace, crc32, collectGarbage } = this.#controls;
     for (let data = await this.#nextChunk(); data !== null; data = await this.#nextChunk()) {
       await this.#reserve(channel, data.length);
       const yields = this.#source.yields?.() === true;
@@ -83,6 +84,7 @@ export class OutgoingSnapshot {
       this.#inFlightBytes += data.length;
       const sequence = this.#next++;
       await channel.write({ kind: 'chunk', sequence, crc32: crc32(data), data, ...(yields && { yields }) });
+      collectGarbage();
     }
     await channel.write({ kind: 'end', chunks: this.#next, bytes: this.#bytes });
     while (!this.#done) await this.#readAck(channel);

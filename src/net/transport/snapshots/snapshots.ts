@@ -16,7 +16,7 @@ import { RateLimiter } from './rate_limiter.js';
 import { SnapshotChannel, SnapshotError, SnapshotInterruptedError } from './snapshot_channel.js';
 import { SnapshotPace } from './snapshot_pace.js';
 import { type ChunkControls, OutgoingSnapshot } from './snapshot_send.js';
-import type { Crc32, SnapshotSink, SnapshotSource, TransportHandlers } from '../transport.js';
+import type { SnapshotSink, SnapshotSource, TransportHandlers } from '../transport.js';
 
 /**
  * Manages the incoming and outgoing snapshots of one host. The sender opens a stream for each snapshot
@@ -42,10 +42,14 @@ export class Snapshots {
   #closed = false;
 
   /** @param bytesPerSecond the rate limit for all outgoing snapshots combined */
-  constructor(context: RemoteHostContext, bytesPerSecond: number, crc32: Crc32) {
+  constructor(
+    context: RemoteHostContext,
+    bytesPerSecond: number,
+    helpers: Pick<ChunkControls, 'crc32' | 'collectGarbage'>,
+  ) {
     this.#context = context;
     this.pace = new SnapshotPace(context.runtime);
-    this.#controls = { limiter: new RateLimiter(context.runtime, bytesPerSecond), pace: this.pace, crc32 };
+    this.#controls = { limiter: new RateLimiter(context.runtime, bytesPerSecond), pace: this.pace, ...helpers };
   }
 
   setRate(bytesPerSecond: number): void {
@@ -259,7 +263,7 @@ interface IncomingSnapshot {
 async function receiveChunks(
   channel: SnapshotChannel,
   incoming: IncomingSnapshot,
-  { pace, crc32 }: ChunkControls,
+  { pace, crc32, collectGarbage }: ChunkControls,
 ): Promise<void> {
   const { sink } = incoming;
   for (;;) {
@@ -285,6 +289,7 @@ async function receiveChunks(
     await sink.write(data, checksum);
     incoming.chunks++;
     incoming.bytes += data.length;
+    collectGarbage();
     // The late acknowledgement slows the sender down.
     if (frame.yields === true) await channel.pause(pace.take(data.length));
   }
