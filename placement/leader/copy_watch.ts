@@ -1,7 +1,7 @@
 import { appendTo } from '../../src/base/maps.js';
 import { type CopyProgress, CopyState } from '../../src/gen/skerry/v1/admin.js';
 import { replicaOn } from '../../src/model/shard_rules.js';
-import { measureOperator, nothingToCopy, sumCopies, withRate } from '../operators/copy_progress.js';
+import { estimateInstallMs, measureOperator, nothingToCopy, sumCopies, withRate } from '../operators/copy_progress.js';
 import { computePlanEffect, isMerge, type Operator } from '../operators/operator.js';
 import type { StateChanges } from '../state/state_changes.js';
 import type { ClusterView } from '../view/cluster_view.js';
@@ -191,13 +191,16 @@ export class CopyWatch {
     const tally = this.#tallies.get(job);
     const parts = this.#listBegun(job, running);
     const countedBytes = counted.reduce((sum, { plan }) => sum + (view.status(plan.shardId)?.approximateBytes ?? 0), 0);
+    // The other installations overlap with later copies, so only the last one adds to the time.
+    let installMs = Math.max(0, ...running.map((operator) => estimateInstallMs(operator, view)));
     if (queued.copies > counted.length) {
       const totalBytes = Math.max(0, queued.bytes - countedBytes);
       parts.push({ ...nothingToCopy, state: CopyState.WAITING, totalBytes });
+      installMs = view.installs.estimateMs(totalBytes / (queued.copies - counted.length));
     }
     const sum = { ...sumCopies(parts), sinceUnixMs: view.wasHealthKnown() ? tally?.sinceUnixMs : undefined };
     if (sum.state === CopyState.STALLED) return sum;
     // Unlike the rates of the running snapshots, this one includes the time between copies.
-    return withRate(sum, tally?.byteRate.perSecond(this.#sampledAtMs, rateMeasureMs) ?? sum.bytesPerS);
+    return withRate(sum, tally?.byteRate.perSecond(this.#sampledAtMs, rateMeasureMs) ?? sum.bytesPerS, installMs);
   }
 }

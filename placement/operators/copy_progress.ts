@@ -26,7 +26,23 @@ export function measureOperator(operator: Operator, view: ClusterView): CopyProg
   const parts = plan.steps.flatMap(
     (step, at) => copies.get(at) ?? measureStep(operator, step, view, at < currentStep) ?? [],
   );
-  return parts.length === 0 ? undefined : sumCopies(parts);
+  if (parts.length === 0) return undefined;
+  const sum = sumCopies(parts);
+  return withRate(sum, sum.bytesPerS, estimateInstallMs(operator, view));
+}
+
+/** The time that the operator's copies will still take once their data has arrived. */
+export function estimateInstallMs({ plan, currentStep }: Operator, view: ClusterView): number {
+  const { shardId, steps } = plan;
+  let totalMs = 0;
+  for (const step of steps.slice(currentStep)) {
+    if (step.kind !== 'addLearner') continue;
+    const { snapshot } = view.findProgress(shardId, step.replicaId) ?? {};
+    const bytes = snapshot?.delivered === true ? snapshot.bytes : (view.status(shardId)?.approximateBytes ?? 0);
+    const elapsedMs = view.installs.elapsedMs(shardId, step.replicaId, view.nowMs);
+    totalMs += Math.max(0, view.installs.estimateMs(bytes) - elapsedMs);
+  }
+  return totalMs;
 }
 
 /** Keeps the sizes of the completed copies, because the leader of the shard soon stops reporting them. */
@@ -77,10 +93,19 @@ export function sumCopies(parts: readonly CopyProgress[]): CopyProgress {
   return withRate(sum, sum.bytesPerS);
 }
 
-/** Sets the rate, and the time that is left at that rate. */
-export function withRate(progress: CopyProgress, bytesPerS: number | undefined): CopyProgress {
+/** Sets the rate, and the time that is left at that rate and for the installation. */
+export function withRate(progress: CopyProgress, bytesPerS: number | undefined, installMs = 0): CopyProgress {
   if (progress.state === CopyState.DONE) return { ...progress, bytesPerS: undefined, remainingMs: 0 };
   const leftBytes = progress.totalBytes - progress.copiedBytes;
-  const isKnown = leftBytes > 0 && bytesPerS !== undefined && bytesPerS >= 1;
-  return { ...progress, bytesPerS, remainingMs: isKnown ? Math.ceil((leftBytes * 1_000) / bytesPerS) : undefined };
+  if (leftBytes <= 0) {
+    // An installation that has overrun its estimate may take any time.
+    const isKnown = progress.state === CopyState.INSTALLING && installMs > 0;
+    return { ...progress, bytesPerS, remainingMs: isKnown ? Math.ceil(installMs) : undefined };
+  }
+  const isKnown = bytesPerS !== undefined && bytesPerS >= 1;
+  return {
+    ...progress,
+    bytesPerS,
+    remainingMs: isKnown ? Math.ceil((leftBytes * 1_000) / bytesPerS + installMs) : undefined,
+  };
 }

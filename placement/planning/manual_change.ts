@@ -13,7 +13,7 @@ import { describeRank, leaderRank } from './rules/leader_rank.js';
 import { compileSlots, mayHold } from './rules/slots.js';
 import { ShardLayout } from './shard_layout.js';
 
-export interface ChangeVerdict {
+export interface ManualVerdict {
   /** Why placement would undo the change at once, or null if it would not. */
   readonly undoneBecause: string | null;
   readonly warnings: string[];
@@ -24,7 +24,7 @@ export function judgeManualChange(
   context: PlanningContext,
   shard: ShardRecord,
   { steps, request = {} }: { readonly steps: readonly Step[]; readonly request?: ReplicaRequest },
-): ChangeVerdict {
+): ManualVerdict {
   const { adds, removes, leaderTo } = computePlanEffect({ steps });
   if (adds.length + removes.length === 0)
     return { undoneBecause: judgeTransfer(context, shard, leaderTo), warnings: [] };
