@@ -25,13 +25,17 @@ import { requireClusterVersion } from './version_check.js';
  * same path, but leaves no record.
  */
 
+/** Proposes a command with its record, and returns its result. */
+export type Propose = (command: PlacementCommand) => Promise<number>;
+
 export interface ChangeContext<Body> extends LeaderContext {
   /**
    * Proposes the one command after which the change counts as made, and returns its result. A retry gets
-   * `response`. After a rejected command, the handler may commit another one.
+   * `response`. After a rejected command, the handler may commit another one. With `propose`, several changes
+   * can share a command (shared_commit.ts).
    * @throws TypedFailure
    */
-  readonly commit: (command: PlacementCommand, response: Partial<Body>) => Promise<number>;
+  readonly commit: (command: PlacementCommand, response: Partial<Body>, propose?: Propose) => Promise<number>;
 }
 
 export interface CommittedChange<Body> {
@@ -101,7 +105,7 @@ function identifyRequest<Q extends object, A>(
 }
 
 /** Whether the error is the result of the request. After the others, the caller tries again. */
-function isRejection(error: unknown): error is TypedFailure {
+export function isRejection(error: unknown): error is TypedFailure {
   if (!(error instanceof TypedFailure)) return false;
   const kind = error.typed.detail?.$case;
   return kind !== 'placementUnavailable' && kind !== 'serverIsBusy' && kind !== 'deadlineExceeded';
@@ -133,7 +137,10 @@ class ChangeAttempt<Q, A extends UnaryReply> {
   }
 
   async runUnrecorded(): Promise<CommittedChange<ResponseBody<A>>> {
-    const response = await this.#apply({ ...this.#ctx, commit: (command) => this.#propose(command) });
+    const response = await this.#apply({
+      ...this.#ctx,
+      commit: (command, _response, propose) => this.#propose(command, propose),
+    });
     return { response, result: this.#result ?? 0 };
   }
 
@@ -169,7 +176,7 @@ class ChangeAttempt<Q, A extends UnaryReply> {
       ...this.#ctx,
       until: (holds, timeoutMs = Infinity) =>
         this.#ctx.until(holds, Math.min(timeoutMs, waitShare * this.#ctx.remainingMs())),
-      commit: (command, response) => this.#commit(command, identity, response),
+      commit: (command, response, propose) => this.#commit(command, identity, response, propose),
     };
     const { view } = ctx.work;
     if (!view.isWarmedUp()) {
@@ -194,16 +201,21 @@ class ChangeAttempt<Q, A extends UnaryReply> {
     return { response, result: record.result };
   }
 
-  async #commit(command: PlacementCommand, identity: RequestIdentity, fields: object): Promise<number> {
+  async #commit(
+    command: PlacementCommand,
+    identity: RequestIdentity,
+    fields: object,
+    propose?: Propose,
+  ): Promise<number> {
     // The decision was based on the view of a leadership that has ended.
     if (this.#ctx.member.leading !== this.#ctx.work) throw timeoutError(this.#ctx);
     const response = encodeForRecord(this.#method, fields).toString('base64');
-    return this.#propose({ ...command, claim: { ...identity, response } });
+    return this.#propose({ ...command, claim: { ...identity, response } }, propose);
   }
 
-  async #propose(command: PlacementCommand): Promise<number> {
+  async #propose(command: PlacementCommand, propose?: Propose): Promise<number> {
     assert(this.#result === null, 'a change commits once');
-    this.#result = await this.#ctx.member.proposer.propose(command);
+    this.#result = await (propose?.(command) ?? this.#ctx.member.proposer.propose(command));
     return this.#result;
   }
 }

@@ -6,23 +6,25 @@ import type {
   SetKeyspacePolicyRequest,
   SetKeyspaceRangeRequest,
 } from '../../src/gen/skerry/v1/admin.js';
-import { policyEditVersion } from '../../src/model/cluster_version.js';
+import { policyEditVersion, sharedCommandVersion } from '../../src/model/cluster_version.js';
 import { nameRange } from '../../src/model/range_policy.js';
-import { listedIssuesMax } from '../limits.js';
+import { keyspaceRowBytesMax, listedIssuesMax, recordedResponseBytesMax } from '../limits.js';
 import type { PlacementRules } from '../planning/rules/placement_rules.js';
 import { planPolicy } from '../planning/rules/policy_plan.js';
 import { resolvePolicy } from '../planning/rules/resolved_policy.js';
 import type { ClusterState } from '../state/cluster_state.js';
 import { type HexSpan, toHexSpan, toKeySpan } from '../state/hex_spans.js';
+import { withRules } from '../state/keyspace_table.js';
 import { listRanges } from '../state/policy_export.js';
 import type { KeyspaceRecord, RangeRecord, RangeSet } from '../state/state_records.js';
 import { rejectArgument, rejectPrecondition } from '../typed_failure.js';
-import { type ChangeContext, hasRequestId } from './changes.js';
+import { type ChangeContext, hasRequestId, isRejection } from './changes.js';
 import { readRanges } from './encoded_ranges.js';
 import { comparePolicies, computeRevision, describeDifferences, type PolicyDifference } from './policy_diff.js';
 import { checkPolicy, checkPolicyFits, checkRangeRules, findNewContradiction } from './rule_checks.js';
 import { findWildcardHint } from './policy_status.js';
 import { checkKeys, checkRanges } from './range_checks.js';
+import { commitTogether, type PreparedChange } from './shared_commit.js';
 import { catchUp, type LeaderContext, timeoutError, type UnaryContext } from './unary.js';
 import { requireClusterVersion } from './version_check.js';
 import { ChangeQueues } from './change_queues.js';
@@ -30,8 +32,14 @@ import { ChangeQueues } from './change_queues.js';
 /**
  * Changes the policy of a keyspace. Each change reads the policy, checks the new one in slices, and proposes
  * all of it. That is atomic, because a leader runs the changes of a keyspace one at a time, and proposes only
- * during the leadership in which it has read the policy.
+ * during the leadership in which it has read the policy. The edits that wait for a commit share the next one,
+ * because writing and distributing a whole policy costs more than checking it.
  */
+
+/** A batch takes no further edit after this time, so that its first caller does not wait for long. */
+const batchMs = 250;
+/** The records of a batch, in base64, fit into a command beside the largest policy. */
+const batchEditsMax = keyspaceRowBytesMax / (2 * recordedResponseBytesMax);
 
 /** Of each kind of difference, an event lists this many, so that it fits into eventTextMax. */
 const eventDifferencesMax = 2;
@@ -100,17 +108,79 @@ function* spliceRanges(keyspace: KeyspaceRecord, omitted: number, added?: RangeP
   if (added !== undefined) yield added;
 }
 
-const editQueues = new ChangeQueues('placement.policy_edits');
-
-function enqueueEdit(ctx: ChangeContext<EditResult>, request: EditRequest, edit: Edit): Promise<EditResult> {
-  const apply = (): Promise<EditResult> => applyEdit(ctx, request, edit);
-  return request.plan ? apply() : editQueues.run(ctx, request.keyspace, apply);
+interface WaitingEdit {
+  readonly ctx: ChangeContext<EditResult>;
+  readonly request: EditRequest;
+  readonly edit: Edit;
+  /** Set once a batch has decided the edit. */
+  outcome?: { readonly response: EditResult } | { readonly error: unknown };
+  /** Set if its batch was rejected, which may have been the fault of another edit. */
+  mustRunAlone?: true;
 }
 
-async function applyEdit(ctx: ChangeContext<EditResult>, request: EditRequest, edit: Edit): Promise<EditResult> {
+interface PreparedEdit extends PreparedChange<EditResult> {
+  /** The keyspace after the edit. */
+  readonly keyspace: KeyspaceRecord;
+  readonly found: readonly PolicyDifference[];
+}
+
+const editQueues = new ChangeQueues<WaitingEdit>('placement.policy_edits');
+
+async function enqueueEdit(ctx: ChangeContext<EditResult>, request: EditRequest, edit: Edit): Promise<EditResult> {
+  const own: WaitingEdit = { ctx, request, edit };
+  if (request.plan) return (await prepareEdit(own, undefined)).response;
+  const decide = async (queued: ReadonlySet<WaitingEdit>): Promise<EditResult> => {
+    // The edit is the first undecided one, so a batch decides it, or else the next one, in which it is alone.
+    while (own.outcome === undefined) await runBatch(own, queued);
+    if ('error' in own.outcome) throw own.outcome.error;
+    return own.outcome.response;
+  };
+  return editQueues.run(ctx, request.keyspace, decide, own);
+}
+
+/** Checks `first` and the edits behind it, each against the result of the previous one, and commits them. */
+async function runBatch(first: WaitingEdit, queued: ReadonlySet<WaitingEdit>): Promise<void> {
+  const { member, work } = first.ctx;
+  const { runtime } = member.options;
+  const isShared = member.state.clusterVersion.active >= sharedCommandVersion && first.mustRunAlone !== true;
+  const endMs = runtime.nowMs() + batchMs;
+  const prepared: PreparedEdit[] = [];
+  // A rejection can be due to an earlier edit of the batch, so it too holds only after the commit.
+  const outcomes = new Map<WaitingEdit, NonNullable<WaitingEdit['outcome']>>();
+  for (const waiting of queued) {
+    if (waiting !== first && (waiting.outcome !== undefined || waiting.ctx.remainingMs() === 0)) continue;
+    try {
+      const next = await prepareEdit(waiting, prepared.at(-1)?.keyspace);
+      member.catalogSpace.check(next.command);
+      prepared.push(next);
+      outcomes.set(waiting, { response: next.response });
+    } catch (error) {
+      outcomes.set(waiting, { error });
+    }
+    if (!isShared || outcomes.size === batchEditsMax || runtime.nowMs() >= endMs) break;
+  }
+  try {
+    if (member.leading !== work) throw timeoutError(first.ctx);
+    await commitTogether(prepared);
+  } catch (error) {
+    for (const waiting of outcomes.keys()) {
+      if (outcomes.size > 1 && isRejection(error)) waiting.mustRunAlone = true;
+      else waiting.outcome = { error };
+    }
+    return;
+  }
+  for (const [waiting, outcome] of outcomes) waiting.outcome = outcome;
+  for (const { ctx, keyspace, found } of prepared) recordEdit(ctx, keyspace, found);
+}
+
+/** `draft` is the keyspace after the earlier edits of the batch. */
+async function prepareEdit(
+  { ctx, request, edit }: WaitingEdit,
+  draft: KeyspaceRecord | undefined,
+): Promise<PreparedEdit> {
   const { member, work } = ctx;
   const { paced } = member;
-  const keyspace = member.state.keyspaces.findNamed(request.keyspace);
+  const keyspace = draft ?? member.state.keyspaces.findNamed(request.keyspace);
   const { keyspaceId, name, partitioning } = keyspace;
   const revision = await paced.run(computeRevision(keyspace));
   if ((request.expectedRevision ?? revision) !== revision) {
@@ -121,7 +191,8 @@ async function applyEdit(ctx: ChangeContext<EditResult>, request: EditRequest, e
   const { rules = old.base, ranges: requested, span } = edit(keyspace);
   const ranges = requested ? await paced.run(checkRanges(requested, partitioning)) : keyspace.ranges;
   const resolved = await paced.run(checkRangeRules(member, name, rules, ranges));
-  const replaced = requested !== undefined && member.state.usesOverrides ? { ranges: ranges ?? null } : {};
+  // The command also stands for the earlier edits of its batch, which may have changed the ranges.
+  const replaced = (requested ?? draft) !== undefined && member.state.usesOverrides ? { ranges: ranges ?? null } : {};
   const command = { kind: 'setKeyspaceRules', keyspaceId, rules, ...replaced } as const;
   if (request.plan) member.catalogSpace.check(command);
   const contradiction = await paced.run(findNewContradiction(name, resolved, old));
@@ -135,12 +206,9 @@ async function applyEdit(ctx: ChangeContext<EditResult>, request: EditRequest, e
     ...describeKept(member.state, keyspace, requested === undefined ? 'kept' : ranges),
     ...listWildcards(found),
   ];
-  if (request.plan) return { changes, update: { revision, differences } };
-  const update = { revision: await paced.run(computeRevision({ ...keyspace, rules, ranges })), differences };
-  if (member.leading !== work) throw timeoutError(ctx);
-  await ctx.commit(command, { changes, update });
-  recordEdit(ctx, keyspace, found);
-  return { changes, update };
+  const edited = withRules(keyspace, command);
+  const update = { revision: request.plan ? revision : await paced.run(computeRevision(edited)), differences };
+  return { ctx, command, response: { changes, update }, keyspace: edited, found };
 }
 
 /** Events end up in debug bundles, so this one names a range by its first shard instead of its keys. */

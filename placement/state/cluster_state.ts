@@ -131,10 +131,11 @@ export class ClusterState {
 
   apply(command: PlacementCommand): CommandOutcome {
     try {
-      const { claim } = command;
+      const { claim, earlierClaims = [] } = command;
+      const claims = claim === undefined ? earlierClaims : [...earlierClaims, claim];
       const execute = (): number => this.#execute(command);
-      if (claim === undefined) return { ok: true, value: execute() };
-      return { ok: true, value: this.requests.applyOnce(claim, this.generation, this.#changes.requests, execute) };
+      if (claims.length === 0) return { ok: true, value: execute() };
+      return { ok: true, value: this.requests.applyOnce(claims, this.generation, this.#changes.requests, execute) };
     } catch (error) {
       if (!(error instanceof TypedFailure)) throw error;
       return { ok: false, error: error.typed };

@@ -22,6 +22,8 @@ import type {
 export type PlacementCommand = CommandBody & {
   /** The administrative request that this command completes. */
   readonly claim?: RequestClaim;
+  /** Further requests that it completes, which precede `claim`. It needs sharedCommandVersion. */
+  readonly earlierClaims?: readonly RequestClaim[];
 };
 
 type CommandBody =

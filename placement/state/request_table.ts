@@ -61,18 +61,22 @@ export class RequestTable {
   }
 
   /**
-   * Runs a command and records its result. Adds the sequence numbers of the changed rows to `changed`.
-   * @throws TypedFailure if the request may have been applied before, or if the command is rejected
+   * Runs a command and records its result for all of its requests, or for none. Adds the sequence numbers of the changed rows to `changed`.
+   * @throws TypedFailure if a request may have been applied before, or if the command is rejected
    */
-  applyOnce(claim: RequestClaim, generation: number, changed: Set<number>, execute: () => number): number {
-    // The caller's next attempt finds the record.
-    if (this.#byKey.has(claim.key)) throw new TypedFailure(serverIsBusy('placement.request_id', 0));
-    if (!this.isCompleteSince(claim, generation)) rejectExpiredRequest();
-    // Only a rejection of an earlier release is that long, and its result is 0.
-    checkRowFits({ ...claim, sequence: this.#lastSequence + 1, result: 0 });
+  applyOnce(claims: readonly RequestClaim[], generation: number, changed: Set<number>, execute: () => number): number {
+    for (const claim of claims) {
+      // The caller's next attempt finds the record.
+      if (this.#byKey.has(claim.key)) throw new TypedFailure(serverIsBusy('placement.request_id', 0));
+      if (!this.isCompleteSince(claim, generation)) rejectExpiredRequest();
+      // Only a rejection of an earlier release is that long, and its result is 0.
+      checkRowFits({ ...claim, sequence: this.#lastSequence + 1, result: 0 });
+    }
     const result = execute();
-    this.put({ ...claim, sequence: this.#lastSequence + 1, result });
-    changed.add(this.#lastSequence);
+    for (const claim of claims) {
+      this.put({ ...claim, sequence: this.#lastSequence + 1, result });
+      changed.add(this.#lastSequence);
+    }
     for (const oldest of this.#bySequence.values()) {
       const fits = this.#bySequence.size <= requestRecordsMax && this.#responseBytes <= requestRecordBytesMax;
       // The newest row always remains, because it stores the counter.

@@ -152,6 +152,9 @@ export const operatorReasonVersion = 13;
 /** Stores stage the rows of snapshots as table files. Earlier releases cannot finish such an installation. */
 export const stagedTablesVersion = 13;
 
+/** The first version in which one placement command can complete several administrative requests. */
+export const sharedCommandVersion = 13;
+
 /** The version of a cluster that has never been raised. */
 export const initialClusterVersion: ClusterVersion = Object.freeze({ active: 1, required: 1 });
 
