@@ -19,7 +19,8 @@ export function findZoneWarnings(view: ClusterView): HealthWarning[] {
     const shard = state.shards.get(shardId);
     const spreadLabel = shard === undefined ? null : findSpreadLabel(state, view.effectiveRules(shard));
     if (spreadLabel === null) continue;
-    const problem = `${plural(exposed.size, 'shard')} of keyspace ${name} would lose the quorum with one ${spreadLabel}`;
+    const shards = plural(exposed.size, 'shard');
+    const problem = `${shards} of keyspace ${name} would lose the quorum with one ${spreadLabel}`;
     if (warnings.push({ problem, command: `skerry shard why ${shardId}` }) === listedKeyspacesMax) break;
   }
   return warnings;

@@ -122,7 +122,7 @@ async function changeStores(admin: AdminClient, storeIds: readonly number[], fla
   else for (const storeId of storeIds) message(`to see what it is waiting for: skerry store why ${storeId}`);
 }
 
-/** For a full drain, each name must stand for one store, so that a host label never empties more stores than intended. */
+/** A full drain takes one store per name, so that a host label never empties more stores than intended. */
 async function resolveStores(admin: AdminClient, names: readonly StoreName[], flags: DrainFlags): Promise<number[]> {
   const isFullDrain = flags.leadersOnly !== true && flags.cancel !== true && flags.status !== true;
   const storeIds = new Set<number>();
