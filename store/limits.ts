@@ -195,6 +195,8 @@ export const scanVisitedRowsMax = 20_000;
 export const snapshotChunkBytesMax = 256 * 1024;
 /** Snapshot bytes in flight to the engine. Requests of other shards can wait behind half of them. */
 export const snapshotLoadBytesMax = 2 * 1024 * 1024;
+/** The chunks of an incoming snapshot go to its table file in batches of this size, to wake fewer threads. */
+export const snapshotStagingBatchBytes = 768 * 1024;
 /** Snapshots that are loaded into the engine at a time. Others wait, with their files staged. */
 export const snapshotsLoadingMax: number = 8;
 /** Concurrent shard copies for backups. Each holds an engine view. */
@@ -343,6 +345,7 @@ assert(
 assert(2 * commandOpsMax <= getManyKeysMax, 'the keys of two of the largest reads fit one call of the engine');
 assert(valueBytesMax + keyBytesMax < replyBytesMax + frameBytesMax, 'one result always fits a reply frame');
 assert(snapshotsLoadingMax <= openLoadersMax, 'each loading snapshot has a loader');
+assert(2 * (snapshotStagingBatchBytes + snapshotChunkBytesMax) <= snapshotLoadBytesMax, 'two batches can be in flight');
 assert(snapshotChunkBytesMax * 4 <= snapshotLoadBytesMax, 'several snapshot chunks can be in flight');
 assert(fetchBytesMax <= frameBytesMax / 2, 'the values of one fetch fit a response');
 assert(sessionIdleMs >= 3 * recentRetryMsMax, 'the record of a recent write has not expired');

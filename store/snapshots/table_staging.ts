@@ -4,7 +4,7 @@ import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { Engine, EngineStager, LoadTarget } from '../../src/storage/engine.js';
 import { ingestAfterBytes } from '../../src/storage/limits.js';
 import { cutChunks } from '../../src/storage/packed_rows.js';
-import { snapshotChunkBytesMax } from '../limits.js';
+import { snapshotChunkBytesMax, snapshotStagingBatchBytes } from '../limits.js';
 import { ChunkWindow } from './chunk_window.js';
 import { RowTag, snapshotTargets } from './shard_snapshot.js';
 
@@ -24,9 +24,9 @@ export class TableStaging implements StagingWriter {
   readonly #engine: Engine;
   readonly #shard: Shard;
   readonly #file: StagingFile;
-  readonly #window = new ChunkWindow<Buffer>((otherRows) => this.#writeRows(otherRows));
+  readonly #window = new ChunkWindow<readonly Buffer[]>((otherRows) => this.#writeRows(otherRows));
   readonly #held: { readonly chunk: Buffer; readonly crc32: number | undefined }[] = [];
-  #bytes = 0;
+  #heldBytes = 0;
   #stager: EngineStager | null = null;
 
   constructor(engine: Engine, shard: Shard, file: StagingFile) {
@@ -37,10 +37,10 @@ export class TableStaging implements StagingWriter {
 
   async write(chunk: Buffer, crc32?: number): Promise<void> {
     if (chunk.length > 0) this.#held.push({ chunk, crc32 });
-    this.#bytes += chunk.length;
-    if (this.#bytes < ingestAfterBytes) return;
+    this.#heldBytes += chunk.length;
+    if (this.#heldBytes < (this.#stager === null ? ingestAfterBytes : snapshotStagingBatchBytes)) return;
     this.#stager ??= await this.#engine.openStager(findDataTarget(this.#shard), this.#file.attach());
-    for (const held of this.#held.splice(0)) await this.#window.add(held.chunk.length, this.#stager.write(held.chunk));
+    await this.#passHeld(this.#stager);
   }
 
   async finish(): Promise<StagedSnapshot> {
@@ -48,6 +48,7 @@ export class TableStaging implements StagingWriter {
       for (const { chunk, crc32 } of this.#held.splice(0)) await this.#file.write(chunk, crc32);
       return this.#file.finish();
     }
+    await this.#passHeld(this.#stager);
     await this.#window.drain();
     const { end, list } = await this.#stager.finish();
     await this.#file.write(end);
@@ -62,7 +63,15 @@ export class TableStaging implements StagingWriter {
     }
   }
 
-  async #writeRows(rows: Buffer): Promise<void> {
-    for (const chunk of cutChunks(rows, snapshotChunkBytesMax)) await this.#file.write(chunk);
+  /** The chunks travel to the storage thread in one message, and from there to the file in one job. */
+  async #passHeld(stager: EngineStager): Promise<void> {
+    const written = Promise.all(this.#held.splice(0).map(({ chunk }) => stager.write(chunk)));
+    const bytes = this.#heldBytes;
+    this.#heldBytes = 0;
+    await this.#window.add(bytes, written);
+  }
+
+  async #writeRows(parts: readonly Buffer[]): Promise<void> {
+    for (const chunk of parts.flatMap((rows) => cutChunks(rows, snapshotChunkBytesMax))) await this.#file.write(chunk);
   }
 }
