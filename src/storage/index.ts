@@ -39,8 +39,8 @@
  *   corrupt database (rebuild.ts), and an adapter for each of the two production bindings
  *   (rocksdb_binding.ts, load_binding.ts). It uses nxtedition where that loads, and harper elsewhere. It does
  *   not interpret keys or values. Binding calls block, so only the storage and reader threads make them.
- * - accelerator/ is an optional native addon for nxtedition. It packs pages, ingests snapshots as files, and
- *   keeps large values in blob files.
+ * - accelerator/ is an optional native addon for nxtedition. It packs pages, stages and ingests snapshots as
+ *   table files, and keeps large values in blob files. rocksdb/table_reader.ts reads staged files without it.
  * - memory/ is a deterministic engine for tests and the simulator, built on a copy-on-write sorted map. It
  *   has no I/O, clock or randomness of its own. crash() simulates a machine crash.
  * - dev/ is the development engine, for systems on which neither production binding loads. It runs only if

@@ -13,8 +13,9 @@ import type { ReplyBody } from '../rocksdb/rocksdb_protocol.js';
  *   only together with another table format.
  * - It reads a whole page of rows in one call, in the form in which the page is sent. The binding creates two
  *   buffers for each row. A view reads its blobs ahead (blob_read_ahead.h).
- * - It writes table files and ingests them (table_files.ts). The rows of a snapshot then bypass the WAL,
- *   the write buffer and most compactions, and so do not stall other writes.
+ * - It writes table files and ingests them (table_files.ts). The rows of a snapshot are then written once, as
+ *   they arrive (table_stager.ts). They bypass the WAL, the write buffer and most compactions. It also flushes
+ *   the write buffer on request, which frees the space of a removed replica.
  * - It keeps large values in blob files, which compactions do not copy (blob_collector.ts).
  * - It computes the checksums of snapshot chunks faster than zlib does (fast_crc32.ts).
  *
