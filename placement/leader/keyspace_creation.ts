@@ -34,6 +34,7 @@ import type { LeaderContext } from '../services/unary.js';
 import { storeLoads } from '../view/store_loads.js';
 import { rejectArgument, rejectPrecondition, TypedFailure } from '../typed_failure.js';
 import { plural } from '../../src/base/plural.js';
+import { placedAtVersion } from '../../src/model/cluster_version.js';
 import { nameRange } from '../../src/model/range_policy.js';
 import { ResolvedPolicy } from '../planning/rules/resolved_policy.js';
 import { type HexSpan, toKeySpan } from '../state/hex_spans.js';
@@ -148,7 +149,7 @@ function rangeStartKeys(splitKeys: readonly Uint8Array[]): Buffer[] {
   return [Buffer.alloc(0), ...sorted];
 }
 
-function toCreateCommand(spec: KeyspaceSpec): PlacementCommand {
+function toCreateCommand({ member }: LeaderContext, spec: KeyspaceSpec): PlacementCommand {
   const { name, partitioning, rules, startKeys } = spec;
   return {
     kind: 'createKeyspace',
@@ -159,6 +160,9 @@ function toCreateCommand(spec: KeyspaceSpec): PlacementCommand {
     ...(spec.hasPolicy ? { rules } : {}),
     ...(spec.resolved?.ranges && { ranges: spec.resolved.ranges }),
     ...(spec.overrides && { overrides: spec.overrides }),
+    ...(member.state.clusterVersion.active >= placedAtVersion && {
+      placedAtMs: Math.ceil(member.options.runtime.wallMs()),
+    }),
   };
 }
 
@@ -175,7 +179,7 @@ export async function createKeyspace(
     rejectPrecondition('TOO_MANY_KEYSPACES', `a cluster can have at most ${keyspacesMax} keyspaces: drop one first`);
   }
   const plans = await planKeyspace(ctx, spec);
-  const keyspaceId = await member.proposer.propose(toCreateCommand(spec));
+  const keyspaceId = await member.proposer.propose(toCreateCommand(ctx, spec));
   // Propose the commands sequentially. Applying thousands of shards in one batch would block the event loop
   // and every connection.
   for (let at = 0; at < plans.length; at += shardsPerCommandMax) {
@@ -225,7 +229,7 @@ export async function makeDefaultKeyspace(ctx: LeaderContext): Promise<KeyspaceR
 
 /** Plans the placement of the keyspace's shards, after the stores have had time to report. */
 async function planKeyspace(ctx: LeaderContext, spec: KeyspaceSpec): Promise<ShardPlan[]> {
-  ctx.member.catalogSpace.check(toCreateCommand(spec));
+  ctx.member.catalogSpace.check(toCreateCommand(ctx, spec));
   await waitForStores(ctx, spec.rules);
   for (const [rules, range] of spec.resolved?.distinct ?? []) {
     if (range === undefined) continue;

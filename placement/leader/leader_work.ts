@@ -137,6 +137,7 @@ export class LeaderWork {
     this.#options = options;
     this.view = new ClusterView({ state, leaders, times: settings.times, sinceMs: runtime.nowMs() });
     const wallMs = (): number => runtime.wallMs();
+    this.view.newKeyspaces.inherit(state().keyspaces.all(), runtime.nowMs(), wallMs());
     this.settings = new ClusterSettings(state, wallMs, settings);
     const save = (command: PlacementCommand): void => this.#background(command);
     const tasks = (this.#tasks = new LeaderTasks(runtime, options.paced, () => this.#readClock()));

@@ -286,12 +286,16 @@ export class ClusterState {
   }
 
   #createKeyspace(command: StateCommand<'createKeyspace'>): number {
-    const { name, partitioning, replicaCount, initialShards, rules, ranges, overrides } = command;
+    const { name, partitioning, replicaCount, initialShards, rules, ranges, overrides, placedAtMs } = command;
     if (this.keyspaces.named(name) !== undefined) {
       throw new TypedFailure(alreadyExists(`keyspace ${JSON.stringify(name)}`));
     }
     const keyspaceId = this.#meta.nextKeyspaceId;
-    const requested = { ...(rules && { rules }), ...(ranges && { ranges }) };
+    const requested = {
+      ...(rules && { rules }),
+      ...(ranges && { ranges }),
+      ...(placedAtMs !== undefined && { placedAtMs }),
+    };
     this.#putKeyspace({ keyspaceId, name, partitioning, replicaCount, initialShards, phase: 'planning', ...requested });
     this.#setMeta({ nextKeyspaceId: keyspaceId + 1 });
     if (overrides !== undefined) this.#overrideCommands.putOverrides({ keyspaceId, ...wholeKeyspace }, overrides);

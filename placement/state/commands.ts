@@ -84,6 +84,8 @@ type CommandBody =
       /** These two need rangePolicyVersion. */
       readonly ranges?: RangeSet;
       readonly overrides?: readonly OverrideSpan[];
+      /** It needs placedAtVersion. */
+      readonly placedAtMs?: number;
     }
   /** Adds shards in key order. The last shard ends the phase `planning`. Result: the number of shards so far. */
   | { readonly kind: 'addShards'; readonly keyspaceId: number; readonly shards: readonly ShardPlan[] }

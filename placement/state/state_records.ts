@@ -38,6 +38,8 @@ export interface KeyspaceRecord {
   readonly ranges?: RangeSet | undefined;
   /** Absent if the keyspace has neither a quota nor a rate limit. */
   readonly limits?: Readonly<KeyspaceLimits> | undefined;
+  /** The leader's wall time when it had chosen the stores. Absent if that was below placedAtVersion. */
+  readonly placedAtMs?: number;
   /** Set while the shards of a dropped keyspace are being removed. Its phase is then `planning`. */
   readonly isDropped?: true | undefined;
 }

@@ -155,6 +155,9 @@ export const stagedTablesVersion = 13;
 /** The first version in which one placement command can complete several administrative requests. */
 export const sharedCommandVersion = 13;
 
+/** The first version in which the record of a keyspace says when its stores were chosen. */
+export const placedAtVersion = 13;
+
 /** The version of a cluster that has never been raised. */
 export const initialClusterVersion: ClusterVersion = Object.freeze({ active: 1, required: 1 });
 
