@@ -174,6 +174,7 @@ export class RecoveryDriver {
       term,
       isDisplaced: action.isDisplaced,
       isRemnant: action.isRemnant,
+      retainMs: range.retainMs,
     };
     return [{ storeId: record.storeId, command: { $case: 'restartReplica', value } }];
   }

@@ -1,12 +1,13 @@
 import { createHash } from 'node:crypto';
 import type { FullSurvey } from '../../src/gen/skerry/v1/placement.js';
 import type { ShardRecovery as WireRecovery } from '../../src/gen/skerry/v1/recover.js';
-import { lifecycleVersion } from '../../src/model/cluster_version.js';
+import { lifecycleVersion, recoveredRetentionVersion } from '../../src/model/cluster_version.js';
 import { serverIsBusy } from '../../src/model/wire_errors.js';
 import { shardsPerCommandMax } from '../limits.js';
 import { planRanges } from '../recovery/range_plan.js';
 import { assignIds, countNewIds, describeRecovery } from '../recovery/range_records.js';
 import { planRecovery, type RecoveryInput, type RecoveryPlan, type ShardRecovery } from '../recovery/recovery_plan.js';
+import { addRetentions } from '../recovery/retentions.js';
 import type { SurvivingReplica } from '../recovery/shard_groups.js';
 import { GapTable } from '../state/gap_table.js';
 import type { RecoveryRecord } from '../state/state_records.js';
@@ -90,17 +91,20 @@ async function planByRange(
   const keyspaces = [...state.keyspaces.all()];
   const gaps = new GapTable();
   for (const row of state.gaps.all()) gaps.put(row);
+  const replicas = await survey(ctx, liveStoreIds, deadStoreIds, { commitReplicaIds });
   const steps = planRanges({
     gaps,
     keyspaces,
     records,
     pending,
-    replicas: await survey(ctx, liveStoreIds, deadStoreIds, { commitReplicaIds }),
+    replicas,
     liveStoreIds: new Set(liveStoreIds),
     isSuperseded: (shard) => state.wasMergedOrDropped(shard) || gaps.hasLaterGap(shard),
     lastKnown: (shardId) => findLastKnown(ctx, shardId),
   });
-  return ctx.member.paced.run(steps);
+  const plan = await ctx.member.paced.run(steps);
+  if (state.clusterVersion.active < recoveredRetentionVersion) return plan;
+  return { ...plan, recoveries: addRetentions(plan.recoveries, replicas) };
 }
 
 async function planByShard(ctx: LeaderContext, deadStoreIds: readonly number[]): Promise<RecoveryPlan> {

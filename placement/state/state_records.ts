@@ -128,6 +128,8 @@ export interface RangeRecovery extends KeyspaceSpan {
     | { readonly kind: 'renew'; readonly startsTimeline: boolean; readonly storeIds: readonly number[] };
   /** The chosen replica before the recovery. */
   readonly from: { readonly shardId: number; readonly replicaId: number; readonly epoch: Epoch };
+  /** The history retention of restarted shards (recovery/retentions.ts). It needs recoveredRetentionVersion. */
+  readonly retainMs?: number;
   /** The resulting shards, in key order. */
   readonly parts: readonly RecoveredPart[];
   /** The replicas of displaced shards and the forked members that overlap the span. */

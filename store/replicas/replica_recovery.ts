@@ -93,13 +93,14 @@ export class ReplicaRecovery {
     term,
     isDisplaced,
     isRemnant,
+    retainMs,
   }: RestartReplica): Promise<TypedError | null> {
     const { replicas, raftLog } = this.#options;
     const fromRemnant = isRemnant === true ? parts[0] : undefined;
     return this.#runExclusively(fromRemnant?.shardId ?? shardId, async () => {
       if (parts.some((part) => this.#findVersion(part.shardId) >= getEpoch(part).version)) return null;
       if (fromRemnant !== undefined)
-        return (await restartRemnant(this.#options, replicaId, fromRemnant)) ? null : outdatedError(shardId);
+        return (await restartRemnant(this.#options, replicaId, fromRemnant, retainMs)) ? null : outdatedError(shardId);
       const machine = replicas.machine(shardId);
       const log = raftLog.group(shardId);
       if (machine?.replicaId !== replicaId || log === undefined) return outdatedError(shardId);
@@ -110,7 +111,7 @@ export class ReplicaRecovery {
         this.#findBlocker(machine, log, term, isDisplaced) ?? (await applyLogTail(this.#options, machine));
       if (blocker !== null) return blockedError(machine, blocker);
       if (!isUnchanged()) return outdatedError(shardId);
-      await restartReplica(this.#options, machine, parts, { index: log.lastIndex() + 1, term });
+      await restartReplica(this.#options, machine, parts, { index: log.lastIndex() + 1, term }, retainMs);
       return null;
     });
   }

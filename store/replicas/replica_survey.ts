@@ -64,7 +64,7 @@ function listAll(options: SurveyOptions): SurveyedReplica[] {
     const replica = describeReplica(options, machine, !machine.hasRows);
     const isWaiting = machine.phase === 'uninitialized' || machine.phase === 'installing';
     const isServing = replicas.group(machine.shardId)?.isLeader() === true && machine.applied.term === replica.term;
-    return { ...replica, isWaiting, isServing };
+    return { ...replica, isWaiting, isServing, retainMs: machine.state.history?.retainMs ?? 0 };
   });
   for (const [shardId, { replicaId }] of replicas.tombstones.entries())
     found.push(SurveyedReplica.fromPartial({ replicaId, shard: { shardId }, unusable: true }));

@@ -10,7 +10,7 @@ import { asBuffer, decodeUnbounded } from '../../src/net/wire/generated_messages
 import type { EngineBatch, Row } from '../../src/storage/engine.js';
 import { dataKey, keyedRanges, lockKey, replicaKey, sessionKey } from '../../src/storage/keys.js';
 import { rebuildTtlIndex } from '../expiry/ttl_index.js';
-import { restartLog } from '../history/shard_history.js';
+import { applyHistoryCommand, restartLog } from '../history/shard_history.js';
 import { markDamaged } from '../mirror/shard_mirror.js';
 import { readPosition, startTimeline, type TimelineTarget } from '../shard/apply_timeline.js';
 import {
@@ -34,12 +34,14 @@ export interface RestartOptions extends LogTailOptions, Pick<StoreParts, 'logger
 /**
  * Replaces a replica with shards of one member each, in one engine batch (replica_recovery.ts, INV-47). The
  * part that keeps the shard's id continues at `position`. The others start like the new half of a split.
+ * `retainMs` replaces the retention of their history.
  */
 export async function restartReplica(
   options: RestartOptions,
   machine: ShardStateMachine,
   parts: readonly Shard[],
   position: GroupSpec['applied'],
+  retainMs?: number,
 ): Promise<void> {
   const { replicas, multi, logger } = options;
   const { shardId } = machine;
@@ -49,7 +51,7 @@ export async function restartReplica(
   const batch = replicas.engine.newBatch();
   const successors = divideState(batch, machine, parts).map(({ shard, state }) => {
     const applied = shard.shardId === shardId ? position : initialPosition;
-    return addPart(options, batch, { shard, state, applied });
+    return addPart(options, batch, { shard, state, applied }, retainMs);
   });
   const keepsId = parts.some((part) => part.shardId === shardId);
   if (!keepsId) tombstoneReplica(batch, machine.shard, machine.replicaId);
@@ -62,7 +64,12 @@ export async function restartReplica(
 }
 
 /** Starts a shard of one member from the rows that a replica has left behind. Returns false without them. */
-export async function restartRemnant(options: RestartOptions, replicaId: number, shard: Shard): Promise<boolean> {
+export async function restartRemnant(
+  options: RestartOptions,
+  replicaId: number,
+  shard: Shard,
+  retainMs?: number,
+): Promise<boolean> {
   const { replicas, logger } = options;
   const { engine, remnants } = replicas;
   const remnant = remnants.find(shard);
@@ -82,7 +89,7 @@ export async function restartRemnant(options: RestartOptions, replicaId: number,
   // The keys beyond the end may belong to a replica, so only the rows before it are written.
   if (endKey.length > 0) splitState(batch, rest, remnant.shard, endKey);
   const state = splitState(batch, rest, remnant.shard, startKey).right;
-  const machine = addPart(options, batch, { shard, state, applied: initialPosition });
+  const machine = addPart(options, batch, { shard, state, applied: initialPosition }, retainMs);
   await engine.write(batch);
   await engine.sync();
   await replicas.start(machine, { campaign: true, bootstrap: initialPosition });
@@ -96,10 +103,17 @@ function addPart(
   options: RestartOptions,
   batch: EngineBatch,
   { shard, state, applied }: TimelineTarget,
+  retainMs: number | undefined,
 ): ShardStateMachine {
   const { replicas } = options;
   const { replicaId } = must(shard.replicas[0], 'the only member');
   markLostHistory(options, { shard, state, applied });
+  if (retainMs !== undefined && retainMs !== (state.history?.retainMs ?? 0)) {
+    // The replica has missed a change of the retention. As the only member, it needs no log entry for it.
+    const command = { nowMs: state.clock.timeMs, change: { $case: 'setRetention', value: retainMs } } as const;
+    const progress = { shardId: shard.shardId, revision: state.clock.revision, locks: state.locks };
+    state.setHistory(applyHistoryCommand(state.history, command, progress));
+  }
   const record = {
     replicaId,
     state: ReplicaState.NORMAL,

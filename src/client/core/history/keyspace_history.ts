@@ -18,7 +18,7 @@ export interface HistoryStatus {
   /** The shortest retention of any shard, in milliseconds. 0 means that history is off. */
   readonly retainMs: number;
   readonly shards: number;
-  /** The shards that keep a log. An interrupted setRetention() or an unsafe recovery can leave some out. */
+  /** The shards that keep a log. An interrupted setRetention() can leave some out. */
   readonly loggingShards: number;
   /** The log has every change above this revision. Null unless all shards keep a log. */
   readonly availableAfter: number | null;

@@ -347,6 +347,8 @@ export interface SurveyedReplica {
   isServing?: boolean | undefined;
   /** True for the rows that a replica has left behind. `shard` then has their range. Only in a full survey. */
   isRemnant?: boolean | undefined;
+  /** The retention of its history, or 0 if that is off. Only in a full survey, and not for a remnant. */
+  retainMs?: number | undefined;
 }
 
 /** ReplicaChecksum is what a replica computed for a ChecksumCommand. */
@@ -515,6 +517,8 @@ export interface RestartReplica {
   isDisplaced: boolean;
   /** True if the only part starts from the rows that the replica has left behind. Nothing is deleted then. */
   isRemnant?: boolean | undefined;
+  /** The retention that the parts get for their history, where 0 turns it off. If absent, they keep theirs. */
+  retainMs?: number | undefined;
 }
 
 /**
@@ -3438,6 +3442,7 @@ function createBaseSurveyedReplica(): SurveyedReplica {
     isWaiting: undefined,
     isServing: undefined,
     isRemnant: undefined,
+    retainMs: undefined,
   };
 }
 
@@ -3475,6 +3480,9 @@ export const SurveyedReplica: MessageFns<SurveyedReplica> = {
     }
     if (message.isRemnant !== undefined) {
       writer.uint32(88).bool(message.isRemnant);
+    }
+    if (message.retainMs !== undefined) {
+      writer.uint32(96).uint64(message.retainMs);
     }
     return writer;
   },
@@ -3580,6 +3588,14 @@ export const SurveyedReplica: MessageFns<SurveyedReplica> = {
             message.isRemnant = reader.bool();
             continue;
           }
+          case 12: {
+            if (tag !== 96) {
+              break;
+            }
+
+            message.retainMs = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3608,6 +3624,7 @@ export const SurveyedReplica: MessageFns<SurveyedReplica> = {
     message.isWaiting = object.isWaiting ?? undefined;
     message.isServing = object.isServing ?? undefined;
     message.isRemnant = object.isRemnant ?? undefined;
+    message.retainMs = object.retainMs ?? undefined;
     return message;
   },
 };
@@ -5014,7 +5031,16 @@ export const FullSurvey: MessageFns<FullSurvey> = {
 };
 
 function createBaseRestartReplica(): RestartReplica {
-  return { shardId: 0, replicaId: 0, epoch: undefined, parts: [], term: 0, isDisplaced: false, isRemnant: undefined };
+  return {
+    shardId: 0,
+    replicaId: 0,
+    epoch: undefined,
+    parts: [],
+    term: 0,
+    isDisplaced: false,
+    isRemnant: undefined,
+    retainMs: undefined,
+  };
 }
 
 export const RestartReplica: MessageFns<RestartReplica> = {
@@ -5039,6 +5065,9 @@ export const RestartReplica: MessageFns<RestartReplica> = {
     }
     if (message.isRemnant !== undefined) {
       writer.uint32(56).bool(message.isRemnant);
+    }
+    if (message.retainMs !== undefined) {
+      writer.uint32(64).uint64(message.retainMs);
     }
     return writer;
   },
@@ -5112,6 +5141,14 @@ export const RestartReplica: MessageFns<RestartReplica> = {
             message.isRemnant = reader.bool();
             continue;
           }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.retainMs = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5136,6 +5173,7 @@ export const RestartReplica: MessageFns<RestartReplica> = {
     message.term = object.term ?? 0;
     message.isDisplaced = object.isDisplaced ?? false;
     message.isRemnant = object.isRemnant ?? undefined;
+    message.retainMs = object.retainMs ?? undefined;
     return message;
   },
 };
