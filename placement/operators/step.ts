@@ -11,6 +11,7 @@ import {
 } from '../limits.js';
 import type { ClusterView } from '../view/cluster_view.js';
 import type { ShardRecord } from '../state/state_records.js';
+import { mayCopyYield } from './copy_urgency.js';
 import { findQuorumLoss, type VoterChange } from './quorum_check.js';
 
 /**
@@ -237,7 +238,7 @@ function addLearner({ storeId, replicaId }: StepOf<'addLearner'>, shard: ShardRe
   if (isJointShard(shard)) return broken('the shard is in a joint configuration');
   if (replicaId <= highestId(shard)) return broken('a newer replica has been added to the shard');
   const added = { role: ReplicaRole.LEARNER, replicaId, storeId };
-  return checkStoresPresent([storeId], view) ?? changeReplicas(shard, [added], false);
+  return checkStoresPresent([storeId], view) ?? changeReplicas(shard, [added], false, mayCopyYield(shard, view));
 }
 
 /** Returns null if all stores are present. Waits for a store that may be restarting, and otherwise fails. */
@@ -403,6 +404,11 @@ function transferTo({ shardId }: ShardRecord, successor: Replica): StepState {
   return send({ $case: 'transferLeader', value: { shardId, toReplicaId: successor.replicaId } });
 }
 
-function changeReplicas({ shardId, epoch }: ShardRecord, changes: Replica[], joint: boolean): StepState {
-  return send({ $case: 'changeReplicas', value: { shardId, epoch, changes, joint } });
+function changeReplicas(
+  { shardId, epoch }: ShardRecord,
+  changes: Replica[],
+  joint: boolean,
+  yields = false,
+): StepState {
+  return send({ $case: 'changeReplicas', value: { shardId, epoch, changes, joint, ...(yields && { yields }) } });
 }

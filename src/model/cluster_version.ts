@@ -161,6 +161,9 @@ export const placedAtVersion = 13;
 /** The first version in which a recovery gives a restarted shard the history retention of its keyspace. */
 export const recoveredRetentionVersion = 13;
 
+/** The first version in which the copies for moves yield to callers. */
+export const yieldingCopyVersion = 13;
+
 /** The version of a cluster that has never been raised. */
 export const initialClusterVersion: ClusterVersion = Object.freeze({ active: 1, required: 1 });
 
