@@ -61,7 +61,8 @@ export class RequestTable {
   }
 
   /**
-   * Runs a command and records its result for all of its requests, or for none. Adds the sequence numbers of the changed rows to `changed`.
+   * Runs a command and records its result for all of its requests, or for none. Adds the sequence numbers of the
+   * changed rows to `changed`.
    * @throws TypedFailure if a request may have been applied before, or if the command is rejected
    */
   applyOnce(claims: readonly RequestClaim[], generation: number, changed: Set<number>, execute: () => number): number {
