@@ -4,7 +4,7 @@ import { ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
 import { replicaOn } from '../../src/model/shard_rules.js';
 import { failedPrecondition, type TypedError } from '../../src/model/wire_errors.js';
 import { listedIssuesMax } from '../limits.js';
-import { computePlanEffect } from '../operators/operator.js';
+import { computePlanEffect, type OperatorPlan } from '../operators/operator.js';
 import { previewSteps } from '../operators/plans.js';
 import { findQuorumLoss } from '../operators/quorum_check.js';
 import { type Step, stepEffect } from '../operators/step.js';
@@ -17,8 +17,10 @@ import { type CheckResult, checkWork, healthy } from './checkers/check_result.js
 import { changesPerShardMax, checkLayout, workPerCheck } from './checkers/check_shard.js';
 import { distinctHosts } from './isolation.js';
 import type { PlanningContext } from './planning_context.js';
+import { listFutureParts } from './rules/shard_parts.js';
 import { namePolicy } from './rules/shard_policy.js';
-import { ShardLayout } from './shard_layout.js';
+import { type NewReplica, ShardLayout } from './shard_layout.js';
+import { type ForecastCopy, SpaceMargin, sumPendingBytes } from './space_margin.js';
 
 /*
  * Forecasts the requested drains together with the running ones. It runs the planner's own checkers on each shard
@@ -29,9 +31,10 @@ import { ShardLayout } from './shard_layout.js';
  *    stuck by a rule, on another store, and only because of the request ─▶ conflict
  *    stuck otherwise, or without a majority ─────────────────────────────▶ warning
  *
- * A rule counts only if the search has proven that no layout meets it. The forecast keeps the loads of its start
- * across pauses. It does not foresee balancing, growth or splits, and the planner may copy the shards in another
- * order, so a drain that barely fits may end differently.
+ * A rule counts only if the search has proven that no layout meets it. A shard that contains a boundary of its rules
+ * is followed as its future parts. The planner may copy the shards in another order, so the forecast warns unless
+ * they fit in every order (space_margin.ts). It keeps the loads of its start across pauses, and does not foresee
+ * balancing or growth.
  */
 
 export interface DrainForecast {
@@ -43,6 +46,8 @@ export interface DrainForecast {
   readonly replicas: number;
   /** The replicas that would stay on any draining store. */
   readonly blockedReplicas: number;
+  /** True if the replicas fit in the order of the forecast, but perhaps not in that of the planner. */
+  readonly barelyFits: boolean;
   readonly warnings: readonly string[];
 }
 
@@ -58,6 +63,13 @@ interface Outcome {
   readonly last: CheckResult;
   /** The draining stores that held a replica when a change first lacked a majority. */
   readonly waiting: readonly number[];
+  /** Each plan, with the shard as it was before. */
+  readonly changes: readonly Change[];
+}
+
+interface Change {
+  readonly shard: ShardRecord;
+  readonly plan: OperatorPlan;
 }
 
 export function* forecastDrains(context: PlanningContext, request: DrainRequest): Steps<DrainForecast> {
@@ -70,10 +82,10 @@ export function* forecastDrains(context: PlanningContext, request: DrainRequest)
       const shard = seen.has(shardId) ? undefined : shards.get(shardId);
       seen.add(shardId);
       if (shard !== undefined) yield* forecast.add(shard);
-      if (forecast.rejection !== null) return forecast.summarize();
+      if (forecast.rejection !== null) return yield* forecast.summarize();
     }
   }
-  return forecast.summarize();
+  return yield* forecast.summarize();
 }
 
 export function nameStores(storeIds: readonly number[]): string {
@@ -88,7 +100,9 @@ class Forecast {
   rejection: TypedError | null = null;
   readonly #view: ClusterView;
   readonly #storeIds: readonly number[];
+  /** Only the first of these is charged with the copies. */
   readonly #real: PlanningContext;
+  readonly #uncharged: PlanningContext;
   /** These two have unlimited disks and working links. The second lacks the requested drains. */
   readonly #ideal: PlanningContext;
   readonly #idealBefore: PlanningContext;
@@ -98,6 +112,7 @@ class Forecast {
   /** The first example of each kind of obstacle, and the replicas that it holds back. */
   readonly #obstacles = new Map<string, { readonly text: string; readonly storeIds: Set<number>; replicas: number }>();
   readonly #overfilled = new Set<number>();
+  readonly #margin: SpaceMargin;
   #conflict: TypedError | null = null;
   #blockedReplicas = 0;
   #waitingShards = 0;
@@ -113,6 +128,8 @@ class Forecast {
     this.#view = view;
     this.#storeIds = storeIds;
     this.#real = context.suppose({ stores, obstacles: 'lasting' });
+    this.#uncharged = context.suppose({ stores, obstacles: 'lasting' });
+    this.#margin = new SpaceMargin(this.#uncharged.loads);
     this.#ideal = context.suppose({ stores, obstacles: 'none' });
     this.#idealBefore = context.suppose({ stores: [], obstacles: 'none' });
     for (const { plan } of operators.running()) {
@@ -132,53 +149,116 @@ class Forecast {
     }
     const held = listDraining(this.#real, current);
     const isContradicted = this.#view.findContradicted(current) !== undefined;
-    this.#checkHosts(shard);
-    const { remaining, last, waiting } = yield* this.#follow(this.#real, shard);
-    if (remaining.length > 0) yield* this.#checkRules(shard);
-    const waits = hasMajority ? waiting : held;
-    if (waits.length > 0) this.#waitingShards++;
-    this.#blockedReplicas += isContradicted ? held.length : new Set([...remaining, ...waits]).size;
-    if (isContradicted) this.#noteObstacle(shard, held, 'contradiction', () => 'a replica contradicts its group');
-    else if (remaining.length > 0) this.#noteBlocked(shard, remaining, last);
+    // While it cannot be split, the planner drains a shard by the rules of its first keys.
+    const parts = isContradicted || this.#real.isPaused('splits') ? [shard] : listFutureParts(this.#view, shard);
+    const changesByPart: (readonly Change[])[] = [];
+    for (const part of parts) {
+      this.#checkHosts(part);
+      const { remaining, last, waiting, changes } = yield* this.#follow(this.#real, part);
+      if (remaining.length > 0) yield* this.#checkRules(part);
+      if (this.rejection !== null) return;
+      changesByPart.push(changes);
+      const waits = hasMajority ? waiting : held;
+      if (waits.length > 0) this.#waitingShards++;
+      this.#blockedReplicas += isContradicted ? held.length : new Set([...remaining, ...waits]).size;
+      if (isContradicted) this.#noteObstacle(part, held, 'contradiction', () => 'a replica contradicts its group');
+      else if (remaining.length > 0) this.#noteBlocked(part, remaining, last);
+    }
+    this.#charge(changesByPart.flat());
+    yield* this.#addToMargin(current, changesByPart);
   }
 
-  summarize(): DrainForecast {
+  *summarize(): Steps<DrainForecast> {
+    const mayFit = this.rejection === null && !this.#obstacles.has('noRoom') && this.#overfilled.size === 0;
+    const tight = mayFit ? this.#margin.listTightStores(yield* sumPendingBytes(this.#view, this.#uncharged.loads)) : [];
     const warnings = [...this.#obstacles.values()].map(
       ({ text, storeIds, replicas }) =>
         `${plural(replicas, 'replica')} would stay on ${nameStores([...storeIds])}, ${text}`,
     );
     if (this.#overfilled.size > 0)
       warnings.push(`the rebuilt replicas would exceed the capacity of ${nameStores([...this.#overfilled])}`);
+    if (tight.length > 0)
+      warnings.push(
+        `the drain may stop for lack of space on ${nameStores(tight)}, depending on the order of the copies`,
+      );
     if (this.#waitingShards > 0)
       warnings.push(`${plural(this.#waitingShards, 'shard')} would wait for voters that are down or behind`);
     const counts = { replicas: this.#replicas, blockedReplicas: this.#blockedReplicas };
-    return { rejection: this.rejection, conflict: this.#conflict, ...counts, warnings };
+    return { rejection: this.rejection, conflict: this.#conflict, ...counts, barelyFits: tight.length > 0, warnings };
   }
 
   *#follow(context: PlanningContext, start: ShardRecord): Steps<Outcome> {
     let shard = start;
     let last = healthy;
+    const changes: Change[] = [];
     let waiting: readonly number[] = [];
     for (let made = 0; made < changesPerShardMax && listDraining(context, shard).length > 0; made++) {
       last = checkLayout(new ShardLayout(context, shard));
       yield workPerCheck * checkWork(last, context.loads.size);
       if (last.kind !== 'plan') break;
+      changes.push({ shard, plan: last.plan });
       for (const step of last.plan.steps) {
         if (waiting.length === 0 && lacksMajority(this.#view, shard, step)) waiting = listDraining(context, shard);
-        if (context === this.#real) this.#charge(shard, step);
         shard = applyStep(shard, step);
       }
     }
-    return { remaining: listDraining(context, shard), last, waiting };
+    return { remaining: listDraining(context, shard), last, waiting, changes };
   }
 
-  #charge({ shardId, replicas }: ShardRecord, step: Step): void {
+  /** A store is charged once for a shard, because the parts that it gets have at most the size of the whole. */
+  #charge(changes: readonly Change[]): void {
     const { loads } = this.#real;
-    const { adds = [] } = stepEffect(step);
-    // The promotion of a learner copies nothing.
-    if (replicas.some(({ storeId }) => adds.includes(storeId))) return;
-    addInFlight(loads, this.#view, { shardId, steps: [step] });
-    for (const storeId of adds) if ((loads.get(storeId)?.freeBytes ?? 0) < 0) this.#overfilled.add(storeId);
+    const charged = new Set<string>();
+    for (const { shard, plan } of changes) {
+      const held = new Set(shard.replicas.map(({ storeId }) => storeId));
+      for (const step of plan.steps) {
+        const { adds = [], removes = [] } = stepEffect(step);
+        const name = `${adds.join()} for ${removes.join()}`;
+        // The promotion of a learner copies nothing.
+        if (charged.has(name) || adds.some((storeId) => held.has(storeId))) continue;
+        charged.add(name);
+        addInFlight(loads, this.#view, { shardId: shard.shardId, steps: [step] });
+        for (const storeId of adds) {
+          held.add(storeId);
+          if ((loads.get(storeId)?.freeBytes ?? 0) < 0) this.#overfilled.add(storeId);
+        }
+      }
+    }
+  }
+
+  *#addToMargin({ shardId }: ShardRecord, changesByPart: readonly (readonly Change[])[]): Steps {
+    const bytes = this.#view.status(shardId)?.approximateBytes ?? 0;
+    if (bytes === 0) return;
+    const copies: ForecastCopy[] = [];
+    let copiesPerPartMax = 0;
+    for (const changes of changesByPart) {
+      const takenIds: number[] = [];
+      for (const { shard, plan } of changes) {
+        const { adds } = computePlanEffect(plan);
+        const copied = adds.filter((storeId) => replicaOn(shard, storeId) === undefined);
+        for (const storeId of copied) {
+          // A plan of several copies comes from a search, which may have had no other choice.
+          const others = copied.length === 1 ? this.#listTargets({ shard, plan }, storeId) : [];
+          copies.push({ bytes, storeIds: [...new Set([storeId, ...others])], takenIds: [...takenIds] });
+          takenIds.push(storeId);
+          yield checkWork({ kind: 'plan', plan }, this.#uncharged.loads.size);
+        }
+      }
+      copiesPerPartMax = Math.max(copiesPerPartMax, takenIds.length);
+    }
+    this.#margin.add(copies, copiesPerPartMax * bytes);
+  }
+
+  /** Lists the stores that could get the copy instead of the chosen one. */
+  #listTargets({ shard, plan }: Change, chosenId: number): number[] {
+    const [from = 0] = computePlanEffect(plan).removes;
+    const { loads, stores } = this.#uncharged;
+    const layout = new ShardLayout(this.#uncharged, shard);
+    const isVoter = replicaOn(previewSteps(shard, plan.steps), chosenId)?.role === ReplicaRole.VOTER;
+    const purpose = stores.get(from)?.isDrainForced === true ? 'forced' : 'rule';
+    const addition: NewReplica = { role: isVoter ? 'voter' : 'learner', from, purpose };
+    const rejected = new Set(layout.listRejections(addition).map(({ storeId }) => storeId));
+    return [...loads.keys()].filter((storeId) => storeId !== from && !rejected.has(storeId));
   }
 
   /** A drain could finish while a voter's store is out of service, but would leave no host for that voter. */

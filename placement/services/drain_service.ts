@@ -124,14 +124,14 @@ async function checkDrains(
     if (forecast.rejection !== null) throw new TypedFailure(breach);
     if (!mayBreakRules && !wasForced) throw suggestForce(breach);
   }
-  const { conflict, replicas, blockedReplicas } = forecast;
+  const { conflict, replicas, blockedReplicas, barelyFits } = forecast;
   // Released clients could start such a drain, and have no way to insist on it.
   if (conflict !== null && force === false) throw suggestForce(conflict);
   const warnings = [...findDrainWarnings(work.view, storeIds), ...forecast.warnings];
   const remark = force === undefined ? ' (a client older than 0.6.0 always forces a drain)' : '';
   for (const error of [conflict, breach])
     if (error !== null) warnings.push(`without --force, ${error.message}${remark}`);
-  return { isForced: breach !== null, replicas, blockedReplicas, warnings };
+  return { isForced: breach !== null, replicas, blockedReplicas, barelyFits, warnings };
 }
 
 function suggestForce(rejection: TypedError): TypedFailure {
@@ -142,8 +142,8 @@ function suggestForce(rejection: TypedError): TypedFailure {
 async function planDrain(ctx: LeaderContext, request: PlanDrainRequest): Promise<ResponseBody<PlanDrainResponse>> {
   // A dry run has no request id, so without `force` it does not show which release its client has.
   const options = { ...request, mayBreakRules: request.force ?? true };
-  const { replicas, blockedReplicas, warnings } = await checkDrains(ctx, readStoreIds(ctx, request), options);
-  return { replicas, blockedReplicas, warnings };
+  const { isForced: _isForced, ...plan } = await checkDrains(ctx, readStoreIds(ctx, request), options);
+  return plan;
 }
 
 async function checkStop(ctx: LeaderContext, storeIds: readonly number[]): Promise<StopCheck> {

@@ -61,6 +61,8 @@ export interface DrainPlan {
   replicas: number;
   /** The replicas that would stay on any draining store if nothing else changes. Servers up to 0.6.0 omit it. */
   blockedReplicas?: number;
+  /** Present if more replicas could stay, because space is so short that the order of the copies matters. */
+  barelyFits?: true;
   warnings: string[];
 }
 

@@ -74,6 +74,30 @@ t.test('all drains share the free space', async (t) => {
   t.match(warnings, [/^1 replica would stay on store 2, starting with shard 4: .* store 3 would exceed its capacity/]);
 });
 
+t.test('a drain that fits only in some orders is not promised', async (t) => {
+  const shards = [200, 100, 100].map((bytes) => ({ replicas: { 1: 'v' }, bytes }));
+  const withFree = (free: number): ViewSpec => ({
+    stores: [{}, { used: 1_000 - free }, { used: 1_000 - free }],
+    shards,
+    replicaCount: 1,
+  });
+  const tight = { blockedReplicas: 0, barelyFits: true, warnings: [/^the drain may stop .* stores 2, 3/] };
+  t.match(forecast(withFree(250), 1), tight, 'the small shards could take the room of the large one');
+  t.strictSame(forecast(withFree(310), 1).warnings, [], 'they cannot, although neither store could take all');
+});
+
+t.test('a shard that has yet to be split is forecast as its parts', async (t) => {
+  const withRange = (stores: StoreSpec[]): DrainForecast => {
+    const { state, context } = fixedView({ stores, shards: [onThree] });
+    const rules = [{ votersOn: [{ key: 'disk', values: ['ssd'] }] }];
+    const ranges = { list: [{ start: '40', end: '80', rules: 0 }], rules, bytes: 0 };
+    state.keyspaces.put({ ...state.keyspaces.find(1), rules: plainRules(3), ranges });
+    return finish(forecastDrains(context(), { storeIds: [1], isForced: false }));
+  };
+  t.match(withRange([ssd, ssd, ssd, {}]).rejection?.message, /needs 3 hosts with disk=ssd/);
+  t.match(withRange([ssd, ssd, ssd, ssd]), { rejection: null, replicas: 1, blockedReplicas: 0 });
+});
+
 t.test('the replicas of a lost store are rebuilt although they do not fit', async (t) => {
   const stores: StoreSpec[] = [{}, {}, { state: 'silent' }, { used: 950 }];
   const { warnings } = forecast({ stores, shards: [{ ...onThree, bytes: 100 }] }, 3);
@@ -92,7 +116,14 @@ t.test('a link that has not been reported yet is no obstacle', async (t) => {
   for (const storeId of [1, 2, 3, 4])
     view.storeHeartbeat(storeId, { ...must(view.report(storeId), 'a report'), links: LinkReport.create() });
   t.notOk(view.canCopyTo(1, 4), 'the planner waits for it');
-  const expected = { rejection: null, conflict: null, replicas: 1, blockedReplicas: 0, warnings: [] };
+  const expected = {
+    rejection: null,
+    conflict: null,
+    replicas: 1,
+    blockedReplicas: 0,
+    barelyFits: false,
+    warnings: [],
+  };
   t.strictSame(finish(forecastDrains(context(), { storeIds: [1], isForced: false })), expected);
 });
 

@@ -1286,6 +1286,11 @@ export interface PlanDrainResponse {
    * The warnings say why. Servers up to 0.6.0 omit it.
    */
   blockedReplicas?: number | undefined;
+  /**
+   * True if more replicas than that could stay, because space is so short that the order of the copies matters.
+   * A warning names the stores.
+   */
+  barelyFits: boolean;
 }
 
 /** CheckStopRequest names the stores that would be stopped together: at least one, and at most 1,024. */
@@ -11823,7 +11828,7 @@ export const PlanDrainRequest: MessageFns<PlanDrainRequest> = {
 };
 
 function createBasePlanDrainResponse(): PlanDrainResponse {
-  return { error: undefined, replicas: 0, warnings: [], blockedReplicas: undefined };
+  return { error: undefined, replicas: 0, warnings: [], blockedReplicas: undefined, barelyFits: false };
 }
 
 export const PlanDrainResponse: MessageFns<PlanDrainResponse> = {
@@ -11839,6 +11844,9 @@ export const PlanDrainResponse: MessageFns<PlanDrainResponse> = {
     }
     if (message.blockedReplicas !== undefined) {
       writer.uint32(32).uint32(message.blockedReplicas);
+    }
+    if (message.barelyFits !== false) {
+      writer.uint32(40).bool(message.barelyFits);
     }
     return writer;
   },
@@ -11888,6 +11896,14 @@ export const PlanDrainResponse: MessageFns<PlanDrainResponse> = {
             message.blockedReplicas = reader.uint32();
             continue;
           }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.barelyFits = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -11909,6 +11925,7 @@ export const PlanDrainResponse: MessageFns<PlanDrainResponse> = {
     message.replicas = object.replicas ?? 0;
     message.warnings = object.warnings?.map((e) => e) || [];
     message.blockedReplicas = object.blockedReplicas ?? undefined;
+    message.barelyFits = object.barelyFits ?? false;
     return message;
   },
 };
