@@ -182,7 +182,8 @@ export const jobs = {
     subject: 'The other randomized tests, with new seeds',
     command: `SEED=$S HISTORY_STEPS=7 ${test} storage/rocksdb_metamorphic. raft/random_group. \
       consensus/host/chaos. consensus/log/ancestry/histories. consensus/log/model. cluster/network_partitions. \
-      redis/extremes. redis/random_pipelines. redis/rank_index. sim/recovery/disasters. mirror/random_commands.`,
+      redis/extremes. redis/random_pipelines. redis/rank_index. sim/recovery/disasters. mirror/random_commands. && \
+      SEED=$S SEED_COUNT=30 ${test} placement/fickle_operator.`,
   },
   'admin-limits': {
     subject: 'Every field of every admin request, and the catalog, at and beyond their limits',

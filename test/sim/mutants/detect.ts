@@ -25,7 +25,9 @@ export function plant(name: string): { args: string[]; env: NodeJS.ProcessEnv } 
 export function detectMutant({ name, foundBy }: SimMutant, firstSeed = 1): Promise<Detection> {
   if ('test' in foundBy) {
     const file = fileURLToPath(new URL(`../../${foundBy.test}.test.js`, import.meta.url));
-    return detect(name, [file], failedAssertion);
+    const { seeds } = foundBy;
+    const search = seeds === undefined ? {} : { SEED: String(firstSeed), SEED_COUNT: String(seeds), TAP_BAIL: '1' };
+    return detect(name, [file], failedAssertion, search);
   }
   if ('scenario' in foundBy) {
     const run = toArguments({ focus: 'calm', steps: 1, ...foundBy });
@@ -40,12 +42,17 @@ function detectInSimulator(name: string, flags: readonly string[], args: readonl
   return detect(name, [...flags, main, ...args], /^seed \d+ at commit \S+: (crash|safety|liveness)\n.*/m);
 }
 
-function detect(name: string, command: readonly string[], failure: RegExp): Promise<Detection> {
+function detect(
+  name: string,
+  command: readonly string[],
+  failure: RegExp,
+  variables: NodeJS.ProcessEnv = {},
+): Promise<Detection> {
   const { args, env } = plant(name);
   // The test that detects a mutant may belong to the further rounds.
   const child = spawn(process.execPath, [...args, ...command], {
     stdio: ['ignore', 'pipe', 'pipe'],
-    env: { ...env, ALL_ROUNDS: '1', TAP_TIMEOUT: String(testSecondsMax) },
+    env: { ...env, ...variables, ALL_ROUNDS: '1', TAP_TIMEOUT: String(testSecondsMax) },
   });
   let output = '';
   for (const stream of [child.stdout, child.stderr]) stream.on('data', (chunk: Buffer) => (output += chunk.toString()));

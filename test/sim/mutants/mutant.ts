@@ -14,6 +14,7 @@ export interface SimMutant {
     | 'sessions'
     | 'reads'
     | 'membership'
+    | 'placement'
     | 'merge'
     | 'watches'
     | 'transactions'
@@ -29,10 +30,11 @@ export interface SimMutant {
   readonly about: string;
   /**
    * What detects it: a scenario with any seed, or one of a number of consecutive seeds with a focus. If the
-   * simulator cannot, this names a test that does, as `store/faults` for test/store/faults.test.ts.
+   * simulator cannot, this names a test that does, as `store/faults` for test/store/faults.test.ts. A
+   * random test runs up to `seeds` consecutive seeds.
    */
   readonly foundBy:
     | { readonly scenario: ScenarioName; readonly stores?: number }
     | { readonly focus: FocusName; readonly steps?: number; readonly attempts: number }
-    | { readonly test: string };
+    | { readonly test: string; readonly seeds?: number };
 }

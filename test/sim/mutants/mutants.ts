@@ -1,6 +1,7 @@
 import { ageingMutants } from './ageing_mutants.js';
 import { lifecycleMutants } from './lifecycle_mutants.js';
 import type { SimMutant } from './mutant.js';
+import { placementMutants } from './placement_mutants.js';
 import { regressions } from './regressions.js';
 
 export const simMutants: readonly SimMutant[] = [
@@ -458,6 +459,7 @@ export const simMutants: readonly SimMutant[] = [
     foundBy: { focus: 'history', steps: 120, attempts: 100 },
   },
   ...ageingMutants,
+  ...placementMutants,
   ...lifecycleMutants,
   ...regressions,
 ];

@@ -1,0 +1,52 @@
+import type { SimMutant } from './mutant.js';
+
+const foundBy = { test: 'placement/fickle_operator.long', seeds: 40 };
+
+/** Each of these breaks one of the four rules of the test with the fickle operator. */
+export const placementMutants: readonly SimMutant[] = [
+  {
+    name: 'draining-store-gains-voter',
+    area: 'placement',
+    file: 'placement/operators/objections.js',
+    find: "gaining.filter(({ state }) => state === 'draining')",
+    replace: '[]',
+    about: 'a move continues although its target is being drained',
+    foundBy,
+  },
+  {
+    name: 'drain-outlives-cancel',
+    area: 'placement',
+    file: 'placement/operators/objections.js',
+    find: "() => 'the drain has ended'",
+    replace: 'lasting',
+    about: 'the moves of a canceled drain still remove its voters',
+    foundBy,
+  },
+  {
+    name: 'stop-relies-on-maintenance',
+    area: 'placement',
+    file: 'src/model/stop_check.js',
+    find: "if (condition !== 'available')",
+    replace: "if (condition !== 'available' && condition !== 'maintenance')",
+    about: 'two stores of one shard are both declared safe to stop',
+    foundBy,
+  },
+  {
+    name: 'forecast-ignores-obstacles',
+    area: 'placement',
+    file: 'placement/planning/drain_forecast.js',
+    find: 'return { remaining: listDraining(context, shard), last, waiting };',
+    replace: 'return { remaining: [], last, waiting };',
+    about: 'the forecast of a drain counts a replica as moved although no store can take it',
+    foundBy,
+  },
+  {
+    name: 'why-omits-obstacle',
+    area: 'placement',
+    file: 'placement/planning/explain.js',
+    find: 'blocker: result.blocker }',
+    replace: 'blocker: null }',
+    about: 'a shard breaks its policy for good, and `shard why` names no obstacle',
+    foundBy,
+  },
+];
