@@ -53,6 +53,12 @@
  *    add learner ─▶ (caught up) ─▶ transfer leader, if the outgoing replica leads
  *      ─▶ enter joint: promote and remove ─▶ leave joint
  *
+ * An operator lives only as long as its reason. Before each command and at each tick, the controller looks for an
+ * objection that did not exist at the start (operators/objections.ts): the reason has ended, the target is being
+ * drained, or the result would break a rule. It then rolls the operator back by removing its learners, but
+ * completes a joint configuration. A step times out only if it stops advancing (operators/step_progress.ts).
+ * test/placement/fickle_operator.long.test.ts interferes with operators at random steps.
+ *
  * Each keyspace has placement rules (planning/rules/): the number of voters, the labels of their stores, the
  * label across which they are spread, the location of the leader, and learners. A decision that cannot be
  * carried out returns a structured blocking reason (planning/blocking_reason.ts). planning/explain.ts calls

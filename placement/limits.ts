@@ -202,18 +202,18 @@ export const commandResendMs = 2_000;
 export const stepTimeoutMsShort = 60_000;
 /** A merge is rolled back if it has not completed this many milliseconds after its step began. */
 export const mergeTimeoutMs = stepTimeoutMsShort / 2;
-/** The timeout of a merge rollback, in milliseconds. After it, the stores complete the rollback themselves. */
+/** The timeout of a rollback, in milliseconds. After it, the stores or the checkers complete the rollback. */
 export const rollbackTimeoutMs = stepTimeoutMsShort - mergeTimeoutMs;
 /** The timeout of a leader transfer, in milliseconds. It expires if the successor lags or is unreachable. */
 export const stepTimeoutMsTransfer = 15_000;
-/** The timeout of a step that copies a shard's data, in milliseconds, before its size is added. */
+/** For how many milliseconds a step that copies a shard's data may stand still, before its size is added. */
 export const stepTimeoutMsCopy = 15 * 60_000;
 /**
- * The additional milliseconds of that step for each MiB of the shard. The allowance is far below the default
- * rate of snapshots, because concurrent copies share that rate and the disks.
+ * The additional milliseconds of that step for each MiB of the shard. The installation of a snapshot shows no
+ * progress, and neither does the copy from a store of an earlier release.
  */
 export const stepCopyMsPerMib = 1_000;
-/** Health names a step that has taken this many milliseconds, plus the allowance for the data it copies. */
+/** Health names a step that has stood still for this many milliseconds, plus the allowance for the data it copies. */
 export const stepOverdueMs = 2 * 60_000;
 /** Health warns of this many failures in a row of one kind of operator on a shard. */
 export const operatorFailuresMin = 3;

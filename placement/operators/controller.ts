@@ -159,12 +159,13 @@ export class OperatorController {
    * operator.
    */
   cancel(operatorId: number, reason: string): Operator | null {
-    const operator = this.#options.table.byOperatorId(operatorId);
+    const { table, view } = this.#options;
+    const operator = table.byOperatorId(operatorId);
     if (operator === undefined) return null;
-    const shard = this.#options.view.state.shards.get(operator.plan.shardId);
+    const shard = view.state.shards.get(operator.plan.shardId);
     if (this.#mayHaveStartedMerge(operator) || (shard !== undefined && this.#needsRollback(operator, shard)))
       this.#rollBack(operator, { to: 'canceled', why: reason });
-    else this.#finish(operator, 'canceled', reason + describeRemains(operator, shard));
+    else this.#finish(operator, 'canceled', reason + describeRemains(operator, shard, view));
     return operator;
   }
 
@@ -224,7 +225,7 @@ export class OperatorController {
     const at = evaluateUndo(operator, shard, view);
     if (at.state === 'done') operator.mayHaveSent = false;
     if (at.state === 'done' || view.nowMs - operator.stepStartedAtMs > rollbackTimeoutMs)
-      this.#finish(operator, to, why + describeRemains(operator, shard));
+      this.#finish(operator, to, why + describeRemains(operator, shard, view));
     else if (at.state === 'send') this.#send(operator, at.command);
   }
 

@@ -12,6 +12,7 @@ import {
 import { leaderRank } from '../planning/rules/leader_rank.js';
 import { compileSlots, mayHold, type Slots } from '../planning/rules/slots.js';
 import { evictionReason } from '../planning/schedulers/evict_leaders.js';
+import { findSlots } from '../planning/shard_layout.js';
 import type { ShardRecord, StoreRecord } from '../state/state_records.js';
 import type { ClusterView } from '../view/cluster_view.js';
 import { computePlanEffect, listOwnLearners, type Operator, type OperatorPlan, type PlanEffect } from './operator.js';
@@ -138,14 +139,13 @@ export function guessWaivers(view: ClusterView, shard: ShardRecord, operator: Op
 
 function describeChange(view: ClusterView, shard: ShardRecord, operator: Operator): Change {
   const { plan, currentStep } = operator;
-  const { rules, override } = view.policyOf(shard);
   const own = listOwnLearners(operator, shard);
   return {
     view,
     shard,
     plan,
     effect: computePlanEffect(plan),
-    slots: compileSlots(rules, override?.learnerStoreIds),
+    slots: findSlots({ view, stores: view.state.stores }, shard),
     before: readLayout(view.state, { ...shard, replicas: shard.replicas.filter((replica) => !own.includes(replica)) }),
     after: readLayout(view.state, previewSteps(shard, plan.steps.slice(currentStep))),
   };

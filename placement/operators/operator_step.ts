@@ -4,6 +4,7 @@ import { chooseSuccessor } from '../planning/choose_target.js';
 import type { ShardRecord } from '../state/state_records.js';
 import type { ClusterView } from '../view/cluster_view.js';
 import { storeLoads } from '../view/store_loads.js';
+import { lapsedKey, listObjections } from './objections.js';
 import { computePlanEffect, listOwnLearners, type Operator } from './operator.js';
 import type { OperatorTable } from './operator_table.js';
 import { describeStep, evaluateStep, type Step, type StepState } from './step.js';
@@ -44,7 +45,7 @@ export function evaluateUndo(operator: Operator, shard: ShardRecord, view: Clust
 }
 
 /** Says what still changes although the operator ends early, as the end of its reason. It may be empty. */
-export function describeRemains(operator: Operator, shard: ShardRecord | undefined): string {
+export function describeRemains(operator: Operator, shard: ShardRecord | undefined, view: ClusterView): string {
   const { plan, currentStep, mayHaveSent } = operator;
   if (shard === undefined) return '';
   if (isJointShard(shard)) return '; too late to roll back: the replica still moves';
@@ -58,6 +59,8 @@ export function describeRemains(operator: Operator, shard: ShardRecord | undefin
     (isLasting(step) || plan.steps.every(({ kind }) => kind === 'transferLeader'))
   )
     remains.push(`the step "${describeStep(step)}" was sent, and may still take effect`);
+  const hasReason = listObjections(view, shard, operator).every(({ key }) => key !== lapsedKey);
+  if (plan.source === 'checker' && hasReason) remains.push(`placement will try again (${plan.reason})`);
   return remains.map((text) => `; ${text}`).join('');
 }
 

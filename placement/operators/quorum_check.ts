@@ -33,6 +33,9 @@ export function findQuorumLoss(
  * changes that precede its own.
  */
 export function findStopConflict(view: ClusterView, shard: ShardRecord, change: VoterChange): QuorumLoss | null {
+  // The drain would have to move the new voter again.
+  const storeIds = change.promote.filter((storeId) => view.state.stores.get(storeId)?.state === 'draining');
+  if (storeIds.length > 0) return { storeIds, reason: `store ${storeIds.join(', ')} is being drained` };
   // A shard that already depends on the stores of both kinds together may still be able to spare the first kind.
   return findQuorumLoss(view, shard, change) ?? findLoss(view, shard, change, ['maintenance', 'draining']);
 }

@@ -8,7 +8,8 @@ import type { Steps } from '../paced_work.js';
 import type { BlockingReason } from './blocking_reason.js';
 import { explainPolicy } from './explain_policy.js';
 import { checkLimitReached } from './move_limits.js';
-import { describeStep, evaluateStep } from '../operators/step.js';
+import { evaluateOperatorStep } from '../operators/operator_step.js';
+import { describeStep } from '../operators/step.js';
 import { leaderBalancer } from './schedulers/balance_leaders.js';
 import { replicaBalancer } from './schedulers/balance_replicas.js';
 import { type Balancer, rankStores, type ChangeVerdict } from './schedulers/balancer.js';
@@ -50,7 +51,7 @@ export function explainShard(context: ExplainContext, shard: ShardRecord): Decis
   if (running !== undefined) {
     const { rollback, plan } = running;
     const step = plan.steps[running.currentStep];
-    const at = step === undefined || rollback !== null ? null : evaluateStep(step, shard, view);
+    const at = step === undefined || rollback !== null ? null : evaluateOperatorStep(running, step, shard, view);
     const action =
       (step === undefined ? 'finishing' : describeStep(step)) + (at?.state === 'wait' ? `: ${at.reason}` : '');
     const purpose = rollback === null ? `${action}; ${plan.reason}` : `roll back: ${action}; ${rollback.why}`;

@@ -326,7 +326,7 @@ export function isSettled(context: PlanningContext, shard: ShardRecord): boolean
 }
 
 /** An override's learner is not required while its store is down or draining. */
-function findSlots({ view, stores }: PlanningContext, shard: ShardRecord): Slots {
+export function findSlots({ view, stores }: Pick<PlanningContext, 'view' | 'stores'>, shard: ShardRecord): Slots {
   const { rules, override } = view.policyOf(shard);
   const pinned = override?.learnerStoreIds.filter((storeId) => {
     const store = stores.get(storeId);

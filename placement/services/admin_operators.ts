@@ -233,11 +233,8 @@ export async function cancelOperator(
 ): Promise<OperatorResponse> {
   const { work } = ctx;
   const { user } = ctx.caller.author;
-  const { controller, table } = work.planner;
-  const plan = table.byOperatorId(operatorId)?.plan;
-  const again =
-    plan?.source === 'checker' ? `, but placement will try again while its reason lasts (${plan.reason})` : '';
-  const operator = controller.cancel(operatorId, `canceled by ${user === '' ? 'request' : `user ${user}`}${again}`);
+  const { controller } = work.planner;
+  const operator = controller.cancel(operatorId, `canceled by ${user === '' ? 'request' : `user ${user}`}`);
   if (operator === null) throw new TypedFailure(operatorNotFound(operatorId));
   // The removal of a learner takes a moment, and only its result shows whether the replica moves.
   const isMerging = operator.plan.steps[operator.currentStep]?.kind === 'mergeShards';

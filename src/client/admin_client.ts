@@ -423,10 +423,10 @@ export class AdminClient {
   }
 
   /**
-   * Stops an operator at its current step. With `wait`, resolves once the stores have rolled back a merge
-   * that was in progress.
-   * @throws SkerryError FAILED_PRECONDITION, only with `wait`: OPERATOR_SUCCESS if the merge had already
-   * finished, or OPERATOR_TIMEOUT if the merge target has not decided yet.
+   * Stops an operator, and rolls back its move or merge. The state and reason of the result say whether that came
+   * too late. With `wait`, resolves only once the rollback has ended.
+   * @throws SkerryError FAILED_PRECONDITION, only with `wait`: OPERATOR_SUCCESS if the change had already been
+   * made, or OPERATOR_TIMEOUT if the merge target has not decided yet.
    */
   async cancelOperator(operatorId: number, wait = false): Promise<Operator> {
     return this.#caller.operator(AdminService.cancelOperator, { operatorId, wait }, OperatorState.CANCELED);

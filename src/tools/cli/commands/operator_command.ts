@@ -56,9 +56,9 @@ export function operatorCommand(): Command {
       await printRows(ended, historyColumns);
     });
   const cancel = adminCommand('cancel')
-    .description('stop an operator at its current step; a merge in progress is rolled back')
+    .description('stop an operator and roll back its move or merge, or fail if it is too late')
     .argument('<operator>', 'operator id', wholeNumber(1))
-    .option('--no-wait', 'do not wait until a merge is rolled back')
+    .option('--no-wait', 'do not wait until the rollback has ended')
     .run(async (admin, operatorId: number, flags: { wait: boolean }) => {
       const operator = await withAdvice(
         { work: `the rollback of operator ${operatorId}`, show: 'operator list --history' },
