@@ -88,7 +88,7 @@ export const reasons: Readonly<Record<string, Reason>> = {
   'move-misplaced-replica': improvesLayout,
   'add-learner': improvesLayout,
   'promote-learner': (change) => lacksVoter(change) && improvesLayout(change),
-  'remove-learner': keepsLayout,
+  'remove-learner': (change) => (change.effect.removes.some(mustLeave(change)) ? null : keepsLayout(change)),
   'leave-joint': lasting,
   'relieve-disk': (change) => unless(change.effect.removes.some(isFull(change)), 'the disk is no longer too full'),
   'balance-replica': keepsLayout,
@@ -152,19 +152,22 @@ function describeChange(view: ClusterView, shard: ShardRecord, operator: Operato
 }
 
 function findLapse(change: Change): string | null {
-  const { view, shard, plan, effect, before, after } = change;
+  const { plan, effect, before, after } = change;
   // An administrator's request lasts until it is canceled.
   if (plan.source === 'admin') return null;
   // Once the voters are in place, the remaining steps only tidy up.
   const hasPromoted = plan.steps.some(({ kind }) => kind === 'enterJoint' || kind === 'promoteLearner');
   if (hasPromoted && listNew(before.voters, after.voters).length === 0) return null;
   // A replica that has to leave is a reason for any change that removes it, so its copy is not wasted.
-  const mustLeave = (storeId: number): boolean =>
+  const isReplacing = effect.adds.length > 0 && effect.removes.some(mustLeave(change));
+  return isReplacing ? null : (reasons[plan.kind] ?? lasting)(change);
+}
+
+function mustLeave({ view, shard }: Change): (storeId: number) => boolean {
+  return (storeId) =>
     view.state.stores.get(storeId)?.state === 'draining' ||
     view.isDown(storeId) ||
     view.isQuarantined(replicaOn(shard, storeId)?.replicaId ?? 0);
-  const isReplacing = effect.adds.length > 0 && effect.removes.some(mustLeave);
-  return isReplacing ? null : (reasons[plan.kind] ?? lasting)(change);
 }
 
 /** A new placement leader does not know for how long a store has been silent, so any absence counts. */
