@@ -60,7 +60,7 @@ import { balanceStatus, decisionsToWire, verifyShard } from './admin_responses.j
 import { explainShard, explainStore } from '../planning/explain.js';
 import { setSettings } from './settings_service.js';
 import { repairTime } from './time_service.js';
-import { rangePolicyVersion } from '../../src/model/cluster_version.js';
+import { conditionalDropVersion, rangePolicyVersion } from '../../src/model/cluster_version.js';
 import { rangePolicyName } from '../../src/model/range_policy.js';
 import { getOverrides, removeOverrides } from './override_service.js';
 import { checkOverrides, checkRanges } from './range_checks.js';
@@ -85,7 +85,11 @@ export function adminService(member: PlacementMember): AdminServer {
       finish: awaitKeyspace,
       beforeForwarding: checkRangeVersion,
     }),
-    dropKeyspace: serveChange(member, methods.dropKeyspace, { apply: dropKeyspace, finish: awaitDrop }),
+    dropKeyspace: serveChange(member, methods.dropKeyspace, {
+      apply: dropKeyspace,
+      finish: awaitDrop,
+      beforeForwarding: checkDropVersion,
+    }),
     listKeyspaces: local(member, methods.listKeyspaces, () => ({
       keyspaces: [...member.state.keyspaces.all()].filter((k) => k.phase !== 'planning').map(keyspaceToWire),
     })),
@@ -287,6 +291,12 @@ async function checkRangeVersion(
   requireClusterVersion(ctx.member.state, rangePolicyVersion, rangePolicyName);
 }
 
+async function checkDropVersion({ keyspaceId }: DropKeyspaceRequest, ctx: UnaryContext): Promise<void> {
+  if (keyspaceId === undefined || ctx.member.state.clusterVersion.active >= conditionalDropVersion) return;
+  await catchUp(ctx);
+  requireClusterVersion(ctx.member.state, conditionalDropVersion, 'a drop by keyspace id');
+}
+
 type NewKeyspace = ResponseBody<CreateKeyspaceResponse>;
 type DroppedKeyspace = ResponseBody<DropKeyspaceResponse>;
 
@@ -332,10 +342,11 @@ async function awaitKeyspace(
 }
 
 async function dropKeyspace(
-  { name }: DropKeyspaceRequest,
+  { name, keyspaceId }: DropKeyspaceRequest,
   { member, work, caller, commit }: ChangeContext<DroppedKeyspace>,
 ): Promise<DroppedKeyspace> {
-  const keyspace = member.state.keyspaces.named(name);
+  const named = member.state.keyspaces.named(name);
+  const keyspace = keyspaceId === undefined || named?.keyspaceId === keyspaceId ? named : undefined;
   // A repeated request waits for the drop that it began.
   if (keyspace === undefined || (keyspace.phase === 'planning' && keyspace.isDropped !== true)) {
     const message = `no keyspace ${JSON.stringify(name)} to drop: see skerry keyspace list`;

@@ -1,6 +1,11 @@
 import { must } from '../base/assert.js';
 import { hashToken, newToken } from '../access/token.js';
-import { policyEditVersion, rangePolicyVersion, groupDrainVersion } from '../model/cluster_version.js';
+import {
+  policyEditVersion,
+  rangePolicyVersion,
+  groupDrainVersion,
+  conditionalDropVersion,
+} from '../model/cluster_version.js';
 import {
   AdminService,
   type ClusterEvent,
@@ -132,11 +137,17 @@ export class AdminClient {
 
   /**
    * Permanently deletes a keyspace and its keys. The name can be reused immediately, and the disk space is
-   * reclaimed shortly afterwards.
+   * reclaimed shortly afterwards. With `keyspaceId`, which needs cluster version 13, a later keyspace of the same
+   * name is not dropped.
    * @throws SkerryError KEYSPACE_NOT_FOUND
    */
-  async dropKeyspace(name: string): Promise<Keyspace> {
-    return must((await this.#caller.change(AdminService.dropKeyspace, { name })).keyspace, 'a keyspace in the reply');
+  async dropKeyspace(name: string, options?: { readonly keyspaceId?: number | undefined }): Promise<Keyspace> {
+    const keyspaceId = options?.keyspaceId;
+    if (keyspaceId !== undefined) await this.#caller.requireVersion(conditionalDropVersion, 'a drop by keyspace id');
+    return must(
+      (await this.#caller.change(AdminService.dropKeyspace, { name, keyspaceId })).keyspace,
+      'a keyspace in the reply',
+    );
   }
 
   async listKeyspaces(): Promise<Keyspace[]> {

@@ -164,6 +164,9 @@ export const recoveredRetentionVersion = 13;
 /** The first version in which the copies for moves yield to callers. */
 export const yieldingCopyVersion = 13;
 
+/** The first version in which a drop of a keyspace can name its id. Earlier leaders would ignore the id. */
+export const conditionalDropVersion = 13;
+
 /** The version of a cluster that has never been raised. */
 export const initialClusterVersion: ClusterVersion = Object.freeze({ active: 1, required: 1 });
 

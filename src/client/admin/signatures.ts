@@ -64,6 +64,11 @@ const id = integer();
 const idOrAll = withDefault(id, 0);
 const textOrAll = withDefault(text, '');
 const limit = withDefault(uint32, 0);
+/** Earlier releases ignored a second argument, such as the index that forEach() passes. */
+const dropOptions: Shape<unknown> = (value, at) =>
+  typeof value === 'object' && value !== null
+    ? record({ keyspaceId: optional(uint32) }, { isLenient: true })(value, at)
+    : undefined;
 const unchecked: Shape<unknown> = (value) => value;
 const bytes: Shape<unknown> = (value, at) =>
   value instanceof Uint8Array ? value : rejectType(value, at, 'a Uint8Array');
@@ -160,7 +165,7 @@ export const listShardsSignature: Fields = { keyspace: textOrAll, storeId: idOrA
 export const signatures = {
   createKeyspace: { name: text, options: keyspaceOptions },
   planKeyspace: { name: text, options: keyspaceOptions },
-  dropKeyspace: { name: text },
+  dropKeyspace: { name: text, options: dropOptions },
   listKeyspaces: {},
   setKeyspaceLimits: {
     keyspace: text,

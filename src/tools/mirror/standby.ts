@@ -1,8 +1,11 @@
+import { isDeepStrictEqual } from 'node:util';
+import { hasReason } from '../../client/core/history/history_calls.js';
 import type { MirrorState } from '../../client/core/history/mirror_access.js';
 import type { KeyspaceClient } from '../../client/core/keyspace_client.js';
 import { hasErrorCode, nullOn } from '../../client/errors.js';
 import { SkerryError } from '../../client/index.js';
-import { isStandby } from '../../model/mirror_state.js';
+import { compareRecords, fencedReason, isStandby } from '../../model/mirror_state.js';
+import { PlacementPolicy } from '../../gen/skerry/v1/admin.js';
 import { type MirrorPeer, type MirrorRecord, MirrorRole } from '../../gen/skerry/v1/mirror.js';
 import { isRedisNodeRow } from '../../net/wire/frontend_rows.js';
 import type { BackupCluster } from '../backup/backup_cluster.js';
@@ -57,27 +60,113 @@ export async function checkStandbyOf(
   throw new MirrorRefusal('NOT_A_STANDBY', `${problem}: --source names the source, and --placement the standby`);
 }
 
-/** Connects to the standby. A missing one is created with the source's shards, so that it scales alike. */
+/**
+ * Connects to the standby. A missing one is created with the source's shards, so that it scales alike. So is a
+ * keyspace `default` that only exists because a client connected first.
+ */
 export async function openStandby(
   { cluster, name, log }: StandbyOptions,
   source: MirrorSource,
   replicas?: number,
 ): Promise<KeyspaceClient> {
   const existing = await findStandby({ cluster, name });
-  if (existing !== null) return existing;
+  if (existing !== null && name !== 'default') return existing;
+  let voters = replicas;
+  if (existing !== null) {
+    try {
+      voters = (await dropUnusedDefault({ cluster, name, log }, existing, source, replicas)) ?? replicas;
+    } finally {
+      existing.close();
+    }
+    const kept = await findStandby({ cluster, name });
+    if (kept !== null) return kept;
+  }
   checkHistory(source);
   const shards = await source.client.listShards();
   const step = Math.ceil(shards.length / initialShardsMax);
   const splitKeys = shards.flatMap(({ startKey }, at) => (at > 0 && at % step === 0 ? [startKey] : []));
   const shape = source.client.isOrdered ? { splitKeys } : { shards: splitKeys.length + 1 };
   try {
-    await cluster.admin.createKeyspace(name, { ...shape, replicas, wait: true });
+    await cluster.admin.createKeyspace(name, { ...shape, replicas: voters, wait: true });
     log(`created keyspace ${name}`);
   } catch (error) {
     // Another mirror has created it first.
     if (!hasErrorCode(error, 'ALREADY_EXISTS')) throw error;
   }
   return cluster.connect(name);
+}
+
+/** Drops the keyspace `default` if a better standby can replace it, and then returns the replicas for that one. */
+async function dropUnusedDefault(
+  { cluster, name, log }: StandbyOptions,
+  client: KeyspaceClient,
+  source: MirrorSource,
+  replicas: number | undefined,
+): Promise<number | null> {
+  const unused = await findUnusedDefault(cluster, client);
+  if (unused === null) return null;
+  const voters = replicas ?? unused.voters;
+  if (source.client.isOrdered && source.state.shards === 1 && voters === unused.voters) return null;
+  checkHistory(source);
+  try {
+    // Clients must not lose their keyspace if the new one cannot be created.
+    await cluster.admin.planKeyspace(name, { replicas: voters });
+  } catch (error) {
+    if (!hasErrorCode(error, 'FAILED_PRECONDITION', 'PERMISSION_DENIED')) throw error;
+    log(`keyspace ${name} keeps its settings, because it cannot be created again: ${error.message}`);
+    return null;
+  }
+  if (!(await dropIfEmpty(cluster, client, unused.state))) return null;
+  log(`dropped the empty keyspace ${name}, which had other settings`);
+  return voters;
+}
+
+/** Returns null unless the keyspace is exactly what the first connection creates, so that a drop loses nothing. */
+async function findUnusedDefault(
+  { admin }: BackupCluster,
+  client: KeyspaceClient,
+): Promise<{ state: MirrorState; voters: number } | null> {
+  const state = await inspect(client);
+  const { role = MirrorRole.UNSPECIFIED } = state.record ?? {};
+  const isOrdinary = role === MirrorRole.UNSPECIFIED || role === MirrorRole.ADOPTING;
+  if (!isOrdinary || !client.isOrdered || state.shards > 1 || state.availableAfter !== null) return null;
+  const { ranges = [], ...policy } = await admin.getKeyspacePolicy('default');
+  const { storageBytes, requestsPerSecond } = await admin.getKeyspaceLimits('default');
+  const { voters } = policy;
+  const plain = PlacementPolicy.fromPartial({ voters, spread: 'zone' });
+  const isPlain = ranges.length === 0 && isDeepStrictEqual(PlacementPolicy.fromPartial(policy), plain);
+  if (!isPlain || storageBytes + requestsPerSecond > 0) return null;
+  return (await findEntries(client, 'default')) === null ? { state, voters } : null;
+}
+
+/** Writes are stopped first, so that the drop deletes none of them. Returns false if the keyspace is left as it is. */
+async function dropIfEmpty({ admin }: BackupCluster, client: KeyspaceClient, state: MirrorState): Promise<boolean> {
+  let claim: KeyspaceClaim | undefined;
+  try {
+    claim = await KeyspaceClaim.take(client, state);
+    // Another mirror may have adopted it since it was inspected.
+    const isUnchanged = compareRecords(claim.found.record, state.record) === 0;
+    if (isUnchanged) await claim.publish({ role: MirrorRole.ADOPTING });
+    if (isUnchanged && (await findEntries(client, 'default')) === null) {
+      try {
+        // Without the id, a mirror that stalls here could drop the standby that another one has created.
+        await admin.dropKeyspace('default', { keyspaceId: client.keyspaceId });
+        return true;
+      } catch (error) {
+        // The next mirror continues after any other error.
+        if (!hasReason(error, 'VERSION_TOO_LOW')) throw error;
+      }
+    }
+    if (isUnchanged) await claim.publish({ role: MirrorRole.UNSPECIFIED });
+    await claim.release();
+    return false;
+  } catch (error) {
+    // Another mirror is doing the same.
+    if (hasReason(error, fencedReason) || hasErrorCode(error, 'KEYSPACE_NOT_FOUND')) return false;
+    throw error;
+  } finally {
+    claim?.end();
+  }
 }
 
 /** Returns the error if a keyspace has entries. Redis stores announce themselves even in an unused one. */

@@ -232,6 +232,8 @@ export interface CreateKeyspaceResponse {
 export interface DropKeyspaceRequest {
   clusterId: number;
   name: string;
+  /** If present, a keyspace of this name with another id counts as not found. It needs cluster version 13. */
+  keyspaceId?: number | undefined;
 }
 
 /**
@@ -1975,7 +1977,7 @@ export const CreateKeyspaceResponse: MessageFns<CreateKeyspaceResponse> = {
 };
 
 function createBaseDropKeyspaceRequest(): DropKeyspaceRequest {
-  return { clusterId: 0, name: '' };
+  return { clusterId: 0, name: '', keyspaceId: undefined };
 }
 
 export const DropKeyspaceRequest: MessageFns<DropKeyspaceRequest> = {
@@ -1985,6 +1987,9 @@ export const DropKeyspaceRequest: MessageFns<DropKeyspaceRequest> = {
     }
     if (message.name !== '') {
       writer.uint32(18).string(message.name);
+    }
+    if (message.keyspaceId !== undefined) {
+      writer.uint32(24).uint32(message.keyspaceId);
     }
     return writer;
   },
@@ -2018,6 +2023,14 @@ export const DropKeyspaceRequest: MessageFns<DropKeyspaceRequest> = {
             message.name = reader.string();
             continue;
           }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.keyspaceId = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2037,6 +2050,7 @@ export const DropKeyspaceRequest: MessageFns<DropKeyspaceRequest> = {
     const message = createBaseDropKeyspaceRequest();
     message.clusterId = object.clusterId ?? 0;
     message.name = object.name ?? '';
+    message.keyspaceId = object.keyspaceId ?? undefined;
     return message;
   },
 };
