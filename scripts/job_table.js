@@ -125,7 +125,7 @@ export const jobs = {
     files: [
       ...below(
         'cluster',
-        'accelerator admin_script blob_files copied_directory placement_recovery recover repair_time',
+        'accelerator admin_script blob_files copied_directory move_crashes placement_recovery recover repair_time',
       ),
       'tools/salvage/salvage.',
     ],
@@ -229,6 +229,11 @@ export const jobs = {
       CUTS=10 node dist/test/cluster/power_cut.long.test.js && \
       MINUTES=10 SHARDS=64 node dist/test/cluster/scenario.long.test.js`,
     covers: `${servers} test/cluster`,
+  },
+  'move-crashes': {
+    subject: 'A kill and a power cut at every step of a replica move',
+    command: 'STRIDE=1 node dist/test/cluster/move_crashes.long.test.js',
+    covers: 'src/storage src/consensus/host/snapshots store/snapshots store/replicas test/cluster',
   },
   network: {
     subject: '15 minutes of network faults, and 10 minutes of partitions',
