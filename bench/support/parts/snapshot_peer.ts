@@ -10,13 +10,14 @@ import { loadBinding } from '../../../src/storage/rocksdb/load_binding.js';
 import { openRocksdbEngine } from '../../../src/storage/rocksdb/rocksdb_engine.js';
 import { ReplicaRole, Shard } from '../../../src/gen/skerry/v1/meta.js';
 import type { StagedSnapshot } from '../../../src/consensus/host/host.js';
-import { StagedFileWriter } from '../../../src/consensus/host/snapshots/staging.js';
+import { removeStagedFiles, StagedFileWriter } from '../../../src/consensus/host/snapshots/staging.js';
 import { NodeDisk } from '../../../src/consensus/log/node_disk.js';
 import type { GrpcServer } from '../../../src/net/transport/port/grpc_server.js';
 import type { TcpTransport } from '../../../src/net/transport/frames/tcp_transport.js';
 import type { SnapshotHeadInfo, SnapshotSink } from '../../../src/net/transport/transport.js';
 import { TtlIndex } from '../../../store/expiry/ttl_index.js';
 import { installShardSnapshot } from '../../../store/snapshots/install_snapshot.js';
+import { TableStaging } from '../../../store/snapshots/table_staging.js';
 import { listen, newTransport, receiverId, senderId, ignoringHandlers } from './bare_host.js';
 
 export function benchShard(): Shard {
@@ -99,7 +100,9 @@ export class ListeningServer {
   async #sink(head: SnapshotHeadInfo): Promise<SnapshotSink> {
     const startMs = performance.now();
     const disk = new NodeDisk();
-    const writer = await StagedFileWriter.create(disk, this.#path, `${String(this.#count++)}.staged`);
+    const file = await StagedFileWriter.create(disk, this.#path, `${String(this.#count++)}.staged`);
+    const engine = must(this.#engine, 'an engine');
+    const writer = engine.stats.isAccelerated ? new TableStaging(engine, Shard.decode(head.descriptor), file) : file;
     return {
       write: (chunk, crc32) => writer.write(chunk, crc32),
       abort: () => writer.abort(),
@@ -125,6 +128,6 @@ export class ListeningServer {
     };
     await installShardSnapshot(host, installation, staged);
     this.installMs = performance.now() - startMs;
-    await new NodeDisk().unlink(staged.path);
+    await removeStagedFiles(new NodeDisk(), staged.path, staged.attachments !== undefined);
   }
 }

@@ -5,19 +5,18 @@ import { linkOrCopy } from '../accelerator/table_files.js';
 import { EngineError } from '../engine.js';
 import type { RowRange } from '../keys.js';
 import { viewSliceBytes, viewSliceRows } from '../limits.js';
+import { encodeEdits } from './manifest_log.js';
 import { type CursorRows, type Database, toErrorCode } from './rocksdb_binding.js';
 
 /*
  * Reads a single table file without the accelerator. The bindings open only whole databases, so the file is
  * made into one, with a manifest that lists nothing else. RocksDB then verifies and decompresses its blocks.
- * The manifest uses only fields that every release of RocksDB reads (its db/version_edit.h and
- * db/log_format.h).
+ * The manifest uses only fields that every release of RocksDB reads (its db/version_edit.h).
  */
 const Field = Object.freeze({ comparator: 1, logNumber: 2, nextFileNumber: 3, lastSequence: 4, newFile: 100 });
 const tableNumber = 2;
 /** What follows the user's key in an internal one: the type `value`, and the sequence number 0. */
 const keySuffix = Buffer.of(1, 0, 0, 0, 0, 0, 0, 0);
-const wholeRecord = 1;
 
 export interface TableToRead extends RowRange {
   readonly path: string;
@@ -73,7 +72,6 @@ async function createDatabase(table: TableToRead, directory: string): Promise<vo
   await writeFile(`${directory}/CURRENT`, 'MANIFEST-000001\n');
 }
 
-/** Two keys of the largest size fit into one record, which may have 32 KiB. */
 function encodeManifest({ start, end }: RowRange, fileBytes: number): Buffer {
   const [smallest, largest] = [Buffer.concat([start, keySuffix]), Buffer.concat([end, keySuffix])];
   const [level, sequence] = [0, 0];
@@ -82,10 +80,7 @@ function encodeManifest({ start, end }: RowRange, fileBytes: number): Buffer {
     ...[Field.logNumber, 0, Field.nextFileNumber, tableNumber + 1, Field.lastSequence, sequence],
     ...[Field.newFile, level, tableNumber, fileBytes, smallest, largest, sequence, sequence],
   ]);
-  const record = Buffer.concat([Buffer.alloc(6), Buffer.of(wholeRecord), edit]);
-  record.writeUInt32LE(computeMaskedCrc32c(record.subarray(6)), 0);
-  record.writeUInt16LE(edit.length, 4);
-  return record;
+  return encodeEdits([edit]);
 }
 
 /** A number becomes a varint, and bytes follow their length. */
@@ -100,14 +95,4 @@ function encodeVarint(value: number): Buffer {
   const writer = new Writer(varintSize(value));
   writer.varint(value);
   return writer.finish();
-}
-
-function computeMaskedCrc32c(bytes: Buffer): number {
-  let crc = -1;
-  for (const byte of bytes) {
-    crc ^= byte;
-    for (let bit = 0; bit < 8; bit++) crc = (crc >>> 1) ^ (crc & 1 ? 0x82f6_3b78 : 0);
-  }
-  crc = ~crc;
-  return (((crc >>> 15) | (crc << 17)) + 0xa282_ead8) >>> 0;
 }

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { decodeEdits, encodeEdits } from '../../../src/tools/salvage/table_manifest.js';
+import { decodeEdits, encodeEdits } from '../../../src/storage/rocksdb/manifest_log.js';
 
 t.test('edits survive at every distance from the end of a block, and an unfinished one is ignored', (t) => {
   for (let bytes = 32_752; bytes <= 32_762; bytes++) {
