@@ -2,12 +2,10 @@ import type { CopyProgress } from '../../src/gen/skerry/v1/admin.js';
 import { computePlanEffect } from '../operators/operator.js';
 import type { Steps } from '../paced_work.js';
 import { forecastBalance } from '../planning/balance_forecast.js';
-import { surveyBalance, type WantedChange } from '../planning/balance_survey.js';
+import { obstaclesListedMax } from '../planning/balance_survey.js';
 import type { BlockingReason } from '../planning/blocking_reason.js';
-import { type Decision, describeChange, type ExplainContext, obstaclesListedMax } from '../planning/explain.js';
-import { leaderBalancer } from '../planning/schedulers/balance_leaders.js';
-import { replicaBalancer } from '../planning/schedulers/balance_replicas.js';
-import type { Balancer } from '../planning/schedulers/balancer.js';
+import type { Decision, ExplainContext } from '../planning/explain.js';
+import { allSchedulers } from '../planning/schedulers/all_schedulers.js';
 import type { PlanningContext } from '../planning/planning_context.js';
 import type { ClusterView } from '../view/cluster_view.js';
 import type { CopyWatch } from './copy_watch.js';
@@ -16,7 +14,7 @@ import type { CopyWatch } from './copy_watch.js';
 const reuseMs = 10_000;
 
 export interface BalanceProgress {
-  /** True if no replica or leader is moving, and the balancers want no change, not even a blocked one. */
+  /** True if no replica or leader is moving, and the awaited schedulers want no change, not even a blocked one. */
   readonly isBalanced: boolean;
   /** Estimates of the replicas and leaders that have yet to move, including those that are moving. */
   readonly replicas: number;
@@ -53,20 +51,21 @@ export class BalanceWatch {
     const context = this.#explainContext();
     const { planning } = context;
     const loads = summarizeLoads(planning);
+    // Scattering takes the replicas of each range from the census.
+    const wasCounted = this.#view.census.isComplete;
     const running = countRunning(planning);
     const earlier = findEarlierWork(planning);
-    const moves = yield* listWanted(context, replicaBalancer);
-    const transfers = yield* listWanted(context, leaderBalancer);
+    const moves = yield* listWanted(context, 'replicas');
+    const transfers = yield* listWanted(context, 'leaders');
     const isWanted = moves.length + transfers.length > 0;
     const forecast = isWanted ? yield* forecastBalance(planning) : { replicas: 0, bytes: 0, leaders: 0 };
     const queued =
       moves.length === 0 ? { copies: 0, bytes: 0 } : { copies: Math.max(1, forecast.replicas), bytes: forecast.bytes };
     const isMoving = running.changes > 0 || [...moves, ...transfers].some(({ blocker }) => blocker === null);
-    const obstacles = isMoving
-      ? []
-      : [...earlier, ...toDecisions(replicaBalancer, moves), ...toDecisions(leaderBalancer, transfers)];
+    const obstacles = isMoving ? [] : [...earlier, ...moves, ...transfers];
     // The survey may have been paused, and proves nothing if the stores have changed meanwhile.
-    const isBalanced = !isMoving && obstacles.length === 0 && loads === summarizeLoads(this.#explainContext().planning);
+    const isBalanced =
+      !isMoving && obstacles.length === 0 && wasCounted && loads === summarizeLoads(this.#explainContext().planning);
     const { progress, remainingMs } = this.#copies.ofBalancing(queued, { isBlocked: obstacles.length > 0 });
     const result = {
       isBalanced,
@@ -82,17 +81,14 @@ export class BalanceWatch {
   }
 }
 
-function* listWanted({ planning, balance }: ExplainContext, balancer: Balancer): Steps<WantedChange[]> {
-  const clusterBlocker = balance ?? balancer.findClusterBlocker(planning);
-  return (yield* surveyBalance(planning, balancer)).listWanted(clusterBlocker);
-}
-
-function toDecisions(balancer: Balancer, changes: readonly WantedChange[]): Decision[] {
-  return changes.map((change) => ({
-    by: balancer.name,
-    proposal: describeChange(balancer, change),
-    blocker: change.blocker,
-  }));
+/** Asks the schedulers that move replicas, or those that move leaders. */
+export function* listWanted(context: ExplainContext, moves: 'replicas' | 'leaders'): Steps<Decision[]> {
+  const wanted: Decision[] = [];
+  for (const { name, awaited } of allSchedulers) {
+    if (awaited?.moves !== moves) continue;
+    for (const explanation of yield* awaited.survey(context)) wanted.push({ by: name, ...explanation });
+  }
+  return wanted;
 }
 
 /** Counts the operators that move a replica or a leader, and among them those of the schedulers. */

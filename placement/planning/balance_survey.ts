@@ -1,9 +1,15 @@
+import { getOrInsert } from '../../src/base/maps.js';
 import { candidatesPerRoundMax } from '../limits.js';
 import type { Steps } from '../paced_work.js';
+import type { ShardRecord } from '../state/state_records.js';
 import type { StoreLoad } from '../view/store_loads.js';
 import type { BlockingReason, Rejection } from './blocking_reason.js';
 import type { PlanningContext } from './planning_context.js';
-import { type Balancer, rankStores, type TargetVerdict } from './schedulers/balancer.js';
+import { type Balancer, type ChangeVerdict, rankStores, type TargetVerdict } from './schedulers/balancer.js';
+import type { Explanation } from './schedulers/scheduler.js';
+
+/** Maximum obstacles that are listed for one scheduler. Each blocked store counts as one. */
+export const obstaclesListedMax = 8;
 
 /** A change that a balancer wants. It may start if the blocker is null. */
 export interface WantedChange {
@@ -17,11 +23,16 @@ export interface WantedChange {
 export class VerdictTally {
   /** A change that may start. */
   ready: WantedChange | undefined;
-  blockedCount = 0;
+  #blockedCount = 0;
   /** One change for each obstacle, with the number of changes that it holds back. */
   readonly #blocked = new Map<string, { change: WantedChange; count: number }>();
   readonly #unwanted = new Map<BlockingReason['kind'], BlockingReason>();
   readonly #rejected = new Map<number, Rejection>();
+
+  /** True once it has a change that may start, or has seen enough obstacles. */
+  get isConclusive(): boolean {
+    return this.ready !== undefined || this.#blockedCount >= candidatesPerRoundMax;
+  }
 
   add(shardId: number, source: StoreLoad, { target, verdict }: TargetVerdict): void {
     if (verdict.kind === 'unwanted') {
@@ -41,7 +52,7 @@ export class VerdictTally {
       change: keepsKnown ? known.change : { ...ends, blocker },
       count: (known?.count ?? 0) + 1,
     });
-    this.blockedCount++;
+    this.#blockedCount++;
   }
 
   /**
@@ -78,6 +89,14 @@ export class VerdictTally {
   }
 }
 
+/** `action` describes a change, as in "move a replica". */
+export function explainChanges(action: string, changes: readonly WantedChange[]): Explanation[] {
+  return changes.slice(0, obstaclesListedMax).map(({ shardId, fromStoreId, toStoreId, blocker }) => ({
+    proposal: `${action} of shard ${shardId} from store ${fromStoreId} to store ${toStoreId}`,
+    blocker,
+  }));
+}
+
 function findEndMs(blocker: BlockingReason | null): number {
   return blocker?.kind === 'resting' ? blocker.untilMs : 0;
 }
@@ -100,9 +119,31 @@ export function* surveyBalance(context: PlanningContext, balancer: Balancer, sto
       const shard = context.view.state.shards.get(shardId);
       if (shard === undefined) continue;
       for (const verdict of balancer.decide(context, shard, source, targets)) tally.add(shardId, source, verdict);
-      if (tally.ready !== undefined || tally.blockedCount >= candidatesPerRoundMax) return tally;
+      if (tally.isConclusive) return tally;
       yield targets.length;
     }
   }
   return tally;
+}
+
+/** Returns null if one of the shards can be changed, and otherwise the most frequent blocker. */
+export function* findCommonBlocker(
+  { view }: PlanningContext,
+  shardIds: ReadonlySet<number>,
+  workPerShard: number,
+  decide: (shard: ShardRecord) => ChangeVerdict,
+): Steps<BlockingReason | null> {
+  const counts = new Map<string, { readonly blocker: BlockingReason; count: number }>();
+  let left = candidatesPerRoundMax;
+  for (const shardId of shardIds) {
+    const shard = view.state.shards.get(shardId);
+    if (shard === undefined) continue;
+    const verdict = decide(shard);
+    if (verdict.kind === 'plan') return null;
+    const { blocker } = verdict;
+    getOrInsert(counts, blocker.kind, () => ({ blocker, count: 0 })).count++;
+    if (--left === 0) break;
+    yield workPerShard;
+  }
+  return [...counts.values()].sort((a, b) => b.count - a.count)[0]?.blocker ?? null;
 }

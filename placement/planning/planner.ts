@@ -13,13 +13,9 @@ import { type ControllerOptions, OperatorController } from '../operators/control
 import { computePlanEffect, isMerge } from '../operators/operator.js';
 import { OperatorTable } from '../operators/operator_table.js';
 import { isPolicyMove } from '../operators/policy_moves.js';
-import { balanceLeaders } from './schedulers/balance_leaders.js';
-import { balanceReplicas } from './schedulers/balance_replicas.js';
+import { balanceSchedulers, repairSchedulers } from './schedulers/all_schedulers.js';
 import { SchedulerCursors } from './schedulers/cursors.js';
-import { evictLeaders } from './schedulers/evict_leaders.js';
-import { hotShards } from './schedulers/hot_shards.js';
-import { relieveDisks } from './schedulers/relieve_disks.js';
-import { scatterKeyspaces } from './schedulers/scatter_keyspaces.js';
+import { reliefScheduler } from './schedulers/relieve_disks.js';
 import type { Scheduler } from './schedulers/scheduler.js';
 import { IdMap } from '../state/id_map.js';
 import { addInFlight } from '../view/store_loads.js';
@@ -33,10 +29,6 @@ export interface PlannerOptions extends Omit<ControllerOptions, 'table'>, Planni
   /** Returns why balancing is paused, or null if it is not. Repairs are never paused. */
   readonly balanceBlocker: () => BlockingReason | null;
 }
-
-/** Repair schedulers run first. The balancing schedulers then run in the order listed. */
-const repairSchedulers: readonly Scheduler[] = [evictLeaders, relieveDisks];
-const balanceSchedulers: readonly Scheduler[] = [balanceReplicas, balanceLeaders, hotShards, scatterKeyspaces];
 
 /**
  * Decides which operators to start. Changed shards are checked promptly, a patrol checks all shards in
@@ -198,8 +190,8 @@ export class Planner {
     for (const [at, scheduler] of due.entries()) {
       if (context === null && !mayRun()) return;
       this.#cursors.refill();
-      for (const plan of scheduler((context ??= this.context()))) {
-        const mayPause = scheduler !== relieveDisks && this.#options.isPaused?.('policyMoves') === true;
+      for (const plan of scheduler.plan((context ??= this.context()))) {
+        const mayPause = scheduler !== reliefScheduler && this.#options.isPaused?.('policyMoves') === true;
         const isHeld = mayPause && isPolicyMove(plan, this.#options.view);
         if (!isHeld && !this.controller.admit(plan).ok) return;
         context = null;

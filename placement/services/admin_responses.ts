@@ -7,6 +7,7 @@ import type {
 import { ReplicaCheckState, VerifyOutcome } from '../../src/gen/skerry/v1/admin.js';
 import { describeBlockingReason, type BlockingReason } from '../planning/blocking_reason.js';
 import { patrolPerTickMax } from '../limits.js';
+import { allSchedulers } from '../planning/schedulers/all_schedulers.js';
 import type { Decision } from '../planning/explain.js';
 import { catchUp, type LeaderContext, timeoutError } from './unary.js';
 import { rejectPrecondition, TypedFailure } from '../typed_failure.js';
@@ -36,7 +37,7 @@ export function decisionsToWire(ctx: LeaderContext, decisions: readonly Decision
 function pollIntervalMs({ member, work }: LeaderContext, by: string, blocker: BlockingReason | null): number {
   const { patrolIntervalMs, scheduleIntervalMs } = member.options.settings;
   if (blocker?.kind === 'resting') return Math.max(0, blocker.untilMs - work.view.nowMs);
-  if (by.startsWith('balance-') || by === 'evict-leaders' || by === 'relieve-disks') return scheduleIntervalMs;
+  if (allSchedulers.some(({ name }) => name === by)) return scheduleIntervalMs;
   if (by === 'operator' || blocker?.kind === 'limit') return patrolIntervalMs;
   return Math.ceil(member.state.shards.size / patrolPerTickMax) * patrolIntervalMs;
 }

@@ -1,3 +1,4 @@
+import { Prng } from '../../../src/base/prng.js';
 import { candidatesPerRoundMax } from '../../limits.js';
 import type { KeyspaceTable } from '../../state/keyspace_table.js';
 import type { KeyspaceRecord } from '../../state/state_records.js';
@@ -30,6 +31,29 @@ class Durations {
 }
 
 /**
+ * The order of a nested search. Once candidates that cannot move have used up a round's budget, each list starts at
+ * a random position until something is found. Fixed rotations could stay in step, and never reach some pairs.
+ */
+class SearchOrder {
+  readonly #random = new Prng(1);
+  #isVaried = false;
+
+  vary(): void {
+    this.#isVaried = true;
+  }
+
+  restore(): void {
+    this.#isVaried = false;
+  }
+
+  arrange<T>(items: readonly T[]): readonly T[] {
+    if (!this.#isVaried || items.length < 2) return items;
+    const first = this.#random.int(0, items.length - 1);
+    return [...items.slice(first), ...items.slice(0, first)];
+  }
+}
+
+/**
  * Remembers where scheduler rounds stopped in large sets of shards. A round examines a limited number of
  * shards, and the next round continues from there, so shards at the end of a set are not starved. The sets
  * may change between rounds.
@@ -37,6 +61,7 @@ class Durations {
 export class SchedulerCursors {
   /** The stores that are overloaded. */
   readonly overloads = new Durations();
+  readonly scatterOrder = new SearchOrder();
   readonly #iterators = new Map<string, Cursor<unknown>>();
   /** The last store that had an extra turn in vain, by the name of the search. */
   readonly #turns = new Map<string, number>();

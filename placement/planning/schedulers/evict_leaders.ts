@@ -1,4 +1,6 @@
+import { plural } from '../../../src/base/plural.js';
 import { isJointShard } from '../../../src/model/shard_rules.js';
+import { findCommonBlocker } from '../balance_survey.js';
 import { chooseSuccessor } from '../choose_target.js';
 import type { ClusterView } from '../../view/cluster_view.js';
 import { operatorsPerRoundMax } from '../../limits.js';
@@ -9,6 +11,32 @@ import { addInFlight } from '../../view/store_loads.js';
 import type { PlanningContext } from '../planning_context.js';
 import { leaderRank, neverRank } from '../rules/leader_rank.js';
 import { block, planUnless, type ChangeVerdict } from './balancer.js';
+import type { Scheduler } from './scheduler.js';
+
+export const evictionScheduler: Scheduler = {
+  name: 'evict-leaders',
+  plan: evictLeaders,
+  explainShard({ planning }, shard) {
+    const { view, loads } = planning;
+    const store = loads.get(view.findLeader(shard.shardId)?.leaderStoreId ?? 0)?.store;
+    const reason = store === undefined ? null : evictionReason(view, store);
+    if (store === undefined || reason === null) return [];
+    const verdict = decideEviction(planning, shard, store, reason);
+    return [{ proposal: `transfer leadership; ${reason}`, blocker: verdict.kind === 'plan' ? null : verdict.blocker }];
+  },
+  *explainStore({ planning }, { store }) {
+    const reason = evictionReason(planning.view, store);
+    if (reason === null) return [];
+    const led = planning.view.leaders.ledBy(store.storeId);
+    const proposal = `${plural(led.size, 'leader')} left to transfer; ${reason}`;
+    const blocker = yield* findCommonBlocker(planning, led, 1, (shard) =>
+      decideEviction(planning, shard, store, reason),
+    );
+    return [{ proposal, blocker }];
+  },
+  // The stores that it empties take no part in balancing.
+  awaited: null,
+};
 
 /**
  * Transfers leadership away from five kinds of stores:
@@ -44,7 +72,7 @@ export function evictLeaders(context: PlanningContext): OperatorPlan[] {
 }
 
 /** Decides on the transfer of one leadership from a store that should not lead. */
-export function decideEviction(
+function decideEviction(
   { view, operators, limits, loads }: PlanningContext,
   shard: ShardRecord,
   store: StoreRecord,

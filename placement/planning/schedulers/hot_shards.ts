@@ -1,9 +1,12 @@
 import { hotGainShareMin, overloadPatienceMs } from '../../limits.js';
 import type { OperatorPlan } from '../../operators/operator.js';
 import { moveSteps } from '../../operators/plans.js';
-import type { Step } from '../../operators/step.js';
+import { isPolicyMove } from '../../operators/policy_moves.js';
+import { describeStep, type Step } from '../../operators/step.js';
+import { inOneStep } from '../../paced_work.js';
 import type { ShardRecord } from '../../state/state_records.js';
 import { hasSpace, type StoreLoad } from '../../view/store_loads.js';
+import type { BlockingReason } from '../blocking_reason.js';
 import { mayDivideLoad, splitStep } from '../checkers/split_checker.js';
 import { eligibleSuccessors } from '../choose_target.js';
 import { limitReached } from '../move_limits.js';
@@ -11,8 +14,27 @@ import type { PlanningContext } from '../planning_context.js';
 import { leaderRank, neverRank } from '../rules/leader_rank.js';
 import { transferBlocker } from './balance_leaders.js';
 import { locationRejection } from './balance_replicas.js';
-import { planRound } from './scheduler.js';
+import { SchedulerCursors } from './cursors.js';
+import { type Explanation, planRound, type Scheduler, type SchedulerState } from './scheduler.js';
 import { isSettled, ShardLayout } from '../shard_layout.js';
+
+export const hotShardScheduler: Scheduler = {
+  name: 'hot-shards',
+  plan: hotShards,
+  explainShard: (state, shard) =>
+    shard.replicas.flatMap(({ storeId }) => {
+      const source = state.planning.loads.get(storeId);
+      const hasLoad = source !== undefined && state.planning.view.usage.busyOn(storeId).has(shard.shardId);
+      return hasLoad ? explainSource(state, source, () => [shard]) : [];
+    }),
+  explainStore: (state, source) =>
+    inOneStep(
+      () => explainSource(state, source, (budget) => listBusyShards(state.planning, source, budget)),
+      state.planning.view.usage.busyOn(source.store.storeId).size,
+    ),
+  // It follows the load, which may never stop changing.
+  awaited: null,
+};
 
 /**
  * Balances the stores' operations per second, with the cheapest change that helps:
@@ -24,28 +46,91 @@ import { isSettled, ShardLayout } from '../shard_layout.js';
  * The target of a change ends up with clearly less work than the source had, so no change is reversed.
  */
 export function hotShards(context: PlanningContext): Iterable<OperatorPlan> {
-  const { view, loads, peers, cursors } = context;
+  const { view, loads, cursors } = context;
   const stores = [...loads.values()].filter((load) => load.acceptsLeaders);
-  const overloaded = stores
-    .filter((load) => load.work > peers.workLevels(load).overloaded)
-    .map(({ store }) => store.storeId);
+  const overloaded = stores.filter((load) => isOverloaded(context, load)).map(({ store }) => store.storeId);
   cursors.overloads.keepOnly(overloaded, view.nowMs);
   /** The stores for which this round has found no further change. */
   const stuck = new Set<StoreLoad>();
   return planRound(context, (plannedShardIds) => {
     stores.sort((a, b) => b.work - a.work);
-    const sources = stores.filter((load) => !stuck.has(load) && load.work > peers.workLevels(load).high);
+    const sources = stores.filter((load) => !stuck.has(load) && isBusy(context, load));
     for (const source of cursors.takeTurns('hot', sources)) {
-      const { storeId } = source.store;
-      const shards = [...cursors.iterate(`hot ${storeId}`, view.usage.busyOn(storeId))]
-        .flatMap((shardId) => (plannedShardIds.has(shardId) ? [] : (view.state.shards.get(shardId) ?? [])))
-        .sort((a, b) => a.shardId - b.shardId);
-      const plan = findTransfer(context, source, shards) ?? relieve(context, source, shards, stores);
+      const shards = listBusyShards(context, source, cursors).filter(({ shardId }) => !plannedShardIds.has(shardId));
+      let plan = findTransfer(context, source, selectFree(context, shards, transferBlocker));
+      if (plan === null && isOverloaded(context, source) && findPatienceBlocker(context, source) === null) {
+        plan = relieve(context, source, selectFree(context, shards, findMoveBlocker), cursors);
+        // The search is costly, and the halves of a split need time to measure their load.
+        if (plan?.kind !== 'move-hot-replica') cursors.overloads.restart(source.store.storeId, view.nowMs);
+      }
       if (plan !== null && limitReached(plan, loads, context.limits) === null) return plan;
       stuck.add(source);
     }
     return null;
   });
+}
+
+type FindBlocker = (context: PlanningContext, shard: ShardRecord) => BlockingReason | null;
+
+/** Explains what would relieve the store. It has a budget of its own, so that it changes no later decision. */
+function explainSource(
+  { planning, balance }: SchedulerState,
+  source: StoreLoad,
+  listShards: (budget: SchedulerCursors) => readonly ShardRecord[],
+): Explanation[] {
+  if (!source.acceptsLeaders || !isBusy(planning, source)) return [];
+  const { view, loads, limits } = planning;
+  const shards = listShards(new SchedulerCursors());
+  const mayMove = isOverloaded(planning, source);
+  const transfer = (some: readonly ShardRecord[]): OperatorPlan | null => findTransfer(planning, source, some);
+  const move = (some: readonly ShardRecord[]): OperatorPlan | null =>
+    mayMove ? relieve(planning, source, some, new SchedulerCursors()) : null;
+  const plan =
+    transfer(selectFree(planning, shards, transferBlocker)) ??
+    move(selectFree(planning, shards, findMoveBlocker)) ??
+    transfer(shards) ??
+    move(shards);
+  if (plan === null) {
+    const proposal = `relieve store ${source.store.storeId} of some of its ${Math.round(source.work)} operations per second`;
+    return [{ proposal, blocker: { kind: mayMove ? 'noRelief' : 'notOverloaded' } }];
+  }
+  const shard = view.state.shards.find(plan.shardId);
+  const own =
+    plan.kind === 'move-hot-leader'
+      ? transferBlocker(planning, shard)
+      : (findMoveBlocker(planning, shard) ?? findPatienceBlocker(planning, source));
+  const paused: BlockingReason | null =
+    planning.isPaused('policyMoves') && isPolicyMove(plan, view) ? { kind: 'paused' } : null;
+  const proposal = `${plan.kind} of shard ${plan.shardId}: ${plan.steps.map(describeStep).join('; ')}; ${plan.reason}`;
+  return [{ proposal, blocker: balance ?? own ?? paused ?? limitReached(plan, loads, limits) }];
+}
+
+function isBusy({ peers }: PlanningContext, load: StoreLoad): boolean {
+  return load.work > peers.workLevels(load).high;
+}
+
+function isOverloaded({ peers }: PlanningContext, load: StoreLoad): boolean {
+  return load.work > peers.workLevels(load).overloaded;
+}
+
+function listBusyShards({ view }: PlanningContext, { store }: StoreLoad, cursors: SchedulerCursors): ShardRecord[] {
+  return [...cursors.iterate(`hot ${store.storeId}`, view.usage.busyOn(store.storeId))]
+    .flatMap((shardId) => view.state.shards.get(shardId) ?? [])
+    .sort((a, b) => a.shardId - b.shardId);
+}
+
+function selectFree(context: PlanningContext, shards: readonly ShardRecord[], find: FindBlocker): ShardRecord[] {
+  return shards.filter((shard) => find(context, shard) === null);
+}
+
+function findPatienceBlocker({ view, cursors }: PlanningContext, { store }: StoreLoad): BlockingReason | null {
+  return cursors.overloads.ageMs(store.storeId, view.nowMs) < overloadPatienceMs ? { kind: 'briefOverload' } : null;
+}
+
+/** Load cannot wait for the cooldown of a moved shard. The gain that a move needs prevents oscillation. */
+function findMoveBlocker(context: PlanningContext, shard: ShardRecord): BlockingReason | null {
+  const manual = context.operators.manualBlocker(shard.shardId, context.view.nowMs);
+  return manual ?? (isSettled(context, shard) ? null : { kind: 'unhealthy' });
 }
 
 /** Returns by how much moving `work` lowers the larger work of two stores, or 0 if it is not worth it. */
@@ -67,7 +152,7 @@ function findTransfer(
   let best: OperatorPlan | null = null;
   let bestGain = 0;
   for (const shard of shards) {
-    if (!isLedBy(context, shard, source) || transferBlocker(context, shard) !== null) continue;
+    if (!isLedBy(context, shard, source)) continue;
     const work = context.view.shardOpsPerSecond(shard.shardId);
     for (const target of eligibleSuccessors(context, shard, source.store.storeId).sort((a, b) => a.work - b.work)) {
       const gain = computeGain(context, source, target, work);
@@ -88,34 +173,26 @@ interface Move {
   readonly leaving: StoreLoad;
 }
 
-/** Moves or splits a shard of a store that has been overloaded for a while. `stores` is busiest first. */
+/** Moves or splits one of the shards of an overloaded store. */
 function relieve(
   context: PlanningContext,
   source: StoreLoad,
-  shards: readonly ShardRecord[],
-  stores: readonly StoreLoad[],
+  movable: readonly ShardRecord[],
+  budget: SchedulerCursors,
 ): OperatorPlan | null {
-  const { view, loads, cursors } = context;
-  const from = source.store.storeId;
-  if (source.work <= context.peers.workLevels(source).overloaded) return null;
-  if (cursors.overloads.ageMs(from, view.nowMs) < overloadPatienceMs) return null;
-  const targets = stores.filter(hasSpace).reverse();
-  // Load cannot wait for the cooldown of a moved shard. The gain that a move needs prevents oscillation.
-  const movable = shards.filter(
-    (shard) => context.operators.manualBlocker(shard.shardId, view.nowMs) === null && isSettled(context, shard),
-  );
-  const move = findMove(context, source, movable, targets, 'whole');
+  const { view, loads } = context;
+  const targets = [...loads.values()].filter((load) => load.acceptsLeaders && hasSpace(load));
+  targets.sort((a, b) => b.work - a.work).reverse();
+  const move = findMove(context, source, movable, { targets, budget }, 'whole');
   if (move !== null) {
     const to = move.target.store.storeId;
     const steps = moveSteps(view, move.shard, move.leaving.store.storeId, to, loads);
     if (isLedBy(context, move.shard, source)) steps.push({ kind: 'transferLeader', storeId: to });
     return toPlan(context, 'move-hot-replica', move, steps);
   }
-  // The search is costly, and the halves of a split need time to measure their load.
-  cursors.overloads.restart(from, view.nowMs);
   const divisible = movable.filter((shard) => isLedBy(context, shard, source) && mayDivideLoad(context, shard));
   divisible.sort((a, b) => view.shardOpsPerSecond(b.shardId) - view.shardOpsPerSecond(a.shardId));
-  const half = findMove(context, source, divisible, targets, 'part');
+  const half = findMove(context, source, divisible, { targets, budget }, 'part');
   return half === null ? null : toPlan(context, 'split-hot-shard', half, [splitStep(half.shard, true)]);
 }
 
@@ -124,10 +201,10 @@ function findMove(
   context: PlanningContext,
   source: StoreLoad,
   shards: readonly ShardRecord[],
-  targets: readonly StoreLoad[],
+  { targets, budget }: { readonly targets: readonly StoreLoad[]; readonly budget: SchedulerCursors },
   what: 'whole' | 'part',
 ): Move | null {
-  const { view, cursors } = context;
+  const { view } = context;
   const workLevels = context.peers.workLevels(source);
   let best: Move | null = null;
   let bestGain = 0;
@@ -148,7 +225,7 @@ function findMove(
     const holders = leads ? [source, ...followers] : [source];
     for (const target of targets) {
       const gain = computeGain(context, source, target, work);
-      if (gain <= bestGain || !cursors.spend()) break;
+      if (gain <= bestGain || !budget.spend()) break;
       if (leads && !mayLead(target)) continue;
       const leaving = holders.find((holder) => locationRejection(layout, holder, target) === null);
       if (leaving === undefined) continue;

@@ -3,15 +3,43 @@ import type { OperatorPlan } from '../../operators/operator.js';
 import { moveSteps } from '../../operators/plans.js';
 import type { ShardRecord } from '../../state/state_records.js';
 import { hasSpace, type StoreLoad } from '../../view/store_loads.js';
+import { findCommonBlocker } from '../balance_survey.js';
 import type { BlockingReason, Rejection } from '../blocking_reason.js';
 import { findRejection, replicaScore } from '../choose_target.js';
 import { clusterMovesReached, limitReached } from '../move_limits.js';
 import type { PlanningContext } from '../planning_context.js';
 import { locationRejection } from './balance_replicas.js';
 import { block, type ChangeVerdict } from './balancer.js';
-import { planRound } from './scheduler.js';
+import { planRound, type Scheduler } from './scheduler.js';
 import { isJointShard } from '../../../src/model/shard_rules.js';
 import { ShardLayout } from '../shard_layout.js';
+
+export const reliefScheduler: Scheduler = {
+  name: 'relieve-disks',
+  plan: relieveDisks,
+  explainShard: ({ planning }, shard) =>
+    shard.replicas.flatMap(({ storeId }) => {
+      const source = planning.loads.get(storeId);
+      if (source === undefined || !needsRelief(planning, source)) return [];
+      const verdict = decideRelief(planning, shard, source, listOthers(planning, source));
+      const proposal = `move the replica off the full disk of store ${storeId}, if the scheduler selects this shard`;
+      return { proposal, blocker: verdict.kind === 'plan' ? null : verdict.blocker };
+    }),
+  *explainStore({ planning }, source) {
+    if (!needsRelief(planning, source)) return [];
+    const targets = listOthers(planning, source);
+    const held = planning.view.state.shards.idsOn(source.store.storeId);
+    const decide = (shard: ShardRecord): ChangeVerdict => decideRelief(planning, shard, source, targets);
+    const blocker = yield* findCommonBlocker(planning, held, targets.length, decide);
+    return [{ proposal: 'move replicas off its full disk', blocker }];
+  },
+  // If all disks are full, they are balanced all the same. Health reports them.
+  awaited: null,
+};
+
+function listOthers({ loads }: PlanningContext, source: StoreLoad): StoreLoad[] {
+  return [...loads.values()].filter((load) => load !== source);
+}
 
 /**
  * Moves replicas off disks that are too full, to stores that still have space afterwards. It is a repair, so
@@ -41,7 +69,7 @@ function nextMove(context: PlanningContext, plannedShardIds: ReadonlySet<number>
   return null;
 }
 
-export function needsRelief({ view }: PlanningContext, { store, bytes }: StoreLoad): boolean {
+function needsRelief({ view }: PlanningContext, { store, bytes }: StoreLoad): boolean {
   return store.state === 'up' && view.needsDiskRelief(store.storeId, bytes);
 }
 
@@ -66,7 +94,7 @@ function findShardBlocker(
 }
 
 /** Decides on the move of one replica off a full disk, to the first of the targets that can take it. */
-export function decideRelief(
+function decideRelief(
   context: PlanningContext,
   shard: ShardRecord,
   source: StoreLoad,

@@ -1,10 +1,43 @@
 import { hotShardOpsMin, operatorsPerRoundMax } from '../../limits.js';
 import type { PlanningContext } from '../planning_context.js';
 import { computePlanEffect, type OperatorPlan } from '../../operators/operator.js';
-import { addInFlight } from '../../view/store_loads.js';
+import type { Steps } from '../../paced_work.js';
+import type { ShardRecord } from '../../state/state_records.js';
+import { addInFlight, type StoreLoad } from '../../view/store_loads.js';
+import type { BlockingReason } from '../blocking_reason.js';
 
-/** Examines the whole cluster and plans changes that balance it. The planner may stop after any plan. */
-export type Scheduler = (context: PlanningContext) => Iterable<OperatorPlan>;
+/** A change that a checker or scheduler would make, and what blocks it. */
+export interface Explanation {
+  /** The desired change, or an empty string if there is none. */
+  readonly proposal: string;
+  /** The blocking reason, or null if the change is not blocked. */
+  readonly blocker: BlockingReason | null;
+}
+
+export interface SchedulerState {
+  readonly planning: PlanningContext;
+  /** Why the balancing schedulers are paused, or null if they are running. */
+  readonly balance: BlockingReason | null;
+}
+
+/**
+ * A scheduler examines the whole cluster. It cannot run without its explanations, which must call the functions
+ * with which it decides. They return nothing for a shard or store that does not concern the scheduler.
+ */
+export interface Scheduler {
+  /** Its name in the output of `why`. */
+  readonly name: string;
+  /** Plans one round of changes. The planner may stop after any plan. */
+  readonly plan: (context: PlanningContext) => Iterable<OperatorPlan>;
+  readonly explainShard: (state: SchedulerState, shard: ShardRecord) => Explanation[];
+  readonly explainStore: (state: SchedulerState, load: StoreLoad) => Steps<Explanation[]>;
+  /** Null if the cluster counts as balanced although the scheduler has changes left. */
+  readonly awaited: {
+    readonly moves: 'replicas' | 'leaders';
+    /** Returns a change that may start, or else one for each obstacle, or nothing if no change is wanted. */
+    readonly survey: (state: SchedulerState) => Steps<Explanation[]>;
+  } | null;
+}
 
 /**
  * Plans changes until there are no more or the round reaches its limit. Each change counts as in flight when

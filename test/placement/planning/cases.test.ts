@@ -15,7 +15,7 @@ import { fixedView, nowMs } from '../support/fixed_view.js';
 import type { PlacementCase } from '../support/placement_cases.js';
 import { readCaseFiles } from '../support/placement_cases.js';
 
-const schedulers: Readonly<Record<string, Scheduler>> = {
+const schedulers: Readonly<Record<string, Scheduler['plan']>> = {
   'balance-leaders': balanceLeaders,
   'balance-replicas': balanceReplicas,
   'evict-leaders': evictLeaders,

@@ -129,9 +129,34 @@ t.test('says why leaders stay on a store in maintenance, and replicas on a full 
   const shards = [{ replicas: { 1: 'v', 2: 'v!', 3: 'v!' }, leader: 1 }];
   const maintained = contextOf({ stores: [{ state: 'maintenance' }, {}, {}], shards });
   t.match(describeStore(maintained, 1, 'evict-leaders')[0], /^no other voter is caught up/);
+  const ofShard = (context: ExplainContext, by: string): string | undefined =>
+    explainShard(context, context.planning.view.state.shards.find(1)).find((d) => d.by === by)?.blocker?.kind;
+  t.equal(ofShard(maintained, 'evict-leaders'), 'noSuccessor');
   const full = { capacity: 1_000, used: 990 };
   const crowded = contextOf({ stores: [full, {}, {}, full], shards: [{ replicas: three }] });
   t.match(describeStore(crowded, 1, 'relieve-disks')[0], /store 4 has a disk that is nearly full$/);
+  t.equal(ofShard(crowded, 'relieve-disks'), 'noCandidate');
+});
+
+t.test('says what would relieve a busy store, or why nothing does', async (t) => {
+  const ask = (shards: ViewSpec['shards']): string[] => {
+    const fixed = fixedView({ stores: [{}, {}, {}, {}], shards });
+    const shard = fixed.state.shards.find(1);
+    const decisions = [
+      ...finish(explainStore(contextIn(fixed), fixed.state.stores.find(1))),
+      ...explainShard(contextIn(fixed), shard),
+    ];
+    return decisions
+      .filter(({ by }) => by === 'hot-shards')
+      .map((d) => `${d.proposal.split(' ')[0]} ${d.blocker?.kind}`);
+  };
+  const twice = (text: string): string[] => [text, text];
+  const busy = { replicas: three, leader: 1, reads: 50_000 };
+  const single = { ...busy, replicas: { 1: 'v' } };
+  t.strictSame(ask([{ replicas: three }]), [], 'an idle store does not concern the scheduler');
+  t.strictSame(ask([busy, busy]), twice('move-hot-leader undefined'));
+  t.strictSame(ask([single, single]), twice('move-hot-replica briefOverload'));
+  t.strictSame(ask([busy]), twice('relieve noRelief'), 'its move would only shift the overload');
 });
 
 t.test('a dry run counts the changes that a policy would cause, and changes nothing', async (t) => {

@@ -1,8 +1,13 @@
 import t from 'tap';
 import { SimCluster } from '../../../bench/support/placement_model/sim_cluster.js';
 import { toKey } from '../../../bench/support/placement_model/sim_traffic.js';
-import { moveCooldownMs } from '../../../placement/limits.js';
+import { listWanted } from '../../../placement/leader/balance_watch.js';
+import { candidatesPerRoundMax, moveCooldownMs } from '../../../placement/limits.js';
+import { finish } from '../../../placement/paced_work.js';
+import { type Decision, explainShard, explainStore } from '../../../placement/planning/explain.js';
 import { plainRules } from '../../../placement/planning/rules/placement_rules.js';
+import { scatterKeyspaces } from '../../../placement/planning/schedulers/scatter_keyspaces.js';
+import { assert } from '../../../src/base/assert.js';
 import { Prng } from '../../../src/base/prng.js';
 import { rounds } from '../../support/rounds.js';
 import { listSeeds } from '../../support/seeds.js';
@@ -12,13 +17,26 @@ import { listSeeds } from '../../support/seeds.js';
 const [periodsMax, ticksMax, quietTicks] = [12, 4_000, 8];
 const gib = 2 ** 30;
 
-/** Runs until a period after all cooldowns passes without a move. Returns false if the planner does not rest. */
+function listAwaitedMoves({ planner }: SimCluster): Decision[] {
+  return finish(listWanted(planner.explainContext(), 'replicas'));
+}
+
+/**
+ * Runs until a period after all cooldowns passes without a move. Returns false if the planner does not rest. A wait
+ * for balance must end exactly before that period.
+ */
 function settle(cluster: SimCluster): boolean {
   for (let period = 0; period < periodsMax; period++) {
     const before = countMoves(cluster);
     cluster.skip(moveCooldownMs);
     cluster.view.census.refresh();
+    const awaited = listAwaitedMoves(cluster);
+    const operators = cluster.finished.length;
     if (cluster.runUntilQuiet(ticksMax, quietTicks) < 0) return false;
+    const hasBalanced = cluster.finished
+      .slice(operators)
+      .some(({ plan }) => /^(balance|scatter)-replica/.test(plan.kind));
+    assert(hasBalanced === awaited.length > 0, () => `the wait for balance was wrong: ${JSON.stringify(awaited)}`);
     if (countMoves(cluster) === before) return true;
   }
   return false;
@@ -106,6 +124,57 @@ t.test('nothing moves if no other shard may take the place of a scattered one', 
   setRange(cluster, keyspaceId, ['right']);
   t.ok(settle(cluster), 'the planner rests');
   t.equal(countMoves(cluster), 0);
+});
+
+t.test('why and the wait for balance know the moves of scattering before they begin', async (t) => {
+  const { cluster, keyspaceId } = createClumps(equalDisks, 48);
+  const ask = (): Decision[] => {
+    cluster.skip(0);
+    cluster.view.census.refresh();
+    const context = cluster.planner.explainContext();
+    const shard = cluster.state.shards.find([...cluster.state.shards.idsOn(1)][0] ?? 0);
+    const all = [...finish(explainStore(context, cluster.state.stores.find(1))), ...explainShard(context, shard)];
+    return all.filter(({ by }) => by === 'scatter-keyspaces');
+  };
+  t.strictSame(ask(), [], 'the keyspace is even');
+  setRange(cluster, keyspaceId, ['left', 'right']);
+  const ready = { by: 'scatter-keyspaces', proposal: /^scatter a replica of shard \d+ from store/, blocker: null };
+  t.match(ask(), [ready]);
+  t.match(listAwaitedMoves(cluster), [ready]);
+  cluster.balancing = false;
+  t.match(listAwaitedMoves(cluster), [{ blocker: { kind: 'switchedOff' } }]);
+  setRange(cluster, keyspaceId, ['right']);
+  t.strictSame(listAwaitedMoves(cluster), []);
+  const decisions = [1, 2, 3].flatMap((id) => {
+    ask();
+    return finish(explainStore(cluster.planner.explainContext(), cluster.state.stores.find(id)));
+  });
+  t.match(
+    decisions.find(({ by }) => by === 'scatter-keyspaces'),
+    { proposal: /its range has more replicas on store/, blocker: { kind: 'noExchange' } },
+  );
+});
+
+t.test('a keyspace that cannot be scattered does not starve the next one', async (t) => {
+  const cluster = new SimCluster();
+  for (const side of ['left', 'left', 'right', 'right']) cluster.addStore({ side });
+  const place = (count: number, storeId: number): number[][] => Array.from({ length: count }, () => [storeId]);
+  const stuckId = cluster.createPlacedKeyspace([
+    ...place(candidatesPerRoundMax, 1),
+    ...place(candidatesPerRoundMax, 2),
+  ]);
+  const votersOn = [{ key: 'side', values: ['left'] }];
+  const ranges = { list: [{ start: '', end: '', rules: 0 }], rules: [{ votersOn }], bytes: 0 };
+  cluster.apply({ kind: 'setKeyspaceRules', keyspaceId: stuckId, rules: plainRules(1), ranges });
+  const keyspaceId = cluster.createPlacedKeyspace(place(8, 3));
+  cluster.apply({
+    kind: 'setKeyspaceRules',
+    keyspaceId,
+    rules: { ...plainRules(1), votersOn: [{ key: 'side', values: ['right'] }] },
+  });
+  cluster.skip(0);
+  const plans = Array.from({ length: 8 }, () => [...scatterKeyspaces(cluster.planner.context())]).flat();
+  t.ok(plans.some(({ shardId }) => cluster.state.shards.find(shardId).keyspaceId === keyspaceId));
 });
 
 t.test('scattering ranges comes to rest on mixed disks', async (t) => {

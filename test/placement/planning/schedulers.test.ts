@@ -15,7 +15,7 @@ import { fixedView } from '../support/fixed_view.js';
 t.test('limits bound the changes in flight per store and in the cluster', async (t) => {
   const shard: ShardSpec = { replicas: { 1: 'v', 2: 'v', 3: 'v' }, leader: 1 };
   const fixed = fixedView({ stores: [{}, {}, {}, {}], shards: Array.from({ length: 60 }, () => shard) });
-  const planned = (scheduler: Scheduler, limits: Partial<typeof moveLimitsDefault>): number =>
+  const planned = (scheduler: Scheduler['plan'], limits: Partial<typeof moveLimitsDefault>): number =>
     [...scheduler(fixed.context(limits))].length;
   t.equal(planned(balanceReplicas, { movesPerStore: 2 }), 2, 'one store receives two concurrently');
   t.equal(planned(balanceReplicas, { movesPerStore: 50, movesInCluster: 5 }), 5);
