@@ -106,6 +106,13 @@ export class SimCluster {
   readonly traffic: SimTraffic;
   #copies: Copy[] | null;
   balancing = true;
+  /**
+   * Runs the checkers and schedulers only after a change or a heartbeat. In a small cluster, each of their passes
+   * sees all shards, so the passes in between would only repeat it.
+   */
+  skipsIdlePasses = false;
+  /** The planner's passes that have not seen the latest change. */
+  readonly #duePasses = new Set<'tick' | 'round'>();
   readonly #timed: NonNullable<SimOptions['timed']>;
   readonly #random: Prng;
   readonly #inbox: { readonly storeId: number; readonly command: StoreCommand }[] = [];
@@ -143,6 +150,7 @@ export class SimCluster {
   apply(command: Parameters<ClusterState['apply']>[0]): number {
     const outcome = this.state.apply(command);
     assert(outcome.ok, () => `refused: ${outcome.ok ? '' : outcome.error.message}`);
+    this.#noteChange();
     const changes = this.state.takeChanges();
     for (const storeId of changes.stores) this.planner.storeChanged(storeId);
     for (const shardId of changes.shards) this.planner.shardChanged(shardId);
@@ -303,13 +311,23 @@ export class SimCluster {
     for (const sim of this.#catchingUp) this.#catchUp(sim);
     this.#timed('tick', () => {
       finish(this.planner.controller.tick());
-      finish(this.planner.checkShards());
+      if (this.#takePass('tick')) finish(this.planner.checkShards());
     });
-    if (this.#ticks % scheduleEveryTicks === 0) this.#timed('round', () => finish(this.planner.schedule()));
+    if (this.#ticks % scheduleEveryTicks === 0 && this.#takePass('round'))
+      this.#timed('round', () => finish(this.planner.schedule()));
     if (this.planner.table.size > 0) this.lastBusyMs = this.nowMs;
   }
 
+  #noteChange(): void {
+    this.#duePasses.add('tick').add('round');
+  }
+
+  #takePass(pass: 'tick' | 'round'): boolean {
+    return this.#duePasses.delete(pass) || !this.skipsIdlePasses;
+  }
+
   #heartbeat(store: SimStore): void {
+    this.#noteChange();
     const { capacityBytes, syncP99Us: fsyncP99Us } = store;
     const usedBytes = store.baseBytes === undefined ? 0 : store.baseBytes + this.view.usage.on(store.storeId).bytes;
     const report = {
@@ -481,6 +499,7 @@ export class SimCluster {
   }
 
   #report(sim: SimShard): void {
+    this.#noteChange();
     const leader = must(
       sim.shard.replicas.find((r) => r.storeId === sim.leaderStoreId),
       'the leader',

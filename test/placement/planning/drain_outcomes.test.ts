@@ -28,6 +28,7 @@ function countLeft({ state }: SimCluster): number {
 function runTrial(seed: number): { kind: string; expected: number; left: number } {
   const random = new Prng(seed + 1_000_000);
   const cluster = drawCluster(seed);
+  cluster.skipsIdlePasses = true;
   cluster.balancing = false;
   cluster.skip(0);
   assert(cluster.runUntilQuiet(ticksMax, quietTicks) >= 0, 'the cluster settles');

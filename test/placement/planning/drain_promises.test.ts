@@ -26,6 +26,7 @@ function countLeft({ state }: SimCluster): number {
 function runTightTrial(seed: number): { kind: string; hasFinished: boolean } {
   const random = new Prng(seed + 2_000_000);
   const cluster = drawCluster(seed);
+  cluster.skipsIdlePasses = true;
   cluster.balancing = false;
   const spareBytesMax = random.int(1, 24) * 2 ** 20;
   for (const store of cluster.stores.values()) {

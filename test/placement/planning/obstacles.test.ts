@@ -85,6 +85,7 @@ function disturb(cluster: SimCluster, random: Prng): void {
 
 function runTrial(seed: number, reached: Set<string>): string | null {
   const cluster = drawCluster(seed);
+  cluster.skipsIdlePasses = true;
   const random = new Prng(seed);
   const countBalancing = (): number => cluster.finished.filter(({ plan }) => plan.kind.startsWith('balance-')).length;
   for (let step = 0; step < 6; step++) {
@@ -92,10 +93,10 @@ function runTrial(seed: number, reached: Set<string>): string | null {
     if (cluster.runUntilQuiet(400, quietTicks) === -1) continue;
     const states = [...cluster.state.stores.all()];
     const decisions = states.flatMap(({ storeId }) => askWhy(cluster, storeId));
-    // A cooldown or a silence may have ended in this very tick.
-    cluster.run(2);
-    if (cluster.planner.table.size > 0 || cluster.lastBusyMs > cluster.nowMs - 1_000) continue;
     const wrong = decisions.find((decision) => !isTrue(cluster, decision));
+    // A cooldown or a silence may have ended since the last heartbeat.
+    cluster.run(4);
+    if (cluster.planner.table.size > 0 || cluster.lastBusyMs > cluster.nowMs - 1_000) continue;
     if (wrong !== undefined) return `step ${step}: nothing moves, and why says ${JSON.stringify(wrong)}`;
     for (const { blocker } of decisions) reached.add(blocker?.kind === 'store' ? blocker.cause : (blocker?.kind ?? ''));
     if (decisions.some((decision) => readChange(decision) !== null)) continue;

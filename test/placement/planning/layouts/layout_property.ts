@@ -30,6 +30,7 @@ export class LayoutTrial {
 
   constructor(seed: number) {
     const cluster = (this.#cluster = drawCluster(seed));
+    cluster.skipsIdlePasses = true;
     for (let period = 0, quiet = 0; quiet < quietPeriods; period++) {
       const changes = this.reached.length;
       cluster.skip(manualCooldownMs);
