@@ -6,11 +6,11 @@ import { moveBlocker } from './balance_replicas.js';
 import type { PlanningContext } from '../planning_context.js';
 import {
   describeUnevenness,
-  type Direction,
+  type ScatterDirection,
   reverse,
   scatteredShardsMin,
   ScatterRules,
-  type Subject,
+  type ScatterSubject,
 } from './scatter_rules.js';
 
 /**
@@ -38,7 +38,7 @@ const movableShardsMax = 32;
 
 interface Move {
   readonly shard: ShardRecord;
-  readonly direction: Direction;
+  readonly direction: ScatterDirection;
   readonly reason: string;
 }
 
@@ -68,7 +68,7 @@ class ScatterRound {
     return [];
   }
 
-  *#listSubjects(): Iterable<Subject> {
+  *#listSubjects(): Iterable<ScatterSubject> {
     const { view, cursors, loads } = this.#context;
     const count = Math.ceil(scatterPairsPerRoundMax / Math.max(1, loads.size));
     const ready = [...cursors.nextKeyspaces(view.state.keyspaces, count)].filter(({ phase }) => phase === 'ready');
@@ -89,7 +89,7 @@ class ScatterRound {
     }
   }
 
-  #findMovesTo(subject: Subject, direction: Direction): Move[] {
+  #findMovesTo(subject: ScatterSubject, direction: ScatterDirection): Move[] {
     const rules = this.#rules;
     const reason = describeUnevenness(subject, direction);
     const { keyspaceId } = subject;
@@ -115,7 +115,7 @@ class ScatterRound {
   }
 
   /** Lists some shards that may move now. Cheap moves come first. */
-  #listMovable(search: string, direction: Direction, accepts: (shard: ShardRecord) => boolean): ShardRecord[] {
+  #listMovable(search: string, direction: ScatterDirection, accepts: (shard: ShardRecord) => boolean): ShardRecord[] {
     const context = this.#context;
     const { view, cursors } = context;
     const from = direction.source.store.storeId;

@@ -21,24 +21,24 @@ export const scatteredShardsMin = 3;
 /** The rejections that end by themselves. Scattering is not worth a wait for disk space. */
 const passingRejections: ReadonlySet<RejectionKind> = new Set(['growing', 'unsplit', 'unreachable']);
 
-export interface Direction {
+export interface ScatterDirection {
   readonly source: StoreLoad;
   readonly target: StoreLoad;
 }
 
 /** A group to be scattered. `rules` is undefined if its shards have different ones. */
-export interface Subject {
+export interface ScatterSubject {
   readonly keyspaceId: number;
   readonly group: SpreadGroup;
   readonly shards: number;
   readonly rules: PlacementRules | undefined;
 }
 
-export function reverse({ source, target }: Direction): Direction {
+export function reverse({ source, target }: ScatterDirection): ScatterDirection {
   return { source: target, target: source };
 }
 
-export function describeUnevenness({ group }: Subject, { source, target }: Direction): string {
+export function describeUnevenness({ group }: ScatterSubject, { source, target }: ScatterDirection): string {
   const whose = typeof group === 'number' ? 'keyspace' : 'range';
   return `its ${whose} has more replicas on store ${source.store.storeId} than on store ${target.store.storeId}`;
 }
@@ -55,34 +55,34 @@ export class ScatterRules {
     this.#stores = [...context.loads.values()].filter(({ store }) => store.state === 'up');
   }
 
-  ofKeyspace({ keyspaceId, ranges }: KeyspaceRecord): Subject {
+  ofKeyspace({ keyspaceId, ranges }: KeyspaceRecord): ScatterSubject {
     const { view } = this.#context;
     const rules = ranges === undefined ? view.keyspacePolicy(keyspaceId).base : undefined;
     return { keyspaceId, group: keyspaceId, shards: view.state.shards.countShards(keyspaceId), rules };
   }
 
-  ofRange(keyspaceId: number, group: Readonly<RangeCounts>): Subject {
+  ofRange(keyspaceId: number, group: Readonly<RangeCounts>): ScatterSubject {
     return { keyspaceId, group, shards: group.shards, rules: group.rules };
   }
 
-  /** Lists the moves that would make the group more even: in each slot, from the fullest store to the emptiest first. */
-  listDirections(subject: Subject): Direction[] {
+  /** Lists the moves that would even out the group, from the fullest store of each slot. The emptiest come first. */
+  listDirections(subject: ScatterSubject): ScatterDirection[] {
     if (subject.shards < scatteredShardsMin) return [];
     return this.#listSlots(subject.rules).flatMap((stores) => this.#listDirectionsAmong(subject, stores));
   }
 
-  isMember({ group }: Subject, shard: ShardRecord): boolean {
+  isMember({ group }: ScatterSubject, shard: ShardRecord): boolean {
     return (typeof group === 'number' ? shard.keyspaceId : findNarrowestGroup(this.#context.view, shard)) === group;
   }
 
   /** Whether a shard of the target may make room. A move for a keyspace makes no other keyspace less even. */
-  mayReturn(subject: Subject, { source, target }: Direction, shard: ShardRecord): boolean {
+  mayReturn(subject: ScatterSubject, { source, target }: ScatterDirection, shard: ShardRecord): boolean {
     if (this.isMember(subject, shard)) return false;
     return typeof subject.group !== 'number' || this.#spread.computeGain(shard.keyspaceId, target, source) > 0;
   }
 
   /** Decides on the move of one replica. Whether it is wanted comes first, and then what holds it back. */
-  decideMove(shard: ShardRecord, { source, target }: Direction, reason: string): ChangeVerdict {
+  decideMove(shard: ShardRecord, { source, target }: ScatterDirection, reason: string): ChangeVerdict {
     const context = this.#context;
     const [from, to] = [source.store.storeId, target.store.storeId];
     const gain = this.#spread.computeGain(findNarrowestGroup(context.view, shard), source, target);
@@ -101,13 +101,13 @@ export class ScatterRules {
   }
 
   /** Whether the two stores stay within the balancing tolerance if the replica moves alone. */
-  fitsAlone(direction: Direction, { shardId }: ShardRecord): boolean {
+  fitsAlone(direction: ScatterDirection, { shardId }: ShardRecord): boolean {
     return this.#staysBalanced(direction, shardUsage(this.#context.view, shardId));
   }
 
   /** Returns a function that finds one of the members that a shard of the target can be exchanged for. */
   matchPartners(
-    direction: Direction,
+    direction: ScatterDirection,
     members: readonly ShardRecord[],
   ): (other: ShardRecord) => ShardRecord | undefined {
     const { view } = this.#context;
@@ -131,7 +131,7 @@ export class ScatterRules {
     });
   }
 
-  #listDirectionsAmong(subject: Subject, stores: readonly StoreLoad[]): Direction[] {
+  #listDirectionsAmong(subject: ScatterSubject, stores: readonly StoreLoad[]): ScatterDirection[] {
     const counts = stores.map((load) => ({ load, count: this.#spread.count(subject.group, load) }));
     const sum = (amounts: readonly number[]): number => amounts.reduce((total, amount) => total + amount, 0);
     const mean = sum(counts.map(({ count }) => count)) / sum(stores.map(({ weight }) => weight));
@@ -151,7 +151,7 @@ export class ScatterRules {
   }
 
   /** Whether the target would exceed the source by at most the balancing tolerance, if this usage moved. */
-  #staysBalanced({ source, target }: Direction, usage: number): boolean {
+  #staysBalanced({ source, target }: ScatterDirection, usage: number): boolean {
     const after = (storeUsage(target) + usage) / target.weight - (storeUsage(source) - usage) / source.weight;
     // Balancing leaves a difference that is smaller than one replica of the smaller store.
     const oneReplica = 1 / Math.min(source.weight, target.weight);

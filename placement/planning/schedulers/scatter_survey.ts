@@ -6,7 +6,13 @@ import { explainChanges, VerdictTally } from '../balance_survey.js';
 import type { PlanningContext } from '../planning_context.js';
 import { type ChangeVerdict, decline } from './balancer.js';
 import { scatterKeyspaces } from './scatter_keyspaces.js';
-import { describeUnevenness, type Direction, reverse, ScatterRules, type Subject } from './scatter_rules.js';
+import {
+  describeUnevenness,
+  type ScatterDirection,
+  reverse,
+  ScatterRules,
+  type ScatterSubject,
+} from './scatter_rules.js';
 import type { Explanation, Scheduler, SchedulerState } from './scheduler.js';
 
 const action = 'scatter a replica';
@@ -102,7 +108,12 @@ class ScatterSurvey {
     return [{ proposal: this.#unevenness, blocker: this.tally.explainUnwanted() ?? { kind: 'noShard' } }];
   }
 
-  *#addDirection(subject: Subject, direction: Direction, members: readonly ShardRecord[], othersMax: number): Steps {
+  *#addDirection(
+    subject: ScatterSubject,
+    direction: ScatterDirection,
+    members: readonly ShardRecord[],
+    othersMax: number,
+  ): Steps {
     const reason = describeUnevenness(subject, direction);
     const [first] = members;
     if (first !== undefined) this.#unevenness ??= `shard ${first.shardId}: ${reason}`;
@@ -117,7 +128,12 @@ class ScatterSurvey {
     if (tooLarge.length > 0) yield* this.#addExchanges(subject, direction, tooLarge, othersMax);
   }
 
-  *#addExchanges(subject: Subject, direction: Direction, members: readonly Candidate[], othersMax: number): Steps {
+  *#addExchanges(
+    subject: ScatterSubject,
+    direction: ScatterDirection,
+    members: readonly Candidate[],
+    othersMax: number,
+  ): Steps {
     const verdicts = new Map(members.map(({ shard, verdict }) => [shard, verdict]));
     const [findReady, findBlocked] = (['plan', 'blocked'] as const).map((kind) =>
       this.#rules.matchPartners(
@@ -140,7 +156,7 @@ class ScatterSurvey {
     this.tally.add(0, direction.source, { target: direction.target, verdict: decline({ kind: 'noExchange' }) });
   }
 
-  #add({ source, target }: Direction, { shardId }: ShardRecord, verdict: ChangeVerdict): void {
+  #add({ source, target }: ScatterDirection, { shardId }: ShardRecord, verdict: ChangeVerdict): void {
     this.tally.add(shardId, source, { target, verdict });
   }
 
