@@ -65,8 +65,9 @@
  * the same functions to explain the decisions about one shard or store.
  *
  * A balancer decides each change in one function, which returns a plan, an obstacle, or why the change is not
- * wanted (planning/schedulers/balancer.ts). The cluster is balanced if a survey of these verdicts finds neither
- * a plan nor an obstacle (leader/balance_watch.ts).
+ * wanted (planning/schedulers/balancer.ts). Every scheduler explains itself with the functions that decide
+ * (planning/schedulers/scheduler.ts). The cluster is balanced if a survey of the verdicts of balancing and
+ * scattering finds neither a plan nor an obstacle (leader/balance_watch.ts).
  *
  * One matcher rates the layout of a shard against its rules (planning/rules/fit.ts). Creation, checkers,
  * schedulers, drains and manual changes all ask it, and a change that is blocked holds back no other one.

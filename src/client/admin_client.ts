@@ -365,8 +365,16 @@ export class AdminClient {
    */
   async planDrain(storeId: number | readonly number[], options: Pick<DrainOptions, 'force'> = {}): Promise<DrainPlan> {
     const request = { ...(await this.#nameDrainedStores(storeId)), force: options.force ?? false };
-    const { replicas, blockedReplicas, warnings } = await this.#caller.read(AdminService.planDrain, request);
-    return { replicas, ...(blockedReplicas !== undefined && { blockedReplicas }), warnings };
+    const { replicas, blockedReplicas, barelyFits, warnings } = await this.#caller.read(
+      AdminService.planDrain,
+      request,
+    );
+    return {
+      replicas,
+      ...(blockedReplicas !== undefined && { blockedReplicas }),
+      ...(barelyFits && { barelyFits }),
+      warnings,
+    };
   }
 
   async #nameDrainedStores(given: number | readonly number[]): Promise<{ storeId: number; storeIds: number[] }> {

@@ -1,3 +1,4 @@
+import { getOrInsert } from '../../../src/base/maps.js';
 import { Prng } from '../../../src/base/prng.js';
 import { candidatesPerRoundMax } from '../../limits.js';
 import type { KeyspaceTable } from '../../state/keyspace_table.js';
@@ -63,6 +64,8 @@ export class SchedulerCursors {
   readonly overloads = new Durations();
   readonly scatterOrder = new SearchOrder();
   readonly #iterators = new Map<string, Cursor<unknown>>();
+  /** The cursors of searches within one keyspace, which are deleted with it. */
+  readonly #byKeyspace = new Map<number, Map<string, Cursor<unknown>>>();
   /** The last store that had an extra turn in vain, by the name of the search. */
   readonly #turns = new Map<string, number>();
   #left = candidatesPerRoundMax;
@@ -108,7 +111,10 @@ export class SchedulerCursors {
 
   /** Yields all keyspaces if there are at most `count`. Otherwise, each call yields the next `count`. */
   *nextKeyspaces(table: KeyspaceTable, count: number): IterableIterator<KeyspaceRecord> {
-    if (table.size <= count || this.#keyspaces === null) this.#keyspaces = table.all();
+    if (table.size <= count || this.#keyspaces === null) {
+      this.#keyspaces = table.all();
+      for (const id of this.#byKeyspace.keys()) if (table.get(id) === undefined) this.#byKeyspace.delete(id);
+    }
     for (let left = count; left > 0; left--) {
       const next = this.#keyspaces.next();
       if (next.done === true) {
@@ -121,12 +127,16 @@ export class SchedulerCursors {
 
   /**
    * Iterates over the set from where the last round with this name stopped, yielding each member at most
-   * once.
+   * once. Each keyspace has its own names.
    */
-  *iterate<T>(name: string, set: ReadonlySet<T>): IterableIterator<T> {
+  *iterate<T>(name: string, set: ReadonlySet<T>, keyspaceId?: number): IterableIterator<T> {
+    const cursors =
+      keyspaceId === undefined
+        ? this.#iterators
+        : getOrInsert(this.#byKeyspace, keyspaceId, () => new Map<string, Cursor<unknown>>());
     // A cursor of another set is replaced below.
-    let cursor = this.#iterators.get(name) as Cursor<T> | undefined;
-    if (cursor?.of !== set) this.#iterators.set(name, (cursor = { of: set, at: set.values() }));
+    let cursor = cursors.get(name) as Cursor<T> | undefined;
+    if (cursor?.of !== set) cursors.set(name, (cursor = { of: set, at: set.values() }));
     for (let seen = set.size; seen > 0 && this.#left > 0; seen--) {
       let next = cursor.at.next();
       if (next.done === true) {

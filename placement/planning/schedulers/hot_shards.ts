@@ -91,7 +91,8 @@ function explainSource(
     transfer(shards) ??
     move(shards);
   if (plan === null) {
-    const proposal = `relieve store ${source.store.storeId}, which has ${Math.round(source.work)} operations per second`;
+    const load = `${Math.round(source.work)} operations per second`;
+    const proposal = `relieve store ${source.store.storeId}, which has ${load}`;
     return [{ proposal, blocker: { kind: mayMove ? 'noRelief' : 'notOverloaded' } }];
   }
   const shard = view.state.shards.find(plan.shardId);

@@ -82,7 +82,7 @@ class ScatterRound {
     for (const { keyspaceId, ranges } of keyspaces) {
       if (ranges === undefined) continue;
       const groups = view.census.keyspace(keyspaceId).ranges.all;
-      for (const group of cursors.iterate(`scatter ranges ${keyspaceId}`, groups)) {
+      for (const group of cursors.iterate('ranges', groups, keyspaceId)) {
         yield this.#rules.ofRange(keyspaceId, group);
         if (group.shards >= scatteredShardsMin) cursors.spend(Math.floor(loads.size / storesPerCandidate));
       }
@@ -93,14 +93,16 @@ class ScatterRound {
     const rules = this.#rules;
     const reason = describeUnevenness(subject, direction);
     const { keyspaceId } = subject;
-    const members = this.#listMovable(`scatter ${keyspaceId}`, direction, (shard) => rules.isMember(subject, shard));
+    const members = this.#listMovable({ name: 'scatter', keyspaceId }, direction, (shard) =>
+      rules.isMember(subject, shard),
+    );
     const single = members.find((shard) => rules.fitsAlone(direction, shard));
     if (single !== undefined) return [{ shard: single, direction, reason }];
     if (members.length === 0 || !hasSpace(direction.source)) return [];
     const back = reverse(direction);
     const findPartner = rules.matchPartners(direction, members);
     const [other] = this.#listMovable(
-      `exchange ${keyspaceId}`,
+      { name: 'exchange', keyspaceId },
       back,
       (shard) => rules.mayReturn(subject, direction, shard) && findPartner(shard) !== undefined,
     );
@@ -115,12 +117,16 @@ class ScatterRound {
   }
 
   /** Lists some shards that may move now. Cheap moves come first. */
-  #listMovable(search: string, direction: ScatterDirection, accepts: (shard: ShardRecord) => boolean): ShardRecord[] {
+  #listMovable(
+    { name, keyspaceId }: { readonly name: string; readonly keyspaceId: number },
+    direction: ScatterDirection,
+    accepts: (shard: ShardRecord) => boolean,
+  ): ShardRecord[] {
     const context = this.#context;
     const { view, cursors } = context;
     const from = direction.source.store.storeId;
     const [cheap, costly]: [ShardRecord[], ShardRecord[]] = [[], []];
-    for (const shardId of cursors.iterate(`${search} ${from}`, view.state.shards.idsOn(from))) {
+    for (const shardId of cursors.iterate(`${name} ${from}`, view.state.shards.idsOn(from), keyspaceId)) {
       const shard = view.state.shards.get(shardId);
       if (shard === undefined || !accepts(shard) || moveBlocker(context, shard) !== null) continue;
       if (this.#rules.decideMove(shard, direction, '').kind !== 'plan') continue;

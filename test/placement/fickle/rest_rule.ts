@@ -1,5 +1,6 @@
 import { moveCooldownMs } from '../../../placement/limits.js';
 import { rejectionTexts } from '../../../placement/planning/blocking_reason.js';
+import { balanceSchedulers } from '../../../placement/planning/schedulers/all_schedulers.js';
 import type { ShardRecord } from '../../../placement/state/state_records.js';
 import type { Decision } from '../../../src/gen/skerry/v1/admin.js';
 import { ReplicaRole } from '../../../src/gen/skerry/v1/meta.js';
@@ -9,6 +10,7 @@ import { describeShard, type FickleCluster, listHolders } from './fickle_cluster
 /** Moves that undo each other would be a cooldown apart. */
 const stillMs = moveCooldownMs + 10_000;
 const settleMaxMs = 5 * stillMs;
+const balancing = balanceSchedulers.map(({ name }) => name);
 
 /** After the last action, the cluster settles and stays still, or `why` names a true obstacle. */
 export async function checkRest(cluster: FickleCluster): Promise<void> {
@@ -19,7 +21,7 @@ export async function checkRest(cluster: FickleCluster): Promise<void> {
     const decisions = await cluster.run(cluster.admin.whyShard(shard.shardId));
     const fault = findFault(cluster, shard);
     const subject = `${describeShard(shard)}${fault === null ? '' : ` ${fault}`}`;
-    const obstacles = decisions.filter(({ by, heldBy }) => !by.startsWith('balance-') && heldBy !== '');
+    const obstacles = decisions.filter(({ by, heldBy }) => !balancing.includes(by) && heldBy !== '');
     const fail = (problem: string): void => cluster.report(`${subject}, ${problem}: ${JSON.stringify(decisions)}`);
     cluster.reached.add(fault === null ? 'settled shard' : 'blocked shard');
     if (fault !== null && obstacles.length === 0) fail('and why names no obstacle');

@@ -92,3 +92,16 @@ t.test('a successor at its limit does not delay the transfers of a drain to othe
     [2, 3].map((storeId) => ({ kind: 'transferLeader', storeId })),
   );
 });
+
+t.test('the cursors of a keyspace last as long as the keyspace', async (t) => {
+  const { keyspaces } = fixedView({ stores: [{}], shards: [] }).state;
+  const cursors = new SchedulerCursors();
+  const shardIds = new Set([1, 2, 3]);
+  const takeFirst = (keyspaceId: number): number | undefined => {
+    t.equal([...cursors.nextKeyspaces(keyspaces, 8)].length, 1);
+    const [first] = cursors.iterate('scatter', shardIds, keyspaceId);
+    return first;
+  };
+  t.strictSame([takeFirst(1), takeFirst(1)], [1, 2]);
+  t.strictSame([takeFirst(2), takeFirst(2)], [1, 1], 'there is no keyspace 2');
+});
