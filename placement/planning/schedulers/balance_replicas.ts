@@ -186,6 +186,10 @@ function checkTolerance({ peers }: PlanningContext, source: StoreLoad, target: S
   return isEven ? { kind: 'tolerance', larger, smaller, tolerance } : null;
 }
 
+/** How many further shards are examined for one whose leader sends fewer copies. */
+const sendersComparedMax = 16;
+
+/** A shard's leader sends its copy, and each store has its own rate limit, so the moves are spread over senders. */
 function findMove(
   context: PlanningContext,
   shardClass: ShardClass,
@@ -195,18 +199,38 @@ function findMove(
 ): OperatorPlan | null {
   const { view, cursors } = context;
   const from = source.store.storeId;
+  const countSending = (storeId: number): number => context.loads.get(storeId)?.sending ?? 0;
+  let best: OperatorPlan | null = null;
+  let [bestSending, compared] = [Infinity, 0];
   for (const shardId of cursors.iterate(`move ${shardClass.name} ${from}`, view.state.shards.idsOn(from))) {
-    if (plannedShardIds.has(shardId) || (view.findLeader(shardId)?.leaderStoreId === from) !== shardClass.leaders)
-      continue;
-    if (view.isHot(shardId) !== shardClass.hot) continue;
+    if (best !== null && ++compared > sendersComparedMax) break;
+    const leaderStoreId = view.findLeader(shardId)?.leaderStoreId ?? 0;
+    if (plannedShardIds.has(shardId) || (leaderStoreId === from) !== shardClass.leaders) continue;
+    if (view.isHot(shardId) !== shardClass.hot || countSending(leaderStoreId) >= bestSending) continue;
     const shard = view.state.shards.get(shardId);
-    if (shard === undefined || moveBlocker(context, shard, targets) !== null) continue;
-    const layout = new ShardLayout(context, shard);
-    for (const target of targets) {
-      if (shardClass.spreads && !improvesSpread(context, shard, source, target)) continue;
-      const verdict = decideMove(layout, source, target);
-      if (verdict.kind === 'plan') return verdict.plan;
-    }
+    const plan = shard === undefined ? null : planMove(context, shardClass, shard, source, targets);
+    if (shard === undefined || plan === null) continue;
+    [best, bestSending] = [plan, countSending(leaderStoreId)];
+    // The other shards of the source are most likely led from the same few stores.
+    const isLeastBusy = shard.replicas.every(({ storeId }) => storeId === from || countSending(storeId) >= bestSending);
+    if (shardClass.leaders || isLeastBusy) break;
+  }
+  return best;
+}
+
+function planMove(
+  context: PlanningContext,
+  shardClass: ShardClass,
+  shard: ShardRecord,
+  source: StoreLoad,
+  targets: readonly StoreLoad[],
+): OperatorPlan | null {
+  if (moveBlocker(context, shard, targets) !== null) return null;
+  const layout = new ShardLayout(context, shard);
+  for (const target of targets) {
+    if (shardClass.spreads && !improvesSpread(context, shard, source, target)) continue;
+    const verdict = decideMove(layout, source, target);
+    if (verdict.kind === 'plan') return verdict.plan;
   }
   return null;
 }
