@@ -60,9 +60,11 @@ export const hostLimits = Object.freeze({
   snapshotsSending: 4,
   /** Queued outgoing snapshots. Further ones are reported as failed, and the core retries later. */
   snapshotSendQueue: 64,
-  /** Concurrent incoming snapshots. Further offers are rejected, and their senders retry later. */
+  /** Concurrent incoming snapshots. Further offers wait, and are then rejected, so that their senders retry. */
   snapshotsReceiving: 8,
-  /** An offer that yields to callers is already rejected at this number, so that a repair does not wait for it. */
+  /** That wait ends before the sender reports its snapshot as stalled. */
+  snapshotOfferWaitMs: 4_000,
+  /** An offer that yields to callers already waits at this number, so that a repair does not wait for it. */
   yieldingSnapshotsReceiving: 6,
   /**
    * A copy yields for at most this long, plus an allowance for each MiB that has arrived. Both are well below the time

@@ -68,3 +68,22 @@ t.test('a move that has taken too long stops yielding', async (t) => {
   t.strictSame(await listCopied(cluster, 2 * chunkPauseMs), []);
   t.strictSame(await listCopied(cluster, 2 * chunkPauseMs), [1]);
 });
+
+t.test('an offer waits for a place at the receiver, but not for ever', async (t) => {
+  const snapshotOfferWaitMs = 3_000;
+  const cluster = await start(t, receiver, { yieldingSnapshotsReceiving: 1, snapshotOfferWaitMs });
+  const machine = cluster.machine(1, 2);
+  const openSnapshot = machine.openSnapshot.bind(machine);
+  let attempts = 0;
+  machine.openSnapshot = () => {
+    attempts++;
+    return openSnapshot();
+  };
+  await addLearner(cluster, 1, 'move');
+  await cluster.clock.advance(1_000);
+  await addLearner(cluster, 2, 'move');
+  await cluster.clock.advance(snapshotOfferWaitMs);
+  t.equal(attempts, 1);
+  await cluster.clock.advance(snapshotOfferWaitMs);
+  t.equal(attempts, 2);
+});

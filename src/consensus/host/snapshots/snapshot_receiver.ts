@@ -1,3 +1,4 @@
+import { sleep } from '../../../base/runtime.js';
 import type { Message, SnapshotMeta } from '../../../raft/message.js';
 import type { SnapshotHeadInfo, SnapshotSink } from '../../../net/transport/transport.js';
 import type { StagedForInstall, StagingWriter } from '../host.js';
@@ -9,6 +10,9 @@ import { removeStagedFiles, StagedFileWriter } from './staging.js';
 class SnapshotRefusedError extends Error {
   override readonly name = 'SnapshotRefusedError';
 }
+
+/** How often a waiting offer looks for a free place. It is short compared with a snapshot that fills one. */
+const offerPollMs = 50;
 
 type ReplicaFor = (fromHost: number, groupId: number, message: Message) => Replica | null;
 
@@ -39,13 +43,14 @@ export class SnapshotReceiver {
   async receive(fromHost: number, head: SnapshotHeadInfo): Promise<SnapshotSink> {
     const { groupId } = head;
     const meta = head.message.snapshot;
+    const { runtime, options } = this.#host;
+    // A rejected sender would return at its next heartbeat, each time with a new view and a new connection.
+    const untilMs = runtime.nowMs() + options.limits.snapshotOfferWaitMs;
+    while (this.#isFull(head) && isRunning(this.#host) && runtime.nowMs() < untilMs) await sleep(runtime, offerPollMs);
     if (!isRunning(this.#host)) throw new SnapshotRefusedError('the host is closing');
     if (meta === null) throw new SnapshotRefusedError('the snapshot has no metadata');
     if (this.#receiving.has(groupId)) throw new SnapshotRefusedError('another snapshot of the group is being received');
-    const { snapshotsReceiving, yieldingSnapshotsReceiving } = this.#host.options.limits;
-    if (this.#receiving.size >= Math.min(snapshotsReceiving, head.yields ? yieldingSnapshotsReceiving : Infinity)) {
-      throw new SnapshotRefusedError('too many snapshots are being received');
-    }
+    if (this.#isFull(head)) throw new SnapshotRefusedError('too many snapshots are being received');
     const { stateMachine } = this.#checkAcceptable(fromHost, head);
     this.#receiving.add(groupId);
     try {
@@ -57,6 +62,11 @@ export class SnapshotReceiver {
       this.#receiving.delete(groupId);
       throw error;
     }
+  }
+
+  #isFull({ yields }: SnapshotHeadInfo): boolean {
+    const { snapshotsReceiving, yieldingSnapshotsReceiving } = this.#host.options.limits;
+    return this.#receiving.size >= Math.min(snapshotsReceiving, yields ? yieldingSnapshotsReceiving : Infinity);
   }
 
   #createSink(fromHost: number, head: SnapshotHeadInfo, writer: StagingWriter): SnapshotSink {
