@@ -3,8 +3,8 @@ import { delayAtQuantile } from '../../src/model/delay_buckets.js';
 import { snapshotPace } from '../../src/net/transport/limits.js';
 import type { CallerDelays } from '../../src/net/transport/snapshots/snapshot_pace.js';
 
-/** A quantile above the median also notices the pauses that delay only some requests. */
-const quantile = 0.75;
+/** Higher quantiles follow the pauses that a store has with or without copies. */
+const quantile = 0.5;
 /** Fewer requests say little, so they wait for those of the next interval. */
 const requestsMin = 5;
 

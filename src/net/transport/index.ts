@@ -22,6 +22,7 @@
  *   separate port. The services themselves are implemented elsewhere.
  * - snapshots/ transfers whole shards between hosts and resumes interrupted transfers. It neither accesses
  *   the disk nor interprets the data. The caller provides sources and sinks, and limits concurrent transfers.
+ *   It also says which snapshots yield to its own callers, and measures their delays (snapshot_pace.ts).
  *
  * ## Handshake
  *

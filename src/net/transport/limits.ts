@@ -190,9 +190,9 @@ export const snapshotPace = Object.freeze({
   delayFactor: 2,
   slackMs: 3,
   /** The changes of the rate in one interval. */
-  decrease: 0.8,
+  decrease: 0.75,
   increase: 1.03,
-  increaseBytesPerSecond: 2 * 1024 * 1024,
+  increaseBytesPerSecond: 3 * 1024 * 1024,
   /** A host is idle after this long without a request, and calm after this long without a copy. */
   idleMs: 1_000,
   calmMs: 5_000,

@@ -297,19 +297,26 @@ t.test('local and unknown message types are rejected on the wire', (t) => {
 
 const snapMessage = fc.tuple(message, snapshotMeta).map(([m, snapshot]) => ({ ...m, type: MsgType.MsgSnap, snapshot }));
 
+/** The flag is absent unless it is set. */
+function maybeYielding<T extends object>(base: fc.Arbitrary<T>): fc.Arbitrary<T> {
+  return fc.tuple(base, flag).map(([value, yields]) => (yields ? { ...value, yields } : value));
+}
+
 const snapshotFrame: fc.Arbitrary<wire.SnapshotFrame> = fc.oneof(
   record({
     kind: fc.constant('head' as const),
     hello: fc.option(hello),
     snapshotId: id,
-    head: record({
-      groupId: id,
-      message: snapMessage,
-      descriptor: fc.constant(Buffer.from([8, 5])),
-      formatVersion: uint32,
-    }),
+    head: maybeYielding(
+      record({
+        groupId: id,
+        message: snapMessage,
+        descriptor: fc.constant(Buffer.from([8, 5])),
+        formatVersion: uint32,
+      }),
+    ),
   }),
-  record({ kind: fc.constant('chunk' as const), sequence: id, crc32: uint32, data: bytes }),
+  maybeYielding(record({ kind: fc.constant('chunk' as const), sequence: id, crc32: uint32, data: bytes })),
   record({ kind: fc.constant('end' as const), chunks: id, bytes: id }),
   record({ kind: fc.constant('ack' as const), chunks: id, done: flag, failure: fc.string({ unit: 'grapheme' }) }),
 );
@@ -325,10 +332,11 @@ function genFrame(f: wire.SnapshotFrame): NonNullable<gen.SnapshotFrame['frame']
           message: toGenMessage(f.head.groupId, f.head.message),
           shard: Shard.create({ shardId: 5 }),
           formatVersion: f.head.formatVersion,
+          yields: f.head.yields,
         },
       };
     case 'chunk':
-      return { $case: 'chunk', value: { sequence: f.sequence, crc32: f.crc32, data: f.data } };
+      return { $case: 'chunk', value: { sequence: f.sequence, crc32: f.crc32, data: f.data, yields: f.yields } };
     case 'end':
       return { $case: 'end', value: { chunks: f.chunks, bytes: f.bytes } };
     case 'ack':

@@ -25,6 +25,7 @@ export class SnapshotPace {
   #steppedAtMs: number;
   #copiedAtMs = -Infinity;
   #calledAtMs = -Infinity;
+  #wasDelayed = false;
 
   constructor(runtime: Pick<Runtime, 'nowMs'>) {
     this.#runtime = runtime;
@@ -54,7 +55,10 @@ export class SnapshotPace {
     const isDelayed = this.#judge(delays ?? {}, isCalm || this.#bytesPerSecond === limits.bytesPerSecondMin);
     if (nowMs - this.#calledAtMs >= limits.idleMs) this.#bytesPerSecond = Infinity;
     else if (isCalm) this.#bytesPerSecond = limits.firstBytesPerSecond;
-    else if (usedPerSecond > 0) this.#bytesPerSecond = adjust(this.#bytesPerSecond, usedPerSecond, isDelayed);
+    // A disk pauses now and then with or without copies, so one bad interval only stops the growth.
+    else if (!isDelayed || this.#wasDelayed)
+      this.#bytesPerSecond = adjust(this.#bytesPerSecond, usedPerSecond, isDelayed);
+    this.#wasDelayed = isDelayed;
     this.#limiter.setRate(this.#bytesPerSecond);
   }
 
@@ -72,10 +76,12 @@ export class SnapshotPace {
   }
 }
 
-/** Both directions start from the rate that was used, because a limit far above that has no effect. */
+/** A rate far above the one that was used has no effect, so it neither grows nor is the base of a decrease. */
 function adjust(bytesPerSecond: number, usedPerSecond: number, isDelayed: boolean): number {
-  if (isDelayed) return Math.max(limits.bytesPerSecondMin, limits.decrease * Math.min(bytesPerSecond, usedPerSecond));
-  const isLimiting = bytesPerSecond < 2 * usedPerSecond;
+  // Little use may only mean that a copy has just ended.
+  const effective = Math.max(usedPerSecond, limits.firstBytesPerSecond);
+  if (isDelayed) return Math.max(limits.bytesPerSecondMin, limits.decrease * Math.min(bytesPerSecond, effective));
+  const isLimiting = bytesPerSecond < 1.5 * effective;
   return isLimiting ? bytesPerSecond * limits.increase + limits.increaseBytesPerSecond : bytesPerSecond;
 }
 
