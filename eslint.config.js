@@ -7,6 +7,7 @@ const pureFolders = ['src/base', 'src/model', 'src/raft', 'src/net/wire', 'place
 /** Files in pure directories that are exempt, because they are the boundary to the environment. */
 const boundaryFiles = [
   'src/base/config/load_config.ts',
+  'src/base/config/tilde_path.ts',
   'src/base/config/yaml_text.ts',
   'src/base/locks/*.ts',
   'src/base/file_calls.ts',

@@ -27,6 +27,7 @@ import { requireName, loadServerTls, type ServerTlsSetup } from '../src/server/t
 import type { RpcServer, ServerHost, ServerPort } from '../src/server/server_network.js';
 import type { GrpcService } from '../src/net/transport/port/grpc_server.js';
 import type { FramesAcceptor } from '../src/net/transport/port/port_listener.js';
+import type { StreamTransportOptions } from '../src/net/transport/stream_transport.js';
 import { TcpTransport } from '../src/net/transport/frames/tcp_transport.js';
 import { EventLoopLag, type LoopLag } from './event_loop_lag.js';
 import { ClientStreams } from './kv/client_streams.js';
@@ -201,13 +202,7 @@ export class StoreServer {
     this.#raftLog = await openRaftLog({ ...logOptions, cacheBytesMax: cacheBytes });
     const ancestry = await this.#openAncestry(directory, { disk, log: this.#raftLog, wasRegistered });
     const ids = { hostId: storeId, clusterId, incarnation, ancestry, raftTiming: resolveRaftTiming(config.raft) };
-    const buffers = new BufferCollector(snapshotGarbageBytes);
-    const snapshots = {
-      collectGarbage: (): void => buffers.check(),
-      snapshotBytesPerSecond: config.snapshotBytesPerSecond,
-      ...(accelerator && { crc32: loadFastCrc32() }),
-    };
-    const self = { ...ids, ...snapshots, runtime, logger };
+    const self = { ...ids, ...configureSnapshots(config, accelerator), runtime, logger };
     const transport = new TcpTransport(self, this.#tls?.dialling('store'), network.connect);
     const store = (this.#store = await Store.open({
       clusterId,
@@ -490,5 +485,18 @@ function eventLoopLag(): () => LoopLag {
     const measured = { p99Us: lag.percentileUs(99), meanUs: lag.meanUs() };
     lag.reset();
     return measured;
+  };
+}
+
+/** Returns the transport's options for snapshots. */
+function configureSnapshots(
+  { snapshotBytesPerSecond }: StoreConfig,
+  hasAccelerator: boolean,
+): Pick<StreamTransportOptions, 'collectGarbage' | 'snapshotBytesPerSecond' | 'crc32'> {
+  const buffers = new BufferCollector(snapshotGarbageBytes);
+  return {
+    collectGarbage: () => buffers.check(),
+    snapshotBytesPerSecond,
+    ...(hasAccelerator && { crc32: loadFastCrc32() }),
   };
 }

@@ -120,8 +120,9 @@ class Forecast {
   constructor(context: PlanningContext, { storeIds, isForced }: DrainRequest) {
     const { view, loads, operators } = context;
     const stores = storeIds.map((storeId): StoreRecord => {
-      const { isDrainForced: _former, ...store } = view.state.stores.find(storeId);
-      return { ...store, state: 'draining', ...(isForced && { isDrainForced: true }) };
+      const store = { ...view.state.stores.find(storeId), state: 'draining' as const };
+      delete store.isDrainForced;
+      return isForced ? { ...store, isDrainForced: true } : store;
     });
     const running = [...loads.values()].flatMap(({ store }) => (store.state === 'draining' ? store.storeId : []));
     this.drainingIds = new Set([...running, ...storeIds]);
@@ -301,7 +302,10 @@ class Forecast {
   }
 
   #noteBlocked(shard: ShardRecord, storeIds: readonly number[], last: CheckResult): void {
-    if (last.kind !== 'blocked') return this.#noteObstacle(shard, storeIds, 'unknown', () => 'no change was found');
+    if (last.kind !== 'blocked') {
+      this.#noteObstacle(shard, storeIds, 'unknown', () => 'no change was found');
+      return;
+    }
     const { blocker } = last;
     const lacksRoom = blocker.kind === 'noCandidate' && blocker.rejected.some(({ kind }) => kind === 'noRoom');
     const describe = (): string => describeBlockingReason(blocker, this.#view.nowMs);

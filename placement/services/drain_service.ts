@@ -142,8 +142,12 @@ function suggestForce(rejection: TypedError): TypedFailure {
 async function planDrain(ctx: LeaderContext, request: PlanDrainRequest): Promise<ResponseBody<PlanDrainResponse>> {
   // A dry run has no request id, so without `force` it does not show which release its client has.
   const options = { ...request, mayBreakRules: request.force ?? true };
-  const { isForced: _isForced, ...plan } = await checkDrains(ctx, readStoreIds(ctx, request), options);
-  return plan;
+  const { replicas, blockedReplicas, barelyFits, warnings } = await checkDrains(
+    ctx,
+    readStoreIds(ctx, request),
+    options,
+  );
+  return { replicas, blockedReplicas, barelyFits, warnings };
 }
 
 async function checkStop(ctx: LeaderContext, storeIds: readonly number[]): Promise<StopCheck> {

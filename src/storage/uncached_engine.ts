@@ -46,8 +46,8 @@ export abstract class UncachedEngine {
   }
 
   /** Only the RocksDB engine writes and reads table files. */
-  openStager(_sorted: LoadTarget, _pathPrefix: string): Promise<EngineStager> {
-    return Promise.reject(new EngineError('unsupported', 'this engine cannot stage table files'));
+  openStager(_sorted: LoadTarget, pathPrefix: string): Promise<EngineStager> {
+    return Promise.reject(new EngineError('unsupported', `this engine cannot stage the table files ${pathPrefix}*`));
   }
 
   loadTables(_range: RowRange, { pathPrefix }: StagedTables): Promise<void> {

@@ -78,7 +78,10 @@ export class TableFiles {
         await this.#inPool(() => file.finish());
         await onSynced(ranges);
       },
-      close: () => Promise.resolve(file.close()),
+      close: () => {
+        file.close();
+        return Promise.resolve();
+      },
     };
   }
 

@@ -5,7 +5,7 @@ import t from 'tap';
 import { placementConfigSchema } from '../../../placement/placement_config.js';
 import { type ConfigObject, configKeys, resolveConfig } from '../../../src/base/config/config_schema.js';
 import { storeConfigSchema } from '../../../store/store_config.js';
-import { assertMatch } from '../../support/assertions.js';
+import { assertMatch, assertThrows } from '../../support/assertions.js';
 import { testDirectory } from '../../support/test_directory.js';
 import { runSkerry } from '../../tools/cli/support/run_skerry.js';
 
@@ -29,7 +29,9 @@ t.test('every path setting rejects a ~ that no shell has expanded', async (t) =>
   t.ok(settings.length >= 13, 'the pattern finds the settings');
   for (const { schema, name } of settings) {
     for (const path of ['~', '~/skerry'])
-      t.throws(() => resolveWith(schema, name, path), { message: new RegExp(`^${name}: .*only a shell expands`) });
+      assertThrows(t, () => resolveWith(schema, name, path), {
+        message: new RegExp(`^${name}: .*only a shell expands`),
+      });
     for (const path of ['./~/skerry', '~old', 'a/~/b']) t.ok(resolveWith(schema, name, path), path);
   }
 });

@@ -4,6 +4,7 @@ import { type DrainForecast, forecastDrains } from '../../../placement/planning/
 import { must } from '../../../src/base/assert.js';
 import { LinkReport } from '../../../src/gen/skerry/v1/placement.js';
 import { plainRules } from '../../../placement/planning/rules/placement_rules.js';
+import { assertMatch } from '../../support/assertions.js';
 import type { StoreSpec, ViewSpec } from '../support/fixed_view.js';
 import { fixedView } from '../support/fixed_view.js';
 
@@ -54,7 +55,7 @@ t.test('stores that could each be drained are rejected together', async (t) => {
   const spec = { stores: [{}, {}, {}, {}], shards: [onThree] };
   t.match(forecast(spec, 1, 2).rejection?.message, /^stores 1, 2 cannot be drained: .* only 2 would be left$/);
   t.match(forecast(spec, 1, 4).rejection?.message, /^stores 1, 4 cannot be drained/);
-  t.match(forecast({ ...spec, stores: [{}, {}, {}, {}, {}] }, 1, 2), { replicas: 2, blockedReplicas: 0 });
+  assertMatch(t, forecast({ ...spec, stores: [{}, {}, {}, {}, {}] }, 1, 2), { replicas: 2, blockedReplicas: 0 });
 });
 
 t.test('a drain conflicts with a running one only if that could finish before', async (t) => {
@@ -62,7 +63,7 @@ t.test('a drain conflicts with a running one only if that could finish before', 
   const { conflict } = forecast({ stores: [draining, {}, {}, {}], shards: [onThree] }, 4);
   t.match(conflict?.message, /^store 4 cannot be drained: the drain of store 1 could then not finish/);
   const stuck = forecast({ stores: [draining, {}, {}, { diskFull: true }], shards: [onThree] }, 4);
-  t.match(stuck, { rejection: null, conflict: null, replicas: 0, blockedReplicas: 1 });
+  assertMatch(t, stuck, { rejection: null, conflict: null, replicas: 0, blockedReplicas: 1 });
 });
 
 t.test('all drains share the free space', async (t) => {
@@ -71,7 +72,9 @@ t.test('all drains share the free space', async (t) => {
   t.strictSame(forecast(withFirst({ diskFull: true }), 2).warnings, []);
   const { rejection, blockedReplicas, warnings } = forecast(withFirst({ state: 'draining' }), 2);
   t.strictSame([rejection, blockedReplicas], [null, 1]);
-  t.match(warnings, [/^1 replica would stay on store 2, starting with shard 4: .* store 3 would exceed its capacity/]);
+  assertMatch(t, warnings, [
+    /^1 replica would stay on store 2, starting with shard 4: .* store 3 would exceed its capacity/,
+  ]);
 });
 
 t.test('a drain that fits only in some orders is not promised', async (t) => {
@@ -82,7 +85,7 @@ t.test('a drain that fits only in some orders is not promised', async (t) => {
     replicaCount: 1,
   });
   const tight = { blockedReplicas: 0, barelyFits: true, warnings: [/^the drain may stop .* stores 2, 3/] };
-  t.match(forecast(withFree(250), 1), tight, 'the small shards could take the room of the large one');
+  assertMatch(t, forecast(withFree(250), 1), tight, 'the small shards could take the room of the large one');
   t.strictSame(forecast(withFree(310), 1).warnings, [], 'they cannot, although neither store could take all');
 });
 
@@ -95,7 +98,7 @@ t.test('a shard that has yet to be split is forecast as its parts', async (t) =>
     return finish(forecastDrains(context(), { storeIds: [1], isForced: false }));
   };
   t.match(withRange([ssd, ssd, ssd, {}]).rejection?.message, /needs 3 hosts with disk=ssd/);
-  t.match(withRange([ssd, ssd, ssd, ssd]), { rejection: null, replicas: 1, blockedReplicas: 0 });
+  assertMatch(t, withRange([ssd, ssd, ssd, ssd]), { rejection: null, replicas: 1, blockedReplicas: 0 });
 });
 
 t.test('the replicas of a lost store are rebuilt although they do not fit', async (t) => {
@@ -107,8 +110,12 @@ t.test('the replicas of a lost store are rebuilt although they do not fit', asyn
 t.test('a shard waits if it has no majority now, or would have none after the move', async (t) => {
   const waiting = { rejection: null, blockedReplicas: 1, warnings: [/^1 shard would wait for voters/] };
   const stores: StoreSpec[] = [{ state: 'silent' }, { state: 'silent' }, {}, {}, {}];
-  t.match(forecast({ stores, shards: [{ ...onThree, leader: 0 }] }, 1), waiting);
-  t.match(forecast({ stores: [{}, {}, {}, {}], shards: [{ replicas: { 1: 'v', 2: 'v!', 3: 'v!' } }] }, 1), waiting);
+  assertMatch(t, forecast({ stores, shards: [{ ...onThree, leader: 0 }] }, 1), waiting);
+  assertMatch(
+    t,
+    forecast({ stores: [{}, {}, {}, {}], shards: [{ replicas: { 1: 'v', 2: 'v!', 3: 'v!' } }] }, 1),
+    waiting,
+  );
 });
 
 t.test('a link that has not been reported yet is no obstacle', async (t) => {

@@ -1,6 +1,7 @@
 import t from 'tap';
 import { describeEdit } from '../../../src/tools/cli/commands/policy_command.js';
 import { PolicyError, parsePolicy, parseRange, policyView } from '../../../src/tools/cli/placement_policy.js';
+import { assertThrows } from '../../support/assertions.js';
 
 t.test('a policy round-trips through parsing and display', async (t) => {
   const text = `
@@ -86,7 +87,7 @@ t.test('a part of a tuple that YAML and the command line read differently is an 
   for (const field of ['prefix', 'start', 'end']) {
     for (const part of ['7n', '-7n', '007', '-01', '00.5', '0x00ff', '0x']) {
       const message = new RegExp(`^line 3: ranges.0.${field}.1: is ambiguous: put it in quotes`);
-      t.throws(() => readKey(field, `[tenant, ${part}]`), { name: 'PolicyError', message }, part);
+      assertThrows(t, () => readKey(field, `[tenant, ${part}]`), { name: 'PolicyError', message }, part);
       t.strictSame(readKey(field, `[tenant, "${part}"]`), readKey(field, `'["tenant", "${part}"]'`));
     }
     for (const part of ['7', '0', '-7', '0.5', '1e3', 'true'])
@@ -95,7 +96,7 @@ t.test('a part of a tuple that YAML and the command line read differently is an 
       t.strictSame(readKey(field, `[tenant, ${part}]`), readKey(field, `'["tenant", "${part}"]'`), part);
   }
   t.strictSame(readKey('prefix', '[!!str 007]'), readKey('prefix', '["007"]'), 'a tag decides');
-  t.throws(() => parseRange('{ on: { id: &id 7n }, prefix: [*id] }', {}), { message: /prefix.0: is ambiguous/ });
+  assertThrows(t, () => parseRange('{ on: { id: &id 7n }, prefix: [*id] }', {}), { message: /prefix.0: is ambiguous/ });
   t.strictSame(parseRange('on: { prefix: [7n] }', { prefix: 'a' }).votersOn, [{ key: 'prefix', values: ['7n'] }]);
   t.ok(parseRange('prefix: [7n]', { prefix: 'a' }).prefix, 'a flag replaces the key');
 });
