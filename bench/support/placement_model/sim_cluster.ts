@@ -107,8 +107,8 @@ export class SimCluster {
   #copies: Copy[] | null;
   balancing = true;
   /**
-   * Runs the checkers and schedulers only after a change or a heartbeat. In a small cluster, each of their passes
-   * sees all shards, so the passes in between would only repeat it.
+   * Runs the checkers and schedulers only after a heartbeat or the end of an operator. In a small cluster, each of
+   * their passes sees all shards, so the passes in between would mostly repeat it.
    */
   skipsIdlePasses = false;
   /** The planner's passes that have not seen the latest change. */
@@ -143,14 +143,16 @@ export class SimCluster {
       sizes: shardSizesDefault,
       balanceBlocker: () => (this.balancing ? null : { kind: 'switchedOff' }),
       send: (storeId, command) => this.#inbox.push({ storeId, command }),
-      finished: (operator) => this.finished.push(operator),
+      finished: (operator) => {
+        this.finished.push(operator);
+        this.#noteChange();
+      },
     });
   }
 
   apply(command: Parameters<ClusterState['apply']>[0]): number {
     const outcome = this.state.apply(command);
     assert(outcome.ok, () => `refused: ${outcome.ok ? '' : outcome.error.message}`);
-    this.#noteChange();
     const changes = this.state.takeChanges();
     for (const storeId of changes.stores) this.planner.storeChanged(storeId);
     for (const shardId of changes.shards) this.planner.shardChanged(shardId);
@@ -499,7 +501,6 @@ export class SimCluster {
   }
 
   #report(sim: SimShard): void {
-    this.#noteChange();
     const leader = must(
       sim.shard.replicas.find((r) => r.storeId === sim.leaderStoreId),
       'the leader',

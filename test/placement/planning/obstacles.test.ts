@@ -21,7 +21,9 @@ import { drawCluster } from './layouts/random_cluster.js';
  * cooldowns and the pause have ended. SEED and SEED_COUNT select the cases.
  */
 
+/** Longer than an election, and than placement needs to notice a silent store. */
 const quietTicks = 16;
+const heartbeatTicks = 4;
 
 function askWhy(cluster: SimCluster, storeId: number): Decision[] {
   const decisions = finish(explainStore(cluster.planner.explainContext(), cluster.state.stores.find(storeId)));
@@ -94,17 +96,20 @@ function runTrial(seed: number, reached: Set<string>): string | null {
     const states = [...cluster.state.stores.all()];
     const decisions = states.flatMap(({ storeId }) => askWhy(cluster, storeId));
     const wrong = decisions.find((decision) => !isTrue(cluster, decision));
-    // A cooldown or a silence may have ended since the last heartbeat.
-    cluster.run(4);
-    if (cluster.planner.table.size > 0 || cluster.lastBusyMs > cluster.nowMs - 1_000) continue;
-    if (wrong !== undefined) return `step ${step}: nothing moves, and why says ${JSON.stringify(wrong)}`;
+    if (wrong !== undefined) {
+      // A cooldown or a silence may have ended since the last heartbeat.
+      cluster.run(heartbeatTicks);
+      if (cluster.lastBusyMs > cluster.nowMs - 1_000) continue;
+      return `step ${step}: nothing moves, and why says ${JSON.stringify(wrong)}`;
+    }
     for (const { blocker } of decisions) reached.add(blocker?.kind === 'store' ? blocker.cause : (blocker?.kind ?? ''));
     if (decisions.some((decision) => readChange(decision) !== null)) continue;
     if ([...cluster.stores.values()].some(({ alive }) => !alive)) continue;
     const [before, all] = [countBalancing(), cluster.finished.length];
     cluster.balancing = true;
     cluster.skip(manualCooldownMs);
-    cluster.runUntilQuiet(400, quietTicks);
+    // All stores are up and no cooldown is left, so the next pass starts whatever is wanted.
+    cluster.runUntilQuiet(400, heartbeatTicks);
     // Another change, such as a merge, can upset the balance.
     const isAlone = cluster.finished.length - all === countBalancing() - before;
     if (isAlone && countBalancing() > before) return `step ${step}: why wanted nothing, but balancing went on`;
