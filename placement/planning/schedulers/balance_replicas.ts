@@ -2,16 +2,15 @@ import { replicaOn } from '../../../src/model/shard_rules.js';
 import { moveCooldownMs } from '../../limits.js';
 import { findRejection, replicaScore, shardUsage, storeUsage } from '../choose_target.js';
 import type { BlockingReason, RejectionKind } from '../blocking_reason.js';
-import { clusterMovesReached, limitReached, limitBlocker } from '../move_limits.js';
+import { clusterMovesReached, limitBlocker } from '../move_limits.js';
 import { computePlanEffect, type OperatorPlan } from '../../operators/operator.js';
-import { moveSteps } from '../../operators/plans.js';
-import { isPolicyMove } from '../../operators/policy_moves.js';
 import type { ShardRecord } from '../../state/state_records.js';
 import { hasSpace, type StoreLoad } from '../../view/store_loads.js';
 import type { PlanningContext } from '../planning_context.js';
 import { isSettled, ShardLayout } from '../shard_layout.js';
-import { type Balancer, block, decline, planUnless, rankStores, type ChangeVerdict } from './balancer.js';
-import { balanceTolerance, planRound, wouldOverload } from './scheduler.js';
+import { type Balancer, block, decline, rankStores, type ChangeVerdict } from './balancer.js';
+import { decideBalancingMove } from './balancing_move.js';
+import { balanceTolerance, planRound } from './scheduler.js';
 import { countReplicas, findNarrowestGroup } from './spread_groups.js';
 
 /**
@@ -271,29 +270,4 @@ export function locationRejection(layout: ShardLayout, source: StoreLoad, target
   if (view.policyOf(shard).boundary !== undefined) return 'unsplit';
   const from = source.store.storeId;
   return layout.findRejection({ role: layout.roleOn(from), from, purpose: 'balance' }, target);
-}
-
-type BalancingMove = { readonly from: number; readonly to: number } & Pick<OperatorPlan, 'kind' | 'reason'>;
-
-/** Plans a move that evens out the stores. Returns null if it would exceed a limit or overload a store. */
-export function planBalancingMove(
-  context: PlanningContext,
-  shard: ShardRecord,
-  move: BalancingMove,
-): OperatorPlan | null {
-  const verdict = decideBalancingMove(context, shard, move);
-  return verdict.kind === 'plan' ? verdict.plan : null;
-}
-
-function decideBalancingMove(
-  context: PlanningContext,
-  shard: ShardRecord,
-  { from, to, kind, reason }: BalancingMove,
-): ChangeVerdict {
-  const { view, loads, limits, isPaused } = context;
-  const steps = moveSteps(view, shard, from, to, loads);
-  const plan: OperatorPlan = { shardId: shard.shardId, kind, source: 'scheduler', steps, reason };
-  if (wouldOverload(context, plan)) return decline({ kind: 'hot' });
-  if (isPaused('policyMoves') && isPolicyMove(plan, view)) return block({ kind: 'paused' });
-  return planUnless(limitReached(plan, loads, limits), plan);
 }
