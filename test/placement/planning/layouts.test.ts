@@ -1,5 +1,5 @@
 import t from 'tap';
-import { rounds } from '../../support/rounds.js';
+import { hasAllRounds } from '../../support/rounds.js';
 import { firstSeed, listSeeds } from '../../support/seeds.js';
 import { LayoutTrial } from './layouts/layout_property.js';
 
@@ -7,10 +7,10 @@ import { LayoutTrial } from './layouts/layout_property.js';
  * Each seed draws stores, a policy and a starting layout, and runs the planner until it rests past all
  * cooldowns. The test then tries all layouts of each shard. The planner must have met the rules if any layout
  * does, must have broken no rule that was met, and must have balanced equivalent stores. SEED and SEED_COUNT
- * select the cases.
+ * select the cases. further_seeds.long.test.ts runs more of them.
  */
 
-const seeds = listSeeds(rounds(200));
+const seeds = listSeeds(hasAllRounds ? 100 : 40);
 
 t.test(`the planner agrees with brute force on ${seeds.length} random clusters from seed ${firstSeed}`, async (t) => {
   const reached = new Set<string>();
