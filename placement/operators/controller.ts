@@ -194,7 +194,8 @@ export class OperatorController {
   }
 
   #restartClock(operator: Operator): void {
-    operator.stepStartedAtMs = operator.advancedAtMs = this.#options.view.nowMs;
+    operator.stepStartedAtMs = this.#options.view.nowMs;
+    operator.advancedAtMs = operator.stepStartedAtMs;
     operator.sentAtMs = -Infinity;
   }
 

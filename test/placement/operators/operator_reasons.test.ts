@@ -5,6 +5,7 @@ import { reasons } from '../../../placement/operators/objections.js';
 import type { Operator, OperatorSource } from '../../../placement/operators/operator.js';
 import { fromRecord, toRecord } from '../../../placement/operators/operator_record.js';
 import { moveSteps } from '../../../placement/operators/plans.js';
+import { findStopConflict } from '../../../placement/operators/quorum_check.js';
 import { finish } from '../../../placement/paced_work.js';
 import { checkShard } from '../../../placement/planning/checkers/check_shard.js';
 import { type PlacementRules, plainRules } from '../../../placement/planning/rules/placement_rules.js';
@@ -280,6 +281,37 @@ t.test('a copy times out only when it stands still, or keeps starting again', as
   t.equal(run([1, 2, 2, 2]), 'timeout');
   t.equal(run([9, 1, 2, 3, 4]), 'running', 'one restart');
   t.equal(run([9, 1, 2, 1, 2, 1, 2, 1, 2, 1]), 'timeout', 'many restarts');
+});
+
+t.test('a copy that has not begun waits behind an earlier copy of its stores, but not a later one', async (t) => {
+  for (const advancingShardId of [1, 2]) {
+    const spec = { replicas: { 1: 'v', 2: 'l!' } };
+    const { view, controller, shards } = drive(fixedView({ stores: [{}, {}], shards: [spec, spec] }));
+    const states = shards.map(({ shardId }) => {
+      const steps = [{ kind: 'addLearner', storeId: 2, replicaId: 100 * shardId + 2 } as const];
+      const admission = controller.admit({ shardId, kind: 'add-learner', source: 'admin', steps, reason: '' });
+      return () => admission.ok && admission.operator.state;
+    });
+    const progress = must(view.findProgress(advancingShardId, 100 * advancingShardId + 2), 'a learner');
+    for (let bytes = 1; bytes < 6; bytes++) {
+      view.setTime(view.nowMs + stepTimeoutMsCopy * 0.4);
+      for (const storeId of [1, 2]) view.storeHeartbeat(storeId, must(view.report(storeId), 'a report'));
+      progress.snapshot = SnapshotProgress.create({ bytes });
+      finish(controller.tick());
+    }
+    t.strictSame(
+      states.map((read) => read()),
+      [advancingShardId === 1 ? 'created' : 'timeout', 'created'],
+    );
+  }
+});
+
+t.test('a manual promotion must not give a draining store a voter', async (t) => {
+  const { view, state } = fixedView({
+    stores: [{}, {}, {}, { state: 'draining' }],
+    shards: [{ replicas: { 1: 'v', 2: 'v', 3: 'v', 4: 'l' } }],
+  });
+  t.strictSame(findStopConflict(view, state.shards.find(1), { promote: [4], remove: [] })?.storeIds, [4]);
 });
 
 t.test('only a manual move waits for a target that is not connected', async (t) => {
