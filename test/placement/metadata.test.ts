@@ -222,11 +222,13 @@ t.test('a forwarded write whose response is lost is undetermined, and is not ret
   const through = must(group.others[0], 'another member');
   const meta = await group.meta(through);
   await clock.resolve(meta.set('a', '1'));
+  // Placement's own records take versions too.
+  const first = must(await clock.resolve(meta.get('a')), 'the entry').version;
   // The request reaches the leader, but the response is lost.
   group.net.cut(leader.name, through.name);
   const outcome = rejection(meta.set('a', '2'));
   t.equal(await clock.resolve(outcome), 'UNDETERMINED');
   group.net.healAll();
   const version = (await clock.resolve(meta.get('a')))?.version ?? 0;
-  t.ok(version <= 2, 'it was applied at most once');
+  t.ok(version <= first + 1, 'it was applied at most once');
 });
