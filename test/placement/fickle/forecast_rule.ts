@@ -32,7 +32,7 @@ export async function drainAndCompare(cluster: FickleCluster, storeIds: readonly
   }
   cluster.log(`forecast: ${JSON.stringify(plan)}`);
   if ((await cluster.request(what, admin.drainStores(remaining))) === null)
-    return cluster.report(`the ${what} is rejected after its dry run has passed`);
+    return void cluster.report(`the ${what} is rejected after its dry run has passed`);
   const draining = cluster.listStores((storeId) => cluster.stateOf(storeId) === 'draining');
   const countLeft = (): number =>
     draining.reduce((sum, storeId) => sum + cluster.work.view.state.shards.idsOn(storeId).size, 0);

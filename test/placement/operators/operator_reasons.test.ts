@@ -190,7 +190,7 @@ for (const { kind, stores, rules, source, change, says } of reasonCases) {
       stage.complete();
       t.equal(operator.state, isChanged ? 'canceled' : 'success');
       if (!isChanged) continue;
-      t.match(operator.reason, says);
+      t.ok(says.test(operator.reason), operator.reason);
       t.equal(stage.layout, '1 2 3');
     }
   });
