@@ -31,8 +31,10 @@ export async function drainAndCompare(cluster: FickleCluster, storeIds: readonly
     return;
   }
   cluster.log(`forecast: ${JSON.stringify(plan)}`);
-  if ((await cluster.request(what, admin.drainStores(remaining))) === null)
-    return void cluster.report(`the ${what} is rejected after its dry run has passed`);
+  if ((await cluster.request(what, admin.drainStores(remaining))) === null) {
+    cluster.report(`the ${what} is rejected after its dry run has passed`);
+    return;
+  }
   const draining = cluster.listStores((storeId) => cluster.stateOf(storeId) === 'draining');
   const countLeft = (): number =>
     draining.reduce((sum, storeId) => sum + cluster.work.view.state.shards.idsOn(storeId).size, 0);

@@ -29,7 +29,10 @@ export async function stopDeclaredStores(cluster: FickleCluster): Promise<void> 
   );
   for (const storeId of storeIds) cluster.findMachine(storeId)?.kill();
   const lost = affected.find((shard) => !cluster.hasMajority(shard));
-  if (lost !== undefined) return void cluster.report(`a safe stop took the majority of ${describeShard(lost)}`);
+  if (lost !== undefined) {
+    cluster.report(`a safe stop took the majority of ${describeShard(lost)}`);
+    return;
+  }
   const writes = affected.map(({ startKey }) => cluster.client.set(startKey.length === 0 ? 'a' : startKey, 'written'));
   await cluster.run(Promise.all(writes)).catch((error: unknown) => {
     cluster.report(`a write failed after a safe stop: ${String(error)}`);

@@ -204,7 +204,8 @@ t.test('every kind of operator that placement plans has a reason', async (t) => 
   const named = new Set([...sources.join().matchAll(/'([a-z]+(?:-[a-z]+)+)'/g)].map(([, name]) => name));
   const blockedOnly = ['elect-leader', 'replace-contradicted-replica'];
   const checkerNames = ['learner-drain', 'learner-rules', 'leader-place', 'balance-replicas', 'balance-leaders'];
-  const kinds = [...named].filter((name = '') => ![...blockedOnly, ...checkerNames].includes(name));
+  const schedulerNames = ['evict-leaders', 'hot-shards', 'relieve-disks', 'scatter-keyspaces'];
+  const kinds = [...named].filter((name = '') => ![...blockedOnly, ...checkerNames, ...schedulerNames].includes(name));
   t.strictSame(kinds.sort(), Object.keys(reasons).sort());
 });
 
