@@ -121,6 +121,8 @@ async function runSteps(cluster: LocalCluster, admin: AdminClient, options: Opti
     ['before', { startMs: usage.atMs, endMs: calm.to.atMs, figures: countCores(calm) }],
   ]);
   if (options.repair === 'yes') {
+    // Balancing would otherwise begin to fill the new store before the lost one counts as down.
+    await admin.setSettings({ 'pause.balancing': 'true' });
     const replace = async (): Promise<void> => {
       await first.kill();
       await cluster.addStore();
