@@ -87,3 +87,29 @@ t.test('an offer waits for a place at the receiver, but not for ever', async (t)
   await cluster.clock.advance(snapshotOfferWaitMs);
   t.equal(attempts, 2);
 });
+
+t.test('running and queued snapshots end when their learners are removed', async (t) => {
+  const cluster = await start(t, 1, { snapshotsSending: 1 });
+  const listStaged = (): string[] => {
+    const paths = cluster.host(receiver).disk.paths();
+    return paths.filter((path) => path.startsWith('/staging'));
+  };
+  await addLearner(cluster, 1, 'move');
+  await addLearner(cluster, 2, 'move');
+  await cluster.clock.advance(1_000);
+  t.equal(listStaged().length, 1);
+  const queued = cluster.machine(1, 2);
+  const opened = t.capture(queued, 'openSnapshot', queued.openSnapshot.bind(queued));
+  for (const groupId of [2, 1]) {
+    const changes = [{ type: ConfChangeType.RemoveNode, replicaId: groupId * 10 + receiver }];
+    const change = { transition: ConfChangeTransition.Auto, changes, context: toyContext({}) };
+    await cluster.clock.resolve(
+      new Promise((resolve) => cluster.leaderGroup(groupId).proposeConfChange(change, resolve)),
+    );
+  }
+  t.strictSame(await listCopied(cluster, 2 * chunkPauseMs), []);
+  t.strictSame(listStaged(), []);
+  t.equal(opened().length, 0, 'the queued snapshot has not started');
+  await addLearner(cluster, 3, 'repair');
+  t.strictSame(await listCopied(cluster, 100 * chunkPauseMs), [3]);
+});

@@ -1,5 +1,6 @@
 import { markReached } from '../../../base/coverage_marks.js';
 import { isCorruptionError } from '../../../storage/engine.js';
+import { isMember } from '../../../raft/confchange/conf_state.js';
 import type { Message } from '../../../raft/message.js';
 import { isRunning, type HostContext } from '../host_context.js';
 import type { Replica } from '../replica/replica.js';
@@ -19,7 +20,8 @@ interface SendJob {
  *
  * There is at most one job per follower of a group. A few jobs run concurrently across all groups, and the
  * rest are queued. If the queue is full, the core is told that the snapshot failed, and retries when the
- * follower next responds.
+ * follower next responds. A job ends when its follower leaves the group, as after a canceled move, because the
+ * receiver may not learn of its removal for a long time.
  *
  * The snapshot for a move yields to callers if placement allows that. It stops yielding as soon as the group lacks a
  * voter, or if it has taken too long. Any other snapshot is a repair, which never waits for one that yields.
@@ -135,6 +137,7 @@ export class SnapshotSender {
     const { peer, message } = job;
     const hostId = peer.findHost(message.to);
     if (peer.stopped || !peer.isLeader() || hostId === 0 || !this.#host.transport.isConnected(hostId)) return false;
+    if (!isMember(peer.confState, message.to)) return false;
     const snapshot = await peer.stateMachine.openSnapshot();
     const { meta, descriptor, formatVersion } = snapshot;
     const { runtime, transport } = this.#host;
@@ -146,6 +149,7 @@ export class SnapshotSender {
       yields: () => this.#yields(job),
       next: () => {
         if (peer.stopped || !isRunning(this.#host)) return Promise.reject(new Error('the group was stopped'));
+        if (!isMember(peer.confState, message.to)) return Promise.reject(new Error('the replica was removed'));
         return snapshot.next().catch((error: unknown) => {
           if (isCorruptionError(error)) peer.reportCorruption();
           throw error;

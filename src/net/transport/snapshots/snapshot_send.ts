@@ -1,4 +1,5 @@
 import { must } from '../../../base/assert.js';
+import { errorMessage } from '../../../base/thrown.js';
 import type { Hello } from '../../wire/raft_codec.js';
 import type { SnapshotFrame } from '../../wire/snapshot_codec.js';
 import { snapshotChunkBytesMax, snapshotWindowBytes } from '../limits.js';
@@ -143,7 +144,7 @@ async function readChunk(source: SnapshotSource): Promise<Buffer | null> {
   try {
     data = await source.next();
   } catch (cause) {
-    throw new SnapshotError('source', 'the snapshot could not be read', { cause });
+    throw new SnapshotError('source', `the sender could not continue: ${errorMessage(cause)}`, { cause });
   }
   if (data !== null && data.length > snapshotChunkBytesMax) {
     throw new SnapshotError('source', `a chunk of ${data.length} bytes exceeds the limit of ${snapshotChunkBytesMax}`);
