@@ -22,7 +22,7 @@ export interface BalanceProgress {
   readonly copies: CopyProgress;
   /** Null if balancing is blocked, or its rate is not known yet. */
   readonly remainingMs: number | null;
-  /** What holds balancing back. It is empty while replicas or leaders move. */
+  /** What holds balancing back. It is empty while the schedulers move replicas or leaders. */
   readonly obstacles: readonly Decision[];
 }
 
@@ -61,8 +61,9 @@ export class BalanceWatch {
     const forecast = isWanted ? yield* forecastBalance(planning) : { replicas: 0, bytes: 0, leaders: 0 };
     const queued =
       moves.length === 0 ? { copies: 0, bytes: 0 } : { copies: Math.max(1, forecast.replicas), bytes: forecast.bytes };
-    const isMoving = running.changes > 0 || [...moves, ...transfers].some(({ blocker }) => blocker === null);
-    const obstacles = isMoving ? [] : [...earlier, ...moves, ...transfers];
+    const isMoving =
+      running.moves + running.transfers > 0 || [...moves, ...transfers].some(({ blocker }) => blocker === null);
+    const obstacles = isMoving ? [] : [...earlier, ...running.others, ...moves, ...transfers];
     // The survey may have been paused, and proves nothing if the stores have changed meanwhile.
     const isBalanced =
       !isMoving && obstacles.length === 0 && wasCounted && loads === summarizeLoads(this.#explainContext().planning);
@@ -91,26 +92,31 @@ export function* listWanted(context: ExplainContext, moves: 'replicas' | 'leader
   return wanted;
 }
 
-/** Counts the operators that move a replica or a leader, and among them those of the schedulers. */
-function countRunning({ operators }: PlanningContext): { changes: number; moves: number; transfers: number } {
-  const counts = { changes: 0, moves: 0, transfers: 0 };
-  for (const { plan } of operators.running()) {
+/** Counts the moves and transfers of the schedulers. The first of anybody else stands for all those in `others`. */
+function countRunning({ operators }: PlanningContext): { moves: number; transfers: number; others: Decision[] } {
+  const counts = { moves: 0, transfers: 0 };
+  const others: Decision[] = [];
+  for (const { plan, operatorId } of operators.running()) {
     const { adds, removes, leaderTo } = computePlanEffect(plan);
     if (adds.length + removes.length === 0 && leaderTo === 0) continue;
-    counts.changes++;
     if (plan.source === 'scheduler') counts[adds.length > 0 ? 'moves' : 'transfers']++;
+    else if (others.length === 0) {
+      const blocker: BlockingReason = { kind: 'operatorRunning', operatorId };
+      others.push({ by: 'operator', proposal: `balance shard ${plan.shardId}`, blocker });
+    }
   }
-  return counts;
+  return { ...counts, others };
 }
 
 /** Finds what will change the loads of the stores, so that their present balance means nothing. */
 function findEarlierWork({ view, loads }: PlanningContext): Decision[] {
   const wait = (proposal: string, blocker: BlockingReason): Decision => ({ by: 'checkers', proposal, blocker });
   if (!view.wasHealthKnown()) return [wait('count the replicas and leaders', { kind: 'unsettled' })];
-  const found = [...loads.values()].flatMap(({ store: { storeId, state }, isDown, replicas }) => {
-    if (replicas === 0 || (state !== 'draining' && !isDown)) return [];
+  const found = [...loads.values()].flatMap(({ store: { storeId, state }, isDown }) => {
+    // Its load already leaves out the replicas that are moving away.
+    if (view.state.shards.idsOn(storeId).size === 0 || (state !== 'draining' && !isDown)) return [];
     const cause = isDown ? 'unreachable' : 'draining';
-    return wait(`move the replicas off store ${storeId}`, { kind: 'store', storeId, cause });
+    return wait(`finish balancing while store ${storeId} has replicas`, { kind: 'store', storeId, cause });
   });
   if (view.census.unhealthy.withoutLeader > 0) found.push(wait('elect a leader for every shard', { kind: 'noLeader' }));
   return found;

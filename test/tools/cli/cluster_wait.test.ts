@@ -35,7 +35,7 @@ t.test('cluster wait --balanced waits for the stores, notices progress and names
     { listStores: async () => states.map((state) => Store.create({ state })), getBalance: async () => status },
     2,
   );
-  t.equal((await poll())?.problem, 'only 1 of 2 stores are up');
+  t.strictSame(await poll(), { problem: 'only 1 of 2 stores are up', see: 'skerry store list' });
   states[1] = StoreState.UP;
   t.equal(await poll(), null);
   status = GetBalanceResponse.create({ replicas: 2, leaders: 1 });
@@ -44,4 +44,10 @@ t.test('cluster wait --balanced waits for the stores, notices progress and names
   const blocked = await poll();
   t.equal(blocked?.problem, 'about 1 replica and 0 leaders are left to move; cannot move it: it is paused');
   t.equal(blocked?.hasAdvanced, false);
+  const waitFor = async (operatorId: number): Promise<boolean | undefined> => {
+    const detail = `operator ${operatorId} is running on it`;
+    status = GetBalanceResponse.create({ obstacles: [{ wants: 'balance it', heldBy: 'operatorRunning', detail }] });
+    return (await poll())?.hasAdvanced;
+  };
+  t.strictSame([await waitFor(1), await waitFor(1), await waitFor(2)], [true, false, true], 'a long drain advances');
 });

@@ -60,6 +60,8 @@ export async function findHostProblem(
 /** What a wait is waiting for. */
 export interface Pending {
   readonly problem: string;
+  /** The command to suggest if the time runs out, instead of the usual one. */
+  readonly see?: string;
   /** True if work on it has advanced since the last poll. */
   readonly hasAdvanced?: boolean;
   /** The line to print if it differs from the last one, or null for none. The default is the problem. */
@@ -75,15 +77,17 @@ export function watchBalance(
   let last = { figures: '', printedAtMs: -Infinity };
   return async () => {
     const up = storesMin === 0 ? 0 : (await admin.listStores()).filter(({ state }) => state === StoreState.UP).length;
-    if (up < storesMin) return { problem: `only ${up} of ${storesMin} stores are up` };
+    if (up < storesMin) return { problem: `only ${up} of ${storesMin} stores are up`, see: 'skerry store list' };
     const status = await admin.getBalance();
     const { balanced, replicas, leaders, progress, obstacles } = status;
     if (balanced) return null;
     const problem = describeImbalance(status);
     const isBlocked = obstacles.length > 0;
     if (!isBlocked) bar.show(progress, problem);
-    const figures = [replicas, leaders, progress?.copiedBytes].join();
-    const hasAdvanced = !isBlocked && figures !== last.figures;
+    // A drain or a repair that goes first advances from one operator to the next.
+    const awaited = obstacles.find(({ heldBy }) => heldBy === 'operatorRunning');
+    const figures = awaited?.detail ?? [replicas, leaders, progress?.copiedBytes].join();
+    const hasAdvanced = (!isBlocked || awaited !== undefined) && figures !== last.figures;
     // The figures change at every poll, and so does the rest of a cooldown.
     const isDue = (isBlocked || !process.stderr.isTTY) && performance.now() - last.printedAtMs >= balanceReportMs;
     last = { figures, printedAtMs: isDue ? performance.now() : last.printedAtMs };
@@ -123,7 +127,7 @@ async function waitUntilSolved(find: () => Promise<Pending | string | null>, lim
       const { problem, hasAdvanced = false, line = problem } = pending;
       if (hasAdvanced && limits.withinMs === undefined) sinceMs = performance.now();
       if (performance.now() - sinceMs >= withinMs)
-        throw new CommandError(exitCode, `after ${withinMs} ms, ${problem}: see \`${see}\``);
+        throw new CommandError(exitCode, `after ${withinMs} ms, ${problem}: see \`${pending.see ?? see}\``);
       if (line !== null && line !== reported) message(`waiting: ${line}`);
       reported = line ?? reported;
     }
