@@ -375,7 +375,7 @@ export class LeaderWork {
   }
 
   #balanceBlocker(): BlockingReason | null {
-    if (this.settings.isPaused('balancing')) return { kind: 'paused' };
+    if (this.settings.isPaused('balancing')) return { kind: 'paused', activity: 'balancing' };
     const blocker = this.#options.settings.balanceBlocker();
     if (blocker !== null) return blocker;
     // Stores whose shards have not reported would look empty.

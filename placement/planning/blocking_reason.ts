@@ -12,7 +12,6 @@ const plainTexts = {
   noSuccessor: 'no other voter is caught up and on a store that accepts leaders',
   votes: 'a majority of the other voters must catch up first',
   switchedOff: 'balancing is switched off',
-  paused: 'an administrator has paused this in the cluster settings',
   upgrading: 'automatic merges wait for cluster version 12: see `skerry cluster version`',
   windowClosed: 'no balance window is open',
   creating: 'a keyspace is being created',
@@ -40,6 +39,8 @@ const plainTexts = {
  */
 export type BlockingReason =
   | { readonly kind: keyof typeof plainTexts }
+  /** A cluster setting pauses this kind of change. */
+  | { readonly kind: 'paused'; readonly activity: 'balancing' | 'splits' | 'merges' | 'policyMoves' }
   /** No store can accept the replica. */
   | { readonly kind: 'noCandidate'; readonly rejected: readonly Rejection[] }
   /** The state of one store holds the change back. */
@@ -120,6 +121,10 @@ const namedStoresMax = 8;
 /** Returns a human-readable description. `nowMs` is used to compute the remaining cooldown. */
 export function describeBlockingReason(blocker: BlockingReason, nowMs: number): string {
   switch (blocker.kind) {
+    case 'paused': {
+      const command = `skerry cluster settings reset pause.${snakeCase(blocker.activity)}`;
+      return `an administrator has paused this (to resume: \`${command}\`)`;
+    }
     case 'noCandidate':
       if (blocker.rejected.length === 0) return 'there is no other store';
       return `no store can accept the replica: ${describeRejections(blocker.rejected)}`;

@@ -298,7 +298,7 @@ class Forecast {
     const keyspace = this.#view.state.keyspaces.get(shard.keyspaceId);
     if (problem === null || keyspace === undefined) return null;
     const what = rules.voters === policyVoters ? namePolicy({ range }, keyspace.name) : `shard ${shard.shardId}`;
-    return `${what} ${problem}${keyspace.rules === undefined ? '' : '; add a store or change the policy first'}`;
+    return `${what} ${problem}; add a store${keyspace.rules === undefined ? '' : ' or change the policy'} first`;
   }
 
   #noteBlocked(shard: ShardRecord, storeIds: readonly number[], last: CheckResult): void {

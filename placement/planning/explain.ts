@@ -43,8 +43,9 @@ export function explainShard(context: ExplainContext, shard: ShardRecord): Decis
   if (view.findLiveLeader(shard.shardId) === undefined)
     return [...decisions, toDecision(context, 'leader', leaderless)];
   const layout = new ShardLayout(context.planning, shard);
-  for (const [name, check] of selectCheckers(context.planning, shard))
-    decisions.push(toDecision(context, name, check(layout)));
+  // The planner checks no shard that has an operator. A checker would take its unfinished steps for faults.
+  const checkers = running === undefined ? selectCheckers(context.planning, shard) : [];
+  for (const [name, check] of checkers) decisions.push(toDecision(context, name, check(layout)));
   for (const scheduler of allSchedulers)
     for (const found of scheduler.explainShard(context, shard)) decisions.push({ by: scheduler.name, ...found });
   return decisions;

@@ -55,7 +55,7 @@ export function checkLimitReached(
   plan: OperatorPlan,
   { view, loads, limits, operators, isPaused }: PlanningContext,
 ): BlockingReason | null {
-  if (isPaused('policyMoves') && isPolicyMove(plan, view)) return { kind: 'paused' };
+  if (isPaused('policyMoves') && isPolicyMove(plan, view)) return { kind: 'paused', activity: 'policyMoves' };
   if (plan.source !== 'admin' && isMerge(plan)) {
     let merging = 0;
     for (const operator of operators.running())

@@ -8,7 +8,7 @@ import { rejectionTexts } from '../planning/blocking_reason.js';
 import { findRejection } from '../planning/choose_target.js';
 import { isOnSeparateHost } from '../planning/isolation.js';
 import { commandResendMs, leaderWaitMs, operatorWaitMs, replicaCountMax } from '../limits.js';
-import { computePlanEffect, isFinished, type OperatorPlan } from '../operators/operator.js';
+import { computePlanEffect, isFinished, type OperatorPlan, type Operator } from '../operators/operator.js';
 import { toRecord } from '../operators/operator_record.js';
 import { releaseKind } from '../operators/operator_table.js';
 import { addSteps, moveSteps, previewSteps, removeSteps } from '../operators/plans.js';
@@ -235,13 +235,24 @@ export async function cancelOperator(
   const { user } = ctx.caller.author;
   const { controller } = work.planner;
   const operator = controller.cancel(operatorId, `canceled by ${user === '' ? 'request' : `user ${user}`}`);
-  if (operator === null) throw new TypedFailure(operatorNotFound(operatorId));
+  if (operator === null) throw explainNotRunning(work.planner.table.history(), operatorId);
   // The removal of a learner takes a moment, and only its result shows whether the replica moves.
   const isMerging = operator.plan.steps[operator.currentStep]?.kind === 'mergeShards';
   if (!isMerging && !isFinished(operator)) await ctx.until(() => isFinished(operator), commandResendMs);
   const response = { operator: operatorToWire(operator, work.view) };
   await ctx.commit({ kind: 'recordOperators', operators: [toRecord(operator, work.clocks())] }, response);
   return response;
+}
+
+/** An operator often ends between its listing and its cancellation, so the error says how it ended. */
+function explainNotRunning(history: readonly Operator[], operatorId: number): TypedFailure {
+  const error = operatorNotFound(operatorId);
+  const ended = history.find((one) => one.operatorId === operatorId);
+  const message =
+    ended === undefined
+      ? `${error.message}: see \`skerry operator list\``
+      : `operator ${operatorId} has already ended as ${ended.state}: see \`skerry operator history\``;
+  return new TypedFailure({ ...error, message });
 }
 
 /**

@@ -110,7 +110,8 @@ export class StopTally {
     const others = first.storeIds.filter((storeId) => !this.#stopped.has(storeId)).length;
     const isSettled = (operator?.changes.length ?? 0) === 0 && !isJointShard(shard) && length >= facts.wantedVoters;
     if (isSettled && 2 * others <= length) {
-      const text = `has ${plural(length, 'voter')}, on store ${first.storeIds.join(', ')}, and would keep ${others}`;
+      const stores = `${length === 1 ? 'store' : 'stores'} ${first.storeIds.join(', ')}`;
+      const text = `has ${plural(length, 'voter')}, on ${stores}, and would keep ${others}`;
       return toObstacle(facts, 'TOO_FEW_VOTERS', text);
     }
     if (facts.leaderStoreId === 0) return toObstacle(facts, 'NOT_KNOWN_YET', 'has no known leader');

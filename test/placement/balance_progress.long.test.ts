@@ -20,6 +20,7 @@ t.test('an added store has an obstacle, a progress and a wait that ends when it 
   const paused = await cluster.run(admin.getBalance());
   assertMatch(t, paused, { balanced: false, replicas: 3, remainingMs: undefined });
   assertMatch(t, paused.obstacles[0], { by: 'balance-replicas', wants: /to store 4$/, heldBy: 'paused' });
+  t.match(paused.obstacles[0]?.detail, '`skerry cluster settings reset pause.balancing`');
   t.ok(isNear(paused.bytes, 3 * shardBytes, 0.1), `${paused.bytes} bytes`);
   t.match((await cluster.movesPage()).balance?.obstacles[0]?.heldBy, /paused/);
   const error = { code: 'DEADLINE_EXCEEDED', details: { reason: 'NOT_BALANCED' }, message: /3 replicas.*has paused/ };
@@ -44,6 +45,23 @@ t.test('an added store has an obstacle, a progress and a wait that ends when it 
   const half = seen.find(({ progress }) => (progress?.copiedBytes ?? 0) >= 1.5 * shardBytes);
   t.ok(isNear(half?.remainingMs, (1.5 * shardBytes * 1_000) / bytesPerS, 0.3), `${half?.remainingMs} ms left`);
   t.ok(isNear(seen.at(-1)?.progress?.copiedBytes, 3 * shardBytes, 0.05), 'the count has survived the failover');
+});
+
+t.test('a manual move or a drain is an obstacle to balance, and hides no other', async (t) => {
+  const cluster = await CopyingCluster.start(t, { shards: 4, stores: 3 });
+  const { admin } = cluster;
+  const listObstacles = async (): Promise<string[]> => {
+    const { obstacles } = await cluster.run(admin.getBalance());
+    return obstacles.map(({ heldBy }) => heldBy);
+  };
+  await cluster.addStore();
+  const { operatorId } = await cluster.run((await cluster.move()).read());
+  const duringMove = await listObstacles();
+  t.ok(duringMove.includes('operatorRunning') && duringMove.includes('paused'), duringMove.join());
+  await cluster.run(admin.cancelOperator(operatorId));
+  await cluster.run(admin.drainStore(1));
+  await cluster.clock.advance(2_000);
+  t.strictSame((await listObstacles()).slice(0, 2), ['store', 'operatorRunning']);
 });
 
 t.test('a drain keeps its finished copies when the placement leader changes', async (t) => {

@@ -30,7 +30,7 @@ export function checkMerge(context: PlanningContext, shard: ShardRecord): CheckR
   const reason = findMergeReason(context, shard);
   if (reason === null || !hasSpareShards(context, shard)) return healthy;
   const desired = { kind, reason };
-  if (context.isPaused('merges')) return { kind: 'deferred', desired, blocker: { kind: 'paused' } };
+  if (context.isPaused('merges')) return { kind: 'deferred', desired, blocker: { kind: 'paused', activity: 'merges' } };
   // A merge that leaves no marks could erase the proof that a neighbour needs for its rollback.
   if (view.state.clusterVersion.active < lifecycleVersion)
     return { kind: 'deferred', desired, blocker: { kind: 'upgrading' } };

@@ -37,7 +37,7 @@ export function checkSplit(context: PlanningContext, shard: ShardRecord): CheckR
   const reason = excessSize ?? describeExcessLoad(status, sizes, share);
   if (reason === null || maxParts(shard) < 2) return healthy;
   const desired = { kind, reason };
-  if (context.isPaused('splits')) return { kind: 'deferred', desired, blocker: { kind: 'paused' } };
+  if (context.isPaused('splits')) return { kind: 'deferred', desired, blocker: { kind: 'paused', activity: 'splits' } };
   const byLoad = excessSize === null && isSplitByLoadSupported(context, shard);
   const blocker = byLoad
     ? context.operators.loadSplitBlocker(shard.shardId, view.nowMs)
@@ -59,7 +59,7 @@ export function checkBoundary(context: PlanningContext, shard: ShardRecord, boun
   const splitKey = Buffer.from(boundary, 'hex');
   // Reasons are logged, so they never name a key.
   const desired = { kind: boundarySplitKind, reason: 'other rules begin within the shard' };
-  if (context.isPaused('splits')) return { kind: 'deferred', desired, blocker: { kind: 'paused' } };
+  if (context.isPaused('splits')) return { kind: 'deferred', desired, blocker: { kind: 'paused', activity: 'splits' } };
   const isReady = isReadyToSplit(context, {
     ...shard,
     replicas: shard.replicas.filter(({ replicaId }) => !view.isQuarantined(replicaId)),

@@ -19,6 +19,6 @@ export function decideBalancingMove(
   const steps = moveSteps(view, shard, from, to, loads);
   const plan: OperatorPlan = { shardId: shard.shardId, kind, source: 'scheduler', steps, reason };
   if (wouldOverload(context, plan)) return decline({ kind: 'hot' });
-  if (isPaused('policyMoves') && isPolicyMove(plan, view)) return block({ kind: 'paused' });
+  if (isPaused('policyMoves') && isPolicyMove(plan, view)) return block({ kind: 'paused', activity: 'policyMoves' });
   return planUnless(limitReached(plan, loads, limits), plan);
 }

@@ -101,7 +101,7 @@ function explainSource(
       ? transferBlocker(planning, shard)
       : (findMoveBlocker(planning, shard) ?? findPatienceBlocker(planning, source));
   const paused: BlockingReason | null =
-    planning.isPaused('policyMoves') && isPolicyMove(plan, view) ? { kind: 'paused' } : null;
+    planning.isPaused('policyMoves') && isPolicyMove(plan, view) ? { kind: 'paused', activity: 'policyMoves' } : null;
   const proposal = `${plan.kind} of shard ${plan.shardId}: ${plan.steps.map(describeStep).join('; ')}; ${plan.reason}`;
   return [{ proposal, blocker: balance ?? own ?? paused ?? limitReached(plan, loads, limits) }];
 }

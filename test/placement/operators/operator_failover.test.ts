@@ -183,7 +183,10 @@ t.test('a merge that the stores have started is rolled back when it is canceled'
     history.find((o) => o.operatorId === operatorId),
     { state: OperatorState.CANCELED, reason: 'canceled by request; rolled back' },
   );
-  await assertRejects(t, clock.resolve(admin.cancelOperator(operatorId)), { code: 'OPERATOR_NOT_FOUND' });
+  const ended = { code: 'OPERATOR_NOT_FOUND', message: /has already ended as canceled/ };
+  await assertRejects(t, clock.resolve(admin.cancelOperator(operatorId)), ended);
+  const unknown = { code: 'OPERATOR_NOT_FOUND', message: /skerry operator list/ };
+  await assertRejects(t, clock.resolve(admin.cancelOperator(999_999)), unknown);
 });
 
 t.test(

@@ -23,7 +23,7 @@ t.test('a drain needs as many other hosts as there are replicas, and explains wh
   t.equal(rejection({ stores: [{}, {}, {}, {}], shards: [onThree] }, 1), undefined);
   t.match(
     rejection({ stores: [{}, {}, {}], shards: [onThree] }, 1),
-    /needs 3 hosts for its replicas, but only 2 would be left$/,
+    /needs 3 hosts for its replicas, but only 2 would be left; add a store first$/,
   );
   const dead = rejection({ stores: [{}, {}, {}, { state: 'lost' }], shards: [onThree] }, 1);
   t.match(dead, /2 would be left \(store 4 cannot be reached\)/);
@@ -53,7 +53,10 @@ t.test('learners need hosts in addition to those of the voters', (t) => {
 
 t.test('stores that could each be drained are rejected together', async (t) => {
   const spec = { stores: [{}, {}, {}, {}], shards: [onThree] };
-  t.match(forecast(spec, 1, 2).rejection?.message, /^stores 1, 2 cannot be drained: .* only 2 would be left$/);
+  t.match(
+    forecast(spec, 1, 2).rejection?.message,
+    /^stores 1, 2 cannot be drained: .* only 2 would be left; add a store first$/,
+  );
   t.match(forecast(spec, 1, 4).rejection?.message, /^stores 1, 4 cannot be drained/);
   assertMatch(t, forecast({ ...spec, stores: [{}, {}, {}, {}, {}] }, 1, 2), { replicas: 2, blockedReplicas: 0 });
 });

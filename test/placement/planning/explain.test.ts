@@ -49,7 +49,9 @@ t.test('explains the current step of an operator and what it waits for', async (
   const fixed = fixedView({ stores: [{}, {}, {}, {}], shards: [{ replicas: { ...three, 4: 'l!' } }] });
   const steps = [{ kind: 'addLearner', storeId: 4, replicaId: 104 }] as const;
   drive(fixed).controller.admit({ shardId: 1, kind: 'move-replica', source: 'admin', steps, reason: 'asked for' });
-  const [first] = explainShard(contextIn(fixed), must(fixed.state.shards.get(1), 'a shard'));
+  const [first, ...others] = explainShard(contextIn(fixed), must(fixed.state.shards.get(1), 'a shard'));
+  const unblocked = others.filter(({ proposal, blocker }) => proposal !== '' && blocker === null);
+  t.strictSame(unblocked, [], "no checker runs meanwhile, so none would remove the operator's learner");
   t.equal(
     first?.proposal,
     "move-replica: add learner on store 4: the learner has not received the shard's data yet; asked for",

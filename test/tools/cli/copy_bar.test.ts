@@ -1,5 +1,6 @@
 import { execFileSync } from 'node:child_process';
 import t from 'tap';
+import { describeLeft } from '../../../src/tools/cli/commands/store_drain.js';
 import { CopyProgress, CopyState, ShardStatus } from '../../../src/gen/skerry/v1/admin.js';
 import { compareShards, shardView } from '../../../src/tools/cli/commands/shard_view.js';
 import { CopyBar } from '../../../src/tools/cli/copy_progress.js';
@@ -68,4 +69,8 @@ t.test('shards are listed by keyspace and key', async (t) => {
     views.sort(compareShards).map(({ shardId }) => shardId),
     [2, 4, 3, 1, 0],
   );
+});
+
+t.test('the progress of a drain names its store', async (t) => {
+  t.equal(describeLeft(4, { leaders: 1, replicas: 5 }), '1 leader and 5 replicas left on store 4');
 });

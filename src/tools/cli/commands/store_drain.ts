@@ -53,6 +53,11 @@ interface DrainFlags {
   readonly wait?: boolean;
 }
 
+/** Names the store, because a command that drains several reports on one at a time. */
+export function describeLeft(storeId: number, { leaders, replicas }: { leaders: number; replicas: number }): string {
+  return `${plural(leaders, 'leader')} and ${plural(replicas, 'replica')} left on store ${storeId}`;
+}
+
 /**
  * Shows a bar on a terminal, and otherwise reports what is left from time to time. If nothing moves, it also
  * says what holds the drain back.
@@ -64,9 +69,9 @@ async function waitUntilDrained(admin: AdminClient, storeId: number): Promise<vo
     if (polls > 0) await setTimeout(drainCheckMs);
     const { leaders, replicas, progress } = await readThroughOutage(() => admin.getDrain(storeId));
     if (leaders === 0 && replicas === 0) return;
-    const left = `${plural(leaders, 'leader')} and ${plural(replicas, 'replica')} left`;
+    const left = describeLeft(storeId, { leaders, replicas });
     const hasBytes = progress !== undefined && progress.totalBytes > 0;
-    bar.show(progress, hasBytes ? plural(replicas, 'replica') : left);
+    bar.show(progress, hasBytes ? `store ${storeId}: ${plural(replicas, 'replica')}` : left);
     if (performance.now() - reported.atMs < drainReportMs) continue;
     const isMoving = left !== reported.left || progress?.state === CopyState.COPYING;
     const decisions = isMoving ? [] : await readThroughOutage(() => admin.whyStore(storeId));
