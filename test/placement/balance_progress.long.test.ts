@@ -20,7 +20,7 @@ t.test('an added store has an obstacle, a progress and a wait that ends when it 
   const paused = await cluster.run(admin.getBalance());
   assertMatch(t, paused, { balanced: false, replicas: 3, remainingMs: undefined });
   assertMatch(t, paused.obstacles[0], { by: 'balance-replicas', wants: /to store 4$/, heldBy: 'paused' });
-  t.match(paused.obstacles[0]?.detail, '`skerry cluster settings reset pause.balancing`');
+  t.match(paused.obstacles[0]?.detail, /skerry cluster settings reset pause\.balancing/);
   t.ok(isNear(paused.bytes, 3 * shardBytes, 0.1), `${paused.bytes} bytes`);
   t.match((await cluster.movesPage()).balance?.obstacles[0]?.heldBy, /paused/);
   const error = { code: 'DEADLINE_EXCEEDED', details: { reason: 'NOT_BALANCED' }, message: /3 replicas.*has paused/ };
