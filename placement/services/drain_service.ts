@@ -20,7 +20,7 @@ import { ChangeQueues } from './change_queues.js';
 import { type ChangeContext, hasRequestId, serveChange } from './changes.js';
 import { storeToWire } from './convert.js';
 import { adminMethods } from './encoded_ranges.js';
-import { waitForLeaderCount, waitForStoreReports } from './first_reports.js';
+import { waitForLeaderCount, waitForShardReports, waitForStoreReports } from './first_reports.js';
 import { atLeader, catchUp, type LeaderContext, type ResponseBody, timeoutError } from './unary.js';
 import { requireClusterVersion } from './version_check.js';
 import { findDrainWarnings } from './zone_warnings.js';
@@ -39,7 +39,7 @@ export function drainCalls(member: PlacementMember): Pick<AdminServer, DrainCall
       return planDrain(ctx, request);
     }),
     getDrain: atLeader(member, methods.getDrain, async ({ storeId }, ctx) => {
-      await waitForLeaderCount(ctx, storeId);
+      await Promise.all([waitForLeaderCount(ctx, storeId), waitForShardReports(ctx)]);
       return drainStatus(ctx, storeId);
     }),
     checkStop: atLeader(member, methods.checkStop, async ({ storeIds }, ctx) => ({
@@ -111,6 +111,7 @@ async function checkDrains(
   { force, mayBreakRules }: { readonly force?: boolean | undefined; readonly mayBreakRules: boolean },
 ): Promise<DrainPlan> {
   const { member, work } = ctx;
+  await waitForShardReports(ctx);
   const runForecast = async (isForced: boolean): Promise<DrainForecast> => {
     const result = await member.paced.run(forecastDrains(work.planner.context(), { storeIds, isForced }));
     if (member.leading !== work) throw timeoutError(ctx);

@@ -9,6 +9,13 @@ export async function waitForStoreReports(ctx: LeaderContext): Promise<void> {
   if (ctx.member.leading !== ctx.work) throw timeoutError(ctx);
 }
 
+/** Gives the shards a moment to report. Until they have, they seem to be empty. */
+export async function waitForShardReports(ctx: LeaderContext): Promise<void> {
+  const { view } = ctx.work;
+  await ctx.until(() => view.census.reported >= view.state.shards.size || view.hasShardReports(), leaderWaitMs);
+  if (ctx.member.leading !== ctx.work) throw timeoutError(ctx);
+}
+
 /** Gives a shard's stores a moment to report. Its leader must also do so after an election or a transfer. */
 export async function waitForShardLeader(ctx: LeaderContext, shardId: number): Promise<void> {
   const { view } = ctx.work;

@@ -78,6 +78,20 @@ t.test('a drain adds up its finished, running and queued copies', async (t) => {
   t.ok(isNear(seen[seen.length >> 1]?.remainingMs, (1.5 * shardBytes * 1_000) / bytesPerS, 0.25));
 });
 
+t.test('a new placement leader knows the sizes in its first response about a drain', async (t) => {
+  const cluster = await CopyingCluster.start(t, { shards: 3, stores: 3, placements: 3 });
+  const { admin, clock } = cluster;
+  await cluster.addStore();
+  await cluster.run(admin.setSettings({ snapshot_bytes_per_second: '64KiB' }));
+  await cluster.run(admin.drainStore(1));
+  for (let failovers = 0; failovers < 2; failovers++) {
+    await clock.advance(3_000);
+    cluster.failOver();
+    const { bytes, replicas } = await cluster.run(admin.getDrain(1));
+    t.ok(replicas === 3 && isNear(bytes, 3 * shardBytes, 0.1), `${replicas} replicas have ${bytes} bytes`);
+  }
+});
+
 t.test('the moves of a policy wait while they are paused, and then add up', async (t) => {
   const cluster = await CopyingCluster.start(t, { shards: 2, stores: 5 });
   await cluster.run(cluster.admin.setSettings({ 'pause.policy_moves': 'true' }));

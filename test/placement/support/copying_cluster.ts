@@ -27,9 +27,9 @@ export class CopyingCluster {
     this.admin = admin;
   }
 
-  static async start(t: Test, { shards = 1, stores = 4 } = {}): Promise<CopyingCluster> {
+  static async start(t: Test, { shards = 1, stores = 4, placements = 1 } = {}): Promise<CopyingCluster> {
     const clock = new SimClock();
-    const shape = { stores: stores + 1, placements: 1, clockDrift: 0, syncMs: 1, diskBytes: 2 ** 30 };
+    const shape = { stores: stores + 1, placements, clockDrift: 0, syncMs: 1, diskBytes: 2 ** 30 };
     const machines = new MachineCluster(clock, shape, 1, {
       log: () => undefined,
       unexpected: (error) => t.error(error),
@@ -65,6 +65,13 @@ export class CopyingCluster {
   async addStore(): Promise<void> {
     this.machines.stores.at(-1)?.boot();
     await this.clock.advance(3_000);
+  }
+
+  /** Replaces the placement leader by another member, which knows the leaders of the shards but not their sizes. */
+  failOver(): void {
+    const leader = this.machines.placements.find(({ member }) => (member?.leading ?? null) !== null);
+    must(leader, 'a placement leader').kill();
+    leader?.boot();
   }
 
   restartPlacement(): void {
