@@ -9,6 +9,7 @@ import { plainRules } from '../../../placement/planning/rules/placement_rules.js
 import { scatterKeyspaces } from '../../../placement/planning/schedulers/scatter_keyspaces.js';
 import { assert } from '../../../src/base/assert.js';
 import { Prng } from '../../../src/base/prng.js';
+import { assertMatch } from '../../support/assertions.js';
 import { rounds } from '../../support/rounds.js';
 import { listSeeds } from '../../support/seeds.js';
 
@@ -139,17 +140,18 @@ t.test('why and the wait for balance know the moves of scattering before they be
   t.strictSame(ask(), [], 'the keyspace is even');
   setRange(cluster, keyspaceId, ['left', 'right']);
   const ready = { by: 'scatter-keyspaces', proposal: /^scatter a replica of shard \d+ from store/, blocker: null };
-  t.match(ask(), [ready]);
-  t.match(listAwaitedMoves(cluster), [ready]);
+  assertMatch(t, ask(), [ready]);
+  assertMatch(t, listAwaitedMoves(cluster), [ready]);
   cluster.balancing = false;
-  t.match(listAwaitedMoves(cluster), [{ blocker: { kind: 'switchedOff' } }]);
+  assertMatch(t, listAwaitedMoves(cluster), [{ blocker: { kind: 'switchedOff' } }]);
   setRange(cluster, keyspaceId, ['right']);
   t.strictSame(listAwaitedMoves(cluster), []);
   const decisions = [1, 2, 3].flatMap((id) => {
     ask();
     return finish(explainStore(cluster.planner.explainContext(), cluster.state.stores.find(id)));
   });
-  t.match(
+  assertMatch(
+    t,
     decisions.find(({ by }) => by === 'scatter-keyspaces'),
     { proposal: /its range has more replicas on store/, blocker: { kind: 'noExchange' } },
   );
