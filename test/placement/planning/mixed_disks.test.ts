@@ -140,7 +140,7 @@ t.test('why and the wait for balance know the moves of scattering before they be
   t.strictSame(ask(), [], 'the keyspace is even');
   setRange(cluster, keyspaceId, ['left', 'right']);
   const ready = { by: 'scatter-keyspaces', proposal: /^scatter a replica of shard \d+ from store/, blocker: null };
-  assertMatch(t, ask(), [ready]);
+  assertMatch(t, ask(), [ready, ready], 'the store and the shard');
   assertMatch(t, listAwaitedMoves(cluster), [ready]);
   cluster.balancing = false;
   assertMatch(t, listAwaitedMoves(cluster), [{ blocker: { kind: 'switchedOff' } }]);
