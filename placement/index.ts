@@ -151,7 +151,6 @@
  * Missing:
  *
  * - Each new leader restarts the measurement of a drain's rate.
- * - `why` does not explain the schedulers that spread keyspaces and relieve busy stores.
  * - A merge in progress can be rolled back only through the target's log, so the source shard is unavailable
  *   while the target has no quorum.
  * - A recovery that its store permanently rejects stays listed until an administrator intervenes.
