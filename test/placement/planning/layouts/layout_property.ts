@@ -1,6 +1,6 @@
 import type { SimCluster } from '../../../../bench/support/placement_model/sim_cluster.js';
 import { diskBalanceRatioMax, manualCooldownMs, replicaBaseBytes } from '../../../../placement/limits.js';
-import type { Operator } from '../../../../placement/operators/operator.js';
+import { computePlanEffect, type Operator } from '../../../../placement/operators/operator.js';
 import type { ShardRecord, StoreRecord } from '../../../../placement/state/state_records.js';
 import { must } from '../../../../src/base/assert.js';
 import { ReplicaRole } from '../../../../src/gen/skerry/v1/meta.js';
@@ -69,6 +69,15 @@ export class LayoutTrial {
       this.problems.push(`${plan.kind} from ${format(before)} to ${format(after)} ${problem}`);
     // An election takes the leader off a dead store before its eviction can.
     const isOvertaken = plan.kind === 'evict-leader' && before.voters.some((store) => !this.#isAlive(store));
+    // Other changes can free the full disk first.
+    const sources = computePlanEffect(plan).removes.map((storeId) => view.state.stores.find(storeId));
+    const isRelieved =
+      plan.kind === 'relieve-disk' && sources.every((store) => this.#findRoom(store, diskBalanceRatioMax) > 0);
+    if (isRelieved && state === 'canceled') {
+      // The model has cluster version 12, so a checker removes the learner. #checkResult() would find it.
+      if (after.voters.some((store, at) => store !== before.voters[at])) fail('changed the voters');
+      return;
+    }
     if (state !== 'success' && !(isOvertaken && state === 'canceled')) fail(`failed: ${reason}`);
     const rules = view.effectiveRules(shard);
     const isRepair = before.voters.some((store) => !this.#isAlive(store) && !after.voters.includes(store));
