@@ -206,14 +206,14 @@ export const mergeTimeoutMs = stepTimeoutMsShort / 2;
 export const rollbackTimeoutMs = stepTimeoutMsShort - mergeTimeoutMs;
 /** The timeout of a leader transfer, in milliseconds. It expires if the successor lags or is unreachable. */
 export const stepTimeoutMsTransfer = 15_000;
-/** For how many milliseconds a step that copies a shard's data may stand still, before its size is added. */
+/** For how many milliseconds a step that copies a shard's data may stall, before the allowance for its size. */
 export const stepTimeoutMsCopy = 15 * 60_000;
 /**
  * The additional milliseconds of that step for each MiB of the shard. The installation of a snapshot shows no
  * progress, and neither does the copy from a store of an earlier release.
  */
 export const stepCopyMsPerMib = 1_000;
-/** Health names a step that has stood still for this many milliseconds, plus the allowance for the data it copies. */
+/** Health names a step that has stalled for this many milliseconds, plus the allowance for the data it copies. */
 export const stepOverdueMs = 2 * 60_000;
 /** Health warns of this many failures in a row of one kind of operator on a shard. */
 export const operatorFailuresMin = 3;

@@ -29,7 +29,7 @@
  * - memory/: the memory budget (store_memory.ts)
  * - mirror/: the role, claim and cursor that a shard keeps for a mirror
  * - clock/: the cluster time, and the repair of shards whose time is ahead of it
- * - snapshots/: creating and installing shard snapshots
+ * - snapshots/: creating, staging and installing shard snapshots, and measuring the delays that pace them
  * - placement/: the session with the placement leader, its commands and the store's reports
  * - supervisor/: running several stores on one machine
  *

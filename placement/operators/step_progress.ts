@@ -16,7 +16,7 @@ interface CopyMarks {
   lagMin: number;
 }
 
-/** Notices when the copy of an operator advances, because a step times out only when it stands still. */
+/** Notices when the copy of an operator advances, because a step times out only when it stalls. */
 export class StepProgress {
   readonly #marks = new WeakMap<Operator, CopyMarks>();
   /** For each store, when a copy from or to it last advanced, among the operators that this round has visited. */

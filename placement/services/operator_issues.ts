@@ -4,7 +4,7 @@ import { hasFailed, type Operator } from '../operators/operator.js';
 import type { OperatorTable } from '../operators/operator_table.js';
 import { describeStep, stepCopyMs } from '../operators/step.js';
 
-/** Names the operators whose step has stood still for long. A step that copies data takes much longer to time out. */
+/** Names the operators whose step has stalled for long. A step that copies data takes much longer to time out. */
 export function findHangingOperators(table: OperatorTable, nowMs: number): HealthWarning[] {
   const found: HealthWarning[] = [];
   for (const { operatorId, plan, currentStep, stepStartedAtMs, advancedAtMs, stepShardBytes } of table.running()) {
