@@ -192,5 +192,5 @@ function toWire({ record, shard: { shardId, keyspaceId, epoch }, ...counts }: Sh
   const { storeId, range } = record;
   const { replicaId } = range?.from ?? record;
   const outcome = range && { detail: describeRecovery(range), keepsReplicas: range.action.kind === 'renew' };
-  return { shardId, keyspaceId, replicaId, storeId, epoch, ...counts, ...outcome };
+  return { shardId, keyspaceId, replicaId, storeId, epoch, ...counts, ...outcome, keys: [], deletes: [] };
 }

@@ -161,6 +161,9 @@ export const placedAtVersion = 13;
 /** The first version in which a recovery gives a restarted shard the history retention of its keyspace. */
 export const recoveredRetentionVersion = 13;
 
+/** The first version in which a remnant says that its position is one in the log of its own shard. */
+export const remnantPositionVersion = 13;
+
 /** The first version in which the copies for moves yield to callers. */
 export const yieldingCopyVersion = 13;
 

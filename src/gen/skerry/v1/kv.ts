@@ -761,6 +761,11 @@ export interface RemnantRecord {
   appliedTerm: number;
   /** Its sessions, clock and history. */
   state: RemnantStateRow[];
+  /**
+   * True if the applied position is known to be one in the log of `shard`. Cluster version 13. Earlier, the
+   * new half of a split could get the position of its parent.
+   */
+  hasOwnPosition?: boolean | undefined;
 }
 
 /** RemnantStateRow is a row of the state of a remnant's shard. */
@@ -6322,7 +6327,7 @@ export const ReplicaRecord: MessageFns<ReplicaRecord> = {
 };
 
 function createBaseRemnantRecord(): RemnantRecord {
-  return { replicaId: 0, shard: undefined, appliedIndex: 0, appliedTerm: 0, state: [] };
+  return { replicaId: 0, shard: undefined, appliedIndex: 0, appliedTerm: 0, state: [], hasOwnPosition: undefined };
 }
 
 export const RemnantRecord: MessageFns<RemnantRecord> = {
@@ -6341,6 +6346,9 @@ export const RemnantRecord: MessageFns<RemnantRecord> = {
     }
     for (const v of message.state) {
       RemnantStateRow.encode(v!, writer.uint32(42).fork()).join();
+    }
+    if (message.hasOwnPosition !== undefined) {
+      writer.uint32(48).bool(message.hasOwnPosition);
     }
     return writer;
   },
@@ -6398,6 +6406,14 @@ export const RemnantRecord: MessageFns<RemnantRecord> = {
             message.state.push(RemnantStateRow.decode(reader, reader.uint32()));
             continue;
           }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.hasOwnPosition = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -6420,6 +6436,7 @@ export const RemnantRecord: MessageFns<RemnantRecord> = {
     message.appliedIndex = object.appliedIndex ?? 0;
     message.appliedTerm = object.appliedTerm ?? 0;
     message.state = object.state?.map((e) => RemnantStateRow.fromPartial(e)) || [];
+    message.hasOwnPosition = object.hasOwnPosition ?? undefined;
     return message;
   },
 };

@@ -349,6 +349,8 @@ export interface SurveyedReplica {
   isRemnant?: boolean | undefined;
   /** The retention of its history, or 0 if that is off. Only in a full survey, and not for a remnant. */
   retainMs?: number | undefined;
+  /** True for a remnant whose position can be compared with the logs of its shard (see RemnantRecord). */
+  hasOwnPosition?: boolean | undefined;
 }
 
 /** ReplicaChecksum is what a replica computed for a ChecksumCommand. */
@@ -3443,6 +3445,7 @@ function createBaseSurveyedReplica(): SurveyedReplica {
     isServing: undefined,
     isRemnant: undefined,
     retainMs: undefined,
+    hasOwnPosition: undefined,
   };
 }
 
@@ -3483,6 +3486,9 @@ export const SurveyedReplica: MessageFns<SurveyedReplica> = {
     }
     if (message.retainMs !== undefined) {
       writer.uint32(96).uint64(message.retainMs);
+    }
+    if (message.hasOwnPosition !== undefined) {
+      writer.uint32(104).bool(message.hasOwnPosition);
     }
     return writer;
   },
@@ -3596,6 +3602,14 @@ export const SurveyedReplica: MessageFns<SurveyedReplica> = {
             message.retainMs = longToNumber(reader.uint64());
             continue;
           }
+          case 13: {
+            if (tag !== 104) {
+              break;
+            }
+
+            message.hasOwnPosition = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3625,6 +3639,7 @@ export const SurveyedReplica: MessageFns<SurveyedReplica> = {
     message.isServing = object.isServing ?? undefined;
     message.isRemnant = object.isRemnant ?? undefined;
     message.retainMs = object.retainMs ?? undefined;
+    message.hasOwnPosition = object.hasOwnPosition ?? undefined;
     return message;
   },
 };

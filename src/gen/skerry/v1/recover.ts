@@ -36,6 +36,26 @@ export interface ShardRecovery {
   detail?: string | undefined;
   /** True if the shard has its majority, and keeps all of its replicas and writes. */
   keepsReplicas?: boolean | undefined;
+  /** The keys that come from this replica, in order. Empty if the server is of release 0.6.0 or earlier. */
+  keys: RecoveredKeys[];
+  /** True if the keys come from the rows that the replica left behind when it gave them up. */
+  isRemnant?: boolean | undefined;
+  /** The other surviving copies of these keys, which lose them. */
+  deletes: DeletedCopy[];
+}
+
+/** RecoveredKeys is a range of stored keys in hexadecimal. An empty bound is open. */
+export interface RecoveredKeys {
+  startKey: string;
+  endKey: string;
+}
+
+/** DeletedCopy is a replica, or the remnant of one, that a recovery gives up. */
+export interface DeletedCopy {
+  shardId: number;
+  replicaId: number;
+  storeId: number;
+  isRemnant: boolean;
 }
 
 /** UnrecoverableShard cannot be brought back by this plan. */
@@ -115,6 +135,9 @@ function createBaseShardRecovery(): ShardRecovery {
     votersLeft: 0,
     detail: undefined,
     keepsReplicas: undefined,
+    keys: [],
+    isRemnant: undefined,
+    deletes: [],
   };
 }
 
@@ -158,6 +181,15 @@ export const ShardRecovery: MessageFns<ShardRecovery> = {
     }
     if (message.keepsReplicas !== undefined) {
       writer.uint32(104).bool(message.keepsReplicas);
+    }
+    for (const v of message.keys) {
+      RecoveredKeys.encode(v!, writer.uint32(114).fork()).join();
+    }
+    if (message.isRemnant !== undefined) {
+      writer.uint32(120).bool(message.isRemnant);
+    }
+    for (const v of message.deletes) {
+      DeletedCopy.encode(v!, writer.uint32(130).fork()).join();
     }
     return writer;
   },
@@ -279,6 +311,30 @@ export const ShardRecovery: MessageFns<ShardRecovery> = {
             message.keepsReplicas = reader.bool();
             continue;
           }
+          case 14: {
+            if (tag !== 114) {
+              break;
+            }
+
+            message.keys.push(RecoveredKeys.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 15: {
+            if (tag !== 120) {
+              break;
+            }
+
+            message.isRemnant = reader.bool();
+            continue;
+          }
+          case 16: {
+            if (tag !== 130) {
+              break;
+            }
+
+            message.deletes.push(DeletedCopy.decode(reader, reader.uint32()));
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -309,6 +365,167 @@ export const ShardRecovery: MessageFns<ShardRecovery> = {
     message.votersLeft = object.votersLeft ?? 0;
     message.detail = object.detail ?? undefined;
     message.keepsReplicas = object.keepsReplicas ?? undefined;
+    message.keys = object.keys?.map((e) => RecoveredKeys.fromPartial(e)) || [];
+    message.isRemnant = object.isRemnant ?? undefined;
+    message.deletes = object.deletes?.map((e) => DeletedCopy.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseRecoveredKeys(): RecoveredKeys {
+  return { startKey: '', endKey: '' };
+}
+
+export const RecoveredKeys: MessageFns<RecoveredKeys> = {
+  encode(message: RecoveredKeys, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.startKey !== '') {
+      writer.uint32(10).string(message.startKey);
+    }
+    if (message.endKey !== '') {
+      writer.uint32(18).string(message.endKey);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RecoveredKeys {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRecoveredKeys();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.startKey = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.endKey = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<RecoveredKeys>): RecoveredKeys {
+    return RecoveredKeys.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RecoveredKeys>): RecoveredKeys {
+    const message = createBaseRecoveredKeys();
+    message.startKey = object.startKey ?? '';
+    message.endKey = object.endKey ?? '';
+    return message;
+  },
+};
+
+function createBaseDeletedCopy(): DeletedCopy {
+  return { shardId: 0, replicaId: 0, storeId: 0, isRemnant: false };
+}
+
+export const DeletedCopy: MessageFns<DeletedCopy> = {
+  encode(message: DeletedCopy, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.shardId !== 0) {
+      writer.uint32(8).uint64(message.shardId);
+    }
+    if (message.replicaId !== 0) {
+      writer.uint32(16).uint64(message.replicaId);
+    }
+    if (message.storeId !== 0) {
+      writer.uint32(24).uint64(message.storeId);
+    }
+    if (message.isRemnant !== false) {
+      writer.uint32(32).bool(message.isRemnant);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): DeletedCopy {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseDeletedCopy();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.shardId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.replicaId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.storeId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.isRemnant = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<DeletedCopy>): DeletedCopy {
+    return DeletedCopy.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<DeletedCopy>): DeletedCopy {
+    const message = createBaseDeletedCopy();
+    message.shardId = object.shardId ?? 0;
+    message.replicaId = object.replicaId ?? 0;
+    message.storeId = object.storeId ?? 0;
+    message.isRemnant = object.isRemnant ?? false;
     return message;
   },
 };
@@ -1007,8 +1224,9 @@ export const RecoverService = {
   },
   /**
    * Apply executes a plan if nothing has changed since it was made. It permanently removes the dead stores,
-   * then makes each chosen replica the only member of its shard. After an interruption, a new plan covers the
-   * rest.
+   * then makes each chosen replica the only member of its shard. If that turns out to need more than the plan
+   * names, it fails with PLAN_CHANGED before it restarts or deletes any replica. After that or an
+   * interruption, a new plan covers the rest.
    */
   apply: {
     path: '/skerry.v1.Recover/Apply' as const,
@@ -1041,8 +1259,9 @@ export interface RecoverServer extends UntypedServiceImplementation {
   plan: handleUnaryCall<RecoverPlanRequest, RecoverPlanResponse>;
   /**
    * Apply executes a plan if nothing has changed since it was made. It permanently removes the dead stores,
-   * then makes each chosen replica the only member of its shard. After an interruption, a new plan covers the
-   * rest.
+   * then makes each chosen replica the only member of its shard. If that turns out to need more than the plan
+   * names, it fails with PLAN_CHANGED before it restarts or deletes any replica. After that or an
+   * interruption, a new plan covers the rest.
    */
   apply: handleUnaryCall<RecoverApplyRequest, RecoverApplyResponse>;
   /** Status lists the running recoveries. */
