@@ -292,6 +292,54 @@ export interface Lineage {
   createdAtMs?: number | undefined;
   /** The generation of the placement group whose recovery created the Raft log, if one did. */
   generation?: number | undefined;
+  /** Absent in release 0.6.0 and earlier ones, and in what a leader passes on. */
+  anchors?: Anchors | undefined;
+  /** The latest accepted runs from before `runs`, if there are any. */
+  earlier?: RunLinks | undefined;
+  /** Only in the record of a witness: the last position that the server has anchored there. */
+  anchored?: AnchoredPosition | undefined;
+  /** Only in the record of a witness: the runs of copies that it followed until the original replaced them. */
+  copied?: RunIds | undefined;
+}
+
+/** Anchor is the last run of a directory that one witness has admitted. */
+export interface Anchor {
+  runId: number;
+  startSequence: number;
+  /** The start of the next run. Absent while the run lasts. */
+  endSequence?: number | undefined;
+}
+
+/** Anchors limit the positions that witnesses can have been given as anchored ones. */
+export interface Anchors {
+  /** The keys are the ids of peers, or of servers of the other kind. */
+  byWitnessId: { [key: number]: Anchor };
+  /** The limit for a witness without an anchor. Anchors from before this position may have been lost. */
+  sinceSequence: number;
+}
+
+export interface Anchors_ByWitnessIdEntry {
+  key: number;
+  value: Anchor | undefined;
+}
+
+/** AnchoredPosition is a position that all later runs of its directory can account for. */
+export interface AnchoredPosition {
+  /** The id under which the server has anchored the run. */
+  witnessId: number;
+  runId: number;
+  sequence: number;
+}
+
+/** RunLink says how a run ended. */
+export interface RunLink {
+  runId: number;
+  successor: Run | undefined;
+}
+
+/** RunLinks are ordered oldest first. */
+export interface RunLinks {
+  links: RunLink[];
 }
 
 /** OwnLineage is the content of the file `runs` beside a Raft log. */
@@ -305,6 +353,11 @@ export interface OwnLineage {
   createdAtMs?: number | undefined;
   /** The runs that have reported none of their own batches to any server. */
   isolated?: RunIds | undefined;
+  earlier?: RunLinks | undefined;
+  /** Release 0.6.0 and earlier ones drop this field and its neighbours when they start. */
+  peerAnchors?: Anchors | undefined;
+  /** The anchors at servers of the other kind. */
+  otherAnchors?: Anchors | undefined;
 }
 
 /** RunIds is a set of runs. */
@@ -1875,6 +1928,10 @@ function createBaseLineage(): Lineage {
     restoredAtMs: 0,
     createdAtMs: undefined,
     generation: undefined,
+    anchors: undefined,
+    earlier: undefined,
+    anchored: undefined,
+    copied: undefined,
   };
 }
 
@@ -1900,6 +1957,18 @@ export const Lineage: MessageFns<Lineage> = {
     }
     if (message.generation !== undefined) {
       writer.uint32(56).uint64(message.generation);
+    }
+    if (message.anchors !== undefined) {
+      Anchors.encode(message.anchors, writer.uint32(66).fork()).join();
+    }
+    if (message.earlier !== undefined) {
+      RunLinks.encode(message.earlier, writer.uint32(74).fork()).join();
+    }
+    if (message.anchored !== undefined) {
+      AnchoredPosition.encode(message.anchored, writer.uint32(82).fork()).join();
+    }
+    if (message.copied !== undefined) {
+      RunIds.encode(message.copied, writer.uint32(90).fork()).join();
     }
     return writer;
   },
@@ -1973,6 +2042,38 @@ export const Lineage: MessageFns<Lineage> = {
             message.generation = longToNumber(reader.uint64());
             continue;
           }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.anchors = Anchors.decode(reader, reader.uint32());
+            continue;
+          }
+          case 9: {
+            if (tag !== 74) {
+              break;
+            }
+
+            message.earlier = RunLinks.decode(reader, reader.uint32());
+            continue;
+          }
+          case 10: {
+            if (tag !== 82) {
+              break;
+            }
+
+            message.anchored = AnchoredPosition.decode(reader, reader.uint32());
+            continue;
+          }
+          case 11: {
+            if (tag !== 90) {
+              break;
+            }
+
+            message.copied = RunIds.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1997,12 +2098,458 @@ export const Lineage: MessageFns<Lineage> = {
     message.restoredAtMs = object.restoredAtMs ?? 0;
     message.createdAtMs = object.createdAtMs ?? undefined;
     message.generation = object.generation ?? undefined;
+    message.anchors =
+      object.anchors !== undefined && object.anchors !== null ? Anchors.fromPartial(object.anchors) : undefined;
+    message.earlier =
+      object.earlier !== undefined && object.earlier !== null ? RunLinks.fromPartial(object.earlier) : undefined;
+    message.anchored =
+      object.anchored !== undefined && object.anchored !== null
+        ? AnchoredPosition.fromPartial(object.anchored)
+        : undefined;
+    message.copied =
+      object.copied !== undefined && object.copied !== null ? RunIds.fromPartial(object.copied) : undefined;
+    return message;
+  },
+};
+
+function createBaseAnchor(): Anchor {
+  return { runId: 0, startSequence: 0, endSequence: undefined };
+}
+
+export const Anchor: MessageFns<Anchor> = {
+  encode(message: Anchor, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.runId !== 0) {
+      writer.uint32(8).uint64(message.runId);
+    }
+    if (message.startSequence !== 0) {
+      writer.uint32(16).uint64(message.startSequence);
+    }
+    if (message.endSequence !== undefined) {
+      writer.uint32(24).uint64(message.endSequence);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Anchor {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseAnchor();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.runId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.startSequence = longToNumber(reader.uint64());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.endSequence = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<Anchor>): Anchor {
+    return Anchor.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<Anchor>): Anchor {
+    const message = createBaseAnchor();
+    message.runId = object.runId ?? 0;
+    message.startSequence = object.startSequence ?? 0;
+    message.endSequence = object.endSequence ?? undefined;
+    return message;
+  },
+};
+
+function createBaseAnchors(): Anchors {
+  return { byWitnessId: {}, sinceSequence: 0 };
+}
+
+export const Anchors: MessageFns<Anchors> = {
+  encode(message: Anchors, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    globalThis.Object.entries(message.byWitnessId).forEach(([key, value]: [string, Anchor]) => {
+      Anchors_ByWitnessIdEntry.encode({ key: key as any, value }, writer.uint32(10).fork()).join();
+    });
+    if (message.sinceSequence !== 0) {
+      writer.uint32(16).uint64(message.sinceSequence);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Anchors {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseAnchors();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            const entry1 = Anchors_ByWitnessIdEntry.decode(reader, reader.uint32());
+            if (entry1.value !== undefined) {
+              message.byWitnessId[entry1.key] = entry1.value;
+            }
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.sinceSequence = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<Anchors>): Anchors {
+    return Anchors.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<Anchors>): Anchors {
+    const message = createBaseAnchors();
+    message.byWitnessId = (globalThis.Object.entries(object.byWitnessId ?? {}) as [string, Anchor][]).reduce(
+      (acc: { [key: number]: Anchor }, [key, value]: [string, Anchor]) => {
+        if (value !== undefined) {
+          acc[globalThis.Number(key)] = Anchor.fromPartial(value);
+        }
+        return acc;
+      },
+      {},
+    );
+    message.sinceSequence = object.sinceSequence ?? 0;
+    return message;
+  },
+};
+
+function createBaseAnchors_ByWitnessIdEntry(): Anchors_ByWitnessIdEntry {
+  return { key: 0, value: undefined };
+}
+
+export const Anchors_ByWitnessIdEntry: MessageFns<Anchors_ByWitnessIdEntry> = {
+  encode(message: Anchors_ByWitnessIdEntry, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.key !== 0) {
+      writer.uint32(8).uint64(message.key);
+    }
+    if (message.value !== undefined) {
+      Anchor.encode(message.value, writer.uint32(18).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Anchors_ByWitnessIdEntry {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseAnchors_ByWitnessIdEntry();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.key = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.value = Anchor.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<Anchors_ByWitnessIdEntry>): Anchors_ByWitnessIdEntry {
+    return Anchors_ByWitnessIdEntry.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<Anchors_ByWitnessIdEntry>): Anchors_ByWitnessIdEntry {
+    const message = createBaseAnchors_ByWitnessIdEntry();
+    message.key = object.key ?? 0;
+    message.value = object.value !== undefined && object.value !== null ? Anchor.fromPartial(object.value) : undefined;
+    return message;
+  },
+};
+
+function createBaseAnchoredPosition(): AnchoredPosition {
+  return { witnessId: 0, runId: 0, sequence: 0 };
+}
+
+export const AnchoredPosition: MessageFns<AnchoredPosition> = {
+  encode(message: AnchoredPosition, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.witnessId !== 0) {
+      writer.uint32(8).uint64(message.witnessId);
+    }
+    if (message.runId !== 0) {
+      writer.uint32(16).uint64(message.runId);
+    }
+    if (message.sequence !== 0) {
+      writer.uint32(24).uint64(message.sequence);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): AnchoredPosition {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseAnchoredPosition();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.witnessId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.runId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.sequence = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<AnchoredPosition>): AnchoredPosition {
+    return AnchoredPosition.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<AnchoredPosition>): AnchoredPosition {
+    const message = createBaseAnchoredPosition();
+    message.witnessId = object.witnessId ?? 0;
+    message.runId = object.runId ?? 0;
+    message.sequence = object.sequence ?? 0;
+    return message;
+  },
+};
+
+function createBaseRunLink(): RunLink {
+  return { runId: 0, successor: undefined };
+}
+
+export const RunLink: MessageFns<RunLink> = {
+  encode(message: RunLink, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.runId !== 0) {
+      writer.uint32(8).uint64(message.runId);
+    }
+    if (message.successor !== undefined) {
+      Run.encode(message.successor, writer.uint32(18).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RunLink {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRunLink();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.runId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.successor = Run.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<RunLink>): RunLink {
+    return RunLink.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RunLink>): RunLink {
+    const message = createBaseRunLink();
+    message.runId = object.runId ?? 0;
+    message.successor =
+      object.successor !== undefined && object.successor !== null ? Run.fromPartial(object.successor) : undefined;
+    return message;
+  },
+};
+
+function createBaseRunLinks(): RunLinks {
+  return { links: [] };
+}
+
+export const RunLinks: MessageFns<RunLinks> = {
+  encode(message: RunLinks, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.links) {
+      RunLink.encode(v!, writer.uint32(10).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RunLinks {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRunLinks();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.links.push(RunLink.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<RunLinks>): RunLinks {
+    return RunLinks.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RunLinks>): RunLinks {
+    const message = createBaseRunLinks();
+    message.links = object.links?.map((e) => RunLink.fromPartial(e)) || [];
     return message;
   },
 };
 
 function createBaseOwnLineage(): OwnLineage {
-  return { runs: [], restoredAtMs: 0, restoreName: '', refusal: '', createdAtMs: undefined, isolated: undefined };
+  return {
+    runs: [],
+    restoredAtMs: 0,
+    restoreName: '',
+    refusal: '',
+    createdAtMs: undefined,
+    isolated: undefined,
+    earlier: undefined,
+    peerAnchors: undefined,
+    otherAnchors: undefined,
+  };
 }
 
 export const OwnLineage: MessageFns<OwnLineage> = {
@@ -2024,6 +2571,15 @@ export const OwnLineage: MessageFns<OwnLineage> = {
     }
     if (message.isolated !== undefined) {
       RunIds.encode(message.isolated, writer.uint32(50).fork()).join();
+    }
+    if (message.earlier !== undefined) {
+      RunLinks.encode(message.earlier, writer.uint32(58).fork()).join();
+    }
+    if (message.peerAnchors !== undefined) {
+      Anchors.encode(message.peerAnchors, writer.uint32(66).fork()).join();
+    }
+    if (message.otherAnchors !== undefined) {
+      Anchors.encode(message.otherAnchors, writer.uint32(74).fork()).join();
     }
     return writer;
   },
@@ -2089,6 +2645,30 @@ export const OwnLineage: MessageFns<OwnLineage> = {
             message.isolated = RunIds.decode(reader, reader.uint32());
             continue;
           }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.earlier = RunLinks.decode(reader, reader.uint32());
+            continue;
+          }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.peerAnchors = Anchors.decode(reader, reader.uint32());
+            continue;
+          }
+          case 9: {
+            if (tag !== 74) {
+              break;
+            }
+
+            message.otherAnchors = Anchors.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2113,6 +2693,16 @@ export const OwnLineage: MessageFns<OwnLineage> = {
     message.createdAtMs = object.createdAtMs ?? undefined;
     message.isolated =
       object.isolated !== undefined && object.isolated !== null ? RunIds.fromPartial(object.isolated) : undefined;
+    message.earlier =
+      object.earlier !== undefined && object.earlier !== null ? RunLinks.fromPartial(object.earlier) : undefined;
+    message.peerAnchors =
+      object.peerAnchors !== undefined && object.peerAnchors !== null
+        ? Anchors.fromPartial(object.peerAnchors)
+        : undefined;
+    message.otherAnchors =
+      object.otherAnchors !== undefined && object.otherAnchors !== null
+        ? Anchors.fromPartial(object.otherAnchors)
+        : undefined;
     return message;
   },
 };

@@ -311,6 +311,8 @@ export interface StoreSessionRequest {
   catalogDigest?: Uint8Array | undefined;
   /** In the first frame. A store that sets it is sent member_positions. */
   witnessedMembers?: WitnessedMembers | undefined;
+  /** The id of the leader, once the store has durably anchored its run there. */
+  anchoredAt?: number | undefined;
   replicaQueries?: ReplicaQueries | undefined;
   remnantQueries?: RemnantQueries | undefined;
 }
@@ -648,6 +650,8 @@ export interface StoreSessionResponse {
   witnessed?: Lineage | undefined;
   /** The positions that have changed since the previous frame. */
   memberPositions: MemberPosition[];
+  /** The id of the leader, for the store's anchor. Absent if the leader is of 0.6.0 or earlier. */
+  memberId?: number | undefined;
   /** From cluster version 6: sent in the first frame and after each change. */
   leaderRankings?: LeaderRankings | undefined;
 }
@@ -2982,6 +2986,7 @@ function createBaseStoreSessionRequest(): StoreSessionRequest {
     acceptsPartialAllowances: undefined,
     catalogDigest: undefined,
     witnessedMembers: undefined,
+    anchoredAt: undefined,
     replicaQueries: undefined,
     remnantQueries: undefined,
   };
@@ -3043,6 +3048,9 @@ export const StoreSessionRequest: MessageFns<StoreSessionRequest> = {
     }
     if (message.witnessedMembers !== undefined) {
       WitnessedMembers.encode(message.witnessedMembers, writer.uint32(138).fork()).join();
+    }
+    if (message.anchoredAt !== undefined) {
+      writer.uint32(144).uint64(message.anchoredAt);
     }
     if (message.replicaQueries !== undefined) {
       ReplicaQueries.encode(message.replicaQueries, writer.uint32(242).fork()).join();
@@ -3212,6 +3220,14 @@ export const StoreSessionRequest: MessageFns<StoreSessionRequest> = {
             message.witnessedMembers = WitnessedMembers.decode(reader, reader.uint32());
             continue;
           }
+          case 18: {
+            if (tag !== 144) {
+              break;
+            }
+
+            message.anchoredAt = longToNumber(reader.uint64());
+            continue;
+          }
           case 30: {
             if (tag !== 242) {
               break;
@@ -3273,6 +3289,7 @@ export const StoreSessionRequest: MessageFns<StoreSessionRequest> = {
       object.witnessedMembers !== undefined && object.witnessedMembers !== null
         ? WitnessedMembers.fromPartial(object.witnessedMembers)
         : undefined;
+    message.anchoredAt = object.anchoredAt ?? undefined;
     message.replicaQueries =
       object.replicaQueries !== undefined && object.replicaQueries !== null
         ? ReplicaQueries.fromPartial(object.replicaQueries)
@@ -6125,6 +6142,7 @@ function createBaseStoreSessionResponse(): StoreSessionResponse {
     snapshotBytesPerSecond: undefined,
     witnessed: undefined,
     memberPositions: [],
+    memberId: undefined,
     leaderRankings: undefined,
   };
 }
@@ -6169,6 +6187,9 @@ export const StoreSessionResponse: MessageFns<StoreSessionResponse> = {
     }
     for (const v of message.memberPositions) {
       MemberPosition.encode(v!, writer.uint32(106).fork()).join();
+    }
+    if (message.memberId !== undefined) {
+      writer.uint32(112).uint64(message.memberId);
     }
     if (message.leaderRankings !== undefined) {
       LeaderRankings.encode(message.leaderRankings, writer.uint32(162).fork()).join();
@@ -6293,6 +6314,14 @@ export const StoreSessionResponse: MessageFns<StoreSessionResponse> = {
             message.memberPositions.push(MemberPosition.decode(reader, reader.uint32()));
             continue;
           }
+          case 14: {
+            if (tag !== 112) {
+              break;
+            }
+
+            message.memberId = longToNumber(reader.uint64());
+            continue;
+          }
           case 20: {
             if (tag !== 162) {
               break;
@@ -6343,6 +6372,7 @@ export const StoreSessionResponse: MessageFns<StoreSessionResponse> = {
     message.witnessed =
       object.witnessed !== undefined && object.witnessed !== null ? Lineage.fromPartial(object.witnessed) : undefined;
     message.memberPositions = object.memberPositions?.map((e) => MemberPosition.fromPartial(e)) || [];
+    message.memberId = object.memberId ?? undefined;
     message.leaderRankings =
       object.leaderRankings !== undefined && object.leaderRankings !== null
         ? LeaderRankings.fromPartial(object.leaderRankings)

@@ -19,6 +19,15 @@ export const protobufFileName = 'skerry/v1/placement_recovery.proto';
 /** DescribeStoreRequest selects whether the catalog is returned. */
 export interface DescribeStoreRequest {
   withCatalog: boolean;
+  /** Set if the calling member has durably anchored its run at this store. */
+  anchored?: AnchoredRun | undefined;
+}
+
+/** AnchoredRun names a run of a placement member, and the store at which it is anchored. */
+export interface AnchoredRun {
+  memberId: number;
+  runId: number;
+  storeId: number;
 }
 
 /** DescribeStoreResponse describes one store. */
@@ -63,13 +72,16 @@ export interface FenceResponse {
 }
 
 function createBaseDescribeStoreRequest(): DescribeStoreRequest {
-  return { withCatalog: false };
+  return { withCatalog: false, anchored: undefined };
 }
 
 export const DescribeStoreRequest: MessageFns<DescribeStoreRequest> = {
   encode(message: DescribeStoreRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.withCatalog !== false) {
       writer.uint32(8).bool(message.withCatalog);
+    }
+    if (message.anchored !== undefined) {
+      AnchoredRun.encode(message.anchored, writer.uint32(18).fork()).join();
     }
     return writer;
   },
@@ -95,6 +107,14 @@ export const DescribeStoreRequest: MessageFns<DescribeStoreRequest> = {
             message.withCatalog = reader.bool();
             continue;
           }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.anchored = AnchoredRun.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -113,6 +133,87 @@ export const DescribeStoreRequest: MessageFns<DescribeStoreRequest> = {
   fromPartial(object: DeepPartial<DescribeStoreRequest>): DescribeStoreRequest {
     const message = createBaseDescribeStoreRequest();
     message.withCatalog = object.withCatalog ?? false;
+    message.anchored =
+      object.anchored !== undefined && object.anchored !== null ? AnchoredRun.fromPartial(object.anchored) : undefined;
+    return message;
+  },
+};
+
+function createBaseAnchoredRun(): AnchoredRun {
+  return { memberId: 0, runId: 0, storeId: 0 };
+}
+
+export const AnchoredRun: MessageFns<AnchoredRun> = {
+  encode(message: AnchoredRun, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.memberId !== 0) {
+      writer.uint32(8).uint64(message.memberId);
+    }
+    if (message.runId !== 0) {
+      writer.uint32(16).uint64(message.runId);
+    }
+    if (message.storeId !== 0) {
+      writer.uint32(24).uint64(message.storeId);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): AnchoredRun {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseAnchoredRun();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.memberId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.runId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.storeId = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<AnchoredRun>): AnchoredRun {
+    return AnchoredRun.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<AnchoredRun>): AnchoredRun {
+    const message = createBaseAnchoredRun();
+    message.memberId = object.memberId ?? 0;
+    message.runId = object.runId ?? 0;
+    message.storeId = object.storeId ?? 0;
     return message;
   },
 };

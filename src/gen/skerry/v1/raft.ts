@@ -176,6 +176,8 @@ export interface Envelope {
   gone: GoneReplica[];
   /** The current Lineage.sequence of the sender. */
   logSequence?: number | undefined;
+  /** True once the sender has durably anchored its run at the receiver. */
+  anchored?: boolean | undefined;
 }
 
 /**
@@ -1649,6 +1651,7 @@ function createBaseEnvelope(): Envelope {
     forwardResponses: [],
     gone: [],
     logSequence: undefined,
+    anchored: undefined,
   };
 }
 
@@ -1674,6 +1677,9 @@ export const Envelope: MessageFns<Envelope> = {
     }
     if (message.logSequence !== undefined) {
       writer.uint32(56).uint64(message.logSequence);
+    }
+    if (message.anchored !== undefined) {
+      writer.uint32(64).bool(message.anchored);
     }
     return writer;
   },
@@ -1747,6 +1753,14 @@ export const Envelope: MessageFns<Envelope> = {
             message.logSequence = longToNumber(reader.uint64());
             continue;
           }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.anchored = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1771,6 +1785,7 @@ export const Envelope: MessageFns<Envelope> = {
     message.forwardResponses = object.forwardResponses?.map((e) => ForwardResponse.fromPartial(e)) || [];
     message.gone = object.gone?.map((e) => GoneReplica.fromPartial(e)) || [];
     message.logSequence = object.logSequence ?? undefined;
+    message.anchored = object.anchored ?? undefined;
     return message;
   },
 };
