@@ -102,7 +102,14 @@ export class Store {
     await store.addresses.load();
     await store.catalog.load();
     await store.replicas.leaderRanks.load();
-    await store.replicas.contradictions.load();
+    await store.replicas.quarantines.load();
+    for (const quarantineId of parts.endQuarantine ?? []) {
+      const isEnded = await store.replicas.quarantines.end(quarantineId);
+      parts.logger.warn(
+        { quarantineId },
+        isEnded ? 'ended a quarantine' : 'end_quarantine names no current quarantine',
+      );
+    }
     await store.replicas.tombstones.load();
     await store.kv.limiters.load(parts);
     store.clock.update();
@@ -350,9 +357,9 @@ export class Store {
         onUnknownSender: (groupId, message) => this.replicas.onUnknownSender(groupId, message),
         onRemoved: (groupId, replicaId) => this.#staleReplicas.queryPlacement(groupId, replicaId),
         dataLost: (groupId, replicaId) =>
-          this.replicas.quarantine(groupId, replicaId, 'its data in the Raft log or the engine is corrupt'),
+          this.replicas.quarantine(groupId, replicaId, 'its data in the Raft log or the engine is corrupt', 'corrupt'),
         contradicted: (groupId, replicaId, error) => {
-          this.replicas.quarantineContradicted(groupId, replicaId, error);
+          this.replicas.quarantine(groupId, replicaId, error.message, 'contradicted');
           parts.onContradiction?.(error);
         },
         forwarded: (_fromHost, payload) => this.kv.forwarded(payload),

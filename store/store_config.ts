@@ -78,6 +78,10 @@ export const storeConfigSchema = z.object({
     .min(1)
     .default('deno')
     .describe('keyspace that holds the Deno KV data; created if it does not exist'),
+  endQuarantine: z
+    .array(z.string().regex(/^\d+-\d+$/, 'must be a quarantineId from the log of this store, such as 17-3'))
+    .default([])
+    .describe('ids of quarantines to end at this start; their replicas can then be overwritten'),
   ...serverSettings,
   memoryBytes: bytesOrMemoryShare
     .optional()

@@ -29,6 +29,8 @@ export interface StoreParts extends Pick<
   readonly clusterVersion: RecordedVersion;
   /** Rows that the engine lost to corruption while the store was down. */
   readonly lostRows?: LostRows | null;
+  /** The ids of the quarantines that an administrator ends with this start. */
+  readonly endQuarantine?: readonly string[];
   /** Monotonic milliseconds that include the time in which the machine was suspended. */
   readonly uptimeMs: () => number;
   readonly dataDirectory: string;

@@ -219,6 +219,7 @@ export class StoreServer {
       connector: this.#connector,
       members: this.#members,
       registration: this.#registration,
+      endQuarantine: config.endQuarantine,
       clusterVersion: new RecordedVersion(clusterVersion, (version) => directory.recordClusterVersion(version)),
       // On other platforms the uptime has only whole seconds, and the monotonic clock includes suspensions.
       uptimeMs: process.platform === 'linux' ? () => uptime() * 1000 : () => runtime.nowMs(),

@@ -9,7 +9,7 @@ import type { LeaderContext } from './unary.js';
 
 /**
  * Serves `shard remove-replica`. A store keeps a contradicted replica even after its removal from the shard
- * (store/replicas/contradictions.ts), so this request also tells the store to discard it. If that command is
+ * (store/replicas/quarantines.ts), so this request also tells the store to discard it. If that command is
  * lost, the store keeps reporting the replica, and the request can be made again.
  */
 export const replicaRemoval: ChangeHandler<RemoveReplicaRequest, OperatorResponse> = {

@@ -171,8 +171,8 @@ export class CommandExecutor {
   async #destroyReplica({ shardId, replicaId, epoch }: DestroyReplica): Promise<TypedError | null> {
     const held = this.#replicas.findLocalMachine(shardId, replicaId)?.shard;
     if (held === undefined) return null;
-    if (getEpoch(held).confVer > (epoch?.confVer ?? 0)) return epochNotMatch([held]);
-    const done = await this.#replicas.destroy(shardId, replicaId);
+    if (epoch === undefined || getEpoch(held).confVer > epoch.confVer) return epochNotMatch([held]);
+    const done = await this.#replicas.destroy([{ shardId, replicaId }], { kind: 'removed', epoch });
     // A contradicted replica stays, and the store's reports say so.
     if (this.#replicas.mustKeep(replicaId)) return null;
     return done ? null : failedPrecondition('REPLICA_BUSY', `replica ${replicaId} cannot be destroyed right now`);

@@ -115,16 +115,18 @@ export class ShardReports {
 
   /** The replicas that lost data, up to the limit per report. The others follow once these are replaced. */
   quarantined(): HeldReplica[] {
-    const { contradictions } = this.#replicas;
-    const lost = [...this.#replicas.impaired()].filter((one) => !contradictions.has(one.replicaId)).map(heldReplica);
+    const { quarantines } = this.#replicas;
+    const lost = [...this.#replicas.impaired()]
+      .filter((one) => !quarantines.isContradicted(one.replicaId))
+      .map(heldReplica);
     const early = [...this.#replicas.destroyedTooEarly()].map((one) => ({ ...one, epoch: undefined, keyspaceId: 0 }));
     return [...lost, ...early].slice(0, quarantinedReportedMax);
   }
 
   /** These are not among quarantined(), because placement replaces those, and so would delete their data. */
   contradicted(): HeldReplica[] {
-    const { contradictions } = this.#replicas;
-    const kept = [...this.#replicas.quarantined()].filter(({ replicaId }) => contradictions.has(replicaId));
+    const { quarantines } = this.#replicas;
+    const kept = [...this.#replicas.quarantined()].filter(({ replicaId }) => quarantines.isContradicted(replicaId));
     return kept.slice(0, quarantinedReportedMax).map(heldReplica);
   }
 

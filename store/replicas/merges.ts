@@ -4,6 +4,8 @@ import { replicaOn } from '../../src/model/shard_rules.js';
 import type { Engine } from '../../src/storage/engine.js';
 import type { MergingInto, Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { Group, Readiness } from '../../src/consensus/host/host.js';
+import { getEpoch } from '../shard/descriptor.js';
+import type { ReplicaProof } from '../shard/replica_proof.js';
 import type { MergeHost } from '../shard/shard_host.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 import type { LocalRanges } from './held_ranges.js';
@@ -25,7 +27,7 @@ interface MergeReplicas {
   held(shardId: number): LocalReplicaState | undefined;
   machine(shardId: number): ShardStateMachine | undefined;
   group(shardId: number): Group | undefined;
-  retire(machine: ShardStateMachine): void;
+  giveUp(machine: ShardStateMachine, proof: ReplicaProof): void;
   forget(machine: ShardStateMachine): Promise<void>;
   readonly fail: (error: unknown) => void;
 }
@@ -69,6 +71,7 @@ export class Merges implements MergeHost<ShardStateMachine> {
     const local = this.#replicas.held(source.shardId);
     if (localReplica === undefined || local?.replicaId !== localReplica.replicaId) return 'never';
     if (local.kind === 'reserved') return 'later';
+    if (this.#replicas.mustKeep?.(local.replicaId) === true) return 'never';
     const { machine } = local;
     if (machine === undefined || machine.phase === 'removed' || machine.phase === 'uninitialized') return 'never';
     if (machine.phase !== 'installing' && machine.applied.index >= into.index) {
@@ -90,7 +93,7 @@ export class Merges implements MergeHost<ShardStateMachine> {
       `INV-46: shard ${source.shardId} stays on this store, with the same range, until it is merged into its target`,
     );
     assert(machine.applied.index >= into.index, 'INV-46: a source has applied all of its writes when it is absorbed');
-    this.#replicas.retire(machine);
+    this.#replicas.giveUp(machine, { kind: 'absorbed', intoShardId: into.shardId });
     return machine;
   }
 
@@ -105,7 +108,8 @@ export class Merges implements MergeHost<ShardStateMachine> {
     const absorbed = this.#findOverlapped(shard).map((shardId) =>
       must(this.#replicas.held(shardId)?.machine, 'a replica that an accepted snapshot replaces'),
     );
-    for (const machine of absorbed) this.#replicas.retire(machine);
+    const proof = { kind: 'covered', intoShardId: shard.shardId, version: getEpoch(shard).version } as const;
+    for (const machine of absorbed) this.#replicas.giveUp(machine, proof);
     return absorbed;
   }
 

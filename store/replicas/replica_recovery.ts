@@ -135,7 +135,7 @@ export class ReplicaRecovery {
   async discard({ shardId, replicaId }: DiscardReplica): Promise<TypedError | null> {
     const { replicas } = this.#options;
     if (replicas.findLocalMachine(shardId, replicaId) === undefined) return null;
-    const isGone = await replicas.destroy(shardId, replicaId, true);
+    const isGone = await replicas.destroy([{ shardId, replicaId }], { kind: 'discarded' });
     return isGone ? null : failedPrecondition('REPLICA_BUSY', `replica ${replicaId} cannot be destroyed right now`);
   }
 

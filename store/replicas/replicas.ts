@@ -1,4 +1,5 @@
 import pLimit from 'p-limit';
+import { assert } from '../../src/base/assert.js';
 import { markReached } from '../../src/base/coverage_marks.js';
 import { lifecycleVersion } from '../../src/model/cluster_version.js';
 import { rangesOverlap } from '../../src/model/encoded_key.js';
@@ -6,14 +7,13 @@ import { failedPrecondition, type TypedError } from '../../src/model/wire_errors
 import { emptyTombstoneId } from '../../src/model/shard_lifecycle.js';
 import { isOnlyCopy, replicaOn } from '../../src/model/shard_rules.js';
 import { describeSalvage } from '../../src/model/only_copy.js';
-import type { Engine } from '../../src/storage/engine.js';
+import type { Engine, EngineBatch } from '../../src/storage/engine.js';
 import { replicaKey } from '../../src/storage/keys.js';
 import { ReplicaState } from '../../src/gen/skerry/v1/kv.js';
 import { Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { GroupSpec } from '../../src/consensus/host/host.js';
 import type { MultiRaft } from '../../src/consensus/host/multiraft.js';
 import { ReplicaDataLostError } from '../../src/consensus/host/replica/prepare_log.js';
-import { CommittedConflictError } from '../../src/raft/committed_conflict.js';
 import { isVoteRequest, type Message } from '../../src/raft/message.js';
 import type { SnapshotHeadInfo } from '../../src/net/transport/transport.js';
 import type { ChecksumRequest } from '../shard/checksums.js';
@@ -26,15 +26,15 @@ import {
   startingGroupsMax,
   tombstonesPerBatchMax,
 } from '../limits.js';
-import { Contradictions } from './contradictions.js';
 import { type LocalReplicaState, Merges } from './merges.js';
 import { TtlIndex } from '../expiry/ttl_index.js';
 import { LocalRanges, type RangeSide } from './held_ranges.js';
+import { type QuarantineKind, Quarantines } from './quarantines.js';
 import { Remnants } from './remnants.js';
 import { type Tombstone, Tombstones } from './tombstones.js';
+import { isAdministrative, type ReplicaProof } from '../shard/replica_proof.js';
 import {
   addReplica,
-  dropReplica,
   dropRows,
   encodeReplicaRecord,
   initialPosition,
@@ -93,7 +93,10 @@ interface Arrival {
   readonly entry: ReplicaEntry;
 }
 
-interface ReplicasOptions extends Pick<StoreParts, 'storeId' | 'engine' | 'runtime' | 'logger' | 'root'> {
+interface ReplicasOptions extends Pick<
+  StoreParts,
+  'storeId' | 'incarnation' | 'engine' | 'runtime' | 'logger' | 'root'
+> {
   readonly multi: MultiRaft<WriteOutcome>;
   readonly repairs: RepairHost<ShardStateMachine>;
   readonly time: TimeSource;
@@ -120,11 +123,12 @@ type ReplicaIds = Pick<ShardStateMachine, 'shardId' | 'replicaId'>;
  *                                     └─data is corrupt────▶ quarantined ──replaced by placement
  *          an installation that cannot be finished ──────────────▲
  *
- * A quarantined replica has no Raft peer. Every restart detects its problem again, because the log's
- * corruption marker is durable and missing entries and staged files stay missing. It therefore cannot return,
- * and its log is dropped only when it becomes a tombstone. Corrupt rows are the exception, since they are
- * detected only when they are read again. Until then the replica may vote, because votes depend only on its
- * log. A replica whose history is contradicted is quarantined too, but not replaced (contradictions.ts).
+ * Every path that destroys or overwrites a replica leads through giveUp(), with a proof (replica_proof.ts).
+ *
+ * A quarantined replica has no Raft peer, and its log is dropped only when it becomes a tombstone. It stays
+ * quarantined after a restart: the log's corruption marker is durable, missing entries and staged files stay
+ * missing, and all other causes are recorded (quarantines.ts). A replica whose history is contradicted is
+ * quarantined too, but not replaced.
  *
  * Nothing can replace the only copy of a shard. If a read finds its rows corrupt, it keeps running as
  * damaged: it serves the intact rows, and rejects writes, because applying one might need a corrupt row.
@@ -141,7 +145,7 @@ export class Replicas implements ShardHost<ShardStateMachine> {
   readonly ttlIndex = new TtlIndex();
   readonly loading = pLimit(snapshotsLoadingMax);
   readonly leaderRanks: LeaderRanks;
-  readonly contradictions: Contradictions;
+  readonly quarantines: Quarantines;
   readonly tombstones: Tombstones;
   readonly remnants: Remnants;
   readonly merges = new Merges(this);
@@ -169,7 +173,7 @@ export class Replicas implements ShardHost<ShardStateMachine> {
     this.storeId = options.storeId;
     this.engine = options.engine;
     this.leaderRanks = new LeaderRanks(options.engine);
-    this.contradictions = new Contradictions(options.engine);
+    this.quarantines = new Quarantines(options.engine, options.incarnation);
     this.remnants = new Remnants(options.engine, options.time);
     this.tombstones = new Tombstones(options.engine, options.runtime, options.time.clusterVersion);
     this.#entries = new ReplicaEntries(this.tombstones);
@@ -260,8 +264,8 @@ export class Replicas implements ShardHost<ShardStateMachine> {
     // The store may have begun to stop while the record was written. Its next start loads the replica.
     if (this.#multi.isClosed) return;
     const { shardId, replicaId } = machine;
-    if (this.contradictions.has(replicaId)) {
-      this.addQuarantined(machine, 'it has committed entries that its leader lacked');
+    if (this.quarantines.get(replicaId) !== undefined) {
+      this.addQuarantined(machine, 'it was quarantined before the store restarted');
       return;
     }
     this.#entries.set(shardId, {
@@ -301,7 +305,8 @@ export class Replicas implements ShardHost<ShardStateMachine> {
   findDamageError(shardId: number): TypedError | null {
     const entry = this.#entries.get(shardId);
     if (entry?.kind !== 'quarantined' && !(entry?.kind === 'running' && entry.machine.isDamaged)) return null;
-    if (!isOnlyCopy(entry.machine.shard, entry.replicaId) || this.contradictions.has(entry.replicaId)) return null;
+    if (!isOnlyCopy(entry.machine.shard, entry.replicaId) || this.quarantines.isContradicted(entry.replicaId))
+      return null;
     const effect = entry.kind === 'running' ? 'serves only reads of its intact keys' : 'has stopped';
     const problem = `the only copy of shard ${shardId} has corrupt data on disk, and ${effect}`;
     return failedPrecondition('DATA_CORRUPT', `${problem}: ${describeSalvage(this.#options.root)}`, [this.storeId]);
@@ -313,31 +318,28 @@ export class Replicas implements ShardHost<ShardStateMachine> {
     if (group?.replicaId === replicaId) group.reportCorruption();
   }
 
-  /** Quarantines a replica that lost data until placement replaces it. Its peer has already stopped. */
-  quarantine(shardId: number, replicaId: number, reason: string): void {
+  /** Quarantines a running replica. Its peer has already stopped. Without a kind, a start detects it again. */
+  quarantine(shardId: number, replicaId: number, reason: string, kind?: QuarantineKind): void {
     const entry = this.#entries.get(shardId);
     // A replica that was removed from its group is about to be dropped with its log.
     if (entry?.kind !== 'running' || entry.replicaId !== replicaId || entry.machine.phase === 'removed') return;
+    const { phase, shard } = entry.machine;
+    // A replica that waits for its first snapshot has no data to keep, so placement may replace it.
+    const recorded = phase === 'uninitialized' ? 'corrupt' : kind;
+    // No replica can overwrite an only copy, and a start lets it serve its intact rows (load_replicas.ts).
+    const isExempt = recorded === 'corrupt' && isOnlyCopy(shard, replicaId);
+    if (recorded !== undefined && !isExempt) this.quarantines.add(replicaId, recorded).catch(this.fail);
     this.#setQuarantined(entry.machine, reason);
   }
 
-  /** Quarantines a replica whose history another replica has contradicted. Its peer has already stopped. */
-  quarantineContradicted(shardId: number, replicaId: number, error: Error): void {
-    // A replica that waits for its first snapshot has no data to keep, so placement may replace it.
-    if (this.findLocalMachine(shardId, replicaId)?.phase !== 'uninitialized') {
-      this.contradictions.add(replicaId, error instanceof CommittedConflictError).catch(this.fail);
-    }
-    this.quarantine(shardId, replicaId, error.message);
-  }
-
-  /** Whether only DiscardReplica may destroy the replica. Earlier releases do not send that command. */
+  /** Whether only an administrator may destroy the replica. Earlier releases have no command for that. */
   mustKeep(replicaId: number): boolean {
-    return this.contradictions.has(replicaId) && this.time.clusterVersion.current.active >= lifecycleVersion;
+    return this.quarantines.isContradicted(replicaId) && this.time.clusterVersion.current.active >= lifecycleVersion;
   }
 
-  /** Adds a replica found on disk that cannot be started, because its data is lost. */
+  /** Adds a replica found on disk that must not be started. */
   addQuarantined(machine: ShardStateMachine, reason: string): void {
-    this.ranges.set(machine.shard);
+    if (machine.phase !== 'uninitialized') this.ranges.set(machine.shard);
     this.#setQuarantined(machine, reason);
   }
 
@@ -345,10 +347,10 @@ export class Replicas implements ShardHost<ShardStateMachine> {
     const { shardId, replicaId } = machine;
     const { logger } = this.#options;
     markReached('replica-quarantined');
-    const message = this.contradictions.has(replicaId)
+    const message = this.quarantines.isContradicted(replicaId)
       ? 'a replica contradicts its group; it is quarantined, and its data is kept'
       : 'a replica lost data; it is quarantined until it is replaced';
-    logger.error({ shardId, replicaId, reason }, message);
+    logger.error({ shardId, replicaId, reason, quarantineId: this.quarantines.get(replicaId)?.quarantineId }, message);
     this.#entries.set(shardId, { kind: 'quarantined', replicaId, machine });
     this.#options.changed(shardId);
   }
@@ -402,74 +404,73 @@ export class Replicas implements ShardHost<ShardStateMachine> {
   /** Reserves a shard for a new replica, which replaces any uninitialized one when it starts. */
   reserve(shardId: number, replicaId: number): void {
     const entry = this.#entries.get(shardId);
-    if (entry?.kind === 'running') entry.machine.markRemoved();
+    if (entry?.kind === 'running' && isUninitialized(entry)) this.giveUp(entry.machine, { kind: 'initialized' });
     this.#arrivals = this.#arrivals.filter((arrival) => arrival.machine.shardId !== shardId);
     this.#entries.set(shardId, { kind: 'reserved', replicaId });
   }
 
   /**
-   * Destroys a replica that is no longer a member. Returns false if it is absent or cannot be destroyed now.
-   * Only an administrator's request destroys a contradicted replica.
+   * Gives up what a replica has, which only a proof allows (INV-75). The replica stops applying entries and
+   * serving requests, unless a snapshot overwrites it. The caller then writes what takes its place.
    */
-  async destroy(shardId: number, replicaId: number, isRequested = false): Promise<boolean> {
-    const machine = this.findLocalMachine(shardId, replicaId);
-    // A snapshot installation would keep writing. The caller retries later.
-    if (machine === undefined || machine.phase === 'removed' || machine.phase === 'installing') return false;
-    if (!isRequested && this.mustKeep(replicaId)) {
-      // It has no group to return to, so a restart must not end its quarantine.
-      await this.contradictions.add(replicaId, true);
-      return false;
-    }
-    markReached('stale-replica-destroyed');
-    this.#options.logger.info({ shardId, replicaId }, 'destroying a replica that is no longer a member');
-    const { hasRows } = machine;
-    this.retire(machine);
-    const batch = this.engine.newBatch();
-    if (hasRows) this.remnants.keep(batch, machine);
-    tombstoneReplica(batch, machine.shard, replicaId);
-    await this.engine.write(batch);
-    await this.engine.sync();
-    await this.forget(machine);
-    return true;
+  giveUp(machine: ShardStateMachine, proof: ReplicaProof): void {
+    const { shardId, replicaId, hasRows } = machine;
+    assert(this.#accepts(replicaId, proof), 'INV-75: only an administrator gives up a contradicted replica');
+    const isForEmpty = proof.kind === 'initialized' || proof.kind === 'unlisted';
+    assert(!isForEmpty || machine.phase === 'uninitialized', 'INV-75: the proof holds only for an empty replica');
+    this.#options.logger[hasRows ? 'info' : 'debug']({ shardId, replicaId, proof }, 'giving up a replica');
+    if (proof.kind === 'snapshot') return;
+    machine.markRemoved();
+    this.ranges.delete(shardId);
+    this.merges.replicaChanged(machine);
+  }
+
+  #accepts(replicaId: number, proof: ReplicaProof): boolean {
+    return isAdministrative(proof) || !this.mustKeep(replicaId);
   }
 
   /**
-   * Destroys replicas that are empty or were dropped, with their rows. Tombstones are synced before the logs
-   * are dropped, because a crash must not leave a record without a log. None of the replicas may be
-   * installing a snapshot. `tombstoneIds` can give a shard's tombstone another id than that of its replica.
+   * Gives up replicas, and leaves their tombstones. Returns false if one of them is absent, must be kept or
+   * cannot be destroyed now. The tombstones are synced before the logs are dropped, because a crash must not
+   * leave a record without a log.
    */
-  async end(machines: readonly ShardStateMachine[], tombstoneIds?: ReadonlyMap<number, number>): Promise<void> {
-    for (const machine of machines) this.retire(machine);
-    for (let at = 0; at < machines.length; at += tombstonesPerBatchMax) {
+  async destroy(replicas: readonly ReplicaIds[], proof: ReplicaProof): Promise<boolean> {
+    const writes: Promise<void>[] = [];
+    const tombstoneIds = new Map<ShardStateMachine, number>();
+    for (let at = 0; at < replicas.length; at += tombstonesPerBatchMax) {
       const batch = this.engine.newBatch();
-      const some = machines.slice(at, at + tombstonesPerBatchMax);
-      // A replica that waits for its first snapshot has neither rows nor a range yet.
-      for (const { shard, replicaId } of some) dropReplica(batch, shard, tombstoneIds?.get(shard.shardId) ?? replicaId);
-      await this.engine.write(batch);
+      for (const { shardId, replicaId } of replicas.slice(at, at + tombstonesPerBatchMax)) {
+        const machine = this.findLocalMachine(shardId, replicaId);
+        // A snapshot installation would keep writing. The caller retries later.
+        if (machine === undefined || machine.phase === 'removed' || machine.phase === 'installing') continue;
+        if (this.#accepts(replicaId, proof)) tombstoneIds.set(machine, this.#bury(batch, machine, proof));
+      }
+      if (batch.count > 0) writes.push(this.engine.write(batch));
     }
+    if (tombstoneIds.size === 0) return replicas.length === 0;
+    await Promise.all(writes);
     await this.engine.sync();
-    await Promise.all(machines.map((machine) => this.forget(machine, tombstoneIds?.get(machine.shardId))));
+    await Promise.all([...tombstoneIds].map(([machine, tombstoneId]) => this.forget(machine, tombstoneId)));
+    return tombstoneIds.size === replicas.length;
   }
 
-  /**
-   * Destroys empty replicas that placement does not list. Placement may be behind, so one that has not voted
-   * can be created again (rule 5 of shard_lifecycle.ts). They must not have promised a lease to a leader.
-   */
-  discardEmpty(machines: readonly ShardStateMachine[]): Promise<void> {
-    const tombstoneIds = new Map<number, number>();
-    for (const { shardId, replicaId } of machines) {
-      tombstoneIds.set(shardId, emptyTombstoneId(replicaId, this.group(shardId)?.mayHaveVoted() ?? true));
+  /** Adds the destruction of a replica to a batch. Returns the highest replica id that its tombstone rejects. */
+  #bury(batch: EngineBatch, machine: ShardStateMachine, proof: ReplicaProof): number {
+    const { shardId, replicaId, shard, hasRows } = machine;
+    this.giveUp(machine, proof);
+    let tombstoneId = replicaId;
+    if (proof.kind === 'unlisted') {
+      tombstoneId = emptyTombstoneId(replicaId, this.group(shardId)?.mayHaveVoted() ?? true);
       // The peer must not vote while its tombstone is written.
       this.#multi.stopGroup(shardId).catch(this.fail);
+    } else if (proof.kind === 'dropped') {
+      if (hasRows) dropRows(batch, shard);
+    } else {
+      markReached('stale-replica-destroyed');
+      if (hasRows) this.remnants.keep(batch, machine);
     }
-    return this.end(machines, tombstoneIds);
-  }
-
-  /** Stops the replica from applying entries and serving requests. */
-  retire(machine: ShardStateMachine): void {
-    machine.markRemoved();
-    this.ranges.delete(machine.shardId);
-    this.merges.replicaChanged(machine);
+    tombstoneReplica(batch, shard, tombstoneId);
+    return tombstoneId;
   }
 
   /** Drops the log of a replica whose tombstone is durable. */
@@ -479,7 +480,7 @@ export class Replicas implements ShardHost<ShardStateMachine> {
     this.tombstones.add(shardId, tombstoneId, shard.keyspaceId);
     this.#claims.delete(shardId);
     this.#options.changed(shardId);
-    this.contradictions.delete(replicaId).catch(this.fail);
+    this.quarantines.delete(replicaId).catch(this.fail);
   }
 
   held(shardId: number): LocalReplicaState | undefined {
@@ -558,7 +559,8 @@ export class Replicas implements ShardHost<ShardStateMachine> {
     }
     if (existing !== undefined && existing.kind !== 'tombstone') {
       // A store has at most one replica per shard. A higher replica id means that ours was removed (INV-43).
-      void this.destroy(groupId, existing.replicaId).catch(this.fail);
+      const proof = { kind: 'succeeded', byReplicaId: message.to } as const;
+      void this.destroy([{ shardId: groupId, replicaId: existing.replicaId }], proof).catch(this.fail);
       return;
     }
     if (!this.tombstones.admit(groupId, message.to)) return;

@@ -47,7 +47,7 @@ export async function restartReplica(
   const { shardId } = machine;
   const fields = { shardId, replicaId: machine.replicaId, ...position, parts: parts.map((part) => part.shardId) };
   logger.warn(fields, 'recovering a shard that lost its quorum from this replica alone');
-  replicas.retire(machine);
+  replicas.giveUp(machine, { kind: 'recovered', shardIds: fields.parts });
   const batch = replicas.engine.newBatch();
   const successors = divideState(batch, machine, parts).map(({ shard, state }) => {
     const applied = shard.shardId === shardId ? position : initialPosition;

@@ -4,6 +4,7 @@ import type { HeldReplica, ReplicaVerdicts } from '../../src/gen/skerry/v1/place
 import { mayAbsorb } from '../../src/model/shard_lifecycle.js';
 import { droppedKeyspacesMax, queriedReplicasMax, staleQueriesMax, staleReplicaMs } from '../limits.js';
 import { getEpoch } from '../shard/descriptor.js';
+import type { ReplicaProof } from '../shard/replica_proof.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 import { type RangeSide, sides } from './held_ranges.js';
 import type { Replicas } from './replicas.js';
@@ -26,9 +27,9 @@ interface StaleReplicasOptions extends RecordSource {
  *   absorb the replica, from its log or with a snapshot (rule 3 of shard_lifecycle.ts);
  * - its keyspace was dropped.
  *
- * If placement does not respond or does not know the shard, the replica is kept. A replica without its first
- * snapshot has no keys by which to find out what became of its shard, so the store asks the placement leader
- * for a verdict (placement/leader/replica_judge.ts).
+ * If placement does not respond or has no confirmed record of the shard, the replica is kept. A replica without
+ * its first snapshot has no keys by which to find out what became of its shard, so the store asks the placement
+ * leader for a verdict (placement/leader/replica_judge.ts).
  *
  * Replicas of a dropped keyspace are destroyed on placement's command. The store keeps checking for them,
  * because some cannot be destroyed immediately and others appear late:
@@ -106,7 +107,7 @@ export class StaleReplicas {
     const empty = [...new Set(verdicts.removed.flatMap((one) => this.#findEmpty(one) ?? []))];
     if (empty.length === 0) return;
     logger.info({ replicas: empty.length }, 'destroying empty replicas that are no longer members');
-    await replicas.discardEmpty(empty);
+    await replicas.destroy(empty, { kind: 'unlisted' });
   }
 
   #findEmpty({ shardId, replicaId }: Pick<HeldReplica, 'shardId' | 'replicaId'>): ShardStateMachine | undefined {
@@ -128,19 +129,19 @@ export class StaleReplicas {
     if (machine === undefined) return false;
     const own = machine.shard;
     const { shard, wasDropped } = await lookUpRecord(this.#options, own);
-    if (wasDropped) return replicas.destroy(shardId, replicaId, true);
-    if (shard === undefined || !isObsolete(machine.shard, replicaId, shard)) return false;
+    if (wasDropped) return replicas.destroy([machine], { kind: 'dropped' });
+    const proof = findProof(machine.shard, replicaId, shard);
+    if (proof === null) return false;
     if (own.replicas.length === 0) {
       const empty = this.#findEmpty(machine);
-      if (empty !== undefined) await replicas.discardEmpty([empty]);
-      return empty !== undefined;
+      return empty !== undefined && replicas.destroy([empty], { kind: 'unlisted' });
     }
-    if (shard.shardId !== shardId) {
+    if (proof.kind === 'mergedAway') {
       this.#knownMerged.add(machine);
       for (const side of sides) if (await this.#hasLaggingNeighbour(machine, side)) return false;
     }
     // A recovery may have restarted the replica during the queries.
-    return replicas.findLocalMachine(shardId, replicaId) === machine && replicas.destroy(shardId, replicaId);
+    return replicas.findLocalMachine(shardId, replicaId) === machine && replicas.destroy([machine], proof);
   }
 
   /** Whether the nearest adjoining replica that is not merged away itself may have merges left to apply. */
@@ -156,11 +157,10 @@ export class StaleReplicas {
       const atKey = await lookUpRecord(this.#options, { ...own, shardId: 0 });
       if (!mayAbsorb(own, atKey.shard)) return false;
       const { shard } = await lookUpRecord(this.#options, own);
-      if (shard === undefined || !isObsolete(own, replicaId, shard)) return true;
+      const proof = findProof(own, replicaId, shard);
+      if (proof === null) return true;
       // The neighbour was removed from its group, which therefore needs nothing from this store.
-      if (shard.shardId === own.shardId) {
-        return !(await replicas.destroy(own.shardId, replicaId));
-      }
+      if (proof.kind === 'removed') return !(await replicas.destroy([neighbour], proof));
       this.#knownMerged.add(neighbour);
     }
   }
@@ -174,7 +174,7 @@ export class StaleReplicas {
       );
       if (dropped.length === 0) return;
       logger.info({ replicas: dropped.length }, 'destroying replicas of a keyspace that was dropped');
-      await replicas.end(dropped);
+      await replicas.destroy(dropped, { kind: 'dropped' });
     });
     return this.#destroying;
   }
@@ -186,15 +186,19 @@ export class StaleReplicas {
   }
 }
 
-/** Whether a replica is obsolete, given the shard that placement has on record for its keys. */
-function isObsolete(own: Shard, replicaId: number, known: Shard): boolean {
+/** Returns the proof that a replica is obsolete, given the shard that placement has on record for its keys. */
+function findProof(own: Shard, replicaId: number, known: Shard | undefined): ReplicaProof | null {
   const isMemberOf = ({ replicas }: Shard): boolean => replicas.some((r) => r.replicaId === replicaId);
-  if (isMemberOf(known)) return false;
-  // The shard was merged if placement does not know its id, and another has its keys at a later version.
-  if (known.shardId !== own.shardId) return getEpoch(known).version > getEpoch(own).version;
+  if (known === undefined || isMemberOf(known)) return null;
+  const epoch = getEpoch(known);
+  if (known.shardId !== own.shardId) {
+    // The shard was merged if placement does not know its id, and another has its keys at a later version.
+    const { version } = epoch;
+    return version > getEpoch(own).version ? { kind: 'mergedAway', intoShardId: known.shardId, version } : null;
+  }
   // Placement learns of a configuration only when it is durable on a majority of its voters, so this
   // replica's vote is no longer needed.
   const knowsItIsRemoved = own.replicas.length > 0 && !isMemberOf(own);
-  const { confVer } = getEpoch(known);
-  return confVer > getEpoch(own).confVer || (confVer === getEpoch(own).confVer && knowsItIsRemoved);
+  const ahead = epoch.confVer - getEpoch(own).confVer;
+  return ahead > 0 || (ahead === 0 && knowsItIsRemoved) ? { kind: 'removed', epoch } : null;
 }

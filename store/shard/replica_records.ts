@@ -55,12 +55,6 @@ export function dropRows(batch: EngineBatch, { keyspaceId, startKey, endKey }: S
   for (const { start, end } of keyedRanges(keyspaceId, startKey, endKey)) batch.deleteRange(start, end);
 }
 
-/** Drops a replica's rows and sessions and leaves its tombstone. */
-export function dropReplica(batch: EngineBatch, shard: Shard, replicaId: number): void {
-  if (shard.replicas.length > 0) dropRows(batch, shard);
-  tombstoneReplica(batch, shard, replicaId);
-}
-
 /** Drops a replica's sessions and leaves its tombstone. Its rows, if any, belong to another shard now. */
 export function tombstoneReplica(batch: EngineBatch, shard: Shard, replicaId: number): void {
   const sessions = sessionRange(shard.shardId);

@@ -4,6 +4,7 @@ import type { Readiness } from '../../src/consensus/host/host.js';
 import type { TimeSource } from '../clock/leader_clock.js';
 import type { SnapshotHost } from '../snapshots/install_snapshot.js';
 import type { ChecksumRequest } from './checksums.js';
+import type { ReplicaProof } from './replica_proof.js';
 import type { ShardState } from './shard_state.js';
 
 /**
@@ -19,6 +20,8 @@ export interface ShardHost<Machine> extends SnapshotHost {
   reserveChild(shardId: number, replicaId: number): boolean;
   /** The batch with the child's record was handed to the engine. Starts the child's peer. */
   splitDone(child: SplitChild): void;
+  /** Must precede every step that destroys or overwrites a replica. */
+  giveUp(replica: Machine, proof: ReplicaProof): void;
   readonly merges: MergeHost<Machine>;
   readonly repairs: RepairHost<Machine>;
   readonly time: TimeSource;
@@ -38,11 +41,11 @@ export interface ShardHost<Machine> extends SnapshotHost {
 export interface MergeHost<Machine> {
   /** Whether the local replica of the source has applied enough of its log for the merge. */
   readiness(source: Shard, into: MergingInto): Readiness;
-  /** Retires the replica of a source that is ready, and transfers its keys to the caller. */
+  /** Gives up the replica of a source that is ready, and transfers its keys to the caller. */
   takeSource(source: Shard, into: MergingInto): Machine;
   /** Called when the batch with the merged shard and the source's tombstone is in the engine. */
   done(targetShardId: number, source: Machine): void;
-  /** Retires and returns the local replicas that an accepted snapshot of `shard` overlaps. */
+  /** Gives up and returns the local replicas that an accepted snapshot of `shard` overlaps. */
   takeMerged(shard: Shard): readonly Machine[];
   /** The snapshot is installed, and with it the tombstones of these replicas. */
   installed(taken: readonly Machine[]): void;

@@ -349,6 +349,7 @@ export class ShardStateMachine implements StateMachine<WriteOutcome>, Required<S
     cacheOf(engine).writeHeld();
     const { replicaId, applied, state, isDamaged } = this;
     const previous = this.hasRows ? { replicaId, shard: this.#current, applied, state, isDamaged } : null;
+    if (previous !== null) this.#host.giveUp(this, { kind: 'snapshot', index: meta.index });
     this.#currentPhase = 'installing';
     this.#forgetBatchChanges();
     this.#setShard(Shard.decode(descriptor));
@@ -378,7 +379,7 @@ export class ShardStateMachine implements StateMachine<WriteOutcome>, Required<S
     this.#host.leaderChanged(this, leaderId);
   }
 
-  /** Stops applying and serving, because the store is destroying the replica outside the log order. */
+  /** Stops applying and serving. Only the host's giveUp() calls it. */
   markRemoved(): void {
     // Flush the applied changes and their position while this is still a live replica.
     cacheOf(this.#host.engine).writeHeld();

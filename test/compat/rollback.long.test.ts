@@ -5,7 +5,7 @@ import { must } from '../../src/base/assert.js';
 import { packageRoot } from '../../src/base/package_root.js';
 import { connect } from '../../src/client/index.js';
 import { openRocksdbEngine } from '../../src/storage/rocksdb/rocksdb_engine.js';
-import { Contradictions } from '../../store/replicas/contradictions.js';
+import { Quarantines } from '../../store/replicas/quarantines.js';
 import { clusterFor } from '../cluster/support.js';
 import { testedBinding } from '../storage/tested_binding.js';
 import { collect, pollCommand, SkerryCommand } from './support/command.js';
@@ -51,7 +51,7 @@ async function rollBack(t: Test, release: Release): Promise<void> {
   await store.stop();
   const path = join(cluster.dataDir, store.name, 'engine');
   const engine = await openRocksdbEngine({ binding: testedBinding, path, onFatal: (error) => t.threw(error) });
-  await new Contradictions(engine).add(must(replica, 'a replica').replicaId, true);
+  await new Quarantines(engine, 1).add(must(replica, 'a replica').replicaId, 'contradicted');
   await engine.close();
 
   const checkQuarantine = async (): Promise<void> => {

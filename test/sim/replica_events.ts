@@ -82,9 +82,9 @@ listenTo(Replicas.prototype, 'descriptorChanged', ({ storeId }, [machine]) =>
 listenTo(Replicas.prototype, 'splitDone', ({ storeId }, [{ shard }]) =>
   observer?.onEvent({ name: 'split', storeId, shardId: shard.shardId, shard }),
 );
-listenTo(Replicas.prototype, 'retire', ({ storeId }, [{ shardId }]) =>
-  observer?.onEvent({ name: 'retired', storeId, shardId }),
-);
+listenTo(Replicas.prototype, 'giveUp', ({ storeId }, [{ shardId }, { kind }]) => {
+  if (kind !== 'snapshot' && kind !== 'initialized') observer?.onEvent({ name: 'retired', storeId, shardId });
+});
 listenTo(Replicas.prototype, 'quarantine', (replicas, [shardId, replicaId, reason]) => {
   if (replicas.held(shardId)?.kind !== 'quarantined') return;
   observer?.onEvent({ name: 'quarantined', storeId: replicas.storeId, shardId, quarantine: { replicaId, reason } });

@@ -74,7 +74,7 @@ t.test('a replica whose committed entry the leader lacks is kept until an admini
   await admin((client) => client.addReplica({ shardId, storeId: follower.storeId, learner: false, wait: true }));
   await clock.advance(5_000);
   t.ok(must(peerOn(follower), 'a new replica').replicaId > replicaId);
-  t.notOk(follower.store?.replicas.contradictions.has(replicaId));
+  t.notOk(follower.store?.replicas.quarantines.get(replicaId));
   t.equal(await findings(), '');
   t.equal(found.length, 1, 'no process has exited');
 });
@@ -110,7 +110,7 @@ t.test('a contradicted replica is kept if placement replaces it without knowing 
   t.notMatch(await findings(), /contradicting/);
 });
 
-t.test('a leader that a follower or another leader contradicts stops until its store restarts', async (t) => {
+t.test('a leader that a follower or another leader contradicts stops until an administrator ends that', async (t) => {
   const { clock, cluster, client, found, peerOn, send, restart, findings } = await start(t);
   for (const type of [MsgType.MsgAppResp, MsgType.MsgApp]) {
     await clock.resolve(client.set('a', 'before'));
@@ -126,12 +126,32 @@ t.test('a leader that a follower or another leader contradicts stops until its s
     send(other, leader, type, { index: core.lastIndex + 100 });
     await clock.resolve(Promise.all([client.set('a', 'after'), client.set('z', 'after')]));
     await clock.advance(5_000);
+    await restart(leader);
     t.equal(peerOn(leader), undefined);
     t.match(await findings(), /1 replica with a contradicting history/);
+    leader.endQuarantine = [must(leader.store?.replicas.quarantines.get(replicaId), 'a quarantine').quarantineId];
     await restart(leader);
     t.equal(peerOn(leader)?.replicaId, replicaId);
   }
   assertMatch(t, found, [/has an entry that its leader lacks/, /both lead term/]);
+});
+
+t.test('a corrupt replica stays quarantined, and a setting that ended an earlier quarantine is inert', async (t) => {
+  const { cluster, clock, shardId, peerOn, follower, restart } = await start(t);
+  // Placement would replace the replica.
+  for (const member of cluster.placements) member.pause();
+  const { replicaId } = must(peerOn(follower), 'a follower');
+  for (let round = 0; round < 2; round++) {
+    must(follower.store, 'the store').replicas.reportCorruption(shardId, replicaId);
+    await clock.advance(100);
+    await restart(follower);
+    t.equal(peerOn(follower), undefined);
+    const { kind, quarantineId } = must(follower.store?.replicas.quarantines.get(replicaId), 'a quarantine');
+    t.equal(kind, 'corrupt');
+    follower.endQuarantine = [quarantineId];
+    await restart(follower);
+    t.equal(peerOn(follower)?.replicaId, replicaId);
+  }
 });
 
 t.test('a target never absorbs a source that has passed the index of the merge without preparing it', async (t) => {

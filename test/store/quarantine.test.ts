@@ -224,7 +224,7 @@ t.test('a replica that is being destroyed rejects a snapshot', async (t) => {
   const { shard, replicaId } = must(replicas.machine(shardId), 'a replica');
   const head = { descriptor: Buffer.from(Shard.encode(shard).finish()) } as SnapshotHeadInfo;
   t.equal(replicas.acceptSnapshot(shardId, head), true);
-  const destroyed = replicas.destroy(shardId, replicaId);
+  const destroyed = replicas.destroy([{ shardId, replicaId }], { kind: 'discarded' });
   t.equal(replicas.acceptSnapshot(shardId, head), false);
   await world.clock.advance(100);
   t.equal(await destroyed, true);
@@ -240,7 +240,9 @@ t.test('a destroyed replica that is still a member is reported before one that w
   };
   for (const groupId of [7, 8]) {
     await heartbeat(groupId);
-    await world.clock.resolve(replicas.destroy(groupId, 100 + groupId));
+    await world.clock.resolve(
+      replicas.destroy([{ shardId: groupId, replicaId: 100 + groupId }], { kind: 'discarded' }),
+    );
   }
   const listReported = (): number[] => [...replicas.destroyedTooEarly()].map((one) => one.shardId);
   for (const groupId of [7, 8]) await heartbeat(groupId);

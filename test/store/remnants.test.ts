@@ -38,7 +38,7 @@ async function start(clusterVersion = lifecycleVersion) {
 
 t.test('a remnant survives a crash, and never deletes the keys that it has ceded', async (t) => {
   const { world, replicas, write, listKeys, listIds, drop, restart } = await start();
-  await world.clock.resolve(replicas().destroy(1, 11));
+  await world.clock.resolve(replicas().destroy([{ shardId: 1, replicaId: 11 }], { kind: 'discarded' }));
   const queried = listIds();
   const middle = world.shard(2, [1], { startKey: Buffer.from('g'), endKey: Buffer.from('z') });
   await write((batch) => replicas().remnants.cede(batch, middle));
@@ -60,7 +60,7 @@ t.test('a record that a rebuild has brought back takes no rows from a replica', 
 
 t.test('a store keeps no remnant while it may return to an earlier release', async (t) => {
   const { world, replicas, listKeys, listIds } = await start(lifecycleVersion - 1);
-  await world.clock.resolve(replicas().destroy(1, 11));
+  await world.clock.resolve(replicas().destroy([{ shardId: 1, replicaId: 11 }], { kind: 'discarded' }));
   t.strictSame([await listKeys(), listIds()], [[], []]);
 });
 
@@ -69,7 +69,7 @@ t.test('a store starts with a remnant that has a history, whose row id is no saf
   const rowIds = [0, Number.MAX_SAFE_INTEGER, historyRowId];
   const { state } = must(replicas().machine(1), 'the replica');
   state.rows = () => rowIds.map((id) => [id, emptyRecord] as const).values();
-  await world.clock.resolve(replicas().destroy(1, 11));
+  await world.clock.resolve(replicas().destroy([{ shardId: 1, replicaId: 11 }], { kind: 'discarded' }));
   await world.clock.resolve(replicas().engine.sync());
   await restart();
   const [remnant] = replicas().remnants.list();

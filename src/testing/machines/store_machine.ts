@@ -27,6 +27,8 @@ export class StoreMachine extends Machine {
   advertiseAddress = this.name;
   /** Overrides the thresholds of log compaction from the next start on. */
   compaction: Partial<MultiRaftOptions['compaction']> = {};
+  /** The setting end_quarantine. */
+  endQuarantine: readonly string[] = [];
   #directoryId = this.#newDirectoryId();
   #incarnation = 0;
 
@@ -88,6 +90,7 @@ export class StoreMachine extends Machine {
       connector,
       members,
       registration,
+      endQuarantine: this.endQuarantine,
       clusterVersion: new RecordedVersion(this.clusterVersion, (version) => (this.clusterVersion = version)),
       uptimeMs: () => runtime.uptimeMs(),
       dataDirectory: '/',

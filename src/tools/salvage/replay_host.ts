@@ -92,7 +92,8 @@ export class ReplayHost implements ShardHost<ShardStateMachine> {
     return machine && { kind: 'running', replicaId: machine.replicaId, machine };
   }
 
-  retire(machine: ShardStateMachine): void {
+  /** The replay changes only a copy, so it needs no proof. */
+  giveUp(machine: ShardStateMachine): void {
     this.#machines.delete(machine.shardId);
   }
 

@@ -73,7 +73,7 @@ export async function memberIsDestroyed({ cluster, kv, shard, leader }: Stage): 
     cluster.running().find((one) => one.machine.storeId === storeId),
     'its store',
   );
-  await cluster.clock.resolve(store.replicas.destroy(shard.shardId, replicaId));
+  await cluster.clock.resolve(store.replicas.destroy([{ shardId: shard.shardId, replicaId }], { kind: 'discarded' }));
   await cluster.clock.resolve(kv.set('first', 1));
   const isInstalling = (): boolean => {
     const record = machine.engine.contents.get(replicaKey(shard.shardId));

@@ -159,7 +159,9 @@ t.test('a merge cannot be rolled back until the target has a quorum again', asyn
   const world = await twoShards();
   await untilMergeWaits(world);
   // The source has two of its three replicas left, and the target has one.
-  await world.clock.resolve(world.store(2).store.replicas.destroy(1, 12));
+  await world.clock.resolve(
+    world.store(2).store.replicas.destroy([{ shardId: 1, replicaId: 12 }], { kind: 'discarded' }),
+  );
   await cancel(world, descriptor(world, 1, 2)?.epoch);
   await world.clock.advance(4 * mergeRollbackAfterMs);
   t.not(descriptor(world, 1, 2)?.merge?.into, undefined, 'it waits');
@@ -259,7 +261,9 @@ t.test('a target replica whose local source was destroyed is quarantined, and th
   await world.clock.until(() => descriptor(world, 1, 2)?.merge?.into !== undefined, 'the source waits');
   await world.clock.advance(20);
   t.equal(isMerged(world, 1), false, 'the target has not absorbed it yet');
-  await world.clock.resolve(world.store(3).store.replicas.destroy(2, 23));
+  await world.clock.resolve(
+    world.store(3).store.replicas.destroy([{ shardId: 2, replicaId: 23 }], { kind: 'discarded' }),
+  );
   await world.clock.until(() => isMerged(world, 1) && isMerged(world, 2), 'the others have merged');
   await world.clock.advance(1_000);
   const { replicas } = world.store(3).store;

@@ -75,6 +75,7 @@ export class TestShardHost implements ShardHost<ShardStateMachine> {
   }
 
   readonly leaderRanks = { rank: () => 0 };
+  readonly giveUp = (): void => undefined;
   readonly historyChanged = (): void => undefined;
   locksChanged(): void {
     // Nothing here depends on it.
