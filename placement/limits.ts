@@ -179,9 +179,17 @@ export const balanceResumeMs = 5_000;
 export const drainSampleMs = 2_000;
 export const drainWindowMs: number = 60 * drainSampleMs;
 export const drainMeasureMs = 5 * drainSampleMs;
+/** How long the result of an administrative change is kept for retries, in milliseconds. */
+export const requestWindowMs: number = 15 * 60_000;
 /**
- * How many results of administrative changes are kept for retries, and the total bytes of their responses.
- * Above either limit, the oldest request ids expire.
+ * The total bytes of these results, of which one user can hold half. Further changes with request ids are then
+ * rejected until older results expire. A small result counts as requestRowBytesMin.
+ */
+export const requestTableBytesMax: number = 64 * 1024 * 1024;
+export const requestRowBytesMin = 1_024;
+/**
+ * Below requestExpiryVersion: how many results are kept, and the total bytes of their responses. Above either
+ * limit, the oldest request ids expire.
  */
 export const requestRecordsMax = 4_096;
 export const requestRecordBytesMax: number = 8 * 1024 * 1024;

@@ -170,6 +170,15 @@ export const yieldingCopyVersion = 13;
 /** The first version in which a drop of a keyspace can name its id. Earlier leaders would ignore the id. */
 export const conditionalDropVersion = 13;
 
+/** The first version in which the record of a keyspace says that it is being restored. */
+export const restorePhaseVersion = 13;
+
+/** The first version in which the results of administrative requests expire by age, and with their keyspace. */
+export const requestExpiryVersion = 13;
+
+/** The first version that placement activates only after the merges from below lifecycleVersion have ended. */
+export const endedMergesVersion = 13;
+
 /** The version of a cluster that has never been raised. */
 export const initialClusterVersion: ClusterVersion = Object.freeze({ active: 1, required: 1 });
 

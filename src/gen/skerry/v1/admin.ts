@@ -217,6 +217,11 @@ export interface CreateKeyspaceRequest {
   overrides?: ReplicaOverrides | undefined;
   /** The ranges of keys with policies of their own. Each begins in shards of its own. */
   ranges?: RangePolicies | undefined;
+  /**
+   * Set by a restore, whose keyspace stays hidden until it is complete. From cluster version 13, other callers get
+   * FAILED_PRECONDITION KEYSPACE_RESTORING for a name that a restore has reserved.
+   */
+  isRestore?: boolean | undefined;
 }
 
 /** CreateKeyspaceResponse describes the new keyspace. */
@@ -1717,6 +1722,7 @@ function createBaseCreateKeyspaceRequest(): CreateKeyspaceRequest {
     plan: false,
     overrides: undefined,
     ranges: undefined,
+    isRestore: undefined,
   };
 }
 
@@ -1754,6 +1760,9 @@ export const CreateKeyspaceRequest: MessageFns<CreateKeyspaceRequest> = {
     }
     if (message.ranges !== undefined) {
       RangePolicies.encode(message.ranges, writer.uint32(90).fork()).join();
+    }
+    if (message.isRestore !== undefined) {
+      writer.uint32(96).bool(message.isRestore);
     }
     return writer;
   },
@@ -1859,6 +1868,14 @@ export const CreateKeyspaceRequest: MessageFns<CreateKeyspaceRequest> = {
             message.ranges = RangePolicies.decode(reader, reader.uint32());
             continue;
           }
+          case 12: {
+            if (tag !== 96) {
+              break;
+            }
+
+            message.isRestore = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1892,6 +1909,7 @@ export const CreateKeyspaceRequest: MessageFns<CreateKeyspaceRequest> = {
         : undefined;
     message.ranges =
       object.ranges !== undefined && object.ranges !== null ? RangePolicies.fromPartial(object.ranges) : undefined;
+    message.isRestore = object.isRestore ?? undefined;
     return message;
   },
 };

@@ -201,6 +201,11 @@ export interface Keyspace {
   initialShards: number;
   /** Absent if the keyspace has no limits. */
   limits?: KeyspaceLimits | undefined;
+  /**
+   * From cluster version 13: set while a restore hides the keyspace from its clients. With no initial shards, the
+   * restore has only reserved the name. GetClusterStatus lists such names, and ListKeyspaces does not.
+   */
+  isRestoring?: boolean | undefined;
 }
 
 /** KeyspaceLimits keeps one keyspace from starving the others. A value of 0 means unlimited. */
@@ -1127,7 +1132,16 @@ export const ShardRoute: MessageFns<ShardRoute> = {
 };
 
 function createBaseKeyspace(): Keyspace {
-  return { keyspaceId: 0, name: '', partitioning: 0, replicaCount: 0, state: 0, initialShards: 0, limits: undefined };
+  return {
+    keyspaceId: 0,
+    name: '',
+    partitioning: 0,
+    replicaCount: 0,
+    state: 0,
+    initialShards: 0,
+    limits: undefined,
+    isRestoring: undefined,
+  };
 }
 
 export const Keyspace: MessageFns<Keyspace> = {
@@ -1152,6 +1166,9 @@ export const Keyspace: MessageFns<Keyspace> = {
     }
     if (message.limits !== undefined) {
       KeyspaceLimits.encode(message.limits, writer.uint32(58).fork()).join();
+    }
+    if (message.isRestoring !== undefined) {
+      writer.uint32(64).bool(message.isRestoring);
     }
     return writer;
   },
@@ -1225,6 +1242,14 @@ export const Keyspace: MessageFns<Keyspace> = {
             message.limits = KeyspaceLimits.decode(reader, reader.uint32());
             continue;
           }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.isRestoring = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1250,6 +1275,7 @@ export const Keyspace: MessageFns<Keyspace> = {
     message.initialShards = object.initialShards ?? 0;
     message.limits =
       object.limits !== undefined && object.limits !== null ? KeyspaceLimits.fromPartial(object.limits) : undefined;
+    message.isRestoring = object.isRestoring ?? undefined;
     return message;
   },
 };

@@ -164,6 +164,8 @@ export interface StoreReport {
   splitsByLoad?: boolean | undefined;
   /** True if the store sets ReplicaProgress.snapshot. */
   reportsSnapshots?: boolean | undefined;
+  /** The last catalog that the store has made durable since it started. */
+  storedCatalog?: CatalogPosition | undefined;
 }
 
 /** LinkReport describes the connections of a store to the other stores. */
@@ -654,6 +656,14 @@ export interface StoreSessionResponse {
   memberId?: number | undefined;
   /** From cluster version 6: sent in the first frame and after each change. */
   leaderRankings?: LeaderRankings | undefined;
+  /** If true, the store sends its report as soon as the catalog of this frame is durable. */
+  reportsCatalog?: boolean | undefined;
+}
+
+/** CatalogPosition identifies a catalog, as in CatalogUpdate. */
+export interface CatalogPosition {
+  generation: number;
+  index: number;
 }
 
 /** LeaderRankings covers all keyspaces whose policy has leader rules. It replaces the previous list. */
@@ -1600,6 +1610,7 @@ function createBaseStoreReport(): StoreReport {
     links: undefined,
     splitsByLoad: undefined,
     reportsSnapshots: undefined,
+    storedCatalog: undefined,
   };
 }
 
@@ -1685,6 +1696,9 @@ export const StoreReport: MessageFns<StoreReport> = {
     }
     if (message.reportsSnapshots !== undefined) {
       writer.uint32(560).bool(message.reportsSnapshots);
+    }
+    if (message.storedCatalog !== undefined) {
+      CatalogPosition.encode(message.storedCatalog, writer.uint32(722).fork()).join();
     }
     return writer;
   },
@@ -1918,6 +1932,14 @@ export const StoreReport: MessageFns<StoreReport> = {
             message.reportsSnapshots = reader.bool();
             continue;
           }
+          case 90: {
+            if (tag !== 722) {
+              break;
+            }
+
+            message.storedCatalog = CatalogPosition.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1974,6 +1996,10 @@ export const StoreReport: MessageFns<StoreReport> = {
       object.links !== undefined && object.links !== null ? LinkReport.fromPartial(object.links) : undefined;
     message.splitsByLoad = object.splitsByLoad ?? undefined;
     message.reportsSnapshots = object.reportsSnapshots ?? undefined;
+    message.storedCatalog =
+      object.storedCatalog !== undefined && object.storedCatalog !== null
+        ? CatalogPosition.fromPartial(object.storedCatalog)
+        : undefined;
     return message;
   },
 };
@@ -6144,6 +6170,7 @@ function createBaseStoreSessionResponse(): StoreSessionResponse {
     memberPositions: [],
     memberId: undefined,
     leaderRankings: undefined,
+    reportsCatalog: undefined,
   };
 }
 
@@ -6193,6 +6220,9 @@ export const StoreSessionResponse: MessageFns<StoreSessionResponse> = {
     }
     if (message.leaderRankings !== undefined) {
       LeaderRankings.encode(message.leaderRankings, writer.uint32(162).fork()).join();
+    }
+    if (message.reportsCatalog !== undefined) {
+      writer.uint32(240).bool(message.reportsCatalog);
     }
     return writer;
   },
@@ -6330,6 +6360,14 @@ export const StoreSessionResponse: MessageFns<StoreSessionResponse> = {
             message.leaderRankings = LeaderRankings.decode(reader, reader.uint32());
             continue;
           }
+          case 30: {
+            if (tag !== 240) {
+              break;
+            }
+
+            message.reportsCatalog = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -6377,6 +6415,74 @@ export const StoreSessionResponse: MessageFns<StoreSessionResponse> = {
       object.leaderRankings !== undefined && object.leaderRankings !== null
         ? LeaderRankings.fromPartial(object.leaderRankings)
         : undefined;
+    message.reportsCatalog = object.reportsCatalog ?? undefined;
+    return message;
+  },
+};
+
+function createBaseCatalogPosition(): CatalogPosition {
+  return { generation: 0, index: 0 };
+}
+
+export const CatalogPosition: MessageFns<CatalogPosition> = {
+  encode(message: CatalogPosition, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.generation !== 0) {
+      writer.uint32(8).uint64(message.generation);
+    }
+    if (message.index !== 0) {
+      writer.uint32(16).uint64(message.index);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CatalogPosition {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCatalogPosition();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.generation = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.index = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<CatalogPosition>): CatalogPosition {
+    return CatalogPosition.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<CatalogPosition>): CatalogPosition {
+    const message = createBaseCatalogPosition();
+    message.generation = object.generation ?? 0;
+    message.index = object.index ?? 0;
     return message;
   },
 };

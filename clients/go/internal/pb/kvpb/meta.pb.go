@@ -775,6 +775,7 @@ type Keyspace struct {
 	State         KeyspaceState          `protobuf:"varint,5,opt,name=state,proto3,enum=skerry_go.v1.KeyspaceState" json:"state,omitempty"`
 	InitialShards uint32                 `protobuf:"varint,6,opt,name=initial_shards,json=initialShards,proto3" json:"initial_shards,omitempty"`
 	Limits        *KeyspaceLimits        `protobuf:"bytes,7,opt,name=limits,proto3,oneof" json:"limits,omitempty"`
+	IsRestoring   *bool                  `protobuf:"varint,8,opt,name=is_restoring,json=isRestoring,proto3,oneof" json:"is_restoring,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -856,6 +857,13 @@ func (x *Keyspace) GetLimits() *KeyspaceLimits {
 		return x.Limits
 	}
 	return nil
+}
+
+func (x *Keyspace) GetIsRestoring() bool {
+	if x != nil && x.IsRestoring != nil {
+		return *x.IsRestoring
+	}
+	return false
 }
 
 type KeyspaceLimits struct {
@@ -1272,7 +1280,7 @@ const file_skerry_go_v1_meta_proto_rawDesc = "" +
 	"\x05shard\x18\x01 \x01(\v2\x13.skerry_go.v1.ShardR\x05shard\x12*\n" +
 	"\x11leader_replica_id\x18\x02 \x01(\x04R\x0fleaderReplicaId\x12&\n" +
 	"\x0fleader_store_id\x18\x03 \x01(\x04R\rleaderStoreId\x12\x12\n" +
-	"\x04term\x18\x04 \x01(\x04R\x04term\"\xc4\x02\n" +
+	"\x04term\x18\x04 \x01(\x04R\x04term\"\xfd\x02\n" +
 	"\bKeyspace\x12\x1f\n" +
 	"\vkeyspace_id\x18\x01 \x01(\rR\n" +
 	"keyspaceId\x12\x12\n" +
@@ -1281,8 +1289,10 @@ const file_skerry_go_v1_meta_proto_rawDesc = "" +
 	"\rreplica_count\x18\x04 \x01(\rR\freplicaCount\x121\n" +
 	"\x05state\x18\x05 \x01(\x0e2\x1b.skerry_go.v1.KeyspaceStateR\x05state\x12%\n" +
 	"\x0einitial_shards\x18\x06 \x01(\rR\rinitialShards\x129\n" +
-	"\x06limits\x18\a \x01(\v2\x1c.skerry_go.v1.KeyspaceLimitsH\x00R\x06limits\x88\x01\x01B\t\n" +
-	"\a_limits\"e\n" +
+	"\x06limits\x18\a \x01(\v2\x1c.skerry_go.v1.KeyspaceLimitsH\x00R\x06limits\x88\x01\x01\x12&\n" +
+	"\fis_restoring\x18\b \x01(\bH\x01R\visRestoring\x88\x01\x01B\t\n" +
+	"\a_limitsB\x0f\n" +
+	"\r_is_restoring\"e\n" +
 	"\x0eKeyspaceLimits\x12#\n" +
 	"\rstorage_bytes\x18\x01 \x01(\x04R\fstorageBytes\x12.\n" +
 	"\x13requests_per_second\x18\x02 \x01(\rR\x11requestsPerSecond\"/\n" +

@@ -620,7 +620,7 @@ class KeyRow(_message.Message):
     def __init__(self, key: _Optional[bytes] = ..., row: _Optional[bytes] = ...) -> None: ...
 
 class Keyspace(_message.Message):
-    __slots__ = ("keyspace_id", "name", "partitioning", "replica_count", "state", "initial_shards", "limits")
+    __slots__ = ("keyspace_id", "name", "partitioning", "replica_count", "state", "initial_shards", "limits", "is_restoring")
     KEYSPACE_ID_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     PARTITIONING_FIELD_NUMBER: _ClassVar[int]
@@ -628,6 +628,7 @@ class Keyspace(_message.Message):
     STATE_FIELD_NUMBER: _ClassVar[int]
     INITIAL_SHARDS_FIELD_NUMBER: _ClassVar[int]
     LIMITS_FIELD_NUMBER: _ClassVar[int]
+    IS_RESTORING_FIELD_NUMBER: _ClassVar[int]
     keyspace_id: int
     name: str
     partitioning: Partitioning
@@ -635,7 +636,8 @@ class Keyspace(_message.Message):
     state: KeyspaceState
     initial_shards: int
     limits: KeyspaceLimits
-    def __init__(self, keyspace_id: _Optional[int] = ..., name: _Optional[str] = ..., partitioning: _Optional[_Union[Partitioning, str]] = ..., replica_count: _Optional[int] = ..., state: _Optional[_Union[KeyspaceState, str]] = ..., initial_shards: _Optional[int] = ..., limits: _Optional[_Union[KeyspaceLimits, _Mapping]] = ...) -> None: ...
+    is_restoring: bool
+    def __init__(self, keyspace_id: _Optional[int] = ..., name: _Optional[str] = ..., partitioning: _Optional[_Union[Partitioning, str]] = ..., replica_count: _Optional[int] = ..., state: _Optional[_Union[KeyspaceState, str]] = ..., initial_shards: _Optional[int] = ..., limits: _Optional[_Union[KeyspaceLimits, _Mapping]] = ..., is_restoring: _Optional[bool] = ...) -> None: ...
 
 class KeyspaceLimits(_message.Message):
     __slots__ = ("storage_bytes", "requests_per_second")
