@@ -164,6 +164,9 @@ export const recoveredRetentionVersion = 13;
 /** The first version in which a remnant says that its position is one in the log of its own shard. */
 export const remnantPositionVersion = 13;
 
+/** The first version in which an outdated replica gives up its rows for a shard that was split from it. */
+export const displacementVersion = 13;
+
 /** The first version in which the copies for moves yield to callers. */
 export const yieldingCopyVersion = 13;
 

@@ -70,6 +70,8 @@ export const ReplicaState = {
   INSTALLING: 3,
   /** TOMBSTONE - The replica was removed; its id is never used again. */
   TOMBSTONE: 4,
+  /** DISPLACED - It has given up its rows for a later shard, keeps its log and waits for a snapshot. Needs cluster version 13. */
+  DISPLACED: 5,
   UNRECOGNIZED: -1,
 } as const;
 
@@ -81,6 +83,7 @@ export namespace ReplicaState {
   export type NORMAL = typeof ReplicaState.NORMAL;
   export type INSTALLING = typeof ReplicaState.INSTALLING;
   export type TOMBSTONE = typeof ReplicaState.TOMBSTONE;
+  export type DISPLACED = typeof ReplicaState.DISPLACED;
   export type UNRECOGNIZED = typeof ReplicaState.UNRECOGNIZED;
 }
 
