@@ -5,6 +5,7 @@ import { checkAccessBytes } from '../state/access_table.js';
 import type { ClusterState } from '../state/cluster_state.js';
 import type { PlacementCommand } from '../state/commands.js';
 import { withRules } from '../state/keyspace_table.js';
+import { findRestoredName, toReservation } from '../state/restore_phase.js';
 import { measureRecord } from '../state/row_sizes.js';
 import { rejectArgument, rejectPrecondition } from '../typed_failure.js';
 
@@ -23,7 +24,7 @@ const parts: Readonly<Record<CatalogPart, PartDescription>> = {
   keyspaces: {
     name: 'the keyspaces with their policies',
     remedy: 'shorten some policies, or drop a keyspace',
-    list: ({ keyspaces }) => keyspaces.all(),
+    list: ({ keyspaces }) => [...keyspaces.all(), ...keyspaces.reservations()],
   },
   overrides: {
     name: 'the replica overrides',
@@ -89,6 +90,11 @@ function measureGrowth(state: ClusterState, command: PlacementCommand): Growth {
       const before = state.keyspaces.get(command.keyspaceId);
       if (before === undefined) return {};
       return { keyspaces: measureKeyspaceGrowth(measureRecord(before), withRules(before, command)) };
+    }
+    case 'setMetadata': {
+      const name = state.recordsRestores ? findRestoredName(command.key) : null;
+      if (name === null || (state.keyspaces.named(name) ?? state.keyspaces.reservation(name)) !== undefined) return {};
+      return { keyspaces: measureRecord(toReservation(0, name)) };
     }
     case 'startOperator': {
       const { override } = command;

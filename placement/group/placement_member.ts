@@ -23,6 +23,8 @@ import { DroppedShards } from '../view/dropped_shards.js';
 import { LeaderTable } from '../view/leader_table.js';
 import { removeKeyspace } from '../leader/keyspace_drops.js';
 import { LeaderWork, type LeaderWorkSettings } from '../leader/leader_work.js';
+import { OldMerges } from '../leader/old_merges.js';
+import { RequestExpiry } from '../leader/request_expiry.js';
 import { VersionUpgrade } from '../leader/version_upgrade.js';
 import { leaderInitRetryMs } from '../limits.js';
 import type { MemberChange } from '../members/member_changes.js';
@@ -118,6 +120,8 @@ export class PlacementMember {
   #work: LeaderWork | null = null;
   #membership: Membership | null = null;
   #upgrade: VersionUpgrade | null = null;
+  #oldMerges: OldMerges | null = null;
+  #requestExpiry: RequestExpiry | null = null;
   /** Runs even before start(), because members can be removed while this one still waits to participate. */
   readonly #removalWatch: RemovalWatch;
   #notices: MemberNotices | null = null;
@@ -450,7 +454,10 @@ export class PlacementMember {
     if (changes.metadata.has(slowMarksKey)) {
       for (const { storeId } of this.state.stores.all()) this.feed.storeChanged(storeId);
     }
-    for (const shardId of changes.shards) this.feed.routeChanged(shardId);
+    for (const shardId of changes.shards) {
+      this.feed.routeChanged(shardId);
+      this.#oldMerges?.shardChanged(shardId);
+    }
     for (const keyspaceId of changes.keyspaces) this.#publishNewShards(keyspaceId);
     if (changes.members.size > 0) this.#followMembers();
     this.droppedShards.add(changes.droppedShards);
@@ -531,8 +538,11 @@ export class PlacementMember {
       ownId: memberId,
       notifyWaiters: () => this.waiters.notify(),
     });
+    this.#requestExpiry = new RequestExpiry({ ...this.options, state: () => this.state, proposer: this.proposer });
+    const oldMerges = (this.#oldMerges = new OldMerges(this, this.#work));
     this.#upgrade = new VersionUpgrade({
       ...this.options,
+      listOldMerges: () => oldMerges.listBlockers(),
       view: this.#work.view,
       proposer: this.proposer,
       memberIds: () => this.members().map((member) => member.memberId),
@@ -584,8 +594,10 @@ export class PlacementMember {
     this.#work = null;
     this.#membership?.close();
     this.#membership = null;
-    this.#upgrade?.close();
+    for (const task of [this.#upgrade, this.#oldMerges, this.#requestExpiry]) task?.close();
     this.#upgrade = null;
+    this.#oldMerges = null;
+    this.#requestExpiry = null;
     this.options.logger.info({ term: this.#group.term() }, 'no longer leading the placement group');
     work.close(this.leaderAddress());
     this.feed.endMemberSubscriptions();

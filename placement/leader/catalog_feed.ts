@@ -48,6 +48,11 @@ export class CatalogFeed {
     return this.#meta.clusterVersion.active >= placementRecoveryVersion;
   }
 
+  /** The log index as of which update() describes the catalog. */
+  get index(): number {
+    return this.#position.index;
+  }
+
   /** Returns the keys of the rows that the stores must be sent. */
   applied({ rows, term, index, meta }: AppliedRows): string[] {
     if (index <= this.#position.index) return [];

@@ -89,7 +89,11 @@ export class EventWatch {
       if (keyspace === undefined && known !== undefined) {
         this.#keyspaces.delete(keyspaceId);
         this.#log.add('keyspace', `keyspace ${known} was dropped`, { user: this.#findUser(`keyspace ${known}`) });
-      } else if (keyspace !== undefined && keyspace.phase !== 'planning' && known === undefined) {
+      } else if (
+        keyspace !== undefined &&
+        (keyspace.phase === 'creating' || keyspace.phase === 'ready') &&
+        known === undefined
+      ) {
         this.#keyspaces.set(keyspaceId, keyspace.name);
         this.#log.add('keyspace', `keyspace ${keyspace.name} was created`, {
           user: this.#findUser(`keyspace ${keyspace.name}`),

@@ -24,8 +24,10 @@ import { leaderRank } from '../planning/rules/leader_rank.js';
 import { hasLabels, labelsText, type PlacementRules, plainRules } from '../planning/rules/placement_rules.js';
 import type { Steps } from '../paced_work.js';
 import type { PlacementCommand, ShardPlan } from '../state/commands.js';
+import { rejectTooManyKeyspaces } from '../state/restore_phase.js';
 import {
   defaultKeyspaceName,
+  keyspaceNamePattern,
   type KeyspaceRecord,
   type OverrideSpan,
   type StoreRecord,
@@ -55,9 +57,8 @@ export interface KeyspaceSpec {
   /** Absent if the policy has no ranges. */
   readonly resolved?: ResolvedPolicy;
   readonly overrides?: readonly OverrideSpan[];
+  readonly isRestore?: true;
 }
-
-const namePattern = /^[A-Za-z0-9_][A-Za-z0-9_.-]*$/;
 
 /** @throws TypedFailure InvalidArgument that names the field */
 export function checkKeyspaceRequest(
@@ -70,7 +71,7 @@ export function checkKeyspaceRequest(
   if (nameBytes === 0) rejectArgument('name', 'NAME_EMPTY', 'a keyspace needs a name');
   if (nameBytes > keyspaceNameBytesMax)
     rejectArgument('name', 'NAME_TOO_LONG', `a keyspace name must not exceed ${keyspaceNameBytesMax} bytes`);
-  if (!namePattern.test(name)) {
+  if (!keyspaceNamePattern.test(name)) {
     const message =
       'a keyspace name may contain only letters, digits, "_", "-" and ".", and must not begin with "-" or "."';
     rejectArgument('name', 'NAME_INVALID', message);
@@ -84,7 +85,8 @@ export function checkKeyspaceRequest(
   }
   const { partitioning, startKeys } = checkPartitioning(request);
   const rules = policy ?? plainRules(replicaCount === 0 ? defaultCount : replicaCount);
-  return { name, partitioning, startKeys, rules, hasPolicy: policy !== null };
+  const { isRestore } = request;
+  return { name, partitioning, startKeys, rules, hasPolicy: policy !== null, ...(isRestore === true && { isRestore }) };
 }
 
 /** Adds ranges and overrides. Each range begins in shards of its own, so its keys are never elsewhere. */
@@ -160,6 +162,7 @@ function toCreateCommand({ member }: LeaderContext, spec: KeyspaceSpec): Placeme
     ...(spec.hasPolicy ? { rules } : {}),
     ...(spec.resolved?.ranges && { ranges: spec.resolved.ranges }),
     ...(spec.overrides && { overrides: spec.overrides }),
+    ...(spec.isRestore && { isRestore: true }),
     ...(member.state.clusterVersion.active >= placedAtVersion && {
       placedAtMs: Math.ceil(member.options.runtime.wallMs()),
     }),
@@ -175,9 +178,8 @@ export async function createKeyspace(
   proposeLast = (last: AddShardsCommand): Promise<number> => ctx.member.proposer.propose(last),
 ): Promise<number> {
   const { member } = ctx;
-  if (member.state.keyspaces.size >= keyspacesMax) {
-    rejectPrecondition('TOO_MANY_KEYSPACES', `a cluster can have at most ${keyspacesMax} keyspaces: drop one first`);
-  }
+  const { keyspaces } = member.state;
+  if (keyspaces.size >= keyspacesMax && keyspaces.reservation(spec.name) === undefined) rejectTooManyKeyspaces();
   const plans = await planKeyspace(ctx, spec);
   const keyspaceId = await member.proposer.propose(toCreateCommand(ctx, spec));
   // Propose the commands sequentially. Applying thousands of shards in one batch would block the event loop

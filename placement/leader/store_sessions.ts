@@ -51,6 +51,8 @@ interface SessionState extends StoreSession {
   allowancesDue: Set<number> | 'all';
   /** The keys of the catalog rows that the store has not been sent yet. */
   catalogDue: Set<string> | 'all';
+  /** The last log index for which the store was asked to report its catalog. */
+  confirmedIndex: number;
   /** The sequence of the last range delete that was audited, until the store has been sent it. */
   auditedDue: number | undefined;
   frameDue: boolean;
@@ -78,6 +80,8 @@ export class StoreSessions {
   /** Commands that were dropped, because their store had no session or a full backlog. */
   dropped = 0;
   readonly #byStore = new Map<number, SessionState>();
+  /** The log index as of which a request waits for the catalog to be stored, or 0. */
+  #wantedIndex = 0;
   #flushPending = false;
   #snapshotRate = 0;
   /** The current rankings, once they have been built. */
@@ -117,6 +121,7 @@ export class StoreSessions {
       acceptsPartialAllowances: start.acceptsPartialAllowances === true,
       allowancesDue: 'all',
       catalogDue: this.#options.catalog.findMissing(start.catalogDigest),
+      confirmedIndex: 0,
       auditedDue: undefined,
       frameDue: false,
       blocked: false,
@@ -197,10 +202,16 @@ export class StoreSessions {
   /** Passes the changes of the catalog on to the stores. */
   rowsWritten(written: AppliedRows): void {
     const keys = this.#options.catalog.applied(written);
-    if (keys.length === 0) return;
+    if (keys.length === 0 && written.index !== this.#wantedIndex) return;
     for (const { catalogDue } of this.#byStore.values()) {
       if (catalogDue !== 'all') for (const key of keys) catalogDue.add(key);
     }
+    this.#scheduleFlush();
+  }
+
+  /** Makes every store report as soon as it has stored the catalog as of this applied index. */
+  requestCatalogReports(index: number): void {
+    this.#wantedIndex = Math.max(this.#wantedIndex, index);
     this.#scheduleFlush();
   }
 
@@ -250,8 +261,12 @@ export class StoreSessions {
     );
   }
 
-  #isCatalogDue({ catalogDue }: SessionState): boolean {
-    return this.#options.catalog.isEnabled && isDue(catalogDue);
+  #isCatalogDue(session: SessionState): boolean {
+    return this.#options.catalog.isEnabled && (isDue(session.catalogDue) || this.#isReportDue(session));
+  }
+
+  #isReportDue({ confirmedIndex }: SessionState): boolean {
+    return confirmedIndex < this.#wantedIndex && this.#wantedIndex <= this.#options.catalog.index;
   }
 
   #frame(session: SessionState): StoreSessionResponse {
@@ -273,6 +288,8 @@ export class StoreSessions {
     topicsDue.clear();
     const catalog = this.#isCatalogDue(session) ? this.#options.catalog.update(session.catalogDue) : undefined;
     if (catalog !== undefined) session.catalogDue = new Set();
+    const confirmation = catalog !== undefined && this.#isReportDue(session) ? { reportsCatalog: true } : {};
+    if ('reportsCatalog' in confirmation) session.confirmedIndex = this.#wantedIndex;
     const auditedThrough = session.auditedDue;
     session.auditedDue = undefined;
     session.frameDue = false;
@@ -282,7 +299,8 @@ export class StoreSessions {
     }
     const commands = session.queue.splice(0, count);
     const updates = { stores, memberList, access, clusterVersion, catalog, allowances, auditedThrough, leaderRankings };
-    return { error: undefined, leaderAddress: '', commands, snapshotBytesPerSecond, memberPositions: [], ...updates };
+    const rest = { error: undefined, leaderAddress: '', commands, snapshotBytesPerSecond, memberPositions: [] };
+    return { ...rest, ...updates, ...confirmation };
   }
 }
 

@@ -1,5 +1,6 @@
 import {
   describeVersionRange,
+  endedMergesVersion,
   supportedVersions,
   version1Only,
   type VersionRange,
@@ -24,6 +25,8 @@ export interface VersionUpgradeOptions {
   readonly memberId: number;
   /** The ids of all placement members, including this one. */
   readonly memberIds: () => readonly number[];
+  /** Describes the merges that must end before endedMergesVersion (old_merges.ts). */
+  readonly listOldMerges: () => readonly string[];
   readonly fatal: (error: Error) => void;
 }
 
@@ -33,7 +36,7 @@ export interface VersionUpgradeOptions {
  * that is down may come back with an old binary.
  */
 export class VersionUpgrade {
-  /** The servers that kept the version from rising at the last check, one sentence each. */
+  /** What kept the version from rising at the last check, one sentence each. */
   blockers: readonly string[] = [];
   readonly #options: VersionUpgradeOptions;
   readonly #timer: TimerHandle;
@@ -88,6 +91,7 @@ export class VersionUpgrade {
       if (range === null) return [`${server} is not reachable`];
       return range.max < version ? [`${server} supports only ${describeVersionRange(range)}`] : [];
     });
+    this.#addOldMerges(version);
     // Members are recorded shortly after the bootstrap. Until then `membersVersion` is about to change.
     const areMembersRecorded = memberIds().every((id) => view.state.members.get(id) !== undefined);
     if (this.blockers.length > 0 || view.state.isVersionHeld || !areMembersRecorded) return null;
@@ -99,8 +103,13 @@ export class VersionUpgrade {
     this.blockers = this.#storeIds()
       .filter((storeId) => (view.report(storeId)?.clusterVersion?.required ?? 0) < version)
       .map((storeId) => `store ${storeId} has not recorded cluster version ${version} yet`);
+    this.#addOldMerges(version);
     const { nextStoreId } = view.state.metaRecord;
     return this.blockers.length === 0 ? { kind: 'activateVersion', version, nextStoreId } : null;
+  }
+
+  #addOldMerges(version: number): void {
+    if (version >= endedMergesVersion) this.blockers = [...this.blockers, ...this.#options.listOldMerges()];
   }
 
   #storeIds(): number[] {

@@ -2,6 +2,7 @@ import { must } from '../../src/base/assert.js';
 import { placementRecoveryVersion, supportedVersions, versionConflict } from '../../src/model/cluster_version.js';
 import { ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
 import type { KeySpan } from '../../src/model/encoded_key.js';
+import { restoreMarkerPrefix } from '../../src/model/backup_report.js';
 import { membersMax, replicaCountDefault } from '../limits.js';
 import { highestId } from '../operators/step.js';
 import { ClusterState } from '../state/cluster_state.js';
@@ -76,7 +77,7 @@ export function rebuildState(input: RebuildInput): RebuiltState {
   state.restoreMeta({ ...meta, nextMemberId: Math.max(meta.nextMemberId, memberId + 1) });
   if (absentStoreIds.length === 0) planMissingShards(state);
   copyShardRecords(state, source, survivor?.state ?? null);
-  for (const entry of survivor?.state.metadata.list('', '') ?? []) state.metadata.set(entry);
+  copyMetadata(state, source, survivor?.state ?? null);
   state.access.restore(skipAccessCounters(source.access.rules, generationsSince(input, source)));
   return { state, memberId, isSurvivorBehind, absentStoreIds, ...keyspaces };
 }
@@ -242,6 +243,20 @@ function planMissingShards(state: ClusterState): void {
     };
     for (const gap of findGaps(state.shards, keyspaceId)) state.shards.put(plan(gap));
   }
+}
+
+/** Copies the survivor's metadata table, and keeps the names of unfinished restores hidden (restore_phase.ts). */
+function copyMetadata(state: ClusterState, source: ClusterState, survivor: ClusterState | null): void {
+  // An outdated marker would let a restore write to a keyspace that applications already use.
+  const skipsMarkers = source.recordsRestores && source !== survivor;
+  for (const entry of survivor?.metadata.list('', '') ?? []) {
+    if (!skipsMarkers || !entry.key.startsWith(restoreMarkerPrefix)) state.metadata.set(entry);
+  }
+  for (const { name, isRestoring } of [...source.keyspaces.all(), ...source.keyspaces.reservations()]) {
+    if (isRestoring === true && state.keyspaces.named(name) === undefined) state.restores.reserve(name);
+  }
+  // A store may know of a later cluster version than the records.
+  if (state.recordsRestores && !source.recordsRestores) state.restores.adoptMarkers();
 }
 
 /** Copies the records that belong to single shards or to their keys. */

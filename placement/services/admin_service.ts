@@ -345,7 +345,7 @@ async function dropKeyspace(
   { name, keyspaceId }: DropKeyspaceRequest,
   { member, work, caller, commit }: ChangeContext<DroppedKeyspace>,
 ): Promise<DroppedKeyspace> {
-  const named = member.state.keyspaces.named(name);
+  const named = member.state.keyspaces.named(name) ?? member.state.keyspaces.reservation(name);
   const keyspace = keyspaceId === undefined || named?.keyspaceId === keyspaceId ? named : undefined;
   // A repeated request waits for the drop that it began.
   if (keyspace === undefined || (keyspace.phase === 'planning' && keyspace.isDropped !== true)) {

@@ -13,7 +13,8 @@ import { redactRequest } from '../audit_log.js';
 import type { PlacementMember } from '../group/placement_member.js';
 import { forwardedKey } from '../members/member_connections.js';
 import type { AccessAuthor } from '../state/state_records.js';
-import { readRequestId, toRequestKey } from './request_ids.js';
+import { toRequestKey } from '../state/request_table.js';
+import { readRequestId } from './request_ids.js';
 
 /**
  * Authenticates and authorizes calls. Every member decides from its own state. A member that forwards a call

@@ -1,14 +1,16 @@
 import type { MethodDefinition } from '@grpc/grpc-js';
 import { abbreviateTexts } from '../../src/base/abbreviate.js';
 import { assert } from '../../src/base/assert.js';
-import { adminRequestVersion } from '../../src/model/cluster_version.js';
+import { adminRequestVersion, requestExpiryVersion } from '../../src/model/cluster_version.js';
+import { serverIsBusy } from '../../src/model/wire_errors.js';
 import { requestIdKey } from '../../src/net/rpc/member_rotation.js';
 import type { PlacementMember } from '../group/placement_member.js';
 import { quotedTextMax, recordedResponseBytesMax } from '../limits.js';
 import type { PlacementCommand } from '../state/commands.js';
-import { rejectExpiredRequest, type RequestClaim, type RequestRecord } from '../state/request_table.js';
+import { rejectExpiredRequest, type RequestClaim, type RequestRecord, toRequestKey } from '../state/request_table.js';
 import { rejectArgument, TypedFailure } from '../typed_failure.js';
-import { hashRequest, issueRequestId, parseRequestId, readRequestId, toRequestKey } from './request_ids.js';
+import { hashRequest, issueRequestId, parseRequestId, readRequestId } from './request_ids.js';
+import { findMentionedKeyspaces, findRequestKeyspace } from './request_keyspaces.js';
 import { atLeader, catchUp, timeoutError } from './unary.js';
 import type { LeaderContext, ResponseBody, UnaryContext, UnaryHandler, UnaryReply } from './unary.js';
 import { requireClusterVersion } from './version_check.js';
@@ -57,6 +59,8 @@ type RequestIdentity = Omit<RequestClaim, 'response'>;
 const waitShare = 0.8;
 /** The lines to which the lists of a large response are cut first. They are halved until the response fits. */
 const recordedLinesMax = 256;
+/** The pause that a caller is asked to make while its user has no capacity for further records. */
+const fullTableRetryMs = 1_000;
 
 export function serveChange<Q extends object, A extends UnaryReply>(
   member: PlacementMember,
@@ -101,7 +105,10 @@ function identifyRequest<Q extends object, A>(
   if (requestId === undefined) return null;
   requireClusterVersion(member.state, adminRequestVersion, 'a request id');
   const key = toRequestKey(requestId, caller.author.user);
-  return { ...parseRequestId(requestId), key, path, fingerprint: hashRequest(requestSerialize, request) };
+  const identity = { ...parseRequestId(requestId), key, path, fingerprint: hashRequest(requestSerialize, request) };
+  if (member.state.clusterVersion.active < requestExpiryVersion) return identity;
+  const keyspaceId = findRequestKeyspace(member.state, request);
+  return { ...identity, keyspaceIds: keyspaceId === undefined ? [] : [keyspaceId] };
 }
 
 /** Whether the error is the result of the request. After the others, the caller tries again. */
@@ -145,7 +152,7 @@ class ChangeAttempt<Q, A extends UnaryReply> {
   }
 
   async runOnce(identity: RequestIdentity, inFlight: Set<string>): Promise<CommittedChange<ResponseBody<A>>> {
-    const { member, until } = this.#ctx;
+    const { member, until, caller } = this.#ctx;
     const { key } = identity;
     const isComplete = (): boolean => member.state.requests.isCompleteSince(identity, member.state.generation);
     // A later leader may have issued the id.
@@ -156,6 +163,8 @@ class ChangeAttempt<Q, A extends UnaryReply> {
     if (record !== undefined) return this.#replay(record, identity);
     if (inFlight.has(key)) throw timeoutError(this.#ctx);
     if (!isComplete()) rejectExpiredRequest();
+    if (!member.state.requests.hasCapacityFor(caller.author.user))
+      throw new TypedFailure(serverIsBusy('placement.request_records', fullTableRetryMs));
     inFlight.add(key);
     try {
       const response = await this.#applyWithReports(identity);
@@ -192,6 +201,7 @@ class ChangeAttempt<Q, A extends UnaryReply> {
   }
 
   #replay(record: RequestRecord, { path, fingerprint }: RequestIdentity): CommittedChange<ResponseBody<A>> {
+    if (record.isErased === true) rejectExpiredRequest();
     if (record.path !== path || record.fingerprint !== fingerprint) {
       const message = `this request id was used for a different request (${record.path}): get a new id for each change`;
       rejectArgument(requestIdKey, 'REQUEST_ID_REUSED', message);
@@ -210,7 +220,21 @@ class ChangeAttempt<Q, A extends UnaryReply> {
     // The decision was based on the view of a leadership that has ended.
     if (this.#ctx.member.leading !== this.#ctx.work) throw timeoutError(this.#ctx);
     const response = encodeForRecord(this.#method, fields).toString('base64');
-    return this.#propose({ ...command, claim: { ...identity, response } }, propose);
+    const claim = { ...identity, response, ...this.#describeExpiry(command, identity, fields) };
+    return this.#propose({ ...command, claim }, propose);
+  }
+
+  #describeExpiry(
+    { kind }: PlacementCommand,
+    { keyspaceIds = [] }: RequestIdentity,
+    fields: object,
+  ): Pick<RequestClaim, 'atMs' | 'keyspaceIds'> {
+    const { state, options } = this.#ctx.member;
+    if (state.clusterVersion.active < requestExpiryVersion) return {};
+    // The response to a drop has no keys, and its retry comes when the keyspace is gone.
+    const isDrop = kind === 'dropKeyspace' || kind === 'shrinkKeyspace';
+    const all = isDrop ? [] : [...keyspaceIds, ...findMentionedKeyspaces(state, fields)];
+    return { atMs: Math.ceil(options.runtime.wallMs()), keyspaceIds: [...new Set(all)] };
   }
 
   async #propose(command: PlacementCommand, propose?: Propose): Promise<number> {

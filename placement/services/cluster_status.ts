@@ -7,7 +7,7 @@ import type { Steps } from '../paced_work.js';
 import type { PlacementMember } from '../group/placement_member.js';
 import { differenceLine } from '../scrub/verdict.js';
 import { describeSlowMark, type SlowMark } from '../state/slow_marks.js';
-import { backupReports, isBeingRestored, listReservedNames } from '../view/backup_reports.js';
+import { backupReports } from '../view/backup_reports.js';
 import { findDependentMachines, findSharedMachine } from '../view/failure_domains.js';
 import { findFrozenIssues, findMirrorWarnings, listMirrors, type NamedMirror } from '../view/mirror_reports.js';
 import type { UnhealthyShards } from '../view/shard_census.js';
@@ -52,7 +52,9 @@ export function clusterStatus(
     members: [...member.members()],
     leaderId: member.leaderId(),
     stores: [...state.stores.all()].map((store) => storeToWire(store, state, view)),
-    keyspaces: [...state.keyspaces.all()].filter((k) => k.phase !== 'planning').map(keyspaceToWire),
+    keyspaces: [...state.keyspaces.all(), ...state.keyspaces.reservations()]
+      .filter((k) => k.phase !== 'planning')
+      .map(keyspaceToWire),
     shards: state.shards.size,
     shardsWithoutLeader: withoutLeader,
     shardsUnderReplicated: underReplicated,
@@ -145,7 +147,7 @@ function findSlowStoreWarnings({ view }: LeaderWork): HealthWarning[] {
 
 /** A restore that fails its checks leaves no keyspace that would explain why clients are rejected. */
 function findReservationWarnings({ state }: PlacementMember): HealthWarning[] {
-  const names = [...listReservedNames(state.metadata)].filter((name) => state.keyspaces.named(name) === undefined);
+  const names = state.restores.listReservedNames();
   return names.slice(0, listedIssuesMax).map((name) => ({
     problem: `a restore has reserved the name ${name}, so its clients are rejected; if it failed, run it again`,
     command: 'skerry backup restore',
@@ -184,7 +186,7 @@ function findHealthIssues(
   const add = (problem: string, command: string): void => void found.push({ problem, command });
   for (const keyspace of state.keyspaces.all()) {
     if (keyspace.phase === 'creating') add(`keyspace ${keyspace.name} is still being created`, 'skerry shard list');
-    if (isBeingRestored(state.metadata, keyspace)) {
+    if (state.restores.hides(keyspace)) {
       add(
         `keyspace ${keyspace.name} is being restored; if that was interrupted, run it again`,
         'skerry backup restore',

@@ -13,9 +13,10 @@ import type { KeyspaceRecord, ShardRecord, StoreRecord } from '../state/state_re
 /** Converts state records and observations to protobuf messages. */
 
 export function keyspaceToWire(keyspace: KeyspaceRecord): Keyspace {
-  const { keyspaceId, name, partitioning, replicaCount, initialShards, phase, limits } = keyspace;
+  const { keyspaceId, name, partitioning, replicaCount, initialShards, phase, limits, isRestoring } = keyspace;
   const state = phase === 'ready' ? KeyspaceState.READY : KeyspaceState.CREATING;
-  return { keyspaceId, name, partitioning, replicaCount, initialShards, state, ...(limits && { limits }) };
+  const optional = { ...(limits && { limits }), ...(isRestoring && { isRestoring }) };
+  return { keyspaceId, name, partitioning, replicaCount, initialShards, state, ...optional };
 }
 
 export function buildRoute(shard: ShardRecord, leaders: LeaderTable): ShardRoute {

@@ -1,12 +1,10 @@
 import type { ServerWritableStream } from '@grpc/grpc-js';
 import { supportedVersions } from '../../src/model/cluster_version.js';
-import { restoreMarkerPrefix } from '../../src/model/backup_report.js';
 import {
   keyspaceNotFound,
   placementUnavailable,
   serverIsBusy,
   shardNotFound,
-  failedPrecondition,
   type TypedError,
 } from '../../src/model/wire_errors.js';
 import type { PlacementServer, WatchRoutesRequest, WatchRoutesResponse } from '../../src/gen/skerry/v1/placement.js';
@@ -20,7 +18,7 @@ import type { WatchSink } from '../leader/route_feed.js';
 import { rejectArgument, TypedFailure } from '../typed_failure.js';
 import { keyspaceToWire, buildRoute, storeToWire } from './convert.js';
 import { identifyCaller, isForwarded, authorizeRequest, callerGeneration, findGenerationError } from './call_guard.js';
-import { isBeingRestored } from '../view/backup_reports.js';
+import { keyspaceRestoring } from '../state/restore_phase.js';
 import {
   checkGeneration,
   checkOwner,
@@ -35,18 +33,6 @@ import { allocateSession } from './session_ids.js';
 import { StoreFrameQueue } from './store_frame_queue.js';
 import { StoreSessionCall } from './store_session.js';
 import { atLeader, catchUp, findClusterError, local, type UnaryContext } from './unary.js';
-
-function keyspaceRestoring(name: string, exists: boolean): TypedError {
-  // Deleting only the marker would show the partial keyspace to its clients.
-  const drop = exists ? `\`skerry keyspace drop ${name} --confirm ${name}\` and ` : '';
-  const remedy =
-    `run \`skerry backup restore\` again, ` +
-    `or give it up with ${drop}\`skerry meta delete ${restoreMarkerPrefix}${name}\``;
-  return failedPrecondition(
-    'KEYSPACE_RESTORING',
-    `keyspace ${name} is being restored; if that was interrupted, ${remedy}`,
-  );
-}
 
 /** The service for stores and routing clients. */
 export function placementService(member: PlacementMember): PlacementServer {
@@ -146,12 +132,12 @@ export function placementService(member: PlacementMember): PlacementServer {
 /** The first lookup of the default keyspace creates it. */
 function getKeyspaceHandler(member: PlacementMember): PlacementServer['getKeyspace'] {
   // A restore reserves the names of its keyspaces before it creates them.
-  const isReserved = (name: string): boolean => isBeingRestored(member.state.metadata, { name, keyspaceId: 0 });
+  const isReserved = (name: string): boolean => member.state.restores.isReserved(name);
   const getKeyspace = local(member, PlacementService.getKeyspace, async ({ name, isRestore = false }, ctx) => {
     const find = (): KeyspaceRecord | undefined => visible(member.state.keyspaces.named(name));
     const keyspace = await findUpToDate(ctx, () => {
       const found = find();
-      return found === undefined || isRestore || !isBeingRestored(member.state.metadata, found) ? found : undefined;
+      return found === undefined || isRestore || !member.state.restores.hides(found) ? found : undefined;
     });
     if (keyspace === undefined) {
       const exists = find() !== undefined;
@@ -163,8 +149,7 @@ function getKeyspaceHandler(member: PlacementMember): PlacementServer['getKeyspa
   const getDefaultKeyspace = atLeader(member, PlacementService.getKeyspace, async (_request, ctx) => {
     const keyspace = await makeDefaultKeyspace(ctx);
     // A restore may have reserved the name while this call waited for stores.
-    if (isBeingRestored(member.state.metadata, keyspace))
-      throw new TypedFailure(keyspaceRestoring(keyspace.name, true));
+    if (member.state.restores.hides(keyspace)) throw new TypedFailure(keyspaceRestoring(keyspace.name, true));
     return { keyspace: keyspaceToWire(keyspace) };
   });
   return (call, callback) => {
@@ -179,9 +164,9 @@ function reportedClusterId({ member, metadata }: UnaryContext): number {
   return result;
 }
 
-/** Hides a keyspace that is still being planned. */
+/** Hides a keyspace that does not have all of its shards. */
 function visible(keyspace: KeyspaceRecord | undefined): KeyspaceRecord | undefined {
-  return keyspace?.phase === 'planning' ? undefined : keyspace;
+  return keyspace?.phase === 'planning' || keyspace?.phase === 'reserved' ? undefined : keyspace;
 }
 
 /** Retries a failed lookup after catching up, because this member may lag or may have lost leadership. */

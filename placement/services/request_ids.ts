@@ -29,11 +29,6 @@ export function parseRequestId(requestId: string): RequestOrigin {
   return { generation: Number(match[1]), afterSequence: Number(match[2]) };
 }
 
-/** Ids are scoped to the user, so that one user can neither read nor suppress the request of another. */
-export function toRequestKey(requestId: string, user: string): string {
-  return `${requestId} ${user}`;
-}
-
 /** Hashes the fields that determine the change. A retry may differ in `wait` and `cluster_id`. */
 export function hashRequest<Q extends object>(encode: (request: Q) => Buffer, request: Q): string {
   const fields = Object.fromEntries(Object.entries(request).map(([name, value]) => [name, sortKeys(value)]));

@@ -4,6 +4,8 @@ import {
   initialClusterVersion,
   lifecycleVersion,
   rangePolicyVersion,
+  requestExpiryVersion,
+  restorePhaseVersion,
   versionConflict,
   versionHoldKey,
   sessionOwnerVersion,
@@ -15,6 +17,7 @@ import { membersMax, reportedIdMax, inconsistenciesMax } from '../limits.js';
 import type { ScrubVerdict } from '../scrub/verdict.js';
 import { alreadyExists } from '../../src/model/wire_errors.js';
 import { ReplicaRole, type Shard } from '../../src/gen/skerry/v1/meta.js';
+import { restoreMarkerPrefix } from '../../src/model/backup_report.js';
 import { AccessTable } from './access_table.js';
 import type { CommandOutcome, PlacementCommand, ScrubResult, ShardPlan } from './commands.js';
 import { GapTable } from './gap_table.js';
@@ -36,7 +39,8 @@ import type {
 } from './state_records.js';
 import { defaultKeyspaceName, epochIsNewer, isCompletedBy, mayChooseAgain, toShardRecord } from './state_records.js';
 import { ShardRecords } from './record_table.js';
-import { RequestTable } from './request_table.js';
+import { type RequestClaim, RequestTable } from './request_table.js';
+import { RestorePhase } from './restore_phase.js';
 import { checkRowFits } from './row_sizes.js';
 import { ShardTable } from './shard_table.js';
 import { skipAccessCounters, skipCounters } from './skipped_ids.js';
@@ -70,6 +74,10 @@ export class ClusterState {
   readonly operators = new OperatorRecords();
   readonly access = new AccessTable();
   readonly requests = new RequestTable();
+  readonly restores: RestorePhase = new RestorePhase(this, {
+    nextId: () => this.#nextKeyspaceId(),
+    changed: (keyspaceId) => this.#changes.keyspaces.add(keyspaceId),
+  });
   readonly #overrideCommands: OverrideCommands = new OverrideCommands(
     this,
     () => this.#changes,
@@ -115,6 +123,11 @@ export class ClusterState {
     return this.clusterVersion.active >= rangePolicyVersion;
   }
 
+  /** Whether the record of a keyspace says that it is being restored, and no longer only its marker. */
+  get recordsRestores(): boolean {
+    return this.clusterVersion.active >= restorePhaseVersion;
+  }
+
   /** Whether the store belonged to this cluster and was removed. */
   wasRemoved(storeId: number): boolean {
     const store = this.stores.get(storeId);
@@ -133,13 +146,22 @@ export class ClusterState {
     try {
       const { claim, earlierClaims = [] } = command;
       const claims = claim === undefined ? earlierClaims : [...earlierClaims, claim];
-      const execute = (): number => this.#execute(command);
-      if (claims.length === 0) return { ok: true, value: execute() };
-      return { ok: true, value: this.requests.applyOnce(claims, this.generation, this.#changes.requests, execute) };
+      return { ok: true, value: claims.length === 0 ? this.#execute(command) : this.#executeOnce(command, claims) };
     } catch (error) {
       if (!(error instanceof TypedFailure)) throw error;
       return { ok: false, error: error.typed };
     }
+  }
+
+  #executeOnce(command: PlacementCommand, claims: readonly RequestClaim[]): number {
+    const { lastSequence } = this.requests;
+    const result = this.requests.applyOnce(claims, this.generation, this.#changes.requests, () =>
+      this.#execute(command),
+    );
+    if (this.clusterVersion.active < requestExpiryVersion) this.requests.evict(this.#changes.requests);
+    // The keyspace may have been dropped while the request was being served.
+    else this.requests.erase(lastSequence, (id) => this.wasDropped(id), this.#changes.requests);
+    return result;
   }
 
   /**
@@ -148,6 +170,10 @@ export class ClusterState {
    */
   readonly #commands: { readonly [K in CommandKind]: (command: StateCommand<K>) => number } = {
     recordRequest: () => 0,
+    expireRequests: ({ throughSequence, wallMs }) => {
+      this.requests.expire(throughSequence, wallMs, this.#changes.requests);
+      return 0;
+    },
     bootstrap: (command) => this.#bootstrap(command),
     registerStore: (command) => this.#registerStore(command),
     requireVersion: (command) => this.#requireVersion(command),
@@ -244,6 +270,7 @@ export class ClusterState {
       this.#setClusterVersion({ active: version, required });
       this.convertTargets();
       if (active < lifecycleVersion && version >= lifecycleVersion) this.#dropAllSuperseded();
+      if (active < restorePhaseVersion && version >= restorePhaseVersion) this.restores.adoptMarkers();
     }
     return this.clusterVersion.active;
   }
@@ -290,14 +317,18 @@ export class ClusterState {
     if (this.keyspaces.named(name) !== undefined) {
       throw new TypedFailure(alreadyExists(`keyspace ${JSON.stringify(name)}`));
     }
-    const keyspaceId = this.#meta.nextKeyspaceId;
+    const isRestoring = this.restores.admitCreation(name, command.isRestore === true);
     const requested = {
+      ...(isRestoring && { isRestoring }),
       ...(rules && { rules }),
       ...(ranges && { ranges }),
       ...(placedAtMs !== undefined && { placedAtMs }),
     };
-    this.#putKeyspace({ keyspaceId, name, partitioning, replicaCount, initialShards, phase: 'planning', ...requested });
-    this.#setMeta({ nextKeyspaceId: keyspaceId + 1 });
+    const keyspace = { name, partitioning, replicaCount, initialShards, phase: 'planning', ...requested } as const;
+    checkRowFits({ keyspaceId: this.#meta.nextKeyspaceId, ...keyspace });
+    this.restores.release(name);
+    const keyspaceId = this.#nextKeyspaceId();
+    this.#putKeyspace({ keyspaceId, ...keyspace });
     if (overrides !== undefined) this.#overrideCommands.putOverrides({ keyspaceId, ...wholeKeyspace }, overrides);
     return keyspaceId;
   }
@@ -337,6 +368,11 @@ export class ClusterState {
     this.keyspaces.delete(keyspace);
     if (this.access.forgetKeyspace(keyspaceId)) this.#changes.access = true;
     this.#changes.keyspaces.add(keyspaceId);
+    this.requests.erase(0, (id) => id === keyspaceId, this.#changes.requests);
+    // The drop of a reserved name gives its restore up.
+    if (keyspace.phase === 'reserved')
+      this.#deleteMetadata({ key: restoreMarkerPrefix + keyspace.name, ifVersion: undefined });
+    else this.restores.keyspaceRemoved(keyspace);
     return keyspaceId;
   }
 
@@ -506,14 +542,17 @@ export class ClusterState {
 
   #setMetadata({ key, value, ifVersion }: StateCommand<'setMetadata'>): number {
     this.metadata.checkSet(key, value, ifVersion);
+    this.restores.followMarker(key, value);
     const version = this.#nextMetadataVersion();
     this.metadata.set({ key, value, version });
     this.#changes.metadata.add(key);
     return version;
   }
 
-  #deleteMetadata({ key, ifVersion }: StateCommand<'deleteMetadata'>): number {
-    if (!this.metadata.delete(key, ifVersion)) return 0;
+  #deleteMetadata({ key, ifVersion }: Omit<StateCommand<'deleteMetadata'>, 'kind'>): number {
+    const existed = this.metadata.delete(key, ifVersion);
+    const endsRestore = this.restores.followMarker(key, null);
+    if (!existed) return Number(endsRestore);
     this.#nextMetadataVersion();
     this.#changes.metadata.add(key);
     return 1;
@@ -543,6 +582,12 @@ export class ClusterState {
       this.#setMeta({ formerMembers: [...this.#meta.formerMembers, former].slice(-membersMax) });
     }
     return this.#changeMembers(command);
+  }
+
+  #nextKeyspaceId(): number {
+    const { nextKeyspaceId } = this.#meta;
+    this.#setMeta({ nextKeyspaceId: nextKeyspaceId + 1 });
+    return nextKeyspaceId;
   }
 
   #nextOverrideId(): number {

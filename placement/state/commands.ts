@@ -29,6 +29,8 @@ export type PlacementCommand = CommandBody & {
 type CommandBody =
   /** Records only its claim, for a request that was rejected or needed no other command. Result: 0. */
   | { readonly kind: 'recordRequest' }
+  /** Removes the records of requests up to a sequence number. It needs requestExpiryVersion. Result: 0. */
+  | { readonly kind: 'expireRequests'; readonly throughSequence: number; readonly wallMs: number }
   /** Gives the cluster its id, unless it has one. Result: the id. */
   | { readonly kind: 'bootstrap'; readonly clusterId: number }
   /**
@@ -86,6 +88,8 @@ type CommandBody =
       readonly overrides?: readonly OverrideSpan[];
       /** It needs placedAtVersion. */
       readonly placedAtMs?: number;
+      /** Set if a restore creates the keyspace. It is ignored below restorePhaseVersion. */
+      readonly isRestore?: true;
     }
   /** Adds shards in key order. The last shard ends the phase `planning`. Result: the number of shards so far. */
   | { readonly kind: 'addShards'; readonly keyspaceId: number; readonly shards: readonly ShardPlan[] }
@@ -158,14 +162,17 @@ type CommandBody =
   | { readonly kind: 'recoverShards'; readonly shards: readonly RecoveryRecord[] }
   /** Deletes the record of a recovery by key range, if it has this version. From lifecycleVersion. */
   | { readonly kind: 'endRecovery'; readonly shardId: number; readonly version: number }
-  /** Sets an entry. With `ifVersion`, it must have that version, or not exist if 0. Result: its new version. */
+  /**
+   * Sets an entry. With `ifVersion`, it must have that version, or not exist if 0. This command and the next also
+   * change the phase of a restore whose marker they name (restore_phase.ts). Result: the entry's new version.
+   */
   | {
       readonly kind: 'setMetadata';
       readonly key: string;
       readonly value: Buffer;
       readonly ifVersion: number | undefined;
     }
-  /** Result: 1 if there was an entry, otherwise 0. */
+  /** Result: 1 if there was an entry or a restore, otherwise 0. */
   | { readonly kind: 'deleteMetadata'; readonly key: string; readonly ifVersion: number | undefined }
   /** Changes the access rules. `wallMs` is the leader's clock. Result: the id of a new token, otherwise 0. */
   | {

@@ -11,12 +11,29 @@ import type { KeyspaceRecord } from './state_records.js';
  *      └──leader changed──▶ (removed, and its name is free) ◀──dropped, in any phase
  *
  * A large keyspace that is dropped first returns to `planning`, which hides it while its shards are removed.
+ *
+ * A name that a restore has reserved has a record in the phase `reserved`, without shards (restore_phase.ts). It is
+ * not a keyspace to any other code, so only get(), `size` and the methods for reservations include it.
  */
 export class KeyspaceTable extends RecordTable<KeyspaceRecord> {
   readonly #idByName = new Map<string, number>();
 
+  override *all(): IterableIterator<KeyspaceRecord> {
+    for (const keyspace of this.byId.values()) if (keyspace.phase !== 'reserved') yield keyspace;
+  }
+
   named(name: string): KeyspaceRecord | undefined {
-    return this.byId.get(this.#idByName.get(name) ?? 0);
+    const keyspace = this.byId.get(this.#idByName.get(name) ?? 0);
+    return keyspace?.phase === 'reserved' ? undefined : keyspace;
+  }
+
+  *reservations(): IterableIterator<KeyspaceRecord> {
+    for (const keyspace of this.byId.values()) if (keyspace.phase === 'reserved') yield keyspace;
+  }
+
+  reservation(name: string): KeyspaceRecord | undefined {
+    const keyspace = this.byId.get(this.#idByName.get(name) ?? 0);
+    return keyspace?.phase === 'reserved' ? keyspace : undefined;
   }
 
   /** @throws TypedFailure KeyspaceNotFound */

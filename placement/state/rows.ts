@@ -87,7 +87,8 @@ function catalogChanges(state: ClusterState): StateChanges {
   changes.meta = true;
   changes.access = true;
   for (const { storeId } of state.stores.all()) changes.stores.add(storeId);
-  for (const { keyspaceId } of state.keyspaces.all()) changes.keyspaces.add(keyspaceId);
+  for (const { keyspaceId } of [...state.keyspaces.all(), ...state.keyspaces.reservations()])
+    changes.keyspaces.add(keyspaceId);
   for (const { memberId } of state.members.all()) changes.members.add(memberId);
   for (const { shardId } of state.targets.all()) changes.targets.add(shardId);
   for (const { overrideId } of state.overrides.all()) changes.overrides.add(overrideId);

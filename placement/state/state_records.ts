@@ -23,7 +23,7 @@ export interface StoreRecord {
 }
 
 /** See KeyspaceTable. */
-export type KeyspacePhase = 'planning' | 'creating' | 'ready';
+export type KeyspacePhase = 'reserved' | 'planning' | 'creating' | 'ready';
 
 export interface KeyspaceRecord {
   readonly keyspaceId: number;
@@ -42,6 +42,8 @@ export interface KeyspaceRecord {
   readonly placedAtMs?: number;
   /** Set while the shards of a dropped keyspace are being removed. Its phase is then `planning`. */
   readonly isDropped?: true | undefined;
+  /** Set from the reservation of the name until its restore ends (restore_phase.ts). It needs restorePhaseVersion. */
+  readonly isRestoring?: true | undefined;
 }
 
 /** The ranges of a policy. Two of them are disjoint, or one contains the other. */
@@ -195,6 +197,8 @@ export interface MetaRecord {
   /** The store ids that recoveries have skipped. A store that was down may have one, and can still register. */
   readonly skippedStoreIds?: readonly IdRange[];
 }
+
+export const keyspaceNamePattern = /^[A-Za-z0-9_][A-Za-z0-9_.-]*$/;
 
 /** The keyspace that clients use if they do not name one. */
 export const defaultKeyspaceName = 'default';

@@ -2,7 +2,7 @@ import { endOfPrefix } from '../../src/model/encoded_key.js';
 import type { Engine } from '../../src/storage/engine.js';
 import { storeKey } from '../../src/storage/keys.js';
 import { pagesIn, valueIn } from '../../src/storage/scan_options.js';
-import { type CatalogRow, CatalogUpdate } from '../../src/gen/skerry/v1/placement.js';
+import { type CatalogPosition, type CatalogRow, CatalogUpdate } from '../../src/gen/skerry/v1/placement.js';
 import { catalogPageRowsMax, pageBytesMax } from '../limits.js';
 
 /** The header row is the last update without its rows. */
@@ -21,6 +21,8 @@ export class StoredCatalog {
    * session after a restart repairs a copy that has lost rows.
    */
   digest: CatalogUpdate['digest'];
+  /** The position of the last update that this process has made durable. */
+  durable: CatalogPosition | undefined;
   readonly #engine: Engine;
   #position = { generation: 0, index: 0 };
 
@@ -58,6 +60,7 @@ export class StoredCatalog {
     );
     await this.#engine.write(batch);
     await this.#engine.sync();
+    if (this.durable?.generation !== generation || this.durable.index < index) this.durable = { generation, index };
   }
 
   /**

@@ -26,6 +26,8 @@ export interface CreateKeyspaceOptions {
   readonly policy?: KeyspacePolicy | undefined;
   /** The overrides of another keyspace, as a restore passes them on. Only their bounds and voters are used. */
   readonly overrides?: readonly ReplicaOverride[] | undefined;
+  /** Hides the keyspace until its restore is complete. Only a restore itself should set it. */
+  readonly isRestore?: boolean | undefined;
   /** If true, the call resolves only when every shard has a leader. */
   readonly wait?: boolean | undefined;
 }

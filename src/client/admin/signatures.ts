@@ -111,6 +111,7 @@ const keyspaceOptions = withDefault(
       range: optional(flag),
       shards: optional(uint32),
       overrides: optional(listOf(override)),
+      isRestore: optional(flag),
       wait: flag,
       dryRun: flag,
     },

@@ -52,6 +52,7 @@ export async function inspectDestination(
   const existing = (await cluster.admin.listKeyspaces()).find(({ name }) => name === options.name);
   const marker = stored?.marker ?? null;
   if (existing === undefined) return { state: 'free', stored };
+  if (marker === null && existing.isRestoring === true) throw progressLost(options.name);
   if (marker?.replacedId === existing.keyspaceId) return { state: 'abandoned', stored };
   // The earlier run had not finished creating the keyspace, so another client may have created it.
   if (marker?.keyspaceId === 0)
@@ -60,6 +61,13 @@ export async function inspectDestination(
   const isSame = marker.source === describeSource(plan, options);
   if (marker.isComplete) return { state: isSame ? 'restored' : 'taken', stored };
   return { state: isSame ? 'resumable' : 'abandoned', stored };
+}
+
+/** Only the administrator can know that a rebuild of placement has not lost the end of the restore too. */
+function progressLost(name: string): SkerryError {
+  const problem = `keyspace ${name} is incomplete, and a rebuild of placement has lost the progress of its restore`;
+  const remedy = `drop it with \`skerry keyspace drop ${name} --confirm ${name}\`, and restore it again`;
+  return new SkerryError('FAILED_PRECONDITION', `${problem}: ${remedy}`, { details: { reason: 'KEYSPACE_RESTORING' } });
 }
 
 async function isEmpty(cluster: BackupCluster, name: string): Promise<boolean> {
@@ -203,7 +211,7 @@ async function createKeyspace(
     const { creation, loss, warnings } = await planCreation(admin, plan.keyspace, options);
     if (loss !== null) options.log(`warning: ${name} is restored without these rules of its policy: ${loss}`);
     for (const text of warnings) options.log(`warning: ${text}; see skerry keyspace policy status ${name}`);
-    const created = await admin.createKeyspace(name, { ...creation, wait: true });
+    const created = await admin.createKeyspace(name, { ...creation, isRestore: claim.isTaken, wait: true });
     claim.marker.keyspaceId = created.keyspaceId;
   } catch (error) {
     // The marker must not hide another user's data. An empty keyspace stays hidden.

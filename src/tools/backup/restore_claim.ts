@@ -9,9 +9,9 @@ import { BackupError } from './backup_target.js';
 import { requestTimeoutMs, restoreLeaseMs, restoreRenewalMs, restoreSilenceMs } from './limits.js';
 
 /**
- * A restore keeps a marker for its keyspace in the metadata table. While the marker is incomplete, placement
- * hides the keyspace from clients. The marker also holds the progress from which a later run continues, and
- * its renewals keep a second run from writing at the same time.
+ * A restore keeps a marker for its keyspace in the metadata table. It holds the progress from which a later run
+ * continues, and its renewals keep a second run from writing at the same time. The first marker reserves the name,
+ * and the complete one shows the keyspace to its clients (placement/state/restore_phase.ts).
  */
 
 /** The owner of a marker that only reserves a name. No run has to wait for it. */
@@ -73,7 +73,7 @@ export async function reserveNames(cluster: BackupCluster, names: readonly strin
     const marker = { ...noProgress, source: '', keyspaceId: 0, owner: earlier?.owner ?? noOwner };
     versions.set(name, await saveMarker(cluster, name, marker, stored.version));
   }
-  // A marker must not hide a keyspace that an application has opened just before it was saved.
+  // Below cluster version 13, a marker also hides a keyspace that an application opened just before it was saved.
   for (const name of await listNames()) {
     const ifVersion = versions.get(name);
     if (ifVersion !== undefined) await cluster.meta.delete(restoreMarkerPrefix + name, { ifVersion });
@@ -87,7 +87,9 @@ async function saveMarker(
   ifVersion: number,
 ): Promise<number> {
   try {
-    return await meta.set(restoreMarkerPrefix + name, JSON.stringify(marker), { ifVersion });
+    // With this field, placement lets only a request with `isRestore` create the keyspace.
+    const value = JSON.stringify({ ...marker, flagsCreation: true });
+    return await meta.set(restoreMarkerPrefix + name, value, { ifVersion });
   } catch (error) {
     throw hasReason(error, 'VERSION_NOT_MATCH') ? restoreInProgress(name) : error;
   }
@@ -119,6 +121,11 @@ export class RestoreClaim {
     this.#cluster = cluster;
     this.#name = name;
     this.marker = { ...marker, owner: cluster.runtime.random() };
+  }
+
+  /** Whether this run saves the marker, and can therefore end the restore. */
+  get isTaken(): boolean {
+    return this.#timer !== null;
   }
 
   /** Replaces the stored marker, once its owner has stopped renewing it. @throws BackupError RUNNING */

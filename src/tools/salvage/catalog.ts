@@ -64,6 +64,8 @@ export function listKeyspaces(
   warn: (text: string) => void,
 ): CatalogKeyspace[] {
   const known = [...(placement?.keyspaces.all() ?? [])].filter(({ phase }) => phase !== 'planning');
+  for (const { name, isRestoring } of known)
+    if (isRestoring === true) warn(`keyspace ${name} was being restored, so it may be incomplete`);
   const keyspaces = new Map(
     known.map((record) => [record.keyspaceId, fromRecord(must(placement, 'a catalog'), record)]),
   );

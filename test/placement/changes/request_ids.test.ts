@@ -3,12 +3,23 @@ import { hashToken, authorizationKey, formatAuthorization, newToken } from '../.
 import { must } from '../../../src/base/assert.js';
 import { AdminClient } from '../../../src/client/index.js';
 import { Grant, Permission, Token } from '../../../src/gen/skerry/v1/access.js';
-import { AdminService, OperatorState, PlacementPolicy } from '../../../src/gen/skerry/v1/admin.js';
+import { AdminService, OperatorState, PlacementPolicy, RangePolicy } from '../../../src/gen/skerry/v1/admin.js';
 import { type Dial, RpcError, type RpcMethod } from '../../../src/net/rpc/channel.js';
 import { requestIdKey } from '../../../src/net/rpc/member_rotation.js';
-import { requestRecordBytesMax, requestRecordsMax, shardsPerCommandMax } from '../../../placement/limits.js';
+import {
+  requestRecordBytesMax,
+  requestRecordsMax,
+  requestRowBytesMin,
+  requestTableBytesMax,
+  requestWindowMs,
+  shardsPerCommandMax,
+} from '../../../placement/limits.js';
 import { ClusterState } from '../../../placement/state/cluster_state.js';
+import { toRequestKey } from '../../../placement/state/request_table.js';
+import { findMentionedKeyspaces } from '../../../placement/services/request_keyspaces.js';
+import { Partitioning } from '../../../src/gen/skerry/v1/meta.js';
 import { changedRows, restoreRow } from '../../../placement/state/rows.js';
+import type { VirtualClock } from '../../../src/testing/simulated/virtual_runtime.js';
 import { assertRejects } from '../../support/assertions.js';
 import { reasonOf, ScriptedCluster, withoutBalance } from '../support/scripted_cluster.js';
 
@@ -46,7 +57,18 @@ function evictAll(state: ClusterState): void {
   for (let i = 0; i <= requestRecordsMax; i++) record(state);
 }
 
-t.test('no command is applied twice, whether its record is kept, evicted or reloaded', (t) => {
+/** Steps the wall clocks, and lets the leader check the age of the records. */
+function age(clock: VirtualClock, ms: number): Promise<void> {
+  clock.wallOriginMs += ms;
+  return clock.advance(35_000);
+}
+
+function expireAll(state: ClusterState): void {
+  record(state);
+  state.apply({ kind: 'expireRequests', throughSequence: state.requests.lastSequence, wallMs: 0 });
+}
+
+t.test('below version 13, no command is applied twice, whether its record is kept, evicted or reloaded', (t) => {
   const state = new ClusterState();
   evictAll(state);
   const loaded = new ClusterState();
@@ -62,6 +84,82 @@ t.test('no command is applied twice, whether its record is kept, evicted or relo
     t.equal(record(one, last), expired, 'large responses are evicted earlier');
   }
   t.end();
+});
+
+t.test('a result lasts for its window, however many requests follow, and then expires', async (t) => {
+  const { clock, send, newId, state } = await setUp();
+  const id = await newId();
+  const drop = async () => reasonOf((await send(AdminService.dropKeyspace, { name: 'orders' }, id)).error);
+  t.equal(await drop(), 'none');
+  // These records have no time, like those from before the upgrade.
+  for (let i = 0; i <= requestRecordsMax; i++) record(state);
+  await age(clock, 0);
+  await age(clock, requestWindowMs - 120_000);
+  t.equal(await drop(), 'none');
+  await age(clock, 120_000);
+  t.equal(await drop(), expired);
+  t.strictSame(
+    Array.from(state.requests.all(), ({ key, response }) => key + response),
+    [''],
+    'only the counter remains',
+  );
+  t.equal(reasonOf((await send(AdminService.drainStore, { storeId: 1 }, await newId())).error), 'none');
+});
+
+t.test('the counter and the expired ids survive a reload', (t) => {
+  const [state, loaded] = [new ClusterState(), new ClusterState()];
+  expireAll(state);
+  for (const { key, value } of changedRows(state, state.takeChanges()))
+    if (value !== null) restoreRow(loaded, key, value);
+  t.strictSame([record(loaded, 0), record(loaded, 1)], [expired, 'applied']);
+  t.end();
+});
+
+t.test('a user at the limit is rejected before anything changes, and keeps the earlier results', async (t) => {
+  const { clock, send, newId, state } = await setUp();
+  const drain = async (storeId: number, id: string) =>
+    reasonOf((await send(AdminService.drainStore, { storeId, leadersOnly: true }, id)).error);
+  const firstId = await newId();
+  t.equal(await drain(1, firstId), 'none');
+  for (let i = 0; i < requestTableBytesMax / requestRowBytesMin / 2; i++) {
+    const claim = { generation: 0, afterSequence: state.requests.lastSequence, path: '', fingerprint: '' };
+    const key = toRequestKey(String(i), '');
+    state.apply({ kind: 'recordRequest', claim: { ...claim, key, response: '', atMs: clock.wallOriginMs } });
+  }
+  t.match(await drain(2, await newId()), /^serverIsBusy/);
+  t.equal(state.stores.find(2).state, 'up');
+  t.equal(await drain(1, firstId), 'none');
+  t.ok(state.requests.hasCapacityFor('another user'));
+  await age(clock, requestWindowMs);
+  t.ok(state.requests.hasCapacityFor(''));
+});
+
+t.test('a drop erases the responses with keys of its keyspace, and no others', async (t) => {
+  const { cluster, send, newId, state } = await setUp();
+  const admin = await cluster.group.admin();
+  const secret = Buffer.from('secret-tenant');
+  const ids = new Map<string, string>();
+  const removeRange = async (keyspace: string) => {
+    const request = { keyspace, range: RangePolicy.create({ startKey: secret, endKey: Buffer.from('t') }) };
+    ids.set(keyspace, ids.get(keyspace) ?? (await newId()));
+    return reasonOf((await send(AdminService.removeKeyspaceRange, request, must(ids.get(keyspace), 'an id'))).error);
+  };
+  const countSecrets = (): number =>
+    [...state.requests.all()].filter(({ response }) => Buffer.from(response, 'base64').includes(secret)).length;
+  for (const name of ['gone', 'kept'])
+    await cluster.createKeyspace(name, { shards: 0, partitioning: Partitioning.RANGE });
+  const first = await removeRange('gone');
+  await removeRange('kept');
+  t.equal(countSecrets(), 2);
+  const { keyspaceId } = await cluster.group.clock.resolve(admin.dropKeyspace('gone'));
+  t.equal(countSecrets(), 1);
+  t.strictSame([await removeRange('gone'), await removeRange('kept')], [expired, first]);
+  const claim = { generation: 0, afterSequence: state.requests.lastSequence, key: 'late', path: '', fingerprint: '' };
+  const response = secret.toString('base64');
+  state.apply({ kind: 'recordRequest', claim: { ...claim, response, keyspaceIds: [keyspaceId] } });
+  t.equal(countSecrets(), 1, 'a response that is recorded after the drop');
+  const warnings = ['the range "a" of keyspace kept.', 'keyspace orders'];
+  t.strictSame(findMentionedKeyspaces(state, { warnings }), [state.keyspaces.findNamed('kept').keyspaceId]);
 });
 
 t.test('an id belongs to one request', async (t) => {
@@ -136,7 +234,7 @@ t.test('the client replaces an id that expires before its first use, but not aft
       const reply = await unary(method, request, limits);
       if (method.path !== evictAfter) return reply;
       evictAfter = '';
-      evictAll(state);
+      expireAll(state);
       if (method.path === AdminService.newRequestId.path) return reply;
       throw new RpcError('failed', 'the connection was lost');
     };

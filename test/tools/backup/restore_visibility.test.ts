@@ -3,6 +3,8 @@ import { Permission } from '../../../src/gen/skerry/v1/access.js';
 import { createBackup } from '../../../src/tools/backup/create_backup.js';
 import { restoreSilenceMs } from '../../../src/tools/backup/limits.js';
 import { restoreKeyspace } from '../../../src/tools/backup/restore_backup.js';
+import { reserveNames } from '../../../src/tools/backup/restore_claim.js';
+import { keyspaceViews } from '../../../src/tools/cli/commands/keyspace_command.js';
 import { planBackup } from '../../../src/tools/backup/restore_plan.js';
 import { assertRejects } from '../../support/assertions.js';
 import { clusterFor, connectBackupCluster, fullBackup, memoryTarget, plainRestore } from './support/backup_rig.js';
@@ -29,7 +31,7 @@ t.test('the advice for giving up a restore leaves no partial keyspace', async (t
   await t.rejects(saved.connect('partial'), /give it up with `skerry meta delete/);
 });
 
-t.test('a keyspace that an application creates in place of an incomplete one is hidden', async (t) => {
+t.test('an application cannot create a keyspace in place of an incomplete one', async (t) => {
   const log = (text: string): void => {
     if (text.startsWith('waiting')) setImmediate(() => void cluster.advance(restoreSilenceMs));
   };
@@ -45,12 +47,34 @@ t.test('a keyspace that an application creates in place of an incomplete one is 
   await t.rejects(startOver(), /killed before/);
   admin.dropKeyspace = (name) => drop(name).then(() => Promise.reject(new Error('killed after the drop')));
   await t.rejects(startOver(), /killed after/);
-  await admin.createKeyspace('raced', { replicas: 1, wait: true });
+  await assertRejects(t, admin.createKeyspace('raced', { replicas: 1, wait: true }), hidden);
   await assertRejects(
     t,
     saved.connect('raced').then((opened) => opened.close()),
     hidden,
   );
+});
+
+t.test('the list of keyspaces names the phase, and a drop frees a reserved name', async (t) => {
+  const restoring = restoreKeyspace(saved, memoryTarget(), plan, { ...plainRestore, name: 'begun' });
+  await assertRejects(t, restoring, { code: 'DAMAGED' });
+  await reserveNames(saved, ['waiting']);
+  const { admin } = saved;
+  const states = new Map(keyspaceViews(await admin.clusterStatus()).map(({ name, state }) => [name, state]));
+  t.strictSame([states.get('default'), states.get('begun'), states.get('waiting')], ['ready', 'restoring', 'reserved']);
+  t.notOk(
+    (await admin.listKeyspaces()).some(({ name }) => name === 'waiting'),
+    'released tools would take it for the keyspace of an application',
+  );
+  await admin.dropKeyspace('waiting');
+  await admin.createKeyspace('waiting', { replicas: 1, wait: true });
+  await t.resolves(saved.connect('waiting').then((client) => client.close()));
+});
+
+t.test('a reservation never hides a keyspace that exists', async (t) => {
+  const marker = JSON.stringify({ keyspaceId: 0, isComplete: false });
+  await assertRejects(t, saved.meta.set('skerry/restore/default', marker), { code: 'ALREADY_EXISTS' });
+  await t.resolves(saved.connect('default').then((client) => client.close()));
 });
 
 t.test('a restore hides its keyspace without the metadata grant', async (t) => {

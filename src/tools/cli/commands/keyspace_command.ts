@@ -13,12 +13,13 @@ import { overridesCommand } from './overrides_command.js';
 import { locateCommand } from './locate_command.js';
 import { planOption, policyCommand, rangeCommand, readPolicy } from './policy_command.js';
 
-function keyspaceView({ replicaCount, ...keyspace }: Keyspace) {
+function keyspaceView({ replicaCount, isRestoring = false, ...keyspace }: Keyspace) {
+  const restoreState = keyspace.initialShards === 0 ? 'reserved' : 'restoring';
   return {
     ...keyspace,
     partitioning: enumName(Partitioning, keyspace.partitioning),
     replicas: replicaCount,
-    state: enumName(KeyspaceState, keyspace.state),
+    state: isRestoring ? restoreState : enumName(KeyspaceState, keyspace.state),
   };
 }
 

@@ -1,0 +1,126 @@
+import { toError } from '../../src/base/thrown.js';
+import type { TimerHandle } from '../../src/base/runtime.js';
+import { lifecycleVersion } from '../../src/model/cluster_version.js';
+import type { Shard } from '../../src/gen/skerry/v1/meta.js';
+import type { PlacementMember } from '../group/placement_member.js';
+import { listedIssuesMax, shardsPerCommandMax } from '../limits.js';
+import type { ShardRecovery } from '../recovery/recovery_plan.js';
+import { makePlan } from '../services/recovery_steps.js';
+import { timeoutError, type LeaderContext } from '../services/unary.js';
+import { TypedFailure } from '../typed_failure.js';
+import type { LeaderWork } from './leader_work.js';
+
+/** The pause before each attempt. It is longer than the stores need to commit or roll back a merge themselves. */
+const attemptIntervalMs = 60_000;
+const surveyTimeoutMs = 30_000;
+
+/** Whether the shard is the source of a merge that was prepared below lifecycleVersion. */
+function hasOldMerge(shard: Shard | undefined): boolean {
+  const into = shard?.merge?.into;
+  return into !== undefined && into.isTargetLeft === undefined;
+}
+
+/** Whether a step only ends a merge. It keeps all replicas and writes, so it needs no confirmation. */
+function onlyEndsMerge({ record: { range } }: ShardRecovery): boolean {
+  return range?.action.kind === 'renew' && !range.action.startsTimeline && range.discards.length === 0;
+}
+
+/**
+ * Ends the merges that were prepared below lifecycleVersion, on the placement leader. The proof that such a merge
+ * was aborted can be missing from the target's list of merges (store/shard/merge_rules.ts), and its source would
+ * then never serve again. The recovery planner finds those that nothing will decide, and renews their sources.
+ *
+ * The cluster version does not rise further while such a merge is known (version_upgrade.ts). The work continues at
+ * later versions, for a source that had no leader to report its merge.
+ */
+export class OldMerges {
+  readonly #member: PlacementMember;
+  readonly #work: LeaderWork;
+  /** The sources, each with the reason why the last attempt did not end its merge, if there is one. */
+  readonly #sources = new Map<number, string | null>();
+  #timer: TimerHandle | null = null;
+  #isClosed = false;
+
+  constructor(member: PlacementMember, work: LeaderWork) {
+    this.#member = member;
+    this.#work = work;
+    for (const shard of member.state.shards.all()) if (hasOldMerge(shard)) this.shardChanged(shard.shardId);
+  }
+
+  shardChanged(shardId: number): void {
+    if (!hasOldMerge(this.#member.state.shards.get(shardId))) this.#sources.delete(shardId);
+    else if (!this.#sources.has(shardId)) this.#sources.set(shardId, null);
+    this.#schedule();
+  }
+
+  /** Returns one sentence for each of the first merges that have not ended. */
+  listBlockers(): string[] {
+    return [...this.#sources].slice(0, listedIssuesMax).map(([shardId, obstacle]) => {
+      const merge = `shard ${shardId} is in a merge that began below cluster version ${lifecycleVersion}`;
+      return obstacle === null ? `${merge}, which placement is ending` : `${merge}, which cannot end yet: ${obstacle}`;
+    });
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.#timer?.cancel();
+  }
+
+  #schedule(): void {
+    if (this.#timer !== null || this.#isClosed || this.#sources.size === 0) return;
+    const { runtime, fatal } = this.#member.options;
+    this.#timer = runtime.after(attemptIntervalMs, () => {
+      this.#attempt()
+        .catch((error: unknown) => {
+          if (!(error instanceof TypedFailure)) fatal(toError(error));
+          else for (const shardId of this.#sources.keys()) this.#sources.set(shardId, error.message);
+        })
+        .finally(() => {
+          this.#timer = null;
+          this.#schedule();
+        });
+    });
+  }
+
+  async #attempt(): Promise<void> {
+    if (this.#sources.size === 0 || this.#member.state.clusterVersion.active < lifecycleVersion) return;
+    await this.#work.recovery.runExclusively(() => this.#renewSources());
+  }
+
+  /** @throws TypedFailure if a store does not respond, or if the leadership ends */
+  async #renewSources(): Promise<void> {
+    const [member, work] = [this.#member, this.#work];
+    const until: LeaderContext['until'] = async (holds) => {
+      await member.waiters.wait(() => holds() || member.leading !== work, surveyTimeoutMs);
+    };
+    const ctx = { member, work, until } as LeaderContext;
+    // The stores respond at different times, so a step counts only if two successive surveys agree on it.
+    const [first, plan] = [await makePlan(ctx, []), await makePlan(ctx, [])];
+    const { shards, recoveries } = member.state;
+    const steps = new Set<ShardRecovery>();
+    for (const shardId of this.#sources.keys()) {
+      if (recoveries.get(shardId) !== undefined) {
+        this.#sources.set(shardId, work.recovery.getLastError(shardId) || null);
+        continue;
+      }
+      // The steps of a keyspace depend on each other, so they are applied together or not at all.
+      const keyspaceId = shards.get(shardId)?.keyspaceId;
+      const own = plan.recoveries.filter(({ shard }) => shard.keyspaceId === keyspaceId);
+      if (!own.every(onlyEndsMerge) || plan.unrecoverable.some((one) => one.keyspaceId === keyspaceId)) {
+        this.#sources.set(shardId, 'its keyspace needs a recovery that you must confirm; run skerry recover plan');
+      } else if (!own.some(({ shard }) => shard.shardId === shardId)) {
+        this.#sources.set(shardId, 'it or its target has yet to decide the merge; see skerry cluster health');
+      } else if (first.planId !== plan.planId) {
+        this.#sources.set(shardId, 'the plan of skerry recover plan keeps changing');
+      } else {
+        this.#sources.set(shardId, null);
+        for (const step of own) steps.add(step);
+      }
+    }
+    const records = [...steps].map(({ record }) => record);
+    for (let at = 0; at < records.length; at += shardsPerCommandMax) {
+      if (member.leading !== work) throw timeoutError(ctx);
+      await member.proposer.propose({ kind: 'recoverShards', shards: records.slice(at, at + shardsPerCommandMax) });
+    }
+  }
+}

@@ -1,0 +1,174 @@
+import { keyspaceNameBytesMax } from '../../src/base/limits.js';
+import { Partitioning } from '../../src/gen/skerry/v1/meta.js';
+import { marksIncompleteRestore, parseFields, restoreMarkerPrefix } from '../../src/model/backup_report.js';
+import { alreadyExists, failedPrecondition, type TypedError } from '../../src/model/wire_errors.js';
+import { keyspacesMax } from '../limits.js';
+import { rejectPrecondition, TypedFailure } from '../typed_failure.js';
+import type { KeyspaceTable } from './keyspace_table.js';
+import type { MetadataTable } from './metadata_table.js';
+import { keyspaceNamePattern, type KeyspaceRecord } from './state_records.js';
+
+export interface RestoreTables {
+  readonly keyspaces: KeyspaceTable;
+  readonly metadata: MetadataTable;
+  /** False below restorePhaseVersion, where the marker alone hides a keyspace. */
+  readonly recordsRestores: boolean;
+}
+
+export interface KeyspaceWriter {
+  readonly nextId: () => number;
+  readonly changed: (keyspaceId: number) => void;
+}
+
+/**
+ * The phase in which a keyspace is being restored, and is hidden from its clients. It is part of the keyspace's
+ * record, so the stores keep it, and it survives a rebuild of placement.
+ *
+ *   no record ──incomplete marker──▶ reserved ──the restore's createKeyspace──▶ restoring ──complete marker──▶ visible
+ *       ▲                             │    ▲                                       │
+ *       └──drop, or marker deleted────┘    └──dropped while the marker remains─────┘
+ *
+ * A run of a restore keeps its lease and its progress in a marker in the metadata table
+ * (src/tools/backup/restore_claim.ts). The command that writes or deletes the marker also changes the phase. The
+ * marker's version therefore keeps a run that has lost its lease from ending the phase, and the tools of all
+ * releases get the same protection. A rebuild may lose the marker, which leaves the phase as it is.
+ */
+export class RestorePhase {
+  readonly #tables: RestoreTables;
+  readonly #writer: KeyspaceWriter;
+
+  constructor(tables: RestoreTables, writer: KeyspaceWriter) {
+    this.#tables = tables;
+    this.#writer = writer;
+  }
+
+  hides({ name, keyspaceId, isRestoring }: KeyspaceRecord): boolean {
+    return this.#tables.recordsRestores ? isRestoring === true : this.#isMarked(name, keyspaceId);
+  }
+
+  /** Whether a restore has reserved the name, and has yet to create its keyspace. */
+  isReserved(name: string): boolean {
+    const { keyspaces, recordsRestores } = this.#tables;
+    const keyspace = keyspaces.named(name);
+    if (keyspace !== undefined) return keyspace.phase === 'planning' && this.hides(keyspace);
+    return recordsRestores ? keyspaces.reservation(name) !== undefined : this.#isMarked(name, 0);
+  }
+
+  listReservedNames(): string[] {
+    const { keyspaces, recordsRestores } = this.#tables;
+    if (recordsRestores) return Array.from(keyspaces.reservations(), ({ name }) => name);
+    return this.#listMarkedNames().filter((name) => keyspaces.named(name) === undefined);
+  }
+
+  /**
+   * Changes the phase for a metadata entry that is about to be set or, with null, deleted. Returns whether it did.
+   * @throws TypedFailure if the marker would reserve a name that is in use
+   */
+  followMarker(key: string, value: Buffer | null): boolean {
+    const { keyspaces, recordsRestores } = this.#tables;
+    const name = findRestoredName(key);
+    if (!recordsRestores || name === null) return false;
+    const marks = (keyspaceId: number): boolean => value !== null && marksIncompleteRestore(value, keyspaceId);
+    const keyspace = keyspaces.named(name);
+    if (keyspace !== undefined) {
+      if (marks(keyspace.keyspaceId) === (keyspace.isRestoring === true)) return false;
+      if (keyspace.isRestoring !== true && value !== null && parseFields(value)['keyspaceId'] === 0)
+        throw new TypedFailure(alreadyExists(`keyspace ${JSON.stringify(name)}`));
+      this.#put({ ...keyspace, isRestoring: keyspace.isRestoring === true ? undefined : true });
+      return true;
+    }
+    if (marks(0) === (keyspaces.reservation(name) !== undefined)) return false;
+    if (!marks(0)) this.release(name);
+    else if (keyspaces.size >= keyspacesMax) rejectTooManyKeyspaces();
+    else this.reserve(name);
+    return true;
+  }
+
+  /**
+   * Returns whether a new keyspace begins in the phase.
+   * @throws TypedFailure if its name is reserved, and the creator is not the restore
+   */
+  admitCreation(name: string, isRestore: boolean): boolean {
+    const { keyspaces, metadata, recordsRestores } = this.#tables;
+    if (!recordsRestores) return false;
+    if (isRestore || keyspaces.reservation(name) === undefined) return isRestore;
+    // The tools up to 0.6.0 do not flag their request. They send it when their marker has an owner and no keyspace.
+    const marker = metadata.get(restoreMarkerPrefix + name);
+    const { owner, keyspaceId, flagsCreation } = marker === undefined ? {} : parseFields(marker.value);
+    if (flagsCreation !== true && keyspaceId === 0 && typeof owner === 'number' && owner >= 0) return true;
+    throw new TypedFailure(keyspaceRestoring(name, false));
+  }
+
+  /** A restore that starts over drops its keyspace, and an application must not create the name meanwhile. */
+  keyspaceRemoved({ name }: KeyspaceRecord): void {
+    if (this.#tables.recordsRestores && this.#isMarked(name, 0)) this.reserve(name);
+  }
+
+  /** Gives the phase to the keyspaces and names that markers have hidden below restorePhaseVersion. */
+  adoptMarkers(): void {
+    for (const name of this.#listMarkedNames()) {
+      const keyspace = this.#tables.keyspaces.named(name);
+      if (keyspace === undefined) this.reserve(name);
+      else if (this.#isMarked(name, keyspace.keyspaceId)) this.#put({ ...keyspace, isRestoring: true });
+    }
+  }
+
+  /**
+   * The keyspace later gets another id. A rebuild from an older catalog would otherwise use an id again whose
+   * shards an absent store holds.
+   */
+  reserve(name: string): void {
+    this.#put(toReservation(this.#writer.nextId(), name));
+  }
+
+  /** Removes the reservation of a name, if it has one. */
+  release(name: string): void {
+    const reservation = this.#tables.keyspaces.reservation(name);
+    if (reservation === undefined) return;
+    this.#tables.keyspaces.delete(reservation);
+    this.#writer.changed(reservation.keyspaceId);
+  }
+
+  #put(keyspace: KeyspaceRecord): void {
+    this.#tables.keyspaces.put(keyspace);
+    this.#writer.changed(keyspace.keyspaceId);
+  }
+
+  #isMarked(name: string, keyspaceId: number): boolean {
+    const marker = this.#tables.metadata.get(restoreMarkerPrefix + name);
+    return marker !== undefined && marksIncompleteRestore(marker.value, keyspaceId);
+  }
+
+  #listMarkedNames(): string[] {
+    const markers = [...this.#tables.metadata.list(restoreMarkerPrefix, '')];
+    return markers.flatMap(({ key, value }) => (marksIncompleteRestore(value, 0) ? (findRestoredName(key) ?? []) : []));
+  }
+}
+
+export function toReservation(keyspaceId: number, name: string): KeyspaceRecord {
+  const empty = { partitioning: Partitioning.UNSPECIFIED, replicaCount: 0, initialShards: 0 };
+  return { keyspaceId, name, ...empty, phase: 'reserved', isRestoring: true };
+}
+
+/** Returns the keyspace whose marker has this metadata key, or null for any other key. */
+export function findRestoredName(key: string): string | null {
+  if (!key.startsWith(restoreMarkerPrefix)) return null;
+  const name = key.slice(restoreMarkerPrefix.length);
+  return name.length <= keyspaceNameBytesMax && keyspaceNamePattern.test(name) ? name : null;
+}
+
+export function rejectTooManyKeyspaces(): never {
+  rejectPrecondition('TOO_MANY_KEYSPACES', `a cluster can have at most ${keyspacesMax} keyspaces: drop one first`);
+}
+
+export function keyspaceRestoring(name: string, exists: boolean): TypedError {
+  // Deleting only the marker would show the partial keyspace to its clients.
+  const drop = exists ? `\`skerry keyspace drop ${name} --confirm ${name}\` and ` : '';
+  const remedy =
+    `run \`skerry backup restore\` again, ` +
+    `or give it up with ${drop}\`skerry meta delete ${restoreMarkerPrefix}${name}\``;
+  return failedPrecondition(
+    'KEYSPACE_RESTORING',
+    `keyspace ${name} is being restored; if that was interrupted, ${remedy}`,
+  );
+}
