@@ -141,14 +141,21 @@ function toGenColumns(rows: readonly wire.GroupHeartbeat[]): gen.HeartbeatColumn
 const raftTiming = fc.option(record({ tickMs: uint32, electionTicks: uint32, leases: fc.boolean() }), {
   nil: undefined,
 });
+const run = record({ runId: id, startSequence: id, startedAtMs: id });
 const lineage = record({
   logId: fc.constant('0123456789abcdef'),
-  runs: fc.array(record({ runId: id, startSequence: id, startedAtMs: id }), { maxLength: 3 }),
+  runs: fc.array(run, { maxLength: 3 }),
   sequence: id,
   acceptedSequence: id,
   restoredAtMs: id,
   createdAtMs: fc.option(id, { nil: undefined }),
   generation: fc.option(id, { nil: undefined }),
+  anchors: fc.option(record({ byWitnessId: fc.constant({}), sinceSequence: id }), { nil: undefined }),
+  earlier: fc.option(record({ links: fc.array(record({ runId: id, successor: run }), { maxLength: 2 }) }), {
+    nil: undefined,
+  }),
+  anchored: fc.option(record({ witnessId: id, runId: id, sequence: id }), { nil: undefined }),
+  copied: fc.option(record({ runIds: fc.array(id, { maxLength: 3 }) }), { nil: undefined }),
 });
 const hello = record({
   clusterId: id,
