@@ -3,7 +3,7 @@ import { mapInSteps, type Steps } from '../paced_work.js';
 import { type HexSpan, toHexSpan, wholeKeyspace } from '../state/hex_spans.js';
 import type { ShardRecord } from '../state/state_records.js';
 import { joinSpans, KeySegments } from './key_segments.js';
-import { type Copy, hasMajority, type SurveyedGroup } from './shard_groups.js';
+import { type Copy, hasMajority, isAmong, type SurveyedGroup } from './shard_groups.js';
 
 interface Segment extends HexSpan {
   /** Every known descriptor with these keys. */
@@ -11,6 +11,7 @@ interface Segment extends HexSpan {
   /** The groups that have these keys now, as far as their replicas know. */
   readonly groups: SurveyedGroup[];
   readonly replicas: Copy[];
+  readonly remnants: Copy[];
   isTaken: boolean;
 }
 
@@ -18,7 +19,7 @@ interface Segment extends HexSpan {
  * Decides which groups with a majority keep their keys, and hands out the remaining keys of a keyspace. Such
  * a group is displaced in only three cases:
  *
- * - It is the frozen source of a committed merge, and a later replica of its keys survives.
+ * - It is the frozen source of a committed merge, and a later copy of its keys survives.
  * - A restore has forked the history, and it contradicts a serving group. A serving group wins against one
  *   that does not serve, because it may have accepted writes since. Otherwise the later version wins.
  * - It can elect a leader but never commit, because other shards block the snapshots of its empty voters.
@@ -36,6 +37,7 @@ export class KeyOwners {
       descriptors: [],
       groups: [],
       replicas: [],
+      remnants: [],
       isTaken: false,
     }));
   }
@@ -53,6 +55,9 @@ export class KeyOwners {
     });
     const owners = new KeyOwners(groups, bounds);
     yield* mapInSteps(groups, (group) => owners.#index(group));
+    yield* mapInSteps(remnants, (remnant) => {
+      for (const segment of owners.#segments.within(toHexSpan(remnant.shard))) segment.remnants.push(remnant);
+    });
     const serving = groups.filter(({ status }) => status === 'serving');
     const electing = groups.filter(({ status }) => status === 'electing');
     serving.sort((a, b) => b.shard.epoch.version - a.shard.epoch.version);
@@ -98,6 +103,21 @@ export class KeyOwners {
     return [...new Set(this.#segments.within(span).flatMap(({ groups }) => groups))];
   }
 
+  findGroup(shardId: number): SurveyedGroup | undefined {
+    return this.#groups.get(shardId);
+  }
+
+  /** Returns the replicas and remnants that have some keys of a span, and that no shard with a majority needs. */
+  listUnneeded(span: HexSpan): Copy[] {
+    const isNeeded = (copy: Copy): boolean => {
+      const group = this.#groups.get(copy.shard.shardId);
+      return group !== undefined && this.isOwner(group) && isAmong(group.shard.replicas, copy);
+    };
+    const segments = this.#segments.within(span);
+    const replicas = segments.flatMap((segment) => segment.replicas).filter((copy) => !isNeeded(copy));
+    return [...new Set([...replicas, ...segments.flatMap(({ remnants }) => remnants)])];
+  }
+
   /** A forked member can have keys that its group lacks. */
   listForked(span: HexSpan): Copy[] {
     const replicas = this.#segments.within(span).flatMap((segment) => segment.replicas);
@@ -126,9 +146,12 @@ export class KeyOwners {
     const span = toHexSpan(source);
     const adjoining = [this.#segments.before(span), this.#segments.after(span)];
     if (adjoining.some((segment) => segment?.descriptors.some((other) => provesAbort(other, source)))) return false;
-    return this.listGroups(span).some(
-      ({ shard, copies, status }) =>
-        shard.epoch.version > source.epoch.version && (copies.length > 0 || status !== 'lost'),
+    const survivors = [
+      ...this.listGroups(span).filter(({ copies, status }) => copies.length > 0 || status !== 'lost'),
+      ...this.#segments.within(span).flatMap(({ remnants }) => remnants),
+    ];
+    return survivors.some(
+      ({ shard }) => shard.shardId !== source.shardId && shard.epoch.version > source.epoch.version,
     );
   }
 

@@ -2,22 +2,23 @@ import { must } from '../../src/base/assert.js';
 import { recoveryTermIncrement } from '../../src/base/limits.js';
 import { appendTo } from '../../src/base/maps.js';
 import type { BoundMarks } from '../../src/gen/skerry/v1/meta.js';
-import { getMarks, provesAbort } from '../../src/model/shard_lifecycle.js';
+import { getMarks, mergeVersion, provesAbort } from '../../src/model/shard_lifecycle.js';
 import { mapInSteps, type Steps } from '../paced_work.js';
 import type { GapTable } from '../state/gap_table.js';
 import { type HexSpan, toHexSpan, toKeySpan } from '../state/hex_spans.js';
 import { epochIsNewer } from '../state/state_records.js';
 import type { KeyspaceRecord, RangeRecovery, RecoveryRecord, ShardRecord } from '../state/state_records.js';
+import { hasOwnPosition, isRemnant, sortCopies } from './copy_order.js';
 import { KeyOwners } from './key_owners.js';
 import { describeSpan, unassignedId } from './range_records.js';
 import type { RecoveryInput, RecoveryPlan, ShardRecovery, Unrecoverable } from './recovery_plan.js';
 import {
+  compareLogs,
   type Copy,
   findGroups,
   findRemnants,
   type GroupFacts,
   hasMajority,
-  newestLogFirst,
   type SurveyedGroup,
 } from './shard_groups.js';
 
@@ -31,9 +32,10 @@ import {
  *   the result                  ├── 4 ──┼new┼──── 7 ────┼── new ──┤
  *
  * 1. A shard with a majority keeps its keys (key_owners.ts).
- * 2. Every other key goes to the replica with the highest version, and then the most up-to-date log. That
- *    replica is *restarted* alone, without a prepared merge, as one shard for each run of its keys. Keys
- *    without any replica restart from their latest remnant (store/replicas/remnants.ts).
+ * 2. Every other key goes to its newest copy (copy_order.ts), which is a replica or a remnant
+ *    (store/replicas/remnants.ts). That copy is *restarted* alone, without a prepared merge, as one shard for
+ *    each run of its keys. If the copy is a lagging member of a shard with a majority, the keys wait until it
+ *    has split them off or left them behind.
  * 3. A serving shard is *renewed* through its own log if a descriptor from a lost history contradicts it, or
  *    if it waits for a merge that nothing will decide. It keeps its members and writes. If its majority
  *    depends on a forked member, it is restarted instead.
@@ -51,12 +53,15 @@ export interface RangeFacts extends GroupFacts, Pick<RecoveryInput, 'lastKnown'>
 }
 
 export interface RangePlan extends RecoveryPlan {
-  /** The plan is final only when these replicas have applied their logs, which may split or merge them. */
-  readonly unappliedReplicaIds: readonly number[];
+  /**
+   * The ids of replicas whose logs may split or merge them, in one list for each restart. The first
+   * of each list that has not tried yet must apply its log. The plan is final when all have tried.
+   */
+  readonly unappliedLogs: readonly (readonly number[])[];
 }
 
 interface Step {
-  readonly group: Pick<SurveyedGroup, 'status' | 'descriptors' | 'copies' | 'term' | 'voters' | 'votersLeft'>;
+  readonly group: Pick<SurveyedGroup, 'status' | 'descriptors' | 'initialized' | 'term' | 'voters' | 'votersLeft'>;
   readonly copy: Copy;
   readonly action: RangeRecovery['action'];
   readonly spans: readonly HexSpan[];
@@ -80,7 +85,7 @@ export function* planRanges(facts: RangeFacts): Steps<RangePlan> {
   return {
     recoveries: plans.flatMap((plan) => plan.recoveries),
     unrecoverable: plans.flatMap((plan) => plan.unrecoverable),
-    unappliedReplicaIds: plans.flatMap((plan) => plan.unappliedReplicaIds),
+    unappliedLogs: plans.flatMap((plan) => plan.unappliedLogs),
   };
 }
 
@@ -101,6 +106,9 @@ class KeyspacePlanner {
   /** The replicas that this plan or an earlier one restarts, and the ids of their shards. */
   readonly #chosenReplicaIds = new Set<number>();
   readonly #chosenShardIds = new Set<number>();
+  /** By the shards that left them behind. */
+  readonly #remnants = new Map<number, Copy[]>();
+  readonly #chosenRemnants = new Set<Copy>();
   readonly #unrecoverable: Unrecoverable[] = [];
 
   constructor(
@@ -122,8 +130,8 @@ class KeyspacePlanner {
   }
 
   *plan(remnants: readonly Copy[]): Steps<RangePlan> {
-    const restarts = yield* mapInSteps(this.#listCandidates(), ({ group, copy }) => this.#planRestart(group, copy));
-    const revivals = (yield* mapInSteps(remnants, (remnant) => this.#planRevivals(remnant))).flat();
+    for (const remnant of remnants) appendTo(this.#remnants, remnant.shard.shardId, remnant);
+    const restarts = (yield* mapInSteps(this.#listCandidates(remnants), (copy) => this.#planCopy(copy))).flat();
     const renewals = yield* mapInSteps(this.#groups, (group) => this.#planRenewal(group));
     yield* mapInSteps(this.#owners.take(), (gap) => this.#reportGap(gap));
     const known = [
@@ -133,31 +141,39 @@ class KeyspacePlanner {
     ];
     // Clients may know versions that only the dead stores had.
     const version = known.reduce((max, { epoch }) => Math.max(max, epoch.version), 0) + recoveryTermIncrement;
-    const steps = [...restarts.toReversed(), ...revivals, ...renewals];
+    const steps = [...restarts.toReversed(), ...renewals];
     return {
       recoveries: yield* mapInSteps(steps.entries(), ([at, step]) => this.#toRecovery(step, version + at)),
       unrecoverable: this.#unrecoverable,
-      unappliedReplicaIds: restarts.flatMap(findUnapplied),
+      unappliedLogs: restarts.map((step) => this.#listUnapplied(step).map(({ replica }) => replica.replicaId)),
     };
   }
 
-  /** Returns the replicas that may be restarted, best first. */
-  #listCandidates(): { readonly group: SurveyedGroup; readonly copy: Copy }[] {
+  /** Returns the copies that may have keys which no shard with a majority has, best first. */
+  #listCandidates(remnants: readonly Copy[]): Copy[] {
     // A ForceReplica from before the upgrade may still arrive.
-    const wasForced = ({ shard, replica }: Copy): number => {
-      const record = this.#pending.get(shard.shardId);
-      return Number(record?.replicaId === replica.replicaId && record.range === undefined);
+    const wasForced = (copy: Copy): number => {
+      const record = this.#pending.get(copy.shard.shardId);
+      return Number(record?.replicaId === copy.replica.replicaId && record.range === undefined && !isRemnant(copy));
     };
-    return this.#groups
-      .filter((group) => !this.#owners.isOwner(group))
-      .flatMap((group) => group.copies.map((copy) => ({ group, copy })))
-      .sort(
-        ({ copy: a }, { copy: b }) =>
-          wasForced(b) - wasForced(a) ||
-          b.shard.epoch.version - a.shard.epoch.version ||
-          b.shard.shardId - a.shard.shardId ||
-          newestLogFirst(a, b),
-      );
+    const replicas = this.#groups.flatMap((group) => {
+      const isLagging = (copy: Copy): boolean =>
+        copy.shard.epoch.version < group.shard.epoch.version && !group.forked.includes(copy);
+      return this.#owners.isOwner(group) ? group.copies.filter(isLagging) : group.copies;
+    });
+    return sortCopies([...replicas, ...remnants]).sort((a, b) => wasForced(b) - wasForced(a));
+  }
+
+  /** Gives a copy those of its keys that no better one has. */
+  #planCopy(copy: Copy): Step[] {
+    if (isRemnant(copy)) return this.#planRevivals(copy);
+    const group = must(this.#owners.findGroup(copy.shard.shardId), 'the group of a replica');
+    if (!this.#owners.isOwner(group)) return [this.#planRestart(group, copy) ?? []].flat();
+    for (const span of this.#owners.take(toHexSpan(copy.shard))) {
+      const problem = `its replica on store ${copy.storeId} has the newest copy of ${describeSpan(span)}`;
+      this.#giveUp(copy.shard.shardId, `${problem}: plan again when that has caught up`);
+    }
+    return [];
   }
 
   #planRestart(group: SurveyedGroup, copy: Copy): Step | null {
@@ -186,12 +202,12 @@ class KeyspacePlanner {
   /** Each run of free keys gets a step of its own, which leaves the rest of the remnant alone. */
   #planRevivals(remnant: Copy): Step[] {
     return this.#owners.take(toHexSpan(remnant.shard)).map((span) => {
-      const shard = { ...remnant.shard, ...toKeySpan(span) };
+      this.#chosenRemnants.add(remnant);
       const [lost] = this.#owners.listGroups(span);
-      const counts = { term: remnant.replica.term, voters: lost?.voters ?? 0, votersLeft: 0 };
-      const group = { status: 'lost', descriptors: [shard], copies: [], ...counts } as const;
+      const counts = { term: remnant.replica.term, voters: lost?.voters ?? 0, votersLeft: lost?.votersLeft ?? 0 };
+      const group = { status: 'lost', descriptors: [remnant.shard], initialized: [], ...counts } as const;
       const action = { kind: 'restart', isDisplaced: false, isRemnant: true } as const;
-      return { group, copy: { ...remnant, shard }, action, spans: [span], keepsId: false };
+      return { group, copy: remnant, action, spans: [span], keepsId: false };
     });
   }
 
@@ -259,8 +275,10 @@ class KeyspacePlanner {
     this.#unrecoverable.push({ shardId, keyspaceId: this.#keyspace.keyspaceId, reason });
   }
 
-  #toRecovery({ group, copy, action, spans, keepsId }: Step, version: number): ShardRecovery {
-    const { shard, storeId } = copy;
+  #toRecovery(step: Step, version: number): ShardRecovery {
+    const { group, copy, action, spans, keepsId } = step;
+    const { storeId } = copy;
+    const shard = usesRemnant(action) ? { ...copy.shard, ...toKeySpan(must(spans[0], 'a run of keys')) } : copy.shard;
     const { shardId, keyspaceId, epoch } = shard;
     const { replicaId, lastTerm, lastIndex, appliedIndex } = copy.replica;
     const newIds = { shardId: unassignedId, replicaId: unassignedId };
@@ -274,14 +292,8 @@ class KeyspacePlanner {
         : this.#mark(shard, span, version),
     }));
     const from = { shardId, replicaId, epoch };
-    const range = {
-      keyspaceId,
-      ...toHexSpan(shard),
-      action,
-      from,
-      parts,
-      discards: this.#listDiscards(toHexSpan(shard)),
-    };
+    const discarded = this.#listDiscards(toHexSpan(shard));
+    const range = { keyspaceId, ...toHexSpan(shard), action, from, parts, discards: discarded.map(toDiscard) };
 
     const known = this.#facts.lastKnown(shardId);
     const before = this.#pending.get(shardId);
@@ -292,6 +304,8 @@ class KeyspacePlanner {
     return {
       record: { ...ids, storeId, epoch: { confVer, version }, term, range },
       shard,
+      kept: copy,
+      deletes: this.#listDeleted(step, discarded),
       lastTerm,
       lastIndex,
       appliedIndex,
@@ -324,25 +338,66 @@ class KeyspacePlanner {
    * Displaced and forked replicas can have a leader, so their stores would never find them obsolete. The span
    * includes the keys that a replica gives up, because their deletion can unblock a displaced shard.
    */
-  #listDiscards(span: HexSpan): RangeRecovery['discards'] {
+  #listDiscards(span: HexSpan): Copy[] {
     const obsolete = this.#owners
       .listGroups(span)
       .flatMap((group) => (this.#owners.isDisplaced(group) ? group.copies : group.forked));
-    return [...new Set([...obsolete, ...this.#owners.listForked(span)])]
-      .filter(({ replica }) => !this.#chosenReplicaIds.has(replica.replicaId))
-      .map(({ storeId, shard, replica }) => ({ storeId, shardId: shard.shardId, replicaId: replica.replicaId }));
+    return [...new Set([...obsolete, ...this.#owners.listForked(span)])].filter((copy) => !this.#isChosen(copy));
   }
+
+  /** Besides the discarded replicas, the stores delete every copy that the result of the step makes obsolete. */
+  #listDeleted(step: Step, discarded: readonly Copy[]): Copy[] {
+    const overlapping = step.spans.flatMap((span) => this.#owners.listUnneeded(span));
+    const related = step.action.kind === 'restart' ? [...step.group.initialized, ...this.#listUnapplied(step)] : [];
+    return [...new Set([...discarded, ...overlapping, ...related])]
+      .filter((copy) => copy !== step.copy && !this.#isChosen(copy))
+      .sort((a, b) => a.storeId - b.storeId || a.shard.startKey.compare(b.shard.startKey));
+  }
+
+  #isChosen(copy: Copy): boolean {
+    return isRemnant(copy) ? this.#chosenRemnants.has(copy) : this.#chosenReplicaIds.has(copy.replica.replicaId);
+  }
+
+  /**
+   * Returns the replicas whose logs may hold later writes to the keys of a step: those of its shard, and of the
+   * target of its merge. The best log goes first, because the tail of another may hold entries that a later
+   * leader replaced. It is not always enough, because it stops at a merge whose source its store lacks.
+   */
+  #listUnapplied({ group, copy }: Step): Copy[] {
+    if (group.status !== 'lost') return [];
+    const listLogs = (shardId: number, rivals: readonly Copy[]): Copy[] => {
+      const found = this.#owners.findGroup(shardId);
+      const logs = found?.status === 'lost' ? found.copies.filter(isUnapplied) : [];
+      return logs.filter((log) => !rivals.some((rival) => hasOwnPosition(rival) && isBehind(log, rival)));
+    };
+    const own = listLogs(copy.shard.shardId, [copy]);
+    const into = copy.shard.merge?.into;
+    if (into === undefined) return own;
+    // A better log of the target that has not passed the merge shows that the others cannot have committed it.
+    const targets = [
+      ...(this.#owners.findGroup(into.shardId)?.copies ?? []),
+      ...(this.#remnants.get(into.shardId) ?? []),
+    ];
+    const unmerged = targets.filter(({ shard }) => shard.epoch.version < mergeVersion(copy.shard, into));
+    return [...own, ...listLogs(into.shardId, unmerged)];
+  }
+}
+
+/** Whether a log can add nothing to what another copy of its shard has applied. */
+function isBehind(log: Copy, other: Copy): boolean {
+  return isUnapplied(other) ? log.replica.lastIndex <= other.replica.appliedIndex : compareLogs(log, other) <= 0;
+}
+
+function isUnapplied({ replica }: Copy): boolean {
+  return replica.appliedIndex < replica.lastIndex;
+}
+
+function toDiscard({ storeId, shard, replica }: Copy): RangeRecovery['discards'][number] {
+  return { storeId, shardId: shard.shardId, replicaId: replica.replicaId };
 }
 
 function usesRemnant(action: RangeRecovery['action']): boolean {
   return action.kind === 'restart' && action.isRemnant === true;
-}
-
-/** The best log goes first, because the tail of another may hold entries that a later leader replaced. */
-function findUnapplied({ group, copy }: Step): number[] {
-  if (group.status !== 'lost') return [];
-  const next = [...group.copies.slice(0, 1), copy].find(({ replica }) => replica.appliedIndex < replica.lastIndex);
-  return next === undefined ? [] : [next.replica.replicaId];
 }
 
 /** Whether a descriptor with the id or some keys of a shard is neither its current one nor an earlier one. */

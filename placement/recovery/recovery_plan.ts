@@ -10,7 +10,7 @@ import {
   type ShardRecord,
   toShardRecord,
 } from '../state/state_records.js';
-import { hasMajority, newestLogFirst, type SurvivingReplica } from './shard_groups.js';
+import { type Copy, hasMajority, newestLogFirst, type SurvivingReplica, toCopy } from './shard_groups.js';
 
 /**
  * Plans an unsafe recovery below cluster version 12, where stores can restart a shard only with the range
@@ -46,6 +46,10 @@ export interface ShardRecovery {
   readonly record: RecoveryRecord;
   /** The shard's descriptor as the chosen replica has applied it. */
   readonly shard: ShardRecord;
+  /** The chosen replica or remnant, with all of its keys. */
+  readonly kept: Copy;
+  /** The copies that the step makes obsolete, and that no step keeps. */
+  readonly deletes: readonly Copy[];
   readonly lastTerm: number;
   readonly lastIndex: number;
   readonly appliedIndex: number;
@@ -151,6 +155,8 @@ function buildRecovery(
   return {
     record: { shardId, replicaId, storeId, epoch: { confVer, version: shard.epoch.version }, term },
     shard,
+    kept: { storeId, replica, shard },
+    deletes: surviving.filter((one) => one.storeId !== storeId).flatMap(toCopy),
     lastTerm,
     lastIndex,
     appliedIndex,

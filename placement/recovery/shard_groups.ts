@@ -10,7 +10,7 @@ export interface SurvivingReplica {
   readonly replica: SurveyedReplica;
 }
 
-/** A surviving replica that has a range of keys. */
+/** A surviving replica that has a range of keys, or a remnant. */
 export interface Copy extends SurvivingReplica {
   readonly shard: ShardRecord;
 }
@@ -60,17 +60,9 @@ export function* findGroups(facts: GroupFacts): Steps<SurveyedGroup[]> {
   return yield* mapInSteps(ids, (id) => describeGroup(facts, records.get(id), surveyed.get(id) ?? []));
 }
 
-/** Returns the rows that replicas have left behind, the latest first. They belong to no group. */
+/** Returns the rows that replicas have left behind. They belong to no group. */
 export function findRemnants({ replicas }: GroupFacts): Copy[] {
-  return replicas
-    .filter(({ replica }) => replica.isRemnant === true)
-    .flatMap(toCopy)
-    .sort(
-      (a, b) =>
-        b.shard.epoch.version - a.shard.epoch.version ||
-        newestLogFirst(a, b) ||
-        a.shard.startKey.compare(b.shard.startKey),
-    );
+  return replicas.filter(({ replica }) => replica.isRemnant === true).flatMap(toCopy);
 }
 
 function describeGroup(
@@ -140,18 +132,17 @@ function mayWinElection(candidate: Copy, copies: readonly Copy[], canVote: (vote
   // The entries that a replica is still applying may promote it.
   if (!isAmong(voters, candidate) && replica.appliedIndex >= replica.commitIndex) return false;
   // A voter with a more up-to-date log rejects the candidate (Raft §5.4.1).
-  const ahead = copies.filter(
-    ({ replica: other }) => (other.lastTerm - replica.lastTerm || other.lastIndex - replica.lastIndex) > 0,
-  );
+  const ahead = copies.filter((other) => compareLogs(other, candidate) > 0);
   return hasMajority(shard, (voter) => canVote(voter) && !ahead.some((copy) => isAmong([voter], copy)));
 }
 
-function toCopy(one: SurvivingReplica): Copy[] {
+/** Returns nothing for a replica that has no keys yet, and for a tombstone. */
+export function toCopy(one: SurvivingReplica): Copy[] {
   const shard = one.replica.shard === undefined ? null : toShardRecord(one.replica.shard);
   return shard === null || shard.epoch.version === 0 ? [] : [{ ...one, shard }];
 }
 
-function isAmong(members: readonly Replica[], { replica }: Copy): boolean {
+export function isAmong(members: readonly Replica[], { replica }: Copy): boolean {
   return members.some(({ replicaId }) => replicaId === replica.replicaId);
 }
 
@@ -178,9 +169,15 @@ export function hasMajority({ replicas }: ShardRecord, isSurviving: (r: Replica)
  * Sorts by the last log entry, newest first. Ties go to the lowest replica id, except that an outgoing voter
  * comes last: if its log already contains its removal, it cannot restore the shard.
  */
-export function newestLogFirst({ replica: a }: SurvivingReplica, { replica: b }: SurvivingReplica): number {
-  const byLastEntry = b.lastTerm - a.lastTerm || b.lastIndex - a.lastIndex;
-  return byLastEntry || Number(isLeaving(a)) - Number(isLeaving(b)) || a.replicaId - b.replicaId;
+export function newestLogFirst(first: SurvivingReplica, second: SurvivingReplica): number {
+  const { replica: a } = first;
+  const { replica: b } = second;
+  return compareLogs(second, first) || Number(isLeaving(a)) - Number(isLeaving(b)) || a.replicaId - b.replicaId;
+}
+
+/** Is positive if the first of two logs of one shard is more up to date (Raft §5.4.1). */
+export function compareLogs({ replica: a }: SurvivingReplica, { replica: b }: SurvivingReplica): number {
+  return a.lastTerm - b.lastTerm || a.lastIndex - b.lastIndex;
 }
 
 function isLeaving({ shard, replicaId }: SurveyedReplica): boolean {

@@ -13,8 +13,9 @@ const recoverConfirmation = 'I accept that acknowledged writes may be lost';
  * replicas, and store/replicas/replica_recovery.ts restores the shards from them.
  *
  * Plans are not stored. To apply a plan, the service computes it again and continues only if its id is
- * unchanged. A shard without a leader cannot change, so the id differs only if stores have started or stopped
- * in between.
+ * unchanged. The id covers every copy that the plan keeps or deletes. What the service finally records may
+ * differ from that plan only as recovery/confirmed_plan.ts allows. A placement leader that fails before then
+ * has restarted and deleted nothing, and its successor carries out only what was recorded.
  */
 export function recoverService(member: PlacementMember): RecoverServer {
   const methods = RecoverService;

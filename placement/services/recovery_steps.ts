@@ -1,14 +1,16 @@
 import { createHash } from 'node:crypto';
 import type { FullSurvey } from '../../src/gen/skerry/v1/placement.js';
-import type { ShardRecovery as WireRecovery } from '../../src/gen/skerry/v1/recover.js';
+import type { DeletedCopy, ShardRecovery as WireRecovery } from '../../src/gen/skerry/v1/recover.js';
 import { lifecycleVersion, recoveredRetentionVersion } from '../../src/model/cluster_version.js';
 import { serverIsBusy } from '../../src/model/wire_errors.js';
 import { shardsPerCommandMax } from '../limits.js';
-import { planRanges } from '../recovery/range_plan.js';
+import { findUnconfirmed, listKeys } from '../recovery/confirmed_plan.js';
+import { isRemnant } from '../recovery/copy_order.js';
+import { planRanges, type RangePlan } from '../recovery/range_plan.js';
 import { assignIds, countNewIds, describeRecovery } from '../recovery/range_records.js';
 import { planRecovery, type RecoveryInput, type RecoveryPlan, type ShardRecovery } from '../recovery/recovery_plan.js';
 import { addRetentions } from '../recovery/retentions.js';
-import type { SurvivingReplica } from '../recovery/shard_groups.js';
+import type { Copy, SurvivingReplica } from '../recovery/shard_groups.js';
 import { GapTable } from '../state/gap_table.js';
 import type { RecoveryRecord } from '../state/state_records.js';
 import { rejectArgument, rejectPrecondition, TypedFailure } from '../typed_failure.js';
@@ -23,7 +25,7 @@ interface SurveyedPlan extends RecoveryPlan {
   readonly deadStoreIds: readonly number[];
   readonly shards: WireRecovery[];
   /** See RangePlan. Absent below lifecycleVersion. */
-  readonly unappliedReplicaIds?: readonly number[];
+  readonly unappliedLogs?: RangePlan['unappliedLogs'];
 }
 
 /** Surveys the stores, and plans a recovery. Without `commitReplicaIds`, it changes nothing. */
@@ -43,7 +45,7 @@ export async function applyPlan(ctx: LeaderContext, confirmed: SurveyedPlan): Pr
   const { member, work } = ctx;
   // Tombstone the stores first, so that a lost majority cannot return alongside the recovered shard.
   await member.proposer.propose({ kind: 'buryStores', storeIds: confirmed.deadStoreIds });
-  const plan = confirmed.unappliedReplicaIds === undefined ? confirmed : await planUntilStable(ctx, confirmed);
+  const plan = confirmed.unappliedLogs === undefined ? confirmed : await planUntilStable(ctx, confirmed);
   let records = plan.recoveries.map(({ record }) => record);
   const count = countNewIds(records);
   if (count > 0) records = assignIds(records, await member.proposer.propose({ kind: 'allocateIds', count }));
@@ -58,24 +60,35 @@ export async function applyPlan(ctx: LeaderContext, confirmed: SurveyedPlan): Pr
 /**
  * Lets the chosen replicas apply the tails of their logs, which can split and merge them, and plans again.
  * The stores respond at different times, so a plan counts only if two successive surveys agree on it.
+ * Nothing is done for such a plan unless it stays within the confirmed one.
  */
 async function planUntilStable(ctx: LeaderContext, confirmed: SurveyedPlan): Promise<SurveyedPlan> {
   const committed = new Set<number>();
   const listPending = (plan: SurveyedPlan): number[] =>
-    plan.unappliedReplicaIds?.filter((id) => !committed.has(id)) ?? [];
+    plan.unappliedLogs?.flatMap((ids) => ids.find((id) => !committed.has(id)) ?? []) ?? [];
   let previous = confirmed;
   for (let round = 0; round < surveyRoundsMax; round++) {
     const plan = await makePlan(ctx, confirmed.deadStoreIds);
     const isAgreed = plan.planId === previous.planId;
+    if (isAgreed) await checkConfirmed(ctx, confirmed, plan);
     const pending = listPending(plan);
     if (isAgreed && pending.length === 0) return plan;
     if (isAgreed) for (const replicaId of pending) committed.add(replicaId);
     previous = isAgreed ? await makePlan(ctx, confirmed.deadStoreIds, pending) : plan;
   }
-  return rejectPrecondition(
-    'PLAN_CHANGED',
-    'the dead stores are removed, but the shards keep changing: create a new plan',
-  );
+  return rejectChangedPlan(confirmed, 'the shards keep changing');
+}
+
+async function checkConfirmed(ctx: LeaderContext, confirmed: SurveyedPlan, plan: SurveyedPlan): Promise<void> {
+  const step = await ctx.member.paced.run(findUnconfirmed(confirmed.recoveries, plan.recoveries));
+  if (step !== undefined)
+    rejectChangedPlan(confirmed, `shard ${step.shard.shardId} now needs more than the plan names`);
+}
+
+function rejectChangedPlan({ deadStoreIds }: SurveyedPlan, cause: string): never {
+  const removal = deadStoreIds.length === 0 ? '' : 'the dead stores are removed, but ';
+  const remedy = 'create a new plan with `skerry recover plan`, review it, and apply it';
+  return rejectPrecondition('PLAN_CHANGED', `${cause}; ${removal}no replica was restarted or deleted: ${remedy}`);
 }
 
 async function planByRange(
@@ -173,12 +186,14 @@ function liveStores({ member, work }: LeaderContext, deadStoreIds: readonly numb
 }
 
 function computePlanId(deadStoreIds: readonly number[], { recoveries, unrecoverable }: RecoveryPlan): string {
-  const chosen = recoveries.map(({ record: { replicaId, storeId, range }, shard, lastTerm, lastIndex }) => {
+  const chosen = recoveries.map(({ record: { replicaId, storeId, range }, shard, deletes, lastTerm, lastIndex }) => {
     const keys = [
       shard.shardId,
       shard.epoch.version,
       range?.action.kind,
       range?.parts.map(({ start, end }) => [start, end]),
+      // A stale replica can become a remnant at any time, which changes nothing for the plan.
+      [...new Set(deletes.map(({ replica }) => replica.replicaId))].sort((a, b) => a - b),
     ];
     // The log of a shard with a majority keeps growing.
     const hasMajority = range !== undefined && (range.action.kind === 'renew' || range.action.isDisplaced);
@@ -188,9 +203,16 @@ function computePlanId(deadStoreIds: readonly number[], { recoveries, unrecovera
   return createHash('sha256').update(text).digest('hex').slice(0, planIdDigits);
 }
 
-function toWire({ record, shard: { shardId, keyspaceId, epoch }, ...counts }: ShardRecovery): WireRecovery {
-  const { storeId, range } = record;
-  const { replicaId } = range?.from ?? record;
+function toWire(step: ShardRecovery): WireRecovery {
+  const { record, shard, kept, deletes, ...counts } = step;
+  const { range } = record;
+  const { keyspaceId, epoch } = shard;
   const outcome = range && { detail: describeRecovery(range), keepsReplicas: range.action.kind === 'renew' };
-  return { shardId, keyspaceId, replicaId, storeId, epoch, ...counts, ...outcome, keys: [], deletes: [] };
+  const keys = listKeys(step).map(({ start, end }) => ({ startKey: start, endKey: end }));
+  return { ...nameCopy(kept), keyspaceId, epoch, keys, deletes: deletes.map(nameCopy), ...counts, ...outcome };
+}
+
+function nameCopy(copy: Copy): DeletedCopy {
+  const { storeId, shard, replica } = copy;
+  return { shardId: shard.shardId, replicaId: replica.replicaId, storeId, isRemnant: isRemnant(copy) };
 }

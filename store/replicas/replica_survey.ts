@@ -68,9 +68,9 @@ function listAll(options: SurveyOptions): SurveyedReplica[] {
   });
   for (const [shardId, { replicaId }] of replicas.tombstones.entries())
     found.push(SurveyedReplica.fromPartial({ replicaId, shard: { shardId }, unusable: true }));
-  for (const { replicaId, shard, appliedIndex, appliedTerm: term } of replicas.remnants.list()) {
+  for (const { replicaId, shard, appliedIndex, appliedTerm: term, hasOwnPosition } of replicas.remnants.list()) {
     const position = { term, lastTerm: term, lastIndex: appliedIndex, commitIndex: appliedIndex, appliedIndex };
-    found.push({ replicaId, shard, ...position, unusable: false, isRemnant: true });
+    found.push({ replicaId, shard, ...position, unusable: false, isRemnant: true, hasOwnPosition });
   }
   return found;
 }

@@ -1,6 +1,7 @@
 import t from 'tap';
 import { finish } from '../../../placement/paced_work.js';
 import { GapTable } from '../../../placement/state/gap_table.js';
+import { findUnconfirmed } from '../../../placement/recovery/confirmed_plan.js';
 import { planRanges, type RangeFacts, type RangePlan } from '../../../placement/recovery/range_plan.js';
 import { assignIds, listParts, mustWaitFor } from '../../../placement/recovery/range_records.js';
 import { findGroups, type SurveyedGroup, type SurvivingReplica } from '../../../placement/recovery/shard_groups.js';
@@ -97,7 +98,7 @@ t.test('the best log is applied before the plan is final, even if another replic
     held(1, whole, { appliedIndex: 6, lastIndex: 9 }),
     held(2, left, { appliedIndex: 7, lastIndex: 8 }),
   ];
-  t.strictSame([...new Set(plan([whole], replicas).unappliedReplicaIds)], [11]);
+  t.strictSame([...new Set(plan([whole], replicas).unappliedLogs.map(([first]) => first))], [11]);
 });
 
 t.test('leaves a shard alone while it can elect a leader, even with a voter that is not created yet', async (t) => {
@@ -178,6 +179,78 @@ t.test('keeps an earlier choice until its store is lost too', async (t) => {
   const second = plan([shard], [better], { pending, liveStoreIds: new Set([2, 3]) });
   t.strictSame(summarize(second), ['restart 1@2 as 1:-']);
   t.strictSame(second.recoveries[0]?.record.epoch, { confVer: 2_000_001, version: 2_000_001 });
+});
+
+function leftBehind(storeId: number, shard: Shard, lastIndex = 0): SurvivingReplica {
+  return held(storeId, shard, { lastIndex, appliedIndex: lastIndex, isRemnant: true, hasOwnPosition: true });
+}
+
+t.test('a remnant wins against a replica only if its position is known to be later', async (t) => {
+  const shard = createShard(1, '-', 1, [1, 2, 4, 5]);
+  const replica = held(1, shard, { lastIndex: 8, appliedIndex: 8 });
+  t.strictSame(summarize(plan([shard], [replica, leftBehind(2, shard, 9)])), ['restart 1@2 as new:-']);
+  t.strictSame(summarize(plan([shard], [replica, leftBehind(2, shard, 8)])), ['restart 1@1 as 1:-']);
+  const ofOldRelease = held(2, shard, { lastIndex: 9, isRemnant: true });
+  t.strictSame(summarize(plan([shard], [replica, ofOldRelease])), ['restart 1@1 as 1:-']);
+});
+
+t.test('a remnant of the merged shard displaces a frozen source that has a majority', async (t) => {
+  const source = freeze(createShard(2, 'c-', 2, [1, 2, 4]), createShard(1, '-c', 1, [1, 2, 4]));
+  const merged = createShard(1, '-', 3, [3, 4, 5]);
+  const found = plan([merged], [...serving(source).slice(0, 2), leftBehind(3, merged)]);
+  t.strictSame(summarize(found), ['restart 1@3 as new:-']);
+  t.strictSame(
+    found.recoveries[0]?.deletes.map(({ replica }) => replica.replicaId),
+    [21, 22],
+  );
+});
+
+t.test('waits for a lagging member of a healthy shard that has the newest copy of other keys', async (t) => {
+  const whole = createShard(1, '-', 1, [1, 2, 3, 6]);
+  const left = createShard(1, '-c', 2, [1, 2, 3]);
+  const leaders = [1, 2].map((storeId) => held(storeId, left, { appliedIndex: 12, isServing: storeId === 1 }));
+  const replicas = [...leaders, held(3, whole, { appliedIndex: 9, lastIndex: 9 }), leftBehind(6, whole, 7)];
+  t.strictSame(summarize(plan([left], replicas)), [
+    '1: its replica on store 3 has the newest copy of the keys from 0x63 to the end: plan again when that has caught up',
+  ]);
+});
+
+t.test('the half of a split that was never committed loses to the change that replaced it', async (t) => {
+  const stores = [1, 2, 4, 5];
+  const committed = held(1, createShard(1, '-d', 2, stores), { lastTerm: 7 });
+  const forced = [held(2, createShard(1, '-b', 2, stores), { lastTerm: 6 }), held(2, createShard(2, 'b-', 2, stores))];
+  t.strictSame(summarize(plan([], [committed, ...forced])), ['restart 2@2 as new:d-', 'restart 1@1 as 1:-d']);
+});
+
+/** Returns the shard whose step goes beyond the plan for the first survey. */
+function findExcess(records: ShardRecord[], first: SurvivingReplica[], second: SurvivingReplica[]): number | undefined {
+  return finish(findUnconfirmed(plan(records, first).recoveries, plan(records, second).recoveries))?.shard.shardId;
+}
+
+t.test('a later plan may give up only what the confirmed one names', async (t) => {
+  const left = createShard(1, '-c', 1, [1, 2, 4, 5]);
+  const right = createShard(2, 'c-', 1, [1, 2, 4]);
+  const [best, older] = [held(1, left, { lastIndex: 9 }), held(2, left, { lastIndex: 7, appliedIndex: 7 })];
+  const healthy = serving(right).slice(0, 2);
+  const check = (...later: SurvivingReplica[]) => findExcess([left, right], [best, older, ...healthy], later);
+  const corrupt = ({ storeId, replica }: SurvivingReplica) => ({ storeId, replica: { ...replica, unusable: true } });
+  const halves = [createShard(1, '-b', 2, [1, 2, 4, 5]), createShard(3, 'b-c', 2, [1, 2, 4, 5])];
+  t.equal(check(best, older, ...healthy), undefined, 'the same plan');
+  t.equal(check(...halves.map((half) => held(1, half)), older, ...healthy), undefined, 'a split in a named log');
+  t.equal(check(best, leftBehind(2, left, 7), ...healthy), undefined, 'a named replica became a remnant');
+  t.equal(check(best, older, held(1, right), corrupt(held(2, right))), 2, 'another shard lost its majority');
+  t.equal(check(corrupt(best), older, ...healthy), 1, 'the kept replica became corrupt');
+  t.equal(check(best, older, leftBehind(3, createShard(1, '-c', 1, [3])), ...healthy), 1, 'another copy appeared');
+  t.equal(check(best, ...halves.map((half) => held(2, half)), ...healthy), 3, 'no named log can have split this');
+});
+
+t.test('a confirmed renewal allows no restart, and a new timeline needs a confirmation', async (t) => {
+  const shard = createShard(1, '-', 1, [1, 2, 4]);
+  const later = createShard(1, '-', 2, [1, 2, 4]);
+  const healthy = serving(shard).slice(0, 2);
+  t.equal(findExcess([later], healthy, healthy), undefined);
+  t.equal(findExcess([later], healthy, [held(1, shard), held(2, shard, { unusable: true })]), 1);
+  t.equal(findExcess([later], [held(1, shard), held(2, shard)], healthy), 1);
 });
 
 t.test('names the keys of which nothing is left', async (t) => {

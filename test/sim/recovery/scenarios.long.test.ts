@@ -1,9 +1,11 @@
 import t, { type Test } from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { lifecycleVersion } from '../../../src/model/cluster_version.js';
+import { replicaOn } from '../../../src/model/shard_rules.js';
 import { dataKey } from '../../../src/storage/keys.js';
 import type { Machine, Storage } from '../../../src/testing/machines/machine.js';
 import { proposeAdmin } from '../../../store/shard/own_proposals.js';
+import { assertMatch } from '../../support/assertions.js';
 import { holdStoresAtVersion } from '../../support/held_version.js';
 import { type Plan, RecoveryCluster, toCode } from './recovery_cluster.js';
 
@@ -176,6 +178,58 @@ t.test('a remnant gives way to a snapshot, and is deleted when its keys have lea
   await cluster.clock.advance(20_000);
   t.strictSame([await hasRow(cluster, 3, 'a'), await hasRow(cluster, 3, 'g')], [false, true]);
   t.strictSame(await cluster.read(...keys), keys);
+});
+
+t.test('the remnant of a half that a store never started loses to a replica with later writes', async (t) => {
+  const { cluster, kv, split } = await start(3);
+  // The parent's log becomes longer than that of its new half.
+  for (let round = 0; round < 20; round++) await cluster.run(kv.set('a', 'a'));
+  cluster.machine(3).kill();
+  await split('f');
+  await cluster.run(kv.set('h', 'later'));
+  const half = must(cluster.listShards()[1], 'the new half');
+  for (const storeId of [1, 2]) cluster.machine(storeId).kill();
+  await cluster.boot(cluster.machine(3));
+  const { replicas } = must(cluster.machine(3).store, 'a running store');
+  replicas.tombstones.add(half.shardId, must(replicaOn(half, 3), 'a member').replicaId, half.keyspaceId);
+  await loseAndRecover(cluster, [1]);
+  t.strictSame(await cluster.read('h'), ['later']);
+  await checkRecovered(t, cluster);
+});
+
+t.test('a shard that loses its majority while a plan is applied needs a plan of its own', async (t) => {
+  const { cluster, left, right } = await start(5);
+  const { operator } = cluster;
+  for (const fromStoreId of [2, 3])
+    await cluster.run(operator.moveReplica({ shardId: right, fromStoreId, toStoreId: fromStoreId + 2, wait: true }));
+  for (const storeId of [1, 2]) cluster.machine(storeId).kill();
+  await cluster.clock.advance(20_000);
+  const { planId, confirmation, shards } = await cluster.plan([1, 2]);
+  assertMatch(t, shards, [{ shardId: left, storeId: 3, keys: [{ startKey: '', endKey: '6d' }] }]);
+  const epochs = cluster.listShards().map(({ epoch }) => epoch);
+  const { replicaId } = must(cluster.replica(5, right), 'a replica of the healthy shard');
+
+  cluster.placement.slowSyncMs = 400;
+  const applying = operator.applyRecovery([1, 2], planId, confirmation).catch((error: unknown) => error);
+  await cluster.clock.advance(200);
+  cluster.machine(5).store?.replicas.reportCorruption(right, replicaId);
+  cluster.placement.slowSyncMs = 0;
+  assertMatch(t, await cluster.run(applying), {
+    details: { reason: 'PLAN_CHANGED' },
+    message: /removed, but no replica .* new plan/,
+  });
+  await cluster.clock.advance(30_000);
+  t.strictSame(
+    cluster.listShards().map(({ epoch }) => epoch),
+    epochs,
+  );
+
+  const second = await cluster.recover([1, 2]);
+  t.strictSame(
+    second.shards.flatMap(({ deletes }) => deletes),
+    [{ shardId: right, replicaId, storeId: 5, isRemnant: false }],
+  );
+  await checkRecovered(t, cluster);
 });
 
 t.test('the last copy of a source survives a restore in which the merged shard has no replica', async (t) => {

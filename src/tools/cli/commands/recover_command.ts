@@ -1,13 +1,19 @@
 import type { Command } from 'commander';
 import type { AdminClient } from '../../../client/index.js';
-import type { Keyspace } from '../../../gen/skerry/v1/meta.js';
-import type { ShardRecovery, ShardRecoveryStatus, UnrecoverableShard } from '../../../gen/skerry/v1/recover.js';
+import { type Keyspace, Partitioning } from '../../../gen/skerry/v1/meta.js';
+import type {
+  DeletedCopy,
+  ShardRecovery,
+  ShardRecoveryStatus,
+  UnrecoverableShard,
+} from '../../../gen/skerry/v1/recover.js';
 import { adminCommand, noun } from '../command_context.js';
 import { CommandError, exitCodes } from '../command_errors.js';
 import { withAdvice } from '../interrupts.js';
 import { message, printJson, printRows, wantsJson, type Column } from '../output.js';
 import { parseStoreName, resolveStoreId, type StoreName, storeNameHelp } from '../store_argument.js';
 import { recoverPlacementCommand } from './recover_placement_command.js';
+import { rangeText } from './shard_view.js';
 import { plural } from '../../../base/plural.js';
 
 /** `skerry recover` recovers shards that have permanently lost their quorum. Recovery is never automatic. */
@@ -21,15 +27,33 @@ function shardColumns(keyspaces: readonly Keyspace[]): readonly Column<ShardReco
   ];
 }
 
+function keysColumn(keyspaces: readonly Keyspace[]): Column<ShardRecovery> {
+  const hashedIds = new Set(keyspaces.filter((k) => k.partitioning === Partitioning.HASH).map((k) => k.keyspaceId));
+  const describeKeys = ({ keyspaceId, keys }: ShardRecovery): string => {
+    const partitioning = hashedIds.has(keyspaceId) ? 'hash' : 'range';
+    return keys.map((span) => rangeText({ ...span, partitioning })).join(', ') || '-';
+  };
+  return { title: 'KEYS', value: describeKeys };
+}
+
+function describeCopy({ isRemnant, replicaId, storeId }: DeletedCopy | ShardRecovery): string {
+  return `${isRemnant === true ? 'remnant of ' : ''}replica ${replicaId} on store ${storeId}`;
+}
+
 const recoveryColumns: readonly Column<ShardRecovery>[] = [
   { title: 'VOTERS LEFT', value: (r) => `${r.votersLeft}/${r.voters}` },
   {
     title: 'KEEPS',
-    value: (r) => (r.keepsReplicas === true ? 'its group' : `replica ${r.replicaId} on store ${r.storeId}`),
+    value: (r) => (r.keepsReplicas === true ? 'its group' : describeCopy(r)),
   },
   { title: 'LOG ENDS AT', value: (r) => `term ${r.lastTerm} index ${r.lastIndex}` },
   { title: 'LOSES', value: describeLoss },
 ];
+
+const deletesColumn: Column<ShardRecovery> = {
+  title: 'DELETES',
+  value: ({ deletes }) => deletes.map(describeCopy).join(', ') || '-',
+};
 
 const detailColumn: Column<ShardRecovery> = {
   title: 'NOTE',
@@ -71,9 +95,11 @@ export function recoverCommand(): Command {
         await printJson(found);
         return;
       }
-      const columns = shardColumns(await admin.listKeyspaces());
+      const keyspaces = await admin.listKeyspaces();
+      const columns = shardColumns(keyspaces);
+      const deletions = found.shards.some(({ deletes }) => deletes.length > 0) ? [deletesColumn] : [];
       const notes = found.shards.some(({ detail = '' }) => detail !== '') ? [detailColumn] : [];
-      await printRows(found.shards, [...columns, ...recoveryColumns, ...notes]);
+      await printRows(found.shards, [...columns, keysColumn(keyspaces), ...recoveryColumns, ...deletions, ...notes]);
       if (found.unrecoverable.length > 0) await printRows(found.unrecoverable, [...columns, ...unrecoverableColumns]);
       message(
         `plan ${found.planId}: recovers ${plural(found.shards.length, 'shard')}, ` +
