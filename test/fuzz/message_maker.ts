@@ -29,6 +29,9 @@ export function findRequestType(path: string): string {
   return (must(calls[method], method).requestType.type as { readonly name: string }).name;
 }
 
+/** The types of the values of the maps whose keys are ids, by field name. */
+const mapValueTypes: Readonly<Record<string, string>> = { byMemberId: 'Lineage', byWitnessId: 'Anchor' };
+
 const depthMax = 6;
 const numbers = [0, 1, 1, 2, 3, 11, 255, 4_097, 2 ** 31, 2 ** 32 - 1, 2 ** 53 - 1] as const;
 const texts = ['', 'a', 'a', 'b', 'c', 'default', '\0', '\xff\xff', 'host:1', 'a'.repeat(4_096), 'b'.repeat(9_000)];
@@ -76,9 +79,10 @@ export class MessageMaker {
   #write(writer: BinaryWriter, { name, number, type, typeName }: Field, depth: number, scope: string): void {
     const known = this.#known[name];
     const tag = number << 3;
-    if (name === 'byMemberId') {
-      const lineage = this.message('Lineage', depth + 1, scope);
-      const entry = new BinaryWriter().uint32(8).uint64(this.pick(numbers)).uint32(18).bytes(lineage);
+    const valueType = mapValueTypes[name];
+    if (valueType !== undefined) {
+      const value = this.message(valueType, depth + 1, scope);
+      const entry = new BinaryWriter().uint32(8).uint64(this.pick(numbers)).uint32(18).bytes(value);
       writer.uint32(tag | 2).bytes(entry.finish());
     } else if (type === 'TYPE_MESSAGE' && !(`${scope}.${typeName.split('.').at(-1)}` in types)) {
       // An entry of a map of strings.
