@@ -4,7 +4,7 @@ import { isLeftNeighbour } from './shard_rules.js';
 
 /*
  * The decisions that let shards and replicas outlive splits and merges. Each needs only descriptors, which
- * may be of any age. ARCHITECTURE.md gives the five rules, and test/lifecycle_model checks them with Spin
+ * may be of any age. ARCHITECTURE.md gives the six rules, and test/lifecycle_model checks them with Spin
  * under the same names.
  *
  * They rest on one fact: every split and merge raises the version of all keys involved (INV-42). Of two
@@ -84,4 +84,18 @@ export function mayAbsorb(neighbour: Shard, record: Shard | undefined): boolean 
 /** Rule 5: returns the highest replica id that the tombstone of an empty replica must reject. */
 export function emptyTombstoneId(replicaId: number, mayHaveVoted: boolean): number {
   return mayHaveVoted ? replicaId : replicaId - 1;
+}
+
+/**
+ * Rule 6: whether a snapshot may take the rows of a local replica that it overlaps. A new half commits its first
+ * entry only once a majority of its parent has applied the split, so each majority of the parent has a replica
+ * that can replace the rows. That does not hold for the source of a merge, whose rows its target needs.
+ */
+export function snapshotDisplaces(
+  snapshot: Shard,
+  hasCommitted: boolean,
+  overlapped: Shard,
+  mayBeSource: boolean,
+): boolean {
+  return hasCommitted && versionOf(snapshot) > versionOf(overlapped) && !mayBeSource;
 }

@@ -94,7 +94,7 @@ inline checkOverlaps(id, snapshot) {
     when(mayInstall && otherId != id && isInitialized(otherId) && overlaps(applied(otherId), snapshot))
       if
       :: waitsForNeighbours ->
-         mayInstall = snapshotReplaces(snapshot, isInitialized(id), applied(otherId))
+         mayInstall = snapshotReplaces(snapshot, hasDescriptor(id), applied(otherId))
       :: else ->
          queryPlacement(otherId);
          mayInstall = applied(otherId).version < snapshot.version && (isMergedAway || hasMerged(snapshot, otherId))
@@ -113,7 +113,7 @@ inline destroyReplaced(id, snapshot) {
   }
 }
 
-#define isBehind(id, index) (phase[id] == EMPTY || (isInitialized(id) && appliedIndex[id] < index))
+#define isBehind(id, index) (phase[id] == EMPTY || (hasDescriptor(id) && appliedIndex[id] < index))
 
 inline receiveSnapshot(id, index) {
   when(isBehind(id, index) && entryAt(id, index).replicaId == localReplicaId[id])
@@ -129,6 +129,48 @@ inline receiveSnapshot(id, index) {
       localRows = rowsOutside(localRows, applied(id)) | applied(id).rows;
       hasProgressed = true
     fi
+  fi
+}
+
+/* ---- Displacement ---- */
+
+hidden byte mayHavePrepared, scannedIndex;
+
+#define blocks(other, id, snapshot) \
+  (other != id && isInitialized(other) && overlaps(applied(other), snapshot) && \
+   !snapshotReplaces(snapshot, hasDescriptor(id), applied(other)))
+
+/* A merge is committed only after every replica of its source has PrepareMerge in its log. */
+#define hasPrepared(id) (applied(id).into || (isAbsorbed[id] && hasSource(id)))
+
+/* Sets mayHavePrepared, because the replica's log can contain any of the entries that it has not applied. */
+inline scanForPrepare(id) {
+  mayHavePrepared = false;
+  for (scannedIndex : appliedIndex[id] .. lastIndex(id)) {
+    mayHavePrepared = mayHavePrepared || entryAt(id, scannedIndex).into
+  }
+}
+
+/*
+ * Displaces the first replica that is in the way of a snapshot. The home stores are a majority, so every shard
+ * counts as having committed an entry. Progress relies only on replicas whose logs cannot have PrepareMerge.
+ */
+inline displaceBlocker(id, index, isCertain) {
+  when(displaces && isBehind(id, index) && entryAt(id, index).replicaId == localReplicaId[id])
+    forEachShard(otherId) {
+      when(blocks(otherId, id, entryAt(id, index)))
+        scanForPrepare(otherId);
+        mayHavePrepared = !WITHOUT_SPARED_SOURCES && (isCertain -> mayHavePrepared : hasPrepared(otherId));
+        when(snapshotDisplaces(entryAt(id, index), true, applied(otherId), mayHavePrepared))
+          printf("shard %d displaces the lagging store's replica of shard %d\n", id, otherId);
+          localRows = rowsOutside(localRows, applied(otherId));
+          phase[otherId] = DISPLACED;
+          hasProgressed = true;
+          break
+        fi
+      fi
+    };
+    skip
   fi
 }
 
@@ -170,8 +212,13 @@ inline checkNeighbours(firstKey, direction) {
 inline destroyIfStale(id) {
   queryPlacement(id);
   if
-  :: isMergedAway && waitsForNeighbours ->
+  :: isMergedAway && isDisplaced(id) ->
+     mayDestroy = true
+  :: isMergedAway && !isDisplaced(id) && waitsForNeighbours ->
      mayDestroy = true;
+     forEachShard(otherId) {
+       mayDestroy = mayDestroy && (WITHOUT_DISPLACED_WAIT || !isDisplaced(otherId))
+     };
      checkNeighbours(applied(id).startKey - 1, LEFTWARDS);
      checkNeighbours(applied(id).endKey, RIGHTWARDS)
   :: isMergedAway && !waitsForNeighbours ->

@@ -14,7 +14,8 @@
 /* Nondeterministic choices. Each is reset after its use, so that it does not multiply the states. */
 byte sentIndex, initialBounds;
 
-#define mayChange(id) (operationCount < OPS && !isHomeStoreDown && isServing(id) && isRecordCurrent(id))
+#define mayChange(id) \
+  (operationCount < OPS && !isHomeStoreDown && !lostId && isServing(id) && isRecordCurrent(id))
 #define maySplit(id, key) \
   (mayChange(id) && shardCount < SHARDS_MAX && latest(id).startKey < key && key < latest(id).endKey)
 #define hasNextEntry(id) (isInitialized(id) && applied(id).replicaId && appliedIndex[id] < lastIndex(id))
@@ -34,6 +35,7 @@ inline deliverAnyMessage(id) {
        entryAt(id, sentIndex).replicaId > localReplicaId[id] -> receiveMessage(id, entryAt(id, sentIndex).replicaId)
      }
   :: d_step { isBehind(id, sentIndex) -> receiveSnapshot(id, sentIndex) }
+  :: d_step { isBehind(id, sentIndex) -> displaceBlocker(id, sentIndex, false) }
   :: else
   fi;
   sentIndex = 0
@@ -59,8 +61,14 @@ active [SHARDS_MAX] proctype Shard() provided (!isMemberLost && self <= shardCou
 
   /* The lagging store catches up or cleans up. */
   :: d_step { hasNextEntry(self) -> applyNextEntry(self) }
-  :: d_step { isInitialized(self) && !isRecordedMember(self) -> destroyIfStale(self) }
+  :: d_step { hasDescriptor(self) && !isRecordedMember(self) -> destroyIfStale(self) }
   :: d_step { phase[self] == EMPTY && (!isMember(self) || mayBeMisjudged(self)) -> discardEmptyReplica(self) }
+
+  :: d_step {
+       LOSS && !lostId && isLive(self) && isRecordCurrent(self) ->
+       printf("shard %d loses its majority\n", self);
+       lostId = self
+     }
 
   :: atomic { !isHomeStoreDown || hasLeader(self) -> deliverAnyMessage(self) }
   od

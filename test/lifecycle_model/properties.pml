@@ -54,6 +54,9 @@ inline takeCertainStep(id) {
   otherwiseWhen(hasLeader(id))
     receiveSnapshot(id, lastIndex(id))
   fi;
+  otherwiseWhen(hasLeader(id))
+    displaceBlocker(id, lastIndex(id), true)
+  fi;
   otherwiseWhen(phase[id] == EMPTY && !isMember(id))
     discardEmptyReplica(id)
   fi;
@@ -70,7 +73,7 @@ inline takeCertainStep(id) {
   otherwiseWhen(isMember(id) && !readsMarks(LAGGING))
     rollBackIfAborted(id, LAGGING)
   fi;
-  otherwiseWhen(isInitialized(id))
+  otherwiseWhen(hasDescriptor(id))
     destroyIfStale(id)
   fi
 }
@@ -89,6 +92,22 @@ inline checkSettled(id) {
   fi
 }
 
+hidden byte isExempt;
+
+/* Beside a lost shard, every other shard can use its replica, unless that waits for the source of a merge. */
+inline checkIndependent(id) {
+  when(hasLeader(id) && latest(id).replicaId && !isCaughtUp(id))
+    isExempt = false;
+    forEachShard(otherId) {
+      when(otherId != id && isInitialized(otherId) && overlaps(applied(otherId), latest(id)))
+        scanForPrepare(otherId);
+        isExempt = isExempt || (mayHavePrepared && !NO_RECOVERY)
+      fi
+    };
+    require(CHECK_SERVED, isExempt, "a replica waits for a shard without a majority")
+  fi
+}
+
 /* Each certain step moves forward, so progress holds if every state without such a step is a good state. */
 inline checkProgress() {
   hasProgressed = false;
@@ -100,7 +119,10 @@ inline checkProgress() {
   };
   when(!hasProgressed)
     forEachShard(checkedId) {
-      checkSettled(checkedId)
+      if
+      :: lostId -> checkIndependent(checkedId)
+      :: else -> checkSettled(checkedId)
+      fi
     }
   fi
 }

@@ -33,6 +33,47 @@ testModel(t, 'rule 5 is needed', {
   violation: 'an intact member is destroyed or quarantined',
 });
 
+testModel(t, 'no shard waits for one that has lost its majority', { operations: 2, switches: ['LOSS'] });
+
+testModel(t, 'rule 6 is needed', {
+  operations: 1,
+  switches: ['WITHOUT_DISPLACEMENT', 'LOSS', 'CHECK_SERVED'],
+  violation: 'a replica waits for a shard without a majority',
+});
+
+testModel(t, 'rule 6 must spare the source of a merge', {
+  operations: 2,
+  switches: ['WITHOUT_SPARED_SOURCES', 'CHECK_INTACT'],
+  violation: 'an intact member is destroyed or quarantined',
+});
+
+testModel(t, 'a store that has missed a merge and a split can therefore still wait for a lost shard', {
+  operations: 2,
+  switches: ['LOSS', 'NO_RECOVERY', 'CHECK_SERVED'],
+  violation: 'a replica waits for a shard without a majority',
+});
+
+testModel(t, 'a merged replica must stay for a displaced one', {
+  operations: 2,
+  switches: ['WITHOUT_DISPLACED_WAIT', 'CHECK_INTACT'],
+  violation: 'an intact member is destroyed or quarantined',
+});
+
+testModel(t, 'every majority of a parent can repair its displaced replicas', {
+  file: 'parent_majority.pml',
+  operations: 2,
+  switches: [],
+});
+
+for (const omitted of ['WITHOUT_COMMIT_PROOF', 'WITHOUT_CLOSED_RANGE']) {
+  testModel(t, `a parent can lose its rows ${omitted}`, {
+    file: 'parent_majority.pml',
+    operations: 2,
+    switches: [omitted],
+    violation: 'a majority of the parent cannot repair a displaced replica',
+  });
+}
+
 testModel(t, 'an upgrade from 0.5.0 is safe at any moment, and the cluster settles', {
   operations: 2,
   switches: ['UPGRADE'],

@@ -44,3 +44,7 @@ inline markMerge(result, left, right) {
 
 /* Rule 5: the highest replica id that the tombstone of an empty replica must reject. */
 #define emptyTombstoneId(emptyId, mayHaveVoted) (mayHaveVoted -> emptyId : emptyId - 1)
+
+/* Rule 6: the snapshot of a shard that has committed an entry may take the rows of an older local replica. */
+#define snapshotDisplaces(snapshot, hasCommitted, overlapped, mayBeSource) \
+  (hasCommitted && snapshot.version > overlapped.version && !mayBeSource)

@@ -95,7 +95,7 @@ inline prepareMerge(id, targetKey) {
 /* Rule 3 also waits for the replicas of the target. Any store may lead, so all of them must have the rule. */
 #define waitsForTarget (waitsForNeighbours && isHomeUpgraded)
 #define canCommitMerge(id) \
-  (canDecideMerge(id) && areAllInitialized(id) && (!waitsForTarget || areAllInitialized(latest(id).into)))
+  (canDecideMerge(id) && areAllInitialized(id) && (!waitsForTarget || haveAllAcknowledged(latest(id).into)))
 
 #define waitsWithoutSide(id) (isLive(id) && latest(id).into && !latest(id).targetSide)
 #define united latest(targetId)

@@ -11,6 +11,8 @@ export const modelDirectory: string = join(packageRoot, 'test', 'lifecycle_model
 export interface ModelCase {
   /** The number of splits, membership changes and merge attempts. */
   readonly operations: number;
+  /** The default is lifecycle.pml. */
+  readonly file?: 'parent_majority.pml';
   /** Names from switches.pml. */
   readonly switches: readonly string[];
   /** The violation that Spin must find. Without one, the properties must hold in every state. */
@@ -52,12 +54,13 @@ async function search(directory: string, modelCase: ModelCase): Promise<SearchRe
   const run = async (program: string, ...args: string[]): Promise<string> =>
     (await promisify(execFile)(program, args, { cwd: directory })).stdout;
   const definitions = [`OPS=${modelCase.operations}`, ...modelCase.switches].map((name) => `-D${name}`);
+  const { file = 'lifecycle.pml' } = modelCase;
   cpSync(modelDirectory, directory, { recursive: true });
-  await run('spin', ...definitions, '-o2', '-a', 'lifecycle.pml');
+  await run('spin', ...definitions, '-o2', '-a', file);
   await run('gcc', ...chooseCompilerFlags(modelCase), '-o', 'pan', 'pan.c');
   // -E permits a run to end in any state, and -n omits the list of unreached statements.
   const report = await run('./pan', '-E', '-n', `-m${depthMax}`);
-  if (existsSync(join(directory, 'lifecycle.pml.trail'))) return parseTrail(await run('./pan', '-S'));
+  if (existsSync(join(directory, `${file}.trail`))) return parseTrail(await run('./pan', '-S'));
   const size = /\d\S* states, stored/.exec(report)?.[0];
   if (size === undefined || !report.includes('errors: 0') || /not completed|too small/.test(report))
     throw new Error(`the search is incomplete:\n${report}`);

@@ -77,6 +77,8 @@ bool hasReported[SHARDS_MAX + 1];
 #define ABSENT 0
 #define EMPTY 1
 #define INITIALIZED 2
+/* It has given up its rows, and keeps its descriptor, its log and its vote. */
+#define DISPLACED 3
 
 byte phase[SHARDS_MAX + 1];
 /* While the replica is absent, this is the highest id that its tombstone rejects. */
@@ -86,19 +88,26 @@ short localRows;
 
 #define applied(id) entryAt(id, appliedIndex[id])
 #define isInitialized(id) (phase[id] == INITIALIZED)
+#define isDisplaced(id) (phase[id] == DISPLACED)
+#define hasDescriptor(id) (isInitialized(id) || isDisplaced(id))
 #define isCaughtUp(id) (isInitialized(id) && appliedIndex[id] == lastIndex(id))
 #define isMember(id) (isLive(id) && latest(id).replicaId && latest(id).replicaId == localReplicaId[id])
 #define isRecordedMember(id) (hasRecord(id) && recorded(id).replicaId == localReplicaId[id])
 #define areAllInitialized(id) (!latest(id).replicaId || (isMember(id) && isInitialized(id)))
+/* A leader may not have noticed yet that a replica was displaced. */
+#define haveAllAcknowledged(id) (!latest(id).replicaId || (isMember(id) && hasDescriptor(id)))
 
 /* ---- Faults ---- */
 
 bool isHomeStoreDown;
+/* The shard that has lost its majority, or 0. */
+byte lostId;
 /* The replacement of a destroyed member is not modelled, so the run ends there. */
 bool isMemberLost;
 
 #define needsLaggingVote(id) (isHomeStoreDown && latest(id).replicaId)
-#define hasLeader(id) (isLive(id) && (!needsLaggingVote(id) || (isMember(id) && phase[id] != ABSENT)))
+#define hasLeader(id) \
+  (isLive(id) && id != lostId && (!needsLaggingVote(id) || (isMember(id) && phase[id] != ABSENT)))
 
 /* ---- The upgrade ---- */
 
@@ -113,6 +122,7 @@ bool mayNeedRecovery[SHARDS_MAX + 1];
 #define keepsKeyVersions (!WITHOUT_KEY_VERSIONS && hasLifecycleVersion)
 #define waitsForNeighbours (!WITHOUT_NEIGHBOUR_WAIT && isLaggingUpgraded)
 #define createsByVote (!WITHOUT_CREATION_BY_VOTE && isLaggingUpgraded)
+#define displaces (!WITHOUT_DISPLACEMENT && hasLifecycleVersion)
 #define reusesIds (!WITHOUT_REUSABLE_IDS && isLaggingUpgraded)
 
 /* ---- Notation ---- */

@@ -17,6 +17,11 @@
 #define PAUSE false
 #endif
 
+/* One shard may lose its majority permanently. The others must not depend on it. */
+#ifndef LOSS
+#define LOSS false
+#endif
+
 /* ---- Rules. An omitted rule is replaced with the behaviour of release 0.5.0. ---- */
 
 /* Rule 1: a surviving boundary proves an abort. */
@@ -44,6 +49,31 @@
 #define WITHOUT_REUSABLE_IDS false
 #endif
 
+/* Rule 6: an outdated replica gives up its rows for a later shard. */
+#ifndef WITHOUT_DISPLACEMENT
+#define WITHOUT_DISPLACEMENT false
+#endif
+
+/* Rule 6 spares the source of a merge. */
+#ifndef WITHOUT_SPARED_SOURCES
+#define WITHOUT_SPARED_SOURCES false
+#endif
+
+/* Rule 3 counts a displaced replica as one that may still absorb others. */
+#ifndef WITHOUT_DISPLACED_WAIT
+#define WITHOUT_DISPLACED_WAIT false
+#endif
+
+/* Rule 6 needs a shard that has committed an entry (parent_majority.pml). */
+#ifndef WITHOUT_COMMIT_PROOF
+#define WITHOUT_COMMIT_PROOF false
+#endif
+
+/* The range of a displaced replica stays closed to shards that have not (parent_majority.pml). */
+#ifndef WITHOUT_CLOSED_RANGE
+#define WITHOUT_CLOSED_RANGE false
+#endif
+
 /* ---- Release 0.5.0 ---- */
 
 /* The run begins on 0.5.0. The stores are upgraded at any moment, and cluster version 12 follows. */
@@ -51,7 +81,7 @@
 #define UPGRADE false
 #endif
 
-/* Even a source for which mayNeedRecovery is set must serve again by itself. */
+/* No wait is exempt: neither that of a source with mayNeedRecovery, nor that for a source beside a lost shard. */
 #ifndef NO_RECOVERY
 #define NO_RECOVERY false
 #endif

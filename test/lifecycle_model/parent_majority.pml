@@ -1,0 +1,88 @@
+/*
+ * Rule 6 on all stores of a shard. In lifecycle.pml only one store lags, so the others always have the rows.
+ * Here every store may lag. The parent splits OPS times, and the new half of split number n is half n.
+ *
+ * A displaced replica needs a snapshot that overlaps none of the halves on its store. Any minority of the stores
+ * may fail, so a majority must be able to send one.
+ */
+#include "switches.pml"
+
+#define STORES 3
+#define isMajority(count) (2 * (count) > STORES)
+#define self _pid
+
+/* The numbers of the parent's splits: those that are committed, and those in each replica's log and state. */
+byte committedSplits;
+byte loggedSplits[STORES];
+byte appliedSplits[STORES];
+bool isDisplaced[STORES];
+
+/* The initialized replicas of the halves on each store, and the halves that have committed an entry, as bits. */
+byte halves[STORES];
+byte committedHalves;
+
+#define bitOf(half) (1 << (half))
+#define hasCommitted(half) (committedHalves & bitOf(half))
+#define lacksHalf(half) (half <= OPS && (anyHalves & bitOf(half)) && !(halves[self] & bitOf(half)))
+#define anyHalves (halves[0] | halves[1] | halves[2])
+#define countStores(test, value) (test(0, value) + test(1, value) + test(2, value))
+#define hasLogged(store, splits) (loggedSplits[store] >= splits)
+#define hasHalf(store, half) ((halves[store] & bitOf(half)) != 0)
+
+/* The parent's state on one store overlaps none of the halves on another. */
+#define canRepair(from, to) \
+  (!isDisplaced[from] && appliedSplits[from] > appliedSplits[to] && halves[to] < bitOf(appliedSplits[from] + 1))
+
+inline receiveParent(from) {
+  printf("store %d installs a snapshot of the parent from store %d\n", self, from);
+  appliedSplits[self] = appliedSplits[from];
+  loggedSplits[self] = (hasLogged(self, appliedSplits[self]) -> loggedSplits[self] : appliedSplits[self]);
+  isDisplaced[self] = false
+}
+
+/* The offer of a snapshot either displaces the parent or is accepted, so that a store can crash in between. */
+inline receiveHalf(half) {
+  if
+  :: appliedSplits[self] >= half || (isDisplaced[self] && (hasCommitted(half) || WITHOUT_CLOSED_RANGE)) ->
+     printf("store %d installs a snapshot of half %d\n", self, half);
+     halves[self] = halves[self] | bitOf(half)
+  :: appliedSplits[self] < half && !isDisplaced[self] && (hasCommitted(half) || WITHOUT_COMMIT_PROOF) ->
+     printf("half %d displaces the parent on store %d\n", half, self);
+     isDisplaced[self] = true
+  :: else
+  fi
+}
+
+inline commitInHalf(half) {
+  printf("half %d commits an entry\n", half);
+  committedHalves = committedHalves | bitOf(half)
+}
+
+active [STORES] proctype Store() {
+  do
+  :: d_step {
+       !isDisplaced[self] && loggedSplits[self] <= committedSplits && loggedSplits[self] < OPS ->
+       loggedSplits[self]++;
+       printf("store %d appends split %d\n", self, loggedSplits[self])
+     }
+  :: d_step { isMajority(countStores(hasLogged, committedSplits + 1)) -> committedSplits++ }
+  :: d_step {
+       !isDisplaced[self] && appliedSplits[self] < loggedSplits[self] && appliedSplits[self] < committedSplits ->
+       appliedSplits[self]++;
+       printf("store %d applies split %d\n", self, appliedSplits[self]);
+       halves[self] = halves[self] | bitOf(appliedSplits[self])
+     }
+  :: d_step { canRepair(0, self) -> receiveParent(0) }
+  :: d_step { canRepair(1, self) -> receiveParent(1) }
+  :: d_step { canRepair(2, self) -> receiveParent(2) }
+  :: d_step { lacksHalf(1) -> receiveHalf(1) }
+  :: d_step { lacksHalf(2) -> receiveHalf(2) }
+  :: d_step { !hasCommitted(1) && isMajority(countStores(hasHalf, 1)) -> commitInHalf(1) }
+  :: d_step { !hasCommitted(2) && isMajority(countStores(hasHalf, 2)) -> commitInHalf(2) }
+  :: d_step {
+       isDisplaced[self] && !isMajority(countStores(canRepair, self)) ->
+       printf("VIOLATION: a majority of the parent cannot repair a displaced replica\n");
+       assert(false)
+     }
+  od
+}
