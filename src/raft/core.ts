@@ -62,6 +62,8 @@ export class Core {
    * includes their membership changes.
    */
   supersededConf: ConfState | null = null;
+  /** True while the host installs a snapshot that leaves the log as it is (roles/lost_state.ts). */
+  isRegainingState = false;
   /** The votes that a candidate or pre-candidate has received. Null in other roles. */
   votes: Map<number, boolean> | null = null;
   electionPriority: number;
@@ -108,7 +110,7 @@ export class Core {
 
   /** Returns true if this replica may campaign: it is a voter and has no pending snapshot (INV-4). */
   isPromotable(): boolean {
-    return isVoter(this.conf, this.id) && this.log.pendingSnapshot === null;
+    return isVoter(this.conf, this.id) && this.log.pendingSnapshot === null && !this.isRegainingState;
   }
 
   /** Returns the leader state. Must be called only on a leader. */
@@ -136,16 +138,18 @@ export class Core {
   }
 
   /** Acknowledges all entries up to index, once they are durable (INV-20). */
-  acknowledge(to: number, index: number, session: number): void {
+  acknowledge(to: number, index: number, session: number, commit = 0): void {
     if (!this.config.eager && index > 0) {
       const last = this.deferred[this.deferred.length - 1];
       // Both acknowledgements wait for the same sync, and the higher index implies the lower one.
       if (last !== undefined && isAck(last) && last.to === to && last.term === this.term && last.context === session) {
         last.index = Math.max(last.index, index);
+        last.commit = Math.max(last.commit, commit);
         return;
       }
     }
     const m = this.message(MsgType.MsgAppResp, to, session);
+    m.commit = commit;
     m.index = index;
     this.deferred = appendCompact(this.deferred, m);
   }

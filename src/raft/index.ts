@@ -32,6 +32,7 @@
  *     raw_node.ts        the public interface; assembles Readys
  *     step_message.ts    checks each message's term (Raft §5.1) and dispatches it by role and type
  *     roles/             leader and follower handlers; only transitions.ts changes roles and terms
+ *                        lost_state.ts covers a replica that has its log, but no state to apply it to
  *     election.ts        campaigns, votes, PreVote, CheckQuorum, and the promise not to vote during a lease
  *     replication.ts     appends, snapshots, heartbeats and the commit rule
  *     tracker/           the leader's replication progress for each member

@@ -12,6 +12,7 @@ import { canServeFromLease, readIndex, readsDue, recordRoundAck, startReadRound 
 import type { ProposalRejection, ProposeResult, ReadState, Ready, Role, StepResult, StoredPosition } from './ready.js';
 import { forgetLeader, recordLeaderContact } from './roles/follower.js';
 import { memberUnreachable, snapshotFinished } from './roles/leader.js';
+import { beginRegainingState, finishRegainingState } from './roles/lost_state.js';
 import { buildStatus, type RaftStatus } from './status.js';
 import type { RaftStorage } from './storage.js';
 import { receive, step } from './step_message.js';
@@ -76,7 +77,19 @@ export class RawNode {
 
   /** Commits up to an entry that is known to be committed, if this log contains it (INV-3). */
   learnCommit(index: number, term: number): void {
-    this.#core.log.maybeCommit(index, term);
+    if (!this.#core.log.needsSnapshot) this.#core.log.maybeCommit(index, term);
+  }
+
+  /**
+   * Returns true if this replica needs a snapshot, and its log has the last entry of this one. The host must then
+   * install it without stepping its message or changing the log, and call finishRegainingState().
+   */
+  beginRegainingState(snapshot: SnapshotMeta): boolean {
+    return beginRegainingState(this.#core, snapshot);
+  }
+
+  finishRegainingState(snapshot: SnapshotMeta): void {
+    finishRegainingState(this.#core, snapshot);
   }
 
   /** On the leader, sends the commit index to the other members without waiting for the next append. */
@@ -117,7 +130,7 @@ export class RawNode {
     const { log, conf, role, leadership } = this.#core;
     const last = log.lastIndex();
     if (log.commit !== last || log.applied !== last || log.stableIndex !== last || isJoint(conf)) return false;
-    if (this.#core.deferred.length > 0 || this.#core.readStates.length > 0) return false;
+    if (this.#core.deferred.length > 0 || this.#core.readStates.length > 0 || log.needsSnapshot) return false;
     if (leadership === null) return role === 'follower' && this.#core.forwardedReads === null;
     const { peers, reads, transferee, ownTermCommitted } = leadership;
     if (!ownTermCommitted || transferee !== none || reads.hasWaiting) return false;

@@ -34,7 +34,7 @@ export function maybeSendAppend(core: Core, peer: Progress, evenIfEmpty: boolean
 }
 
 /** Sends a snapshot to a follower that needs compacted entries (INV-13), if it was recently active. */
-function maybeSendSnapshot(core: Core, peer: Progress): boolean {
+export function maybeSendSnapshot(core: Core, peer: Progress): boolean {
   if (!peer.recentActive) return false;
   const snapshot = core.log.snapshot();
   // A member would reject a snapshot taken before it was added, so wait for a newer one.

@@ -29,4 +29,6 @@ export interface RaftStorage {
    * false.
    */
   mayApplyUnsynced?(entry: LogEntry): boolean;
+  /** Asked at the start. Returns true if the state machine has given up its state (roles/lost_state.ts). */
+  needsSnapshot?(): boolean;
 }

@@ -125,8 +125,8 @@ const logFaults: readonly Mutant[] = [
     'INV-4, Raft §5.3: match is what the leader sent',
     'replication',
     'roles/follower',
-    'core.acknowledge(m.from, last, m.context);',
-    'core.acknowledge(m.from, log.lastIndex(), m.context);',
+    'core.acknowledge(m.from, last, m.context, laterCommit);',
+    'core.acknowledge(m.from, log.lastIndex(), m.context, laterCommit);',
   ),
   mutant(
     'append-is-acknowledged-before-its-sync',

@@ -24,6 +24,8 @@ export class CoreLog {
    * durable, because the replica synced the term and its whole earlier log to win the election (INV-28).
    */
   leadingTerm = 0;
+  /** True while the state machine has no state to apply entries to (roles/lost_state.ts). */
+  needsSnapshot: boolean;
   #unstable: LogEntry[] = [];
   #offset: number;
   #handedOut: number;
@@ -45,6 +47,7 @@ export class CoreLog {
 
   constructor(storage: RaftStorage, applyingBytesMax: number, allowUnstable: boolean) {
     this.#storage = storage;
+    this.needsSnapshot = storage.needsSnapshot?.() === true;
     this.#applyingBytesMax = applyingBytesMax;
     this.#allowUnstable = allowUnstable;
     this.#offset = storage.lastIndex() + 1;
@@ -180,6 +183,7 @@ export class CoreLog {
   restore(snapshot: SnapshotMeta): void {
     assert(snapshot.index > this.#commitIndex, 'raft: a restored snapshot is ahead of the commit index');
     this.#commitIndex = snapshot.index;
+    this.needsSnapshot = false;
     this.#unstable = [];
     this.#offset = snapshot.index + 1;
     this.#handedOut = this.#offset;
@@ -247,7 +251,7 @@ export class CoreLog {
 
   hasNextCommitted(): boolean {
     if (this.#applyingPaused || this.#committedLoading || this.#unstableSnapshot !== null) return false;
-    return this.#applyingIndex < this.#appliableIndex();
+    return this.#applyingIndex < this.#appliableIndex() && !this.needsSnapshot;
   }
 
   /** Returns the next committed entries, each exactly once (INV-5). Returns none while they are loading. */
@@ -287,6 +291,7 @@ export class CoreLog {
 
   /** Returns a snapshot to send to a follower, or null if none is ready. */
   snapshot(): SnapshotMeta | null {
+    if (this.needsSnapshot) return null;
     return this.#unstableSnapshot ?? this.#storage.snapshot();
   }
 

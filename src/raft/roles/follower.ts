@@ -7,6 +7,7 @@ import { isMember, normalConfState } from '../confchange/conf_state.js';
 import { MsgType, none, type Message, type SnapshotMeta } from '../message.js';
 import { readFailedIndex } from '../ready.js';
 import { completeRead, failForwardedReads, handleForwardedResponse } from '../reads/reads.js';
+import { requestSnapshot } from './lost_state.js';
 
 /* The message handlers of a follower. Voting is in election.ts. */
 
@@ -31,13 +32,16 @@ export const handleAppend: Handler = (core, m) => {
   if (!isContiguous(m)) return stepDropped;
   recordLeaderContact(core, m.from);
   const { log } = core;
+  if (log.needsSnapshot) return requestSnapshot(core, m.from);
+  // A new leader may know less of the committed log, and must apply it to send a snapshot (lost_state.ts).
+  const laterCommit = m.commit < log.commit && !core.config.eager ? log.commit : 0;
   if (m.index < log.commit) {
     markReached('append-below-commit-index');
     // If the last of these entries that is committed here matches, so do all before it (Raft §5.3).
     const overlap = Math.min(m.entries.length, log.commit - m.index);
     checkAgainstCommitted(log, m.index + overlap, m.entries[overlap - 1]?.term ?? m.logTerm);
     // Committed entries always match the leader's, so the leader can continue from the commit index.
-    core.acknowledge(m.from, log.commit, m.context);
+    core.acknowledge(m.from, log.commit, m.context, laterCommit);
     return stepOk;
   }
   const last = log.appendFromLeader(m.index, m.logTerm, m.entries);
@@ -49,7 +53,7 @@ export const handleAppend: Handler = (core, m) => {
   }
   // Commit only entries that this message proves to match the leader's log.
   log.commitTo(Math.min(m.commit, last));
-  core.acknowledge(m.from, last, m.context);
+  core.acknowledge(m.from, last, m.context, laterCommit);
   return stepOk;
 };
 
@@ -77,6 +81,8 @@ export const handleHeartbeat: Handler = (core, m) => {
   assertOneLeader(core, m);
   recordLeaderContact(core, m.from);
   applyLeaderCommit(core, m.commit);
+  // A leader that has an acknowledgement from this replica may have no append to send.
+  if (core.log.needsSnapshot && m.commit > 0) requestSnapshot(core, m.from);
   core.send(core.message(MsgType.MsgHeartbeatResp, m.from, m.context));
   return stepOk;
 };
@@ -89,6 +95,7 @@ export const handleHeartbeat: Handler = (core, m) => {
  */
 function applyLeaderCommit(core: Core, commit: number): void {
   const { log } = core;
+  if (log.needsSnapshot) return;
   if (commit > log.commit && log.lastTerm() === core.term) log.commitTo(Math.min(commit, log.lastIndex()));
 }
 

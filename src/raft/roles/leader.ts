@@ -8,6 +8,7 @@ import { proposeAsLeader } from '../propose.js';
 import { recordRoundAck, acceptRead } from '../reads/reads.js';
 import { fillWindow, maybeCommit, maybeSendAppend } from '../replication.js';
 import type { Progress } from '../tracker/progress.js';
+import { handleSnapshotRequest, isSnapshotRequest } from './lost_state.js';
 
 /* The message handlers of a leader. */
 
@@ -22,11 +23,14 @@ export const handleAppendResponse: Handler = (core, m) => {
   const leadership = core.leading();
   const peer = leadership.peers.find(m.from);
   if (peer === null) return stepOk;
+  if (isSnapshotRequest(m)) return handleSnapshotRequest(core, peer);
   // Ignore responses from an earlier member with the same id, whose log may have been deleted.
   if (m.from !== core.id && m.context !== peer.session) return stepOk;
   peer.recentActive = true;
   if (m.reject) handleRejection(core, peer, m);
   else handleAcknowledgement(core, leadership, peer, m.index);
+  // The logs match up to the acknowledged index, so what is committed there is committed here.
+  if (!m.reject) core.log.commitTo(Math.min(m.commit, m.index));
   return stepOk;
 };
 

@@ -55,6 +55,12 @@ export class Progress {
     this.sentCommit = Math.min(this.sentCommit, this.next - 1);
   }
 
+  /** Forgets what the member has acknowledged, because it can continue only from a snapshot. */
+  restart(): void {
+    this.match = 0;
+    this.becomeProbe();
+  }
+
   becomeReplicate(): void {
     this.#enter('replicate');
     this.next = this.match + 1;

@@ -68,6 +68,8 @@ export class LeaderPreference {
     this.#unableTicks = null;
     const wasElected = core.role === 'leader' && core.term !== this.#transferredTerm;
     this.#handoversLeft = wasElected && this.rankOf(replicaId) === Infinity ? handoverAttemptsMax : 0;
+    // Without its state it serves nothing, so it never gives up.
+    if (this.#peer.stateMachine.needsSnapshot === true) this.#handoversLeft = Infinity;
     this.#handoverTick = 0;
   }
 

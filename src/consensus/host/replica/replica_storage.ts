@@ -87,6 +87,10 @@ export class ReplicaStorage implements RaftStorage {
     return this.#parts.writer.mayApplyAhead && this.#peer.stateMachine.mayApplyUnsynced?.(entry) === true;
   }
 
+  needsSnapshot(): boolean {
+    return this.#peer.stateMachine.needsSnapshot === true;
+  }
+
   #load(lo: number, hi: number, maxBytes: number): void {
     this.#loading ??= new Set();
     if (this.#loading.has(lo) || this.#loading.size >= groupLogLoadsMax) return;
@@ -141,8 +145,25 @@ export class ReplicaStorage implements RaftStorage {
     const staged = this.#staged;
     const peer = this.#peer;
     if (staged === null || !this.#isLogDurable || peer.applyState !== 'idle' || this.#installing !== null) return null;
-    if (this.#parts.receiver.isAccepted(staged.head)) peer.stepRemote(staged.head.message);
+    if (!this.#parts.receiver.isAccepted(staged.head)) return staged;
+    const { message } = staged.head;
+    if (message.snapshot !== null && peer.core.beginRegainingState(message.snapshot))
+      this.#installBesideLog(staged, message.snapshot);
+    else peer.stepRemote(message);
     return staged;
+  }
+
+  /** Installs a snapshot whose last entry is in the log, which stays (src/raft/roles/lost_state.ts). */
+  #installBesideLog(staged: StagedForInstall, meta: SnapshotMeta): void {
+    const peer = this.#peer;
+    this.#staged = null;
+    this.#installing = this.#parts.receiver.install(peer, meta, staged, () => {
+      this.#installing = null;
+      if (peer.stopped) return;
+      peer.restored(meta);
+      peer.core.finishRegainingState(meta);
+      this.#resumeAfter(meta);
+    });
   }
 
   /** Discards an offered snapshot that the core did not accept. Called after handling the core's Ready. */
@@ -176,6 +197,10 @@ export class ReplicaStorage implements RaftStorage {
     if (this.#peer.stopped) return;
     this.#peer.restored(meta);
     this.#write(ready, meta);
+    this.#resumeAfter(meta);
+  }
+
+  #resumeAfter(meta: SnapshotMeta): void {
     const waiting = this.#waiting;
     this.#waiting = [];
     for (const later of waiting) this.append(later);
