@@ -136,7 +136,8 @@ export class RequestPipeline {
   ): TypedError | null {
     const { replicas } = this.#parts;
     const machine = replicas.machine(op.shardId);
-    if (machine === undefined || machine.phase === 'removed' || machine.phase === 'uninitialized') {
+    const isEmpty = machine?.phase === 'uninitialized' || machine?.phase === 'displaced';
+    if (machine === undefined || machine.phase === 'removed' || isEmpty) {
       return replicas.findDamageError(op.shardId) ?? shardNotFound(op.shardId);
     }
     if (!routedByEpoch(op, getEpoch(machine.shard))) {

@@ -71,6 +71,7 @@ export function listHoles(holes: ShardHoles): RowRange[] {
  *   INSTALLING      install the staged file again, then start as above. If the file is missing or corrupt,
  *                   quarantine the replica and drop its old rows
  *   UNINITIALIZED   start it empty
+ *   DISPLACED       start it with its descriptor and its log, but without rows
  *   TOMBSTONE       remember it and drop its remaining log
  *
  * The staging directory is emptied afterwards.
@@ -86,6 +87,8 @@ export async function loadReplicas(options: LoadOptions): Promise<void> {
   if (lostRows !== null)
     await markLostReplicas(options, lostRows, (id) => sessions.get(id)?.get(historyRowId)?.history !== undefined);
   await replicas.remnants.load(lostRows, listOccupied(engine));
+  for await (const { record } of replicaRecords(engine))
+    if (record.state === ReplicaState.DISPLACED && record.shard !== undefined) replicas.displacements.add(record.shard);
   const locks: Row[] = [];
   for await (const row of rowsIn(engine, locksRange())) locks.push(row);
   const drops: LogRecord[] = [];
@@ -173,6 +176,7 @@ async function startReplica(
       return;
     }
   }
+  if (record.state === ReplicaState.DISPLACED) return replicas.displacements.start({ replicaId, shard, applied });
   const phase = record.state === ReplicaState.UNINITIALIZED ? 'uninitialized' : 'normal';
   const state = new ShardState(rows.sessions, LockTable.load(rows.locks));
   const machine = new ShardStateMachine(replicas, { replicaId, shard, phase, applied, state });

@@ -1,13 +1,13 @@
 import { type Runtime, sleep } from '../../src/base/runtime.js';
-import type { GroupLog } from '../../src/consensus/log/segmented_group.js';
-import { decodeEntryPayload, hasAdminCommand } from '../../src/net/wire/entry_codec.js';
+import { decodeEntryPayload } from '../../src/net/wire/entry_codec.js';
 import { EntryType, type LogEntry } from '../../src/raft/message.js';
-import { forceApplyMs, pageBytesMax, pollMs } from '../limits.js';
+import { forceApplyMs, pollMs } from '../limits.js';
 import { checkCommit } from '../shard/merge_rules.js';
 import { decodeAdmin } from '../shard/own_proposals.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 import type { StoreParts } from '../store_parts.js';
 import type { Replicas } from './replicas.js';
+import { readTailChanges } from './tail_changes.js';
 
 export interface LogTailOptions extends Pick<StoreParts, 'raftLog' | 'runtime'> {
   readonly replicas: Replicas;
@@ -51,25 +51,6 @@ function lacksSource({ replicas }: LogTailOptions, { shard }: ShardStateMachine,
     const merge = checkCommit(shard, command.value);
     return typeof merge !== 'string' && replicas.merges.readiness(merge.source, merge.into) === 'never';
   });
-}
-
-/** Returns the membership changes and administrative entries after an index, or null if unreadable. */
-export async function readTailChanges(log: GroupLog, afterIndex: number): Promise<LogEntry[] | null> {
-  const changes: LogEntry[] = [];
-  const end = log.lastIndex() + 1;
-  for (let at = afterIndex + 1; at < end;) {
-    await log.load(at, end, pageBytesMax);
-    const entries = log.entries(at, end, pageBytesMax);
-    if (typeof entries === 'string') return null;
-    for (const entry of entries) {
-      const { index, term, type, data } = entry;
-      // The copy lets the page be freed.
-      if (type !== EntryType.EntryNormal || hasAdminCommand(data))
-        changes.push({ index, term, type, data: Buffer.from(data) });
-    }
-    at += entries.length;
-  }
-  return changes;
 }
 
 /** Waits for a step of a recovery. Returns false if it takes too long. */

@@ -21,9 +21,10 @@ import type { GroupLog } from '../../src/consensus/log/segmented_group.js';
 import { getEpoch, sameEpoch } from '../shard/descriptor.js';
 import { proposeAdmin } from '../shard/own_proposals.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
-import { applyLogTail, readTailChanges } from './log_tail.js';
+import { applyLogTail } from './log_tail.js';
 import { surveyReplicas } from './replica_survey.js';
 import { restartRemnant, restartReplica, type RestartOptions } from './restart_replica.js';
+import { readTailChanges } from './tail_changes.js';
 
 /**
  * Unsafe recovery: a shard that has permanently lost its quorum restarts from one surviving replica (`skerry

@@ -1,3 +1,4 @@
+import { Shard } from '../../src/gen/skerry/v1/meta.js';
 import { type ReplicaSurvey, SurveyedReplica, type SurveyReplicas } from '../../src/gen/skerry/v1/placement.js';
 import { replicaOn } from '../../src/model/shard_rules.js';
 import { sessionFrameShardsMax } from '../limits.js';
@@ -62,6 +63,9 @@ function listAll(options: SurveyOptions): SurveyedReplica[] {
   const { replicas } = options;
   const found = [...replicas.machines()].map((machine): SurveyedReplica => {
     const replica = describeReplica(options, machine, !machine.hasRows);
+    // A displaced replica only votes, like an empty one. Its rows are listed as a remnant.
+    if (machine.phase === 'displaced')
+      return { ...replica, shard: Shard.fromPartial({ shardId: machine.shardId }), isWaiting: true };
     const isWaiting = machine.phase === 'uninitialized' || machine.phase === 'installing';
     const isServing = replicas.group(machine.shardId)?.isLeader() === true && machine.applied.term === replica.term;
     return { ...replica, isWaiting, isServing, retainMs: machine.state.history?.retainMs ?? 0 };

@@ -26,6 +26,7 @@ import {
   startingGroupsMax,
   tombstonesPerBatchMax,
 } from '../limits.js';
+import { Displacements } from './displacements.js';
 import { type LocalReplicaState, Merges } from './merges.js';
 import { TtlIndex } from '../expiry/ttl_index.js';
 import { LocalRanges, type RangeSide } from './held_ranges.js';
@@ -95,7 +96,7 @@ interface Arrival {
 
 interface ReplicasOptions extends Pick<
   StoreParts,
-  'storeId' | 'incarnation' | 'engine' | 'runtime' | 'logger' | 'root'
+  'storeId' | 'incarnation' | 'engine' | 'raftLog' | 'runtime' | 'logger' | 'root'
 > {
   readonly multi: MultiRaft<WriteOutcome>;
   readonly repairs: RepairHost<ShardStateMachine>;
@@ -149,6 +150,7 @@ export class Replicas implements ShardHost<ShardStateMachine> {
   readonly tombstones: Tombstones;
   readonly remnants: Remnants;
   readonly merges = new Merges(this);
+  readonly displacements: Displacements;
   readonly repairs: RepairHost<ShardStateMachine>;
   readonly time: TimeSource;
   readonly fail: (error: unknown) => void;
@@ -184,6 +186,7 @@ export class Replicas implements ShardHost<ShardStateMachine> {
     this.#multi = options.multi;
     this.repairs = options.repairs;
     this.time = options.time;
+    this.displacements = new Displacements(this, options);
   }
 
   /** All running replicas. */
@@ -274,7 +277,7 @@ export class Replicas implements ShardHost<ShardStateMachine> {
       machine,
       leaderlessSinceMs: this.#options.runtime.nowMs(),
     });
-    if (machine.phase !== 'uninitialized') this.ranges.set(machine.shard);
+    if (machine.hasRows) this.ranges.set(machine.shard);
     this.merges.replicaChanged(machine);
     const { applied, shard } = machine;
     try {
@@ -339,7 +342,7 @@ export class Replicas implements ShardHost<ShardStateMachine> {
 
   /** Adds a replica found on disk that must not be started. */
   addQuarantined(machine: ShardStateMachine, reason: string): void {
-    if (machine.phase !== 'uninitialized') this.ranges.set(machine.shard);
+    if (machine.hasRows) this.ranges.set(machine.shard);
     this.#setQuarantined(machine, reason);
   }
 
@@ -479,6 +482,7 @@ export class Replicas implements ShardHost<ShardStateMachine> {
     this.#entries.present.delete(shardId);
     this.tombstones.add(shardId, tombstoneId, shard.keyspaceId);
     this.#claims.delete(shardId);
+    this.displacements.end(shardId);
     this.#options.changed(shardId);
     this.quarantines.delete(replicaId).catch(this.fail);
   }
@@ -523,6 +527,7 @@ export class Replicas implements ShardHost<ShardStateMachine> {
     } else {
       this.ranges.set(machine.shard);
       this.#claims.delete(machine.shardId);
+      this.displacements.end(machine.shardId);
     }
     this.merges.replicaChanged(machine);
     if (machine.isMerging) {
@@ -594,14 +599,17 @@ export class Replicas implements ShardHost<ShardStateMachine> {
     });
   }
 
-  /** Rejects a snapshot that overlaps another local replica, which must first be split, merged or removed. */
+  /** Rejects a snapshot that overlaps another local replica, which must first be split, merged, removed or displaced. */
   acceptSnapshot(groupId: number, head: SnapshotHeadInfo): boolean {
     const phase = this.machine(groupId)?.phase;
     // A removed replica still receives messages until its tombstone is durable.
     if (phase === undefined || phase === 'removed') return false;
     const shard = Shard.decode(head.descriptor);
     const others = this.merges.findSnapshotBlockers(shard, phase !== 'uninitialized');
+    const hasCommitted = (head.message.snapshot?.index ?? 0) > initialPosition.index;
+    if (!hasCommitted) others.push(...this.displacements.findOverlapped(shard));
     if (others.length === 0 && this.#claim(groupId, shard)) return true;
+    this.displacements.makeRoom(shard, hasCommitted, others);
     const { logger } = this.#options;
     const overlaps = others.slice(0, staleQueriesMax);
     for (const shardId of overlaps) this.#options.onBlocksSnapshot(shardId, this.held(shardId)?.replicaId ?? 0);

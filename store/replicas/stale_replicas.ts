@@ -136,9 +136,11 @@ export class StaleReplicas {
       const empty = this.#findEmpty(machine);
       return empty !== undefined && replicas.destroy([empty], { kind: 'unlisted' });
     }
-    if (proof.kind === 'mergedAway') {
+    if (proof.kind === 'mergedAway' && machine.phase !== 'displaced') {
       this.#knownMerged.add(machine);
       for (const side of sides) if (await this.#hasLaggingNeighbour(machine, side)) return false;
+      // A displaced replica may continue from a snapshot of any age, and so with any range.
+      if (replicas.displacements.hasAnyOf(own.keyspaceId)) return false;
     }
     // A recovery may have restarted the replica during the queries.
     return replicas.findLocalMachine(shardId, replicaId) === machine && replicas.destroy([machine], proof);

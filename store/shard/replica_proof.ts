@@ -23,6 +23,11 @@ export type ReplicaProof =
   | { readonly kind: 'covered'; readonly intoShardId: number; readonly version: number }
   /** Its leader has sent the committed state at a later index. The replica keeps its vote, and continues. */
   | { readonly kind: 'snapshot'; readonly index: number }
+  /**
+   * A later shard with some of its keys has committed an entry (rule 6 of shard_lifecycle.ts). The replica keeps its
+   * log and its vote, and its rows become a remnant.
+   */
+  | { readonly kind: 'displaced'; readonly byShardId: number; readonly version: number }
   /** It is empty, and gets its first rows from a split or a creation. It keeps its log and its vote. */
   | { readonly kind: 'initialized' }
   /** It is empty, and placement does not list it. Placement may be behind (rule 5 of shard_lifecycle.ts). */

@@ -71,9 +71,13 @@ export type ReadObstacle = 'installing' | 'absent' | 'merging' | 'incomplete';
  *   uninitialized ──first snapshot──▶ installing ──▶ normal ──removed from the group──▶ removed
  *                                         ▲            │
  *                                         └──snapshot──┘
+ *
+ * A displaced replica starts in that phase, and leaves it like an uninitialized one.
  */
 export type ReplicaPhase =
   | 'uninitialized'
+  /** It has given up its rows and its state, and waits for a snapshot (store/replicas/displacements.ts). */
+  | 'displaced'
   | 'normal'
   | 'installing'
   /** It has applied its own removal. It serves no requests, but votes until it is destroyed. */
@@ -83,7 +87,7 @@ export type ReplicaPhase =
 interface ReplicaSpec {
   readonly replicaId: number;
   readonly shard: Shard;
-  readonly phase: 'uninitialized' | 'normal';
+  readonly phase: 'uninitialized' | 'displaced' | 'normal';
   readonly applied: GroupSpec['applied'];
   readonly state: ShardState;
 }
@@ -203,6 +207,10 @@ export class ShardStateMachine implements StateMachine<WriteOutcome>, Required<S
   /** True if the engine has the shard's rows as of the applied position. */
   get hasRows(): boolean {
     return this.#currentPhase === 'normal';
+  }
+
+  get needsSnapshot(): boolean {
+    return this.#currentPhase === 'displaced';
   }
 
   /**
@@ -330,6 +338,7 @@ export class ShardStateMachine implements StateMachine<WriteOutcome>, Required<S
   }
 
   leaderRank(replicaId: number): number {
+    if (this.needsSnapshot) return replicaId === this.replicaId ? Infinity : 0;
     return this.#host.leaderRanks.rank(this.#current.keyspaceId, this.findHost(replicaId), this.#current.startKey);
   }
 

@@ -31,6 +31,7 @@ export const scenarioOfMark = {
   'merge-requests-target-leadership': 'mergeWithLostSource',
   'merge-rolled-back': 'mergeWithLostSource',
   'merging-follower-redirects': 'mergingLeaderIsCutOff',
+  'replica-displaced': 'parentLosesMajority',
   'split-inherits-locks': 'splitMeetsLocks',
   'stale-replica-destroyed': 'memberIsDestroyed',
   // Sessions

@@ -6,7 +6,11 @@ import { Partitioning, type Replica, type Shard } from '../../src/gen/skerry/v1/
 import { encodeKey, inRange, keyAfter, rangesOverlap } from '../../src/model/encoded_key.js';
 import { replicaOn } from '../../src/model/shard_rules.js';
 import type { Machine } from '../../src/testing/machines/machine.js';
+import type { StoreMachine } from '../../src/testing/machines/store_machine.js';
+import { preparesMerge } from '../../store/replicas/displacements.js';
 import { getEpoch, sameEpoch, toConfState } from '../../store/shard/descriptor.js';
+import { initialPosition } from '../../store/shard/replica_records.js';
+import type { ShardStateMachine } from '../../store/shard/shard_state_machine.js';
 import { describeShard, type SimCluster } from './cluster.js';
 import { createSource, pick } from './draws.js';
 import { findOwner, type LifecycleOracle } from './lifecycle_oracle.js';
@@ -37,8 +41,8 @@ interface Probe {
  * A voter counts if its store is up, even if the replica lags, is empty or does not exist yet. Only an
  * injected disk fault disqualifies it. Placement keeps its majority, because a new client needs routes.
  *
- * One known limit is exempt, and counted apart (docs/known_issues.md): a store that has missed a split cannot
- * serve the new half while the parent has no majority, because it may hold the parent's last copy.
+ * The exceptions to rule 6 are exempt, and counted apart (docs/guarantees.md): a store that has missed a split
+ * waits for a parent without a majority if it has also missed a merge, or if the new half has committed nothing.
  */
 export class ProgressCheck {
   /** The number of keys that were served while servers were down, and of those that were exempt. */
@@ -195,15 +199,30 @@ export class ProgressCheck {
     return hasMajority(shard, this.#listAvailable(shard).filter(isUnblocked));
   }
 
-  /** Returns the live shards whose outdated members still hold keys of an empty replica on its store. */
+  /** Returns the live shards that an empty replica waits for, because rule 6 cannot make room on its store. */
   #listParents(shard: Shard, { storeId }: Replica): Shard[] {
-    const replicas = this.#cluster.stores.find((one) => one.storeId === storeId)?.store?.replicas;
-    if (replicas === undefined || replicas.machine(shard.shardId)?.phase === 'normal') return [];
-    return this.#history.listLiveShards(shard.keyspaceId).filter((parent) => {
-      const held = replicas.machine(parent.shardId);
-      if (held?.phase !== 'normal' || replicaOn(parent, storeId)?.replicaId !== held.replicaId) return false;
-      return overlap(held.shard, shard) && getEpoch(held.shard).version < getEpoch(shard).version;
-    });
+    const machine = this.#cluster.stores.find((one) => one.storeId === storeId);
+    const replicas = machine?.store?.replicas;
+    if (machine === undefined || replicas === undefined || replicas.machine(shard.shardId)?.hasRows === true) return [];
+    const outdated = [...replicas.machines()].filter(
+      (one) => one.shard.keyspaceId === shard.keyspaceId && getEpoch(one.shard).version < getEpoch(shard).version,
+    );
+    const overlapped = outdated.filter((one) => one.shardId !== shard.shardId && overlap(one.shard, shard));
+    // A source stays for its target, which need not overlap the shard itself.
+    const isBehindSource = overlapped.some((one) => mayBeSource(machine, one));
+    if (!isBehindSource && this.#hasCommitted(shard)) return [];
+    return this.#history
+      .listLiveShards(shard.keyspaceId)
+      .filter((parent) =>
+        (isBehindSource ? outdated : overlapped).some((one) => replicaOn(parent, storeId)?.replicaId === one.replicaId),
+      );
+  }
+
+  #hasCommitted({ shardId }: Shard): boolean {
+    return this.#cluster
+      .running()
+      .filter(({ machine }) => !this.#down.has(machine))
+      .some(({ store }) => (store.replicas.machine(shardId)?.applied.index ?? 0) > initialPosition.index);
   }
 
   #listAvailable(shard: Shard): Replica[] {
@@ -241,6 +260,13 @@ function hasMajority(shard: Shard, available: readonly Replica[]): boolean {
   const isMajorityOf = (ids: readonly number[]): boolean =>
     2 * available.filter(({ replicaId }) => ids.includes(replicaId)).length > ids.length;
   return isMajorityOf(voters) && (votersOutgoing.length === 0 || isMajorityOf(votersOutgoing));
+}
+
+function mayBeSource({ raftLog }: StoreMachine, { shardId, applied, isMerging }: ShardStateMachine): boolean {
+  const log = raftLog?.group(shardId);
+  if (isMerging || log === undefined || log.lastIndex() <= applied.index) return isMerging;
+  const tail = log.entries(applied.index + 1, log.lastIndex() + 1, Infinity);
+  return typeof tail !== 'string' && tail.some(preparesMerge);
 }
 
 function overlap(a: Shard, b: Shard): boolean {

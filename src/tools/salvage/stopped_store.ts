@@ -64,7 +64,8 @@ export class StoppedStore {
       for await (const { key, value } of rowsIn(store.engine, replicaRange())) {
         const record = decodeReplicaRecord(Buffer.from(value));
         if (record.state === ReplicaState.TOMBSTONE) store.#tombstones.add(readShardId(key));
-        else if (record.state !== ReplicaState.UNINITIALIZED) await store.#load(record);
+        else if (record.state !== ReplicaState.UNINITIALIZED && record.state !== ReplicaState.DISPLACED)
+          await store.#load(record);
       }
       return store;
     } catch (error) {

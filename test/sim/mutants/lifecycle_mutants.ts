@@ -1,6 +1,6 @@
 import type { SimMutant } from './mutant.js';
 
-/** Each of these omits one of the five rules of the life cycle (ARCHITECTURE.md), or a part of one. */
+/** Each of these omits one of the six rules of the life cycle (ARCHITECTURE.md), or a part of one. */
 export const lifecycleMutants: readonly SimMutant[] = [
   {
     name: 'boundary-proves-nothing',
@@ -73,5 +73,23 @@ export const lifecycleMutants: readonly SimMutant[] = [
     replace: 'replicaId',
     about: 'a premature verdict permanently destroys an empty member (rule 5)',
     foundBy: { test: 'store/empty_replicas' },
+  },
+  {
+    name: 'outdated-parent-keeps-rows',
+    area: 'membership',
+    file: 'src/model/shard_lifecycle.js',
+    find: 'return hasCommitted && ',
+    replace: 'return false && ',
+    about: 'a shard that has lost its majority stops the shards that were split from it (rule 6)',
+    foundBy: { scenario: 'parentLosesMajority' },
+  },
+  {
+    name: 'displaced-replica-applies-entries',
+    area: 'membership',
+    file: 'src/consensus/host/replica/replica_storage.js',
+    find: 'stateMachine.needsSnapshot === true',
+    replace: 'stateMachine.needsSnapshot === null',
+    about: 'a replica that has given up its rows catches up from the log (rule 6)',
+    foundBy: { scenario: 'parentLosesMajority' },
   },
 ];

@@ -66,6 +66,37 @@ export async function storeMissesSplit(stage: Stage): Promise<void> {
   if ((await clock.resolve(kv.get('second'))).value !== 1) throw new SafetyError('a write after the split was lost');
 }
 
+/**
+ * A store misses a split, and the parent then loses its two other replicas. The new half needs that store, and
+ * must serve. The parent must serve too once one of its intact replicas returns.
+ */
+export async function parentLosesMajority(stage: Stage): Promise<void> {
+  const { cluster, admin, kv, shard, leader } = stage;
+  const { clock } = cluster;
+  await pauseBalancing(stage);
+  await moveLeader(cluster, shard, leader);
+  await expectRecovery(cluster, () => cluster.convergenceProblem());
+  const [absent, other] = findFollowers(stage);
+  absent.kill();
+  await clock.resolve(admin.splitShard({ shardId: shard.shardId, splitKey: Buffer.from('m'), wait: true }));
+  await clock.resolve(kv.set('second', 1));
+  leader.kill();
+  cluster.corruptedStoreIds.add(other.storeId);
+  must(other.store?.multi.group(shard.shardId), 'a replica of the parent').reportCorruption();
+  absent.boot();
+  await clock.advance(waitTimeoutMs);
+  const entry = await clock.resolve(orNull(kv.get('second')));
+  if (entry === null || (await clock.resolve(orNull(kv.set('third', 2)))) === null)
+    throw new LivenessError('a new half with a majority does not serve while its parent has none');
+  absent.powerCut();
+  absent.boot();
+  leader.boot();
+  await expectRecovery(cluster, () => cluster.convergenceProblem(), 3 * waitTimeoutMs);
+  await moveLeader(cluster, shard, absent);
+  const values = await clock.resolve(Promise.all(['first', 'second', 'third'].map((key) => kv.get(key))));
+  if (values.some(({ value }, at) => value !== at)) throw new SafetyError('a write was lost with a displaced replica');
+}
+
 /** After a split, a replica keeps answering reads with a staleness bound from its earlier proof. */
 export async function boundedReadsSpanSplit(stage: Stage): Promise<void> {
   const { cluster, client } = stage;

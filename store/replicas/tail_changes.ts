@@ -1,0 +1,23 @@
+import type { GroupLog } from '../../src/consensus/log/segmented_group.js';
+import { hasAdminCommand } from '../../src/net/wire/entry_codec.js';
+import { EntryType, type LogEntry } from '../../src/raft/message.js';
+import { pageBytesMax } from '../limits.js';
+
+/** Returns the membership changes and administrative entries after an index, or null if unreadable. */
+export async function readTailChanges(log: GroupLog, afterIndex: number): Promise<LogEntry[] | null> {
+  const changes: LogEntry[] = [];
+  const end = log.lastIndex() + 1;
+  for (let at = afterIndex + 1; at < end;) {
+    await log.load(at, end, pageBytesMax);
+    const entries = log.entries(at, end, pageBytesMax);
+    if (typeof entries === 'string') return null;
+    for (const entry of entries) {
+      const { index, term, type, data } = entry;
+      // The copy lets the page be freed.
+      if (type !== EntryType.EntryNormal || hasAdminCommand(data))
+        changes.push({ index, term, type, data: Buffer.from(data) });
+    }
+    at += entries.length;
+  }
+  return changes;
+}

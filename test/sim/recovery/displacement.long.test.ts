@@ -1,0 +1,141 @@
+import t, { type Test } from 'tap';
+import { must } from '../../../src/base/assert.js';
+import { displacementVersion } from '../../../src/model/cluster_version.js';
+import { holdStoresAtVersion } from '../../support/held_version.js';
+import { RecoveryCluster } from './recovery_cluster.js';
+
+/* Store 3 misses a split, and the parent then loses its majority (rule 6 of src/model/shard_lifecycle.ts). */
+
+const keys = ['a', 'p', 'z'];
+/** Longer than a replica must be without a leader before it is displaced. */
+const settleMs = 30_000;
+
+/** Starts one shard that store 1 leads. Each key has itself as the value. */
+async function start() {
+  const cluster = await RecoveryCluster.start(1, 4, []);
+  const { operator } = cluster;
+  const parent = must(cluster.listShards()[0], 'a shard').shardId;
+  const groupOn = (storeId: number) => must(cluster.machine(storeId).store?.replicas.group(parent), 'a peer');
+  if (!groupOn(1).isLeader()) await cluster.run(operator.transferLeader({ shardId: parent, storeId: 1, wait: true }));
+  const kv = await cluster.newClient();
+  for (const key of keys) await cluster.run(kv.set(key, key));
+  await cluster.clock.advance(2_000);
+  const lastId = (): number => must(cluster.listShards().at(-1), 'a shard').shardId;
+  const split = (shardId: number, splitKey: string) => operator.splitShard({ shardId, splitKey, wait: true });
+  const leaveStore2 = (shardId: number) =>
+    cluster.run(operator.moveReplica({ shardId, fromStoreId: 2, toStoreId: 4, wait: true }));
+  return { cluster, kv, parent, groupOn, lastId, split, leaveStore2 };
+}
+
+/** Leaves the parent with only store 3, and the shards right of the split keys with stores 2 and 3. */
+async function loseParent(...splitKeys: string[]) {
+  const started = await start();
+  const { cluster, kv, parent, lastId, split, leaveStore2 } = started;
+  cluster.machine(3).kill();
+  for (const splitKey of splitKeys) await cluster.run(split(lastId(), splitKey));
+  for (const key of keys) await cluster.run(kv.set(key, key));
+  await leaveStore2(parent);
+  await cluster.clock.advance(10_000);
+  for (const storeId of [1, 4]) cluster.machine(storeId).kill();
+  await cluster.boot(cluster.machine(3));
+  return started;
+}
+
+async function checkParentReturns(t: Test, cluster: RecoveryCluster, parent: number, storeId: number): Promise<void> {
+  await cluster.boot(cluster.machine(storeId));
+  await cluster.clock.advance(settleMs);
+  t.equal(cluster.replica(3, parent)?.phase, 'normal');
+  t.strictSame(await cluster.read(...keys), keys);
+  t.strictSame([...cluster.listOverlaps(), ...cluster.failures], []);
+}
+
+t.test('a half and a half of that half serve without the parent', async (t) => {
+  const { cluster, parent } = await loseParent('m', 't');
+  await cluster.clock.advance(settleMs);
+  t.strictSame(await cluster.read('p', 'z'), ['p', 'z']);
+  t.equal(cluster.replica(3, parent)?.phase, 'displaced');
+  await checkParentReturns(t, cluster, parent, 4);
+});
+
+t.test('a power cut at any step loses nothing', async (t) => {
+  const { cluster, parent, lastId } = await loseParent('m');
+  const { clock } = cluster;
+  const phaseOf = (shardId: number) => cluster.replica(3, shardId)?.phase;
+  /** Cuts the power later and later after a step has begun, until a restart finds it complete. */
+  const interrupt = async (hasBegun: () => boolean, isComplete: () => boolean): Promise<void> => {
+    for (let delayMs = 0; !isComplete(); delayMs += 1) {
+      while (!hasBegun()) await clock.advance(1);
+      await clock.advance(delayMs);
+      cluster.machine(3).powerCut();
+      await cluster.boot(cluster.machine(3));
+    }
+  };
+  await interrupt(
+    () => phaseOf(parent) !== 'normal',
+    () => phaseOf(parent) === 'displaced',
+  );
+  await interrupt(
+    () => phaseOf(lastId()) === 'installing',
+    () => phaseOf(lastId()) === 'normal',
+  );
+  t.strictSame(await cluster.read('z'), ['z']);
+  await cluster.boot(cluster.machine(4));
+  await interrupt(
+    () => phaseOf(parent) !== 'displaced',
+    () => phaseOf(parent) === 'normal',
+  );
+  await checkParentReturns(t, cluster, parent, 1);
+});
+
+t.test('a displaced replica that has the split in its log can lead, and keeps that log', async (t) => {
+  const { cluster, parent, groupOn, lastId, split, leaveStore2 } = await start();
+  const splitIndex = groupOn(1).status().lastIndex + 1;
+  const done = split(parent, 'm');
+  const matchOf3 = (): number | undefined =>
+    groupOn(1)
+      .status()
+      .progress.find(({ replicaId }) => replicaId === groupOn(3).replicaId)?.match;
+  cluster.machine(2).pause();
+  while (matchOf3() !== splitIndex) await cluster.clock.advance(0.05);
+  cluster.machine(3).kill();
+  cluster.machine(2).resume();
+  await cluster.run(done);
+  await leaveStore2(lastId());
+  for (const storeId of [1, 2]) cluster.machine(storeId).kill();
+  await cluster.boot(cluster.machine(3));
+  await cluster.clock.advance(settleMs);
+  t.strictSame(await cluster.read('z'), ['z']);
+  const { firstIndex, lastIndex } = groupOn(3).status();
+  t.strictSame([cluster.replica(3, parent)?.phase, lastIndex], ['displaced', splitIndex]);
+
+  await cluster.boot(cluster.machine(2));
+  while (groupOn(3).leaderId() === 0) {
+    groupOn(3).campaign();
+    await cluster.clock.advance(50);
+  }
+  t.ok(groupOn(3).isLeader());
+  await cluster.clock.until(() => cluster.replica(3, parent)?.phase === 'normal', 'the replica has rows again');
+  t.strictSame([groupOn(2).isLeader(), groupOn(3).status().firstIndex], [true, firstIndex]);
+  t.strictSame(await cluster.read(...keys), keys);
+  await checkParentReturns(t, cluster, parent, 1);
+});
+
+t.test('a recovery restarts the parent from the rows of its displaced replica', async (t) => {
+  const { cluster, kv, parent } = await loseParent('m');
+  await cluster.clock.advance(settleMs);
+  await cluster.run(kv.set('z', 'later'));
+  t.equal(cluster.replica(3, parent)?.phase, 'displaced');
+  const { unrecoverable } = await cluster.recover([1, 4]);
+  await cluster.clock.advance(settleMs);
+  t.strictSame(await cluster.read(...keys), ['a', 'p', 'later']);
+  t.equal(cluster.replica(3, parent), undefined);
+  t.strictSame([...unrecoverable, ...cluster.listOverlaps(), ...cluster.failures], []);
+});
+
+t.test('no replica is displaced while a rollback is possible', async (t) => {
+  holdStoresAtVersion(t, displacementVersion - 1);
+  const { cluster, parent } = await loseParent('m');
+  await cluster.clock.advance(settleMs);
+  t.equal(cluster.replica(3, parent)?.phase, 'normal');
+  await checkParentReturns(t, cluster, parent, 4);
+});
