@@ -838,6 +838,16 @@ export interface GetShardByIdRequest {
   generation?: number | undefined;
   /** Selects the last shard that starts before start_key, instead of the one that holds it. */
   isBefore?: boolean | undefined;
+  /**
+   * Also selects a record that placement has rebuilt, and that no leader of the shard has confirmed since. The
+   * caller must destroy no replica because of the result.
+   */
+  acceptsUnconfirmed?: boolean | undefined;
+}
+
+/** ShardRowFlags follows the Shard in a row of placement's state. Earlier releases skip it as an unknown field. */
+export interface ShardRowFlags {
+  isUnconfirmed: boolean;
 }
 
 /**
@@ -7955,6 +7965,7 @@ function createBaseGetShardByIdRequest(): GetShardByIdRequest {
     startKey: new Uint8Array(0),
     generation: undefined,
     isBefore: undefined,
+    acceptsUnconfirmed: undefined,
   };
 }
 
@@ -7977,6 +7988,9 @@ export const GetShardByIdRequest: MessageFns<GetShardByIdRequest> = {
     }
     if (message.isBefore !== undefined) {
       writer.uint32(48).bool(message.isBefore);
+    }
+    if (message.acceptsUnconfirmed !== undefined) {
+      writer.uint32(56).bool(message.acceptsUnconfirmed);
     }
     return writer;
   },
@@ -8042,6 +8056,14 @@ export const GetShardByIdRequest: MessageFns<GetShardByIdRequest> = {
             message.isBefore = reader.bool();
             continue;
           }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.acceptsUnconfirmed = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -8065,6 +8087,62 @@ export const GetShardByIdRequest: MessageFns<GetShardByIdRequest> = {
     message.startKey = object.startKey ?? new Uint8Array(0);
     message.generation = object.generation ?? undefined;
     message.isBefore = object.isBefore ?? undefined;
+    message.acceptsUnconfirmed = object.acceptsUnconfirmed ?? undefined;
+    return message;
+  },
+};
+
+function createBaseShardRowFlags(): ShardRowFlags {
+  return { isUnconfirmed: false };
+}
+
+export const ShardRowFlags: MessageFns<ShardRowFlags> = {
+  encode(message: ShardRowFlags, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.isUnconfirmed !== false) {
+      writer.uint32(8000).bool(message.isUnconfirmed);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ShardRowFlags {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseShardRowFlags();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1000: {
+            if (tag !== 8000) {
+              break;
+            }
+
+            message.isUnconfirmed = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ShardRowFlags>): ShardRowFlags {
+    return ShardRowFlags.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ShardRowFlags>): ShardRowFlags {
+    const message = createBaseShardRowFlags();
+    message.isUnconfirmed = object.isUnconfirmed ?? false;
     return message;
   },
 };
