@@ -469,7 +469,7 @@ export class LeaderWork {
     for (const { shardId, replicaId, epoch } of held) {
       const shard = state.shards.get(shardId);
       if (shard === undefined || epoch === undefined || epochIsNewer(epoch, shard.epoch)) continue;
-      if (shard.replicas.some((r) => r.replicaId === replicaId)) continue;
+      if (shard.isUnconfirmed === true || shard.replicas.some((r) => r.replicaId === replicaId)) continue;
       // A new learner has no epoch until its snapshot arrives, and the shard may not have reported it yet.
       if (epoch.confVer === 0 && replicaId > highestId(shard)) continue;
       // A store keeps a contradicted replica, and lists it in every report.

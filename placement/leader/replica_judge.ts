@@ -36,6 +36,7 @@ export class ReplicaJudge {
     const unknown = [...(this.#unknown.get(storeId) ?? [])];
     for (const replica of replicas.slice(0, replicaQueriesMax)) {
       const shard = view.state.shards.get(replica.shardId);
+      if (shard?.isUnconfirmed === true) continue;
       if (shard === undefined) (view.state.wasDropped(replica.keyspaceId) ? verdicts.removed : unknown).push(replica);
       else if (replicaOn(shard, storeId)?.replicaId === replica.replicaId) verdicts.members.push(replica);
       else if (this.#isCurrent(shard.shardId)) verdicts.removed.push(replica);
@@ -104,6 +105,7 @@ export class ReplicaJudge {
 
   #isCurrent(shardId: number): boolean {
     const { view, isOutdated } = this.#options;
+    if (view.state.shards.get(shardId)?.isUnconfirmed === true) return false;
     // A new placement leader inherits the leaders of the shards, but a status only comes from a report.
     const leader = view.status(shardId) === undefined ? undefined : view.findLeader(shardId);
     return leader !== undefined && view.hasRecentReport(leader.leaderStoreId) && !isOutdated(shardId);

@@ -15,7 +15,8 @@ export interface ShardEvidence {
  * Chooses non-overlapping descriptors from those of all replicas. Every split and merge raises the version of
  * the keys involved, so of two overlapping descriptors, the one with the higher version is the later one.
  *
- * The result may be behind, like the state of any placement leader. The shard leaders' reports correct that.
+ * A record may be behind, or ahead of what a majority of its voters knows. All records are therefore
+ * unconfirmed until the shard leaders report them.
  */
 export function reconcileShards(evidence: readonly ShardEvidence[]): ShardTable {
   const byShard = new Map<number, ShardEvidence[]>();
@@ -29,7 +30,8 @@ export function reconcileShards(evidence: readonly ShardEvidence[]): ShardTable 
   candidates.sort((a, b) => b.shard.epoch.version - a.shard.epoch.version || b.replicas - a.replicas);
   const table = new ShardTable();
   for (const { shard } of candidates) {
-    if (table.in(shard.keyspaceId, shard.startKey, shard.endKey).next().done === true) table.put(shard);
+    const isFree = table.in(shard.keyspaceId, shard.startKey, shard.endKey).next().done === true;
+    if (isFree) table.put({ ...shard, isUnconfirmed: true });
   }
   return table;
 }
@@ -47,10 +49,10 @@ export function findGaps(shards: ShardTable, keyspaceId: number): KeySpan[] {
 }
 
 /**
- * Chooses among the descriptors of one shard. Placement destroys the replicas that its record does not list,
- * and a removed replica may have to vote until a majority knows of its removal. The choice is therefore the
- * newest configuration that placement had recorded or that a majority of its voters has applied. If there is
- * none, it is the oldest one.
+ * Chooses among the descriptors of one shard. A removed replica may have to vote until a majority knows of its
+ * removal, and the checks before a store is stopped or removed count only the replicas of the record. The choice
+ * is therefore the newest configuration that placement had recorded or that a majority of its voters has
+ * applied. If there is none, it is the oldest one.
  */
 function chooseDescriptor(copies: readonly ShardEvidence[]): ShardRecord {
   const version = Math.max(...copies.map(({ shard }) => shard.epoch.version));

@@ -105,7 +105,7 @@ export function placementService(member: PlacementMember): PlacementServer {
     }),
     getShardById: local(member, methods.getShardById, async (request, ctx) => {
       checkGeneration(member, request);
-      const { shardId, keyspaceId, startKey, isBefore = false } = request;
+      const { shardId, keyspaceId, startKey, isBefore = false, acceptsUnconfirmed = false } = request;
       const byId = await findUpToDate(ctx, () => member.state.shards.get(shardId));
       // The shard may have been merged into another one. If the caller passed its start key, return the shard
       // that now holds that key.
@@ -118,6 +118,8 @@ export function placementService(member: PlacementMember): PlacementServer {
         const owner = keyspaceId === 0 ? member.droppedShards.findKeyspace(shardId) : keyspaceId;
         throw new TypedFailure(state.wasDropped(owner) ? keyspaceNotFound('', owner) : shardNotFound(shardId));
       }
+      // Stores of every release destroy replicas because of this response, and keep them without one.
+      if (shard.isUnconfirmed === true && !acceptsUnconfirmed) throw new TypedFailure(shardNotFound(shardId));
       return { route: buildRoute(shard, member.leaders) };
     }),
     // eslint-disable-next-line @typescript-eslint/no-deprecated -- released programs call it

@@ -37,7 +37,7 @@ import type {
   ShardTarget,
   StoreRecord,
 } from './state_records.js';
-import { defaultKeyspaceName, epochIsNewer, isCompletedBy, mayChooseAgain, toShardRecord } from './state_records.js';
+import { defaultKeyspaceName, isCompletedBy, mayChooseAgain, toShardRecord, updatesRecord } from './state_records.js';
 import { ShardRecords } from './record_table.js';
 import { type RequestClaim, RequestTable } from './request_table.js';
 import { RestorePhase } from './restore_phase.js';
@@ -421,7 +421,7 @@ export class ClusterState {
   }
 
   /**
-   * Accepts a descriptor if it is newer (INV-40, INV-42), and returns whether it did. Reports may be
+   * Accepts a descriptor if it is newer (INV-40, INV-42) or confirms the record, and returns whether it did. Reports may be
    * reordered.
    */
   #updateShard(provided: Shard): boolean {
@@ -429,7 +429,7 @@ export class ClusterState {
     const keyspace = this.keyspaces.get(provided.keyspaceId);
     if (shard === null || keyspace === undefined || keyspace.isDropped === true) return false;
     const before = this.shards.get(shard.shardId);
-    if (before !== undefined && !epochIsNewer(shard.epoch, before.epoch)) return false;
+    if (before !== undefined && !updatesRecord(shard.epoch, before)) return false;
     if (before !== undefined && before.keyspaceId !== shard.keyspaceId) return false;
     if (this.wasMergedOrDropped(shard)) return false;
     const highest = Math.max(shard.shardId, ...shard.replicas.map((r) => r.replicaId));

@@ -1,8 +1,9 @@
 import { must } from '../../src/base/assert.js';
 import { AccessRules } from '../../src/gen/skerry/v1/access.js';
 import { Shard } from '../../src/gen/skerry/v1/meta.js';
+import { ShardRowFlags } from '../../src/gen/skerry/v1/placement.js';
 import type { ClusterState } from './cluster_state.js';
-import { type MetaRecord, toShardRecord } from './state_records.js';
+import { type MetaRecord, type ShardRecord, toShardRecord } from './state_records.js';
 import { StateChanges } from './state_changes.js';
 
 /**
@@ -111,7 +112,7 @@ export function changedRows(state: ClusterState, changes: StateChanges): StateRo
     const shard = state.shards.get(id);
     rows.push({
       key: rowKey('shard', id),
-      value: shard === undefined ? null : Buffer.from(Shard.encode(shard).finish()),
+      value: shard === undefined ? null : encodeShardRow(shard),
     });
   }
   return rows;
@@ -142,12 +143,22 @@ export function restoreRow(state: ClusterState, key: Buffer, value: Buffer): voi
       });
       return;
     case kinds.shard:
-      state.shards.put(must(toShardRecord(Shard.decode(value)), 'epoch of a stored shard'));
+      state.shards.put(decodeShardRow(value));
       return;
     case undefined:
     default:
       must(null, `a known kind of row, not ${key.toString('hex')}`);
   }
+}
+
+function encodeShardRow(shard: ShardRecord): Buffer {
+  const flags = { isUnconfirmed: shard.isUnconfirmed === true };
+  return Buffer.from(ShardRowFlags.encode(flags, Shard.encode(shard)).finish());
+}
+
+function decodeShardRow(value: Buffer): ShardRecord {
+  const shard = must(toShardRecord(Shard.decode(value)), 'epoch of a stored shard');
+  return ShardRowFlags.decode(value).isUnconfirmed ? { ...shard, isUnconfirmed: true } : shard;
 }
 
 function rowKey(kind: RowKind, id: number): Buffer {

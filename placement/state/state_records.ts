@@ -66,6 +66,11 @@ export interface ShardRecord extends Shard {
   startKey: Buffer;
   endKey: Buffer;
   epoch: Epoch;
+  /**
+   * Set from a rebuild of placement until a leader reports this epoch or a later one. Only a minority may know of
+   * the descriptor, so it serves for routing, but proves nothing about the replicas that it omits (INV-75).
+   */
+  readonly isUnconfirmed?: true;
 }
 
 /** What manual changes of replicas have requested. It takes precedence over the policy. */
@@ -206,6 +211,11 @@ export const defaultKeyspaceName = 'default';
 /** True when `a` is later than `b`. Versions (splits, merges) are compared first, then membership changes. */
 export function epochIsNewer(a: Epoch, b: Epoch): boolean {
   return a.version > b.version || (a.version === b.version && a.confVer > b.confVer);
+}
+
+/** Whether a descriptor that a shard's leader has reported at this epoch replaces or confirms the record. */
+export function updatesRecord(epoch: Epoch, record: ShardRecord): boolean {
+  return record.isUnconfirmed === true ? !epochIsNewer(record.epoch, epoch) : epochIsNewer(epoch, record.epoch);
 }
 
 /** Whether the chosen replica may be chosen again: it has seen a split or a merge since (INV-47). */

@@ -22,7 +22,7 @@ import type { ClusterState } from '../state/cluster_state.js';
 import { IdMap } from '../state/id_map.js';
 import { readSlowMarks } from '../state/slow_marks.js';
 import type { ShardRecord, StoredStoreState, StoreRecord } from '../state/state_records.js';
-import { epochIsNewer } from '../state/state_records.js';
+import { updatesRecord } from '../state/state_records.js';
 import { readGrowthPhase } from '../state/growth_phase.js';
 import { StoreUsage } from './store_use.js';
 import { DiskPressure } from './disk_pressure.js';
@@ -307,7 +307,7 @@ export class ClusterView {
     });
     const record = this.state.shards.get(reported.shardId);
     this.shardChanged(reported.shardId);
-    return { leaderChanged, descriptorNewer: record === undefined || epochIsNewer(reported.epoch, record.epoch) };
+    return { leaderChanged, descriptorNewer: record === undefined || updatesRecord(reported.epoch, record) };
   }
 
   /** Temporarily keeps the load that the former leader measured. */

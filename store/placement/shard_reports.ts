@@ -17,6 +17,7 @@ import {
   replicaDownMs,
 } from '../limits.js';
 import type { Replicas } from '../replicas/replicas.js';
+import { initialPosition } from '../shard/replica_records.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 import { clockProblemMs } from '../clock/limits.js';
 import { ShardLoads } from './shard_loads.js';
@@ -183,7 +184,7 @@ export class ShardReports {
       if (machine?.phase === 'normal' && group?.isLeader() === true) {
         // Placement destroys replicas that are no longer listed, so it must not learn of a configuration that
         // a power failure could undo.
-        if (!group.isMembershipCommitted()) {
+        if (!group.isMembershipCommitted() || mayInheritChange(machine, group)) {
           unsettled.push(shardId);
           continue;
         }
@@ -304,6 +305,15 @@ function fingerprint(report: MeasuredReport): string {
     .map((p) => `${p.replicaId}${p.down ? 'd' : ''}${p.pending ? `p${fingerprintSnapshot(p)}` : ''}`)
     .join();
   return `${shard?.epoch?.confVer ?? 0}.${shard?.epoch?.version ?? 0} ${term} ${health}${role}`;
+}
+
+/**
+ * Whether a new leader may have applied a membership change that only a minority knows to be committed, such as
+ * before a restart. The first entry of its own term carries that knowledge to the disks of a majority.
+ */
+function mayInheritChange({ shard, applied }: ShardStateMachine, group: Group): boolean {
+  const mayHaveChanged = getEpoch(shard).confVer > 1 && applied.index > initialPosition.index;
+  return mayHaveChanged && applied.term < group.status().term;
 }
 
 function changedSignificantly(known: ShardSize, now: ShardSize, changeMin: ShardSize = sizeChangeMin): boolean {

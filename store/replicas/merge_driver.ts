@@ -132,7 +132,10 @@ export class MergeDriver {
     const left = { shardId: 0, keyspaceId, startKey, isBefore: true };
     const right = { shardId: 0, keyspaceId, startKey: endKey };
     const queries = isTargetLeft === undefined ? [left, right, { ...right, shardId }] : [isTargetLeft ? left : right];
-    const found = await Promise.all(queries.map((query) => lookUpRecord(this.#options, query)));
+    // Any descriptor that a replica has applied can prove an abort.
+    const found = await Promise.all(
+      queries.map((query) => lookUpRecord(this.#options, { ...query, acceptsUnconfirmed: true })),
+    );
     source.records = found.flatMap(({ shard }) => shard ?? []);
     source.queryAtMs = this.#options.runtime.nowMs() + mergeTargetMissingMs;
   }

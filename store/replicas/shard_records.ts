@@ -5,7 +5,7 @@ import type { StoreParts } from '../store_parts.js';
 export type RecordSource = Pick<StoreParts, 'clusterId' | 'members' | 'connector' | 'logger'>;
 
 interface RecordLookup {
-  /** Undefined if placement has no such record, or did not respond. */
+  /** Undefined if placement has no such record, has not confirmed it, or did not respond. */
   readonly shard: Shard | undefined;
   readonly wasDropped: boolean;
 }
@@ -16,10 +16,11 @@ interface RecordLookup {
  */
 export async function lookUpRecord(
   { clusterId, members, connector, logger }: RecordSource,
-  { shardId, keyspaceId, startKey, isBefore }: Omit<GetShardByIdRequest, 'clusterId'>,
+  { shardId, keyspaceId, startKey, isBefore, acceptsUnconfirmed }: Omit<GetShardByIdRequest, 'clusterId'>,
 ): Promise<RecordLookup> {
   try {
-    const { route, error } = await members.findShard(connector, { clusterId, shardId, keyspaceId, startKey, isBefore });
+    const request = { clusterId, shardId, keyspaceId, startKey, isBefore, acceptsUnconfirmed };
+    const { route, error } = await members.findShard(connector, request);
     return { shard: route?.shard, wasDropped: error?.detail?.$case === 'keyspaceNotFound' };
   } catch (error) {
     logger.debug({ shardId, keyspaceId, err: error }, 'cannot query placement about a shard');

@@ -367,3 +367,20 @@ t.test('a merged shard replaces its source, and a delayed report does not bring 
   t.ok(state.shards.idsOn(1).has(7));
   t.notOk(state.shards.idsOn(1).has(4));
 });
+
+t.test('a rebuilt record stays unconfirmed, also on disk, until a leader reports its epoch', async (t) => {
+  const state = populated();
+  const shard = { ...state.shards.find(1), epoch: { confVer: 3, version: 1 } };
+  state.shards.put({ ...shard, isUnconfirmed: true });
+  const changes = state.takeChanges();
+  const isUnconfirmedOnDisk = (): boolean => {
+    const loaded = new ClusterState();
+    for (const { key, value } of changedRows(state, changes)) if (value !== null) restoreRow(loaded, key, value);
+    return loaded.shards.find(1).isUnconfirmed === true;
+  };
+  const report = (confVer: number): CommandOutcome =>
+    state.apply({ kind: 'updateShards', shards: [{ ...shard, epoch: { confVer, version: 1 } }] });
+  t.strictSame([report(2), isUnconfirmedOnDisk()], [{ ok: true, value: 0 }, true]);
+  t.strictSame([report(3), isUnconfirmedOnDisk()], [{ ok: true, value: 1 }, false]);
+  t.strictSame(report(3), { ok: true, value: 0 });
+});

@@ -136,6 +136,10 @@ t.test('a survivor that is behind keeps its metadata and learns the rest from th
     access: { required: true },
     metadataEntries: 1,
   });
+  await clock.until(
+    () => cluster.shards().every((shard) => !('isUnconfirmed' in shard)),
+    'the leaders confirm the records',
+  );
   t.strictSame(cluster.shards(), shards);
   await assertRejects(
     t,

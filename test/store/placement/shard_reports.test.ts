@@ -15,6 +15,7 @@ type Progress = GroupStatus['progress'][number];
 class LedShards {
   readonly learnerMatch = new Map<number, number>();
   version = 1;
+  appliedTerm = 1;
   isFollowerActive = true;
 
   constructor(count: number) {
@@ -26,6 +27,7 @@ class LedShards {
       shardId,
       replicaId: 1,
       phase: 'normal',
+      applied: { index: 9, term: this.appliedTerm },
       state: { mirror: null },
       shard: { shardId, epoch: { confVer: 2, version: this.version } },
       readCount: 0,
@@ -59,6 +61,16 @@ function pendingOf(reports: ShardReports): [shardId: number, pending: boolean][]
     .take(10_000)
     .shards.map(({ shard, progress }) => [shard?.shardId ?? 0, progress.some((p) => p.pending)]);
 }
+
+t.test('a new leader reports a changed membership only after an entry of its own term', async (t) => {
+  const led = new LedShards(1);
+  const reports = new ShardReports(led.replicas(), runtime);
+  reports.reset();
+  led.appliedTerm = 0;
+  t.strictSame(pendingOf(reports), []);
+  led.appliedTerm = 1;
+  t.strictSame(pendingOf(reports), [[1, true]]);
+});
 
 t.test('a replica that caught up is reported once, at the next short interval', (t) => {
   const led = new LedShards(3);
