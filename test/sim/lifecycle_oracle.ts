@@ -38,6 +38,14 @@ export class LifecycleOracle {
     };
   }
 
+  wasMerged(shardId: number): boolean {
+    return this.#merges.some(({ source, isCommitted }) => isCommitted && source.shardId === shardId);
+  }
+
+  findDescriptor(shardId: number): Shard | undefined {
+    return this.#latest.get(shardId);
+  }
+
   /** Returns the last descriptor of each shard of a keyspace, including the shards that were merged away. */
   listDescriptors(keyspaceId: number): Shard[] {
     return [...this.#latest.values()].filter((shard) => shard.keyspaceId === keyspaceId);

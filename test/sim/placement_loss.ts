@@ -10,6 +10,8 @@ import { PlacementChanges } from './placement_changes.js';
 import type { Plan } from './plan.js';
 import { SafetyError } from './verdict.js';
 
+type LossPlan = Pick<Plan, 'placementLosses' | 'placementSeed' | 'steps'>;
+
 /** The administrator's pause between attempts to recover. */
 const retryMs = 500;
 const counters = ['nextId', 'nextStoreId', 'nextKeyspaceId', 'nextMemberId', 'metadataVersion'] as const;
@@ -31,7 +33,7 @@ export class PlacementLoss {
   readonly #returned: PlacementMachine[] = [];
   #isRecovering = false;
 
-  constructor(cluster: SimCluster, { placementLosses, placementSeed, steps }: Plan) {
+  constructor(cluster: SimCluster, { placementLosses, placementSeed, steps }: LossPlan) {
     this.#cluster = cluster;
     this.#prng = new Prng(placementSeed + 1);
     this.#changes = new PlacementChanges(cluster, placementSeed + 2);
@@ -40,10 +42,15 @@ export class PlacementLoss {
   }
 
   step(step: number): void {
+    if (step >= (this.#steps[0] ?? Infinity) && this.lose({ acceptsGaps: false })) this.#steps.shift();
+  }
+
+  /** Returns false if placement cannot be lost now. `acceptsGaps` rebuilds it even if keys would be missing. */
+  lose({ acceptsGaps }: { readonly acceptsGaps: boolean }): boolean {
     const machines = this.#cluster.placementMachines();
     const isJoining = machines.some(({ expectedFaults }) => expectedFaults.has('joining'));
-    if (step < (this.#steps[0] ?? Infinity) || this.#isRecovering || isJoining) return;
-    this.#steps.shift();
+    // No member would know of the members that have returned from an earlier loss.
+    if (isJoining || this.pending() !== null) return false;
     this.#isRecovering = true;
     const target = must(machines[this.#prng.int(0, machines.length - 1)], 'a member to recover');
     const lost = machines.filter((machine) => machine !== target);
@@ -54,8 +61,9 @@ export class PlacementLoss {
     }
     if (lost.length === 0 || this.#prng.chance(0.4)) target.loseDisk();
     else target.powerCut();
-    target.recovery = this.#recovery(target, lost);
+    target.recovery = this.#recovery(target, lost, acceptsGaps);
     this.#cluster.clock.addTimer(this.#prng.int(100, 4_000), () => target.boot());
+    return true;
   }
 
   /** Returns what the run is still waiting for, or null. */
@@ -92,7 +100,7 @@ export class PlacementLoss {
     this.#meanings.set(id, meaning);
   }
 
-  #recovery(target: PlacementMachine, lost: readonly PlacementMachine[]): Recovery {
+  #recovery(target: PlacementMachine, lost: readonly PlacementMachine[], acceptsGaps: boolean): Recovery {
     const { net, stores, environment } = this.#cluster;
     return {
       run: async (runtime, found) => {
@@ -104,7 +112,7 @@ export class PlacementLoss {
           try {
             const plan = await planPlacementRecovery(options);
             // The administrator accepts absent stores, but waits for them if keys would be missing.
-            if (plan.keyspaces.every(({ gaps }) => gaps === 0))
+            if (acceptsGaps || plan.keyspaces.every(({ gaps }) => gaps === 0))
               return await applyPlacementRecovery(options, plan.planId);
           } catch (error) {
             if (!(error instanceof PlacementRecoveryError)) throw error;

@@ -53,7 +53,8 @@ export function observeReplicas(next: ReplicaObserver | null): void {
   observer = next;
 }
 
-function listenTo<Name extends string, T extends Record<Name, (...args: never[]) => unknown>>(
+/** Calls a listener after each call of a method of the product. */
+export function listenTo<Name extends string, T extends Record<Name, (...args: never[]) => unknown>>(
   prototype: T,
   name: Name,
   listener: (self: T, args: Parameters<T[Name]>, result: unknown) => void,

@@ -20,6 +20,7 @@ import type { FaultName, Plan } from './plan.js';
 import { ProfileRun } from './lifecycle/profile_run.js';
 import { LifecycleOracle } from './lifecycle_oracle.js';
 import { ProgressCheck } from './progress_check.js';
+import { observeProofs, ProofOracle } from './proof_oracle.js';
 import { observeReplicas, type ReplicaEvent } from './replica_events.js';
 import { ExpiringKeys } from './expiring.js';
 import { RangeRules } from './range_rules.js';
@@ -65,7 +66,7 @@ import { keyspaceOf, Workload } from './workload.js';
  *   redis_frontends.ts    the stores' Redis frontends
  *   ageing/               small limits, old counters, long pauses, further workloads and the final audit
  *   scenarios/            scripted combinations of faults at the end of a run
- *   raft_oracle.ts, shard_oracle.ts, lifecycle_oracle.ts
+ *   raft_oracle.ts, shard_oracle.ts, lifecycle_oracle.ts, proof_oracle.ts
  *                         the invariants that must always hold
  *   marks.ts              the rare branches of the product that a run reports if it reaches them
  *
@@ -138,25 +139,42 @@ const convergenceMs = 90_000;
 const shardCheckSteps = 10;
 
 export async function simulate(seed: number, options: SimulationOptions = {}): Promise<Outcome> {
-  if (options.focus === 'loss' || options.focus === 'restore')
-    return toOutcome(seed, await simulateDisaster(options.focus, seed));
+  if (options.focus === 'loss' || options.focus === 'restore') return simulateWithProofs(options.focus, seed);
   const restoreProduct = applyInstruments(focusedPlanOf(seed, options).age);
   const simulation = new Simulation(seed, options);
   let failure: Outcome['failure'] = null;
   observeMarks((name) => simulation.noteMark(name));
   observeReplicas(simulation);
+  observeProofs(simulation.proofs);
   try {
     await simulation.run();
   } catch (error) {
-    failure = { kind: classifyFailure(error), problem: inspect(error) };
+    // A false proof is the cause of whatever else has failed since.
+    const cause = simulation.proofs.findViolation() ?? error;
+    failure = { kind: classifyFailure(cause), problem: inspect(cause) };
   }
   observeMarks(null);
   observeReplicas(null);
+  observeProofs(null);
   restoreProduct();
   return simulation.outcome(failure);
 }
 
+/** A disaster forks histories and quarantines replicas, so of all oracles only that of the proofs applies. */
+async function simulateWithProofs(kind: 'loss' | 'restore', seed: number): Promise<Outcome> {
+  const lifecycle = new LifecycleOracle(new Set());
+  const proofs = new ProofOracle(lifecycle);
+  observeReplicas({ onEvent: (event) => void lifecycle.observe(event), isStalled: () => false });
+  observeProofs(proofs);
+  const outcome = toOutcome(seed, await simulateDisaster(kind, seed));
+  observeReplicas(null);
+  observeProofs(null);
+  const violation = proofs.findViolation();
+  return violation === null ? outcome : { ...outcome, failure: { kind: 'safety', problem: inspect(violation) } };
+}
+
 class Simulation {
+  readonly proofs: ProofOracle;
   readonly #seed: number;
   readonly #options: SimulationOptions;
   readonly #clock = new SimClock();
@@ -215,8 +233,10 @@ class Simulation {
     this.#placementLoss = new PlacementLoss(this.#cluster, plan);
     this.#ageing = new Ageing(this.#cluster, this.#clock, plan);
     this.#lifecycle = new LifecycleOracle(this.#cluster.corruptedStoreIds);
+    this.proofs = new ProofOracle(this.#lifecycle);
     this.#progress = new ProgressCheck(this.#cluster, plan, this.#workload, this.#lifecycle, seed);
-    this.#profileRun = plan.profile === undefined ? null : new ProfileRun(this.#cluster, plan.profile, seed);
+    this.#profileRun =
+      plan.profile === undefined ? null : new ProfileRun(this.#cluster, plan.profile, this.#placementLoss, seed);
     this.#note(`plan ${JSON.stringify(plan)}`);
   }
 
@@ -319,6 +339,7 @@ class Simulation {
   }
 
   #observe(withRows: boolean): void {
+    this.#broken ??= this.proofs.findViolation();
     if (this.#broken !== null) throw this.#broken;
     this.#faults.copies.observe();
     this.#ageing.observe();

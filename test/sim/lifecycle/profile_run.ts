@@ -3,6 +3,7 @@ import { toError } from '../../../src/base/thrown.js';
 import type { Shard } from '../../../src/gen/skerry/v1/meta.js';
 import type { SimCluster } from '../cluster.js';
 import { createSource, pick } from '../draws.js';
+import type { PlacementLoss } from '../placement_loss.js';
 import { orNull } from '../scenarios/stage.js';
 import type { Profile } from './profiles.js';
 import { sendShardRequest } from './shard_requests.js';
@@ -19,11 +20,11 @@ export class ProfileRun {
   readonly #profile: Profile;
   readonly #prng: Prng;
 
-  constructor(cluster: SimCluster, profile: Profile, seed: number) {
+  constructor(cluster: SimCluster, profile: Profile, placementLoss: PlacementLoss, seed: number) {
     this.#cluster = cluster;
     this.#profile = profile;
     this.#prng = createSource(seed, 'shard requests');
-    this.faults = new TriggeredFaults(cluster, profile, createSource(seed, 'triggered faults'));
+    this.faults = new TriggeredFaults(cluster, profile, placementLoss, createSource(seed, 'triggered faults'));
     if (profile.compactsEarly) for (const machine of cluster.stores) machine.compaction = earlyCompaction;
   }
 

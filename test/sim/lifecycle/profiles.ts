@@ -29,7 +29,8 @@ const faultNames = [
   'stallShard',
   'stallReplica',
 ] as const;
-export type TriggeredFaultName = (typeof faultNames)[number];
+/** Only a profile that names a rebuild of placement has one, because it needs seconds without an administrator. */
+export type TriggeredFaultName = (typeof faultNames)[number] | 'losePlacement' | 'losePlacementInOutage';
 
 const triggerNames: readonly ReplicaEventName[] = [
   'mergeShard',
@@ -128,6 +129,17 @@ const profiles = {
     triggers: ['changeReplicas', 'startedEmpty', 'learner', 'joint', 'firstSnapshot', 'split'],
     hasShortTimeouts: true,
   },
+  /** Placement is rebuilt in the middle of moves, splits and merges, and quarantined replicas restart. */
+  rebuilds: {
+    stores: 4,
+    transactors: 0,
+    requests: ['split', 'merge', 'move', 'move'],
+    faults: ['losePlacement', 'losePlacementInOutage', 'powerCut', 'powerCut', 'kill', 'stallReplica'],
+    triggers: ['joint', 'changed', 'split', 'prepared', 'quarantined'],
+    faultMsMax: 6_000,
+    dataLoss: 'rows',
+    rounds: 3,
+  },
 } satisfies Record<string, Partial<Profile>>;
 
 const rotation = Object.keys(profiles) as (keyof typeof profiles)[];
@@ -175,5 +187,7 @@ export function planProfile(focus: ProfileName, seed: number) {
   // No shard may have the id of the placement group, which a stall of that shard would also affect.
   const age = { ...young, limits, starts: { placementIds: 100 } };
   const littleData = { shards: 3, isOrdered: true, clients: 1, concurrency: 2, keys: 6 };
-  return { ...littleData, steps, stores, placements, transactors, profile, age };
+  // The faults decide when placement is lost. The progress check must know that its members change.
+  const placementLosses = name === 'rebuilds' ? 1 : 0;
+  return { ...littleData, steps, stores, placements, placementLosses, transactors, profile, age };
 }

@@ -3,6 +3,7 @@ import type { Machine } from '../../../src/testing/machines/machine.js';
 import type { StoreMachine } from '../../../src/testing/machines/store_machine.js';
 import type { SimCluster } from '../cluster.js';
 import { pick } from '../draws.js';
+import type { PlacementLoss } from '../placement_loss.js';
 import type { ReplicaEvent } from '../replica_events.js';
 import type { Profile, TriggeredFaultName } from './profiles.js';
 
@@ -23,6 +24,7 @@ export class TriggeredFaults {
   count = 0;
   readonly #cluster: SimCluster;
   readonly #profile: Profile;
+  readonly #placementLoss: PlacementLoss;
   readonly #prng: Prng;
   readonly #repairs = new Map<Repair, { readonly name: TriggeredFaultName; readonly shardId: number }>();
   readonly #cuts = new Set<readonly Link[]>();
@@ -31,7 +33,8 @@ export class TriggeredFaults {
   #storeWithLoss: StoreMachine | null = null;
   #isActive = false;
 
-  constructor(cluster: SimCluster, profile: Profile, prng: Prng) {
+  constructor(cluster: SimCluster, profile: Profile, placementLoss: PlacementLoss, prng: Prng) {
+    this.#placementLoss = placementLoss;
     this.#cluster = cluster;
     this.#profile = profile;
     this.#prng = prng;
@@ -121,6 +124,13 @@ export class TriggeredFaults {
           placements.filter(({ member }) => member?.leading),
           'kill',
         );
+      case 'losePlacement':
+      case 'losePlacementInOutage': {
+        // In an outage, the rebuild sees only the victim, which may be ahead of all other stores.
+        const isOutage = name === 'losePlacementInOutage';
+        this.#placementLoss.lose({ acceptsGaps: isOutage });
+        return stopMachines(isOutage ? stores.filter((one) => one !== victim) : [], 'powerCut');
+      }
       case 'pause':
         victim.pause();
         return () => victim.resume();

@@ -61,7 +61,7 @@ export async function valuesAreCold({ cluster, kv }: Stage): Promise<void> {
 }
 
 /**
- * A store destroys a replica that is still a member, as an outdated configuration can make it do. It is then
+ * An administrator has a store destroy a replica that is still a member. The store is then
  * killed while it installs the snapshot for the replacement.
  */
 export async function memberIsDestroyed({ cluster, kv, shard, leader }: Stage): Promise<void> {
@@ -73,7 +73,9 @@ export async function memberIsDestroyed({ cluster, kv, shard, leader }: Stage): 
     cluster.running().find((one) => one.machine.storeId === storeId),
     'its store',
   );
-  await cluster.clock.resolve(store.replicas.destroy([{ shardId: shard.shardId, replicaId }], { kind: 'discarded' }));
+  const held = { shardId: shard.shardId, replicaId, keyspaceId: shard.keyspaceId, epoch: shard.epoch };
+  must(cluster.placementLeader()?.leading, 'a placement leader').discardReplica(storeId, held);
+  await catchMoment(cluster, () => store.replicas.held(shard.shardId)?.kind === 'tombstone', 'it is destroyed');
   await cluster.clock.resolve(kv.set('first', 1));
   const isInstalling = (): boolean => {
     const record = machine.engine.contents.get(replicaKey(shard.shardId));
