@@ -2,15 +2,10 @@ import { AssertionError, must } from '../base/assert.js';
 import type { CoreLog } from './log/core_log.js';
 
 /**
- * The leader lacks an entry that this replica has committed (INV-4). Another replica has then forgotten
- * that entry, for example because its disk was restored, and this replica may have the only copy.
- */
-export class CommittedConflictError extends AssertionError {}
-
-/**
  * Checks that a leader whose log has the entry (index, term) can have all committed entries of this log.
  * Terms never decrease along a log, so the check also works if this log lacks the entry at `index`.
- * @throws CommittedConflictError
+ * @throws AssertionError if it cannot (INV-4). Another replica has then forgotten an entry, for example because
+ * its disk was restored, and this replica may have the only copy.
  */
 export function checkAgainstCommitted(log: CoreLog, index: number, term: number): void {
   const committedTerm = must(log.term(log.commit), 'the term of the last committed entry');
@@ -20,7 +15,7 @@ export function checkAgainstCommitted(log: CoreLog, index: number, term: number)
     const ownTerm = log.term(index);
     if (ownTerm === null ? term <= committedTerm : term === ownTerm) return;
   }
-  throw new CommittedConflictError(
+  throw new AssertionError(
     `raft: the leader's entry ${String(index)} of term ${String(term)} conflicts with ` +
       `the committed log, which ends with entry ${String(log.commit)} of term ${String(committedTerm)}`,
   );

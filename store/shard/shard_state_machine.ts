@@ -358,7 +358,7 @@ export class ShardStateMachine implements StateMachine<WriteOutcome>, Required<S
     cacheOf(engine).writeHeld();
     const { replicaId, applied, state, isDamaged } = this;
     const previous = this.hasRows ? { replicaId, shard: this.#current, applied, state, isDamaged } : null;
-    if (previous !== null) this.#host.giveUp(this, { kind: 'snapshot', index: meta.index });
+    if (this.phase !== 'uninitialized') this.#host.giveUp(this, { kind: 'snapshot', index: meta.index });
     this.#currentPhase = 'installing';
     this.#forgetBatchChanges();
     this.#setShard(Shard.decode(descriptor));

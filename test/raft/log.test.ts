@@ -1,6 +1,7 @@
 import fc from 'fast-check';
+import { AssertionError } from '../../src/base/assert.js';
 import t from 'tap';
-import { checkAgainstCommitted, CommittedConflictError } from '../../src/raft/committed_conflict.js';
+import { checkAgainstCommitted } from '../../src/raft/committed_conflict.js';
 import { CoreLog } from '../../src/raft/log/core_log.js';
 import type { LogEntry } from '../../src/raft/message.js';
 import { normal, voters } from './support/group.js';
@@ -179,7 +180,7 @@ void t.test('a leader that cannot have the committed entries is detected, even b
         checkAgainstCommitted(log, index, term);
         return false;
       } catch (error) {
-        if (error instanceof CommittedConflictError) return true;
+        if (error instanceof AssertionError && error.message.includes('conflicts with')) return true;
         throw error;
       }
     });

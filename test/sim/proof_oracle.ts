@@ -13,6 +13,7 @@ import { type QuarantineKind, Quarantines } from '../../store/replicas/quarantin
 import { Replicas } from '../../store/replicas/replicas.js';
 import { getEpoch, toConfState } from '../../store/shard/descriptor.js';
 import { isAdministrative, type ReplicaProof } from '../../store/shard/replica_proof.js';
+import { initialPosition } from '../../store/shard/replica_records.js';
 import { ShardStateMachine } from '../../store/shard/shard_state_machine.js';
 import type { LifecycleOracle } from './lifecycle_oracle.js';
 import { listenTo } from './replica_events.js';
@@ -29,8 +30,6 @@ interface MembershipChange {
  * It also checks that no restart ends a quarantine.
  */
 export class ProofOracle {
-  /** The number of proofs that were checked, by kind. */
-  readonly counts = new Map<ReplicaProof['kind'], number>();
   readonly #lifecycle: LifecycleOracle;
   readonly #changes = new Map<number, MembershipChange[]>();
   /** The highest commit index that any replica has known, by shard. */
@@ -100,7 +99,6 @@ export class ProofOracle {
   }
 
   checkProof(replicas: Replicas, machine: ShardStateMachine, proof: ReplicaProof): void {
-    this.counts.set(proof.kind, (this.counts.get(proof.kind) ?? 0) + 1);
     const { shardId, replicaId } = machine;
     const isContradicted = this.quarantinesOn(findDisk(replicas)).get(replicaId) === 'contradicted';
     const flaw =
@@ -124,6 +122,12 @@ export class ProofOracle {
       case 'snapshot':
         if (proof.index < applied.index) return `it has applied index ${applied.index}`;
         return proof.index <= (this.#commits.get(shardId) ?? 0) ? null : 'no replica has committed that index';
+      case 'displaced': {
+        const by = this.#lifecycle.findDescriptor(proof.byShardId);
+        if (by === undefined || getEpoch(by).version <= getEpoch(machine.shard).version)
+          return 'that shard is not later';
+        return (this.#commits.get(by.shardId) ?? 0) > initialPosition.index ? null : 'that shard has committed nothing';
+      }
       case 'initialized':
         return applied.index === 0 ? null : 'it is not empty';
       case 'unlisted':
