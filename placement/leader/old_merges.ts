@@ -93,7 +93,7 @@ export class OldMerges {
     const until: LeaderContext['until'] = async (holds) => {
       await member.waiters.wait(() => holds() || member.leading !== work, surveyTimeoutMs);
     };
-    const ctx = { member, work, until } as LeaderContext;
+    const ctx = { member, work, until };
     // The stores respond at different times, so a step counts only if two successive surveys agree on it.
     const [first, plan] = [await makePlan(ctx, []), await makePlan(ctx, [])];
     const { shards, recoveries } = member.state;

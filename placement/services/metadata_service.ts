@@ -4,6 +4,8 @@ import type {
   MetadataServer,
 } from '../../src/gen/skerry/v1/metadata.js';
 import { MetadataService } from '../../src/gen/skerry/v1/metadata.js';
+import { parseFields } from '../../src/model/backup_report.js';
+import { undetermined } from '../../src/model/wire_errors.js';
 import {
   metadataKeyBytesMax,
   metadataPageBytesMax,
@@ -14,8 +16,9 @@ import {
 import type { PlacementMember } from '../group/placement_member.js';
 import { clusterRecordPrefix } from '../state/cluster_records.js';
 import type { MetadataEntry, MetadataTable } from '../state/metadata_table.js';
-import { rejectArgument } from '../typed_failure.js';
-import { atLeader, catchUp, local, type UnaryContext } from './unary.js';
+import { findRestoredName } from '../state/restore_phase.js';
+import { rejectArgument, TypedFailure } from '../typed_failure.js';
+import { atLeader, catchUp, type LeaderContext, local, type UnaryContext } from './unary.js';
 
 /** Small values for configuration and service discovery. The leader serves writes, and any member reads. */
 export function metadataService(member: PlacementMember): MetadataServer {
@@ -24,11 +27,13 @@ export function metadataService(member: PlacementMember): MetadataServer {
     set: atLeader(
       member,
       methods.set,
-      async ({ key, value, ifVersion }) => {
+      async ({ key, value, ifVersion }, ctx) => {
         checkKey(key);
         checkValue(value);
         const command = { kind: 'setMetadata', key, value: Buffer.from(value), ifVersion } as const;
-        return { version: await member.proposer.proposeOnce(command) };
+        const version = await member.proposer.proposeOnce(command);
+        if (changesRestorePhase(member, command)) await awaitStoredCatalog(ctx);
+        return { version };
       },
       'once',
     ),
@@ -52,6 +57,33 @@ export function metadataService(member: PlacementMember): MetadataServer {
     }),
     list: local(member, methods.list, async (request, ctx) => page(await readableTable(ctx, request.stale), request)),
   };
+}
+
+/** Whether the entry is a marker that reserves a name or ends a restore. A repeated write counts too. */
+function changesRestorePhase({ state }: PlacementMember, { key, value }: { key: string; value: Buffer }): boolean {
+  if (!state.recordsRestores || findRestoredName(key) === null) return false;
+  const { keyspaceId, isComplete } = parseFields(value);
+  return isComplete === true || keyspaceId === 0;
+}
+
+/**
+ * Waits until a majority of the connected stores have stored the current catalog. A rebuild of placement takes the
+ * newest catalog of any store, so it then keeps what the caller was told.
+ * @throws TypedFailure Undetermined
+ */
+async function awaitStoredCatalog({ member, work, until }: LeaderContext): Promise<void> {
+  const { appliedIndex } = member;
+  const hasStored = ({ storeId }: { readonly storeId: number }): boolean => {
+    const stored = work.view.report(storeId)?.storedCatalog;
+    return stored?.generation === member.state.generation && stored.index >= appliedIndex;
+  };
+  const isStored = (): boolean => {
+    const connected = member.state.stores.withoutTombstones().filter(({ storeId }) => work.view.isConnected(storeId));
+    return 2 * connected.filter(hasStored).length > connected.length;
+  };
+  work.sessions.requestCatalogReports(appliedIndex);
+  await until(isStored);
+  if (!isStored()) throw new TypedFailure(undetermined(0, 0));
 }
 
 /** Returns the table for a linearizable read. With `stale`, it does not catch up with the leader first. */

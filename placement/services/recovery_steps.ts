@@ -20,6 +20,9 @@ import { type LeaderContext, timeoutError } from './unary.js';
 const surveyRoundsMax = 16;
 const planIdDigits = 16;
 
+/** The leader also plans without a request (leader/old_merges.ts). */
+type SurveyContext = Pick<LeaderContext, 'member' | 'work' | 'until'>;
+
 interface SurveyedPlan extends RecoveryPlan {
   readonly planId: string;
   readonly deadStoreIds: readonly number[];
@@ -30,7 +33,7 @@ interface SurveyedPlan extends RecoveryPlan {
 
 /** Surveys the stores, and plans a recovery. Without `commitReplicaIds`, it changes nothing. */
 export async function makePlan(
-  ctx: LeaderContext,
+  ctx: SurveyContext,
   requestedIds: readonly number[],
   commitReplicaIds: number[] = [],
 ): Promise<SurveyedPlan> {
@@ -92,7 +95,7 @@ function rejectChangedPlan({ deadStoreIds }: SurveyedPlan, cause: string): never
 }
 
 async function planByRange(
-  ctx: LeaderContext,
+  ctx: SurveyContext,
   deadStoreIds: readonly number[],
   commitReplicaIds: number[],
 ): Promise<RecoveryPlan> {
@@ -120,7 +123,7 @@ async function planByRange(
   return { ...plan, recoveries: addRetentions(plan.recoveries, replicas) };
 }
 
-async function planByShard(ctx: LeaderContext, deadStoreIds: readonly number[]): Promise<RecoveryPlan> {
+async function planByShard(ctx: SurveyContext, deadStoreIds: readonly number[]): Promise<RecoveryPlan> {
   if (deadStoreIds.length === 0) {
     const message = `specify at least one dead store, or finish the upgrade to cluster version ${lifecycleVersion}`;
     rejectArgument('dead_store_ids', 'NO_STORES', message);
@@ -134,7 +137,7 @@ async function planByShard(ctx: LeaderContext, deadStoreIds: readonly number[]):
   });
 }
 
-function findLastKnown({ work: { view } }: LeaderContext, shardId: number): ReturnType<RecoveryInput['lastKnown']> {
+function findLastKnown({ work: { view } }: SurveyContext, shardId: number): ReturnType<RecoveryInput['lastKnown']> {
   return {
     term: view.leaders.get(shardId)?.term ?? 0,
     index: Math.max(0, ...(view.status(shardId)?.progress.map((p) => p.matchIndex) ?? [])),
@@ -142,7 +145,7 @@ function findLastKnown({ work: { view } }: LeaderContext, shardId: number): Retu
 }
 
 async function survey(
-  ctx: LeaderContext,
+  ctx: SurveyContext,
   liveStoreIds: readonly number[],
   deadStoreIds: readonly number[],
   full?: FullSurvey,
@@ -163,7 +166,7 @@ async function survey(
  * Checks that the dead stores are disconnected and all others are connected, because any of them may hold the
  * newest data.
  */
-function liveStores({ member, work }: LeaderContext, deadStoreIds: readonly number[]): number[] {
+function liveStores({ member, work }: SurveyContext, deadStoreIds: readonly number[]): number[] {
   for (const storeId of deadStoreIds) {
     if (
       member.state.stores.find(storeId).state !== 'tombstone' &&

@@ -44,7 +44,7 @@ interface PlacementSessionOptions extends Pick<
   readonly access: Pick<StoreAccess, 'update'>;
   readonly registration: Pick<StoreParts['registration'], 'recorded'>;
   readonly ancestry: Pick<StoreParts['ancestry'], 'present' | 'check' | 'reportPosition' | 'members' | 'restoreName'>;
-  readonly catalog: Pick<StoredCatalog, 'update' | 'digest'>;
+  readonly catalog: Pick<StoredCatalog, 'update' | 'digest' | 'durable'>;
   readonly leaderRanks: Pick<LeaderRanks, 'update'>;
   readonly limiters: Pick<KeyspaceLimiters, 'update'> & { save(): Promise<void> };
   readonly transport: Pick<StoreParts['transport'], 'setSnapshotRate'>;
@@ -82,14 +82,14 @@ export class PlacementSession {
   }
 
   start(): void {
-    const { runtime, reports, reportIntervalMs, storeReport, activity } = this.#options;
+    const { runtime, reports, reportIntervalMs, activity } = this.#options;
     this.#timers = [
       runtime.every(reportIntervalMs, () => {
         reports.checkProgress();
         // The store's report describes the shards that it leads, so placement must know of their changes
         // first.
         this.#flush();
-        this.#send({ store: storeReport(), activity: activity.take() });
+        this.#send({ store: this.#report(), activity: activity.take() });
       }),
       runtime.every(catchUpCheckMs, () => {
         reports.checkCatchingUp();
@@ -107,7 +107,7 @@ export class PlacementSession {
 
   /** Sends the store's report without waiting for the next interval. */
   reportNow(): void {
-    this.#send({ store: this.#options.storeReport() });
+    this.#send({ store: this.#report() });
   }
 
   /** Schedules a report about a shard that has changed. */
@@ -169,7 +169,7 @@ export class PlacementSession {
     activity.resend();
     audit.resend();
     this.#send({
-      store: this.#options.storeReport(),
+      store: this.#report(),
       held: reports.held(),
       lineage: ancestry.present(),
       witnessedMembers: this.witnessedMembers(),
@@ -222,7 +222,10 @@ export class PlacementSession {
       return;
     }
     // The catalog is written first, so that it is never older than the access rules or the replicas.
-    if (response.catalog !== undefined) this.#options.catalog.update(response.catalog).catch(fatal);
+    if (response.catalog !== undefined)
+      this.#reportWhenDurable(
+        this.#options.catalog.update(response.catalog).then(() => response.reportsCatalog === true),
+      );
     if (response.memberList !== undefined) this.#reportWhenDurable(addresses.updateMembers(response.memberList));
     if (response.access !== undefined) this.#reportWhenDurable(access.update(response.access));
     if (response.allowances !== undefined) this.#options.limiters.update(response.allowances);
@@ -234,6 +237,10 @@ export class PlacementSession {
     if (response.stores.length > 0) addresses.updateStores(response.stores).catch(fatal);
     if (response.auditedThrough !== undefined) this.#options.audit.acknowledge(response.auditedThrough);
     for (const command of response.commands) this.#run(command);
+  }
+
+  #report(): StoreReport {
+    return { ...this.#options.storeReport(), storedCatalog: this.#options.catalog.durable };
   }
 
   /** Reports as soon as a change is durable, because the request that made the change waits for this. */

@@ -22,7 +22,7 @@ export class StoredCatalog {
    */
   digest: CatalogUpdate['digest'];
   /** The position of the last update that this process has made durable. */
-  durable: CatalogPosition | undefined;
+  durable?: CatalogPosition;
   readonly #engine: Engine;
   #position = { generation: 0, index: 0 };
 
