@@ -2,6 +2,7 @@ import { type ClusterVersion, supportedVersions } from '../src/model/cluster_ver
 import { type Runtime, type TimerHandle, sleep } from '../src/base/runtime.js';
 import { toError } from '../src/base/thrown.js';
 import type { StoreReport } from '../src/gen/skerry/v1/placement.js';
+import type { AnchoredRun } from '../src/gen/skerry/v1/placement_recovery.js';
 import { chooseTransferTarget } from '../src/consensus/host/host.js';
 import { MultiRaft } from '../src/consensus/host/multiraft.js';
 import { resolveRaftTiming } from '../src/consensus/host/options.js';
@@ -224,6 +225,14 @@ export class Store {
       access,
       fatal,
     });
+  }
+
+  /** Records that a placement member has anchored its run here, and saves that. The member reports it only once. */
+  async noteAnchoredMember({ memberId, runId, storeId }: AnchoredRun): Promise<void> {
+    const { ancestry } = this.#parts;
+    if (storeId !== this.#parts.storeId) return;
+    ancestry.members.noteAnchored(memberId, runId, storeId);
+    await ancestry.save();
   }
 
   get acceptsRestore(): boolean {

@@ -2,6 +2,7 @@ import { placementRecoveryVersion } from '../../src/model/cluster_version.js';
 import type { Runtime, TimerHandle } from '../../src/base/runtime.js';
 import { toError } from '../../src/base/thrown.js';
 import type { AncestryTracker } from '../../src/consensus/log/ancestry/ancestry_tracker.js';
+import { type Ancestry, currentRunId } from '../../src/model/ancestry.js';
 import type { WitnessedMembers } from '../../src/gen/skerry/v1/meta.js';
 import { type DescribeStoreResponse, PlacementRecoveryService } from '../../src/gen/skerry/v1/placement_recovery.js';
 import type { Dial } from '../../src/net/rpc/channel.js';
@@ -20,11 +21,25 @@ import { callOnce } from './member_connections.js';
 /** The cost of opening a connection, in visits to a shard. */
 const workPerDial = 128;
 
+/** The stores that a check asks: those that do not report to this member, or have not anchored its run. */
+type Scope = 'silent' | 'unanchored';
+
 export interface GenerationCheckOptions {
   readonly runtime: Runtime;
   readonly paced: PacedWork;
   readonly memberId: number;
-  readonly ancestry: Pick<AncestryTracker, 'check' | 'ownRestore' | 'restoreName' | 'isCopyDespiteRestore' | 'refuse'>;
+  readonly ancestry: Pick<
+    AncestryTracker,
+    | 'check'
+    | 'ownRestore'
+    | 'restoreName'
+    | 'isCopyDespiteRestore'
+    | 'refuse'
+    | 'present'
+    | 'anchor'
+    | 'isAnchored'
+    | 'stores'
+  >;
   readonly dialStore: Dial;
   readonly state: () => ClusterState;
   /** The view of this member while it leads, and otherwise null. */
@@ -44,6 +59,8 @@ export interface GenerationCheckOptions {
  * - A member asks when it starts. It serves even if the stores do not respond, since placement may start
  *   before them, but keeps asking until most of them have confirmed.
  * - A leader keeps asking the stores that do not report to it, since a partition may be hiding a recovery.
+ * - Every member keeps asking a store until that has anchored its current run (src/model/ancestry.ts). A follower
+ *   has no other contact with the stores, which learn of its runs from the leader.
  * - A member is in doubt while at most half of the stores confirm. A minority is not enough, because the
  *   stores at the site of the old members may have missed the recovery too.
  */
@@ -54,23 +71,30 @@ export class GenerationCheck {
   readonly #confirmedAtMs = new Map<number, number>();
   /** The stores in the state that have failed checkRestore(). */
   readonly #intactStores = new Set<number>();
+  /** The stores that have saved an anchored position of this run. */
+  readonly #anchoredStores = new Set<number>();
   /** The position at which the next check continues, if there are too many stores for one. */
-  #cursor = 0;
+  readonly #cursors: Record<Scope, number> = { silent: 0, unanchored: 0 };
   /** True from a first check that left the member in doubt until most stores have confirmed. */
   #isStarting = false;
-  #isRepeating = false;
+  readonly #repeating = new Set<Scope>();
   #nextCheck: Promise<void> | null = null;
   #isClosed = false;
 
   constructor(options: GenerationCheckOptions) {
     this.#options = options;
     this.#timer = options.runtime.every(generationCheckMs, () => {
-      if (this.#isStarting || options.view() !== null) this.repeat();
+      if (this.#needsConfirmation) this.repeat();
+      this.#repeat('unanchored');
     });
   }
 
+  get #needsConfirmation(): boolean {
+    return this.#isStarting || this.#options.view() !== null;
+  }
+
   get isInDoubt(): boolean {
-    return (this.#isStarting || this.#options.view() !== null) && !this.#doMostConfirm();
+    return this.#needsConfirmation && !this.#doMostConfirm();
   }
 
   /**
@@ -99,16 +123,20 @@ export class GenerationCheck {
 
   /** Makes the first check. Returns false if the member has been superseded. */
   async start(): Promise<boolean> {
-    if ((await Promise.all(this.#askStores())).includes(true)) return false;
+    if ((await Promise.all(this.#askStores('silent'))).includes(true)) return false;
     this.#isStarting = !this.#doMostConfirm();
     return true;
   }
 
   /** Asks the stores again, unless the previous repetition is still in progress. */
   repeat(): void {
-    if (this.#isRepeating) return;
-    this.#isRepeating = true;
-    void this.#check().then(() => (this.#isRepeating = false));
+    this.#repeat('silent');
+  }
+
+  #repeat(scope: Scope): void {
+    if (this.#repeating.has(scope)) return;
+    this.#repeating.add(scope);
+    void this.#check(scope).then(() => this.#repeating.delete(scope));
   }
 
   /**
@@ -120,7 +148,7 @@ export class GenerationCheck {
     return (this.#nextCheck ??= new Promise((resolve) => {
       runtime.after(generationCheckDelayMs, () => {
         this.#nextCheck = null;
-        resolve(this.#isClosed ? undefined : this.#check());
+        resolve(this.#isClosed ? undefined : this.#check('silent'));
       });
     }));
   }
@@ -130,11 +158,11 @@ export class GenerationCheck {
     this.#timer.cancel();
   }
 
-  async #check(): Promise<void> {
+  async #check(scope: Scope): Promise<void> {
     const { superseded, fatal } = this.#options;
     try {
       // One store's report is proof, so it does not wait for the stores that cannot be reached.
-      await Promise.all(this.#askStores().map(async (reply) => (await reply) && superseded()));
+      await Promise.all(this.#askStores(scope).map(async (reply) => (await reply) && superseded()));
       this.#isStarting &&= !this.#doMostConfirm();
     } catch (error) {
       fatal(toError(error));
@@ -160,23 +188,49 @@ export class GenerationCheck {
     return stores.length === 0 || 2 * confirming.length > stores.length;
   }
 
-  /** Asks the stores that do not report, in rotation. A result is true for a later generation. */
-  #askStores(): Promise<boolean>[] {
+  #listStores(scope: Scope): StoreRecord[] {
+    const isSilent = (storeId: number): boolean => !this.#isReporting(storeId);
+    if (scope === 'silent') return this.#stores().filter(({ storeId }) => isSilent(storeId));
+    return this.#stores().filter(({ storeId }) => {
+      if (this.#anchoredStores.has(storeId)) return false;
+      // The other scope anchors the run too. A store that reports without an ancestry is too old for anchors.
+      return isSilent(storeId) ? !this.#needsConfirmation : this.#options.ancestry.stores.recall(storeId) !== undefined;
+    });
+  }
+
+  /** Takes the next step to anchor this run at a store whose record has passed the check. */
+  #anchor(storeId: number, witnessed: Ancestry | undefined): void {
+    const { ancestry } = this.#options;
+    const runId = currentRunId(ancestry.present());
+    if (witnessed === undefined || currentRunId(witnessed) !== runId) return;
+    ancestry.anchor('other', storeId);
+    if (witnessed.anchored?.runId === runId) this.#anchoredStores.add(storeId);
+  }
+
+  /** Asks some stores, in rotation. A result is true for a later generation. */
+  #askStores(scope: Scope): Promise<boolean>[] {
     const { runtime, paced, dialStore, state, memberId, ancestry } = this.#options;
-    const silent = this.#stores().filter(({ storeId }) => !this.#isReporting(storeId));
-    const from = this.#cursor < silent.length ? this.#cursor : 0;
-    this.#cursor = from + generationCheckStoresMax;
-    const chosen = [...silent.slice(from), ...silent.slice(0, from)].slice(0, generationCheckStoresMax);
+    const stores = this.#listStores(scope);
+    const from = this.#cursors[scope] < stores.length ? this.#cursors[scope] : 0;
+    this.#cursors[scope] = from + generationCheckStoresMax;
+    const chosen = [...stores.slice(from), ...stores.slice(0, from)].slice(0, generationCheckStoresMax);
+    const runId = currentRunId(ancestry.present());
     return chosen.map(async ({ storeId, address }) => {
       const method = PlacementRecoveryService.describeStore;
+      const anchored = ancestry.isAnchored('other', storeId) ? { memberId, runId, storeId } : undefined;
       const call = (): Promise<DescribeStoreResponse | null> | null =>
-        this.#isClosed ? null : callOnce(dialStore(address), method, { withCatalog: false }, generationCheckMs);
+        this.#isClosed
+          ? null
+          : callOnce(dialStore(address), method, { withCatalog: false, anchored }, generationCheckMs);
       const reply = await paced.run(inOneStep(call, workPerDial), 'commands');
       if (reply?.store?.clusterId !== state().clusterId) return false;
       if ((reply.memberList?.generation ?? 0) > state().generation) return true;
       const witnessed = reply.store.witnessedMembers?.byMemberId[memberId];
       if (!this.checkRestore(storeId, reply.store.witnessedMembers)) return false;
-      if (ancestry.check(witnessed, `store ${storeId}`)) this.#confirmedAtMs.set(storeId, runtime.nowMs());
+      if (!ancestry.check(witnessed, `store ${storeId}`)) return false;
+      this.#confirmedAtMs.set(storeId, runtime.nowMs());
+      // Another store may have taken over the address.
+      if (reply.store.storeId === storeId) this.#anchor(storeId, witnessed);
       return false;
     });
   }

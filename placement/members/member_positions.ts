@@ -40,9 +40,10 @@ export class MemberPositions {
     tracker.reportPosition();
     return this.#members().flatMap(({ memberId }) => {
       const ancestry = memberId === ownId ? tracker.present() : tracker.peers.recall(memberId);
-      return ancestry === undefined
-        ? []
-        : { memberId, runId: currentRunId(ancestry), sequence: ancestry.sequence, lineage: ancestry };
+      if (ancestry === undefined) return [];
+      // Each member checks its own anchors against the store's record (generation_check.ts).
+      const lineage = { ...ancestry, anchors: undefined, anchored: undefined, copied: undefined };
+      return { memberId, runId: currentRunId(ancestry), sequence: ancestry.sequence, lineage };
     });
   }
 

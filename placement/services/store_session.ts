@@ -129,7 +129,9 @@ export class StoreSessionCall {
     } else if (this.#session === null) {
       this.#open(work, frame);
     } else {
-      member.options.ancestry.stores.advance(this.#session.storeId, this.#runId, frame.logSequence ?? 0);
+      const { ancestry, memberId } = member.options;
+      ancestry.stores.advance(this.#session.storeId, this.#runId, frame.logSequence ?? 0);
+      if (frame.anchoredAt === memberId) ancestry.stores.noteAnchored(this.#session.storeId, this.#runId, memberId);
       // The members' positions go out with every frame, and at the latest in response to a periodic report.
       if (frame.store !== undefined && this.#positions?.hasChanged() === true) this.#session.sendFrame();
       work.frame(this.#session, frame);
@@ -157,9 +159,10 @@ export class StoreSessionCall {
     if (frame.witnessedMembers !== undefined)
       this.#positions = new MemberPositions(member.options, () => member.members());
     if (frame.lineage !== undefined) this.#runId = currentRunId(frame.lineage);
+    const { memberId } = member.options;
     const sink = {
       write: (response: StoreSessionResponse) =>
-        !call.destroyed && call.write({ ...response, memberPositions: this.#positions?.take() ?? [] }),
+        !call.destroyed && call.write({ ...response, memberId, memberPositions: this.#positions?.take() ?? [] }),
       end: () => this.#end(null),
     };
     if (this.#hasBacklog) work.firstFrameWaited();

@@ -1,4 +1,4 @@
-import type { Lineage, Run } from '../gen/skerry/v1/meta.js';
+import type { Lineage, Run, RunLink } from '../gen/skerry/v1/meta.js';
 
 /**
  * The rule that detects old and cloned data directories, for stores and placement members alike (INV-73).
@@ -14,7 +14,16 @@ import type { Lineage, Run } from '../gen/skerry/v1/meta.js';
  * Run C began at 100, although run A reached 200, so it is on a copy. A witness of any position after 100
  * can prove that. A record that is out of date proves less, but never contradicts the original.
  *
- * Two kinds of copy have no such fork. An image from before the log existed creates a second log under the
+ * An ancestry has only the latest runs, so the fork can drop out of it. A directory therefore also keeps one
+ * anchor per witness: the last run that this witness has admitted, with its start and its end. The witness keeps
+ * the last position of a run that was anchored there. Each step precedes the next:
+ *
+ *     the witness admits a run ─▶ the directory saves the anchor ─▶ the witness records an anchored position
+ *
+ * The original can thus account for the position after any crash: it is within the anchored run, or before it.
+ * A copy cannot move its anchor without being admitted, so no number of starts takes it past that position.
+ *
+ * Two kinds of copy have no fork. An image from before the log existed creates a second log under the
  * same id. A machine that is reverted with its memory continues in the same run, but a witness then remembers
  * a position that the process has never sent to it.
  */
@@ -22,7 +31,7 @@ import type { Lineage, Run } from '../gen/skerry/v1/meta.js';
 /** The protocol keeps the released name. Everywhere else, a lineage belongs to a standby keyspace. */
 export type Ancestry = Lineage;
 
-/** The runs that an ancestry keeps. A witness that has missed all of them compares only the positions. */
+/** The runs that an ancestry keeps. They tell an original from its copy, which an anchor cannot. */
 export const ancestryRunsMax = 32;
 
 /**
@@ -45,12 +54,13 @@ export function judgeAncestry(presented: Ancestry, witnessed: Ancestry | undefin
   if (witnessed === undefined) return 'continues';
   if (presented.logId !== witnessed.logId) return judgeOtherLog(presented, witnessed);
   if (presented.restoredAtMs > witnessed.restoredAtMs) return 'continues';
-  const common = presented.runs.findLast((run) => witnessed.runs.some(({ runId }) => runId === run.runId));
+  const common = findLastCommonRunId(presented, witnessed);
   const [own, other] = [findSuccessor(presented, common), findSuccessor(witnessed, common)];
   const reached = own?.startSequence ?? presented.sequence;
   // Without a common run, the older runs were forgotten, or ran a release that did not record them.
   const isSuccessor = other === undefined || common === undefined;
-  if (isSuccessor && reached >= witnessed.sequence) return 'continues';
+  if (isSuccessor && reached >= witnessed.sequence)
+    return contradictsAnchor(presented, witnessed) ? 'copy' : 'continues';
   if (other === undefined || presented.restoredAtMs < witnessed.restoredAtMs) return 'copy';
   const mayHaveForgotten = Math.max(presented.runs.length, witnessed.runs.length) >= ancestryRunsMax;
   if (common === undefined && mayHaveForgotten) return 'copy';
@@ -70,9 +80,46 @@ function judgeOtherLog(presented: Ancestry, witnessed: Ancestry): AncestryVerdic
   return presented.acceptedSequence > 0 ? 'original' : 'displaced';
 }
 
+/** Whether the witness has admitted another directory since it last admitted this one. */
+function contradictsAnchor({ anchors, restoredAtMs }: Ancestry, witnessed: Ancestry): boolean {
+  if (anchors === undefined) return false;
+  const { anchored, copied } = witnessed;
+  // The anchor of a copy that the witness once admitted can be beyond the position of the original.
+  if (copied !== undefined && Object.values(anchors.byWitnessId).some(({ runId }) => copied.runIds.includes(runId)))
+    return true;
+  if (anchored === undefined) return false;
+  // So can an anchor from before a restore.
+  const anchor = restoredAtMs < witnessed.restoredAtMs ? undefined : anchors.byWitnessId[anchored.witnessId];
+  if (anchor === undefined) return anchored.sequence > anchors.sinceSequence;
+  // The witness has an earlier run if it did not save this one, or was not told that it was anchored.
+  const end = anchor.runId === anchored.runId ? (anchor.endSequence ?? Infinity) : anchor.startSequence;
+  return anchored.sequence > end;
+}
+
+/** Lists all runs that an ancestry knows, oldest first. Only the current one has no successor. */
+function listLinks({ earlier, runs }: Ancestry): RunLink[] {
+  return [...(earlier?.links ?? []), ...runs.map(({ runId }, at) => ({ runId, successor: runs[at + 1] }))];
+}
+
+/** Returns the last run that two directories share, unless one of them has forgotten it. */
+function findLastCommonRunId(presented: Ancestry, witnessed: Ancestry): number | undefined {
+  const successors = new Map(listLinks(witnessed).map(({ runId, successor }) => [runId, successor?.runId]));
+  const last = listLinks(presented).findLast(({ runId }) => successors.has(runId));
+  if (last?.successor === undefined) return last?.runId;
+  return last.successor.runId === successors.get(last.runId) ? undefined : last.runId;
+}
+
 /** Returns the run after `common`, or the first run if there is no common one. */
-function findSuccessor({ runs }: Ancestry, common: Run | undefined): Run | undefined {
-  return runs[runs.findIndex(({ runId }) => runId === common?.runId) + 1];
+function findSuccessor(ancestry: Ancestry, common: number | undefined): Run | undefined {
+  if (common === undefined) return ancestry.runs[0];
+  return listLinks(ancestry).find(({ runId }) => runId === common)?.successor;
+}
+
+/** Lists the runs of a copy since it left its original. They include every run that it can have anchored. */
+export function listCopiedRunIds(original: Ancestry, copy: Ancestry): number[] {
+  const common = findLastCommonRunId(original, copy);
+  const runIds = listLinks(copy).map(({ runId }) => runId);
+  return common === undefined ? runIds : runIds.slice(runIds.indexOf(common) + 1);
 }
 
 /**

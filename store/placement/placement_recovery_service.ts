@@ -72,9 +72,10 @@ function serve<Request extends object, Reply extends { error: TypedError | undef
 
 async function describe(
   options: RecoveryServiceOptions,
-  { withCatalog }: DescribeStoreRequest,
+  { withCatalog, anchored }: DescribeStoreRequest,
 ): Promise<DescribeStoreResponse> {
   const { store, description } = options;
+  if (anchored !== undefined) await store.noteAnchoredMember(anchored);
   const catalog = withCatalog ? await readCatalog(options) : null;
   return {
     error: undefined,

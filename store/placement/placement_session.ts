@@ -43,7 +43,10 @@ interface PlacementSessionOptions extends Pick<
   readonly addresses: Pick<KnownAddresses, 'updateMembers' | 'updateStores'>;
   readonly access: Pick<StoreAccess, 'update'>;
   readonly registration: Pick<StoreParts['registration'], 'recorded'>;
-  readonly ancestry: Pick<StoreParts['ancestry'], 'present' | 'check' | 'reportPosition' | 'members' | 'restoreName'>;
+  readonly ancestry: Pick<
+    StoreParts['ancestry'],
+    'present' | 'check' | 'reportPosition' | 'members' | 'restoreName' | 'anchor' | 'isAnchored'
+  >;
   readonly catalog: Pick<StoredCatalog, 'update' | 'digest' | 'durable'>;
   readonly leaderRanks: Pick<LeaderRanks, 'update'>;
   readonly limiters: Pick<KeyspaceLimiters, 'update'> & { save(): Promise<void> };
@@ -70,6 +73,8 @@ export class PlacementSession {
   connected = false;
   readonly #options: PlacementSessionOptions;
   #connection: RpcStream<StoreSessionRequest> | null = null;
+  /** The member that has admitted this run in the current session, unless it is too old to say. */
+  #leaderId: number | undefined;
   #results: CommandResult[] = [];
   #checksums: ReplicaChecksum[] = [];
   #timers: TimerHandle[] = [];
@@ -155,6 +160,7 @@ export class PlacementSession {
 
   #disconnect(): void {
     this.connected = false;
+    this.#leaderId = undefined;
     this.#connection?.cancel();
     this.#connection = null;
   }
@@ -208,6 +214,8 @@ export class PlacementSession {
       return;
     }
     this.connected = true;
+    this.#leaderId = response.memberId;
+    if (response.memberId !== undefined) ancestry.anchor('other', response.memberId);
     members.recordSuccess();
     try {
       const { clusterVersion } = response;
@@ -312,6 +320,8 @@ export class PlacementSession {
       storeId,
       generation: members.generation,
       logSequence: this.connected ? ancestry.reportPosition() : undefined,
+      anchoredAt:
+        this.#leaderId !== undefined && ancestry.isAnchored('other', this.#leaderId) ? this.#leaderId : undefined,
     });
   }
 }

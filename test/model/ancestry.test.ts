@@ -16,6 +16,18 @@ const restarted = at(260, ancestryOf(first, [2, 200]));
 const clone = at(500, ancestryOf(first, [3, 100]));
 const secondLog = created(5, { ...ancestryOf([5, 0]), logId: 'second' });
 
+/** The anchor at witness 7, of a directory that has forgotten the anchored run. */
+const anchoredAt = (runId: number, startSequence: number, endSequence: number): Ancestry => ({
+  ...looping(900),
+  anchors: { byWitnessId: { 7: { runId, startSequence, endSequence } }, sinceSequence: 0 },
+});
+const unanchoredSince = (sinceSequence: number): Ancestry => ({
+  ...looping(900),
+  anchors: { byWitnessId: {}, sinceSequence },
+});
+const anchoring: Ancestry = { ...restarted, anchored: { witnessId: 7, runId: 2, sequence: 260 } };
+const loopingClone = { ...looping(100), earlier: { links: [{ runId: 1, successor: clone.runs[1] }] } };
+
 const cases: [string, Ancestry, Ancestry | undefined, AncestryVerdict][] = [
   ['a server that the witness has never seen', clone, undefined, 'continues'],
   ['the same run', running, at(150, running), 'continues'],
@@ -30,6 +42,21 @@ const cases: [string, Ancestry, Ancestry | undefined, AncestryVerdict][] = [
   ['the log of a placement recovery', { ...secondLog, generation: 1 }, restored(9, running), 'continues'],
   ['a restore that an administrator accepted', restored(9, clone), restarted, 'continues'],
 
+  ['forgotten runs, of which the witnessed one is anchored', anchoredAt(2, 200, 260), anchoring, 'continues'],
+  ['an anchor that the witness did not save', anchoredAt(3, 260, 300), anchoring, 'continues'],
+  ['anchors that a rollback has dropped', unanchoredSince(260), anchoring, 'continues'],
+  ['forgotten runs of a release without anchors', looping(900), anchoring, 'continues'],
+
+  ['an often started copy from within the anchored run', anchoredAt(2, 200, 259), anchoring, 'copy'],
+  ['an often started copy from before the anchored run', anchoredAt(1, 0, 300), anchoring, 'copy'],
+  ['an often started copy from before the upgrade', unanchoredSince(259), anchoring, 'copy'],
+  ['an often started copy from before an accepted restore', anchoredAt(3, 800, 900), restored(9, anchoring), 'copy'],
+  [
+    'an often started copy that the original has replaced',
+    anchoredAt(3, 800, 900),
+    { ...anchoring, copied: { runIds: [3] } },
+    'copy',
+  ],
   ['a copy that lacks one witnessed batch', ancestryOf(first, [3, 199]), running, 'copy'],
   ['a copy that has since written more than the original', accepted(clone), running, 'copy'],
   ['a copy from before the last restart', accepted(clone), restarted, 'copy'],
@@ -54,6 +81,7 @@ const cases: [string, Ancestry, Ancestry | undefined, AncestryVerdict][] = [
     at(500, ancestryOf([3, 100])),
     'original',
   ],
+  ['an original, after a clone in a crash loop', accepted(running), loopingClone, 'original'],
   ['an original, after a second log', accepted(created(1, looping(200))), secondLog, 'original'],
   ['an original that no server has accepted, after a second log', created(1, running), secondLog, 'displaced'],
   ['an original that no server has accepted since', { ...running, acceptedSequence: 100 }, clone, 'displaced'],

@@ -1,4 +1,5 @@
 import { Prng } from '../../src/base/prng.js';
+import { sleep } from '../../src/base/runtime.js';
 import type { Machine, Storage } from '../../src/testing/machines/machine.js';
 import { PlacementMachine } from '../../src/testing/machines/placement_machine.js';
 import { StoreMachine } from '../../src/testing/machines/store_machine.js';
@@ -33,6 +34,29 @@ export function cloneStore(
   return clone;
 }
 
+/**
+ * - `isolated`: no server learns of the starts, as in a crash loop.
+ * - `accepted`: each run is recorded as accepted, as by a server that the simulation does not contain.
+ */
+export type StartKind = 'isolated' | 'accepted';
+
+/**
+ * Makes the next boot of a machine begin that many runs first, each of which writes to the log. They skip the rest
+ * of a start. If the machine crashes meanwhile, its next boot continues with them.
+ */
+export function addStarts(machine: Machine, count: number, kind: StartKind): void {
+  let remaining = count;
+  machine.beforeRun = async (beginRun, log, runtime) => {
+    for (; remaining > 0 && machine.beforeRun !== null; remaining--) {
+      const tracker = await beginRun();
+      if (kind === 'accepted') tracker.reportPosition();
+      log.advance();
+      await tracker.close();
+      while (log.pendingSinceMs !== null) await sleep(runtime, 1);
+    }
+  };
+}
+
 export function hostIdOf(machine: Server): number {
   return machine instanceof StoreMachine ? machine.storeId : machine.memberId;
 }
@@ -42,10 +66,14 @@ interface Copy {
   /** The process of the original when the copy was taken, and the position of its log. */
   readonly runtime: Machine['runtime'];
   readonly sequence: number;
+  /** Whether the copy knows that its run was accepted. Otherwise many starts make it forget where it forked. */
+  readonly wasAccepted: boolean;
   /** Identifies the servers of the original's kind, to notice when one is added or loses its disk. */
   readonly servers: string;
   /** Starts a process on the copy. Returns its machine, and a function that undoes the start. */
-  readonly start: () => Started;
+  readonly start: (earlierStarts: StartKind | null) => Started;
+  /** Identifies the placement members, if the copy relies on their records. */
+  members?: string;
   phase: 'taken' | 'saving' | 'saved' | Started;
 }
 
@@ -61,17 +89,23 @@ interface Started {
  * promised otherwise. No peer may then accept it, and it must exit. After a restore, the latest disk returns.
  * Placement may not know the original, and so follow the copy for a while. The original must survive that:
  * a machine reports every refusal of a directory that is not a copy.
+ *
+ * Some copies and some originals first start hundreds of times.
  */
 export class DirectoryCopies {
   readonly #cluster: SimCluster;
   readonly #prng: Prng;
+  readonly #startsPrng: Prng;
   readonly #mayRestoreMembers: boolean;
   #copy: Copy | null = null;
   #clones = 0;
+  /** The machines of which a placement member may still follow a copy. */
+  readonly #displaced = new Set<Server>();
 
   constructor(cluster: SimCluster, plan: Plan) {
     this.#cluster = cluster;
     this.#prng = new Prng(plan.copySeed);
+    this.#startsPrng = new Prng(plan.copySeed + 1);
     // A recovery from an old copy of a member would lose what only that member's latest disk has.
     this.#mayRestoreMembers = plan.placementLosses === 0;
   }
@@ -92,21 +126,30 @@ export class DirectoryCopies {
     });
     const original = this.#choose([...this.#cluster.stores, ...members]);
     if (original === null) return false;
+    if (this.#startsPrng.chance(0.2)) {
+      original.powerCut();
+      const isAccepted = this.#startsPrng.chance(0.5) && !this.#displaced.has(original);
+      this.#addStarts(original, isAccepted ? 'accepted' : 'isolated');
+      original.boot();
+      return true;
+    }
     const old = original.copyStorage();
     const hostId = hostIdOf(original);
-    const swap = (storage: Storage): void => {
+    const swap = (storage: Storage, kind: StartKind | null): void => {
       original.restoreStorage(storage);
+      original.beforeRun = null;
+      if (kind !== null) this.#addStarts(original, kind);
       original.boot();
     };
-    return this.#take(original, () => {
+    return this.#take(original, (kind) => {
       original.powerCut();
       const latest = original.copyStorage();
-      swap(old);
+      swap(old, kind);
       const undo = (): void => {
         // A server that was removed meanwhile has no use for its disk.
         if (hostIdOf(original) !== hostId || (original instanceof PlacementMachine && original.wasRemoved)) return;
         original.kill();
-        swap(latest);
+        swap(latest, this.#startsPrng.chance(0.3) ? 'isolated' : null);
       };
       return { machine: original, undo };
     });
@@ -117,7 +160,8 @@ export class DirectoryCopies {
     if (original === null) return false;
     const clone = cloneStore(this.#cluster, original, ++this.#clones);
     if (this.#prng.chance(0.5)) clone.advertiseAddress = original.name;
-    return this.#take(original, () => {
+    return this.#take(original, (kind) => {
+      if (kind !== null) this.#addStarts(clone, kind);
       clone.boot();
       return { machine: clone, undo: () => clone.kill() };
     });
@@ -128,7 +172,8 @@ export class DirectoryCopies {
     const copy = this.#copy;
     if (copy === null) return;
     const { original, phase } = copy;
-    if (this.#listServers(original) !== copy.servers) this.#finish();
+    const hasOtherMembers = copy.members !== undefined && copy.members !== this.#listMembers();
+    if (this.#listServers(original) !== copy.servers || hasOtherMembers) this.#finish();
     else if (typeof phase === 'object') {
       const { machine } = phase;
       const accepted = machine.ancestry?.present().acceptedSequence ?? 0;
@@ -139,9 +184,10 @@ export class DirectoryCopies {
     else if (phase === 'saved' && this.#prng.chance(0.2)) this.#start(copy);
   }
 
-  /** Discards a copy that has not started. One that runs must still be refused. */
+  /** Discards a copy that has not started, and the remaining added starts. A copy that runs must still be refused. */
   end(): void {
     if (!this.isRunning) this.#copy = null;
+    for (const machine of this.#cluster.machines) machine.beforeRun = null;
   }
 
   /** Returns what the end of the run still waits for, or null. */
@@ -158,7 +204,9 @@ export class DirectoryCopies {
   #take(original: Server, start: Copy['start']): true {
     const { runtime, raftLog } = original;
     const sequence = raftLog?.syncedSequence ?? 0;
-    this.#copy = { original, runtime, sequence, servers: this.#listServers(original), start, phase: 'taken' };
+    const wasAccepted = this.#serversLike(original).some((one) => original.ancestry?.isAnchored('peer', hostIdOf(one)));
+    const servers = this.#listServers(original);
+    this.#copy = { original, runtime, sequence, wasAccepted, servers, start, phase: 'taken' };
     this.#cluster.environment.log(`the disk of ${original.name} is copied`);
     return true;
   }
@@ -170,8 +218,22 @@ export class DirectoryCopies {
       return;
     }
     const trackers = this.#serversLike(original).flatMap((one) => (one === original ? [] : [one.ancestry]));
-    const positions = trackers.map((tracker) => tracker?.peers.recall(hostIdOf(original))?.sequence ?? 0);
-    if (Math.min(...positions) < copy.sequence + batchesAheadMin) return;
+    const positions = trackers.map((tracker) => tracker?.peers.recall(hostIdOf(original))?.anchored?.sequence ?? 0);
+    const known = copy.sequence + batchesAheadMin;
+    if (Math.min(...positions) < known) return;
+    const members = this.#cluster.placementMachines().map(({ ancestry }) => ancestry);
+    const doMembersKnow = members.every(
+      (one) => (one?.stores.recall(hostIdOf(original))?.anchored?.sequence ?? 0) >= known,
+    );
+    if (
+      original instanceof StoreMachine &&
+      this.#mayRestoreMembers &&
+      !this.#displaced.has(original) &&
+      doMembersKnow
+    ) {
+      copy.members = this.#listMembers();
+      trackers.push(...members);
+    }
     copy.phase = 'saving';
     // A witness that crashes while it saves may never complete the call.
     this.#cluster.clock.addTimer(3_000, () => {
@@ -184,9 +246,27 @@ export class DirectoryCopies {
 
   #start(copy: Copy): void {
     this.#cluster.environment.log(`the copy of ${copy.original.name} starts`);
-    const started = copy.start();
+    if (copy.original instanceof StoreMachine && copy.members === undefined) this.#displaced.add(copy.original);
+    const started = copy.start(this.#chooseStarts(copy));
     copy.phase = started;
     started.machine.onRefused = () => this.#finish();
+  }
+
+  /** A witness that admits a copy with hundreds of accepted runs can no longer recognize the original. */
+  #chooseStarts(copy: Copy): StartKind | null {
+    if (!copy.wasAccepted || this.#startsPrng.chance(0.5)) return null;
+    // Stores hear of a member's copy only from a leader that has admitted it.
+    return copy.original instanceof PlacementMachine || copy.members !== undefined ? 'accepted' : 'isolated';
+  }
+
+  #addStarts(machine: Machine, kind: StartKind): void {
+    const count = this.#startsPrng.int(100, 300);
+    this.#cluster.environment.log(`${machine.name} starts ${count} times, ${kind}`);
+    addStarts(machine, count, kind);
+  }
+
+  #listMembers(): string {
+    return this.#cluster.placementMachines().map(hostIdOf).join();
   }
 
   #finish(): void {

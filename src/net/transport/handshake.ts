@@ -12,10 +12,13 @@ export interface AncestryGuard {
     recall(hostId: number): Ancestry | undefined;
     admit(hostId: number, presented: Ancestry, isConnected: boolean): 'admitted' | 'deferred' | 'refused';
     advance(hostId: number, runId: number, sequence: number): void;
+    noteAnchored(hostId: number, runId: number, witnessId: number): void;
   };
   present(peerId: number): Ancestry;
   reportPosition(peerId: number): number;
   noteAccepted(): void;
+  anchor(kind: 'peer', peerId: number): void;
+  isAnchored(kind: 'peer', peerId: number): boolean;
   check(witnessed: Ancestry | undefined, witness: string, peerId: number): boolean;
 }
 

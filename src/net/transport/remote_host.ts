@@ -166,7 +166,11 @@ export class RemoteHost {
   flush(): void {
     while (this.#state === 'up' && !this.#blocked) {
       const waiting = this.#outbox.length;
-      const frame = this.#outbox.takeFrame(this.#context.self.ancestry?.reportPosition(this.hostId));
+      const { ancestry } = this.#context.self;
+      const frame = this.#outbox.takeFrame(
+        ancestry?.reportPosition(this.hostId),
+        ancestry?.isAnchored('peer', this.hostId),
+      );
       if (frame === null) return;
       this.#counts.messagesSent += waiting - this.#outbox.length;
       this.#write(frame);
@@ -240,13 +244,17 @@ export class RemoteHost {
   #dispatch(envelope: Envelope): void {
     if (this.#state !== 'up') return;
     const { hostId } = this;
-    const { ancestry } = this.#context.self;
+    const { ancestry, hostId: ownId } = this.#context.self;
     if (ancestry !== undefined) {
       // A copy must not vote or acknowledge anything in the moments before it exits.
       if (ancestry.isRefused) return;
       ancestry.peers.advance(hostId, this.#runId, envelope.logSequence ?? 0);
+      if (envelope.anchored === true) ancestry.peers.noteAnchored(hostId, this.#runId, ownId);
       // A hello is sent before its receiver is admitted, and an earlier release admits any directory.
-      if (envelope.hello === null && this.#runId !== 0) ancestry.noteAccepted();
+      if (envelope.hello === null && this.#runId !== 0) {
+        ancestry.noteAccepted();
+        ancestry.anchor('peer', hostId);
+      }
     }
     this.#context.deliver((handlers) => {
       if (envelope.beat !== null) handlers.heartbeats(hostId, envelope.beat);

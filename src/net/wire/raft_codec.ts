@@ -34,6 +34,8 @@ export interface Envelope {
   readonly removalNotices: readonly RemovalNotice[];
   /** How far the sender's Raft log has come. It is absent instead of 0. */
   readonly logSequence?: number;
+  /** Whether the sender has anchored its run at the receiver. It is absent instead of false. */
+  readonly anchored?: boolean;
 }
 
 const helloTag = (1 << 3) | 2;
@@ -44,9 +46,11 @@ const forwardResponsesTag = (5 << 3) | 2;
 /** The field is named `gone` in raft.proto. */
 const removalNoticeTag = (6 << 3) | 2;
 const logSequenceTag = (7 << 3) | 0;
+const anchoredTag = (8 << 3) | 0;
 
 export function encodeEnvelope(envelope: Envelope): Buffer {
   const { messages, forwards, forwardResponses, logSequence = 0 } = envelope;
+  const anchored = envelope.anchored === true ? 1 : 0;
   const hello = envelope.hello === null ? null : encodeGenerated(HelloMessage, envelope.hello);
   const messageSizes = messages.map(({ groupId, message }) => raftMessageSize(groupId, message));
   const beat = envelope.beat === null ? null : encodeHeartbeatBatch(envelope.beat);
@@ -54,6 +58,7 @@ export function encodeEnvelope(envelope: Envelope): Buffer {
     encodeGenerated(GoneReplica, { shardId, replicaId, epoch: { confVer, version } }),
   );
   let size = optionalBytesFieldSize(hello) + optionalBytesFieldSize(beat) + numberFieldSize(logSequence);
+  size += numberFieldSize(anchored);
   for (const messageSize of messageSizes) size += bytesFieldSize(messageSize);
   for (const forward of forwards) size += bytesFieldSize(forwardSize(forward));
   for (const response of forwardResponses) size += bytesFieldSize(forwardSize(response));
@@ -69,6 +74,7 @@ export function encodeEnvelope(envelope: Envelope): Buffer {
   writeForwards(writer, forwardResponsesTag, forwardResponses);
   for (const notice of removalNotices) writer.bytesField(removalNoticeTag, notice);
   writer.numberField(logSequenceTag, logSequence);
+  writer.numberField(anchoredTag, anchored);
   return writer.finish();
 }
 
@@ -82,6 +88,7 @@ export function decodeEnvelope(frame: Buffer): Envelope {
   const forwardResponses: Forwarded[] = [];
   const removalNotices: RemovalNotice[] = [];
   let logSequence = 0;
+  let anchored = false;
   while (reader.more()) {
     const tag = reader.tag();
     if (tag === helloTag) hello = decodeGenerated(HelloMessage, reader.bytes());
@@ -91,10 +98,14 @@ export function decodeEnvelope(frame: Buffer): Envelope {
     else if (tag === forwardResponsesTag) forwardResponses.push(reader.nested(readForward));
     else if (tag === removalNoticeTag) removalNotices.push(decodeRemovalNotice(reader.bytes()));
     else if (tag === logSequenceTag) logSequence = reader.varint();
+    else if (tag === anchoredTag) anchored = reader.varint() !== 0;
     else reader.skip(tag);
   }
-  if (logSequence === 0) return { hello, messages, beat, forwards, forwardResponses, removalNotices };
-  return { hello, messages, beat, forwards, forwardResponses, removalNotices, logSequence };
+  // Nearly every frame has both fields.
+  if (anchored && logSequence !== 0)
+    return { hello, messages, beat, forwards, forwardResponses, removalNotices, logSequence, anchored };
+  const position = { ...(logSequence !== 0 && { logSequence }), ...(anchored && { anchored }) };
+  return { hello, messages, beat, forwards, forwardResponses, removalNotices, ...position };
 }
 
 function decodeRemovalNotice(bytes: Buffer): RemovalNotice {

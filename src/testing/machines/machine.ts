@@ -4,7 +4,7 @@ import { Prng } from '../../base/prng.js';
 import { toError } from '../../base/thrown.js';
 import { MemoryEngine } from '../../storage/memory/memory_engine.js';
 import { type AncestryOptions, AncestryTracker } from '../../consensus/log/ancestry/ancestry_tracker.js';
-import { openRaftLog } from '../../consensus/log/raft_log.js';
+import { openRaftLog, type RaftLog } from '../../consensus/log/raft_log.js';
 import { type DiskOperation, MemoryDisk } from '../simulated/memory_disk.js';
 import { type MemoryNetwork, MemoryTransport } from '../simulated/memory_network/memory_network.js';
 import { type VirtualClock, VirtualRuntime } from '../simulated/virtual_runtime.js';
@@ -70,6 +70,9 @@ export abstract class Machine {
   acceptRestore: string | undefined;
   /** Called instead of the supervisor when the process exits because its directory is a copy. */
   onRefused: (() => void) | null = null;
+  /** Runs before each process begins its run, and can use `beginRun` to add starts cheaply. */
+  beforeRun:
+    ((beginRun: () => Promise<AncestryTracker>, log: RaftLog, runtime: VirtualRuntime) => Promise<void>) | null = null;
   /** If not 0, the id under which the Raft network knows this machine, which is a clone. */
   networkAlias = 0;
   state: 'down' | 'booting' | 'running' = 'down';
@@ -197,16 +200,19 @@ export abstract class Machine {
   ) {
     const common = { runtime, logger: silentLogger };
     const { disk, log } = await this.openLog(runtime, this.logPath);
-    const ancestry = await AncestryTracker.open({
-      ...common,
-      ...origin,
-      disk,
-      directory: this.logPath,
-      log,
-      acceptRestore: this.acceptRestore,
-      copyError: (evidence) => new CopiedDirectoryError(`the directory of ${this.name} is a copy: ${evidence}`),
-      fatal: this.fatal(runtime),
-    });
+    const beginRun = (): Promise<AncestryTracker> =>
+      AncestryTracker.open({
+        ...common,
+        ...origin,
+        disk,
+        directory: this.logPath,
+        log,
+        acceptRestore: this.acceptRestore,
+        copyError: (evidence) => new CopiedDirectoryError(`the directory of ${this.name} is a copy: ${evidence}`),
+        fatal: this.fatal(runtime),
+      });
+    if (this.beforeRun !== null) await this.beforeRun(beginRun, log, runtime);
+    const ancestry = await beginRun();
     this.ancestry = ancestry;
     const alias = this.networkAlias === 0 ? undefined : this.networkAlias;
     const transport = new MemoryTransport({ ...common, ...host, ancestry, network, address: this.name, alias });

@@ -179,13 +179,18 @@ const envelopeBody = record({
   removalNotices: fc.array(record({ groupId: id, replicaId: id, confVer: id, version: id }), { maxLength: 3 }),
 });
 const envelope: fc.Arbitrary<wire.Envelope> = fc
-  .tuple(envelopeBody, id)
-  .map(([body, logSequence]) => (logSequence === 0 ? body : { ...body, logSequence }));
+  .tuple(envelopeBody, id, fc.boolean())
+  .map(([body, logSequence, anchored]) => ({
+    ...body,
+    ...(logSequence !== 0 && { logSequence }),
+    ...(anchored && { anchored }),
+  }));
 
 function toGenEnvelope(e: wire.Envelope): gen.Envelope {
   return {
     hello: e.hello ?? undefined,
     logSequence: e.logSequence,
+    anchored: e.anchored,
     messages: e.messages.map(({ groupId, message: m }) => toGenMessage(groupId, m)),
     beat:
       e.beat === null

@@ -88,7 +88,7 @@ async function startJoining(cluster: SimCluster): Promise<PlacementMachine> {
   return machine;
 }
 
-async function addMember(cluster: SimCluster): Promise<PlacementMachine> {
+export async function addMember(cluster: SimCluster): Promise<PlacementMachine> {
   const machine = await startJoining(cluster);
   const isVoter = (): boolean => machine.member?.groupStatus().confState.voters.includes(machine.memberId) === true;
   await expectRecovery(cluster, () => (isVoter() ? null : `${machine.name} does not vote`));

@@ -64,6 +64,8 @@ function sessionOf(
       present: () => ancestryOf([1, 0]),
       check: () => true,
       reportPosition: () => 0,
+      anchor: () => undefined,
+      isAnchored: () => false,
       restoreName: undefined,
       members: new Witness(runtime, {}),
     },

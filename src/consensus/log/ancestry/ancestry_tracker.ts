@@ -2,10 +2,15 @@ import { repeatedLogMs } from '../../../base/limits.js';
 import { markReached } from '../../../base/coverage_marks.js';
 import { randomInt, type Runtime, type TimerHandle } from '../../../base/runtime.js';
 import { currentRunId, judgeAncestry, unwitnessedBatches, type Ancestry } from '../../../model/ancestry.js';
-import { OwnLineage as OwnAncestry, WitnessedLineages as WitnessedAncestries } from '../../../gen/skerry/v1/meta.js';
+import {
+  type Anchors,
+  OwnLineage as OwnAncestry,
+  WitnessedLineages as WitnessedAncestries,
+} from '../../../gen/skerry/v1/meta.js';
 import { decodeUnbounded, encodeGenerated } from '../../../net/wire/generated_messages.js';
 import { logAdvanceMs, witnessedHostsMax, witnessSaveMs } from '../limits.js';
 import type { RaftLog } from '../raft_log.js';
+import { AnchorTable, type WitnessKind } from './anchors.js';
 import { type FileLocation, type ReadableLocation, readCheckedFile, writeCheckedFile } from './checked_file.js';
 import { acceptLastRun, appendRun, findIsolationStart } from './isolated_runs.js';
 import { Witness } from './witness.js';
@@ -20,6 +25,12 @@ export function isAncestryFile(name: string): boolean {
 
 export async function readOwnAncestry(location: ReadableLocation): Promise<OwnAncestry> {
   return decodeUnbounded(OwnAncestry, await readCheckedFile(location, ownName));
+}
+
+type AnchorTables = Readonly<Record<WitnessKind, AnchorTable>>;
+
+function listAnchors({ peer, other }: AnchorTables): Record<'peerAnchors' | 'otherAnchors', Anchors> {
+  return { peerAnchors: peer.all, otherAnchors: other.all };
 }
 
 export interface AncestryOptions extends FileLocation {
@@ -65,9 +76,13 @@ export class AncestryTracker {
   #acceptedSequence = 0;
   /** No later position may be reported (isolated_runs.ts). */
   #isolationStart: number;
-  /** The write that ends the isolation of this run. It never rejects. */
-  #accepting: Promise<void> | null = null;
-  #hasAcceptingFailed = false;
+  readonly #anchors: AnchorTables;
+  #isAccepted = false;
+  /** True if the acceptance of this run or an anchor still has to be written. */
+  #hasOwnChanged = false;
+  /** Those writes. It never rejects. */
+  #writingOwn: Promise<void> | null = null;
+  #isClosed = false;
   #refusal: Promise<Error> | null = null;
   #saving: Promise<boolean> | null = null;
   #displacedLoggedAtMs = -Infinity;
@@ -94,16 +109,23 @@ export class AncestryTracker {
     // Otherwise a supervisor could restart the copy until it reaches only servers that lack a later record.
     if (own.refusal !== '') throw options.copyError(own.refusal);
     const run = { runId: randomInt(runtime, 1, 2 ** 48), startSequence: log.syncedSequence, startedAtMs };
-    Object.assign(own, appendRun(own, run));
+    const anchors = { peer: new AnchorTable(own.peerAnchors, run), other: new AnchorTable(own.otherAnchors, run) };
+    Object.assign(own, appendRun(own, run), listAnchors(anchors));
     await writeCheckedFile(options, ownName, encodeGenerated(OwnAncestry, own));
     const witnessed = decodeUnbounded(WitnessedAncestries, await readCheckedFile(options, witnessedName));
-    return new AncestryTracker(options, own, witnessed);
+    return new AncestryTracker(options, own, anchors, witnessed);
   }
 
-  private constructor(options: AncestryOptions, own: OwnAncestry, witnessed: WitnessedAncestries) {
+  private constructor(
+    options: AncestryOptions,
+    own: OwnAncestry,
+    anchors: AnchorTables,
+    witnessed: WitnessedAncestries,
+  ) {
     const { runtime, log } = options;
     this.#options = options;
     this.#own = own;
+    this.#anchors = anchors;
     this.#isolationStart = findIsolationStart(own);
     this.peers = new Witness(runtime, witnessed.peers);
     this.stores = new Witness(runtime, witnessed.stores);
@@ -116,7 +138,7 @@ export class AncestryTracker {
       }),
       runtime.every(witnessSaveMs, () => {
         if (this.#saving === null) void this.save();
-        if (this.#hasAcceptingFailed) this.#accepting = this.#recordAcceptance();
+        if (this.#hasOwnChanged) this.#saveOwn();
       }),
     ];
   }
@@ -164,15 +186,16 @@ export class AncestryTracker {
    */
   present(peerId?: number): Ancestry {
     const { log, generation } = this.#options;
-    const { runs, restoredAtMs, createdAtMs } = this.#own;
+    const { runs, earlier, restoredAtMs, createdAtMs } = this.#own;
     const sequence = peerId === undefined ? this.#sent : (this.#sentTo.get(peerId) ?? this.#sentToOthers);
     const acceptedSequence = this.#acceptedSequence;
-    return { logId: log.id, runs, sequence, acceptedSequence, restoredAtMs, createdAtMs, generation };
+    const anchors = peerId === undefined ? this.#anchors.other.all : this.#anchors.peer.select(peerId);
+    return { logId: log.id, runs, earlier, anchors, sequence, acceptedSequence, restoredAtMs, createdAtMs, generation };
   }
 
   /** Returns the current position, to be sent on a connection whose handshake has succeeded. */
   reportPosition(peerId?: number): number {
-    this.#accepting ??= this.#recordAcceptance();
+    if (!this.#isAccepted) this.#saveOwn();
     this.#sent = this.#sequence;
     if (peerId === undefined) return this.#sent;
     if (this.#sentTo.set(peerId, this.#sent).size > witnessedHostsMax) {
@@ -182,18 +205,47 @@ export class AncestryTracker {
     return this.#sent;
   }
 
-  async #recordAcceptance(): Promise<void> {
-    this.#hasAcceptingFailed = false;
-    if (this.isRefused) return;
-    Object.assign(this.#own, acceptLastRun(this.#own));
+  /**
+   * Anchors this run at a witness, in the background. The witness must have admitted the run, because a copy
+   * could otherwise move its anchor past what the witness remembers.
+   */
+  anchor(kind: WitnessKind, witnessId: number): void {
+    if (this.#anchors[kind].add(witnessId)) this.#saveOwn();
+  }
+
+  /** True once that anchor is durable. Only then may the witness be told. */
+  isAnchored(kind: WitnessKind, witnessId: number): boolean {
+    return this.#anchors[kind].isAnchored(witnessId);
+  }
+
+  /** Records that another server has accepted this run, and its anchors. */
+  #saveOwn(): void {
+    this.#isAccepted = this.#hasOwnChanged = true;
+    if (this.#writingOwn === null && this.#needsWrite()) this.#writingOwn = this.#writeOwn();
+  }
+
+  async #writeOwn(): Promise<void> {
     try {
-      await writeCheckedFile(this.#options, ownName, encodeGenerated(OwnAncestry, this.#own));
-      this.#isolationStart = Infinity;
+      do {
+        this.#hasOwnChanged = false;
+        const anchors = listAnchors(this.#anchors);
+        Object.assign(this.#own, acceptLastRun(this.#own), anchors);
+        await writeCheckedFile(this.#options, ownName, encodeGenerated(OwnAncestry, this.#own));
+        this.#isolationStart = Infinity;
+        this.#anchors.peer.confirm(anchors.peerAnchors);
+        this.#anchors.other.confirm(anchors.otherAnchors);
+      } while (this.#needsWrite());
     } catch (err) {
-      // The earlier position stays valid, so a full disk need not stop the server.
+      // The earlier position and anchors stay valid, so a full disk need not stop the server.
       this.#options.logger.warn({ err }, 'could not record that another server has accepted this one; retrying');
-      this.#hasAcceptingFailed = true;
+      this.#hasOwnChanged = true;
     }
+    this.#writingOwn = null;
+  }
+
+  /** A frame that is sent after close() must not start a write, and none may overwrite a refusal. */
+  #needsWrite(): boolean {
+    return this.#hasOwnChanged && !this.#isClosed && !this.isRefused;
   }
 
   /** Notes a message from a server that has admitted this run. */
@@ -256,8 +308,8 @@ export class AncestryTracker {
 
   async close(): Promise<void> {
     for (const timer of this.#timers) timer.cancel();
-    // A frame that is sent from now on must not start a write.
-    await (this.#accepting ??= Promise.resolve());
+    this.#isClosed = true;
+    await this.#writingOwn;
     await this.#refusal;
     await this.save();
   }
@@ -282,7 +334,7 @@ export class AncestryTracker {
     const { logger, copyError, fatal } = this.#options;
     markReached('copy-refused');
     const content = encodeGenerated(OwnAncestry, { ...this.#own, refusal: evidence });
-    this.#refusal = Promise.resolve(this.#accepting)
+    this.#refusal = Promise.resolve(this.#writingOwn)
       .then(() => writeCheckedFile(this.#options, ownName, content))
       .catch((err: unknown) => logger.warn({ err }, 'could not record that this data directory is a copy'))
       .then(() => copyError(evidence));

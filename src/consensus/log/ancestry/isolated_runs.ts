@@ -10,9 +10,13 @@ import { ancestryRunsMax } from '../../../model/ancestry.js';
  *
  * - When an isolated run is dropped, its successor inherits its start.
  * - Isolated runs report no position beyond that start, so that no witness takes the original for a copy.
+ *
+ * That needs no anchor, so it also works with earlier releases. Isolated runs do not displace accepted ones
+ * either, which stay as links. A witness that admits a copy after a crash loop thus learns where it forked, and
+ * can still recognize the original.
  */
 
-type OwnRuns = Pick<OwnLineage, 'runs' | 'isolated'>;
+type OwnRuns = Pick<OwnLineage, 'runs' | 'isolated' | 'earlier'>;
 
 function isIsolated({ isolated }: OwnRuns, { runId }: Run): boolean {
   return isolated?.runIds.includes(runId) === true;
@@ -25,11 +29,14 @@ export function appendRun(own: OwnRuns, run: Run): OwnRuns {
   if (dropped !== undefined && oldest !== undefined && isIsolated(own, dropped))
     runs[0] = { ...oldest, startSequence: Math.min(dropped.startSequence, oldest.startSequence) };
   const runIds = runs.filter((one) => one === run || isIsolated(own, one)).map(({ runId }) => runId);
-  return { runs, isolated: { runIds } };
+  const links = [...(own.earlier?.links ?? [])];
+  if (dropped !== undefined && !isIsolated(own, dropped)) links.push({ runId: dropped.runId, successor: oldest });
+  // The links make up for the isolated runs, so that the number of accepted runs stays the same.
+  return { runs, isolated: { runIds }, earlier: { links: links.slice(-runIds.length) } };
 }
 
-export function acceptLastRun({ runs, isolated }: OwnRuns): OwnRuns {
-  return { runs, isolated: { runIds: isolated?.runIds.filter((runId) => runId !== runs.at(-1)?.runId) ?? [] } };
+export function acceptLastRun({ runs, isolated }: OwnRuns): Pick<OwnRuns, 'isolated'> {
+  return { isolated: { runIds: isolated?.runIds.filter((runId) => runId !== runs.at(-1)?.runId) ?? [] } };
 }
 
 /** Returns the position at which the present isolation began, or Infinity if the last run was accepted. */

@@ -1,9 +1,8 @@
-import { BoundedMap } from '../../../base/bounded_map.js';
 import type { Runtime } from '../../../base/runtime.js';
 import { markReached } from '../../../base/coverage_marks.js';
-import { currentRunId, judgeAncestry, type Ancestry } from '../../../model/ancestry.js';
+import { currentRunId, judgeAncestry, listCopiedRunIds, type Ancestry } from '../../../model/ancestry.js';
 import type { MemberPosition } from '../../../gen/skerry/v1/meta.js';
-import { runAliveMs, witnessedHostsMax } from '../limits.js';
+import { copiedRunsMax, runAliveMs, witnessedHostsMax } from '../limits.js';
 
 interface WitnessRecord {
   readonly ancestry: Ancestry;
@@ -11,13 +10,26 @@ interface WitnessRecord {
   advancedAtMs: number;
 }
 
+function copyRecord(ancestry: Ancestry): Ancestry {
+  return ancestry.anchored === undefined ? { ...ancestry } : { ...ancestry, anchored: { ...ancestry.anchored } };
+}
+
+/** Returns the record of a new run. It keeps what the anchors of the same directory still have to account for. */
+function createRecord(presented: Ancestry, previous: Ancestry | undefined, replacesCopy: boolean): Ancestry {
+  const record = { ...presented, anchors: undefined, anchored: undefined, copied: undefined };
+  if (previous?.logId !== presented.logId || previous.restoredAtMs !== presented.restoredAtMs) return record;
+  const { anchored, copied } = previous;
+  if (!replacesCopy) return { ...record, anchored, copied };
+  const runIds = [...(copied?.runIds ?? []), ...listCopiedRunIds(presented, previous)].slice(-copiedRunsMax);
+  return { ...record, anchored: runIds.includes(anchored?.runId ?? 0) ? undefined : anchored, copied: { runIds } };
+}
+
 /** Remembers the ancestries of other servers, and decides which of their directories may connect. */
 export class Witness {
   /** True if a record has changed since the last call to take(). */
   hasChanged = false;
   readonly #runtime: Pick<Runtime, 'nowMs'>;
-  /** Ordered by the time of admission. */
-  readonly #records = new BoundedMap<number, WitnessRecord>(witnessedHostsMax);
+  readonly #records = new Map<number, WitnessRecord>();
 
   constructor(runtime: Pick<Runtime, 'nowMs'>, saved: Readonly<Record<number, Ancestry>>) {
     this.#runtime = runtime;
@@ -36,12 +48,12 @@ export class Witness {
   /** Returns a copy of the record of a server. */
   recall(hostId: number): Ancestry | undefined {
     const record = this.#records.get(hostId);
-    return record === undefined ? undefined : { ...record.ancestry };
+    return record === undefined ? undefined : copyRecord(record.ancestry);
   }
 
   /** Returns copies of all records. */
   recallAll(): Record<number, Ancestry> {
-    return Object.fromEntries([...this.#records].map(([hostId, { ancestry }]) => [hostId, { ...ancestry }]));
+    return Object.fromEntries([...this.#records].map(([hostId, { ancestry }]) => [hostId, copyRecord(ancestry)]));
   }
 
   /**
@@ -61,9 +73,17 @@ export class Witness {
     const nowMs = this.#runtime.nowMs();
     if (verdict === 'original') markReached('original-replaces-copy');
     else if (isConnected && known !== undefined && nowMs - known.advancedAtMs < runAliveMs) return 'deferred';
-    this.#records.set(hostId, { ancestry: { ...presented }, advancedAtMs: nowMs });
+    const ancestry = createRecord(presented, known?.ancestry, verdict === 'original');
+    this.#records.set(hostId, { ancestry, advancedAtMs: nowMs });
+    if (this.#records.size > witnessedHostsMax) this.#dropSilentRecord();
     this.hasChanged = true;
     return 'admitted';
+  }
+
+  /** Some records are then of servers that have left the cluster. Drops the one that has been silent longest. */
+  #dropSilentRecord(): void {
+    const [hostId] = [...this.#records].reduce((a, b) => (b[1].advancedAtMs < a[1].advancedAtMs ? b : a));
+    this.#records.delete(hostId);
   }
 
   /** Records how far the log of an admitted run has come. */
@@ -71,7 +91,16 @@ export class Witness {
     const record = this.#records.get(hostId);
     if (record === undefined || sequence <= record.ancestry.sequence || currentRunId(record.ancestry) !== runId) return;
     record.ancestry.sequence = sequence;
+    if (record.ancestry.anchored?.runId === runId) record.ancestry.anchored.sequence = sequence;
     record.advancedAtMs = this.#runtime.nowMs();
+    this.hasChanged = true;
+  }
+
+  /** Records that an admitted run has durably anchored itself at this server, whose id is `witnessId`. */
+  noteAnchored(hostId: number, runId: number, witnessId: number): void {
+    const ancestry = this.#records.get(hostId)?.ancestry;
+    if (ancestry === undefined || ancestry.anchored?.runId === runId || currentRunId(ancestry) !== runId) return;
+    ancestry.anchored = { witnessId, runId, sequence: ancestry.sequence };
     this.hasChanged = true;
   }
 

@@ -75,7 +75,7 @@ export class FrameQueue {
   }
 
   /** Removes the oldest envelope and returns it as a frame, or returns null if the queue is empty. */
-  takeFrame(logSequence = 0): Buffer | null {
+  takeFrame(logSequence = 0, anchored = false): Buffer | null {
     if (this.length === 0) return null;
     let envelope = this.#full.shift();
     if (envelope === undefined) {
@@ -84,7 +84,7 @@ export class FrameQueue {
     }
     this.length -= envelope.items;
     this.#bytes -= envelope.bytes;
-    return encodeEnvelope({ hello: null, logSequence, ...envelope });
+    return encodeEnvelope({ hello: null, logSequence, anchored, ...envelope });
   }
 
   /** Reserves `size` bytes for `count` items in the open envelope. Returns false if that exceeds a limit. */

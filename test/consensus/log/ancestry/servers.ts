@@ -25,7 +25,7 @@ interface Process {
 }
 
 /** The files of the tracker, on a disk that never fails. */
-function diskWith(files: Record<string, Buffer>): Disk {
+export function diskWith(files: Record<string, Buffer>): Disk {
   const name = (path: string): string => path.slice(path.lastIndexOf('/') + 1);
   const done = <T>(value?: T): Promise<T | undefined> => Promise.resolve(value);
   const open = (path: string) => ({
