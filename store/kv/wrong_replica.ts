@@ -86,6 +86,7 @@ export function droppedError({ machine, group }: KvCall, reason: DropReason, lea
     case 'transferring':
       return serverIsBusy('leader_transfer', busyRetryAfterMs);
     case 'confChangePending':
+    case 'behind':
     case 'rejected':
       return serverIsBusy(`proposal_${reason}`, busyRetryAfterMs);
   }

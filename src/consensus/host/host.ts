@@ -42,6 +42,10 @@ export interface Group<Result = unknown> {
     commands: readonly Command[],
     done: (outcome: ProposalOutcome<readonly Result[]>, timing?: EntryTiming) => void,
   ): void;
+  /**
+   * Proposes a membership change. A sole voter promotes learners only once they prove to be current, and otherwise
+   * drops the change as `behind` (replica/promotion.ts).
+   */
   proposeConfChange(change: ConfChange, done: (outcome: ProposalOutcome<Result>) => void): void;
   /**
    * Waits until a linearizable read is safe. Once `done(null)` is called, engine reads see every write that
@@ -108,7 +112,8 @@ export interface EntryTiming {
   readonly engineMs: number;
 }
 
-export type DropReason = 'notLeader' | 'busy' | 'transferring' | 'confChangePending' | 'rejected' | 'stopped';
+export type DropReason =
+  'notLeader' | 'busy' | 'transferring' | 'confChangePending' | 'behind' | 'rejected' | 'stopped';
 export type ReadFailure = { readonly reason: 'notLeader' | 'busy' | 'stopped' | 'timeout'; readonly leaderId: number };
 
 export interface GroupStatus extends Omit<RaftStatus, 'progress'> {
@@ -231,6 +236,11 @@ export interface StateMachineHooks {
    * guides elections and transfers (liveness/leader_preference.ts). Replicas need not agree on it.
    */
   leaderRank?(replicaId: number): number;
+  /**
+   * Returns the context of a change that leaves the current joint configuration. With it, the successor of a sole
+   * voter completes that change by itself (replica/succession.ts).
+   */
+  leaveContext?(): Buffer;
   /** Lets the state machine stage an incoming snapshot in its own way, on top of the host's file. */
   wrapStagingFile?(descriptor: Buffer, file: StagingFile): StagingWriter;
   /** Called when the group hibernates, to release caches. A host may have ten thousand idle groups. */

@@ -135,3 +135,5 @@ export const followerCacheTicks = 100;
 export const electionsPerBetterRank = 2;
 /** The transfers that a replica attempts if it is elected but should never lead. Each can block writes. */
 export const handoverAttemptsMax = 3;
+/** The rounds in which the learners of a sole voter must catch up. After them, their promotion is dropped. */
+export const promotionRoundsMax = 10;

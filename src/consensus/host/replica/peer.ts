@@ -25,12 +25,14 @@ import { followerCacheTicks, learnedHostsMax } from '../limits.js';
 import { Hibernation } from '../liveness/hibernation.js';
 import { LeaderPreference } from '../liveness/leader_preference.js';
 import type { ProposalDone } from './proposal_waiters.js';
+import { listFirstPromotions, Promotion, reportApplied } from './promotion.js';
 import { Proposals } from './proposals.js';
 import type { PeerParts } from './peer_parts.js';
 import { Reads, type ReadDone } from './reads.js';
 import type { Replica } from './replica.js';
 import { SnapshotPins } from '../snapshots/snapshot_pins.js';
 import { ReplicaStorage } from './replica_storage.js';
+import { isReplacingSoleVoter, Succession } from './succession.js';
 
 /**
  * One group's running replica. It drives the Raft core and tracks the pending proposals and reads.
@@ -74,6 +76,9 @@ export class Peer<Result> implements Group<Result>, Replica {
   /** Allocated on first use and released on hibernation. */
   #proposals: Proposals<Result> | null = null;
   #reads: Reads | null = null;
+  /** These exist only during a change of the voters or of the leader. */
+  #promotion: Promotion | null = null;
+  #succession: Succession | null = null;
   /**
    * The hosts of replicas that the state machine does not know yet, learned from their messages. It is
    * allocated on demand, because a map for each of ten thousand groups would waste memory.
@@ -145,7 +150,18 @@ export class Peer<Result> implements Group<Result>, Replica {
   }
 
   proposeConfChange(change: ConfChange, done: ProposalDone<Result>): void {
-    this.#proposalsFor(done)?.addChange(change, done);
+    const proposals = this.#proposalsFor(done);
+    if (proposals === null) return;
+    const learnerIds = this.isLeader() ? listFirstPromotions(this.confState, change) : [];
+    if (learnerIds.length === 0) proposals.addChange(change, done);
+    else if (this.#promotion !== null) proposals.rejectAsync(done, 'confChangePending');
+    else {
+      this.#promotion = new Promotion(this.#host, this.core, learnerIds, (failure) => {
+        this.#promotion = null;
+        if (failure === null) this.#proposalsFor(done)?.addChange(change, done);
+        else proposals.rejectAsync(done, failure);
+      });
+    }
   }
 
   /** Returns the proposal queue. If the replica is stopped, rejects the proposal and returns null. */
@@ -268,6 +284,12 @@ export class Peer<Result> implements Group<Result>, Replica {
     this.#stayAwake(message.from !== this.core.leaderId);
     this.preference.onMessage(message);
     this.#step(fromHost, message);
+    if (this.#promotion !== null) {
+      this.#promotion.onMessage(message);
+      this.#markDirty();
+    }
+    if (message.type === MsgType.MsgTimeoutNow && this.follows(message))
+      (this.#succession ??= new Succession(this.#host, this)).keep(message);
   }
 
   /**
@@ -364,6 +386,18 @@ export class Peer<Result> implements Group<Result>, Replica {
     if (this.core.isOrphaned()) this.forgetLeader();
     this.#proposals?.expire();
     this.#reads?.tick();
+    if (this.#promotion !== null) {
+      this.#promotion.tick();
+      this.#use();
+    }
+    this.#advanceSuccession();
+  }
+
+  #advanceSuccession(): void {
+    if (this.#succession === null && !isReplacingSoleVoter(this.confState)) return;
+    this.#succession ??= new Succession(this.#host, this);
+    if (!this.#succession.advance()) this.#succession = null;
+    if (this.core.hasReady()) this.#markDirty();
   }
 
   /** Marks the group as in use, which restarts its hibernation timer. */
@@ -465,7 +499,9 @@ export class Peer<Result> implements Group<Result>, Replica {
 
   synced({ messagesAfterSync, mark }: Ready): void {
     if (this.stopped) return;
+    const isLearner = this.confState.learners.includes(this.replicaId);
     for (const message of messagesAfterSync) {
+      if (isLearner) reportApplied(this.#host, message, this.appliedIndex);
       if (message.to === this.replicaId) this.core.step(message);
       else this.#parts.outbox.send(this, message);
     }
@@ -512,6 +548,7 @@ export class Peer<Result> implements Group<Result>, Replica {
   appliedAdvanced(): void {
     if (this.stopped) return;
     this.#reads?.appliedTo(this.appliedIndex);
+    this.#advanceSuccession();
     // Usually there is no further work.
     if (this.storage.hasSnapshot || this.core.hasReady()) this.#markDirty();
   }
@@ -562,6 +599,7 @@ export class Peer<Result> implements Group<Result>, Replica {
     if (!this.stopped) {
       this.stopped = true;
       this.#parts.awake.delete(this);
+      this.#promotion?.finish('stopped');
       this.#proposals?.stop();
       this.#reads?.stop();
     }
