@@ -5,7 +5,9 @@ import { plural } from '../../src/base/plural.js';
 
 /** The next change that brings the Raft configuration closer to the desired members. */
 export type MemberChange =
-  | { readonly kind: 'addLearner' | 'promote' | 'remove' | 'handOver'; readonly memberId: number }
+  | { readonly kind: 'addLearner' | 'remove' | 'handOver'; readonly memberId: number }
+  /** Promotes the member, and `partnerId` in the same joint change. */
+  | { readonly kind: 'promote'; readonly memberId: number; readonly partnerId?: number }
   /** The member's removal from the configuration is durable, so its record can be deleted. */
   | { readonly kind: 'forget'; readonly memberId: number }
   /** Nothing can be done right now. */
@@ -16,6 +18,9 @@ export type MemberChange =
  * single server, so that any majority of the old configuration overlaps any majority of the new one (INV-9;
  * Raft thesis §4.1). This function is pure and depends only on the current state, so a new leader continues
  * where its predecessor stopped.
+ *
+ * The exception is a sole voter that is to get two more. It promotes them together, because with two voters the
+ * group would need both.
  *
  * For `isMembershipCommitted`, see Group.isMembershipCommitted().
  */
@@ -32,10 +37,11 @@ export function nextMemberChange(
   const missing = records.find((m) => !m.leaving && !isMember(m.memberId));
   if (missing !== undefined) return { kind: 'addLearner', memberId: missing.memberId };
   const { replicaId } = status;
-  const ready = records.find(
-    (m) => !m.leaving && learners.includes(m.memberId) && describeLag(status, m.memberId) === null,
-  );
-  if (ready !== undefined) return { kind: 'promote', memberId: ready.memberId };
+  const staying = records.filter((m) => !m.leaving).map((m) => m.memberId);
+  const [ready, partnerId] = staying.filter((id) => learners.includes(id) && describeLag(status, id) === null);
+  const needsPartner = voters.length === 1 && staying.length > 2;
+  if (ready !== undefined && !needsPartner) return { kind: 'promote', memberId: ready };
+  if (ready !== undefined && partnerId !== undefined) return { kind: 'promote', memberId: ready, partnerId };
   const removed = records.find((m) => m.leaving && !isMember(m.memberId));
   if (removed !== undefined) {
     if (isMembershipCommitted()) return { kind: 'forget', memberId: removed.memberId };
@@ -48,6 +54,8 @@ export function nextMemberChange(
   // The leader is removed last, because each leadership transfer causes an election.
   const leaving = records.filter((m) => m.leaving).sort((a, b) => order(a, replicaId) - order(b, replicaId))[0];
   if (leaving !== undefined) return removal(leaving.memberId, records, status);
+  if (ready !== undefined)
+    return { kind: 'wait', memberId: ready, reason: 'it votes once a third member has caught up too' };
   const lagging = records.find((m) => learners.includes(m.memberId));
   if (lagging === undefined) return null;
   return {

@@ -2,7 +2,7 @@ import { markReached } from '../../src/base/coverage_marks.js';
 import type { Logger } from '../../src/base/logger.js';
 import type { Runtime, TimerHandle } from '../../src/base/runtime.js';
 import type { Group, ProposalOutcome } from '../../src/consensus/host/host.js';
-import { type ConfChangeSingle, ConfChangeTransition, ConfChangeType } from '../../src/raft/confchange/conf_change.js';
+import { ConfChangeTransition, ConfChangeType } from '../../src/raft/confchange/conf_change.js';
 import { memberCheckMs } from '../limits.js';
 import { type MemberChange, nextMemberChange } from './member_changes.js';
 import type { MemberAddress } from '../../src/gen/skerry/v1/members.js';
@@ -107,13 +107,17 @@ export class Membership {
       case 'promote':
       case 'remove':
         logger.info({ memberId, change: change.kind }, 'changing the placement members');
-        this.#changeGroup({ type: confChangeTypes[change.kind], replicaId: memberId });
+        this.#changeGroup(
+          confChangeTypes[change.kind],
+          change.kind === 'promote' && change.partnerId !== undefined ? [memberId, change.partnerId] : [memberId],
+        );
     }
   }
 
-  #changeGroup(single: ConfChangeSingle): void {
+  #changeGroup(type: ConfChangeType, memberIds: readonly number[]): void {
     this.#busy = true;
-    const change = { transition: ConfChangeTransition.Auto, changes: [single], context: noContext };
+    const changes = memberIds.map((replicaId) => ({ type, replicaId }));
+    const change = { transition: ConfChangeTransition.Auto, changes, context: noContext };
     this.#options.group.proposeConfChange(change, (outcome) => this.#onConfChangeOutcome(outcome));
   }
 

@@ -20,12 +20,13 @@ import { previewSteps } from './plans.js';
 
 /*
  * Decides whether an operator should go on. The controller asks before every command and at every tick, so no
- * change of a store, a drain or a policy has to announce itself. There are three kinds of objections:
+ * change of a store, a drain or a policy has to announce itself. There are four kinds of objections:
  *
  * - The operator's reason has ended. Its kind names the reason (`reasons` below), so every record in the journal
  *   has it, whichever release wrote it.
  * - A store that would get a replica or the leadership is being given up.
  * - The result would break a rule of the policy.
+ * - A sole voter would come to depend on a second one, although nobody has asked for two.
  *
  * An objection that exists when the operator is created is waived, because its author knew of it: a repair or a
  * forced change may break a rule. Any later one ends the operator.
@@ -129,6 +130,7 @@ export function listObjections(view: ClusterView, shard: ShardRecord, operator: 
     ...(lapse === null ? [] : [{ key: lapsedKey, text: lapse }]),
     ...listLeaving(change),
     ...listBreaches(change),
+    ...listTwoVoters(change),
   ];
 }
 
@@ -156,8 +158,9 @@ function findLapse(change: Change): string | null {
   // An administrator's request lasts until it is canceled.
   if (plan.source === 'admin') return null;
   // Once the voters are in place, the remaining steps only tidy up.
-  const hasPromoted = plan.steps.some(({ kind }) => kind === 'enterJoint' || kind === 'promoteLearner');
-  if (hasPromoted && listNew(before.voters, after.voters).length === 0) return null;
+  const changesVoters = plan.steps.some(({ kind }) => kind === 'enterJoint' || kind === 'promoteLearner');
+  const isInPlace = before.voters.length === after.voters.length && listNew(before.voters, after.voters).length === 0;
+  if (changesVoters && isInPlace) return null;
   // A replica that has to leave is a reason for any change that removes it, so its copy is not wasted.
   const isReplacing = effect.adds.length > 0 && effect.removes.some(mustLeave(change));
   return isReplacing ? null : (reasons[plan.kind] ?? lasting)(change);
@@ -213,6 +216,14 @@ function listLeaving({ view, effect, before, after }: Change): Objection[] {
     key: `store ${store.storeId}`,
     text: evictionReason(view, store) ?? `store ${store.storeId} was removed`,
   }));
+}
+
+/** The policy may have changed since the operator began, or release 0.6.0 may have planned it. */
+function listTwoVoters({ plan, slots, before }: Change): Objection[] {
+  const isDue = plan.source !== 'admin' && before.voters.length === 1 && slots.rules.voters > 2;
+  return isDue && plan.steps.some(({ kind }) => kind === 'promoteLearner')
+    ? [{ key: 'two voters', text: 'the shard would depend on both of two voters' }]
+    : [];
 }
 
 /** It leaves out the learners of overrides, which change with the operator that an administrator requests. */

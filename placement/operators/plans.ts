@@ -33,6 +33,8 @@ type NextLayout = Readonly<Record<keyof Layout, readonly { readonly storeId: num
  *
  *   add learners ─▶ (caught up) ─▶ transfer leader, if its replica leaves
  *     ─▶ enter joint: promote and remove ─▶ leave joint ─▶ add and remove the lasting learners
+ *
+ * Voters that are only added or only removed change one at a time, unless the shard would pass through two voters.
  */
 export function layoutSteps(view: ClusterView, shard: ShardRecord, next: NextLayout, loads: StoreLoads): Step[] {
   const leaderStoreId = view.findLeader(shard.shardId)?.leaderStoreId ?? 0;
@@ -51,13 +53,18 @@ function voterSteps(shard: ShardRecord, next: NextLayout, transfer: readonly Ste
   const promote = next.voters.map(({ storeId }) => storeId).filter((storeId) => !includes(voters, storeId));
   const leaving = voters.filter(({ storeId }) => !includes(next.voters, storeId));
   const idOn = (storeId: number): number => replicaOn(shard, storeId)?.replicaId ?? newReplica;
-  if (leaving.length === 0) return promote.flatMap((storeId) => addSteps(storeId, idOn(storeId)));
+  const counts = [voters.length, next.voters.length];
+  if (Math.min(...counts) > 1 || Math.max(...counts) < 3) {
+    if (leaving.length === 0) return promote.flatMap((storeId) => addSteps(storeId, idOn(storeId)));
+    if (promote.length === 0) return [...transfer, ...leaving.map(removeStep)];
+  }
   const [first] = promote;
-  if (first === undefined) return [...transfer, ...leaving.map(removeStep)];
   // If all voters leave, there is no successor until the joint configuration. Without a transfer, the shard
   // would wait for an election.
   const handOver: Step[] =
-    leaving.length < voters.length ? [] : [{ kind: 'transferLeader', storeId: heirStoreId ?? first }];
+    first === undefined || leaving.length < voters.length
+      ? []
+      : [{ kind: 'transferLeader', storeId: heirStoreId ?? first }];
   return [
     ...promote.map((storeId): Step => ({ kind: 'addLearner', storeId, replicaId: idOn(storeId) })),
     ...transfer,

@@ -261,6 +261,13 @@ function checkQuorum(shard: ShardRecord, view: ClusterView, change: VoterChange,
   return loss === null ? null : wait(loss.reason);
 }
 
+/** The leader checks this more strictly, unless its store runs release 0.6.0. */
+function checkFirstVoters(storeIds: readonly number[], shard: ShardRecord, view: ClusterView): StepState | null {
+  if (shard.replicas.filter(({ role }) => role === ReplicaRole.VOTER).length > 1) return null;
+  const behind = storeIds.find((id) => !view.isCaughtUp(shard.shardId, replicaOn(shard, id)?.replicaId ?? 0));
+  return behind === undefined ? null : wait(`the learner on store ${behind} is behind`);
+}
+
 function promoteLearner(step: StepOf<'promoteLearner'>, shard: ShardRecord, view: ClusterView): StepState {
   const { storeId } = step;
   const existing = replicaOn(shard, storeId);
@@ -269,6 +276,7 @@ function promoteLearner(step: StepOf<'promoteLearner'>, shard: ShardRecord, view
   if (existing.role !== ReplicaRole.LEARNER) return broken('the shard is in a joint configuration');
   return (
     checkStoresPresent([storeId], view) ??
+    checkFirstVoters([storeId], shard, view) ??
     checkQuorum(shard, view, { promote: [storeId], remove: [] }, step) ??
     changeReplicas(shard, [{ ...existing, role: ReplicaRole.VOTER }], false)
   );
@@ -294,6 +302,7 @@ function enterJoint(step: StepOf<'enterJoint'>, shard: ShardRecord, view: Cluste
   }
   return (
     checkStoresPresent(promote, view) ??
+    checkFirstVoters(promote, shard, view) ??
     checkQuorum(shard, view, { promote, remove }, step) ??
     transferFirst(remove, shard, view) ??
     changeReplicas(shard, changes, true)

@@ -74,6 +74,8 @@ function listRisks(before: ShardLayout, { context, slots, current: { voters } }:
     risks.push(`the shard would lose its quorum with one ${label}`);
   if (voters.length < before.current.voters.length && voters.length < 3)
     risks.push('the shard would lose its quorum with any one store');
+  if (voters.length === 2 && before.current.voters.length === 1)
+    risks.push('the shard would need both of its stores until it has a third voter');
   return risks;
 }
 

@@ -118,6 +118,28 @@ export class ShardLayout {
       .slice(0, unmatched.length);
   }
 
+  /** Whether a spare learner stays although it cannot be promoted now. */
+  keepsSpare(learner: StoreRecord): boolean {
+    return this.listStandIns().includes(learner) || this.#isWaiting(learner);
+  }
+
+  /** Whether the shard has one voter and needs at least three, so that it must gain two at once. */
+  get isGrowing(): boolean {
+    return this.current.voters.length === 1 && this.slots.rules.voters > 2;
+  }
+
+  /** Whether a learner stays until the only voter can promote two together. Its store may be restarting. */
+  #isWaiting(learner: StoreRecord): boolean {
+    const { storeId, state } = learner;
+    if (!this.isGrowing || state === 'draining' || this.isLost(storeId) || !this.mayVoteOn(learner)) return false;
+    const promotion: NewReplica = { role: 'voter', from: 0, purpose: 'rule' };
+    return (
+      this.context.view.report(storeId)?.diskFull !== true &&
+      this.#rejectFit(promotion, this.rate(this.with(promotion, learner))) === null &&
+      this.fit.sharedHosts === 0
+    );
+  }
+
   /** An administrator drains a store that does not respond in order to rebuild its replicas at once. */
   isLost(storeId: number): boolean {
     const { view, stores } = this.context;
@@ -321,8 +343,7 @@ export function isSettled(context: PlanningContext, shard: ShardRecord): boolean
   if (!context.view.isHealthy(shard)) return false;
   if (shard.replicas.every(({ role }) => role === ReplicaRole.VOTER)) return true;
   const layout = new ShardLayout(context, shard);
-  const spare = layout.listSpareLearners().length;
-  return !isJointShard(shard) && (spare === 0 || spare === layout.listStandIns().length);
+  return !isJointShard(shard) && layout.listSpareLearners().every((store) => layout.keepsSpare(store));
 }
 
 /** An override's learner is not required while its store is down or draining. */

@@ -13,7 +13,8 @@ import { findImprovement } from '../rules/fit.js';
  *
  * - An override's learner that lost its data is replaced on the same store.
  * - A spare learner, such as one that an operator left behind, is promoted if a voter is missing, lost,
- *   draining or placed worse. Otherwise it is removed, unless it stands in for a learner that no store fits.
+ *   draining or placed worse. Otherwise it is removed, unless it stands in for a learner that no store fits,
+ *   or waits for the third voter of a growing shard (sole_voter.ts).
  */
 export function checkLearners(layout: ShardLayout): CheckResult {
   const { shard, slots } = layout;
@@ -33,7 +34,7 @@ export function checkLearners(layout: ShardLayout): CheckResult {
     const store = stores.get(storeId);
     if (store !== undefined && !spare.includes(store)) continue;
     const promotion = store && findPromotion(layout, store);
-    if (store !== undefined && promotion === undefined && layout.listStandIns().includes(store)) continue;
+    if (store !== undefined && promotion === undefined && layout.keepsSpare(store)) continue;
     if (store === undefined || promotion === undefined)
       return repair(
         shard,
@@ -55,7 +56,9 @@ export function checkLearners(layout: ShardLayout): CheckResult {
 function findPromotion(layout: ShardLayout, learner: StoreRecord): NewReplica | undefined {
   const { current, slots, fit } = layout;
   const leaving: NewReplica[] =
-    current.voters.length < slots.rules.voters ? [{ role: 'voter', from: 0, purpose: 'rule' }] : [];
+    current.voters.length < slots.rules.voters && !layout.isGrowing
+      ? [{ role: 'voter', from: 0, purpose: 'rule' }]
+      : [];
   const misplaced: NewReplica[] = [];
   // The learner's own faults, such as a shared host, also end with its removal.
   const without = { ...fit, sharedHosts: layout.rate(layout.without(learner.storeId)).sharedHosts };

@@ -1,14 +1,15 @@
 import { type Replica, ReplicaRole } from '../../../src/gen/skerry/v1/meta.js';
 import { replicaScore } from '../choose_target.js';
 import type { ClusterView } from '../../view/cluster_view.js';
-import { layoutSteps, removeSteps, renewSteps } from '../../operators/plans.js';
+import { layoutSteps, previewSteps, removeSteps, renewSteps } from '../../operators/plans.js';
 import { findQuorumLoss } from '../../operators/quorum_check.js';
 import { ignoreMaintenance, type Step } from '../../operators/step.js';
 import type { ShardRecord } from '../../state/state_records.js';
 import { compareFits, findRegression, requirements } from '../rules/fit.js';
 import { blocked, type CheckResult, chooseResult, repair, healthy } from './check_result.js';
-import type { NewReplica, ShardLayout } from '../shard_layout.js';
+import { type NewReplica, ShardLayout } from '../shard_layout.js';
 import { planAddition, planLayout } from './layout_repair.js';
+import { planFirstVoters } from './sole_voter.js';
 
 /**
  * Maintains the voters of a shard. It replaces corrupt voters and those on stores that are down or being
@@ -18,6 +19,8 @@ import { planAddition, planLayout } from './layout_repair.js';
  * A voter is removed in the same joint change that promotes its replacement, so the number of voters never
  * drops. The exception is a corrupt voter that no other store can replace. It does not participate in Raft,
  * so it is removed first and then recreated on the same store.
+ *
+ * A shard goes from one voter to three, and back, in one change, because with two it would need both stores.
  */
 export function checkReplicas(layout: ShardLayout): CheckResult {
   return chooseResult(listChanges(layout));
@@ -28,7 +31,7 @@ function* listChanges(layout: ShardLayout): Iterable<CheckResult> {
   const { view } = layout.context;
   const voters = shard.replicas.filter((r) => r.role === ReplicaRole.VOTER);
   const required = layout.slots.rules.voters;
-  if (voters.length > required) yield removeExtra(layout, voters);
+  if (voters.length > required) yield removeExtra(layout, voters.length);
   const corrupt = voters.find((r) => view.isQuarantined(r.replicaId));
   if (corrupt !== undefined && voters.length === 1) {
     yield blocked('replace-damaged-replica', `the replica on store ${corrupt.storeId} lost data`, { kind: 'onlyCopy' });
@@ -47,7 +50,9 @@ function* listChanges(layout: ShardLayout): Iterable<CheckResult> {
   }
   if (voters.length < required) {
     const desired = { kind: 'add-replica', reason: `${voters.length} of ${required} voters` };
-    yield planAddition(layout, desired, { role: 'voter', from: 0, purpose: 'rule' });
+    yield layout.isGrowing
+      ? planFirstVoters(layout, desired)
+      : planAddition(layout, desired, { role: 'voter', from: 0, purpose: 'rule' });
   }
   if (renewal.kind === 'blocked') yield renewal;
   const from = voters.find((replica) => isStranded(view, shard, replica))?.storeId;
@@ -97,10 +102,39 @@ function hasMajorityWithout(view: ClusterView, shard: ShardRecord, leaving: Repl
   return healthy.length > others.length / 2;
 }
 
-function removeExtra(layout: ShardLayout, voters: readonly Replica[]): CheckResult {
+function removeExtra(layout: ShardLayout, voterCount: number): CheckResult {
+  const { shard, context } = layout;
+  const { view, loads } = context;
+  const desired = { kind: 'remove-extra-replica', reason: `${voterCount} voters, more than required` };
+  // If the policy keeps a voter whose store is in maintenance, the shard depends on that store at its owner's request.
+  const remove = (steps: readonly Step[], keepsQuorum: boolean): CheckResult =>
+    repair(shard, desired.kind, desired.reason, keepsQuorum ? steps : steps.map(ignoreMaintenance));
+  const first = chooseRemoval(layout);
+  if (first !== undefined) {
+    const steps = removeSteps(view, shard, first.storeId, first.replicaId, loads);
+    if (voterCount !== 3 || layout.slots.rules.voters !== 1) return remove(steps, first.keepsQuorum);
+    const second = chooseRemoval(new ShardLayout(context, previewSteps(shard, steps), layout.slots));
+    if (second !== undefined) {
+      const leaving = [first.storeId, second.storeId];
+      const keepsQuorum = findQuorumLoss(view, shard, { promote: [], remove: leaving }) === null;
+      return remove(layoutSteps(view, shard, layout.without(...leaving), loads), keepsQuorum);
+    }
+  }
+  const found = layout.search('voters');
+  return found === null
+    ? blocked(desired.kind, desired.reason, { kind: 'indispensable' })
+    : remove(layoutSteps(view, shard, found, loads), !found.voters.some(({ state }) => state === 'maintenance'));
+}
+
+interface Removal extends Pick<Replica, 'storeId' | 'replicaId'> {
+  readonly keepsQuorum: boolean;
+}
+
+/** Returns the voter that the shard misses least, unless its rules need all of them. */
+function chooseRemoval(layout: ShardLayout): Removal | undefined {
   const { shard } = layout;
   const { view, loads } = layout.context;
-  const desired = { kind: 'remove-extra-replica', reason: `${voters.length} voters, more than required` };
+  const voters = shard.replicas.filter((r) => r.role === ReplicaRole.VOTER);
   const leaderStoreId = view.findLeader(shard.shardId)?.leaderStoreId;
   const removals = voters.flatMap(({ storeId, replicaId }) => {
     const fit = layout.rate(layout.without(storeId));
@@ -123,15 +157,7 @@ function removeExtra(layout: ShardLayout, voters: readonly Replica[]): CheckResu
   const [first] = removals.sort(
     (a, b) => compareLists(b.faults, a.faults) || compareFits(a.fit, b.fit) || compareLists(b.ease, a.ease),
   );
-  // If the policy keeps a voter whose store is in maintenance, the shard depends on that store at its owner's request.
-  const remove = (steps: readonly Step[], keepsQuorum: boolean): CheckResult =>
-    repair(shard, desired.kind, desired.reason, keepsQuorum ? steps : steps.map(ignoreMaintenance));
-  if (first !== undefined)
-    return remove(removeSteps(view, shard, first.storeId, first.replicaId, loads), first.keepsQuorum);
-  const found = layout.search('voters');
-  return found === null
-    ? blocked(desired.kind, desired.reason, { kind: 'indispensable' })
-    : remove(layoutSteps(view, shard, found, loads), !found.voters.some(({ state }) => state === 'maintenance'));
+  return first;
 }
 
 function compareLists(a: readonly number[], b: readonly number[]): number {

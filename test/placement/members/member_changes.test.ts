@@ -44,6 +44,29 @@ const cases: readonly Case[] = [
     expected: 'wait 2',
   },
   { title: 'a learner that has caught up votes', members: '1 2', voters: [1], learners: [2], expected: 'promote 2' },
+  {
+    title: 'a sole voter promotes two learners together',
+    members: '1 2 3',
+    voters: [1],
+    learners: [2, 3],
+    expected: 'promote 2 and 3',
+  },
+  {
+    title: 'a sole voter does not promote one of two learners',
+    members: '1 2 3',
+    voters: [1],
+    learners: [2, 3],
+    progress: { 3: 'silent' },
+    expected: 'wait 2',
+  },
+  {
+    title: 'a learner that leaves is not waited for',
+    members: '1 2 3-',
+    voters: [1],
+    learners: [2, 3],
+    progress: { 3: 'silent' },
+    expected: 'promote 2',
+  },
   { title: 'a follower that leaves is removed', members: '1 2 3-', voters: [1, 2, 3], expected: 'remove 3' },
   {
     title: 'a follower does not leave when that would take the majority',
@@ -129,7 +152,9 @@ function changeOf(given: Case): string {
     { replicaId: 1, confState, progress, lastIndex },
     () => given.settled ?? true,
   );
-  return change === null ? 'nothing' : `${change.kind} ${change.memberId}`;
+  if (change === null) return 'nothing';
+  const partner = change.kind === 'promote' && change.partnerId !== undefined ? ` and ${change.partnerId}` : '';
+  return `${change.kind} ${change.memberId}${partner}`;
 }
 
 for (const given of cases) {

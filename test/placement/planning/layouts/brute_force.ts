@@ -43,6 +43,8 @@ function canFill([on, ...rest]: readonly LabelRule[][], stores: readonly StoreRe
 export function listBrokenRules(rules: PlacementRules, { voters, learners }: Holders): string[] {
   const count = (stores: readonly StoreRecord[], key: string): number =>
     new Set(stores.map((store) => readLabel(store, key))).size;
+  // A sole voter does not promote a second one before it has a third.
+  const waiting = voters.length === 1 && rules.voters > 2 ? 1 : 0;
   const met = {
     voters: voters.length === rules.voters,
     hosts: count([...voters, ...learners], 'host') === voters.length + learners.length,
@@ -54,7 +56,7 @@ export function listBrokenRules(rules: PlacementRules, { voters, learners }: Hol
     leader: voters.some((store) => isPreferredLeader(rules, store)),
     spread: count(voters, rules.spread) >= rules.spreadOver,
     learners: canFill(expand(rules.learners), learners),
-    'no further learner': learners.length <= expand(rules.learners).length,
+    'no further learner': learners.length <= expand(rules.learners).length + waiting,
   };
   return Object.entries(met).flatMap(([name, isMet]) => (isMet ? [] : name));
 }

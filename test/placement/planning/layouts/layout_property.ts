@@ -80,6 +80,8 @@ export class LayoutTrial {
     }
     if (state !== 'success' && !(isOvertaken && state === 'canceled')) fail(`failed: ${reason}`);
     const rules = view.effectiveRules(shard);
+    const counts = [before.voters.length, rules.voters];
+    if (after.voters.length === 2 && counts.includes(1) && !counts.includes(2)) fail('passed through two voters');
     const isRepair = before.voters.some((store) => !this.#isAlive(store) && !after.voters.includes(store));
     // A replica on a dead store meets no rule.
     const broken = [before, filter(before, (store) => this.#isAlive(store))].flatMap((one) =>
@@ -87,7 +89,9 @@ export class LayoutTrial {
     );
     if (isRepair && before.learners.some((store) => after.voters.includes(store))) broken.push('learners');
     for (const name of listBrokenRules(rules, after)) if (!broken.includes(name)) fail(`broke the rule "${name}"`);
-    const regions = before.voters.map((store) => readLabel(store, 'region'));
+    // A sole voter gains two at once, and the third may go to the region of the second.
+    const second = before.voters.length === 1 ? after.voters.filter((store) => isAllowedVoter(rules, store)) : [];
+    const regions = [...before.voters, ...second].map((store) => readLabel(store, 'region'));
     if (after.voters.some((store) => !isAllowedVoter(rules, store) && !regions.includes(readLabel(store, 'region'))))
       fail('took the data to another region');
     const added = all(after).filter((store) => !all(before).includes(store));

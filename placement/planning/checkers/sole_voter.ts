@@ -1,0 +1,39 @@
+import { addSteps, previewSteps } from '../../operators/plans.js';
+import type { StoreRecord } from '../../state/state_records.js';
+import type { Layout } from '../rules/fit.js';
+import { type NewReplica, ShardLayout } from '../shard_layout.js';
+import { blocked, type CheckResult, type DesiredChange } from './check_result.js';
+import { planLayout } from './layout_repair.js';
+
+const addition: NewReplica = { role: 'voter', from: 0, purpose: 'rule' };
+
+/**
+ * Grows a shard from one voter to three in one change. With two voters it would stop when either store does, and
+ * could then not even remove that voter. While only one store can take a replica, it gets a learner, which is a
+ * second copy that the shard does not depend on.
+ */
+export function planFirstVoters(layout: ShardLayout, desired: DesiredChange): CheckResult {
+  const second = findNextVoter(layout);
+  const withSecond = second === undefined ? layout : withVoter(layout, second);
+  const third = second && findNextVoter(withSecond);
+  const next = third === undefined ? layout.search('voters') : dropSpares(withVoter(withSecond, third));
+  if (next !== null) return planLayout(layout, desired, next);
+  if (second !== undefined && layout.listSpareLearners().length === 0)
+    return planLayout(layout, desired, layout.with({ ...addition, role: 'learner' }, second));
+  return blocked(desired.kind, desired.reason, { kind: 'noCandidate', rejected: withSecond.listRejections(addition) });
+}
+
+function findNextVoter(layout: ShardLayout): StoreRecord | undefined {
+  const learner = layout.listSpareLearners().find((store) => layout.mayPromote(addition, store));
+  return learner ?? layout.findTarget(addition)?.store;
+}
+
+/** A learner that has waited in vain leaves in the same operator. */
+function dropSpares(grown: ShardLayout): Layout {
+  const spare = grown.listSpareLearners().filter((store) => !grown.keepsSpare(store));
+  return grown.without(...spare.map(({ storeId }) => storeId));
+}
+
+function withVoter({ context, shard, slots }: ShardLayout, { storeId }: StoreRecord): ShardLayout {
+  return new ShardLayout(context, previewSteps(shard, addSteps(storeId)), slots);
+}
