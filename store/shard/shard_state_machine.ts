@@ -331,6 +331,10 @@ export class ShardStateMachine implements StateMachine<WriteOutcome>, Required<S
     ctx.batch.put(replicaKey(shard.shardId), recordAt(this.#recordHead, this.#appliedIndex, this.#appliedTerm));
   }
 
+  leaveContext(): Buffer {
+    return Buffer.from(ConfChangeContext.encode({ epoch: this.#current.epoch, replicas: [] }).finish());
+  }
+
   findHost(replicaId: number): number {
     // There are few replicas: a loop costs less time and memory than a map.
     for (const replica of this.#current.replicas) if (replica.replicaId === replicaId) return replica.storeId;

@@ -15,8 +15,9 @@ export function listFirstPromotions({ voters, votersOutgoing, learners }: ConfSt
 
 /** Makes a learner's acknowledgement say how much it has applied. Release 0.6.0 sends 0 instead. */
 export function reportApplied(host: HostContext, response: Message, appliedIndex: number): void {
+  if (response.type !== MsgType.MsgAppResp || response.reject) return;
   // For a while after a stall of its disk, a host refuses to lead. It then claims as little as it can.
-  if (response.type === MsgType.MsgAppResp) response.commit = host.diskStalled ? 1 : appliedIndex;
+  response.rejectHint = host.diskStalled ? 1 : appliedIndex;
 }
 
 interface Round {
@@ -38,8 +39,8 @@ interface Round {
  * tick, or that was no shorter than the one before, because then only the round trip remains. It is dropped if a round
  * takes an election timeout.
  *
- * A learner sends its applied index in the field `commit` of MsgAppResp, which Raft does not use. Without it, only
- * the sync counts.
+ * A learner sends its applied index in the field `rejectHint`, which Raft does not use in an acknowledgement. Without
+ * it, only the sync counts.
  */
 export class Promotion {
   readonly #host: HostContext;
@@ -63,7 +64,7 @@ export class Promotion {
     this.#round = this.#startRound();
   }
 
-  onMessage({ type, term, from, reject, index, commit: applied }: Message): void {
+  onMessage({ type, term, from, reject, index, rejectHint: applied }: Message): void {
     const { syncIndex, applyIndex, startedMs, waitsFor } = this.#round;
     if (type !== MsgType.MsgAppResp || reject || term !== this.#term) return;
     if (index < syncIndex || (applied !== 0 && applied < applyIndex)) return;
