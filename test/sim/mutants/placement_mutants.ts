@@ -2,7 +2,7 @@ import type { SimMutant } from './mutant.js';
 
 const foundBy = { test: 'placement/fickle_operator.long', seeds: 40 };
 
-/** Each of these breaks one of the four rules of the test with the fickle operator. */
+/** Most of these break one of the four rules of the test with the fickle operator. */
 export const placementMutants: readonly SimMutant[] = [
   {
     name: 'draining-store-gains-voter',
@@ -48,5 +48,23 @@ export const placementMutants: readonly SimMutant[] = [
     replace: 'blocker: null }',
     about: 'a shard breaks its policy for good, and `shard why` names no obstacle',
     foundBy,
+  },
+  {
+    name: 'sole-voter-promotes-one',
+    area: 'membership',
+    file: 'placement/planning/shard_layout.js',
+    find: 'return this.current.voters.length === 1 && this.slots.rules.voters > 2;',
+    replace: 'return false;',
+    about: 'a shard grows from one voter to two, and then needs both',
+    foundBy: { scenario: 'soleVoterGrows' },
+  },
+  {
+    name: 'sole-voter-promotes-unproven',
+    area: 'membership',
+    file: 'src/consensus/host/replica/peer.js',
+    find: 'this.isLeader() ? listFirstPromotions(this.confState, change) : []',
+    replace: '[]',
+    about: 'the only voter of a shard promotes a learner that has stalled since its last report',
+    foundBy: { scenario: 'soleVoterMoves' },
   },
 ];

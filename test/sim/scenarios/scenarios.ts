@@ -28,6 +28,7 @@ import {
   watcherMissesDelete,
   writesBehindSplit,
 } from './shard_scenarios.js';
+import { soleVoterGrows, soleVoterMoves } from './sole_voter_scenarios.js';
 import { createStage } from './stage.js';
 import { leaderClockLags, repairAfterWrongTime, restartDuringRepair, revisionRunsAhead } from './time_scenarios.js';
 import {
@@ -91,6 +92,8 @@ const scenarios = {
   randomAdminRequests,
   oldCopyMeetsLaggard,
   cloneMisleadsWitness,
+  soleVoterGrows,
+  soleVoterMoves,
 };
 
 export type ScenarioName = keyof typeof scenarios;
