@@ -31,6 +31,7 @@ import { SimClock } from './sim_clock.js';
 import { checkCover, ShardOracle } from './shard_oracle.js';
 import type { FailureKind } from './verdict.js';
 import { classifyFailure, LivenessError, SafetyError, UndecidedError } from './verdict.js';
+import { VoterOracle } from './voter_oracle.js';
 import { Transactors } from './transactors.js';
 import { HistoryReaders } from './history_readers.js';
 import { Lockers } from './lockers.js';
@@ -198,6 +199,7 @@ class Simulation {
   readonly #rangeRules: RangeRules;
   readonly #shards = new ShardOracle();
   readonly #lifecycle: LifecycleOracle;
+  readonly #voters = new VoterOracle();
   readonly #progress: ProgressCheck;
   readonly #profileRun: ProfileRun | null;
   readonly #plan: Plan;
@@ -274,6 +276,9 @@ class Simulation {
     const { name, storeId, shardId, shard } = event;
     this.#note(`store ${storeId}, shard ${shardId}: ${name}${shard === undefined ? '' : ` ${describeShard(shard)}`}`);
     this.#broken ??= this.#lifecycle.observe(event);
+    // Only that scenario asks for a second voter.
+    if (shard !== undefined && this.#options.scenario !== 'randomAdminRequests')
+      this.#broken ??= this.#voters.observe(shard);
     this.#profileRun?.faults.onEvent(event);
   }
 
