@@ -1,6 +1,13 @@
 import type { SimCluster } from '../cluster.js';
 import { liveVoterIsRemoved, randomAdminRequests } from './admin_scenarios.js';
-import { cloneMisleadsWitness, oldCopyMeetsLaggard } from './copy_scenarios.js';
+import {
+  cloneMisleadsWitness,
+  loopingCloneMisleadsWitness,
+  oldCopyMeetsLaggard,
+  oldCopyMeetsPlacement,
+  oldCopyStartsOften,
+  oldFollowerStartsOften,
+} from './copy_scenarios.js';
 import {
   leaderDiskStalls,
   leaderRunsAhead,
@@ -91,7 +98,11 @@ const scenarios = {
   liveVoterIsRemoved,
   randomAdminRequests,
   oldCopyMeetsLaggard,
+  oldCopyStartsOften,
+  oldCopyMeetsPlacement,
+  oldFollowerStartsOften,
   cloneMisleadsWitness,
+  loopingCloneMisleadsWitness,
   soleVoterGrows,
   soleVoterMoves,
 };
