@@ -132,6 +132,27 @@ t.test('a recovery restarts the parent from the rows of its displaced replica', 
   t.strictSame([...unrecoverable, ...cluster.listOverlaps(), ...cluster.failures], []);
 });
 
+t.test('the source of a merge stays for its target, which catches up from the log', async (t) => {
+  const { cluster, kv, parent, lastId, split, leaveStore2 } = await start();
+  await cluster.run(split(parent, 'm'));
+  await cluster.clock.advance(2_000);
+  const sourceId = lastId();
+  const source = must(cluster.machine(1).store?.replicas.group(sourceId), 'the leader of the source');
+  const prepareIndex = source.status().lastIndex + 1;
+  const merged = cluster.operator.mergeShards({ shardId: sourceId, targetShardId: parent, wait: true });
+  while (source.status().progress.some(({ match }) => match < prepareIndex)) await cluster.clock.advance(0.1);
+  cluster.machine(3).kill();
+  await cluster.run(merged);
+  await cluster.run(split(parent, 't'));
+  await cluster.run(kv.set('z', 'z'));
+  await leaveStore2(parent);
+  for (const storeId of [1, 4]) cluster.machine(storeId).kill();
+  await cluster.boot(cluster.machine(3));
+  await cluster.clock.advance(settleMs);
+  t.strictSame([cluster.replica(3, sourceId)?.phase, cluster.replica(3, sourceId)?.isMerging], ['normal', false]);
+  await checkParentReturns(t, cluster, parent, 4);
+});
+
 t.test('no replica is displaced while a rollback is possible', async (t) => {
   holdStoresAtVersion(t, displacementVersion - 1);
   const { cluster, parent } = await loseParent('m');
