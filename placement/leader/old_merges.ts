@@ -1,18 +1,23 @@
 import { toError } from '../../src/base/thrown.js';
-import type { TimerHandle } from '../../src/base/runtime.js';
+import type { Runtime, TimerHandle } from '../../src/base/runtime.js';
 import { lifecycleVersion } from '../../src/model/cluster_version.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
-import type { PlacementMember } from '../group/placement_member.js';
+import type { Waiters } from '../group/waiters.js';
 import { listedIssuesMax, shardsPerCommandMax } from '../limits.js';
 import type { ShardRecovery } from '../recovery/recovery_plan.js';
 import { makePlan } from '../services/recovery_steps.js';
-import { timeoutError, type LeaderContext } from '../services/unary.js';
 import { TypedFailure } from '../typed_failure.js';
+import { type LeaderCall, type LeadingMember, timeoutError } from './leader_call.js';
 import type { LeaderWork } from './leader_work.js';
 
 /** The pause before each attempt. It is longer than the stores need to commit or roll back a merge themselves. */
 const attemptIntervalMs = 60_000;
 const surveyTimeoutMs = 30_000;
+
+interface MergingMember extends LeadingMember {
+  readonly waiters: Waiters;
+  readonly options: { readonly runtime: Runtime; readonly fatal: (error: Error) => void };
+}
 
 /** Whether the shard is the source of a merge that was prepared below lifecycleVersion. */
 function hasOldMerge(shard: Shard | undefined): boolean {
@@ -34,14 +39,14 @@ function onlyEndsMerge({ record: { range } }: ShardRecovery): boolean {
  * later versions, for a source that had no leader to report its merge.
  */
 export class OldMerges {
-  readonly #member: PlacementMember;
+  readonly #member: MergingMember;
   readonly #work: LeaderWork;
   /** The sources, each with the reason why the last attempt did not end its merge, if there is one. */
   readonly #sources = new Map<number, string | null>();
   #timer: TimerHandle | null = null;
   #isClosed = false;
 
-  constructor(member: PlacementMember, work: LeaderWork) {
+  constructor(member: MergingMember, work: LeaderWork) {
     this.#member = member;
     this.#work = work;
     for (const shard of member.state.shards.all()) if (hasOldMerge(shard)) this.shardChanged(shard.shardId);
@@ -90,7 +95,7 @@ export class OldMerges {
   /** @throws TypedFailure if a store does not respond, or if the leadership ends */
   async #renewSources(): Promise<void> {
     const [member, work] = [this.#member, this.#work];
-    const until: LeaderContext['until'] = async (holds) => {
+    const until: LeaderCall['until'] = async (holds) => {
       await member.waiters.wait(() => holds() || member.leading !== work, surveyTimeoutMs);
     };
     const ctx = { member, work, until };

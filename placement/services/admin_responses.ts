@@ -9,7 +9,8 @@ import { describeBlockingReason, type BlockingReason } from '../planning/blockin
 import { patrolPerTickMax } from '../limits.js';
 import { allSchedulers } from '../planning/schedulers/all_schedulers.js';
 import type { Decision } from '../planning/explain.js';
-import { catchUp, type LeaderContext, timeoutError } from './unary.js';
+import { timeoutError } from '../leader/leader_call.js';
+import { catchUp, type LeaderContext } from './unary.js';
 import { rejectPrecondition, TypedFailure } from '../typed_failure.js';
 import { storeToWire } from './convert.js';
 import { serverIsBusy } from '../../src/model/wire_errors.js';

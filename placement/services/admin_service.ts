@@ -32,15 +32,8 @@ import {
 import { getActivity, listSlowRequests } from './activity_service.js';
 import { clusterStatus, examineCluster, examineWithoutLeader } from './cluster_status.js';
 import { keyspaceToWire, operatorToWire, shardStatusToWire, storeToWire } from './convert.js';
-import {
-  catchUp,
-  type UnaryContext,
-  atLeader,
-  type LeaderContext,
-  local,
-  type ResponseBody,
-  timeoutError,
-} from './unary.js';
+import { timeoutError } from '../leader/leader_call.js';
+import { catchUp, type UnaryContext, atLeader, type LeaderContext, local, type ResponseBody } from './unary.js';
 import {
   type ChangeContext,
   type CommittedChange,

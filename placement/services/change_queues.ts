@@ -3,7 +3,8 @@ import { serverIsBusy } from '../../src/model/wire_errors.js';
 import type { LeaderWork } from '../leader/leader_work.js';
 import { changesWaitingMax } from '../limits.js';
 import { TypedFailure } from '../typed_failure.js';
-import { type LeaderContext, timeoutError } from './unary.js';
+import { timeoutError } from '../leader/leader_call.js';
+import type { LeaderContext } from './unary.js';
 
 const busyRetryMs = 100;
 

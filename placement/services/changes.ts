@@ -11,7 +11,8 @@ import { rejectExpiredRequest, type RequestClaim, type RequestRecord, toRequestK
 import { rejectArgument, TypedFailure } from '../typed_failure.js';
 import { hashRequest, issueRequestId, parseRequestId, readRequestId } from './request_ids.js';
 import { findMentionedKeyspaces, findRequestKeyspace } from './request_keyspaces.js';
-import { atLeader, catchUp, timeoutError } from './unary.js';
+import { timeoutError } from '../leader/leader_call.js';
+import { atLeader, catchUp } from './unary.js';
 import type { LeaderContext, ResponseBody, UnaryContext, UnaryHandler, UnaryReply } from './unary.js';
 import { requireClusterVersion } from './version_check.js';
 

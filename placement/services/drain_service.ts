@@ -21,7 +21,8 @@ import { type ChangeContext, hasRequestId, serveChange } from './changes.js';
 import { storeToWire } from './convert.js';
 import { adminMethods } from './encoded_ranges.js';
 import { waitForLeaderCount, waitForShardReports, waitForStoreReports } from './first_reports.js';
-import { atLeader, catchUp, type LeaderContext, type ResponseBody, timeoutError } from './unary.js';
+import { timeoutError } from '../leader/leader_call.js';
+import { atLeader, catchUp, type LeaderContext, type ResponseBody } from './unary.js';
 import { requireClusterVersion } from './version_check.js';
 import { findDrainWarnings } from './zone_warnings.js';
 

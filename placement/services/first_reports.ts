@@ -1,5 +1,6 @@
 import { leaderWaitMs } from '../limits.js';
-import { type LeaderContext, timeoutError } from './unary.js';
+import { timeoutError } from '../leader/leader_call.js';
+import type { LeaderContext } from './unary.js';
 
 /* A new leader has no reports yet. These waits keep it from treating what it does not know as a fact. */
 

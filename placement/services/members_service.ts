@@ -14,7 +14,8 @@ import { describeLag } from '../members/member_changes.js';
 import type { PlacementMember } from '../group/placement_member.js';
 import { rejectArgument, rejectPrecondition, TypedFailure } from '../typed_failure.js';
 import { checkCharacters } from './text_checks.js';
-import { atLeader, findClusterError, type LeaderContext, local, timeoutError, serve } from './unary.js';
+import { timeoutError } from '../leader/leader_call.js';
+import { atLeader, findClusterError, type LeaderContext, local, serve } from './unary.js';
 
 /** Requests about the placement group's members. The leader's Membership class carries out the changes. */
 export function membersService(member: PlacementMember): MembersServer {

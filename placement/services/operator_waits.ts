@@ -6,7 +6,8 @@ import { fromRecord, toRecord } from '../operators/operator_record.js';
 import { TypedFailure } from '../typed_failure.js';
 import { type CommittedChange, hasRequestId } from './changes.js';
 import { operatorToWire } from './convert.js';
-import { catchUp, type LeaderContext, timeoutError } from './unary.js';
+import { timeoutError } from '../leader/leader_call.js';
+import { catchUp, type LeaderContext } from './unary.js';
 
 /** The response of every call that starts, cancels or waits for an operator. */
 export interface OperatorResponse {

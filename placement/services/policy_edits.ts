@@ -25,7 +25,8 @@ import { checkPolicy, checkPolicyFits, checkRangeRules, findNewContradiction } f
 import { findWildcardHint } from './policy_status.js';
 import { checkKeys, checkRanges } from './range_checks.js';
 import { commitTogether, type PreparedChange } from './shared_commit.js';
-import { catchUp, type LeaderContext, timeoutError, type UnaryContext } from './unary.js';
+import { timeoutError } from '../leader/leader_call.js';
+import { catchUp, type LeaderContext, type UnaryContext } from './unary.js';
 import { requireClusterVersion } from './version_check.js';
 import { ChangeQueues } from './change_queues.js';
 

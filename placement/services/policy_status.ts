@@ -29,7 +29,8 @@ import { shardStatusToWire, storeToWire } from './convert.js';
 import { readKeyField } from './key_field.js';
 import { computeRevision, summarizeRules } from './policy_diff.js';
 import { describeUnmet } from './policy_warnings.js';
-import { type LeaderContext, timeoutError } from './unary.js';
+import { timeoutError } from '../leader/leader_call.js';
+import type { LeaderContext } from './unary.js';
 import { compileSlots, mayHold } from '../planning/rules/slots.js';
 
 /**

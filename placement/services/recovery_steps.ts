@@ -3,6 +3,7 @@ import type { FullSurvey } from '../../src/gen/skerry/v1/placement.js';
 import type { DeletedCopy, ShardRecovery as WireRecovery } from '../../src/gen/skerry/v1/recover.js';
 import { lifecycleVersion, recoveredRetentionVersion } from '../../src/model/cluster_version.js';
 import { serverIsBusy } from '../../src/model/wire_errors.js';
+import { type LeaderCall, timeoutError } from '../leader/leader_call.js';
 import { shardsPerCommandMax } from '../limits.js';
 import { findUnconfirmed, listKeys } from '../recovery/confirmed_plan.js';
 import { isRemnant } from '../recovery/copy_order.js';
@@ -14,14 +15,10 @@ import type { Copy, SurvivingReplica } from '../recovery/shard_groups.js';
 import { GapTable } from '../state/gap_table.js';
 import type { RecoveryRecord } from '../state/state_records.js';
 import { rejectArgument, rejectPrecondition, TypedFailure } from '../typed_failure.js';
-import { type LeaderContext, timeoutError } from './unary.js';
 
 /** The surveys for one application of a plan. Most need two, and each split in the tail of a log adds one. */
 const surveyRoundsMax = 16;
 const planIdDigits = 16;
-
-/** The leader also plans without a request (leader/old_merges.ts). */
-type SurveyContext = Pick<LeaderContext, 'member' | 'work' | 'until'>;
 
 interface SurveyedPlan extends RecoveryPlan {
   readonly planId: string;
@@ -33,7 +30,7 @@ interface SurveyedPlan extends RecoveryPlan {
 
 /** Surveys the stores, and plans a recovery. Without `commitReplicaIds`, it changes nothing. */
 export async function makePlan(
-  ctx: SurveyContext,
+  ctx: LeaderCall,
   requestedIds: readonly number[],
   commitReplicaIds: number[] = [],
 ): Promise<SurveyedPlan> {
@@ -44,7 +41,7 @@ export async function makePlan(
 }
 
 /** Removes the dead stores, and commits the records that the recovery driver carries out. */
-export async function applyPlan(ctx: LeaderContext, confirmed: SurveyedPlan): Promise<RecoveryRecord[]> {
+export async function applyPlan(ctx: LeaderCall, confirmed: SurveyedPlan): Promise<RecoveryRecord[]> {
   const { member, work } = ctx;
   // Tombstone the stores first, so that a lost majority cannot return alongside the recovered shard.
   await member.proposer.propose({ kind: 'buryStores', storeIds: confirmed.deadStoreIds });
@@ -65,7 +62,7 @@ export async function applyPlan(ctx: LeaderContext, confirmed: SurveyedPlan): Pr
  * The stores respond at different times, so a plan counts only if two successive surveys agree on it.
  * Nothing is done for such a plan unless it stays within the confirmed one.
  */
-async function planUntilStable(ctx: LeaderContext, confirmed: SurveyedPlan): Promise<SurveyedPlan> {
+async function planUntilStable(ctx: LeaderCall, confirmed: SurveyedPlan): Promise<SurveyedPlan> {
   const committed = new Set<number>();
   const listPending = (plan: SurveyedPlan): number[] =>
     plan.unappliedLogs?.flatMap((ids) => ids.find((id) => !committed.has(id)) ?? []) ?? [];
@@ -82,7 +79,7 @@ async function planUntilStable(ctx: LeaderContext, confirmed: SurveyedPlan): Pro
   return rejectChangedPlan(confirmed, 'the shards keep changing');
 }
 
-async function checkConfirmed(ctx: LeaderContext, confirmed: SurveyedPlan, plan: SurveyedPlan): Promise<void> {
+async function checkConfirmed(ctx: LeaderCall, confirmed: SurveyedPlan, plan: SurveyedPlan): Promise<void> {
   const step = await ctx.member.paced.run(findUnconfirmed(confirmed.recoveries, plan.recoveries));
   if (step !== undefined)
     rejectChangedPlan(confirmed, `shard ${step.shard.shardId} now needs more than the plan names`);
@@ -95,7 +92,7 @@ function rejectChangedPlan({ deadStoreIds }: SurveyedPlan, cause: string): never
 }
 
 async function planByRange(
-  ctx: SurveyContext,
+  ctx: LeaderCall,
   deadStoreIds: readonly number[],
   commitReplicaIds: number[],
 ): Promise<RecoveryPlan> {
@@ -123,7 +120,7 @@ async function planByRange(
   return { ...plan, recoveries: addRetentions(plan.recoveries, replicas) };
 }
 
-async function planByShard(ctx: SurveyContext, deadStoreIds: readonly number[]): Promise<RecoveryPlan> {
+async function planByShard(ctx: LeaderCall, deadStoreIds: readonly number[]): Promise<RecoveryPlan> {
   if (deadStoreIds.length === 0) {
     const message = `specify at least one dead store, or finish the upgrade to cluster version ${lifecycleVersion}`;
     rejectArgument('dead_store_ids', 'NO_STORES', message);
@@ -137,7 +134,7 @@ async function planByShard(ctx: SurveyContext, deadStoreIds: readonly number[]):
   });
 }
 
-function findLastKnown({ work: { view } }: SurveyContext, shardId: number): ReturnType<RecoveryInput['lastKnown']> {
+function findLastKnown({ work: { view } }: LeaderCall, shardId: number): ReturnType<RecoveryInput['lastKnown']> {
   return {
     term: view.leaders.get(shardId)?.term ?? 0,
     index: Math.max(0, ...(view.status(shardId)?.progress.map((p) => p.matchIndex) ?? [])),
@@ -145,7 +142,7 @@ function findLastKnown({ work: { view } }: SurveyContext, shardId: number): Retu
 }
 
 async function survey(
-  ctx: SurveyContext,
+  ctx: LeaderCall,
   liveStoreIds: readonly number[],
   deadStoreIds: readonly number[],
   full?: FullSurvey,
@@ -166,7 +163,7 @@ async function survey(
  * Checks that the dead stores are disconnected and all others are connected, because any of them may hold the
  * newest data.
  */
-function liveStores({ member, work }: SurveyContext, deadStoreIds: readonly number[]): number[] {
+function liveStores({ member, work }: LeaderCall, deadStoreIds: readonly number[]): number[] {
   for (const storeId of deadStoreIds) {
     if (
       member.state.stores.find(storeId).state !== 'tombstone' &&

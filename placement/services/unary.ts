@@ -45,11 +45,6 @@ export interface LeaderContext extends UnaryContext {
   readonly until: (holds: () => boolean, timeoutMs?: number) => Promise<void>;
 }
 
-/** The error for a wait that ended early: a deadline, or a change of leader. The work itself continues. */
-export function timeoutError({ member, work }: Pick<LeaderContext, 'member' | 'work'>): TypedFailure {
-  return new TypedFailure(member.leading === work ? deadlineExceeded() : placementUnavailable(member.leaderAddress()));
-}
-
 /**
  * Waits until all writes acknowledged before this call are applied on this member.
  * @throws TypedFailure if there is no leader

@@ -421,8 +421,8 @@ export class ClusterState {
   }
 
   /**
-   * Accepts a descriptor if it is newer (INV-40, INV-42) or confirms the record, and returns whether it did. Reports may be
-   * reordered.
+   * Accepts a descriptor if it is newer (INV-40, INV-42) or confirms the record, and returns whether it did.
+   * Reports may be reordered.
    */
   #updateShard(provided: Shard): boolean {
     const shard = toShardRecord(provided);

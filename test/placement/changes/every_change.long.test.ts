@@ -6,7 +6,9 @@ import { type Dial, RpcError } from '../../../src/net/rpc/channel.js';
 import { requestIdKey } from '../../../src/net/rpc/member_rotation.js';
 import type { PlacementMachine } from '../../../src/testing/machines/placement_machine.js';
 import type { CommandOutcome } from '../../../placement/state/commands.js';
+import type { UnaryReply } from '../../../placement/services/unary.js';
 import { keyspaceName } from '../../sim/workload.js';
+import { reasonOf } from '../support/scripted_cluster.js';
 import { startWholeCluster, type WholeCluster } from '../support/whole_cluster.js';
 import { changes } from './change_table.js';
 
@@ -18,6 +20,10 @@ interface FaultSite {
   readonly propose: () => Promise<CommandOutcome>;
   readonly loseResponse: () => void;
 }
+
+const expired = 'failedPrecondition REQUEST_ID_EXPIRED';
+/** The responses of all other calls can contain keys of the keyspace, so its drop erases them. */
+const callsWithoutKeys = /\/(CreateKeyspace|DropKeyspace|SetSettings|RepairTime|DrainStore|RemoveStore)$/;
 
 /** Longer than the 3 s of one attempt of a read. */
 const slowSyncMs = 4_000;
@@ -53,6 +59,7 @@ const faults: Record<string, (site: FaultSite) => Promise<CommandOutcome>> = {
 };
 
 interface SentChange {
+  readonly path: string;
   readonly firstReply: unknown;
   readonly resend: () => Promise<unknown>;
 }
@@ -70,7 +77,7 @@ async function setUp(t: Test) {
       const id = options.headers?.[requestIdKey];
       if (id === undefined || (reply as { error?: unknown }).error !== undefined) return reply;
       const resend = () => whole.dial(address).unary(method, { ...request, wait: false }, options);
-      if (!wire.sent.has(id)) wire.sent.set(id, { firstReply: reply, resend });
+      if (!wire.sent.has(id)) wire.sent.set(id, { path: method.path, firstReply: reply, resend });
       if (!wire.losesResponse) return reply;
       wire.losesResponse = false;
       throw new RpcError('failed', 'the connection was lost');
@@ -105,7 +112,22 @@ for (const [title, inject] of Object.entries(faults)) {
           cluster.placements.every(({ member }) => (member?.leaderId() ?? 0) !== 0),
         'all members know a leader',
       );
+    const checkLateRetries = async (isErased: (path: string) => boolean): Promise<void> => {
+      // A deposed leader must end its partition before it is killed.
+      await untilLed();
+      const records = state().requests.lastSequence;
+      for (const machine of cluster.placements) void restart(machine);
+      await untilLed();
+      t.equal(wire.sent.size, records - 2, 'all changes but the creation and drop of the first keyspace are resent');
+      for (const { path, firstReply, resend } of wire.sent.values()) {
+        const reply = await clock.resolve(resend());
+        if (isErased(path)) t.equal(reasonOf((reply as UnaryReply).error), expired, `the drop has erased ${path}`);
+        else t.strictSame(toResult(reply), toResult(firstReply), 'a late retry gets the first result');
+      }
+      t.equal(state().requests.lastSequence, records, 'and commits nothing');
+    };
     for (const [name, { prepare, call, isApplied }] of Object.entries(changes)) {
+      if (name === 'dropKeyspace') await checkLateRetries(() => false);
       await untilLed();
       await clock.resolve(Promise.resolve(prepare?.(scene)));
       const leader = must(
@@ -130,14 +152,6 @@ for (const [title, inject] of Object.entries(faults)) {
       if (isApplied !== null) t.ok(isApplied(scene), `${name} is applied`);
       t.equal(state().requests.lastSequence, recordsBefore + 1, `${name} is committed once`);
     }
-    // A deposed leader must end its partition before it is killed.
-    await untilLed();
-    const records = state().requests.lastSequence;
-    for (const machine of cluster.placements) void restart(machine);
-    await untilLed();
-    t.equal(wire.sent.size, records - 2, 'all changes but the creation and drop of the first keyspace are resent');
-    for (const { firstReply, resend } of wire.sent.values())
-      t.strictSame(toResult(await clock.resolve(resend())), toResult(firstReply), 'a late retry gets the first result');
-    t.equal(state().requests.lastSequence, records, 'and commits nothing');
+    await checkLateRetries((path) => !callsWithoutKeys.test(path));
   });
 }
