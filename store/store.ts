@@ -213,6 +213,7 @@ export class Store {
         surveyed: (parts) => this.session.replicasSurveyed(parts),
       }),
       storeReport: () => this.#report(),
+      links: this.#links,
       activity: this.activity,
       audit,
       addresses: this.addresses,

@@ -15,6 +15,8 @@ interface Failure {
   readonly firstAtMs: number;
   readonly lastAtMs: number;
   readonly reason: string;
+  /** Whether the stores had a Raft connection when the last probe began. */
+  readonly wasConnected: boolean;
 }
 
 /**
@@ -26,6 +28,8 @@ export class LinkMonitor {
   readonly #options: LinkMonitorOptions;
   readonly #failures = new Map<number, Failure>();
   readonly #probing = new Set<number>();
+  /** The stores that the last report showed as disconnected or failed, or null if it listed no stores. */
+  #unusable: readonly number[] | null = null;
   #checks = 0;
   #checkedAtMs: number;
   #steadySinceMs: number;
@@ -50,13 +54,28 @@ export class LinkMonitor {
     }
   }
 
+  /**
+   * Returns whether a link works that did not in the last report. Placement moves no replica over such a link, so
+   * the first moves to a new store would otherwise wait for the next periodic probe and report.
+   */
+  checkImproved(): boolean {
+    const { transport, otherStoreIds } = this.#options;
+    for (const [storeId, { wasConnected }] of this.#failures) {
+      if (!wasConnected && transport.isConnected(storeId)) this.#probe(storeId);
+    }
+    if (this.#unusable === null) return otherStoreIds() !== null;
+    return this.#unusable.some((storeId) => transport.isConnected(storeId) && !this.#failures.has(storeId));
+  }
+
   report(): LinkReport {
     const { runtime, transport, otherStoreIds } = this.#options;
     this.#noticeStall();
     const storeIds = otherStoreIds();
+    const disconnectedStoreIds = (storeIds ?? []).filter((storeId) => !transport.isConnected(storeId));
+    this.#unusable = storeIds === null ? null : [...disconnectedStoreIds, ...this.#failures.keys()];
     return {
       storesListed: storeIds !== null,
-      disconnectedStoreIds: (storeIds ?? []).filter((storeId) => !transport.isConnected(storeId)),
+      disconnectedStoreIds,
       failed: [...this.#failures].map(([storeId, { firstAtMs, lastAtMs, reason }], at): FailedLink => ({
         storeId,
         failingMs: Math.round(lastAtMs - firstAtMs),
@@ -79,6 +98,7 @@ export class LinkMonitor {
   #probe(storeId: number): void {
     if (this.#probing.has(storeId)) return;
     this.#probing.add(storeId);
+    const wasConnected = this.#options.transport.isConnected(storeId);
     this.#options.transport.probe(storeId, (problem) => {
       this.#probing.delete(storeId);
       const reason = problem ?? this.#findHandshakeProblem(storeId);
@@ -87,7 +107,8 @@ export class LinkMonitor {
         return;
       }
       const lastAtMs = this.#options.runtime.nowMs();
-      this.#failures.set(storeId, { firstAtMs: this.#failures.get(storeId)?.firstAtMs ?? lastAtMs, lastAtMs, reason });
+      const firstAtMs = this.#failures.get(storeId)?.firstAtMs ?? lastAtMs;
+      this.#failures.set(storeId, { firstAtMs, lastAtMs, reason, wasConnected });
     });
   }
 

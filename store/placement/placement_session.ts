@@ -28,6 +28,7 @@ import {
 import type { KeyspaceLimiters } from '../quotas/keyspace_limiter.js';
 import type { StoreParts } from '../store_parts.js';
 import type { LeaderRanks } from './leader_ranks.js';
+import type { LinkMonitor } from './link_monitor.js';
 import type { ShardReports } from './shard_reports.js';
 import type { StoredCatalog } from './stored_catalog.js';
 
@@ -38,6 +39,7 @@ interface PlacementSessionOptions extends Pick<
   readonly reports: ShardReports;
   readonly executor: Pick<CommandExecutor, 'execute'>;
   readonly storeReport: () => StoreReport;
+  readonly links: Pick<LinkMonitor, 'checkImproved'>;
   readonly activity: Pick<ActivityReports, 'take' | 'resend'>;
   readonly audit: Pick<AuditRecords, 'hasUnsent' | 'take' | 'acknowledge' | 'resend' | 'stop'>;
   readonly addresses: Pick<KnownAddresses, 'updateMembers' | 'updateStores'>;
@@ -87,7 +89,7 @@ export class PlacementSession {
   }
 
   start(): void {
-    const { runtime, reports, reportIntervalMs, activity } = this.#options;
+    const { runtime, reports, reportIntervalMs, activity, links } = this.#options;
     this.#timers = [
       runtime.every(reportIntervalMs, () => {
         reports.checkProgress();
@@ -98,6 +100,7 @@ export class PlacementSession {
       }),
       runtime.every(catchUpCheckMs, () => {
         reports.checkCatchingUp();
+        if (this.connected && links.checkImproved()) this.reportNow();
         this.#scheduleFlush();
       }),
     ];

@@ -82,6 +82,7 @@ function sessionOf(
     executor: { execute: unexpectedCall },
     reportIntervalMs,
     storeReport: () => StoreReport.create({ membersVersion: known.membersVersion }),
+    links: { checkImproved: () => false },
     addresses: known,
     catalog: { update: unexpectedCall, digest: undefined },
     registration: { recorded: unexpectedCall },
