@@ -38,7 +38,7 @@ interface DisplacementOptions extends Pick<StoreParts, 'raftLog' | 'logger'> {
 
 /**
  * Lets the new half of a split use a store that has missed the split, even if the parent cannot catch up there
- * (rule 6 of shard_lifecycle.ts). A store has each key once, so the outdated replica must give up its rows:
+ * (rule 6 of shard_lifecycle.ts, INV-76). A store has each key once, so the outdated replica must give up its rows:
  *
  *   normal ──a voter's snapshot overlaps it, and it has long had no leader──▶ displaced ──snapshot──▶ normal
  *

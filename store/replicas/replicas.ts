@@ -599,7 +599,7 @@ export class Replicas implements ShardHost<ShardStateMachine> {
     });
   }
 
-  /** Rejects a snapshot that overlaps another local replica, which must first be split, merged, removed or displaced. */
+  /** Rejects a snapshot that overlaps another local replica, until that catches up, leaves or is displaced. */
   acceptSnapshot(groupId: number, head: SnapshotHeadInfo): boolean {
     const phase = this.machine(groupId)?.phase;
     // A removed replica still receives messages until its tombstone is durable.

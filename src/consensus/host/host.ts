@@ -207,6 +207,11 @@ export interface StateMachine<Result = unknown> {
 /** What a state machine may add to StateMachine. The shards of a store use all of it, and placement none. */
 export interface StateMachineHooks {
   /**
+   * True if the group starts with its log but without a state, until a snapshot is installed. No entry is applied
+   * meanwhile (src/raft/roles/lost_state.ts).
+   */
+  readonly needsSnapshot?: boolean;
+  /**
    * Called for an entry with admin commands, after all earlier entries are applied. It lets the entry wait
    * for entries of other groups. The default is `any`.
    */

@@ -10,9 +10,7 @@ import type { ApplyState } from '../turn/apply_state.js';
 import type { ApplyPass } from '../turn/apply_pass.js';
 
 /** The interface of a running replica to the host's components. Peer implements it. */
-export interface Replica extends Pick<Group, 'groupId' | 'replicaId' | 'isLeader' | 'term'> {
-  /** `needsSnapshot` is true from the start until a snapshot if it has no state (src/raft/roles/lost_state.ts). */
-  readonly stateMachine: Group['stateMachine'] & { readonly needsSnapshot?: boolean };
+export interface Replica extends Pick<Group, 'groupId' | 'replicaId' | 'stateMachine' | 'isLeader' | 'term'> {
   readonly core: RawNode;
   /** The log entries that followers still need after a snapshot. */
   readonly pins: SnapshotPins;
