@@ -2,7 +2,7 @@ import { must } from '../../src/base/assert.js';
 import { RemnantRecord } from '../../src/gen/skerry/v1/kv.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { RemnantQuery } from '../../src/gen/skerry/v1/placement.js';
-import { lifecycleVersion } from '../../src/model/cluster_version.js';
+import { lifecycleVersion, remnantPositionVersion } from '../../src/model/cluster_version.js';
 import { inRange, isBelow, rangesOverlap } from '../../src/model/encoded_key.js';
 import { decodeUnbounded, encodeGenerated } from '../../src/net/wire/generated_messages.js';
 import type { Engine, EngineBatch } from '../../src/storage/engine.js';
@@ -32,7 +32,7 @@ export interface Remnant extends RemnantRecord {
  *
  *   a replica is destroyed ──────┐             ┌─▶ deleted: each key has a leader that has reported since
  *   a snapshot shrinks it ───────┼─▶ remnant ──┼─▶ overwritten by a snapshot
- *   a split's half is unwanted ──┘             └─▶ restarted by a recovery that finds no replica of its keys
+ *   a split's half is unwanted ──┘             └─▶ restarted by a recovery that finds no newer copy
  *
  * Nothing waits for a remnant, so repairs and catch-ups do not depend on other shards or on placement. A
  * remnant overlaps neither a local replica nor another remnant, so the store has each key at most once.
@@ -83,8 +83,9 @@ export class Remnants implements RemnantHost {
     const { replicaId, shard, applied, isDamaged } = former;
     const parts = except === undefined ? [shard] : subtract(shard, except);
     if (parts.length === 0) return;
+    const { active } = this.#time.clusterVersion.current;
     // A replica with missing rows is damaged, or reports nothing as applied (load_replicas.ts).
-    if (isDamaged || applied.index === 0 || this.#time.clusterVersion.current.active < lifecycleVersion) {
+    if (isDamaged || applied.index === 0 || active < lifecycleVersion) {
       for (const part of parts) dropRows(batch, part);
       return;
     }
@@ -92,7 +93,8 @@ export class Remnants implements RemnantHost {
       rowId: BigInt(id).toString(),
       record: encodeSessionRecord(row),
     }));
-    const record = { replicaId, appliedIndex: applied.index, appliedTerm: applied.term, state };
+    const hasOwnPosition = active >= remnantPositionVersion ? true : undefined;
+    const record = { replicaId, appliedIndex: applied.index, appliedTerm: applied.term, hasOwnPosition, state };
     for (const part of parts) this.#add(batch, { ...record, shard: part, sinceMs: this.#time.runtime.nowMs() });
   }
 

@@ -52,7 +52,7 @@ import {
   rollbackMerge,
 } from './merge_rules.js';
 import { decodeAdmin, tryDecode } from './own_proposals.js';
-import { addReplica, tombstoneReplica } from './replica_records.js';
+import { addReplica, initialPosition, tombstoneReplica } from './replica_records.js';
 import { encodeReplicaRecord, encodeSessionRecord, recordAt } from './replica_records.js';
 import type { RowChange } from './session_table.js';
 import type { ShardHost } from './shard_host.js';
@@ -574,8 +574,9 @@ export class ShardStateMachine implements StateMachine<WriteOutcome>, Required<S
       const child = { parentShardId: left.shardId, shard: right, replicaId: own.replicaId, state };
       ctx.after(() => this.#host.splitDone(child));
     } else {
-      const { applied, isDamaged } = this;
-      giveUpRows(this.#host, ctx.batch, { replicaId: own.replicaId, shard: right, applied, state, isDamaged });
+      // A recovery compares the position of a remnant with the logs of its own shard.
+      const half = { replicaId: own.replicaId, shard: right, applied: initialPosition, state };
+      giveUpRows(this.#host, ctx.batch, { ...half, isDamaged: this.isDamaged });
     }
     this.#host.descriptorChanged(this);
     return split;
