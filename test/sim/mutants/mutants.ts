@@ -2,6 +2,7 @@ import { ageingMutants } from './ageing_mutants.js';
 import { lifecycleMutants } from './lifecycle_mutants.js';
 import type { SimMutant } from './mutant.js';
 import { placementMutants } from './placement_mutants.js';
+import { recoveryMutants } from './recovery_mutants.js';
 import { regressions } from './regressions.js';
 
 export const simMutants: readonly SimMutant[] = [
@@ -498,6 +499,7 @@ export const simMutants: readonly SimMutant[] = [
   ...ageingMutants,
   ...placementMutants,
   ...lifecycleMutants,
+  ...recoveryMutants,
   ...regressions,
 ];
 

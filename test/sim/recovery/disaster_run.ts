@@ -7,6 +7,7 @@ import { inRange } from '../../../src/model/encoded_key.js';
 import { replicaOn } from '../../../src/model/shard_rules.js';
 import { dataKey } from '../../../src/storage/keys.js';
 import type { Machine, Storage } from '../../../src/testing/machines/machine.js';
+import { checkGivenUp, hasKey, type Held, listHeld } from './plan_oracle.js';
 import { type Plan, RecoveryCluster, toCode } from './recovery_cluster.js';
 
 export type Disaster = 'loss' | 'restore';
@@ -18,6 +19,12 @@ export interface DisasterResult {
   /** The number of writes that had to survive. */
   readonly checkedWrites: number;
   readonly cluster: RecoveryCluster;
+}
+
+/** Whether a store's copy of a key has its write. */
+interface Reading {
+  readonly storeId: number;
+  readonly hasWrite: boolean;
 }
 
 /** Shards are split at these keys, and every written key begins with one of them. */
@@ -33,7 +40,11 @@ const plansMax = 4;
  *   a restore has forked its members.
  * - Afterwards every key with a surviving copy is served by exactly one shard, which accepts writes. No
  *   store may delete the last copy while it waits for the plan.
- * - A write that all surviving copies had is still there, as is one that was accepted after the disaster.
+ * - The recovery gives up only what a confirmed plan names (plan_oracle.ts), even if shards are split, merged,
+ *   moved or corrupted while it is applied.
+ * - After a loss, a write that any usable replica or remnant had applied is still there. After a restore,
+ *   which can fork the history, that holds for a write that all replicas had. A write that was accepted after
+ *   the disaster is there too.
  * - After a loss, all shards get three equal replicas again.
  */
 export async function simulateDisaster(disaster: Disaster, seed: number): Promise<DisasterResult> {
@@ -51,6 +62,8 @@ class DisasterRun {
   readonly #plans: Plan[] = [];
   /** The letters of which a replica survived the disaster itself. */
   readonly #survivors = new Set<string>();
+  /** The replica that the run has corrupted, if any. */
+  #corrupted: Held | null = null;
 
   constructor(cluster: RecoveryCluster, kv: Kv, prng: Prng) {
     this.#cluster = cluster;
@@ -63,21 +76,22 @@ class DisasterRun {
     try {
       await cluster.run(Promise.all(letters.map((letter) => this.#write(letter))));
       await this.#churn(this.#prng.int(3, 25));
-      const deadStoreIds = await (disaster === 'loss' ? this.#loseStores() : this.#restore());
-      for (const letter of letters) if (this.#listCopies(letter).length > 0) this.#survivors.add(letter);
+      const deadStoreIds = await (disaster === 'loss' ? this.#lose() : this.#restore());
+      for (const letter of letters) if (this.#hasReplica(letter)) this.#survivors.add(letter);
       await cluster.clock.advance(this.#prng.int(5_000, 20_000));
       const accepted: string[] = [];
       // Two shards from different images can serve one key, and the writes to one of them are then lost.
       if (cluster.listOverlaps().length === 0)
         for (const letter of letters) void this.#write(letter).then((key) => key !== null && accepted.push(key));
       await cluster.clock.advance(1_000);
-      const covered = letters.filter((letter) => this.#survivors.has(letter) || this.#listCopies(letter).length > 0);
-      const common = await this.#listCommonWrites();
+      const covered = letters.filter((letter) => this.#survivors.has(letter) || this.#hasReplica(letter));
+      const copies = await this.#readCopies(disaster);
       await this.#recover(deadStoreIds);
-      await this.#checkService(covered, [...common, ...accepted]);
+      const kept = this.#keys.filter((key) => this.#mustSurvive(disaster, key, copies.get(key) ?? []));
+      await this.#checkService(covered, [...kept, ...accepted]);
       if (disaster === 'loss') await this.#checkRepair();
       assert(cluster.failures.length === 0, 'no server fails');
-      return { failure: null, plans: this.#plans, checkedWrites: common.length, cluster };
+      return { failure: null, plans: this.#plans, checkedWrites: kept.length, cluster };
     } catch (error) {
       const report = [toError(error).message, ...cluster.failures.slice(0, 1), cluster.describe()];
       return { failure: report.join('\n'), plans: this.#plans, checkedWrites: 0, cluster };
@@ -140,6 +154,33 @@ class DisasterRun {
     });
   }
 
+  #lose(): Promise<number[]> {
+    return this.#prng.chance(0.3) ? this.#loseStoresAfterMove() : this.#loseStores();
+  }
+
+  /** One replica lags, and another is moved away. The rest are lost before the moved one's remnant is deleted. */
+  async #loseStoresAfterMove(): Promise<number[]> {
+    const cluster = this.#cluster;
+    cluster.net.healAll();
+    await cluster.clock.advance(this.#prng.int(0, 10_000));
+    const shard = this.#pick(cluster.listShards());
+    const [lagging = 0, moved = 0, third = 0] = this.#shuffle(shard.replicas).map(({ storeId }) => storeId);
+    const { storeId: target } = this.#pick(
+      cluster.stores.filter(({ storeId }) => ![lagging, moved, third].includes(storeId)),
+    );
+    cluster.machine(lagging).powerCut();
+    await cluster.run(Promise.all(letters.map((letter) => this.#write(letter))));
+    const request = { shardId: shard.shardId, fromStoreId: moved, toStoreId: target, wait: false };
+    void cluster.operator.moveReplica(request).catch(toCode);
+    // Another operator can prevent the move, which leaves an ordinary loss.
+    const untilMs = cluster.clock.nowMs + 15_000;
+    const isOver = (): boolean => cluster.replica(moved, shard.shardId) === undefined || cluster.clock.nowMs > untilMs;
+    await cluster.clock.until(isOver, 'the replica has moved');
+    for (const storeId of [third, target]) cluster.machine(storeId).kill();
+    await cluster.boot(cluster.machine(lagging));
+    return [third, target];
+  }
+
   async #loseStores(): Promise<number[]> {
     const cluster = this.#cluster;
     const [survivor = 0, ...others] = this.#shuffle(this.#pick(cluster.listShards()).replicas).map(
@@ -170,25 +211,30 @@ class DisasterRun {
     return [];
   }
 
-  /** Returns a function that reads the key for each running replica that has its range. */
-  #listCopies(key: string): (() => Promise<boolean>)[] {
-    return this.#cluster.running().flatMap(({ store: { replicas } }) =>
-      [...replicas.machines()]
-        .filter(({ hasRows, shard }) => hasRows && inRange(Buffer.from(key), shard.startKey, shard.endKey))
-        .map(
-          ({ shard }) =>
-            async () =>
-              (await replicas.engine.getMany([dataKey(shard.keyspaceId, Buffer.from(key))]))[0] !== null,
-        ),
+  #hasReplica(key: string): boolean {
+    return listHeld(this.#cluster).some(
+      ({ isUsable, isRemnant, shard }) => isUsable && !isRemnant && hasKey(shard, key),
     );
   }
 
-  async #listCommonWrites(): Promise<string[]> {
+  async #readCopies(disaster: Disaster): Promise<Map<string, Reading[]>> {
+    const cluster = this.#cluster;
+    const held = listHeld(cluster).filter(({ isUsable, isRemnant }) => isUsable && (disaster === 'loss' || !isRemnant));
+    const read = async (key: string, { storeId, shard }: Held): Promise<Reading> => {
+      const { engine } = must(cluster.machine(storeId).store, 'a running store').replicas;
+      return { storeId, hasWrite: (await engine.getMany([dataKey(shard.keyspaceId, Buffer.from(key))]))[0] !== null };
+    };
     const reads = this.#keys.map(async (key) => {
-      const found = await Promise.all(this.#listCopies(key).map((has) => has()));
-      return found.length > 0 && found.every(Boolean) ? [key] : [];
+      const copies = held.filter(({ shard }) => hasKey(shard, key));
+      return [key, await Promise.all(copies.map((copy) => read(key, copy)))] as const;
     });
-    return (await this.#cluster.run(Promise.all(reads))).flat();
+    return new Map(await cluster.run(Promise.all(reads)));
+  }
+
+  #mustSurvive(disaster: Disaster, key: string, copies: readonly Reading[]): boolean {
+    if (disaster === 'restore') return copies.length > 0 && copies.every(({ hasWrite }) => hasWrite);
+    const corrupted = this.#corrupted !== null && hasKey(this.#corrupted.shard, key) ? this.#corrupted : null;
+    return copies.some(({ storeId, hasWrite }) => hasWrite && storeId !== corrupted?.storeId);
   }
 
   async #recover(deadStoreIds: readonly number[]): Promise<void> {
@@ -198,7 +244,8 @@ class DisasterRun {
       const plan = await cluster.plan(deadStoreIds);
       const steps = plan.shards.map(({ shardId, storeId, detail }) => [shardId, storeId, detail]);
       cluster.environment.log(`the plan is ${JSON.stringify([steps, plan.unrecoverable])} for\n${cluster.describe()}`);
-      if (plan.shards.length === 0 && this.#plans.length > 0 && this.#areRemoved(deadStoreIds)) return;
+      const isPostponed = plan.unrecoverable.some(({ reason }) => reason.includes('plan again'));
+      if (plan.shards.length === 0 && !isPostponed && this.#plans.length > 0 && this.#areRemoved(deadStoreIds)) return;
       assert(this.#plans.push(plan) <= plansMax, 'the plans come to an end');
       const serving = overlaps.length > 0 ? [] : cluster.listServing().map(({ shardId }) => shardId);
       const deletesForkedMember = (detail: string): boolean =>
@@ -214,11 +261,14 @@ class DisasterRun {
         'no serving shard is restarted',
       );
 
+      const held = listHeld(cluster);
+      const isFirstAfterLoss = this.#plans.length === 1 && deadStoreIds.length > 0;
       let isApplied = false;
       void cluster.operator
         .applyRecovery(deadStoreIds, plan.planId, plan.confirmation)
         .catch(toCode)
         .then(() => (isApplied = true));
+      if (isFirstAfterLoss && this.#prng.chance(0.5)) await this.#disturb();
       if (this.#plans.length === 1 && this.#prng.chance(0.4)) {
         await cluster.clock.advance(this.#prng.int(0, 400));
         const victim = this.#pick([cluster.placement, ...plan.shards.map(({ storeId }) => cluster.machine(storeId))]);
@@ -227,11 +277,31 @@ class DisasterRun {
       }
       const quietAtMs = cluster.clock.nowMs + 8_000;
       await cluster.clock.until(() => {
+        checkGivenUp(cluster, plan, held);
         const added = cluster.listOverlaps().filter((pair) => !overlaps.includes(pair));
         assert(added.length === 0, () => `shards ${added.join()} serve no common key`);
         return isApplied && cluster.placement.member?.state.recoveries.size === 0 && cluster.clock.nowMs > quietAtMs;
       }, 'all steps have ended');
     }
+  }
+
+  /** Changes the cluster after the confirmed plan was checked, while a slow disk delays its use. */
+  async #disturb(): Promise<void> {
+    const { clock, placement } = this.#cluster;
+    placement.slowSyncMs = 400;
+    for (let left = this.#prng.int(0, 3); left > 0; left--) void this.#changeShard()?.catch(toCode);
+    await clock.advance(this.#prng.int(50, 350));
+    const held = listHeld(this.#cluster).filter(({ isUsable }) => isUsable);
+    const isSpare = ({ shard }: Held): boolean =>
+      letters.every((letter) => !hasKey(shard, letter) || held.filter((one) => hasKey(one.shard, letter)).length > 1);
+    const spare = held.filter((one) => !one.isRemnant && one.shard.replicas.length > 1 && isSpare(one));
+    if (spare.length > 0 && this.#prng.chance(0.7)) {
+      const victim = this.#pick(spare);
+      this.#corrupted = victim;
+      const { replicas } = must(this.#cluster.machine(victim.storeId).store, 'a running store');
+      replicas.reportCorruption(victim.shard.shardId, victim.replicaId);
+    }
+    placement.slowSyncMs = 0;
   }
 
   #areRemoved(storeIds: readonly number[]): boolean {
