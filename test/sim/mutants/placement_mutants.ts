@@ -1,4 +1,5 @@
 import type { SimMutant } from './mutant.js';
+import { recordMutants } from './record_mutants.js';
 
 const foundBy = { test: 'placement/fickle_operator.long', seeds: 40 };
 
@@ -67,4 +68,5 @@ export const placementMutants: readonly SimMutant[] = [
     about: 'the only voter of a shard promotes a learner that has stalled since its last report',
     foundBy: { scenario: 'soleVoterMoves' },
   },
+  ...recordMutants,
 ];
