@@ -69,7 +69,8 @@ async function stallAt(t: Test, change: Change, step: number, storeId: number, s
   const { requested, isDone } = begin(copy, change);
   const hasTwoVoters = (): boolean => listQuorums(copy).some((voters) => voters.length === 2);
   let passedTwoVoters = false;
-  for (let steps = 0, last = describeStep(copy); steps <= step; await clock.advance(momentMs)) {
+  let [steps, last] = [0, describeStep(copy)];
+  while (steps <= step) {
     if (isDone()) {
       t.ok(copy.takeLongestPauseMs() < briefPauseMs, 'without a stall, no write waits for a timeout');
       await copy.finish();
@@ -79,6 +80,7 @@ async function stallAt(t: Test, change: Change, step: number, storeId: number, s
     const now = describeStep(copy);
     if (now !== last) steps++;
     last = now;
+    await clock.advance(momentMs);
   }
   const victim: Machine = storeId === 0 ? must(cluster.placements[0], 'placement') : copy.machine(storeId);
   const wasLeader = storeId !== 0 && copy.machine(storeId).store?.replicas.group(copy.shardId)?.isLeader() === true;
