@@ -25,7 +25,7 @@ import { followerCacheTicks, learnedHostsMax } from '../limits.js';
 import { Hibernation } from '../liveness/hibernation.js';
 import { LeaderPreference } from '../liveness/leader_preference.js';
 import type { ProposalDone } from './proposal_waiters.js';
-import { listFirstPromotions, Promotion, reportApplied } from './promotion.js';
+import { listFirstPromotions, PromotionGate, reportApplied } from './promotion.js';
 import { Proposals } from './proposals.js';
 import type { PeerParts } from './peer_parts.js';
 import { Reads, type ReadDone } from './reads.js';
@@ -77,7 +77,7 @@ export class Peer<Result> implements Group<Result>, Replica {
   #proposals: Proposals<Result> | null = null;
   #reads: Reads | null = null;
   /** These exist only during a change of the voters or of the leader. */
-  #promotion: Promotion | null = null;
+  #promotion: PromotionGate | null = null;
   #succession: Succession | null = null;
   /**
    * The hosts of replicas that the state machine does not know yet, learned from their messages. It is
@@ -156,7 +156,7 @@ export class Peer<Result> implements Group<Result>, Replica {
     if (learnerIds.length === 0) proposals.addChange(change, done);
     else if (this.#promotion !== null) proposals.rejectAsync(done, 'confChangePending');
     else {
-      this.#promotion = new Promotion(this.#host, this.core, learnerIds, (failure) => {
+      this.#promotion = new PromotionGate(this.#host, this.core, learnerIds, (failure) => {
         this.#promotion = null;
         if (failure === null) this.#proposalsFor(done)?.addChange(change, done);
         else proposals.rejectAsync(done, failure);

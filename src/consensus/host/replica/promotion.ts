@@ -42,7 +42,7 @@ interface Round {
  * A learner sends its applied index in the field `rejectHint`, which Raft does not use in an acknowledgement. Without
  * it, only the sync counts.
  */
-export class Promotion {
+export class PromotionGate {
   readonly #host: HostContext;
   readonly #core: RawNode;
   readonly #learnerIds: readonly number[];
@@ -54,7 +54,7 @@ export class Promotion {
   #roundsLeft = promotionRoundsMax;
   #lastRoundMs = Infinity;
 
-  constructor(host: HostContext, core: RawNode, learnerIds: readonly number[], finish: Promotion['finish']) {
+  constructor(host: HostContext, core: RawNode, learnerIds: readonly number[], finish: PromotionGate['finish']) {
     this.#host = host;
     this.#core = core;
     this.#learnerIds = learnerIds;
