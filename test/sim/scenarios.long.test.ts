@@ -21,10 +21,12 @@ function listMarks(scenario: ScenarioName): string[] {
   return [...markNames.filter((mark) => scenarioOf[mark] === scenario), ...fixes.map(({ mark }) => mark)];
 }
 
+const withMoves: ScenarioName[] = ['moveToHungStore', 'randomAdminRequests', 'rebuildDuringMove', 'restartDuringMove'];
+
 for (const scenario of names) {
   t.test(`the scenario ${scenario} passes, and reaches its coverage marks`, async (t) => {
     // A move needs a store without a replica.
-    const stores = scenario === 'moveToHungStore' || scenario === 'randomAdminRequests' ? 4 : 3;
+    const stores = withMoves.includes(scenario) ? 4 : 3;
     const options = { focus: 'calm', steps: 1, stores, scenario } as const;
     for (const seed of listSeeds(1)) {
       const { failure, scenarioMarks } = await simulate(seed, options);

@@ -222,7 +222,10 @@ t.test('a replica that is being destroyed rejects a snapshot', async (t) => {
   const world = await StoreWorld.withShard(3);
   const { replicas } = world.store(3).store;
   const { shard, replicaId } = must(replicas.machine(shardId), 'a replica');
-  const head = { descriptor: Buffer.from(Shard.encode(shard).finish()) } as SnapshotHeadInfo;
+  const head = {
+    descriptor: Buffer.from(Shard.encode(shard).finish()),
+    message: newMessage(MsgType.MsgSnap, 11, replicaId),
+  } as SnapshotHeadInfo;
   t.equal(replicas.acceptSnapshot(shardId, head), true);
   const destroyed = replicas.destroy([{ shardId, replicaId }], { kind: 'discarded' });
   t.equal(replicas.acceptSnapshot(shardId, head), false);

@@ -1,6 +1,7 @@
 import type { SimMutant } from './mutant.js';
+import { proofMutants } from './proof_mutants.js';
 
-/** Each of these omits one of the six rules of the life cycle (ARCHITECTURE.md), or a part of one. */
+/** Each of these omits one of the six rules of the life cycle (ARCHITECTURE.md), a part of one, or a proof. */
 export const lifecycleMutants: readonly SimMutant[] = [
   {
     name: 'boundary-proves-nothing',
@@ -92,4 +93,5 @@ export const lifecycleMutants: readonly SimMutant[] = [
     about: 'a replica that has given up its rows catches up from the log (rule 6)',
     foundBy: { scenario: 'parentLosesMajority' },
   },
+  ...proofMutants,
 ];

@@ -24,6 +24,7 @@ import {
   storeHasOldConfiguration,
 } from './member_scenarios.js';
 import { storeLosesPackets } from './network_scenarios.js';
+import { contradictedReplicaRestarts, rebuildDuringMove, restartDuringMove } from './proof_scenarios.js';
 import { appendsAreDuplicated, laggardCampaigns, leaderIsCutOff, transferIsLost } from './raft_scenarios.js';
 import {
   boundedReadsSpanSplit,
@@ -102,6 +103,9 @@ const scenarios = {
   oldCopyMeetsPlacement,
   oldFollowerStartsOften,
   cloneMisleadsWitness,
+  rebuildDuringMove,
+  restartDuringMove,
+  contradictedReplicaRestarts,
   loopingCloneMisleadsWitness,
   soleVoterGrows,
   soleVoterMoves,
