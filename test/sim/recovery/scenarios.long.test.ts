@@ -117,17 +117,20 @@ t.test('a replica that missed two splits supplies the keys around a healthy shar
   await checkRecovered(t, cluster);
 });
 
-t.test('recovering a parent that missed its split lets the new half commit again', async (t) => {
+t.test('recovers a parent that missed its split after the new half has displaced it', async (t) => {
   const { cluster, kv, left, split } = await start(4);
   cluster.machine(3).kill();
   await split('f');
   await cluster.run(kv.set('h', 'later'));
   await cluster.run(cluster.operator.moveReplica({ shardId: left, fromStoreId: 2, toStoreId: 4, wait: true }));
   await cluster.clock.advance(30_000);
+  for (const storeId of [1, 4]) cluster.machine(storeId).kill();
+  await cluster.boot(cluster.machine(3));
+  await cluster.clock.until(() => cluster.replica(3, left)?.phase === 'displaced', 'its rows become a remnant');
   const { shards } = await loseAndRecover(cluster, [1, 4]);
   t.strictSame(
     shards.map(({ detail }) => detail),
-    ['supplies the keys from the start to 0x66'],
+    ['supplies the keys from the start to 0x66 out of a remnant'],
   );
   t.strictSame(await cluster.read('h'), ['later']);
   await checkRecovered(t, cluster);
