@@ -182,8 +182,8 @@ export const drainMeasureMs = 5 * drainSampleMs;
 /** How long the result of an administrative change is kept for retries, in milliseconds. */
 export const requestWindowMs: number = 15 * 60_000;
 /**
- * The total bytes of these results, of which one user can hold half. Further changes with request ids are then
- * rejected until older results expire. A small result counts as requestRowBytesMin.
+ * The total bytes of these results. Above it, the oldest results of the user who holds most expire early. A small
+ * result counts as requestRowBytesMin.
  */
 export const requestTableBytesMax: number = 64 * 1024 * 1024;
 export const requestRowBytesMin = 1_024;

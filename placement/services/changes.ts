@@ -2,7 +2,6 @@ import type { MethodDefinition } from '@grpc/grpc-js';
 import { abbreviateTexts } from '../../src/base/abbreviate.js';
 import { assert } from '../../src/base/assert.js';
 import { adminRequestVersion, requestExpiryVersion } from '../../src/model/cluster_version.js';
-import { serverIsBusy } from '../../src/model/wire_errors.js';
 import { requestIdKey } from '../../src/net/rpc/member_rotation.js';
 import type { PlacementMember } from '../group/placement_member.js';
 import { quotedTextMax, recordedResponseBytesMax } from '../limits.js';
@@ -60,8 +59,6 @@ type RequestIdentity = Omit<RequestClaim, 'response'>;
 const waitShare = 0.8;
 /** The lines to which the lists of a large response are cut first. They are halved until the response fits. */
 const recordedLinesMax = 256;
-/** The pause that a caller is asked to make while its user has no capacity for further records. */
-const fullTableRetryMs = 1_000;
 
 export function serveChange<Q extends object, A extends UnaryReply>(
   member: PlacementMember,
@@ -153,7 +150,7 @@ class ChangeAttempt<Q, A extends UnaryReply> {
   }
 
   async runOnce(identity: RequestIdentity, inFlight: Set<string>): Promise<CommittedChange<ResponseBody<A>>> {
-    const { member, until, caller } = this.#ctx;
+    const { member, until } = this.#ctx;
     const { key } = identity;
     const isComplete = (): boolean => member.state.requests.isCompleteSince(identity, member.state.generation);
     // A later leader may have issued the id.
@@ -164,8 +161,6 @@ class ChangeAttempt<Q, A extends UnaryReply> {
     if (record !== undefined) return this.#replay(record, identity);
     if (inFlight.has(key)) throw timeoutError(this.#ctx);
     if (!isComplete()) rejectExpiredRequest();
-    if (!member.state.requests.hasCapacityFor(caller.author.user))
-      throw new TypedFailure(serverIsBusy('placement.request_records', fullTableRetryMs));
     inFlight.add(key);
     try {
       const response = await this.#applyWithReports(identity);

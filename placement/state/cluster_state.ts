@@ -154,13 +154,14 @@ export class ClusterState {
   }
 
   #executeOnce(command: PlacementCommand, claims: readonly RequestClaim[]): number {
-    const { lastSequence } = this.requests;
-    const result = this.requests.applyOnce(claims, this.generation, this.#changes.requests, () =>
-      this.#execute(command),
-    );
-    if (this.clusterVersion.active < requestExpiryVersion) this.requests.evict(this.#changes.requests);
+    const { requests } = this;
+    const changed = this.#changes.requests;
+    const result = requests.applyOnce(claims, this.generation, changed, () => this.#execute(command));
     // The keyspace may have been dropped while the request was being served.
-    else this.requests.erase(lastSequence, (id) => this.wasDropped(id), this.#changes.requests);
+    const records = claims.flatMap(({ key }) => requests.withKey(key) ?? []);
+    requests.erase(records, (id) => this.wasDropped(id), changed);
+    if (this.clusterVersion.active < requestExpiryVersion) requests.evict(changed);
+    else requests.fit(changed);
     return result;
   }
 
@@ -368,7 +369,7 @@ export class ClusterState {
     this.keyspaces.delete(keyspace);
     if (this.access.forgetKeyspace(keyspaceId)) this.#changes.access = true;
     this.#changes.keyspaces.add(keyspaceId);
-    this.requests.erase(0, (id) => id === keyspaceId, this.#changes.requests);
+    this.requests.erase(this.requests.all(), (id) => id === keyspaceId, this.#changes.requests);
     // The drop of a reserved name gives its restore up.
     if (keyspace.phase === 'reserved')
       this.#deleteMetadata({ key: restoreMarkerPrefix + keyspace.name, ifVersion: undefined });

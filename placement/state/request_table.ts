@@ -1,4 +1,5 @@
 import { must } from '../../src/base/assert.js';
+import { getOrInsert } from '../../src/base/maps.js';
 import { failedPrecondition, requestExpiredReason, serverIsBusy } from '../../src/model/wire_errors.js';
 import { requestRecordBytesMax, requestRecordsMax, requestRowBytesMin, requestTableBytesMax } from '../limits.js';
 import { TypedFailure } from '../typed_failure.js';
@@ -34,6 +35,15 @@ export interface RequestRecord extends RequestClaim {
   readonly result: number;
   /** Set if the response was removed with its keyspace. The record still keeps a retry from being applied. */
   readonly isErased?: true;
+  /** Set in the oldest record of a user who has lost earlier ones to the size limit: the number of the last one. */
+  readonly evictedSequence?: number;
+}
+
+/** The records of one user. */
+interface UserRecords {
+  /** Their numbers, oldest first. */
+  readonly sequences: Set<number>;
+  bytes: number;
 }
 
 /** Ids are scoped to the user, so that one user can neither read nor suppress the request of another. */
@@ -53,12 +63,15 @@ function findUser(key: string): string {
  * of those records remain, a missing record therefore proves that the request was not applied. Otherwise, the id is
  * rejected, so safety depends on no clock.
  *
+ * A full table rejects no change. The user who holds most of it loses records early instead, again oldest first, and
+ * the same rule then applies to that user's ids.
+ *
  * Each method that changes rows adds their sequence numbers to `changed`.
  */
 export class RequestTable {
   readonly #bySequence = new Map<number, RequestRecord>();
   readonly #byKey = new Map<string, RequestRecord>();
-  readonly #bytesByUser = new Map<string, number>();
+  readonly #byUser = new Map<string, UserRecords>();
   #lastSequence = 0;
   #responseBytes = 0;
   #bytes = 0;
@@ -80,15 +93,12 @@ export class RequestTable {
     return this.#bySequence.values();
   }
 
-  /** Whether the table has every record that was added since an id was issued. */
-  isCompleteSince(origin: RequestOrigin, generation: number): boolean {
-    const added = this.#lastSequence - origin.afterSequence;
-    return origin.generation === generation && added >= 0 && added <= this.#bySequence.size;
-  }
-
-  /** A user may hold no more than is still free, so that one user cannot lock the others out. */
-  hasCapacityFor(user: string): boolean {
-    return (this.#bytesByUser.get(user) ?? 0) < requestTableBytesMax - this.#bytes;
+  /** Whether the table has every record that the user of an id has added since it was issued. */
+  isCompleteSince(id: RequestOrigin & Pick<RequestClaim, 'key'>, generation: number): boolean {
+    const [oldest = this.#lastSequence + 1] = this.#bySequence.keys();
+    const [oldestOwn = 0] = this.#byUser.get(findUser(id.key))?.sequences ?? [];
+    const removed = Math.max(oldest - 1, this.get(oldestOwn)?.evictedSequence ?? 0);
+    return id.generation === generation && id.afterSequence >= removed && id.afterSequence <= this.#lastSequence;
   }
 
   /**
@@ -118,6 +128,26 @@ export class RequestTable {
     }
   }
 
+  /** Keeps the table within its size from requestExpiryVersion on. */
+  fit(changed: Set<number>): void {
+    while (this.#bytes > requestTableBytesMax && this.#bySequence.size > 1) {
+      const [first = 0, second = 0] = this.#findLargestUser().sequences;
+      const next = this.get(second);
+      // A user's only record has no successor that could remember it. The oldest of all records needs none.
+      const [oldest] = this.#bySequence.values();
+      this.#remove(must(next === undefined ? oldest : this.get(first), 'a record'), changed);
+      if (next !== undefined) this.#replace(next, { evictedSequence: first }, changed);
+    }
+  }
+
+  /** Members that loaded their rows at different times list the users in different orders, so the name decides ties. */
+  #findLargestUser(): UserRecords {
+    const [, largest] = [...this.#byUser].reduce((a, b) =>
+      b[1].bytes > a[1].bytes || (b[1].bytes === a[1].bytes && b[0] < a[0]) ? b : a,
+    );
+    return largest;
+  }
+
   /** Removes the records up to a sequence number. If none would remain, a blank one stores the counter. */
   expire(throughSequence: number, wallMs: number, changed: Set<number>): void {
     if (throughSequence === this.#lastSequence) this.#append({ ...blankClaim, atMs: wallMs }, 0, changed);
@@ -127,16 +157,12 @@ export class RequestTable {
     }
   }
 
-  /** Erases the responses about dropped keyspaces, in the records after a sequence number. */
-  erase(afterSequence: number, isDropped: (keyspaceId: number) => boolean, changed: Set<number>): void {
-    const oldest = this.#lastSequence - this.#bySequence.size + 1;
-    for (let sequence = Math.max(oldest, afterSequence + 1); sequence <= this.#lastSequence; sequence++) {
-      const record = must(this.#bySequence.get(sequence), 'consecutive records');
+  /** Erases the responses that may contain keys of a dropped keyspace. */
+  erase(records: Iterable<RequestRecord>, isDropped: (keyspaceId: number) => boolean, changed: Set<number>): void {
+    for (const record of records) {
       if (record.keyspaceIds?.some(isDropped) !== true) continue;
-      this.#account(record, -1);
       // The fingerprint would let a reader of the row confirm a guessed key.
-      this.put({ ...record, response: '', fingerprint: '', keyspaceIds: [], isErased: true });
-      changed.add(sequence);
+      this.#replace(record, { response: '', fingerprint: '', keyspaceIds: [], isErased: true }, changed);
     }
   }
 
@@ -144,6 +170,8 @@ export class RequestTable {
   put(record: RequestRecord): void {
     this.#bySequence.set(record.sequence, record);
     this.#byKey.set(record.key, record);
+    const user = getOrInsert(this.#byUser, findUser(record.key), () => ({ sequences: new Set<number>(), bytes: 0 }));
+    user.sequences.add(record.sequence);
     this.#account(record, 1);
     this.#lastSequence = Math.max(this.#lastSequence, record.sequence);
   }
@@ -153,21 +181,31 @@ export class RequestTable {
     changed.add(this.#lastSequence);
   }
 
+  #replace(record: RequestRecord, fields: Partial<RequestRecord>, changed: Set<number>): void {
+    this.#account(record, -1);
+    this.put({ ...record, ...fields });
+    changed.add(record.sequence);
+  }
+
   #remove(record: RequestRecord, changed: Set<number>): void {
     this.#bySequence.delete(record.sequence);
     this.#byKey.delete(record.key);
     this.#account(record, -1);
+    const { sequences } = this.#getUser(record);
+    sequences.delete(record.sequence);
+    if (sequences.size === 0) this.#byUser.delete(findUser(record.key));
     changed.add(record.sequence);
   }
 
-  #account({ key, response }: RequestRecord, sign: 1 | -1): void {
-    const bytes = sign * Math.max(requestRowBytesMin, response.length);
-    this.#responseBytes += sign * response.length;
+  #account(record: RequestRecord, sign: 1 | -1): void {
+    const bytes = sign * Math.max(requestRowBytesMin, record.response.length);
+    this.#responseBytes += sign * record.response.length;
     this.#bytes += bytes;
-    const user = findUser(key);
-    const userBytes = (this.#bytesByUser.get(user) ?? 0) + bytes;
-    if (userBytes === 0) this.#bytesByUser.delete(user);
-    else this.#bytesByUser.set(user, userBytes);
+    this.#getUser(record).bytes += bytes;
+  }
+
+  #getUser({ key }: RequestRecord): UserRecords {
+    return must(this.#byUser.get(findUser(key)), 'the user of a record');
   }
 }
 

@@ -1,6 +1,7 @@
 import t from 'tap';
 import { hashToken, authorizationKey, formatAuthorization, newToken } from '../../../src/access/token.js';
 import { must } from '../../../src/base/assert.js';
+import { Prng } from '../../../src/base/prng.js';
 import { AdminClient } from '../../../src/client/index.js';
 import { Grant, Permission, Token } from '../../../src/gen/skerry/v1/access.js';
 import { AdminService, OperatorState, PlacementPolicy, RangePolicy } from '../../../src/gen/skerry/v1/admin.js';
@@ -15,7 +16,12 @@ import {
   shardsPerCommandMax,
 } from '../../../placement/limits.js';
 import { ClusterState } from '../../../placement/state/cluster_state.js';
-import { toRequestKey } from '../../../placement/state/request_table.js';
+import {
+  type RequestClaim,
+  type RequestRecord,
+  RequestTable,
+  toRequestKey,
+} from '../../../placement/state/request_table.js';
 import { findMentionedKeyspaces } from '../../../placement/services/request_keyspaces.js';
 import { Partitioning } from '../../../src/gen/skerry/v1/meta.js';
 import { changedRows, restoreRow } from '../../../placement/state/rows.js';
@@ -115,23 +121,59 @@ t.test('the counter and the expired ids survive a reload', (t) => {
   t.end();
 });
 
-t.test('a user at the limit is rejected before anything changes, and keeps the earlier results', async (t) => {
+t.test('a user who fills the table is still served, and only that user loses results', async (t) => {
   const { clock, send, newId, state } = await setUp();
   const drain = async (storeId: number, id: string) =>
     reasonOf((await send(AdminService.drainStore, { storeId, leadersOnly: true }, id)).error);
+  const recordFor = (user: string, id: number): void => {
+    const claim = { generation: 0, afterSequence: state.requests.lastSequence, path: '', fingerprint: '' };
+    const key = toRequestKey(String(id), user);
+    state.apply({ kind: 'recordRequest', claim: { ...claim, key, response: '', atMs: clock.wallOriginMs } });
+  };
+  recordFor('another user', 0);
   const firstId = await newId();
   t.equal(await drain(1, firstId), 'none');
-  for (let i = 0; i < requestTableBytesMax / requestRowBytesMin / 2; i++) {
-    const claim = { generation: 0, afterSequence: state.requests.lastSequence, path: '', fingerprint: '' };
-    const key = toRequestKey(String(i), '');
-    state.apply({ kind: 'recordRequest', claim: { ...claim, key, response: '', atMs: clock.wallOriginMs } });
+  for (let i = 0; i < requestTableBytesMax / requestRowBytesMin; i++) recordFor('', i);
+  t.equal(await drain(1, await newId()), 'none');
+  t.equal(await drain(1, firstId), expired);
+  t.ok(state.requests.withKey(toRequestKey('0', 'another user')));
+});
+
+t.test('a full table stays within its limit, applies nothing twice, and is the same after a reload', (t) => {
+  const prng = new Prng(1);
+  const responses = [1, 1 << 20, 8 << 20].map((length) => 'x'.repeat(length));
+  const applied: RequestClaim[] = [];
+  const table = new RequestTable();
+  let reloaded = new RequestTable();
+  let [repeated, peakBytes, differences] = [0, 0, 0];
+  for (let step = 0; step < 2_000; step++) {
+    // Many users with one large result each leave nobody with a second record to give up.
+    const key = toRequestKey(String(step), `user ${prng.int(1, step < 1_000 ? 3 : 300)}`);
+    const response = must(responses[prng.int(0, 2)], 'a response');
+    const claim = { generation: 0, afterSequence: table.lastSequence, key, path: '', fingerprint: '', response };
+    const expiredSequence = prng.chance(0.02) ? table.lastSequence - prng.int(0, 100) : null;
+    for (const one of [table, reloaded]) {
+      one.put({ ...claim, sequence: one.lastSequence + 1, result: 0 });
+      one.fit(new Set());
+      if (expiredSequence !== null) one.expire(expiredSequence, 0, new Set());
+    }
+    applied.push(claim);
+    const records = [...table.all()];
+    const describe = (rows: RequestRecord[]): string => rows.map((r) => `${r.sequence} ${r.evictedSequence}`).join();
+    if (describe(records) !== describe([...reloaded.all()])) differences++;
+    reloaded = new RequestTable();
+    for (const row of records) reloaded.put(row);
+    const isUnknown = (one: RequestClaim): boolean =>
+      reloaded.withKey(one.key) === undefined && reloaded.isCompleteSince(one, 0);
+    repeated += applied.slice(-300).filter(isUnknown).length;
+    peakBytes = Math.max(
+      peakBytes,
+      records.reduce((bytes, row) => bytes + row.response.length, 0),
+    );
   }
-  t.match(await drain(2, await newId()), /^serverIsBusy/);
-  t.equal(state.stores.find(2).state, 'up');
-  t.equal(await drain(1, firstId), 'none');
-  t.ok(state.requests.hasCapacityFor('another user'));
-  await age(clock, requestWindowMs);
-  t.ok(state.requests.hasCapacityFor(''));
+  t.strictSame({ repeated, differences }, { repeated: 0, differences: 0 });
+  t.ok(peakBytes > requestTableBytesMax / 2 && peakBytes <= requestTableBytesMax, `${peakBytes} bytes`);
+  t.end();
 });
 
 t.test('a drop erases the responses with keys of its keyspace, and no others', async (t) => {
