@@ -28,6 +28,8 @@ export interface KeyspaceWriter {
  *       ▲                             │    ▲                                       │
  *       └──drop, or marker deleted────┘    └──dropped while the marker remains─────┘
  *
+ * After the drop of a keyspace that the marker still names, an ordinary createKeyspace also ends the reservation.
+ *
  * A run of a restore keeps its lease and its progress in a marker in the metadata table
  * (src/tools/backup/restore_claim.ts). The command that writes or deletes the marker also changes the phase. The
  * marker's version therefore keeps a run that has lost its lease from ending the phase, and the tools of all
@@ -86,20 +88,22 @@ export class RestorePhase {
 
   /**
    * Returns whether a new keyspace begins in the phase.
-   * @throws TypedFailure if its name is reserved, and the creator is not the restore
+   * @throws TypedFailure if a restore has yet to create the name, and the creator is not that restore
    */
   admitCreation(name: string, isRestore: boolean): boolean {
     const { keyspaces, metadata, recordsRestores } = this.#tables;
     if (!recordsRestores) return false;
     if (isRestore || keyspaces.reservation(name) === undefined) return isRestore;
-    // The tools up to 0.6.0 do not flag their request. They send it when their marker has an owner and no keyspace.
     const marker = metadata.get(restoreMarkerPrefix + name);
     const { owner, keyspaceId, flagsCreation } = marker === undefined ? {} : parseFields(marker.value);
+    // A restore clears the id before its own drop, so an administrator has dropped this keyspace to give it up.
+    if (typeof keyspaceId === 'number' && keyspaceId !== 0) return false;
+    // The tools up to 0.6.0 do not flag their request. They send it when their marker has an owner and no keyspace.
     if (flagsCreation !== true && keyspaceId === 0 && typeof owner === 'number' && owner >= 0) return true;
     throw new TypedFailure(keyspaceRestoring(name, false));
   }
 
-  /** A restore that starts over drops its keyspace, and an application must not create the name meanwhile. */
+  /** Clients stay rejected while the marker remains, because a restore that starts over drops its keyspace too. */
   keyspaceRemoved({ name }: KeyspaceRecord): void {
     if (this.#tables.recordsRestores && this.#isMarked(name, 0)) this.reserve(name);
   }

@@ -31,6 +31,14 @@ t.test('the advice for giving up a restore leaves no partial keyspace', async (t
   await t.rejects(saved.connect('partial'), /give it up with `skerry meta delete/);
 });
 
+t.test('an administrator can drop an incomplete keyspace and create its name, as in release 0.6.0', async (t) => {
+  const restoring = restoreKeyspace(saved, memoryTarget(), plan, { ...plainRestore, name: 'given-up' });
+  await assertRejects(t, restoring, { code: 'DAMAGED' });
+  await saved.admin.dropKeyspace('given-up');
+  await saved.admin.createKeyspace('given-up', { replicas: 1, wait: true });
+  await t.resolves(saved.connect('given-up').then((client) => client.close()));
+});
+
 t.test('an application cannot create a keyspace in place of an incomplete one', async (t) => {
   const log = (text: string): void => {
     if (text.startsWith('waiting')) setImmediate(() => void cluster.advance(restoreSilenceMs));
