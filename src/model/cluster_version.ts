@@ -182,6 +182,12 @@ export const requestExpiryVersion = 13;
 /** The first version that placement activates only after the merges from below lifecycleVersion have ended. */
 export const endedMergesVersion = 13;
 
+/** The first version in which a merge joins the timelines above their limit, instead of forgetting them. */
+export const joinedTimelinesVersion = 13;
+
+/** The first version in which the records of finished operators contain no keys. */
+export const keylessHistoryVersion = 13;
+
 /** The version of a cluster that has never been raised. */
 export const initialClusterVersion: ClusterVersion = Object.freeze({ active: 1, required: 1 });
 

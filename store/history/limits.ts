@@ -12,8 +12,8 @@ export const holdIdLengthMax = 128;
  */
 export const inheritedStreamsMax = 4_096;
 /**
- * Maximum timelines of one shard, which gets several only from merges. Above this, a merge forgets some, and
- * the cursors for their keys expire.
+ * Maximum timelines of one shard, which gets several only from merges. Above this, a merge replaces the last
+ * ones with a single new timeline, so the cursors for their keys can expire.
  */
 export const timelineSpansMax: number = inheritedStreamsMax;
 /** How often a restored store asks for the timelines that its replicas still need, in milliseconds. */

@@ -1,5 +1,7 @@
+import { must } from '../../src/base/assert.js';
+import { joinedTimelinesVersion } from '../../src/model/cluster_version.js';
 import { type KeySpan, spanFrom } from '../../src/model/encoded_key.js';
-import { clipTimelines } from '../../src/model/timeline.js';
+import { clipTimelines, digestTimelines } from '../../src/model/timeline.js';
 import type { ShardPosition, TimelineSpan } from '../../src/gen/skerry/v1/history.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import { asBuffer } from '../../src/net/wire/generated_messages.js';
@@ -44,7 +46,11 @@ export function findLastStart(timelines: readonly TimelineSpan[]): number {
 }
 
 /** Returns the timelines of a merged shard. The parts of one timeline are joined again. */
-export function mergeTimelines(target: readonly TimelineSpan[], source: readonly TimelineSpan[]): TimelineSpan[] {
+export function mergeTimelines(
+  target: readonly TimelineSpan[],
+  source: readonly TimelineSpan[],
+  clusterVersion: number,
+): TimelineSpan[] {
   const merged: TimelineSpan[] = [];
   for (const timeline of [...target, ...source].sort((a, b) => Buffer.compare(a.startKey, b.startKey))) {
     const last = merged.at(-1);
@@ -52,5 +58,19 @@ export function mergeTimelines(target: readonly TimelineSpan[], source: readonly
     if (continues) merged[merged.length - 1] = { ...last, endKey: timeline.endKey };
     else merged.push(timeline);
   }
-  return merged.slice(0, timelineSpansMax);
+  if (merged.length <= timelineSpansMax) return merged;
+  // The replicas of earlier releases may be applying the same entry.
+  if (clusterVersion < joinedTimelinesVersion) return merged.slice(0, timelineSpansMax);
+  return [...merged.slice(0, timelineSpansMax - 1), joinTimelines(merged.slice(timelineSpansMax - 1))];
+}
+
+/**
+ * Replaces timelines with a new one that covers them all. Without any, their keys would be back on the original
+ * timeline, and a cursor from before a restore would be valid again. The result has no position, because it does not
+ * stand in for a timeline that a restored replica has yet to request.
+ */
+function joinTimelines(timelines: readonly TimelineSpan[]): TimelineSpan {
+  const { startKey } = must(timelines[0], 'a timeline');
+  const { endKey } = must(timelines.at(-1), 'a timeline');
+  return { startKey, endKey, id: digestTimelines(timelines), revision: findLastStart(timelines), position: undefined };
 }

@@ -180,7 +180,7 @@ export class ShardState {
     const earlierRows = [...this.takeChanges(), ...this.rows()];
     const timeUs = Math.max(this.#clock.timeUs, source.#clock.timeUs);
     this.#history = mergeHistories(this.#progress(shardId), source.#progress(sourceId));
-    this.#timelines = mergeTimelines(this.#timelines, source.#timelines);
+    this.#timelines = mergeTimelines(this.#timelines, source.#timelines, clusterVersion);
     this.#clock = new ShardClock(mergeClocks(this.#clock.toRecord(), source.#clock.toRecord()));
     assert(this.#clock.timeMs === Math.floor(timeUs / 1000), 'INV-48: a merged shard has the later of the two times');
     this.#storedRevision = this.#clock.revision;
