@@ -2,6 +2,7 @@ import { assert, must } from '../../src/base/assert.js';
 import {
   type ClusterVersion,
   initialClusterVersion,
+  keylessHistoryVersion,
   lifecycleVersion,
   rangePolicyVersion,
   requestExpiryVersion,
@@ -272,6 +273,7 @@ export class ClusterState {
       this.convertTargets();
       if (active < lifecycleVersion && version >= lifecycleVersion) this.#dropAllSuperseded();
       if (active < restorePhaseVersion && version >= restorePhaseVersion) this.restores.adoptMarkers();
+      if (active < keylessHistoryVersion && version >= keylessHistoryVersion) this.#overrideCommands.eraseHistoryKeys();
     }
     return this.clusterVersion.active;
   }

@@ -35,7 +35,7 @@ export interface OperatorRecord {
   /** The target to restore if the operator fails (0 voters for no target). Absent if it changes no target. */
   readonly targetBefore?: DesiredReplicas;
   /** From rangePolicyVersion: the keys whose overrides the operator has changed, and what to restore if it fails. */
-  readonly overridesBefore?: KeyspaceSpan & { readonly parts: readonly OverrideSpan[] };
+  readonly overridesBefore?: (KeyspaceSpan & { readonly parts: readonly OverrideSpan[] }) | undefined;
 }
 
 /** The running and the most recently finished operators, both bounded. A finished operator never runs again. */
@@ -89,10 +89,23 @@ export class OperatorRecords {
     return dropped;
   }
 
+  /** Removes the keys from the record of a finished operator. The history can outlive its keyspace by any time. */
+  eraseKeys(operatorId: number): void {
+    const record = this.#endedById.get(operatorId);
+    if (record === undefined) return;
+    this.#endedById.set(operatorId, { ...record, steps: record.steps.map(eraseSplitKey), overridesBefore: undefined });
+  }
+
   /** Loads a row. */
   put(record: OperatorRecord): void {
     (record.endedAtWallMs === 0 ? this.#runningById : this.#endedById).set(record.operatorId, record);
   }
+}
+
+/** One byte remains, because an empty key would describe the step as a split near the middle. */
+function eraseSplitKey(step: unknown): unknown {
+  const fields = step as { readonly splitKey?: unknown };
+  return fields.splitKey === undefined || fields.splitKey === '' ? step : { ...fields, splitKey: '00' };
 }
 
 function byId(records: ReadonlyMap<number, OperatorRecord>): OperatorRecord[] {

@@ -1,3 +1,4 @@
+import { type ClusterVersion, keylessHistoryVersion } from '../../src/model/cluster_version.js';
 import { serverIsBusy } from '../../src/model/wire_errors.js';
 import { overridesMax } from '../limits.js';
 import { rejectPrecondition, TypedFailure } from '../typed_failure.js';
@@ -21,6 +22,7 @@ interface OverrideState {
   readonly overrides: OverrideTable;
   readonly targets: ShardRecords<ShardTarget>;
   readonly operators: OperatorRecords;
+  readonly clusterVersion: ClusterVersion;
   readonly usesOverrides: boolean;
   wasRemoved(storeId: number): boolean;
 }
@@ -119,6 +121,14 @@ export class OverrideCommands {
     return operatorId;
   }
 
+  /** Erases the keys of the operators that finished below keylessHistoryVersion. */
+  eraseHistoryKeys(): void {
+    for (const { operatorId } of this.#state.operators.ended()) {
+      this.#state.operators.eraseKeys(operatorId);
+      this.#changes().operators.add(operatorId);
+    }
+  }
+
   #findOverrideOf(shardId: number): DesiredReplicas | undefined {
     const shard = this.#state.shards.find(shardId);
     return this.#state.overrides.overlapping(shard.keyspaceId, toHexSpan(shard))[0];
@@ -137,6 +147,7 @@ export class OverrideCommands {
     }
     const dropped = this.#state.operators.end(record);
     if (dropped === false) return false;
+    if (this.#state.clusterVersion.active >= keylessHistoryVersion) this.#state.operators.eraseKeys(operatorId);
     for (const id of [operatorId, ...dropped]) this.#changes().operators.add(id);
     if (record.state === 'success') return true;
     if (targetBefore !== undefined) this.#putTarget(shardId, targetBefore);
