@@ -71,7 +71,7 @@ export class GenerationCheck {
   readonly #confirmedAtMs = new Map<number, number>();
   /** The stores in the state that have failed checkRestore(). */
   readonly #intactStores = new Set<number>();
-  /** The stores that have saved an anchored position of this run. */
+  /** The stores that have saved an anchored position of this run, or for whose anchor there is no space. */
   readonly #anchoredStores = new Set<number>();
   /** The position at which the next check continues, if there are too many stores for one. */
   readonly #cursors: Record<Scope, number> = { silent: 0, unanchored: 0 };
@@ -203,8 +203,7 @@ export class GenerationCheck {
     const { ancestry } = this.#options;
     const runId = currentRunId(ancestry.present());
     if (witnessed === undefined || currentRunId(witnessed) !== runId) return;
-    ancestry.anchor('other', storeId);
-    if (witnessed.anchored?.runId === runId) this.#anchoredStores.add(storeId);
+    if (!ancestry.anchor('other', storeId) || witnessed.anchored?.runId === runId) this.#anchoredStores.add(storeId);
   }
 
   /** Asks some stores, in rotation. A result is true for a later generation. */

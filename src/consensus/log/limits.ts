@@ -77,7 +77,7 @@ export const logAdvanceMs = 1_000;
 export const runAliveMs = 3 * logAdvanceMs;
 /** The interval at which a server saves the log positions of others. A crash loses the newer ones. */
 export const witnessSaveMs = 3_000;
-/** The servers whose ancestries and anchors a directory keeps. It exceeds the number of stores in a cluster. */
+/** The servers whose ancestries and anchors a directory keeps. Further servers go without an anchor. */
 export const witnessedHostsMax = 1_024;
 /** The runs of replaced copies that a witness keeps for one server. A copy adds at most 64, however often it starts. */
 export const copiedRunsMax = 1_024;

@@ -64,7 +64,7 @@ function sessionOf(
       present: () => ancestryOf([1, 0]),
       check: () => true,
       reportPosition: () => 0,
-      anchor: () => undefined,
+      anchor: () => true,
       isAnchored: () => false,
       restoreName: undefined,
       members: new Witness(runtime, {}),

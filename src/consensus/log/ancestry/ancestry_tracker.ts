@@ -207,10 +207,13 @@ export class AncestryTracker {
 
   /**
    * Anchors this run at a witness, in the background. The witness must have admitted the run, because a copy
-   * could otherwise move its anchor past what the witness remembers.
+   * could otherwise move its anchor past what the witness remembers. Returns false if this run has too many
+   * witnesses to anchor another.
    */
-  anchor(kind: WitnessKind, witnessId: number): void {
-    if (this.#anchors[kind].add(witnessId)) this.#saveOwn();
+  anchor(kind: WitnessKind, witnessId: number): boolean {
+    const table = this.#anchors[kind];
+    if (table.add(witnessId)) this.#saveOwn();
+    return !table.isExcluded(witnessId);
   }
 
   /** True once that anchor is durable. Only then may the witness be told. */

@@ -17,6 +17,8 @@ export class AnchorTable {
   /** It is replaced with each change, so that a message or a write may keep it. */
   #anchors: Anchors;
   #durable: Anchors['byWitnessId'] = {};
+  /** True once all anchors of a full table are of this run. Every frame calls add(), which must then stay cheap. */
+  #isExhausted = false;
   readonly #run: Run;
 
   /** `saved` is absent in a new directory, after an earlier release has run, and if the file was corrupt. */
@@ -46,6 +48,11 @@ export class AnchorTable {
     return this.#durable[witnessId]?.runId === this.#run.runId;
   }
 
+  /** Whether the table has no space for a witness until the next run. */
+  isExcluded(witnessId: number): boolean {
+    return this.#isExhausted && this.#anchors.byWitnessId[witnessId] === undefined;
+  }
+
   /** Moves the anchor at a witness to the current run. Returns true if that has to be saved. */
   add(witnessId: number): boolean {
     const { runId, startSequence } = this.#run;
@@ -66,10 +73,12 @@ export class AnchorTable {
    * `sinceSequence`, which still accounts for what that witness holds.
    */
   #makeSpace(): boolean {
+    if (this.#isExhausted) return false;
     const entries = Object.entries(this.#anchors.byWitnessId);
     if (entries.length < witnessedHostsMax) return true;
     const end = Math.min(...entries.map(([, { endSequence = Infinity }]) => endSequence));
-    if (end === Infinity) return false;
+    this.#isExhausted = end === Infinity;
+    if (this.#isExhausted) return false;
     const byWitnessId = Object.fromEntries(entries.filter(([, { endSequence }]) => endSequence !== end));
     this.#anchors = { byWitnessId, sinceSequence: Math.max(this.#anchors.sinceSequence, end) };
     return true;

@@ -32,6 +32,7 @@ await t.test('a witness whose anchor has left a full table still accepts the ori
   const second = new AnchorTable(first.all, runOf(2));
   for (let id = 1; id <= witnessedHostsMax; id++) second.add(id);
   t.equal(second.add(witnessedHostsMax + 1), false, 'no anchor of the current run is dropped');
+  t.strictSame([second.isExcluded(1), second.isExcluded(witnessedHostsMax + 1)], [false, true]);
   t.equal(Object.keys(second.all.byWitnessId).length, witnessedHostsMax);
   const record = { ...ancestryOf([1, 10]), sequence: 20, anchored: { witnessId: 0, runId: 1, sequence: 20 } };
   t.equal(judgeAncestry({ ...ancestryOf([2, 20]), anchors: second.select(0) }, record), 'continues');
