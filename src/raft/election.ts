@@ -27,6 +27,8 @@ export function maybeCampaign(core: Core, transfer: boolean, skipsPreVote: boole
 /** A committed membership change determines the voters, so it must be applied first (thesis §4.1; INV-9). */
 function hasUnappliedConfChange(core: Core): boolean {
   const { log } = core;
+  // Its log has gained no change since it last had applied all committed entries (roles/lost_state.ts).
+  if (log.needsSnapshot) return false;
   for (let next = log.applied + 1; next <= log.commit;) {
     const page = log.slice(next, log.commit + 1, scanBytesMax);
     // If the entries are not in memory, assume that they contain a change. The next timeout checks again.

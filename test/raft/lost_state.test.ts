@@ -1,6 +1,6 @@
 import t from 'tap';
 import { MsgType, type SnapshotMeta } from '../../src/raft/message.js';
-import { Group, heartbeatTick, type Peer } from './support/group.js';
+import { changeOf, Group, heartbeatTick, type Peer } from './support/group.js';
 
 function loseState(peer: Peer): Peer {
   Object.assign(peer.storage, { needsSnapshot: () => true });
@@ -85,4 +85,22 @@ t.test('a leader that cannot commit without it learns from a follower what is co
   loseState(group.peer(4));
   for (const id of [2, 3, 4]) group.peer(id).node.forgetLeader();
   t.strictSame(group.elect(3, [2, 3, 4]).values, ['x']);
+});
+
+t.test('it campaigns again after it has committed a membership change that it cannot apply', async (t) => {
+  const group = new Group(3);
+  const first = group.elect(1);
+  first.node.proposeConfChange(changeOf([['learner', 4]]));
+  group.settle(({ from, to }) => from === 1 && to === 3, [1, 3]);
+  const [other, peer] = [group.peer(2), loseState(group.peer(3))];
+  first.restart();
+  group.elect(3, [1, 3]);
+  t.equal(peer.node.commit, peer.node.lastIndex, 'it has committed the change as the leader');
+
+  peer.restart();
+  other.node.forgetLeader();
+  t.not(group.elect(2, [2, 3]).node.role, 'leader');
+  t.equal(group.elect(3, [2, 3]).node.role, 'leader');
+  beat(group, peer, [2, 3]);
+  t.strictSame(other.node.confState.learners, [4]);
 });

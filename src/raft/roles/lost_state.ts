@@ -12,8 +12,9 @@ import { becomeFollower } from './transitions.js';
  *
  * - It votes, and it campaigns, because its log may have committed entries that the rest of a majority lacks. As
  *   the leader it replicates that log, and its host hands the leadership over.
- * - It takes no entries and no commit index from a leader. Its log therefore does not grow, and it learns of no
- *   membership change that it would have to apply before it campaigns.
+ * - It takes no entries and no commit index from a leader. Its log therefore gains no membership change. The host
+ *   gives up a state only when all committed entries are applied, so the log has at most one unapplied change. The
+ *   replica may thus always campaign with its configuration, like one that never learns of that change's commit.
  * - It requests a snapshot. One that is ahead of its log replaces the log as usual. Otherwise the log stays,
  *   because the entries after the snapshot may have been acknowledged.
  */
