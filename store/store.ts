@@ -392,6 +392,7 @@ export class Store {
       quarantined: this.#reports.quarantined(),
       contradicted: this.#reports.contradicted(),
       quarantinedCount: this.replicas.quarantinedCount,
+      displacedCount: this.replicas.displacements.count,
       diskStalled,
       splitsByLoad: true,
       reportsSnapshots: true,

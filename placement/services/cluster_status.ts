@@ -370,6 +370,11 @@ function findStoreIssues(work: LeaderWork): HealthWarning[] {
     if (report.certificateExpiresAtMs !== 0) found.push(expiry(`store ${storeId}`, report.certificateExpiresAtMs));
     const lostCount = report.quarantinedCount - report.contradicted.length;
     if (lostCount > 0) add(`has ${plural(lostCount, 'replica')} that lost data`, suggestRepairCommand(work));
+    const { displacedCount = 0 } = report;
+    if (displacedCount > 0 && view.isConnected(storeId)) {
+      const remedy = 'start the other stores of the shards that have no leader, or recover those shards';
+      add(`has ${plural(displacedCount, 'displaced replica')} without rows: ${remedy}`, suggestRepairCommand(work));
+    }
     const [first] = report.contradicted;
     if (first !== undefined) {
       const replicas = `${plural(report.contradicted.length, 'replica')} with a contradicting history`;

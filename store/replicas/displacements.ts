@@ -10,6 +10,7 @@ import { snapshotDisplaces } from '../../src/model/shard_lifecycle.js';
 import { replicaOn } from '../../src/model/shard_rules.js';
 import { decodeEntryPayload } from '../../src/net/wire/entry_codec.js';
 import { EntryType, type LogEntry } from '../../src/raft/message.js';
+import { isCorruptionError } from '../../src/storage/engine.js';
 import { replicaKey, sessionRange } from '../../src/storage/keys.js';
 import { staleReplicaMs } from '../limits.js';
 import { getEpoch } from '../shard/descriptor.js';
@@ -20,7 +21,8 @@ import { ShardState } from '../shard/shard_state.js';
 import { ShardStateMachine } from '../shard/shard_state_machine.js';
 import { giveUpRows } from '../snapshots/install_snapshot.js';
 import type { StoreParts } from '../store_parts.js';
-import { readTailChanges } from './tail_changes.js';
+import { readTail } from './tail_changes.js';
+import { TailWrites } from './tail_writes.js';
 
 /** The part of the store's replica set that displacements use. */
 interface DisplacementReplicas extends ShardHost<ShardStateMachine> {
@@ -28,11 +30,12 @@ interface DisplacementReplicas extends ShardHost<ShardStateMachine> {
   group(shardId: number): Group | undefined;
   isLeaderless(shardId: number, forMs: number): boolean;
   reserve(shardId: number, replicaId: number): void;
+  stopCorrupt(shardId: number, replicaId: number): void;
   start(machine: ShardStateMachine, extra: Pick<GroupSpec, 'bootstrap'>): Promise<void>;
   readonly fail: (error: unknown) => void;
 }
 
-interface DisplacementOptions extends Pick<StoreParts, 'raftLog' | 'logger'> {
+interface DisplacementOptions extends Pick<StoreParts, 'raftLog' | 'logger' | 'runtime'> {
   readonly multi: Pick<MultiRaft, 'stopGroup'>;
 }
 
@@ -43,8 +46,9 @@ interface DisplacementOptions extends Pick<StoreParts, 'raftLog' | 'logger'> {
  *   normal ──a voter's snapshot overlaps it, and it has long had no leader──▶ displaced ──snapshot──▶ normal
  *
  * It gives up all rows, because an entry before the split can depend on keys of both halves. They become a
- * remnant, from which a recovery can restart the keys that the snapshot does not overwrite. The replica keeps its
- * descriptor, its log and its vote, so its group loses no acknowledged entry (src/raft/roles/lost_state.ts).
+ * remnant, which also gets the writes that the replica has only logged (tail_writes.ts). A recovery can restart from
+ * it the keys that the snapshot does not overwrite. The replica keeps its descriptor, its log and its vote, so its
+ * group loses no acknowledged entry (src/raft/roles/lost_state.ts).
  *
  * One engine batch makes the change. The snapshot is rejected meanwhile, and installed like any other when its
  * sender retries, so no staged file waits for anything.
@@ -60,6 +64,10 @@ export class Displacements {
   constructor(replicas: DisplacementReplicas, options: DisplacementOptions) {
     this.#replicas = replicas;
     this.#options = options;
+  }
+
+  get count(): number {
+    return this.#displaced.size;
   }
 
   /** Must be called for all displaced replicas before any replica starts, because they restrict the others. */
@@ -120,22 +128,32 @@ export class Displacements {
   }
 
   async #examine(machine: ShardStateMachine, snapshot: Shard, hasCommitted: boolean): Promise<void> {
-    const log = this.#options.raftLog.group(machine.shardId);
-    if (log === undefined) return;
-    const changes = await readTailChanges(log, machine.applied.index).catch((error: unknown) => {
+    const tail = await this.#prepareTail(machine, snapshot, hasCommitted).catch((error: unknown) => {
       if (!this.#isStuck(machine)) return null;
-      if (!(error instanceof RaftLogError) || error.code !== 'entryDamaged') throw error;
-      this.#replicas.group(machine.shardId)?.reportCorruption();
+      if (!isCorruptionError(error) && !(error instanceof RaftLogError && error.code === 'entryDamaged')) throw error;
+      this.#replicas.stopCorrupt(machine.shardId, machine.replicaId);
       return null;
     });
     // Only a leader changes the log, and a replica that has heard from one meanwhile is no longer stuck.
-    if (changes === null || !this.#isStuck(machine)) return;
-    // A merge is committed only after every replica of its source has PrepareMerge in its log.
-    const mayBeSource = machine.isMerging || changes.some(preparesMerge);
-    if (snapshotDisplaces(snapshot, hasCommitted, machine.shard, mayBeSource)) await this.#displace(machine, snapshot);
+    if (tail !== null && this.#isStuck(machine)) await this.#displace(machine, tail, snapshot);
   }
 
-  async #displace(machine: ShardStateMachine, by: Shard): Promise<void> {
+  /** Returns null unless the rule allows the displacement. */
+  async #prepareTail(machine: ShardStateMachine, snapshot: Shard, hasCommitted: boolean): Promise<TailWrites | null> {
+    const { shardId, applied } = machine;
+    const log = this.#options.raftLog.group(shardId);
+    const entries = log === undefined ? null : await readTail(log, applied.index);
+    if (entries === null) return null;
+    // A merge is committed only after every replica of its source has PrepareMerge in its log.
+    const mayBeSource = machine.isMerging || entries.some(preparesMerge);
+    if (!snapshotDisplaces(snapshot, hasCommitted, machine.shard, mayBeSource)) return null;
+    const { engine, ttlIndex } = this.#replicas;
+    const tail = await TailWrites.prepare({ engine, ttlIndex, runtime: this.#options.runtime }, machine, entries);
+    // A recovery can make a replica without a leader apply its log.
+    return machine.applied.index === applied.index ? tail : null;
+  }
+
+  async #displace(machine: ShardStateMachine, tail: TailWrites, by: Shard): Promise<void> {
     const replicas = this.#replicas;
     const { engine } = replicas;
     const { shardId, replicaId, shard, applied } = machine;
@@ -150,7 +168,7 @@ export class Displacements {
     replicas.reserve(shardId, replicaId);
     this.add(shard);
     const batch = engine.newBatch();
-    giveUpRows(replicas, batch, machine);
+    for (const part of tail.apply(batch)) giveUpRows(replicas, batch, part);
     const sessions = sessionRange(shardId);
     batch.deleteRange(sessions.start, sessions.end);
     const position = { appliedIndex: applied.index, appliedTerm: applied.term };

@@ -541,7 +541,9 @@ export class Replicas implements ShardHost<ShardStateMachine> {
   leaderChanged(machine: ShardStateMachine, leaderId: number): void {
     const entry = this.#entries.get(machine.shardId);
     if (entry?.kind !== 'running' || entry.machine !== machine) return;
-    if (leaderId !== 0) entry.leaderlessSinceMs = null;
+    // A displaced replica cannot serve as the leader. Empty voters can keep it in office after its shard is gone.
+    const hasLeader = leaderId !== 0 && !(machine.needsSnapshot && leaderId === machine.replicaId);
+    if (hasLeader) entry.leaderlessSinceMs = null;
     else entry.leaderlessSinceMs ??= this.#options.runtime.nowMs();
     this.#options.changed(machine.shardId);
   }

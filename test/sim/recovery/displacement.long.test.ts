@@ -1,5 +1,6 @@
 import t, { type Test } from 'tap';
-import { must } from '../../../src/base/assert.js';
+import { assert, must } from '../../../src/base/assert.js';
+import { Peer } from '../../../src/consensus/host/replica/peer.js';
 import { displacementVersion } from '../../../src/model/cluster_version.js';
 import { holdStoresAtVersion } from '../../support/held_version.js';
 import { RecoveryCluster } from './recovery_cluster.js';
@@ -39,6 +40,14 @@ async function loseParent(...splitKeys: string[]) {
   for (const storeId of [1, 4]) cluster.machine(storeId).kill();
   await cluster.boot(cluster.machine(3));
   return started;
+}
+
+/** Lets a replica log every entry without learning that it is committed. */
+function hideCommits(cluster: RecoveryCluster, storeId: number, shardId: number): void {
+  const peer = cluster.machine(storeId).store?.replicas.group(shardId);
+  assert(peer instanceof Peer, 'a running replica');
+  const step = peer.core.step.bind(peer.core);
+  peer.core.step = (message) => step({ ...message, commit: 0 });
 }
 
 async function checkParentReturns(t: Test, cluster: RecoveryCluster, parent: number, storeId: number): Promise<void> {
@@ -130,6 +139,71 @@ t.test('a recovery restarts the parent from the rows of its displaced replica', 
   t.strictSame(await cluster.read(...keys), ['a', 'p', 'later']);
   t.equal(cluster.replica(3, parent), undefined);
   t.strictSame([...unrecoverable, ...cluster.listOverlaps(), ...cluster.failures], []);
+});
+
+t.test('a recovery keeps the writes that a displaced replica had logged but not applied', async (t) => {
+  const { cluster, kv, parent, lastId, split, leaveStore2 } = await start();
+  hideCommits(cluster, 3, parent);
+  await cluster.run(kv.set('a', 'before the split'));
+  await cluster.run(kv.delete('p'));
+  await cluster.run(kv.increment('count'));
+  await cluster.run(split(parent, 't'));
+  await cluster.run(kv.increment('count'));
+  await cluster.run(kv.set('b', 'after the split'));
+  await cluster.clock.advance(100);
+  cluster.machine(3).kill();
+  await leaveStore2(parent);
+  await cluster.run(kv.set('z', 'later'));
+  await cluster.clock.until(() => cluster.replica(2, parent) === undefined, 'store 2 has left the parent');
+  await cluster.clock.until(() => cluster.machine(2).store?.replicas.remnants.list().length === 0, 'no other copy');
+  for (const storeId of [1, 4]) cluster.machine(storeId).kill();
+  await cluster.boot(cluster.machine(3));
+  await cluster.clock.advance(settleMs);
+  t.strictSame([cluster.replica(3, parent)?.phase, cluster.replica(3, lastId())?.phase], ['displaced', 'normal']);
+  const { findings } = await cluster.run(cluster.operator.clusterStatus());
+  t.ok(findings.some((finding) => finding.includes('store 3 has 1 displaced replica')));
+
+  cluster.machine(3).powerCut();
+  await cluster.boot(cluster.machine(3));
+  await cluster.clock.advance(3_000);
+  await cluster.recover([1, 4]);
+  await cluster.clock.advance(settleMs);
+  const expected = ['before the split', 'after the split', 2n, null, 'later'];
+  t.strictSame(await cluster.read('a', 'b', 'count', 'p', 'z'), expected);
+  t.strictSame([...cluster.listOverlaps(), ...cluster.failures], []);
+});
+
+t.test('a recovery ends the wait of a parent whose majority needs an empty replica', async (t) => {
+  const { cluster, parent: first, lastId, split, leaveStore2 } = await start();
+  const { operator } = cluster;
+  // Store 2 is down while the parent is itself split off, and then gets only the snapshot of its half.
+  cluster.machine(2).kill();
+  await cluster.run(split(first, 'm'));
+  const parent = lastId();
+  await leaveStore2(first);
+  await cluster.run(operator.transferLeader({ shardId: parent, storeId: 1, wait: true }));
+  await cluster.clock.advance(2_000);
+  hideCommits(cluster, 3, parent);
+  await cluster.run(split(parent, 't'));
+  cluster.machine(3).kill();
+  await cluster.boot(cluster.machine(2));
+  const { replicas } = must(cluster.machine(2).store, 'a running store');
+  const acceptSnapshot = replicas.acceptSnapshot.bind(replicas);
+  replicas.acceptSnapshot = (shardId, head) => shardId !== parent && acceptSnapshot(shardId, head);
+  await cluster.run(operator.moveReplica({ shardId: lastId(), fromStoreId: 1, toStoreId: 4, wait: true }));
+  await cluster.run(operator.transferLeader({ shardId: lastId(), storeId: 4, wait: true }));
+  for (const storeId of [1, 2]) cluster.machine(storeId).kill();
+  await cluster.boot(cluster.machine(3));
+  await cluster.clock.until(() => cluster.replica(3, parent)?.phase === 'displaced', 'the parent is displaced');
+
+  await cluster.boot(cluster.machine(2));
+  const isLeader = (): boolean => cluster.machine(3).store?.replicas.group(parent)?.isLeader() === true;
+  await cluster.clock.until(isLeader, 'the empty replica has elected the displaced one');
+  await cluster.recover([1]);
+  await cluster.clock.advance(settleMs);
+  t.strictSame(await cluster.read(...keys), keys);
+  t.equal(cluster.replica(3, parent), undefined, 'a leader without rows is removed too');
+  t.strictSame([...cluster.listOverlaps(), ...cluster.failures], []);
 });
 
 t.test('the source of a merge stays for its target, which catches up from the log', async (t) => {

@@ -166,6 +166,8 @@ export interface StoreReport {
   reportsSnapshots?: boolean | undefined;
   /** The last catalog that the store has made durable since it started. */
   storedCatalog?: CatalogPosition | undefined;
+  /** The replicas that have given up their rows for a shard that was split from theirs, and wait for a snapshot. */
+  displacedCount?: number | undefined;
 }
 
 /** LinkReport describes the connections of a store to the other stores. */
@@ -1621,6 +1623,7 @@ function createBaseStoreReport(): StoreReport {
     splitsByLoad: undefined,
     reportsSnapshots: undefined,
     storedCatalog: undefined,
+    displacedCount: undefined,
   };
 }
 
@@ -1709,6 +1712,9 @@ export const StoreReport: MessageFns<StoreReport> = {
     }
     if (message.storedCatalog !== undefined) {
       CatalogPosition.encode(message.storedCatalog, writer.uint32(722).fork()).join();
+    }
+    if (message.displacedCount !== undefined) {
+      writer.uint32(800).uint32(message.displacedCount);
     }
     return writer;
   },
@@ -1950,6 +1956,14 @@ export const StoreReport: MessageFns<StoreReport> = {
             message.storedCatalog = CatalogPosition.decode(reader, reader.uint32());
             continue;
           }
+          case 100: {
+            if (tag !== 800) {
+              break;
+            }
+
+            message.displacedCount = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2010,6 +2024,7 @@ export const StoreReport: MessageFns<StoreReport> = {
       object.storedCatalog !== undefined && object.storedCatalog !== null
         ? CatalogPosition.fromPartial(object.storedCatalog)
         : undefined;
+    message.displacedCount = object.displacedCount ?? undefined;
     return message;
   },
 };
