@@ -361,7 +361,7 @@ export class Store {
       callbacks: {
         clock,
         addsData: entryAddsData,
-        unknownGroup: (fromHost, groupId, message) => this.replicas.unknownGroup(fromHost, groupId, message),
+        unknownGroup: (fromHost, groupId, message) => this.replicas.arrivals.unknownGroup(fromHost, groupId, message),
         acceptSnapshot: (groupId, head, stagedBytes) =>
           this.diskWatch.hasSpaceFor(stagedBytes) && this.replicas.acceptSnapshot(groupId, head),
         onUnknownSender: (groupId, message) => this.replicas.onUnknownSender(groupId, message),

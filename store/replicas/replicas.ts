@@ -2,42 +2,36 @@ import pLimit from 'p-limit';
 import { assert } from '../../src/base/assert.js';
 import { markReached } from '../../src/base/coverage_marks.js';
 import { lifecycleVersion } from '../../src/model/cluster_version.js';
-import { rangesOverlap } from '../../src/model/encoded_key.js';
 import { failedPrecondition, type TypedError } from '../../src/model/wire_errors.js';
 import { emptyTombstoneId } from '../../src/model/shard_lifecycle.js';
 import { isOnlyCopy, replicaOn } from '../../src/model/shard_rules.js';
 import { describeSalvage } from '../../src/model/only_copy.js';
 import type { Engine, EngineBatch } from '../../src/storage/engine.js';
-import { replicaKey } from '../../src/storage/keys.js';
-import { ReplicaState } from '../../src/gen/skerry/v1/kv.js';
 import { Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { GroupSpec } from '../../src/consensus/host/host.js';
 import type { MultiRaft } from '../../src/consensus/host/multiraft.js';
 import { ReplicaDataLostError } from '../../src/consensus/host/replica/prepare_log.js';
-import { isVoteRequest, type Message } from '../../src/raft/message.js';
+import type { Message } from '../../src/raft/message.js';
 import type { SnapshotHeadInfo } from '../../src/net/transport/transport.js';
 import type { ChecksumRequest } from '../shard/checksums.js';
 import { toConfState, getEpoch } from '../shard/descriptor.js';
-import {
-  destroyedTooEarlyMs,
-  snapshotClaimMs,
-  snapshotsLoadingMax,
+import { snapshotsLoadingMax,
   staleQueriesMax,
-  startingGroupsMax,
   tombstonesPerBatchMax,
 } from '../limits.js';
+import { Arrivals } from './arrivals.js';
 import { Displacements } from './displacements.js';
 import { type LocalReplicaState, Merges } from './merges.js';
 import { TtlIndex } from '../expiry/ttl_index.js';
 import { LocalRanges, type RangeSide } from './held_ranges.js';
 import { type QuarantineKind, Quarantines } from './quarantines.js';
 import { Remnants } from './remnants.js';
-import { type Tombstone, Tombstones } from './tombstones.js';
+import { isUninitialized, ReplicaEntries, type ReplicaIds } from './replica_entries.js';
+import { SnapshotClaims } from './snapshot_claims.js';
+import { Tombstones } from './tombstones.js';
 import { isAdministrative, type ReplicaProof } from '../shard/replica_proof.js';
-import {
-  addReplica,
+import { addReplica,
   dropRows,
-  encodeReplicaRecord,
   initialPosition,
   tombstoneReplica,
 } from '../shard/replica_records.js';
@@ -48,51 +42,6 @@ import { ShardStateMachine } from '../shard/shard_state_machine.js';
 import type { ShardGroup, WriteOutcome } from '../shard/write_outcome.js';
 import { LeaderRanks } from '../placement/leader_ranks.js';
 import type { StoreParts } from '../store_parts.js';
-
-type PresentEntry =
-  | {
-      readonly kind: 'running';
-      readonly replicaId: number;
-      readonly machine: ShardStateMachine;
-      leaderlessSinceMs: number | null;
-    }
-  /** A message from its group triggered its creation, and its record is being written. */
-  | { readonly kind: 'arriving'; readonly replicaId: number }
-  /** Reserved for a replica whose peer is about to be started. */
-  | { readonly kind: 'reserved'; readonly replicaId: number }
-  /** It has lost votes, log entries or applied data, or was contradicted. It must neither vote nor serve. */
-  | { readonly kind: 'quarantined'; readonly replicaId: number; readonly machine: ShardStateMachine };
-
-type ReplicaEntry = PresentEntry | Tombstone;
-
-/** The state of each shard on this store. */
-class ReplicaEntries {
-  readonly present = new Map<number, PresentEntry>();
-  readonly #tombstones: Tombstones;
-
-  constructor(tombstones: Tombstones) {
-    this.#tombstones = tombstones;
-  }
-
-  get(shardId: number): ReplicaEntry | undefined {
-    return this.present.get(shardId) ?? this.#tombstones.get(shardId);
-  }
-
-  set(shardId: number, entry: PresentEntry): void {
-    this.#tombstones.replace(shardId);
-    this.present.set(shardId, entry);
-  }
-}
-
-interface Arrival {
-  readonly machine: ShardStateMachine;
-  readonly fromHost: number;
-  /**
-   * The entry that was created for the new replica. If the shard now has another entry, the creation is
-   * obsolete.
-   */
-  readonly entry: ReplicaEntry;
-}
 
 interface ReplicasOptions extends Pick<
   StoreParts,
@@ -113,8 +62,6 @@ interface ReplicasOptions extends Pick<
   readonly fatal: (error: unknown) => void;
 }
 
-type ReplicaIds = Pick<ShardStateMachine, 'shardId' | 'replicaId'>;
-
 /**
  * Manages the lifecycle of every replica that this store has or had:
  *
@@ -123,6 +70,8 @@ type ReplicaIds = Pick<ShardStateMachine, 'shardId' | 'replicaId'>;
  *   its group's first message ─┘      │   or merged into a neighbour  ▲
  *                                     └─data is corrupt────▶ quarantined ──replaced by placement
  *          an installation that cannot be finished ──────────────▲
+ *
+ * A running replica can also be empty (arrivals.ts), or have given up its rows (displacements.ts).
  *
  * Every path that destroys or overwrites a replica leads through giveUp(), with a proof (replica_proof.ts).
  *
@@ -151,6 +100,7 @@ export class Replicas implements ShardHost<ShardStateMachine> {
   readonly remnants: Remnants;
   readonly merges = new Merges(this);
   readonly displacements: Displacements;
+  readonly arrivals: Arrivals;
   readonly repairs: RepairHost<ShardStateMachine>;
   readonly time: TimeSource;
   readonly fail: (error: unknown) => void;
@@ -160,15 +110,7 @@ export class Replicas implements ShardHost<ShardStateMachine> {
   readonly #multi: MultiRaft<WriteOutcome>;
   readonly #options: ReplicasOptions;
   readonly #entries: ReplicaEntries;
-  /** Destroyed replicas to which a leader still sends messages, with the time of the last one. */
-  readonly #addressed = new Map<number, { readonly replicaId: number; readonly atMs: number }>();
-  /**
-   * Ranges reserved for incoming snapshots (INV-41), by shard. A claim lasts from the offer until the
-   * installation begins and the range moves to `ranges`. It expires if the transfer never completes.
-   */
-  readonly #claims = new Map<number, { readonly range: Shard; readonly untilMs: number }>();
-  /** Replicas that are being created for their group's first message, until their records are synced. */
-  #arrivals: Arrival[] = [];
+  readonly #claims: SnapshotClaims;
 
   constructor(options: ReplicasOptions) {
     this.#options = options;
@@ -187,6 +129,8 @@ export class Replicas implements ShardHost<ShardStateMachine> {
     this.repairs = options.repairs;
     this.time = options.time;
     this.displacements = new Displacements(this, options);
+    this.arrivals = new Arrivals(this, this.#entries, options);
+    this.#claims = new SnapshotClaims(options.runtime);
   }
 
   /** All running replicas. */
@@ -250,16 +194,6 @@ export class Replicas implements ShardHost<ShardStateMachine> {
 
   get quarantinedCount(): number {
     return [...this.impaired()].length;
-  }
-
-  /** Destroyed replicas to which a leader still sends messages. Placement must replace them. */
-  *destroyedTooEarly(): IterableIterator<ReplicaIds> {
-    const since = this.#options.runtime.nowMs() - destroyedTooEarlyMs;
-    // A report has limited room, and a replica that was replaced gets no more messages.
-    for (const [shardId, { replicaId, atMs }] of [...this.#addressed].sort(([, a], [, b]) => b.atMs - a.atMs)) {
-      if (atMs >= since && !this.#entries.present.has(shardId)) yield { shardId, replicaId };
-      else this.#addressed.delete(shardId);
-    }
   }
 
   /** Starts the peer of a replica whose record is in the engine. */
@@ -408,7 +342,7 @@ export class Replicas implements ShardHost<ShardStateMachine> {
   reserve(shardId: number, replicaId: number): void {
     const entry = this.#entries.get(shardId);
     if (entry?.kind === 'running' && isUninitialized(entry)) this.giveUp(entry.machine, { kind: 'initialized' });
-    this.#arrivals = this.#arrivals.filter((arrival) => arrival.machine.shardId !== shardId);
+    this.arrivals.cancel(shardId);
     this.#entries.set(shardId, { kind: 'reserved', replicaId });
   }
 
@@ -481,7 +415,7 @@ export class Replicas implements ShardHost<ShardStateMachine> {
     await this.#multi.removeGroup(shardId);
     this.#entries.present.delete(shardId);
     this.tombstones.add(shardId, tombstoneId, shard.keyspaceId);
-    this.#claims.delete(shardId);
+    this.#claims.release(shardId);
     this.displacements.end(shardId);
     this.#options.changed(shardId);
     this.quarantines.delete(replicaId).catch(this.fail);
@@ -526,7 +460,7 @@ export class Replicas implements ShardHost<ShardStateMachine> {
       this.ranges.delete(machine.shardId);
     } else {
       this.ranges.set(machine.shard);
-      this.#claims.delete(machine.shardId);
+      this.#claims.release(machine.shardId);
       this.displacements.end(machine.shardId);
     }
     this.merges.replicaChanged(machine);
@@ -550,57 +484,6 @@ export class Replicas implements ShardHost<ShardStateMachine> {
 
   // Calls from the host.
 
-  /**
-   * Creates an uninitialized replica when a leader or a candidate sends a message to an unknown shard. The
-   * replica starts once its record is synced.
-   */
-  unknownGroup(fromHost: number, groupId: number, message: Message): void {
-    const existing = this.#entries.get(groupId);
-    if (message.to === 0 || (existing?.replicaId ?? 0) > message.to) return;
-    if (existing?.replicaId === message.to) {
-      // A candidate may have an old configuration, so only a leader shows that the replica is a member.
-      if (existing.kind === 'tombstone' && !isVoteRequest(message)) {
-        this.#addressed.set(groupId, { replicaId: existing.replicaId, atMs: this.#options.runtime.nowMs() });
-      }
-      return;
-    }
-    if (existing !== undefined && existing.kind !== 'tombstone') {
-      // A store has at most one replica per shard. A higher replica id means that ours was removed (INV-43).
-      const proof = { kind: 'succeeded', byReplicaId: message.to } as const;
-      void this.destroy([{ shardId: groupId, replicaId: existing.replicaId }], proof).catch(this.fail);
-      return;
-    }
-    if (!this.tombstones.admit(groupId, message.to)) return;
-    const entry: PresentEntry = { kind: 'arriving', replicaId: message.to };
-    this.#entries.set(groupId, entry);
-    const shard = Shard.fromPartial({ shardId: groupId });
-    const spec = { replicaId: message.to, shard, applied: { index: 0, term: 0 }, state: new ShardState() };
-    const machine = new ShardStateMachine(this, { ...spec, phase: 'uninitialized' });
-    if (this.#arrivals.length === 0) this.#options.runtime.nextTurn(() => void this.#admitArrivals().catch(this.fail));
-    this.#arrivals.push({ machine, fromHost, entry });
-  }
-
-  /** Creates all replicas that were requested in one event-loop iteration, with one batch and one sync. */
-  async #admitArrivals(): Promise<void> {
-    const arrivals = this.#arrivals;
-    this.#arrivals = [];
-    if (arrivals.length === 0) return;
-    const batch = this.engine.newBatch();
-    for (const { machine, fromHost } of arrivals) {
-      const { shardId, replicaId, shard } = machine;
-      this.#options.logger.info({ shardId, replicaId, fromHost }, 'creating a replica at the request of another store');
-      batch.put(replicaKey(shardId), encodeReplicaRecord({ replicaId, state: ReplicaState.UNINITIALIZED, shard }));
-    }
-    await this.engine.write(batch);
-    await this.engine.sync();
-    // Elections may wait for these replicas, so their logs share a sync too.
-    await pLimit(startingGroupsMax).map(arrivals, async ({ machine, entry }) => {
-      // If the entry has changed, a split has created the replica meanwhile, and its record overwrote this
-      // one.
-      if (this.#entries.get(machine.shardId) === entry) await this.start(machine);
-    });
-  }
-
   /** Rejects a snapshot that overlaps another local replica, until that catches up, leaves or is displaced. */
   acceptSnapshot(groupId: number, head: SnapshotHeadInfo): boolean {
     const phase = this.machine(groupId)?.phase;
@@ -610,7 +493,7 @@ export class Replicas implements ShardHost<ShardStateMachine> {
     const others = this.merges.findSnapshotBlockers(shard, phase !== 'uninitialized');
     const hasCommitted = (head.message.snapshot?.index ?? 0) > initialPosition.index;
     if (!hasCommitted) others.push(...this.displacements.findOverlapped(shard));
-    if (others.length === 0 && this.#claim(groupId, shard)) return true;
+    if (others.length === 0 && this.#claims.claim(groupId, shard)) return true;
     this.displacements.makeRoom(shard, hasCommitted, others);
     const { logger } = this.#options;
     const overlaps = others.slice(0, staleQueriesMax);
@@ -620,27 +503,10 @@ export class Replicas implements ShardHost<ShardStateMachine> {
     return false;
   }
 
-  /** Reserves a range for a snapshot. Returns false if another shard has reserved part of it. */
-  #claim(shardId: number, range: Shard): boolean {
-    const nowMs = this.#options.runtime.nowMs();
-    for (const [other, { range: overlapping, untilMs }] of this.#claims) {
-      if (untilMs <= nowMs) this.#claims.delete(other);
-      else if (other === shardId || overlapping.keyspaceId !== range.keyspaceId) continue;
-      else if (rangesOverlap(overlapping.startKey, overlapping.endKey, range.startKey, range.endKey)) return false;
-    }
-    this.#claims.set(shardId, { range, untilMs: nowMs + snapshotClaimMs });
-    return true;
-  }
-
   /** Returns the epoch if a vote request comes from a non-member, which probably missed its own removal. */
   onUnknownSender(groupId: number, message: Message): { confVer: number; version: number } | null {
     const machine = this.machine(groupId);
     if (machine?.phase !== 'normal' || machine.findHost(message.from) !== 0) return null;
     return getEpoch(machine.shard);
   }
-}
-
-/** True when the replica is known only from the messages of its group. */
-function isUninitialized(entry: ReplicaEntry): boolean {
-  return entry.kind === 'arriving' || (entry.kind === 'running' && entry.machine.phase === 'uninitialized');
 }

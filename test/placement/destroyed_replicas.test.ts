@@ -84,7 +84,7 @@ furtherTest(t, 'tombstones are deleted once placement confirms them, and nothing
         'a replica',
       );
       for (const type of [MsgType.MsgApp, MsgType.MsgHeartbeat, MsgType.MsgSnap])
-        replicasOf(machine).unknownGroup(1, shard.shardId, newMessage(type, 1, replicaId));
+        replicasOf(machine).arrivals.unknownGroup(1, shard.shardId, newMessage(type, 1, replicaId));
     }
     await clock.advance(1_000);
   }

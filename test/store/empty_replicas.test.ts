@@ -21,7 +21,7 @@ for (const { name, received, restarts = false, returns } of cases) {
     const world = await StoreWorld.start(2);
     const replicas = () => world.store(1).store.replicas;
     const contact = async (): Promise<void> => {
-      replicas().unknownGroup(2, shardId, newMessage(MsgPreVote, 72, replicaId));
+      replicas().arrivals.unknownGroup(2, shardId, newMessage(MsgPreVote, 72, replicaId));
       await world.clock.advance(2_000);
     };
     const judge = async (): Promise<void> => {

@@ -238,7 +238,7 @@ t.test('a destroyed replica that is still a member is reported before one that w
   const world = await StoreWorld.withShard(3);
   const { replicas } = world.store(1).store;
   const heartbeat = async (groupId: number): Promise<void> => {
-    replicas.unknownGroup(2, groupId, newMessage(MsgType.MsgHeartbeat, 1, 100 + groupId));
+    replicas.arrivals.unknownGroup(2, groupId, newMessage(MsgType.MsgHeartbeat, 1, 100 + groupId));
     await world.clock.advance(100);
   };
   for (const groupId of [7, 8]) {
@@ -247,7 +247,7 @@ t.test('a destroyed replica that is still a member is reported before one that w
       replicas.destroy([{ shardId: groupId, replicaId: 100 + groupId }], { kind: 'discarded' }),
     );
   }
-  const listReported = (): number[] => [...replicas.destroyedTooEarly()].map((one) => one.shardId);
+  const listReported = (): number[] => [...replicas.arrivals.destroyedTooEarly()].map((one) => one.shardId);
   for (const groupId of [7, 8]) await heartbeat(groupId);
   t.strictSame(listReported(), [8, 7]);
   await heartbeat(7);

@@ -340,7 +340,7 @@ t.test('a replica can return to a store, and delayed messages to the old replica
   await changeReplicas(world, [learner(14)]);
   assertMatch(t, replicas.machine(1), { phase: 'normal', replicaId: 14 });
   for (const type of [MsgType.MsgApp, MsgType.MsgHeartbeat, MsgType.MsgSnap]) {
-    replicas.unknownGroup(1, 1, newMessage(type, 11, 13));
+    replicas.arrivals.unknownGroup(1, 1, newMessage(type, 11, 13));
   }
   await world.clock.advance(3_000);
   assertMatch(t, replicas.machine(1), { phase: 'normal', replicaId: 14 });

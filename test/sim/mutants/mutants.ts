@@ -454,7 +454,7 @@ export const simMutants: readonly SimMutant[] = [
   {
     name: 'silent-tombstone',
     area: 'membership',
-    file: 'store/replicas/replicas.js',
+    file: 'store/replicas/arrivals.js',
     find: 'this.#addressed.set(groupId, { replicaId: existing.replicaId, atMs: this.#options.runtime.nowMs() });',
     replace: '',
     about: 'placement never learns that a member of a shard was destroyed because of an outdated configuration',
