@@ -71,9 +71,12 @@ t.test('a power cut at any step loses nothing', async (t) => {
   const { clock } = cluster;
   const phaseOf = (shardId: number) => cluster.replica(3, shardId)?.phase;
   /** Cuts the power later and later after a step has begun, until a restart finds it complete. */
-  const interrupt = async (hasBegun: () => boolean, isComplete: () => boolean): Promise<void> => {
+  const interrupt = async (hasBegun: () => boolean, isComplete: () => boolean, pollMs = 1): Promise<void> => {
     for (let delayMs = 0; !isComplete(); delayMs += 1) {
-      while (!hasBegun()) await clock.advance(1);
+      // A step can be shorter than the interval of until().
+      const endMs = clock.nowMs + settleMs;
+      while (!hasBegun() && clock.nowMs < endMs) await clock.advance(pollMs);
+      assert(hasBegun(), 'the step begins');
       await clock.advance(delayMs);
       cluster.machine(3).powerCut();
       await cluster.boot(cluster.machine(3));
@@ -86,6 +89,7 @@ t.test('a power cut at any step loses nothing', async (t) => {
   await interrupt(
     () => phaseOf(lastId()) === 'installing',
     () => phaseOf(lastId()) === 'normal',
+    0.1,
   );
   t.strictSame(await cluster.read('z'), ['z']);
   await cluster.boot(cluster.machine(4));
