@@ -120,7 +120,11 @@ export class ShardReports {
     const lost = [...this.#replicas.impaired()]
       .filter((one) => !quarantines.isContradicted(one.replicaId))
       .map(heldReplica);
-    const early = [...this.#replicas.arrivals.destroyedTooEarly()].map((one) => ({ ...one, epoch: undefined, keyspaceId: 0 }));
+    const early = [...this.#replicas.arrivals.destroyedTooEarly()].map((one) => ({
+      ...one,
+      epoch: undefined,
+      keyspaceId: 0,
+    }));
     return [...lost, ...early].slice(0, quarantinedReportedMax);
   }
 

@@ -66,7 +66,9 @@ export class Arrivals {
     if (existing !== undefined && existing.kind !== 'tombstone') {
       // A store has at most one replica per shard. A higher replica id means that ours was removed (INV-43).
       const proof = { kind: 'succeeded', byReplicaId: message.to } as const;
-      void this.#replicas.destroy([{ shardId: groupId, replicaId: existing.replicaId }], proof).catch(this.#replicas.fail);
+      void this.#replicas
+        .destroy([{ shardId: groupId, replicaId: existing.replicaId }], proof)
+        .catch(this.#replicas.fail);
       return;
     }
     if (!this.#replicas.tombstones.admit(groupId, message.to)) return;
@@ -75,7 +77,8 @@ export class Arrivals {
     const shard = Shard.fromPartial({ shardId: groupId });
     const spec = { replicaId: message.to, shard, applied: { index: 0, term: 0 }, state: new ShardState() };
     const machine = new ShardStateMachine(this.#replicas, { ...spec, phase: 'uninitialized' });
-    if (this.#arrivals.length === 0) this.#options.runtime.nextTurn(() => void this.#admit().catch(this.#replicas.fail));
+    if (this.#arrivals.length === 0)
+      this.#options.runtime.nextTurn(() => void this.#admit().catch(this.#replicas.fail));
     this.#arrivals.push({ machine, fromHost, entry });
   }
 

@@ -15,10 +15,7 @@ import type { Message } from '../../src/raft/message.js';
 import type { SnapshotHeadInfo } from '../../src/net/transport/transport.js';
 import type { ChecksumRequest } from '../shard/checksums.js';
 import { toConfState, getEpoch } from '../shard/descriptor.js';
-import { snapshotsLoadingMax,
-  staleQueriesMax,
-  tombstonesPerBatchMax,
-} from '../limits.js';
+import { snapshotsLoadingMax, staleQueriesMax, tombstonesPerBatchMax } from '../limits.js';
 import { Arrivals } from './arrivals.js';
 import { Displacements } from './displacements.js';
 import { type LocalReplicaState, Merges } from './merges.js';
@@ -30,11 +27,7 @@ import { isUninitialized, ReplicaEntries, type ReplicaIds } from './replica_entr
 import { SnapshotClaims } from './snapshot_claims.js';
 import { Tombstones } from './tombstones.js';
 import { isAdministrative, type ReplicaProof } from '../shard/replica_proof.js';
-import { addReplica,
-  dropRows,
-  initialPosition,
-  tombstoneReplica,
-} from '../shard/replica_records.js';
+import { addReplica, dropRows, initialPosition, tombstoneReplica } from '../shard/replica_records.js';
 import { ShardState } from '../shard/shard_state.js';
 import type { TimeSource } from '../clock/leader_clock.js';
 import type { RepairHost, ShardHost, SplitChild } from '../shard/shard_host.js';
