@@ -188,6 +188,9 @@ export const joinedTimelinesVersion = 13;
 /** The first version in which the records of finished operators contain no keys. */
 export const keylessHistoryVersion = 13;
 
+/** The first version in which all stores accept a write run that checks keys which it does not change. */
+export const checkingRunVersion = 13;
+
 /** The version of a cluster that has never been raised. */
 export const initialClusterVersion: ClusterVersion = Object.freeze({ active: 1, required: 1 });
 

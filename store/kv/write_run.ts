@@ -2,7 +2,7 @@ import { followingWritesMax, writeRunBytesMax } from '../../src/base/limits.js';
 import { invalidArgument, type TypedError } from '../../src/model/wire_errors.js';
 import type { Command } from '../../src/net/wire/entry_codec.js';
 import { contentBytes, decodeWriteCommand, type WireOp } from '../../src/net/wire/kv_codec.js';
-import { mayBeInRun, writesSameKeys } from '../../src/net/wire/write_run_rules.js';
+import { mayBeInRun, needsChain } from '../../src/net/wire/write_run_rules.js';
 import type { ShardKeys } from '../shard/shard_keys.js';
 import { ShardWrite } from '../shard/shard_write.js';
 import type { WriteOutcome } from '../shard/write_outcome.js';
@@ -50,7 +50,7 @@ function mayFollow({ command: previous }: ShardWrite, { command }: ShardWrite): 
   if (!mayBeInRun(previous.mutations, previous) || !mayBeInRun(command.mutations, command)) return false;
   const isOrdered =
     command.follows === undefined
-      ? previous.follows === undefined && writesSameKeys(previous.mutations, command.mutations)
+      ? previous.follows === undefined && !needsChain(previous, command)
       : command.follows === previous.sequence;
   if (!isOrdered) return false;
   // A merge must reject all later writes of a run if it rejects one.

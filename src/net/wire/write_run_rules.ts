@@ -8,19 +8,29 @@ import type { WriteCommand } from './write_codec.js';
  * again. The rules therefore ensure that a lock or a split that stops one write stops all later ones: all
  * write the same keys, and none checks any other key.
  *
- * From the first write with other keys on, the run is **chained** instead: each write names its predecessor
- * in `follows`, and the shard skips it unless that one has a recorded outcome.
+ * From the first write that differs from its predecessor in that way, the run is **chained** instead: each write
+ * names its predecessor in `follows`, and the shard skips it unless that one has a recorded outcome.
  */
 
 type Conditions = Pick<WriteCommand, 'checks' | 'transaction'>;
+export type RunMember = Pick<WriteCommand, 'mutations' | 'checks'>;
 
 /** Touches and swaps are excluded, because they can load or return values of any size. */
-export function mayBeInRun(mutations: readonly Mutation[], { checks = [], transaction }: Conditions): boolean {
+export function mayBeInRun(mutations: readonly Mutation[], { transaction }: Conditions): boolean {
   if (mutations.length === 0 || transaction !== undefined) return false;
-  if (!mutations.every(({ kind }) => kind === 'set' || kind === 'delete' || kind === 'fold')) return false;
-  if (checks.length === 0) return true;
+  return mutations.every(({ kind }) => kind === 'set' || kind === 'delete' || kind === 'fold');
+}
+
+/** Whether a lock or a split could stop one of two consecutive writes, but not the other. */
+export function needsChain(previous: RunMember, write: RunMember): boolean {
+  return !writesSameKeys(previous.mutations, write.mutations) || checksOtherKeys(previous) || checksOtherKeys(write);
+}
+
+/** Whether a write checks a key that it does not change. */
+export function checksOtherKeys({ mutations, checks = [] }: RunMember): boolean {
+  if (checks.length === 0) return false;
   const written = new Set(mutations.map(({ key }) => key.toString('latin1')));
-  return checks.every(({ key }) => written.has(key.toString('latin1')));
+  return checks.some(({ key }) => !written.has(key.toString('latin1')));
 }
 
 /** Whether two writes change the same keys in the same order. */

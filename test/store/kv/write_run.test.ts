@@ -50,6 +50,15 @@ await t.test('a run ends before a write that the store cannot accept', async (t)
   assertMatch(t, await valueOf(), { value: 'second' });
 });
 
+await t.test('the writes after a check of another key must be chained', async (t) => {
+  const checks = [{ key: Buffer.from('other'), revision: 0 }];
+  const checked = following(set('k', 'checked'), 1, { checks, follows: sequence });
+  t.match(JSON.stringify(await run([checked, following(set('k', 'last'), 2)])), /MALFORMED/);
+  const head = { sessionId: 7, sequence, checks };
+  const followingWrites = [following(set('k', 'last'), 1)];
+  t.match(JSON.stringify(await world.write(leader, [set('k', 'first')], head, { followingWrites })), /MALFORMED/);
+});
+
 await t.test('a follower forwards a run with all of its writes', async (t) => {
   await run([following(del('k'), 1), following(set('k', 'forwarded'), 2)], (leader % 3) + 1);
   assertMatch(t, await valueOf(), { value: 'forwarded' });

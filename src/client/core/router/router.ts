@@ -2,7 +2,6 @@ import { assert } from '../../../base/assert.js';
 import type { Runtime } from '../../../base/runtime.js';
 import type { Error as ErrorReply } from '../../../gen/skerry/v1/error.js';
 import type { Keyspace, ShardRoute } from '../../../gen/skerry/v1/meta.js';
-import { chainedRunVersion } from '../../../model/cluster_version.js';
 import { decodeErrorResult, ResultKind, WireError } from '../../../net/wire/kv_codec.js';
 import { backoffMs } from '../../../base/backoff.js';
 import { consistencyLinearizable } from './consistency.js';
@@ -110,8 +109,8 @@ export class Router implements SuspendingRouter {
       // Abandoned writes have no slots, so their memory needs a bound of its own.
       abandonedMax: Math.ceil(limits.inFlightOps / 2),
       finish: (write) => this.#finish(write),
-      mayChain: (write, shard) =>
-        (port.knownClusterVersion ?? 0) >= chainedRunVersion &&
+      mayChain: (write, shard, version) =>
+        (port.knownClusterVersion ?? 0) >= version &&
         write.locate(this.cache) === shard &&
         write.fitsInto(shard, this.cache),
     });

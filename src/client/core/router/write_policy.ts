@@ -19,7 +19,7 @@ import type { SessionWrites } from './session_writes.js';
 import type { CachedShard } from './shard_cache.js';
 import { SuspendableWrite, type SuspendingRouter } from './suspendable_write.js';
 import { ticketExpiredError } from './ticket.js';
-import { WriteRun } from './write_run.js';
+import { type ChainTest, WriteRun } from './write_run.js';
 
 /** The parts of the router that the write policy uses. */
 interface WritePolicyContext {
@@ -31,8 +31,8 @@ interface WritePolicyContext {
   readonly abandonedMax: number;
   /** Finishes a write that already has its result. */
   finish(write: WriteOperation): void;
-  /** Whether a write can join a run to this shard that has other keys. */
-  mayChain(write: WriteOperation, shard: CachedShard): boolean;
+  /** Whether a write can join a run to this shard that has other keys, which needs this cluster version. */
+  mayChain(write: WriteOperation, shard: CachedShard, version: number): boolean;
 }
 
 /**
@@ -114,7 +114,7 @@ export class WritePolicy implements OperationPolicy<WriteOperation> {
 
   #beginRun(first: WriteOperation, nowMs: number): WriteRun | null {
     const { shard } = first;
-    const mayChain = (write: WriteOperation): boolean => shard !== null && this.#context.mayChain(write, shard);
+    const mayChain: ChainTest = (write, version) => shard !== null && this.#context.mayChain(write, shard, version);
     const queued = this.#writes.limitRun(this.#admissionControl.successors(first), first.shardId);
     return WriteRun.begin(first, queued, mayChain, this.#writes, nowMs);
   }

@@ -1,5 +1,6 @@
 import { followingWritesMax, writeRunBytesMax } from '../../../base/limits.js';
 import type { Error as ErrorReply } from '../../../gen/skerry/v1/error.js';
+import { chainedRunVersion, checkingRunVersion } from '../../../model/cluster_version.js';
 import {
   decodeErrorResult,
   decodeRunResult,
@@ -9,9 +10,12 @@ import {
   type WireResult,
   type WriteResult,
 } from '../../../net/wire/kv_codec.js';
-import { writesSameKeys } from '../../../net/wire/write_run_rules.js';
+import { checksOtherKeys, needsChain, type RunMember } from '../../../net/wire/write_run_rules.js';
 import type { AttemptRun, WriteOperation } from './operation.js';
 import type { SessionWrites } from './session_writes.js';
+
+/** Whether the cluster has this version, and all keys of the write are in the shard of the run. */
+export type ChainTest = (write: WriteOperation, version: number) => boolean;
 
 /**
  * A write run batches the writes that are queued behind a write to one of its keys, and sends them with one
@@ -38,7 +42,7 @@ export class WriteRun implements AttemptRun {
   static begin(
     first: WriteOperation,
     queued: Iterable<WriteOperation>,
-    mayChain: (write: WriteOperation) => boolean,
+    mayChain: ChainTest,
     writes: SessionWrites,
     nowMs: number,
   ): WriteRun | null {
@@ -52,7 +56,7 @@ export class WriteRun implements AttemptRun {
     let isChained = false;
     for (const batched of batchedWrites) {
       batched.joinRun(first);
-      isChained ||= !writesSameKeys(batched.mutations, first.mutations);
+      isChained ||= needsChain(toRunMember(previous), toRunMember(batched));
       batched.encode(writes.session, isChained ? previous.sessionEntry.sequence : 0);
       previous = batched;
     }
@@ -90,21 +94,29 @@ export class WriteRun implements AttemptRun {
 function selectBatchedWrites(
   first: WriteOperation,
   queued: Iterable<WriteOperation>,
-  mayChain: (write: WriteOperation) => boolean,
+  mayChain: ChainTest,
   nowMs: number,
 ): WriteOperation[] {
   const batchedWrites: WriteOperation[] = [];
   if (!first.mayJoinRun || first.isSentAlone) return batchedWrites;
+  const firstMember = toRunMember(first);
+  const firstChecksOthers = checksOtherKeys(firstMember);
   let bytes = first.encodedBytesMax;
   for (const write of queued) {
     bytes += write.encodedBytesMax;
     if (batchedWrites.length === followingWritesMax || bytes > writeRunBytesMax) break;
     // An abandoned write may still arrive, so later ones wait until the shard's watermark has passed it.
     if (write.done || !write.mayJoinRun || write.deadlineMs <= nowMs) break;
-    if (!writesSameKeys(write.mutations, first.mutations) && !mayChain(write)) break;
+    const member = toRunMember(write);
+    const version = firstChecksOthers || checksOtherKeys(member) ? checkingRunVersion : chainedRunVersion;
+    if (needsChain(firstMember, member) && !mayChain(write, version)) break;
     // A shard may reject a retry as expired but apply a first attempt, so a run never mixes the two.
     if (write.maybeApplied !== first.maybeApplied) break;
     batchedWrites.push(write);
   }
   return batchedWrites;
+}
+
+function toRunMember({ mutations, conditions: { checks = [] } }: WriteOperation): RunMember {
+  return { mutations, checks };
 }
