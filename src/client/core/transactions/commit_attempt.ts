@@ -11,7 +11,6 @@ import { SkerryError } from '../../errors.js';
 import { largePreparesMax, retryDelays, resolveTimeoutMs, shardSilenceMs } from '../../limits.js';
 import { WriteOperation } from '../router/operation.js';
 import { isCounterError, mayHaveApplied } from '../router/operation_errors.js';
-import { failFastSignal } from '../router/unresponsive_shards.js';
 import {
   type CommitPart,
   type CommitPlan,
@@ -26,6 +25,7 @@ import type { LockReleaser } from './lock_releaser.js';
 import {
   checkTransactionStatus,
   encodeStep,
+  type OnSilentShard,
   type ProtocolStep,
   sendStep,
   stepInit,
@@ -41,18 +41,19 @@ export type AttemptOutcome =
    */
   | { readonly kind: 'retry'; readonly clock: number; readonly silentKeys?: readonly Buffer[] };
 
-/** The suspended write, or the group of writes (commit_group.ts), that an attempt commits. */
+/** The group of one or more writes that an attempt commits (commit_group.ts). */
 export interface CommitCallers {
   readonly deadlineMs: number;
-  readonly failsFast: boolean;
+  readonly onSilentShard: OnSilentShard;
   /** True once no caller waits for the outcome. */
   readonly done: boolean;
-  /** True if one write of a group has failed, and must therefore not be committed. */
-  readonly hasLostMember?: boolean;
-  /** If set, the attempt asks keepsWaiting() at this interval until it has all its locks. */
-  readonly patienceMs?: number;
-  keepsWaiting?(silentKeys: readonly Buffer[], waitedMs: number): boolean;
+  /** True if a write has failed, and must therefore not be committed. */
+  readonly hasLostMember: boolean;
+  /** With `shrink`, the attempt asks keepsWaiting() at this interval until it has all its locks. */
+  readonly patienceMs: number;
+  keepsWaiting(silentKeys: readonly Buffer[], waitedMs: number): boolean;
   beginCommit(): void;
+  responseLost(): void;
   commitRefused(): void;
 }
 
@@ -78,7 +79,7 @@ const retry: AttemptOutcome = Object.freeze({ kind: 'retry', clock: 0 });
 export class CommitAttempt {
   readonly #port: TransactionPort;
   readonly #locks: LockReleaser;
-  readonly #write: CommitCallers;
+  readonly #callers: CommitCallers;
   readonly #content: WriteContent;
   readonly #plan: CommitPlan;
   /** The fields that all steps share. A lifetime is sent only if it differs from the default. */
@@ -99,14 +100,14 @@ export class CommitAttempt {
   constructor(
     port: TransactionPort,
     locks: LockReleaser,
-    write: CommitCallers,
+    callers: CommitCallers,
     content: WriteContent,
     plan: CommitPlan,
     clock: number,
   ) {
     this.#port = port;
     this.#locks = locks;
-    this.#write = write;
+    this.#callers = callers;
     this.#content = content;
     this.#plan = plan;
     this.#clock = clock;
@@ -121,16 +122,16 @@ export class CommitAttempt {
     try {
       if (checkVersion !== undefined) await checkVersion();
       if (rangeLocks !== undefined && !(await this.#lockRanges(rangeLocks))) return await this.#rollBack(conflict([]));
-      const { failsFast, patienceMs } = this.#write;
-      const prepared = failsFast ? this.#prepareAndCheckPrimary() : this.#prepare();
-      const rejected = await (patienceMs === undefined ? prepared : this.#awaitLocks(prepared, patienceMs));
+      const { onSilentShard } = this.#callers;
+      const prepared = onSilentShard === 'fail' ? this.#prepareAndCheckPrimary() : this.#prepare();
+      const rejected = await (onSilentShard === 'shrink' ? this.#awaitLocks(prepared) : prepared);
       if (rejected === null) return this.#leaveSilentShards();
       if (rejected.length > 0) return await this.#rollBack(conflict(rejected));
-      if (this.#write.done || this.#write.hasLostMember === true) return await this.#rollBack(retry);
+      if (this.#callers.done || this.#callers.hasLostMember) return await this.#rollBack(retry);
       if (primary === null) {
         await whileLocked?.();
         // No lock resolver can have removed a lock of a transaction that may still commit.
-        const { kind } = await this.#status(this.#write.deadlineMs);
+        const { kind } = await this.#status(this.#callers.deadlineMs);
         return await this.#rollBack(kind === 'pending' ? applied(this.#earliest, []) : retry);
       }
     } catch (error) {
@@ -148,7 +149,7 @@ export class CommitAttempt {
   async #confirmCounterError(primary: CommitPart, error: SkerryError): Promise<AttemptOutcome> {
     const failed = { kind: 'failed', error } as const;
     // A group reports no error to its members.
-    if (this.#write.patienceMs !== undefined) return this.#rollBack(failed);
+    if (this.#callers.onSilentShard === 'shrink') return this.#rollBack(failed);
     if (primary.checks.length === 0 && this.#content.ticket === undefined) return this.#rollBack(failed);
     // The checks may wait for a lock.
     await this.#rollBack(retry);
@@ -164,7 +165,7 @@ export class CommitAttempt {
 
   /** Returns whether the ranges are unchanged. They stay so until their locks are released. */
   async #lockRanges({ spans, validate }: RangeLocks): Promise<boolean> {
-    await this.#forEach(await planRangeLocks(this.#port, spans, this.#write.deadlineMs), async (ranges) => {
+    await this.#forEach(await planRangeLocks(this.#port, spans, this.#callers.deadlineMs), async (ranges) => {
       const keys = ranges.flatMap(({ startKey, endKey }) => [startKey, lastKeyBelow(endKey)]);
       this.#sentRanges.push(...ranges);
       const value = { ...this.#head, clock: this.#clock, ranges };
@@ -181,13 +182,8 @@ export class CommitAttempt {
     const port = this.#port;
     const key = this.#plan.primaryKey;
     const value = { settlements: [{ id: port.newTransactionId(), key, revision: 0 }] };
-    const checked = sendStep(
-      port,
-      port.encodedKey(key),
-      { $case: 'settle', value },
-      this.#write.deadlineMs,
-      failFastSignal,
-    );
+    const { deadlineMs, onSilentShard } = this.#callers;
+    const checked = sendStep(port, port.encodedKey(key), { $case: 'settle', value }, deadlineMs, { onSilentShard });
     const prepared = this.#prepare();
     // A rollback must not overtake a prepare step.
     await Promise.allSettled([checked, prepared]);
@@ -200,7 +196,7 @@ export class CommitAttempt {
     const value = { ...this.#head, clock: this.#clock };
     try {
       await this.#forEach(this.#plan.secondaries, async (part) => {
-        if (rejected.length > 0 || this.#write.done) return;
+        if (rejected.length > 0 || this.#callers.done) return;
         this.#sentParts.push(part);
         const sent = this.#sendPart(part, { $case: 'prepare', value });
         this.#preparing.set(part, sent);
@@ -216,10 +212,11 @@ export class CommitAttempt {
   }
 
   /** Returns null if the callers have stopped waiting. */
-  async #awaitLocks(prepared: Promise<PartResult[]>, patienceMs: number): Promise<PartResult[] | null> {
+  async #awaitLocks(prepared: Promise<PartResult[]>): Promise<PartResult[] | null> {
+    const { patienceMs } = this.#callers;
     for (let waitedMs = patienceMs; ; waitedMs += patienceMs) {
       const rejected = await within(this.#port.runtime, patienceMs, prepared);
-      if (rejected !== null || this.#write.keepsWaiting?.(this.#listSilentKeys(), waitedMs) !== true) return rejected;
+      if (rejected !== null || !this.#callers.keepsWaiting(this.#listSilentKeys(), waitedMs)) return rejected;
     }
   }
 
@@ -264,13 +261,13 @@ export class CommitAttempt {
       group,
       ...this.#recordedKeys(),
     };
-    this.#write.beginCommit();
+    this.#callers.beginCommit();
     let result: WriteResult;
     try {
       result = await this.#sendPart(primary, { $case: 'commit', value });
     } catch (error) {
       if (mayHaveApplied(error)) return this.#findOutcome(primary, error);
-      this.#write.commitRefused();
+      this.#callers.commitRefused();
       return this.#rollBack(classifyError(error));
     }
     const commit = commitFromResult(result);
@@ -286,7 +283,7 @@ export class CommitAttempt {
       this.#results.push({ part: primary, result });
       return this.#committed(commit.revision);
     }
-    this.#write.commitRefused();
+    this.#callers.commitRefused();
     return this.#rollBack(
       commit.kind === 'late' ? { kind: 'retry', clock: commit.clock } : conflict([{ part: primary, result }]),
     );
@@ -336,10 +333,11 @@ export class CommitAttempt {
   async #findOutcome(primary: CommitPart, error: SkerryError): Promise<AttemptOutcome> {
     const unknown = { kind: 'failed', error } as const;
     const { runtime } = this.#port;
+    this.#callers.responseLost();
     for (let pauses = 0; !this.#isAbandoned(); pauses++) {
       try {
         const latestMs = runtime.nowMs() + resolveTimeoutMs;
-        const status = await this.#status(this.#write.done ? latestMs : Math.min(latestMs, this.#write.deadlineMs));
+        const status = await this.#status(this.#callers.done ? latestMs : Math.min(latestMs, this.#callers.deadlineMs));
         if (status.kind === 'committed') {
           const outcome = this.#committed(status.revision);
           // The results of the primary's mutations were lost with the response.
@@ -366,7 +364,7 @@ export class CommitAttempt {
    * Session).
    */
   #isAbandoned(): boolean {
-    return this.#write.done && this.#lastStep?.sessionEntry.node === null;
+    return this.#callers.done && this.#lastStep?.sessionEntry.node === null;
   }
 
   #sendPart(part: CommitPart, step: ProtocolStep | null): Promise<WriteResult> {
@@ -392,9 +390,9 @@ export class CommitAttempt {
         ticket,
         ...(step === null ? {} : { transaction: encodeStep(step) }),
       };
-      const init = stepInit(must(key, 'the key of a step'), this.#write.deadlineMs, reject);
+      const init = stepInit(must(key, 'the key of a step'), this.#callers.deadlineMs, reject);
       this.#lastStep = new WriteOperation(init, moreKeys, part?.mutations ?? [], resolve, conditions);
-      this.#lastStep.failsFast = this.#write.failsFast;
+      this.#lastStep.failsFast = this.#callers.onSilentShard === 'fail';
       this.#port.submit(this.#lastStep, undefined, step?.$case === 'commit' ? 'commit' : 'noWait');
     });
   }
@@ -405,8 +403,9 @@ export class CommitAttempt {
     const read = this.#releaseReadLocks(0, clock);
     if (outcome.kind !== 'retry') return outcome;
     const released = Promise.all([written, read]);
-    const waitMs = this.#write.failsFast ? shardSilenceMs : this.#write.patienceMs;
-    await (waitMs === undefined ? released : within(this.#port.runtime, waitMs, released));
+    const { onSilentShard, patienceMs } = this.#callers;
+    if (onSilentShard === 'wait') await released;
+    else await within(this.#port.runtime, onSilentShard === 'fail' ? shardSilenceMs : patienceMs, released);
     return outcome;
   }
 

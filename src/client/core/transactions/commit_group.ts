@@ -1,18 +1,24 @@
-import { must } from '../../../base/assert.js';
+import { assert, must } from '../../../base/assert.js';
+import { backoffMs } from '../../../base/backoff.js';
 import { markReached } from '../../../base/coverage_marks.js';
-import { within } from '../../../base/runtime.js';
+import { sleep, within } from '../../../base/runtime.js';
+import { groupCommitVersion } from '../../../model/cluster_version.js';
 import { toMapKey } from '../../../model/encoded_key.js';
+import type { Footprint } from '../../../model/footprint.js';
 import { divideResult } from '../../../net/wire/commit_members.js';
 import type { WriteResult } from '../../../net/wire/kv_codec.js';
-import type { SkerryError } from '../../errors.js';
-import { preparedKeysMax, shardSilenceMs } from '../../limits.js';
+import { SkerryError } from '../../errors.js';
+import { conflictsBeforeReserving, lockDelays, shardSilenceMs } from '../../limits.js';
 import type { WriteOperation } from '../router/operation.js';
 import { isUncertain } from '../router/operation_errors.js';
-import { SuspendableWrite, type SuspendingRouter } from '../router/suspendable_write.js';
-import { CombinedWrite } from './combined_write.js';
-import type { AttemptOutcome, CommitCallers } from './commit_attempt.js';
-import type { WriteContent } from './commit_plan.js';
-import { passRevision, type TransactionPort } from './steps.js';
+import type { KeyGroups } from '../router/operation_policy.js';
+import type { SuspendableWrite, SuspendingRouter } from '../router/suspendable_write.js';
+import { CombinedWrite, mayBeCombined, needsMemberList } from './combined_write.js';
+import { type AttemptOutcome, CommitAttempt, type CommitCallers } from './commit_attempt.js';
+import { groupByShard, planCommit, toFootprintRange, type WriteContent } from './commit_plan.js';
+import type { LockReleaser } from './lock_releaser.js';
+import { Reservation } from './reservation.js';
+import { type OnSilentShard, passRevision, type TransactionPort } from './steps.js';
 
 /** A group waits this long for its locks. It exceeds a Raft round between continents. */
 const patienceMsMax = 2 * shardSilenceMs;
@@ -21,182 +27,302 @@ const patienceMsMin = 20;
 /** This is enough time for a write to wait for a group, and then to commit by itself. */
 const separateCommitMsMin = 4 * patienceMsMax;
 
-/** A write that a group commit can include. */
-export abstract class GroupableWrite extends SuspendableWrite {
-  #groupSizeMax = preparedKeysMax;
-  #bindsGroup = false;
-
-  abstract get content(): WriteContent;
-
-  /** The size of the largest group that it may begin. At 1, it does not join a group either. */
-  get groupSizeMax(): number {
-    return this.#groupSizeMax;
-  }
-
-  /** Whether its last group was rolled back because a member had left. */
-  get bindsGroup(): boolean {
-    return this.#bindsGroup;
-  }
-
-  recordAttempt(hasLostMember: boolean): void {
-    this.#bindsGroup = hasLostMember;
-  }
-
-  limitGroup(size: number): void {
-    this.#groupSizeMax = Math.min(this.#groupSizeMax, Math.max(1, size));
-  }
+export interface CommitPort extends TransactionPort {
+  readonly locks: LockReleaser;
+  /** Whether the cluster is known to have this version. If not, the client finds out in the background. */
+  hasClusterVersion(version: number): boolean;
 }
 
-/**
- * One attempt to commit a write together with those that wait behind it for a counter. Otherwise each would
- * need a two-phase commit of its own, one after the other (docs/internals/protocol.md, "Group commits").
- *
- * The followers keep their queue positions, deadlines and signals, and are suspended only for the commit
- * step. A group that was not applied gives no member a result. It limits their next groups instead, until the
- * member that caused the failure runs alone and gets its own error.
- *
- * A member that times out or is aborted before the commit step has had no effect, so its group rolls back. In
- * a backlog that would happen to every group. The next group therefore binds its members: their outcome is
- * unknown from the start, as in a write run, and it commits even if some of their callers leave.
- */
-export class CommitGroup implements CommitCallers {
+/** A write, with what it remembers from one group to the next. */
+export interface Member {
+  readonly write: SuspendableWrite;
   readonly content: WriteContent;
-  readonly deadlineMs: number;
-  readonly patienceMs: number;
-  readonly failsFast = false;
-  readonly #router: SuspendingRouter;
-  readonly #members: readonly GroupableWrite[];
-  readonly #followers: readonly GroupableWrite[];
-  /** The counters that several members change with the same revision. */
-  readonly #sharedCounters: readonly Buffer[];
-  #stage: 'unapplied' | 'bound' | 'committing' = 'unapplied';
+  /** The size of the largest group that it may begin. At 1, it does not join a group either. */
+  groupSizeMax: number;
+  /** Whether its last group was rolled back because a member had left. */
+  bindsGroup: boolean;
+}
 
-  /** Returns null if no write can follow `first`, which must be suspended. */
-  static form(first: GroupableWrite, router: SuspendingRouter, nowMs: number): CommitGroup | null {
-    const combined = new CombinedWrite();
-    const members: GroupableWrite[] = [];
-    const tryAdd = (write: WriteOperation): boolean => {
-      if (!(write instanceof GroupableWrite) || members.length === first.groupSizeMax) return false;
-      if (write.done || write.failsFast || isUncertain(write) || write.groupSizeMax === 1) return false;
-      return combined.tryAdd(write.content) && members.push(write) > 0;
-    };
-    let last: WriteOperation | null = first;
-    for (const write of router.successors(first)) {
-      last = tryAdd(last) ? write : null;
-      if (last === null) break;
-    }
-    // The last write commits separately if it has the time, so that the counters end with its revision.
-    if (last !== null && (first.content.report || last.deadlineMs - nowMs < separateCommitMsMin)) tryAdd(last);
-    return members.length <= 1 ? null : new CommitGroup(router, members, combined, nowMs);
+type Retry = Extract<AttemptOutcome, { kind: 'retry' }>;
+
+/**
+ * The two-phase commit of a group of one or more writes, attempt by attempt (commit_attempt.ts). The first
+ * member is the suspended write. Each attempt adds the writes that wait behind it for a counter, which would
+ * otherwise commit one after the other (docs/internals/protocol.md, "Group commits").
+ *
+ *     locking ── has all locks ─▶ committing ── response lost ─▶ unknown
+ *      │ ▲ ▲                        │    │                          │
+ *      ▼ │ └─────── refused ────────┘    ▼                          │
+ *     bound ─▶ committing              done ◀───────────────────────┘
+ *
+ * The followers keep their queue positions, deadlines and signals, and are suspended only outside `locking`.
+ * After a definite failure, a group of one reports it and is done. A larger group divides, until the member
+ * that caused the failure runs alone.
+ *
+ * A member that times out or is aborted in `locking` has had no effect, so its group rolls back. In a backlog
+ * that would happen to every group. The next group therefore takes its locks in `bound`: its outcome is
+ * unknown from the start, as in a write run, and it commits even if some of its callers leave.
+ *
+ * An attempt that hits a lock rolls back. Among many small writes, a large one would always hit a lock, so
+ * after a few attempts the first member reserves its keys. Other transactions then wait until it has committed.
+ */
+export class Commit implements CommitCallers {
+  readonly #port: CommitPort;
+  readonly #router: SuspendingRouter;
+  readonly #first: Member;
+  readonly #findMember: (write: WriteOperation) => Member | null;
+  #members: readonly Member[];
+  #stage: 'locking' | 'bound' | 'committing' | 'unknown' | 'done' = 'locking';
+  /** The commit revision will be greater than this one. */
+  #clock = 0;
+  #attempts = 0;
+  #reservation: Reservation | null = null;
+  deadlineMs = 0;
+  patienceMs = 0;
+
+  constructor(
+    port: CommitPort,
+    router: SuspendingRouter,
+    first: Member,
+    findMember: (write: WriteOperation) => Member | null,
+  ) {
+    this.#port = port;
+    this.#router = router;
+    this.#first = first;
+    this.#findMember = findMember;
+    this.#members = [first];
   }
 
-  private constructor(router: SuspendingRouter, members: GroupableWrite[], combined: CombinedWrite, nowMs: number) {
-    this.#router = router;
-    this.#members = members;
-    this.#followers = members.slice(1);
-    this.content = combined.toContent();
-    this.#sharedCounters = this.content.report ? [] : combined.listSharedCounters();
-    const deadlines = members.map(({ deadlineMs }) => deadlineMs);
-    this.deadlineMs = Math.max(...deadlines);
-    // Every member keeps enough time for the two rounds of an attempt without the slow shard.
-    this.patienceMs = Math.min(patienceMsMax, Math.max(patienceMsMin, (Math.min(...deadlines) - nowMs) / 3));
+  get onSilentShard(): OnSilentShard {
+    if (this.#members.length > 1) return 'shrink';
+    return this.#first.write.failsFast ? 'fail' : 'wait';
   }
 
   get done(): boolean {
-    return this.#members.every(({ done }) => done);
+    return this.#members.every(({ write }) => write.done);
   }
 
   get hasLostMember(): boolean {
-    return this.#stage === 'unapplied' && this.#members.some(({ done }) => done);
+    return this.#stage === 'locking' && this.#members.some(({ write }) => write.done);
   }
 
-  beginAttempt(): void {
-    if (!this.#members.some(({ bindsGroup }) => bindsGroup)) return;
-    this.#takeOverMembers();
-    this.#stage = 'bound';
+  /** Makes one attempt, and then returns the members to the router. `groups` are the shards of the first. */
+  async attempt(groups: KeyGroups): Promise<void> {
+    assert(this.#stage === 'locking', 'only a commit that has had no effect makes another attempt');
+    const { locks, runtime } = this.#port;
+    const { write, content: own } = this.#first;
+    // The rest of a burst arrives meanwhile, and the locks of the previous commit are resolved first.
+    if (mayBeCombined(own)) await locks.track(new Promise<void>((resolve) => runtime.nextTurn(resolve)));
+    const combined = this.#gatherMembers();
+    const content = combined?.toContent() ?? own;
+    const shards = combined === null ? groups : groupByShard(this.#port, content);
+    // The shards of a group may just have merged.
+    if (combined === null || shards.length > 1) {
+      const outcome = await this.#run(content, shards);
+      if (outcome.kind === 'retry') await this.#prepareRetry(outcome);
+      else if (this.#stage === 'locking' && combined !== null) this.#divide(content, outcome);
+      else if (outcome.kind === 'failed') this.#finish(outcome.error);
+      else if (combined === null) this.#resolveAlone(outcome.result);
+      else await locks.track(this.#resolveGroup(combined, content, outcome.result));
+    }
+    if (this.#isDone()) return;
+    this.#router.resume(write);
+    // After a merge the write may be sent as one command, and must not wait for itself.
+    if (!write.isSuspended) this.#releaseReservation();
   }
 
-  /** The next group does not bind its members while a shard is silent, because it would not commit anyway. */
-  endAttempt(outcome: AttemptOutcome): void {
+  #isDone(): boolean {
+    return this.#stage === 'done';
+  }
+
+  /** Chooses the members of the next attempt. Returns null if no write can follow the first. */
+  #gatherMembers(): CombinedWrite | null {
+    const first = this.#first;
+    const nowMs = this.#port.runtime.nowMs();
+    const combined = new CombinedWrite();
+    const members: Member[] = [];
+    const tryAdd = (write: WriteOperation): boolean => {
+      const member = this.#findMember(write);
+      if (member === null || members.length === first.groupSizeMax) return false;
+      if (write.done || write.failsFast || isUncertain(write) || member.groupSizeMax === 1) return false;
+      return combined.tryAdd(member.content) && members.push(member) > 0;
+    };
+    const { content } = first;
+    if (mayBeCombined(content) && (!needsMemberList(content) || this.#port.hasClusterVersion(groupCommitVersion))) {
+      let last: WriteOperation | null = first.write;
+      for (const write of this.#router.successors(first.write)) {
+        last = tryAdd(last) ? write : null;
+        if (last === null) break;
+      }
+      // The last write commits separately if it has the time, so that the counters end with its revision.
+      if (last !== null && (content.report || last.deadlineMs - nowMs < separateCommitMsMin)) tryAdd(last);
+    }
+    this.#members = members.length > 1 ? members : [first];
+    const deadlines = this.#members.map(({ write }) => write.deadlineMs);
+    this.deadlineMs = Math.max(...deadlines);
+    // Every member keeps enough time for the two rounds of an attempt without the slow shard.
+    this.patienceMs = Math.min(patienceMsMax, Math.max(patienceMsMin, (Math.min(...deadlines) - nowMs) / 3));
+    return members.length > 1 ? combined : null;
+  }
+
+  async #run(given: WriteContent, groups: KeyGroups): Promise<AttemptOutcome> {
+    const { locks } = this.#port;
+    const bindable = this.#members.length > 1 ? this.#members : [];
+    if (bindable.some(({ bindsGroup }) => bindsGroup)) this.#leaveLocking('bound');
+    const content = { ...given, reservation: this.#reservation?.number ?? given.reservation };
+    const clock = Math.max(this.#clock, content.after);
+    const attempt = new CommitAttempt(this.#port, locks, this, content, planCommit(content, groups), clock);
+    const outcome = await locks.track(attempt.run());
+    // The next group does not bind its members while a shard is silent, because it would not commit anyway.
     const binds = this.hasLostMember && outcome.kind === 'retry' && outcome.silentKeys === undefined;
-    for (const member of this.#members) member.recordAttempt(binds);
+    for (const member of bindable) member.bindsGroup = binds;
     if (this.#stage === 'bound') this.commitRefused();
+    return outcome;
   }
 
   beginCommit(): void {
-    if (this.#stage === 'unapplied') this.#takeOverMembers();
-    this.#stage = 'committing';
+    this.#leaveLocking('committing');
   }
 
-  #takeOverMembers(): void {
-    for (const follower of this.#followers) follower.suspend();
-    for (const member of this.#members) member.beginCommit();
+  #leaveLocking(stage: 'bound' | 'committing'): void {
+    if (this.#stage === 'locking') {
+      for (const { write } of this.#members.slice(1)) write.suspend();
+      for (const { write } of this.#members) write.beginCommit();
+    }
+    this.#stage = stage;
+  }
+
+  responseLost(): void {
+    this.#stage = 'unknown';
   }
 
   commitRefused(): void {
-    this.#stage = 'unapplied';
-    for (const member of this.#members) member.commitRefused();
-    for (const follower of this.#followers) {
-      if (follower.done) this.#router.finishSuspended(follower);
-      else follower.returnToQueue();
+    assert(this.#stage === 'bound' || this.#stage === 'committing', 'only a response proves that a commit failed');
+    this.#stage = 'locking';
+    for (const { write } of this.#members) write.commitRefused();
+    for (const { write } of this.#members.slice(1)) {
+      if (write.done) this.#router.finishSuspended(write);
+      else write.returnToQueue();
     }
+  }
+
+  /** A smaller group is no use while the earliest member that has a caller needs a silent shard too. */
+  keepsWaiting(silentKeys: readonly Buffer[], waitedMs: number): boolean {
+    const first = this.#members.find(({ write }) => !write.done);
+    const hasTime = waitedMs + this.patienceMs <= patienceMsMax;
+    return hasTime && first !== undefined && findFirstUser([first], silentKeys) === 0;
+  }
+
+  #resolveAlone(result: WriteResult): void {
+    this.#releaseReservation();
+    if (!this.#first.write.done) this.#first.write.resolve(result);
+    this.#finish();
   }
 
   /**
    * Gives each member its own result. The shared counters first get a later revision, because a check with
    * that of a member would not notice the later members. The next group does not wait for this.
    */
-  async resolve(whole: WriteResult, port: TransactionPort): Promise<void> {
+  async #resolveGroup(combined: CombinedWrite, content: WriteContent, whole: WriteResult): Promise<void> {
     markReached('group-committed');
-    const { members = [] } = this.content;
-    const results = must(divideResult(members, whole), 'the results that the primary shard has accepted');
-    const waiting = [...this.#members.entries()].filter(([, member]) => !member.done);
-    const passed = this.#sharedCounters.map((key) => passRevision(port, key, whole.revision, this.deadlineMs));
-    this.finish();
+    this.#releaseReservation();
+    const port = this.#port;
+    const results = must(divideResult(content.members ?? [], whole), 'the results that the primary has accepted');
+    const waiting = [...this.#members.entries()].filter(([, { write }]) => !write.done);
+    const counters = content.report ? [] : combined.listSharedCounters();
+    const passed = counters.map((key) => passRevision(port, key, whole.revision, this.deadlineMs));
+    this.#finish();
     if (passed.length > 0) {
-      const dueMs = Math.min(this.deadlineMs, ...waiting.map(([, member]) => member.deadlineMs));
+      const dueMs = Math.min(this.deadlineMs, ...waiting.map(([, { write }]) => write.deadlineMs));
       // The group has committed, so neither a failure nor a timeout may reach its callers.
       await within(port.runtime, Math.max(0, dueMs - port.runtime.nowMs()), Promise.allSettled(passed));
     }
-    for (const [at, member] of waiting) member.resolve({ ...whole, ...results[at] });
+    for (const [at, { write }] of waiting) write.resolve({ ...whole, ...results[at] });
   }
 
-  /** Returns the members to the router. `error` says that the outcome is unknown. */
-  finish(error?: SkerryError): void {
+  /** Returns the suspended members to the router. */
+  #finish(error?: SkerryError): void {
+    const followers = this.#stage === 'locking' ? [] : this.#members.slice(1);
+    this.#stage = 'done';
+    this.#releaseReservation();
     // While the first member heads its queue, the router starts none of the others.
-    for (const member of [...this.#followers, ...this.#members.slice(0, 1)])
-      this.#router.finishSuspended(member, error);
+    for (const { write } of [...followers, this.#first]) this.#router.finishSuspended(write, error);
   }
 
   /** Makes the members with a failed check run alone. If there is none, it halves the group. */
-  divide(failedChecks: readonly number[] = []): void {
-    markReached('group-divided');
-    const failed = new Set(failedChecks.map((at) => toMapKey(must(this.content.checks[at], 'a check').key)));
+  #divide({ checks }: WriteContent, outcome: AttemptOutcome): void {
+    const failedChecks = outcome.kind === 'completed' ? outcome.result.failedChecks : [];
+    if (failedChecks.length === 0) this.#halve();
+    else markReached('group-divided');
+    const failed = new Set(failedChecks.map((at) => toMapKey(must(checks[at], 'a check').key)));
     for (const member of this.#members) {
-      if (failed.size === 0) member.limitGroup(Math.ceil(this.#members.length / 2));
-      else if (member.content.checks.some(({ key }) => failed.has(toMapKey(key)))) member.limitGroup(1);
+      if (member.content.checks.some(({ key }) => failed.has(toMapKey(key)))) limitGroup(member, 1);
     }
   }
 
-  /** Ends the next groups before the first member that uses one of these keys. */
-  avoid(keys: readonly Buffer[]): void {
-    const end = findFirstUser(this.#members, keys);
-    for (const [at, member] of this.#members.slice(0, end + 1).entries()) member.limitGroup(end - at);
-    // The size of the group may be what made it slow.
-    if (end <= 0) this.divide();
+  #halve(): void {
+    markReached('group-divided');
+    for (const member of this.#members) limitGroup(member, Math.ceil(this.#members.length / 2));
   }
 
-  /** A smaller group is no use while the earliest member that has a caller needs a silent shard too. */
-  keepsWaiting(silentKeys: readonly Buffer[], waitedMs: number): boolean {
-    const first = this.#members.find(({ done }) => !done);
-    const hasTime = waitedMs + this.patienceMs <= patienceMsMax;
-    return hasTime && first !== undefined && findFirstUser([first], silentKeys) === 0;
+  /** Ends the next groups before the first member that uses one of these keys. */
+  #avoid(keys: readonly Buffer[]): void {
+    const end = findFirstUser(this.#members, keys);
+    for (const [at, member] of this.#members.slice(0, end + 1).entries()) limitGroup(member, end - at);
+    // The size of the group may be what made it slow.
+    if (end <= 0) this.#halve();
+  }
+
+  async #prepareRetry({ clock, silentKeys }: Retry): Promise<void> {
+    this.#clock = Math.max(this.#clock, clock);
+    if (silentKeys !== undefined) this.#avoid(silentKeys);
+    // Reserving the counters has not helped, so the lock may be on the key of a single member.
+    else if (this.#members.length > 1 && this.#attempts >= 2 * conflictsBeforeReserving) this.#halve();
+    else await this.#backOff();
+  }
+
+  async #backOff(): Promise<void> {
+    const { runtime } = this.#port;
+    const { write, content } = this.#first;
+    const attempts = ++this.#attempts;
+    if (attempts % conflictsBeforeReserving === 0 && content.reservation === 0 && !write.done) {
+      // An earlier reservation may have been lost in a leader change.
+      this.#releaseReservation();
+      try {
+        const options = { deadlineMs: write.deadlineMs, onSilentShard: this.onSilentShard, isRenewed: true };
+        this.#reservation = await Reservation.acquire(this.#port, toFootprint(this.#port, content), options);
+      } catch (error) {
+        if (!(error instanceof SkerryError)) throw error;
+        this.#finish(error);
+        return;
+      }
+    }
+    // Under a reservation, only locks that existed before it can block the write, and they are released soon.
+    const pauses = this.#reservation === null ? attempts - 1 : Math.max(0, attempts - 2 * conflictsBeforeReserving);
+    await sleep(runtime, backoffMs(pauses, lockDelays, runtime.random()));
+  }
+
+  #releaseReservation(): void {
+    this.#reservation?.release();
+    this.#reservation = null;
   }
 }
 
-function findFirstUser(writes: readonly GroupableWrite[], keys: readonly Buffer[]): number {
+function limitGroup(member: Member, size: number): void {
+  member.groupSizeMax = Math.min(member.groupSizeMax, Math.max(1, size));
+}
+
+function findFirstUser(members: readonly Member[], keys: readonly Buffer[]): number {
   const names = new Set(keys.map(toMapKey));
-  return writes.findIndex(({ content }) =>
+  return members.findIndex(({ content }) =>
     [...content.mutations, ...content.checks].some(({ key }) => names.has(toMapKey(key))),
   );
+}
+
+/** Written keys count as read, because another transaction's write lock would block this one. */
+function toFootprint(port: TransactionPort, { mutations, checks, rangeLocks }: WriteContent): Footprint {
+  const toName = ({ key }: { readonly key: Buffer }): string => toMapKey(port.encodedKey(key));
+  const writes = new Set(mutations.map(toName));
+  const ranges = rangeLocks?.spans.map(toFootprintRange) ?? [];
+  return { reads: new Set([...writes, ...checks.map(toName)]), ranges, writes };
 }

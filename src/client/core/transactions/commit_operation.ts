@@ -1,29 +1,29 @@
 import type { Mutation, WriteResult } from '../../../net/wire/kv_codec.js';
+import { preparedKeysMax } from '../../limits.js';
 import { additionalKeys, type BatchContext, type BatchItem, createInit } from '../router/batch.js';
-import type { OperationInit, WriteConditions } from '../router/operation.js';
+import type { OperationInit, WriteConditions, WriteOperation } from '../router/operation.js';
 import type { KeyGroups } from '../router/operation_policy.js';
 import type { CachedShard, ShardCache } from '../router/shard_cache.js';
-import type { SuspendingRouter } from '../router/suspendable_write.js';
-import { GroupableWrite } from './commit_group.js';
-import type { CommitExtras, WriteContent } from './commit_plan.js';
-import { Coordinator, type CoordinatorPort } from './coordinator.js';
+import { SuspendableWrite, type SuspendingRouter } from '../router/suspendable_write.js';
+import { Commit, type CommitPort, type Member } from './commit_group.js';
+import type { CommitExtras } from './commit_plan.js';
 
 const noExtras: CommitExtras = Object.freeze({});
 const defaults = { checks: [], report: false, after: 0, reservation: 0 } as const;
 
 /**
  * An atomic write. If it fits into one command for one shard, the router sends it like any other write.
- * Otherwise the router suspends it, and a coordinator commits it in two phases. Either way it has the same
+ * Otherwise the router suspends it, and a Commit applies it in two phases. Either way it has the same
  * place among the client's writes to its keys.
  */
-export class CommitOperation extends GroupableWrite {
-  readonly #port: CoordinatorPort;
+export class CommitOperation extends SuspendableWrite {
+  readonly #port: CommitPort;
   readonly #extras: CommitExtras;
-  #content: WriteContent | null = null;
-  #coordinator: Coordinator | null = null;
+  #member: Member | null = null;
+  #commit: Commit | null = null;
 
   constructor(
-    port: CoordinatorPort,
+    port: CommitPort,
     init: OperationInit,
     moreKeys: readonly Buffer[],
     mutations: readonly Mutation[],
@@ -40,8 +40,13 @@ export class CommitOperation extends GroupableWrite {
     this.queueEntry.checksFrom = mutations.length;
   }
 
-  override get content(): WriteContent {
-    return (this.#content ??= { ...defaults, ...this.conditions, ...this.#extras, mutations: this.mutations });
+  get member(): Member {
+    return (this.#member ??= {
+      write: this,
+      content: { ...defaults, ...this.conditions, ...this.#extras, mutations: this.mutations },
+      groupSizeMax: preparedKeysMax,
+      bindsGroup: false,
+    });
   }
 
   /** A large write and one with range locks need two-phase commit even in one shard. */
@@ -58,9 +63,13 @@ export class CommitOperation extends GroupableWrite {
   }
 
   override onSuspended(groups: KeyGroups, router: SuspendingRouter): void {
-    this.#coordinator ??= new Coordinator(this.#port, router, this);
-    void this.#coordinator.attempt(groups);
+    this.#commit ??= new Commit(this.#port, router, this.member, findMember);
+    void this.#commit.attempt(groups);
   }
+}
+
+function findMember(write: WriteOperation): Member | null {
+  return write instanceof CommitOperation ? write.member : null;
 }
 
 /** Writes atomically, by two-phase commit if necessary. `items` lists the mutations, then the checks. */

@@ -4,12 +4,11 @@ import type { TimerHandle } from '../../../base/runtime.js';
 import { type Loss, ReserveStep, type TransactionId } from '../../../gen/skerry/v1/kv.js';
 import { SkerryError } from '../../errors.js';
 import { reservationRenewalMs } from '../../limits.js';
-import { sendStep, type TransactionPort } from './steps.js';
+import { sendStep, type StepOptions, type TransactionPort } from './steps.js';
 import { decodeRow, type DecodedRow } from '../../../net/wire/row_codec.js';
 
-interface ReservationOptions {
+interface ReservationOptions extends StepOptions {
   readonly deadlineMs: number;
-  readonly signal?: AbortSignal | undefined;
   /** If false, the reservation ends after reservationMs at the latest. */
   readonly isRenewed: boolean;
   /** If true and the footprint is one key, the leader may send its row with the grant. */
@@ -96,7 +95,7 @@ export class Reservation {
   }
 
   async #reserve({ routingKey, footprint }: ShardFootprint, options: ReservationOptions): Promise<void> {
-    const { deadlineMs, signal, isRenewed } = options;
+    const { deadlineMs, isRenewed } = options;
     const { reads, ranges, writes } = coarsenFootprint(footprint, reservedKeysMax);
     const value = ReserveStep.create({
       id: this.#id,
@@ -110,7 +109,7 @@ export class Reservation {
       })),
     });
     this.#contactedKeys.push(routingKey);
-    const { current } = await sendStep(this.#port, routingKey, { $case: 'reserve', value }, deadlineMs, signal);
+    const { current } = await sendStep(this.#port, routingKey, { $case: 'reserve', value }, deadlineMs, options);
     if (current !== null) this.#row = { encodedKey: routingKey, row: decodeRow(Buffer.from(current)) };
     this.#granted++;
     if (!isRenewed) return;
@@ -148,7 +147,7 @@ export async function reportLoss(
       writes: Array.from(footprint.writes, toBytes),
       loss: at === 0 ? loss : { ...loss, revision: 0 },
     });
-    const { applied } = await sendStep(port, routingKey, { $case: 'reserve', value }, deadlineMs, signal);
+    const { applied } = await sendStep(port, routingKey, { $case: 'reserve', value }, deadlineMs, { signal });
     if (!applied) return at > 0;
   }
   return true;

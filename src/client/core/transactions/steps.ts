@@ -42,6 +42,17 @@ export interface TransactionPort {
   submit(operation: Operation, signal: AbortSignal | undefined, lane: Lane): void;
 }
 
+/**
+ * What a commit does about a shard that does not respond: it waits until its deadline, fails once the router has
+ * found the shard unresponsive, or continues as a smaller group that does not need the shard.
+ */
+export type OnSilentShard = 'wait' | 'fail' | 'shrink';
+
+export interface StepOptions {
+  readonly signal?: AbortSignal | undefined;
+  readonly onSilentShard?: OnSilentShard;
+}
+
 export type ProtocolStep = NonNullable<TransactionStep['step']>;
 
 export function encodeStep(step: ProtocolStep): Buffer {
@@ -127,14 +138,12 @@ export function sendStep(
   key: Buffer,
   step: ProtocolStep,
   deadlineMs: number,
-  signal?: AbortSignal,
+  { signal, onSilentShard }: StepOptions = {},
 ): Promise<WriteResult> {
   return new Promise((resolve, reject) => {
-    port.submit(
-      repeatable(stepInit(key, deadlineMs, reject), { transaction: encodeStep(step) }, resolve),
-      signal,
-      'direct',
-    );
+    const operation = repeatable(stepInit(key, deadlineMs, reject), { transaction: encodeStep(step) }, resolve);
+    operation.failsFast = onSilentShard === 'fail';
+    port.submit(operation, signal, 'direct');
   });
 }
 
