@@ -178,22 +178,31 @@ furtherTest(t, 'replicas stay consistent during concurrent writes, a split and l
   await world.close();
 });
 
-t.test('a store that restarts during a check is never reported as inconsistent', async (t) => {
-  const world = await oneShard();
-  const value = 'x'.repeat(64 * 1024);
-  for (let i = 0; i < 32; i++) await write(world, `k${i}`, value);
-  const placement = new PlannerDriver(world, 3, 256 * 1024);
-  await placement.until(() => placement.state.shards.get(shardId) !== undefined, 'the shard is reported');
-  const check = must(placement.scrubber.request(shardId), 'a check');
-  await placement.until(() => world.store(2).store.checksums.stats.running === 1, 'the check is running');
-  const behind = (await world.leaderOf(shardId)) === 3 ? 2 : 3;
-  await world.crashStore(behind);
-  await world.startStore(behind);
-  await placement.until(() => check.verdict !== null, 'the verdict', 600_000);
-  t.not(check.verdict?.outcome, 'inconsistent');
-  t.equal(check.verdict?.replicas.filter((r) => r.state === 'agrees').length, 3, 'the log brought the command again');
-  await world.close();
-});
+// A store computes the checksum again only if it has lost the effect of the command, and so applies it again.
+for (const [unsynced, keptShare, agreeing] of [
+  ['loses', 0, 3],
+  ['keeps', 1 - Number.EPSILON, 2],
+] as const) {
+  t.test(`a store that restarts during a check and ${unsynced} its unsynced rows is not inconsistent`, async (t) => {
+    const world = await oneShard();
+    const value = 'x'.repeat(64 * 1024);
+    for (let i = 0; i < 32; i++) await write(world, `k${i}`, value);
+    const placement = new PlannerDriver(world, 3, 256 * 1024);
+    await placement.until(() => placement.state.shards.get(shardId) !== undefined, 'the shard is reported');
+    const check = must(placement.scrubber.request(shardId), 'a check');
+    const behind = (await world.leaderOf(shardId)) === 3 ? 2 : 3;
+    const { store, engine } = world.store(behind);
+    await placement.until(() => store.checksums.stats.running === 1, 'the check is running');
+    const crash = engine.crash.bind(engine);
+    engine.crash = () => crash(() => keptShare);
+    await world.crashStore(behind);
+    await world.startStore(behind);
+    await placement.until(() => check.verdict !== null, 'the verdict', 600_000);
+    t.not(check.verdict?.outcome, 'inconsistent');
+    t.equal(check.verdict?.replicas.filter((r) => r.state === 'agrees').length, agreeing);
+    await world.close();
+  });
+}
 
 furtherTest(t, 'checksums respect the rate limit', async (t) => {
   const world = await oneShard();
