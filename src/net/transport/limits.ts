@@ -193,6 +193,8 @@ export const snapshotPace = Object.freeze({
   decrease: 0.75,
   increase: 1.03,
   increaseBytesPerSecond: 3 * 1024 * 1024,
+  /** That step is at most this share of the rate, or of the first rate if that is higher. */
+  increaseShareMax: 0.06,
   /** A host is idle after this long without a request, and calm after this long without a copy. */
   idleMs: 1_000,
   calmMs: 5_000,

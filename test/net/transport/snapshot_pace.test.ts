@@ -76,8 +76,10 @@ t.test('copies that do not delay the callers reach full speed', async (t) => {
 
 t.test('copies use what the load leaves, whichever delay shows that', async (t) => {
   const random = createRandom();
-  for (let round = 0; round < rounds(15); round++) {
-    const [spare, usualMs] = [random.int(30, 200), random.int(1, 20)];
+  // The lowest rates overshoot most, so each of them is tried.
+  const lowest = Array.from({ length: 10 }, (_, at) => 30 + at);
+  for (const spare of [...lowest, ...Array.from({ length: rounds(15) }, () => random.int(40, 200))]) {
+    const usualMs = random.int(1, 20);
     const delayMs = (rate: number): number => (rate > spare ? 10 * usualMs + 10 : usualMs);
     const loads: Load[] = [
       (rate) => ({ writeMs: delayMs(rate) }),

@@ -81,8 +81,10 @@ function adjust(bytesPerSecond: number, usedPerSecond: number, isDelayed: boolea
   // Little use may only mean that a copy has just ended.
   const effective = Math.max(usedPerSecond, limits.firstBytesPerSecond);
   if (isDelayed) return Math.max(limits.bytesPerSecondMin, limits.decrease * Math.min(bytesPerSecond, effective));
-  const isLimiting = bytesPerSecond < 1.5 * effective;
-  return isLimiting ? bytesPerSecond * limits.increase + limits.increaseBytesPerSecond : bytesPerSecond;
+  if (bytesPerSecond >= 1.5 * effective) return bytesPerSecond;
+  // A delay shows only some intervals later, so large steps would keep a low rate above what the load leaves.
+  const stepMax = limits.increaseShareMax * Math.max(bytesPerSecond, limits.firstBytesPerSecond);
+  return bytesPerSecond * limits.increase + Math.min(limits.increaseBytesPerSecond, stepMax);
 }
 
 /** The lower quartile of the latest delays, so that a disturbance just before a copy does not count as usual. */
