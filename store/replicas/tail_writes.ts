@@ -48,7 +48,7 @@ export class TailWrites implements WriteTarget {
   readonly changes = new AppliedChanges();
   readonly #machine: ShardStateMachine;
   readonly #entries: readonly TailEntry[];
-  readonly #rows: Overlay;
+  readonly #rows: Overlay | null;
   readonly #halves: Pick<FormerReplica, 'shard' | 'state'>[] = [];
 
   /** Reads the rows that the entries after the applied position need. It changes nothing. */
@@ -57,11 +57,11 @@ export class TailWrites implements WriteTarget {
     const writes = entries.flatMap(({ commands }) => commands.filter(({ kind }) => kind === 'write'));
     const keys = machine.keysToRead(writes);
     const whole = new Set(machine.keysToRead(writes, true)?.map(toMapKey));
-    const rows: Overlay = keys === null ? new Map() : await readHeads(host, keys, hostLimits.applyReadBytes, whole);
+    const rows = keys === null ? null : await readHeads(host, keys, hostLimits.applyReadBytes, whole);
     return new TailWrites(host, machine, entries, rows);
   }
 
-  private constructor(host: TailHost, machine: ShardStateMachine, entries: readonly TailEntry[], rows: Overlay) {
+  private constructor(host: TailHost, machine: ShardStateMachine, entries: readonly TailEntry[], rows: Overlay | null) {
     this.shard = machine.shard;
     this.shardKeys = machine.shardKeys;
     this.state = machine.state;

@@ -3,6 +3,7 @@ import { assert, must } from '../../../src/base/assert.js';
 import { Peer } from '../../../src/consensus/host/replica/peer.js';
 import { displacementVersion } from '../../../src/model/cluster_version.js';
 import { holdStoresAtVersion } from '../../support/held_version.js';
+import { createSource, pick } from '../draws.js';
 import { RecoveryCluster } from './recovery_cluster.js';
 
 /* Store 3 misses a split, and the parent then loses its majority (rule 6 of src/model/shard_lifecycle.ts). */
@@ -151,7 +152,29 @@ t.test('a recovery keeps the writes that a displaced replica had logged but not 
   await cluster.run(kv.set('a', 'before the split'));
   await cluster.run(kv.delete('p'));
   await cluster.run(kv.increment('count'));
+  const mixed = ['d', 'e', 'f', 'g', 'h'];
+  const prng = createSource(1, 'workload');
+  const writeAtRandom = async (): Promise<void> => {
+    for (let step = 0; step < 40; step++) {
+      const [key, other] = [pick(prng, mixed), pick(prng, mixed)];
+      const writes: (() => Promise<unknown>)[] = [
+        () => kv.set(key, step),
+        () => kv.set(key, step, { expireIn: 3_600_000 }),
+        () => kv.delete(key),
+        // After the split, it locks keys in both halves.
+        () =>
+          kv.transaction(async (tx) => {
+            const { value } = await tx.get(other);
+            for (const target of [key, 'y']) tx.set(target, [step, value]);
+          }),
+      ];
+      await cluster.run(pick(prng, writes)());
+    }
+  };
+  await writeAtRandom();
   await cluster.run(split(parent, 't'));
+  await writeAtRandom();
+  const mixedValues = await cluster.read(...mixed);
   await cluster.run(kv.increment('count'));
   await cluster.run(kv.set('b', 'after the split'));
   await cluster.clock.advance(100);
@@ -174,6 +197,7 @@ t.test('a recovery keeps the writes that a displaced replica had logged but not 
   await cluster.clock.advance(settleMs);
   const expected = ['before the split', 'after the split', 2n, null, 'later'];
   t.strictSame(await cluster.read('a', 'b', 'count', 'p', 'z'), expected);
+  t.strictSame(await cluster.read(...mixed), mixedValues);
   t.strictSame([...cluster.listOverlaps(), ...cluster.failures], []);
 });
 
