@@ -169,8 +169,8 @@ export class Store {
     const execute = (payload: Buffer): Promise<Buffer> => this.kv.forwarded(payload);
     const { replicas, multi, access } = this;
     const lockResolver = new LockResolver({ ...parts, runtime: clusterRuntime, replicas, execute, forward });
-    this.lockSweeper = new LockSweeper(parts, replicas, lockResolver);
-    const locks = { lockConflict: lockResolver.conflict.bind(lockResolver), lockSweeper: this.lockSweeper };
+    this.lockSweeper = new LockSweeper({ ...parts, runtime: clusterRuntime }, replicas, lockResolver);
+    const locks = { lockConflict: this.lockSweeper.conflict.bind(this.lockSweeper), lockSweeper: this.lockSweeper };
     const meter = new RequestMeter(runtime, logger, parts.slowRequestMs ?? slowRequestMsDefault);
     const audit = (this.audit = new AuditRecords({
       runtime,

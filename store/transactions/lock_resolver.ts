@@ -47,15 +47,21 @@ export class LockResolver {
     this.#options = options;
   }
 
-  /** Called when a request hits a lock. Resolves the lock if it is older than the default commit deadline. */
-  conflict(machine: ShardStateMachine, conflict: LockConflict): void {
+  /**
+   * Called when a request hits a lock. Resolves the lock if it is older than the default commit deadline, and
+   * calls `onRemoved` if that has removed it.
+   */
+  conflict(machine: ShardStateMachine, conflict: LockConflict, onRemoved?: () => void): void {
     const { id, revision } = conflict.lock;
     if (id === undefined) return;
     const name = transactionName(id);
     const isOld = this.#isOlderThan(name, revision, transactionMsMax);
     if (!isOld || this.#inFlight.has(name) || this.#inFlight.size >= lockResolutionsMax) return;
     this.#inFlight.add(name);
-    void this.resolve(machine, [conflict]).finally(() => this.#inFlight.delete(name));
+    void this.resolve(machine, [conflict]).finally(() => {
+      this.#inFlight.delete(name);
+      if (!machine.locks.has(conflict)) onRemoved?.();
+    });
   }
 
   /**

@@ -25,12 +25,13 @@ interface Checkpoint {
  * periodically records the revision in a checkpoint. Once the checkpoint is older than the commit timeout,
  * all locks at or below its revision are orphaned. This decision does not depend on any wall clock.
  *
- * The locks of a client whose connection has broken are resolved immediately (connection_locks.ts).
+ * The locks of a client whose connection has broken are resolved immediately (connection_locks.ts). A request
+ * that finds an orphaned lock starts a sweep of its shard early.
  */
 export class LockSweeper {
   readonly #runtime: Runtime;
   readonly #replicas: Pick<Replicas, 'machine' | 'group'>;
-  readonly #resolver: Pick<LockResolver, 'resolve'>;
+  readonly #resolver: Pick<LockResolver, 'conflict' | 'resolve'>;
   /** The checkpoint of each shard by id. It is null until the next sweep takes the first one. */
   readonly #tracked = new Map<number, Checkpoint | null>();
   /** Shards whose orphaned locks are being resolved. */
@@ -45,7 +46,7 @@ export class LockSweeper {
   constructor(
     { runtime, clusterVersion }: Pick<StoreParts, 'runtime' | 'clusterVersion'>,
     replicas: Pick<Replicas, 'machine' | 'group'>,
-    resolver: Pick<LockResolver, 'resolve'>,
+    resolver: Pick<LockResolver, 'conflict' | 'resolve'>,
   ) {
     this.#runtime = runtime;
     this.#clusterVersion = clusterVersion;
@@ -58,6 +59,18 @@ export class LockSweeper {
     if (this.#stopped || this.#tracked.has(shardId) || this.#replicas.machine(shardId)?.locks.isEmpty !== false) return;
     this.#tracked.set(shardId, null);
     this.#timer ??= this.#runtime.every(lockSweepMs, () => this.#sweep());
+  }
+
+  /**
+   * Called when a request hits a lock. A crashed client usually leaves many, and the request would need a wait
+   * and a retry for each. One orphan therefore starts the resolution of all locks that are old enough.
+   */
+  conflict(machine: ShardStateMachine, conflict: LockConflict): void {
+    this.#resolver.conflict(machine, conflict, () => {
+      if (this.#stopped || !this.#canResolve(machine)) return;
+      const overdueRevision = (this.#runtime.wallMs() - transactionMsMax) * 1000;
+      void this.#resolve(machine, Math.max(conflict.lock.revision, overdueRevision), new Set());
+    });
   }
 
   /**

@@ -1,5 +1,6 @@
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
+import { transactionMsMax } from '../../../src/base/limits.js';
 import type { WriteRequest } from '../../../src/client/index.js';
 import { SimWorld } from '../../client/support/sim_world.js';
 import { assertMatch, assertRejects } from '../../support/assertions.js';
@@ -88,6 +89,28 @@ await t.test('stores roll back the locks of a client that crashed before its com
   t.equal(lockCount(world), 0);
   const reader = await world.connect();
   t.strictSame(await world.resolve(reader.batchGet(['a', 'z'])), [null, null]);
+  reader.close();
+});
+
+await t.test('a scan waits only once for all the locks that two crashed clients have left', async (t) => {
+  const world = await SimWorld.start({ splitKeys: ['m'] });
+  await commitAndCrash(world, write);
+  // The second client misses the checkpoint that the sweeper has taken for the first.
+  await world.clock.advance(600);
+  const client = await world.connectSilent();
+  await world.resolve(client.batchGet(['d', 'y']));
+  const before = lockCount(world);
+  const writes = Promise.allSettled(
+    Array.from({ length: 30 }, (_, at) => client.write({ mutations: [set(`d${at}`), set(`e${at}`), set(`y${at}`)] })),
+  );
+  while (lockCount(world) < before + 30) await world.clock.advance(0.1);
+  client.close();
+  await writes;
+  const reader = await world.connect();
+  const beganMs = world.clock.nowMs;
+  await world.resolve(reader.count({ prefix: 'y', timeoutMs: 30_000 }));
+  const waitedMs = world.clock.nowMs - beganMs;
+  t.ok(waitedMs > 4_000 && waitedMs < transactionMsMax + 2_000, `it has waited for ${waitedMs} ms of virtual time`);
   reader.close();
 });
 
