@@ -84,6 +84,21 @@ export function operatorToWire(operator: Operator, view: ClusterView): WireOpera
   };
 }
 
+/**
+ * The last report of a lost leader shows the replicas as they were before the outage, and can mark the only
+ * survivor as down. Without a leader, the connection of each store therefore decides.
+ */
+function listProgress({ shardId, replicas }: ShardRecord, view: ClusterView): WireShardStatus['progress'] {
+  const reported = view.status(shardId)?.progress ?? [];
+  if (view.findLiveLeader(shardId) !== undefined || !view.isWarmedUp()) return [...reported];
+  return reported.map((progress) => {
+    const replica = replicas.find(({ replicaId }) => replicaId === progress.replicaId);
+    const down = replica === undefined || !view.isConnected(replica.storeId);
+    // A replica that has returned has had no leader to catch up with.
+    return { ...progress, down, pending: progress.pending || (progress.down && !down) };
+  });
+}
+
 export function shardStatusToWire(
   shard: ShardRecord,
   view: ClusterView,
@@ -94,7 +109,7 @@ export function shardStatusToWire(
   return {
     route: buildRoute(shard, view.leaders),
     keyspace: view.state.keyspaces.get(shard.keyspaceId)?.name ?? '',
-    progress: [...(status?.progress ?? [])],
+    progress: listProgress(shard, view),
     approximateBytes: status?.approximateBytes ?? 0,
     approximateKeys: status?.approximateKeys ?? 0,
     readsPerS: load?.readsPerS ?? 0,

@@ -26,15 +26,18 @@ export function recoverService(member: PlacementMember): RecoverServer {
     }),
     apply: atLeader(member, methods.apply, async (request, ctx) => {
       if (request.confirmation !== recoverConfirmation) {
-        rejectArgument('confirmation', 'NOT_CONFIRMED', `type: ${recoverConfirmation}`);
+        rejectArgument('confirmation', 'NOT_CONFIRMED', `the confirmation must be "${recoverConfirmation}"`);
       }
       const records = await ctx.work.recovery.runExclusively(async () => {
         const plan = await makePlan(ctx, request.deadStoreIds);
         if (plan.planId !== request.planId) {
-          rejectPrecondition(
-            'PLAN_CHANGED',
-            `the recovery plan has changed and is now ${plan.planId}: review it again`,
-          );
+          const isApplied =
+            plan.shards.length === 0 &&
+            plan.deadStoreIds.every((storeId) => member.state.stores.find(storeId).state === 'tombstone');
+          const message = isApplied
+            ? 'the recovery plan has changed, and nothing is left to apply: see skerry recover status'
+            : `the recovery plan has changed and is now ${plan.planId}: review it again`;
+          rejectPrecondition('PLAN_CHANGED', message);
         }
         const subjects = [
           ...request.deadStoreIds.map((storeId) => `store ${storeId}` as const),

@@ -169,7 +169,10 @@ function liveStores({ member, work }: LeaderCall, deadStoreIds: readonly number[
       member.state.stores.find(storeId).state !== 'tombstone' &&
       (work.view.isConnected(storeId) || work.sessions.has(storeId))
     ) {
-      rejectPrecondition('STORE_ALIVE', `store ${storeId} is not down: stop it permanently first`);
+      // The id may be a mistake that names the only survivor, so the message must not advise stopping it.
+      const seconds = Math.ceil(work.view.times.storeDisconnectMs / 1_000);
+      const remedy = `check the id with skerry store list; if it is lost, try again ${seconds} s after it has stopped`;
+      rejectPrecondition('STORE_ALIVE', `store ${storeId} still counts as connected: ${remedy}`);
     }
   }
   const liveStoreIds: number[] = [];

@@ -2,6 +2,7 @@ import t from 'tap';
 import { SkerryClient, SkerryError } from '../../src/client/index.js';
 import { VerifyOutcome } from '../../src/gen/skerry/v1/admin.js';
 import { assertMatch } from '../support/assertions.js';
+import { runHosted } from '../tools/cli/support/run_hosted.js';
 import { clusterFor, eventually, shardId, shardsOf, storesOf } from './support.js';
 
 const keyspace = 'default';
@@ -52,6 +53,10 @@ t.test(
         lost.sort((a, b) => a - b),
       );
       t.strictSame(plan.unrecoverable, []);
+      const planCommand = ['--placement', cluster.placement, 'recover', 'plan', '--dead-stores', dead.join(', ')];
+      const printed = await runHosted(planCommand);
+      t.match(printed.stdout.toString(), /^SHARD +KEYSPACE +KEYS +VOTERS LEFT +KEEPS +LOG ENDS AT +LOSES\b/);
+      t.match(printed.stderr, `skerry recover apply --dead-stores ${dead.join()} --plan `);
       const unconfirmed = await admin.applyRecovery(dead, plan.planId, 'yes').catch((error: unknown) => error);
       assertMatch(t, unconfirmed, { code: 'INVALID_ARGUMENT' }, 'the sentence must be typed');
       const other = await admin.applyRecovery(dead, 'another', plan.confirmation).catch((error: unknown) => error);
@@ -62,6 +67,7 @@ t.test(
         underWay: 0,
       });
       t.strictSame(await admin.recoveryStatus(), []);
+      t.match((await runHosted(planCommand)).stderr, /cannot recover 0\nthere is nothing to apply\n$/);
 
       for (const key of keys) t.equal((await client.get(key))?.toString(), `${key} before`, key);
       await Promise.all(keys.map((key) => client.set(key, `${key} after`)));

@@ -33,6 +33,7 @@ t.test('dead stores must be known and disconnected, and all other stores must be
   t.equal((await plan(cluster, [])).error, undefined, 'a plan needs no dead store');
   t.equal(reasonOf((await plan(cluster, [9])).error), 'storeNotFound');
   t.equal(reasonOf((await plan(cluster, [1])).error), 'failedPrecondition STORE_ALIVE');
+  t.match(JSON.stringify((await plan(cluster, [1])).error), /store 1 still counts as connected: check the id.* 2 s/);
   cluster.store(2).disconnect();
   cluster.store(3).disconnect();
   await cluster.until(
@@ -70,7 +71,31 @@ t.test('a plan is applied once it is confirmed, and its dead stores cannot rejoi
     'failedPrecondition STORE_TOMBSTONE',
   );
   t.strictSame((await plan(cluster, [2, 3])).shards, [], 'nothing is left to recover');
+  const repeated = await cluster.call(RecoverService.apply, request);
+  t.equal(reasonOf(repeated.error), 'failedPrecondition PLAN_CHANGED');
+  t.match(JSON.stringify(repeated.error), /nothing is left to apply/);
 });
+
+t.test(
+  'the replicas of a shard without a leader are down if their stores are, whatever it last reported',
+  async (t) => {
+    const cluster = await fourShards();
+    const listDown = async (): Promise<string[]> => {
+      const { shards } = await cluster.call(AdminService.listShards, {});
+      return shards.map(({ route, progress }) =>
+        (route?.shard?.replicas ?? [])
+          .filter(({ replicaId }) => progress.some((one) => one.replicaId === replicaId && one.down))
+          .map(({ storeId }) => storeId)
+          .sort()
+          .join(),
+      );
+    };
+    t.strictSame(await listDown(), ['', '', '', '']);
+    loseTwo(cluster);
+    await cluster.until('both are missed', async () => (await plan(cluster, [2, 3])).shards.length === 4);
+    t.strictSame(await listDown(), ['2,3', '2,3', '2,3', '2,3']);
+  },
+);
 
 t.test('a recovery that its store rejects is listed with the reason, and is retried until it succeeds', async (t) => {
   const cluster = await fourShards();

@@ -1,6 +1,6 @@
 import type { Command } from 'commander';
 import type { AdminClient } from '../../../client/index.js';
-import { type Keyspace, Partitioning } from '../../../gen/skerry/v1/meta.js';
+import { type Keyspace, Partitioning, StoreState } from '../../../gen/skerry/v1/meta.js';
 import type {
   DeletedCopy,
   ShardRecovery,
@@ -78,11 +78,19 @@ const statusColumns: readonly Column<ShardRecoveryStatus>[] = [
 
 function deadStoresOption<C extends Command>(command: C): C {
   const help = `the permanently lost stores, if any, such as 3,4; each by its ${storeNameHelp}`;
-  return command.option('--dead-stores <ids>', help, (text) => text.split(',').map(parseStoreName));
+  return command.option('--dead-stores <ids>', help, (text) =>
+    text.split(',').map((name) => parseStoreName(name.trim())),
+  );
 }
 
 function resolveStoreIds(admin: AdminClient, names: readonly StoreName[] = []): Promise<number[]> {
   return Promise.all(names.map((name) => resolveStoreId(admin, name)));
+}
+
+/** A plan without shards still removes its dead stores, unless an earlier plan has done so. */
+async function areRemoved(admin: AdminClient, storeIds: readonly number[]): Promise<boolean> {
+  const stores = await admin.listStores();
+  return stores.every(({ storeId, state }) => state === StoreState.TOMBSTONE || !storeIds.includes(storeId));
 }
 
 export function recoverCommand(): Command {
@@ -106,7 +114,10 @@ export function recoverCommand(): Command {
           `cannot recover ${found.unrecoverable.length}`,
       );
       const hasDeadStores = deadStores.length > 0;
-      if (!hasDeadStores && found.shards.length === 0) return;
+      if (found.shards.length === 0 && (await areRemoved(admin, deadStores))) {
+        message('there is nothing to apply');
+        return;
+      }
       const warning = hasDeadStores
         ? 'writes that only the dead stores have will be lost, and these stores can never rejoin'
         : 'writes that the kept replicas lack will be lost';
