@@ -21,6 +21,8 @@ export interface ScanOp {
   readonly countOnly?: boolean;
   /** If this key is not empty, a scan with countOnly counts only the user keys below it. */
   readonly countBelow?: Buffer;
+  /** If this list is not empty, a watch covers these user keys instead of the range. */
+  readonly watchedKeys?: readonly Buffer[];
 }
 
 export interface KeyRow {
@@ -118,9 +120,10 @@ const scanKeysOnlyTag = (5 << 3) | 0;
 const scanPrefixTag = (6 << 3) | 2;
 const scanCountOnlyTag = (7 << 3) | 0;
 const scanCountBelowTag = (8 << 3) | 2;
+const scanWatchedKeysTag = (9 << 3) | 2;
 
 export function encodeScanOp(scan: ScanOp): Buffer {
-  const { countOnly = false, countBelow = emptyBytes } = scan;
+  const { countOnly = false, countBelow = emptyBytes, watchedKeys = [] } = scan;
   const writer = new Writer(
     plainBytesFieldSize(scan.startKey) +
       plainBytesFieldSize(scan.endKey) +
@@ -129,7 +132,8 @@ export function encodeScanOp(scan: ScanOp): Buffer {
       (scan.keysOnly ? 2 : 0) +
       plainBytesFieldSize(scan.prefix) +
       (countOnly ? 2 : 0) +
-      plainBytesFieldSize(countBelow),
+      plainBytesFieldSize(countBelow) +
+      watchedKeys.reduce((size, key) => size + bytesFieldSize(key.length), 0),
   );
   writer.plainBytesField(scanStartTag, scan.startKey);
   writer.plainBytesField(scanEndTag, scan.endKey);
@@ -139,6 +143,7 @@ export function encodeScanOp(scan: ScanOp): Buffer {
   writer.plainBytesField(scanPrefixTag, scan.prefix);
   writer.boolField(scanCountOnlyTag, countOnly);
   writer.plainBytesField(scanCountBelowTag, countBelow);
+  for (const key of watchedKeys) writer.bytesField(scanWatchedKeysTag, key);
   return writer.finish();
 }
 
@@ -153,6 +158,7 @@ export function decodeScanOp(body: Buffer): ScanOp {
   let prefix = emptyBytes;
   let countOnly = false;
   let countBelow = emptyBytes;
+  const watchedKeys: Buffer[] = [];
   while (reader.more()) {
     const tag = reader.tag();
     if (tag === scanStartTag) startKey = reader.bytes();
@@ -163,9 +169,12 @@ export function decodeScanOp(body: Buffer): ScanOp {
     else if (tag === scanPrefixTag) prefix = reader.bytes();
     else if (tag === scanCountOnlyTag) countOnly = reader.bool();
     else if (tag === scanCountBelowTag) countBelow = reader.bytes();
-    else reader.skip(tag);
+    else if (tag === scanWatchedKeysTag) {
+      reader.countItem();
+      watchedKeys.push(reader.bytes());
+    } else reader.skip(tag);
   }
-  return { startKey, endKey, limit, reverse, keysOnly, prefix, countOnly, countBelow };
+  return { startKey, endKey, limit, reverse, keysOnly, prefix, countOnly, countBelow, watchedKeys };
 }
 
 const rowsTag = (1 << 3) | 2;

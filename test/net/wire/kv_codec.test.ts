@@ -108,7 +108,7 @@ function toGenCommand(c: wire.WriteCommand): gen.WriteCommand {
   };
 }
 
-const scan: fc.Arbitrary<Required<wire.ScanOp>> = record({
+const scan: fc.Arbitrary<Required<wire.ScanOp> & gen.ScanOp> = record({
   startKey: bytes,
   endKey: bytes,
   limit: uint32,
@@ -117,6 +117,7 @@ const scan: fc.Arbitrary<Required<wire.ScanOp>> = record({
   prefix: bytes,
   countOnly: flag,
   countBelow: bytes,
+  watchedKeys: fc.array(bytes),
 });
 
 type GenOp = NonNullable<gen.BatchOp['op']>;

@@ -88,7 +88,7 @@ t.test('version 1 gets partial results for a scan, and an error for a partial ba
   const partial = wire.encodeRowsResult({ rows: [{ key, row: expiringRow }], more: true, nextKey: key });
   const scan = await exchange(
     version1,
-    { $case: 'scan', value: { ...span, countOnly: false, countBelow: Buffer.alloc(0) } },
+    { $case: 'scan', value: { ...span, countOnly: false, countBelow: Buffer.alloc(0), watchedKeys: [] } },
     wire.ResultKind.rows,
     partial,
   );
@@ -116,7 +116,7 @@ t.test('version 1 gets only errors that it knows', async (t) => {
 t.test('version 1 cannot open a watch', async (t) => {
   const { result } = await exchange(
     version1,
-    { $case: 'watch', value: { ...span, countOnly: false, countBelow: Buffer.alloc(0) } },
+    { $case: 'watch', value: { ...span, countOnly: false, countBelow: Buffer.alloc(0), watchedKeys: [] } },
     wire.ResultKind.watch,
     Buffer.alloc(0),
   );

@@ -959,8 +959,8 @@ export interface BatchOp {
     | { $case: 'batchGet'; value: KeyList }
     | { $case: 'scan'; value: ScanOp } //
     /**
-     * Subscribes to all later changes in a range. Only the bounds and the prefix of ScanOp are used. A watch
-     * gets many results, and stays open until it is cancelled or fails.
+     * Subscribes to all later changes in a range. Only the bounds, the prefix and watched_keys are used. A
+     * watch gets many results, and stays open until it is cancelled or fails.
      */
     | { $case: 'watch'; value: ScanOp } //
     /** Flow control for the open watch with the same id. */
@@ -1022,6 +1022,11 @@ export interface ScanOp {
   countOnly: boolean;
   /** With count_only: if not empty, only user keys below this one are counted. */
   countBelow: Uint8Array;
+  /**
+   * Only for a watch, and from cluster version 13: if not empty, the watch covers these user keys instead of a
+   * range. All must be in the shard.
+   */
+  watchedKeys: Uint8Array[];
 }
 
 /** BatchResponse is one frame of the batch stream, store to client. */
@@ -8305,6 +8310,7 @@ function createBaseScanOp(): ScanOp {
     prefix: new Uint8Array(0),
     countOnly: false,
     countBelow: new Uint8Array(0),
+    watchedKeys: [],
   };
 }
 
@@ -8333,6 +8339,9 @@ export const ScanOp: MessageFns<ScanOp> = {
     }
     if (message.countBelow.length !== 0) {
       writer.uint32(66).bytes(message.countBelow);
+    }
+    for (const v of message.watchedKeys) {
+      writer.uint32(74).bytes(v!);
     }
     return writer;
   },
@@ -8414,6 +8423,14 @@ export const ScanOp: MessageFns<ScanOp> = {
             message.countBelow = reader.bytes();
             continue;
           }
+          case 9: {
+            if (tag !== 74) {
+              break;
+            }
+
+            message.watchedKeys.push(reader.bytes());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -8439,6 +8456,7 @@ export const ScanOp: MessageFns<ScanOp> = {
     message.prefix = object.prefix ?? new Uint8Array(0);
     message.countOnly = object.countOnly ?? false;
     message.countBelow = object.countBelow ?? new Uint8Array(0);
+    message.watchedKeys = object.watchedKeys?.map((e) => e) || [];
     return message;
   },
 };

@@ -113,6 +113,12 @@ export interface PutRequest {
   ttlMs: number;
   idempotencyKey: string;
   reservedKeys: boolean;
+  /**
+   * If true, the idempotency key is remembered separately for each key, so its reuse for another key is not
+   * detected. In a hash keyspace, the put then needs no two-phase commit. All attempts must have the same
+   * setting. It needs cluster version 13.
+   */
+  idempotencyPerKey?: boolean | undefined;
 }
 
 /** PutResponse has the revision of the write. */
@@ -1257,6 +1263,7 @@ function createBasePutRequest(): PutRequest {
     ttlMs: 0,
     idempotencyKey: '',
     reservedKeys: false,
+    idempotencyPerKey: undefined,
   };
 }
 
@@ -1282,6 +1289,9 @@ export const PutRequest: MessageFns<PutRequest> = {
     }
     if (message.reservedKeys !== false) {
       writer.uint32(56).bool(message.reservedKeys);
+    }
+    if (message.idempotencyPerKey !== undefined) {
+      writer.uint32(64).bool(message.idempotencyPerKey);
     }
     return writer;
   },
@@ -1355,6 +1365,14 @@ export const PutRequest: MessageFns<PutRequest> = {
             message.reservedKeys = reader.bool();
             continue;
           }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.idempotencyPerKey = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1379,6 +1397,7 @@ export const PutRequest: MessageFns<PutRequest> = {
     message.ttlMs = object.ttlMs ?? 0;
     message.idempotencyKey = object.idempotencyKey ?? '';
     message.reservedKeys = object.reservedKeys ?? false;
+    message.idempotencyPerKey = object.idempotencyPerKey ?? undefined;
     return message;
   },
 };
