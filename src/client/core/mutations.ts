@@ -41,6 +41,15 @@ export type ClientMutation =
       readonly expiresAtMs?: number;
     };
 
+/** Marks a set that only wakes the consumers of a queue, and so need not be atomic with its commit. */
+export function asNotification<T extends ClientMutation | Mutation>(set: T): T {
+  return { ...set, isNotification: true };
+}
+
+export function isNotification(mutation: ClientMutation | Mutation): boolean {
+  return 'isNotification' in mutation;
+}
+
 /** Whether the mutation's effect depends on the current entry. */
 export function readsValue(mutation: ClientMutation): boolean {
   return mutation.type !== 'set' && mutation.type !== 'delete';
@@ -51,7 +60,9 @@ export function toWireMutation(mutation: ClientMutation): Mutation {
   const key = check.validateKey(mutation.key);
   switch (mutation.type) {
     case 'set':
-      return toSetMutation(key, mutation.value, mutation);
+      return isNotification(mutation)
+        ? asNotification(toSetMutation(key, mutation.value, mutation))
+        : toSetMutation(key, mutation.value, mutation);
     case 'delete':
       return { kind: 'delete', key };
     case 'compareAndSwap': {

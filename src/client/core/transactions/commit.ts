@@ -5,11 +5,12 @@ import type { Check, Mutation, WriteResult } from '../../../net/wire/kv_codec.js
 import { forEachBounded } from '../bounded.js';
 import { invalidArgument, SkerryError } from '../../errors.js';
 import { transactionKeysMax, validatedRangesMax } from '../../limits.js';
-import { mutationBytes } from '../mutations.js';
+import { isNotification, mutationBytes } from '../mutations.js';
 import { type BatchContext, toBatchItem } from '../router/batch.js';
 import type { Ticket } from '../router/ticket.js';
 import { atomicWrite } from './commit_operation.js';
 import { commandWeight } from './commit_plan.js';
+import { commitBeforeNotifying } from './notifications.js';
 import type { RangeRead } from './range_reads.js';
 import { checkTransactionSize } from './write_buffer.js';
 
@@ -47,6 +48,13 @@ export async function commitAtomically(context: BatchContext, request: CommitReq
   const { core } = context;
   const { mutations, checks, report = false, after = 0, reservation = 0 } = request;
   const ranges = request.ranges?.filter(({ covered }) => covered !== null) ?? [];
+  const isLarge = isLargeCommit(request);
+  if (mutations.some(isNotification)) {
+    const isOneShard = core.findCommonShard([...mutations, ...checks].map(({ key }) => key)) !== null;
+    const commit = (others: readonly Mutation[]): Promise<WriteResult> =>
+      commitAtomically(context, { ...request, mutations: others });
+    if (isLarge || ranges.length > 0 || !isOneShard) return commitBeforeNotifying(context, mutations, commit);
+  }
   const items = [
     ...mutations.map((mutation) => toBatchItem(core, mutation.key, mutation, mutationBytes(mutation))),
     ...checks.map(({ key }) => toBatchItem(core, key, null)),
@@ -54,7 +62,6 @@ export async function commitAtomically(context: BatchContext, request: CommitReq
   if (items.length + ranges.length === 0) return { ...conflict, applied: true };
   const writer = checks.length === 0 ? undefined : (request.writerId ?? 0);
   const conditions = { checks, report, after, reservation, writer, mirror: request.mirror, ticket: request.ticket };
-  const isLarge = isLargeCommit(request);
   if (!isLarge && ranges.length === 0) return atomicWrite(context, items, conditions);
 
   checkLimits(request);

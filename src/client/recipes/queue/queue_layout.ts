@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto';
-import type { ClientMutation } from '../../core/mutations.js';
+import { asNotification, type ClientMutation } from '../../core/mutations.js';
 
 /** An unconditional write of one key. Enqueueing needs nothing else, so a transaction can buffer it. */
 export type QueueMutation = Extract<ClientMutation, { type: 'set' }> & { readonly key: Buffer; readonly value: Buffer };
@@ -49,7 +49,7 @@ export class QueueLayout {
     const key = Buffer.concat([this.notificationPrefix, Buffer.of(notification)]);
     return [
       { type: 'set', key: this.messageKey(id, dueMs), value },
-      { type: 'set', key, value: noValue, expireInMs: this.notificationTtlMs },
+      asNotification({ type: 'set', key, value: noValue, expireInMs: this.notificationTtlMs }),
     ];
   }
 
