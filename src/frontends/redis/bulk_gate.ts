@@ -6,7 +6,8 @@ import { bulkLimits } from './limits.js';
  * entries for each of its shards, however many keys it has there.
  *
  * Writes wait only while an earlier bulk commit runs, and only briefly. A slow or failed commit suggests
- * a locked key or a failing shard, which must not affect other connections, so sharing then pauses.
+ * a locked key or a failing shard, which must not affect other connections, so sharing then pauses. Under
+ * overload all commits are slow, and sharing helps most, so a commit is compared with those before it.
  */
 export class BulkGate {
   readonly #runtime: Runtime;
@@ -17,6 +18,8 @@ export class BulkGate {
   #pausedUntilMs = -Infinity;
   /** The start times of the running commits, oldest first. */
   readonly #commits = new Set<{ readonly beganMs: number }>();
+  /** The durations of the last commits. */
+  #recentMs: readonly number[] = [];
 
   constructor(runtime: Runtime, startAll: (slots: readonly number[]) => void) {
     this.#runtime = runtime;
@@ -26,7 +29,12 @@ export class BulkGate {
   get isPaused(): boolean {
     const nowMs = this.#runtime.nowMs();
     const [oldest] = this.#commits;
-    return nowMs < this.#pausedUntilMs || nowMs - (oldest?.beganMs ?? nowMs) > bulkLimits.slowMs;
+    return nowMs < this.#pausedUntilMs || nowMs - (oldest?.beganMs ?? nowMs) > this.#slowMs;
+  }
+
+  get #slowMs(): number {
+    const usualMs = this.#recentMs.length === 0 ? 0 : Math.min(...this.#recentMs);
+    return Math.min(Math.max(bulkLimits.slowMs, bulkLimits.slowFactor * usualMs), bulkLimits.slowMsMax);
   }
 
   /** Defers the start of a slot's first task. */
@@ -43,7 +51,9 @@ export class BulkGate {
     return (hasSucceeded) => {
       this.#commits.delete(commit);
       const nowMs = this.#runtime.nowMs();
-      if (!hasSucceeded || nowMs - commit.beganMs > bulkLimits.slowMs) this.#pausedUntilMs = nowMs + bulkLimits.pauseMs;
+      const tookMs = nowMs - commit.beganMs;
+      if (!hasSucceeded || tookMs > this.#slowMs) this.#pausedUntilMs = nowMs + bulkLimits.pauseMs;
+      if (hasSucceeded) this.#recentMs = [...this.#recentMs, tookMs].slice(-bulkLimits.comparedCommits);
       if (this.#commits.size === 0) this.#openSoon();
     };
   }

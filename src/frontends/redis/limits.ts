@@ -1,6 +1,6 @@
 import { availableParallelism } from 'node:os';
 import { assert } from '../../base/assert.js';
-import { commandOpsMax, keyBytesMax, valueBytesMax } from '../../base/limits.js';
+import { commandBytesMax, commandOpsMax, keyBytesMax, valueBytesMax } from '../../base/limits.js';
 
 /** The limits of the Redis frontend. */
 
@@ -70,11 +70,20 @@ export const sharedCommandsMax = 128;
 export const bulkLimits = {
   /** A pipeline with fewer shards is cheap, and its connection may not use the shards of the others. */
   shardsMin: 8,
+  /** Two shards suffice after this many SETs in a row for shards that this store leads, which is no chance. */
+  ledCommandsMin: 32,
   valueBytesMax: 4_096,
   commandsMax: 512,
   waitMsMax: 100,
-  /** A commit that takes this long stops the sharing for `pauseMs`. */
+  /**
+   * A commit that takes `slowFactor` times as long as the fastest of the last `comparedCommits` stops the
+   * sharing for `pauseMs`. That threshold is at least `slowMs` and at most `slowMsMax`, which is below the
+   * lifetime of an orphaned lock.
+   */
+  slowFactor: 4,
+  comparedCommits: 4,
   slowMs: 1_000,
+  slowMsMax: 4_000,
   pauseMs: 5_000,
 } as const;
 /** The commands of a read-only batch that run concurrently. Each may hold a page of rows in memory. */
@@ -247,6 +256,11 @@ export const sweepIntervalMs = 10 * 60_000;
 export const sweepPauseFactor = 9;
 
 assert(argumentBytesMax <= requestBytesMax, 'the largest value fits a request');
+assert(
+  bulkLimits.commandsMax <= commandOpsMax &&
+    bulkLimits.commandsMax * (keyBytesMax + bulkLimits.valueBytesMax) <= commandBytesMax,
+  'a shared commit is never a large one, which would need more time than requestMsMax',
+);
 
 /** How long a store tries to put back an element that it popped for a client that has disconnected. */
 export const giveBackMsMax = 24 * 60 * 60 * 1000;

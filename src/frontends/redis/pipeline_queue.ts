@@ -5,6 +5,7 @@ import type { Runtime } from '../../base/runtime.js';
 import type { KeyspaceClient } from '../../client/core/keyspace_client.js';
 import { keyRowIn, slots as slotCount } from './data/rows.js';
 import { bulkLimits, readRunCommandsMax, readRunMsMax, redisKeyBytesMax, sharedCommandsMax } from './limits.js';
+import type { Nodes } from './nodes.js';
 import { replyToRead, type SlotQueues, type Task, toErrorReply } from './slot_queues.js';
 import type { BlockedClients } from './waiters.js';
 
@@ -18,6 +19,7 @@ interface WaitingTask {
 interface PipelineHost {
   readonly runtime: Runtime;
   readonly client: KeyspaceClient;
+  readonly nodes: Pick<Nodes, 'own'>;
   readonly queues: SlotQueues;
   readonly waiters: BlockedClients;
 }
@@ -52,6 +54,8 @@ export class PipelineQueue {
   #willAdvance = false;
   /** It shrinks when reads have to be repeated, which bounds the wasted work. */
   #runLength = readRunCommandsMax;
+  /** How many of the last pipelined SETs in a row were for shards that this store leads. */
+  #ledCommands = 0;
   #onResume: (() => void) | null = null;
 
   constructor(host: PipelineHost, owner: PipelineOwner) {
@@ -148,18 +152,27 @@ export class PipelineQueue {
     for (const waiting of next) this.#submit(waiting, isBulk);
   }
 
-  /** Whether these are small SETs without options, for many shards. A TTL could be throttled. */
+  /**
+   * Whether these are small SETs without options, for many shards. A TTL could be throttled.
+   *
+   * A cluster client sends only the keys that this store leads, so its pipelines have fewer shards. They
+   * qualify too, because all such connections use the same shards.
+   */
   #isBulk(run: readonly WaitingTask[]): boolean {
-    if (run.length < bulkLimits.shardsMin) return false;
+    if (run.length < 2) return false;
+    const { client, nodes } = this.#host;
     const shardIds = new Set<number>();
     for (const { task } of run) {
       const [key, value, option] = task.single?.command.put === undefined ? [] : task.single.args;
       if (key === undefined || value === undefined || option !== undefined) return false;
       if (key.length > redisKeyBytesMax || value.length > bulkLimits.valueBytesMax) return false;
       if (shardIds.size === bulkLimits.shardsMin) continue;
-      shardIds.add(this.#host.client.shardOf(keyRowIn(task.slots[0] ?? 0, key, task.database ?? 0)));
+      const row = keyRowIn(task.slots[0] ?? 0, key, task.database ?? 0);
+      shardIds.add(client.shardOf(row));
+      this.#ledCommands = client.leaderOf(row) === nodes.own.storeId ? this.#ledCommands + 1 : 0;
     }
-    return shardIds.size === bulkLimits.shardsMin;
+    const isClusterClient = this.#ledCommands >= Math.max(run.length, bulkLimits.ledCommandsMin);
+    return shardIds.size >= (isClusterClient ? 2 : bulkLimits.shardsMin);
   }
 
   #submit({ task, onSubmitted }: WaitingTask, isBulk: boolean): void {
@@ -170,7 +183,8 @@ export class PipelineQueue {
       this.#advanceSoon();
     };
     const slots = [...task.slots, this.#slot];
-    this.#host.queues.submit({ ...task, slots, isOrdered: true, isBulk, single: undefined, settle });
+    const bulk = isBulk ? task.single : undefined;
+    this.#host.queues.submit({ ...task, slots, isOrdered: true, bulk, single: undefined, settle });
     onSubmitted();
   }
 }

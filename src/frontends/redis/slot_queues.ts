@@ -8,9 +8,10 @@ import {
   findUnresponsiveShard,
   unresponsiveShardError,
 } from '../../client/core/router/unresponsive_shards.js';
+import { mayHaveApplied } from '../../client/core/router/operation_errors.js';
 import { keyspaceRateLimit } from '../../model/wire_errors.js';
 import type { CheckedWrite } from '../../client/core/transactions/checked_write.js';
-import { SkerryError, type SkerryErrorCode } from '../../client/index.js';
+import { type ClientMutation, SkerryError, type SkerryErrorCode } from '../../client/index.js';
 import { type BatchOptions, type BatchTask, knownRows, runBatch } from './batch_run.js';
 import { BulkGate } from './bulk_gate.js';
 import type { RedisCommand } from './commands/command.js';
@@ -33,6 +34,14 @@ import { incompleteReason, readOnlyReason } from '../../model/mirror_state.js';
 
 /** The errors that one command of a batch can cause by itself. */
 const commandErrorCodes: ReadonlySet<SkerryErrorCode> = new Set(['INVALID_ARGUMENT', 'QUOTA_EXCEEDED']);
+
+/** The limits and reasons for which a store rejects only writes with a TTL. */
+const expiryRejections: ReadonlySet<unknown> = new Set([
+  'expiry_backlog',
+  'clock_unverified',
+  'clock_step',
+  'SHARD_TIME_AHEAD',
+]);
 
 const plainReadOptions = { timeoutMs: requestMsMax } as const;
 
@@ -59,8 +68,8 @@ interface Put {
 export interface Task extends BatchTask, ParkableTask {
   /** True if the task must not be batched with others. */
   readonly isExclusive?: boolean;
-  /** True if the task may share a batch with such tasks of other connections, whatever their slots are. */
-  isBulk?: boolean;
+  /** Set for a SET that may share a batch with those of other connections, whatever their slots are. */
+  bulk?: SingleRow | undefined;
   /** Set for a command on the single row of its first argument, which may take the fast path. */
   readonly single?: SingleRow | undefined;
   /** Set for an EXEC with watched keys. */
@@ -85,7 +94,8 @@ export interface Task extends BatchTask, ParkableTask {
  * those keys at their leaders and runs again. Commands for the same keys that arrive while it
  * waits join the batch, so that one reservation serves all clients of this store.
  *
- * A command that only reads or only replaces the row of one key needs no transaction.
+ * A command that only reads or only replaces the row of one key needs no transaction, and neither do
+ * bulk writes.
  *
  * A batch that meets an unresponsive shard is interrupted, unless its commit may have been applied. Its
  * commands for that shard are parked, and the others run again.
@@ -239,12 +249,20 @@ export class SlotQueues {
       else puts.push(put);
     }
     this.#puts = [];
-    for (const puts of [...lasting.values(), ...expiring.values()]) {
-      const end = (error: SkerryError | null): void => {
-        for (const { done } of puts) done(error);
-      };
-      client.batchWrite(puts.map(({ key, row }) => ({ type: 'set', key, ...row }))).then(() => end(null), end);
-    }
+    for (const puts of [...lasting.values(), ...expiring.values()]) this.#sendBatch(puts);
+  }
+
+  #sendBatch(puts: readonly Put[]): void {
+    const end = (error: SkerryError | null): void => {
+      // A shard whose time is ahead rejects only the short TTLs.
+      const isSeparable = puts.length > 1 && error?.code === 'FAILED_PRECONDITION' && isExpiryRejection(error);
+      for (const put of puts) {
+        if (isSeparable) this.#sendBatch([put]);
+        else put.done(error);
+      }
+    };
+    const mutations = puts.map(({ key, row }) => ({ type: 'set' as const, key, ...row }));
+    this.#options.client.batchWrite(mutations).then(() => end(null), end);
   }
 
   /** Starts the next task or batch on a slot, if it can run. */
@@ -264,8 +282,8 @@ export class SlotQueues {
     );
   }
 
-  #isShared({ isBulk }: Task): boolean {
-    return isBulk === true && !this.#parked.isActive && !this.#bulk.isPaused;
+  #isShared({ bulk }: Task): boolean {
+    return bulk !== undefined && !this.#parked.isActive && !this.#bulk.isPaused;
   }
 
   /** Starts the bulk writes on these slots, and those behind them, in as few batches as possible. */
@@ -287,9 +305,10 @@ export class SlotQueues {
   /** If the batch was not applied, each connection runs its commands again and gets its own errors. */
   async #runBulk(tasks: readonly Task[]): Promise<Reply[]> {
     const end = this.#bulk.begin();
-    for (const task of tasks) task.isBulk = false;
+    const mutations = this.#toBlindWrites(tasks);
+    for (const task of tasks) task.bulk = undefined;
     try {
-      const replies = await this.#transact(tasks, false);
+      const replies = await (mutations === null ? this.#transact(tasks, false) : this.#writeBlindly(tasks, mutations));
       end(true);
       return replies;
     } catch (error) {
@@ -297,6 +316,28 @@ export class SlotQueues {
       const isUnapplied = error instanceof SkerryError && error.code !== 'UNDETERMINED';
       return isUnapplied ? [] : tasks.map(() => toErrorReply(error));
     }
+  }
+
+  /**
+   * Returns the last write of each row, or null if the commands need a transaction. That sends keyspace
+   * notifications, and checks the cluster version for other databases.
+   */
+  #toBlindWrites(tasks: readonly Task[]): ClientMutation[] | null {
+    const nowMs = this.#options.runtime.wallMs();
+    const mutations = new Map<string, ClientMutation>();
+    for (const { bulk, slots, database = 0 } of tasks) {
+      const { command, args } = must(bulk, 'a bulk write');
+      const row = command.put?.(args, nowMs) ?? null;
+      if (row === null || database !== 0) return null;
+      const key = keyRowIn(must(slots[0], 'a task has a slot'), must(args[0], 'a key'), database);
+      mutations.set(toMapKey(key), { type: 'set', key, value: row.value, tag: row.tag });
+    }
+    return [...mutations.values()];
+  }
+
+  async #writeBlindly(tasks: readonly Task[], mutations: readonly ClientMutation[]): Promise<Reply[]> {
+    await this.#options.client.write({ mutations }, { timeoutMs: requestMsMax, signal: this.#chooseSignal(tasks) });
+    return tasks.map(() => ok);
   }
 
   #finishAfter(batch: Batch, running: Promise<Reply[]>): void {
@@ -370,13 +411,7 @@ export class SlotQueues {
         this.#parked.recordInterruption(tasks, shardId);
         return [];
       }
-      // On a standby, a write must not fail the reads that share its batch.
-      const isClusterError =
-        error instanceof SkerryError &&
-        !commandErrorCodes.has(error.code) &&
-        !(error.code === 'SERVER_BUSY' && error.details['limit'] === 'expiry_backlog') &&
-        error.details['reason'] !== readOnlyReason;
-      if (!isClusterError && tasks.length > 1) return this.#runEach(tasks);
+      if (isCommandError(error) && tasks.length > 1) return this.#runEach(tasks);
       const isTooLarge = error instanceof SkerryError && error.details['reason'] === 'BATCH_TOO_LARGE';
       return isTooLarge && !writesAhead ? this.#run(tasks, true) : tasks.map(() => toErrorReply(error));
     }
@@ -443,6 +478,19 @@ export function replyToRead({ single }: Task, row: RedisRow | null, nowMs: numbe
   } catch (error) {
     return toErrorReply(error);
   }
+}
+
+function isExpiryRejection({ details }: SkerryError): boolean {
+  return expiryRejections.has(details['limit']) || expiryRejections.has(details['reason']);
+}
+
+/** Whether a batch was not applied, for a reason that may concern only some of its commands. */
+function isCommandError(error: unknown): boolean {
+  if (!(error instanceof SkerryError)) return true;
+  // On a standby, a write must not fail the reads that share its batch.
+  const isOwn =
+    commandErrorCodes.has(error.code) || isExpiryRejection(error) || error.details['reason'] === readOnlyReason;
+  return isOwn && !mayHaveApplied(error);
 }
 
 /** The tasks of a batch fail together if a shard is unavailable, so most must have the same slots. */

@@ -2,11 +2,17 @@ import t, { type Test } from 'tap';
 import { KeyspaceClient } from '../../../src/client/core/keyspace_client.js';
 import type { TransactionAttempt } from '../../../src/client/core/transactions/raw_transaction.js';
 import { SkerryError } from '../../../src/client/index.js';
+import { BulkGate } from '../../../src/frontends/redis/bulk_gate.js';
+import { bulkLimits } from '../../../src/frontends/redis/limits.js';
+import { nodeRuntime } from '../../../src/base/node_runtime.js';
+import { computeHashToken } from '../../../src/model/slot.js';
 import { createRandom } from '../../support/random.js';
 import { redisFor } from './support.js';
 
-/** Connects eight clients, and calls `inspect` with the keys of each transaction before it commits. */
-async function start(t: Test, inspect: (keys: string[]) => void = () => undefined) {
+type Inspect = (keys: string[], by: 'transaction' | 'write') => void;
+
+/** Connects eight clients, and calls `inspect` with the keys of each transaction or atomic write before it commits. */
+async function start(t: Test, inspect: Inspect = () => undefined) {
   const { connect } = await redisFor(t);
   const clients = Array.from({ length: 8 }, () => connect());
   await Promise.all(clients.map((redis) => redis.get('ready')));
@@ -18,19 +24,31 @@ async function start(t: Test, inspect: (keys: string[]) => void = () => undefine
     function (this: KeyspaceClient, ...[body, options]: Parameters<typeof transaction>) {
       const inspected: typeof body = async (attempt) => {
         const result = await body(attempt);
-        inspect((await (attempt as TransactionAttempt).mutations()).map(({ key }) => String(key)));
+        inspect(
+          (await (attempt as TransactionAttempt).mutations()).map(({ key }) => String(key)),
+          'transaction',
+        );
         return result;
       };
       return transaction.call(this, inspected, options);
     },
   );
+  const write = Reflect.get(KeyspaceClient.prototype, 'write');
+  t.teardown(() => void (KeyspaceClient.prototype.write = write));
+  KeyspaceClient.prototype.write = async function (request, options) {
+    inspect(
+      (request.mutations ?? []).map(({ key }) => String(key)),
+      'write',
+    );
+    return write.call(this, request, options);
+  };
   const sendAll = (toCommand: (client: number, at: number) => string[]) =>
     Promise.all(
       clients.map((redis, client) =>
         redis.pipeline(Array.from({ length: 32 }, (_, at) => toCommand(client, at))).exec(),
       ),
     );
-  return { sendAll, reader: connect() };
+  return { clients, sendAll, reader: connect() };
 }
 
 t.test('only pipelines of plain SETs for many shards share their commits', async (t) => {
@@ -75,4 +93,69 @@ t.test('overlapping pipelines all finish, and a key ends with the last write of 
     const values = await reader.mget([...last.keys()]);
     t.ok([...last.values()].every((allowed, at) => allowed.includes(values[at] ?? '')));
   }
+});
+
+t.test('pipelines for a few shards share their commits only if they keep to the shards of this store', async (t) => {
+  let largest = 0;
+  const { clients, sendAll } = await start(t, (keys) => (largest = Math.max(largest, keys.length)));
+  // Each client has its own slot in each of three shards, because commands for one slot share batches anyway.
+  const findTag = (client: number, shard: number): string | undefined =>
+    Array.from({ length: 500 }, (_, at) => `{${shard}/${client}/${at}}`).find(
+      (tag) => computeHashToken(Buffer.from(tag)) >> 12 === shard,
+    );
+  const tags = clients.map((_, client) => [0, 1, 2].map((shard) => findTag(client, shard)));
+  const toCommand = (client: number, at: number): string[] => ['set', `${tags[client]?.[at % 3] ?? ''}${at}`, 'v'];
+  await Promise.all(
+    clients.map((redis, client) => redis.pipeline([0, 1, 2, 3].map((at) => toCommand(client, at))).exec()),
+  );
+  t.ok(largest <= 4, 'a short pipeline can have these shards by chance');
+  const leaderOf = Reflect.get(KeyspaceClient.prototype, 'leaderOf');
+  const { restore } = t.capture(KeyspaceClient.prototype, 'leaderOf', function (this: KeyspaceClient, key: Buffer) {
+    return key.includes('{1/') ? 99 : leaderOf.call(this, key);
+  });
+  await sendAll(toCommand);
+  t.ok(largest <= 32, 'another store leads one of the shards');
+  restore();
+  await sendAll(toCommand);
+  await sendAll(toCommand);
+  t.ok(largest > 32, `a commit had ${largest} keys`);
+});
+
+t.test('a shared commit is one write, unless its commands need a transaction', async (t) => {
+  const paths = new Set<string>();
+  const { clients, sendAll, reader } = await start(t, (keys, by) => keys.length > 32 && paths.add(by));
+  const findPaths = async (): Promise<string[]> => {
+    paths.clear();
+    await sendAll((client, at) => ['set', `${client}:${at % 24}`, `${at}`]);
+    return [...paths];
+  };
+  t.strictSame(await findPaths(), ['write']);
+  t.strictSame(await reader.mget('3:0', '3:7', '3:8'), ['24', '31', '8'], 'the last SET of a key wins');
+  await Promise.all(clients.map((redis) => redis.select(1)));
+  // The other databases have only one shard until it is split.
+  const { restore } = t.capture(KeyspaceClient.prototype, 'shardOf', (row: Buffer) => row.readUInt8(2));
+  t.strictSame(await findPaths(), ['transaction'], 'in another database');
+  restore();
+  await Promise.all(clients.map((redis) => redis.select(0)));
+  await reader.config('SET', 'notify-keyspace-events', 'E$');
+  t.strictSame(await findPaths(), ['transaction'], 'with notifications');
+});
+
+t.test('sharing pauses after an unusually slow commit, but not while all commits are slow', async (t) => {
+  let nowMs = 0;
+  const runtime = nodeRuntime();
+  const gate = new BulkGate(
+    Object.create(runtime, { nowMs: { value: () => nowMs }, nextTurn: { value: () => undefined } }) as typeof runtime,
+    () => undefined,
+  );
+  const pausesAfter = (tookMs: number): boolean => {
+    nowMs += bulkLimits.pauseMs;
+    const end = gate.begin();
+    nowMs += tookMs;
+    end(true);
+    return gate.isPaused;
+  };
+  t.strictSame([10, 900, 1_500].map(pausesAfter), [false, false, true]);
+  t.strictSame([600, 700, 1_500, 2_000, 2_000, 2_500].map(pausesAfter), [false, false, false, false, false, false]);
+  t.strictSame([5_000, 10, 1_500].map(pausesAfter), [true, false, true], 'an orphaned lock always pauses it');
 });
