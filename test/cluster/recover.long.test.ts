@@ -56,7 +56,7 @@ t.test(
       const planCommand = ['--placement', cluster.placement, 'recover', 'plan', '--dead-stores', dead.join(', ')];
       const printed = await runHosted(planCommand);
       t.match(printed.stdout.toString(), /^SHARD +KEYSPACE +KEYS +VOTERS LEFT +KEEPS +LOG ENDS AT +LOSES\b/);
-      t.match(printed.stderr, `skerry recover apply --dead-stores ${dead.join()} --plan `);
+      t.ok(printed.stderr.includes(`skerry recover apply --dead-stores ${dead.join()} --plan `), printed.stderr);
       const unconfirmed = await admin.applyRecovery(dead, plan.planId, 'yes').catch((error: unknown) => error);
       assertMatch(t, unconfirmed, { code: 'INVALID_ARGUMENT' }, 'the sentence must be typed');
       const other = await admin.applyRecovery(dead, 'another', plan.confirmation).catch((error: unknown) => error);
