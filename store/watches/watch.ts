@@ -29,16 +29,17 @@ interface Target {
   /** Engine keys. */
   readonly start: Buffer;
   readonly end: Buffer;
-  /** The common prefix of these engine keys, or the whole key for a single-key watch. */
-  readonly common: string;
+  /** The common prefix of these engine keys, or each whole key for a watch of single keys. */
+  readonly names: readonly string[];
   readonly isKey: boolean;
   /** In a hash keyspace, the prefix that user keys must have. An empty filter matches all keys. */
   readonly filter: string;
 }
 
-/** Returns the part of a scan's range that is in the shard, or null if it is empty. */
+/** Returns the listed keys, or else the part of the range that is in the shard, or null if that is empty. */
 export function parseTarget(keys: ShardKeys, scan: ScanOp): Target | null {
-  const { prefix } = scan;
+  const { prefix, watchedKeys = [] } = scan;
+  if (watchedKeys.length > 0) return toKeysTarget(watchedKeys.map((key) => keys.engineKey(key)));
   const { start, end } = keys.scanRange(scan);
   if (start.compare(end) >= 0) return null;
   const filter = keys.hashed ? prefix.toString('latin1') : '';
@@ -47,10 +48,17 @@ export function parseTarget(keys: ShardKeys, scan: ScanOp): Target | null {
   return {
     start,
     end,
-    common: (isKey ? start : keys.hashed ? keys.prefix : keys.fromEncoded(prefix)).toString('latin1'),
+    names: [(isKey ? start : keys.hashed ? keys.prefix : keys.fromEncoded(prefix)).toString('latin1')],
     isKey,
     filter,
   };
+}
+
+function toKeysTarget(engineKeys: readonly Buffer[]): Target {
+  const start = engineKeys.reduce((least, key) => (key.compare(least) < 0 ? key : least));
+  const last = engineKeys.reduce((most, key) => (key.compare(most) > 0 ? key : most));
+  const names = [...new Set(engineKeys.map((key) => key.toString('latin1')))];
+  return { start, end: keyAfter(last), names, isKey: true, filter: '' };
 }
 
 /**
@@ -156,6 +164,7 @@ export class ShardWatches implements ChangeListener {
   readonly machine: ShardStateMachine;
   /** The version of the shard's epoch. The shard's range does not change while it is current. */
   readonly version: number;
+  readonly #all = new Set<StoreWatch>();
   readonly #byKey: Index = new Map();
   /** By the length of the prefix, then by the prefix. */
   readonly #byPrefix = new Map<number, Index>();
@@ -168,36 +177,40 @@ export class ShardWatches implements ChangeListener {
   }
 
   get isEmpty(): boolean {
-    return this.#byKey.size + this.#byPrefix.size === 0;
+    return this.#all.size === 0;
   }
 
-  *all(): IterableIterator<StoreWatch> {
-    for (const index of [this.#byKey, ...this.#byPrefix.values()]) {
-      for (const watches of index.values()) yield* watches;
-    }
+  all(): Iterable<StoreWatch> {
+    return this.#all;
   }
 
-  /** Returns the watches that cover only this engine key. */
+  /** Returns the watches of single keys that cover this engine key. */
   findByKey(key: Buffer): Iterable<StoreWatch> {
     return this.#byKey.get(key.toString('latin1')) ?? [];
   }
 
   add(watch: StoreWatch): void {
-    const { isKey, common } = watch.target;
-    let index = isKey ? this.#byKey : this.#byPrefix.get(common.length);
-    if (index === undefined) this.#byPrefix.set(common.length, (index = new Map<string, Set<StoreWatch>>()));
-    const watches = index.get(common);
-    if (watches === undefined) index.set(common, new Set([watch]));
-    else watches.add(watch);
+    const { isKey, names } = watch.target;
+    this.#all.add(watch);
+    for (const name of names) {
+      let index = isKey ? this.#byKey : this.#byPrefix.get(name.length);
+      if (index === undefined) this.#byPrefix.set(name.length, (index = new Map<string, Set<StoreWatch>>()));
+      const watches = index.get(name);
+      if (watches === undefined) index.set(name, new Set([watch]));
+      else watches.add(watch);
+    }
   }
 
   delete(watch: StoreWatch): void {
-    const { isKey, common } = watch.target;
-    const index = isKey ? this.#byKey : this.#byPrefix.get(common.length);
-    const watches = index?.get(common);
-    watches?.delete(watch);
-    if (watches?.size === 0) index?.delete(common);
-    if (!isKey && index?.size === 0) this.#byPrefix.delete(common.length);
+    const { isKey, names } = watch.target;
+    this.#all.delete(watch);
+    for (const name of names) {
+      const index = isKey ? this.#byKey : this.#byPrefix.get(name.length);
+      const watches = index?.get(name);
+      watches?.delete(watch);
+      if (watches?.size === 0) index?.delete(name);
+      if (!isKey && index?.size === 0) this.#byPrefix.delete(name.length);
+    }
   }
 
   changed(change: AppliedChange): void {

@@ -16,7 +16,7 @@ import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 import { ShardWatches, parseTarget, StoreWatch } from './watch.js';
 
 /**
- * Watches notify clients of changes to a range of keys.
+ * Watches notify clients of changes to a range or a list of keys.
  *
  *   client                         leader of the shard
  *     │ ── watch, range ─────────────▶ │  gets a read index, then starts recording changes
@@ -32,8 +32,8 @@ import { ShardWatches, parseTarget, StoreWatch } from './watch.js';
  * that another store has already delivered are not repeated, because R follows a read index.
  *
  * - A client without credit is sent nothing, and its changes are coalesced to one row per key. Above a limit
- *   they are all dropped, and the client gets a new R from which to reread. A watch of one key ends instead,
- *   because a reread would hide that the key was created and deleted (absence_watch.ts of the client).
+ *   they are all dropped, and the client gets a new R from which to reread. A watch of single keys ends
+ *   instead, because a reread would hide that one was created and deleted (absence_watch.ts of the client).
  * - A watch ends with an error when its shard's range or leader changes. The client then opens a new one.
  * - An idle watch costs only memory and has no timers. The changes of one apply batch are sent together.
  */
@@ -46,7 +46,7 @@ export class Watches {
   /** Watches with pending changes whose clients have too many unread responses. */
   readonly #parked = new Set<StoreWatch>();
   readonly #memory: MemoryAccount;
-  /** Open watches. */
+  /** Open watches. One with a list of keys counts once for each key, as it takes that much memory. */
   count = 0;
   /** Tests lower this limit. */
   readonly limits = { watches: watchesMax };
@@ -62,7 +62,8 @@ export class Watches {
   begin(call: KvCall, version: number, permissions: Permissions | null, scan: ScanOp): void {
     const { op, caller, machine } = call;
     const target = parseTarget(machine.shardKeys, scan);
-    const busy = this.count >= this.limits.watches ? serverIsBusy('watches', busyRetryAfterMs) : null;
+    const added = target?.names.length ?? 1;
+    const busy = this.count + added > this.limits.watches ? serverIsBusy('watches', busyRetryAfterMs) : null;
     const denial = this.#access.admit(caller).permissions === permissions ? null : permissionsChanged();
     const twice = caller.watches?.has(op.id) === true ? invalidArgument('id', 'IN_USE') : null;
     const rejection = this.#findRejection(machine, version) ?? busy ?? denial ?? twice;
@@ -73,7 +74,7 @@ export class Watches {
     }
     const watch = new StoreWatch(op.id, machine.shardId, caller, permissions, target);
     this.#getShardWatches(machine, version).add(watch);
-    this.count++;
+    this.count += added;
     caller.watches.set(watch.id, {
       allow: (results) => {
         watch.credit += results;
@@ -156,7 +157,7 @@ export class Watches {
   #end(watch: StoreWatch): void {
     const watches = must(this.#shards.get(watch.shardId), 'an open watch is in the list of its shard');
     watches.delete(watch);
-    this.count--;
+    this.count -= watch.target.names.length;
     this.#parked.delete(watch);
     this.#memory.add(-watch.countedBytes);
     watch.countedBytes = 0;

@@ -102,6 +102,11 @@ export class KeyspaceClient {
     return this.#core.keyspace.partitioning !== partitioningHash;
   }
 
+  /** Returns the active cluster version. It asks placement only if the known version is below `requested`. */
+  clusterVersion(requested: number, timeoutMs: number): Promise<number> {
+    return this.#core.clusterVersion(requested, this.runtime.nowMs() + timeoutMs);
+  }
+
   stats(): ClientStats {
     return this.#core.stats();
   }
@@ -167,9 +172,9 @@ export class KeyspaceClient {
     return this.#calls.invoke(reads.getInOrderCall, keys, options);
   }
 
-  /** Begins to track whether a key stays missing. The caller must close the result. */
-  watchAbsence(key: KeyLike, options: OperationOptions): Promise<AbsenceWatch> {
-    return this.#calls.invoke(reads.watchAbsenceCall, key, options);
+  /** Begins to track whether keys stay missing. The caller must close the result. */
+  watchAbsence(keys: readonly KeyLike[], options: OperationOptions): Promise<AbsenceWatch> {
+    return this.#calls.invoke(reads.watchAbsenceCall, keys, options);
   }
 
   async *scan(options: ScanOptions = noOptions): AsyncGenerator<KeyEntry, void, undefined> {

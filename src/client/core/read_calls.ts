@@ -93,11 +93,11 @@ export const getInOrderCall: Call<readonly Buffer[], OperationOptions, readonly 
   run: ({ core }, keys, options) => readInOrder(toBatchContext(core, options), keys),
 };
 
-export const watchAbsenceCall: Call<KeyLike, OperationOptions, Buffer, Promise<AbsenceWatch>> = {
+export const watchAbsenceCall: Call<readonly KeyLike[], OperationOptions, Buffer[], Promise<AbsenceWatch>> = {
   optionNames: check.writeOptionNames,
   isRefusable: true,
-  parse: check.validateKey,
-  run: ({ core }, key, options) => AbsenceWatch.open(toBatchContext(core, options), key),
+  parse: (keys) => keys.map((key) => check.validateKey(key)),
+  run: ({ core }, keys, options) => AbsenceWatch.open(toBatchContext(core, options), keys),
 };
 
 export const getLockedCall: Call<readonly KeyLike[], OperationOptions, readonly Buffer[], Promise<Entries>> = {

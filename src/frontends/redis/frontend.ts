@@ -82,9 +82,13 @@ export interface OpenTransaction {
 export interface WatchedKey {
   readonly database: number;
   readonly key: Buffer;
-  /** 0 if the key did not exist. `absence` then tells whether it has existed since. */
+  /** 0 if the key did not exist. `absence` then tells whether it, or another of its WATCH, has existed since. */
   readonly revision: number;
   absence?: AbsenceWatch;
+}
+
+export function listAbsences(watched: Iterable<WatchedKey>): Set<AbsenceWatch> {
+  return new Set([...watched].flatMap(({ absence }) => absence ?? []));
 }
 
 /** The state and permissions of a connection, as commands see them. connection.ts adds the I/O. */
@@ -192,7 +196,7 @@ export abstract class RedisSession implements RedisCaller {
   }
 
   unwatch(): void {
-    for (const { absence } of this.watched.values()) absence?.close();
+    for (const absence of listAbsences(this.watched.values())) absence.close();
     this.watched.clear();
     this.failedWatch = null;
   }

@@ -1,9 +1,9 @@
 import { invalidArgument } from '../../../src/model/wire_errors.js';
 import { type CopyOp, decodeCopyOp, decodeScanOp, type ScanOp } from '../../../src/net/wire/kv_codec.js';
-import { authorizeScan } from '../../access/key_authorization.js';
+import { authorizeReads, authorizeScan } from '../../access/key_authorization.js';
 import { getEpoch } from '../../shard/descriptor.js';
 import type { Watches } from '../../watches/watches.js';
-import { checkSpan } from '../kv_checks.js';
+import { checkKeys, checkSpan } from '../kv_checks.js';
 import type { KvReads } from '../kv_reads.js';
 import type { ShardOperation } from '../shard_operation.js';
 import type { ReadBatcher } from '../read_batcher.js';
@@ -39,13 +39,21 @@ export function copyOperation(reads: KvReads): ShardOperation<CopyOp> {
 
 export function watchOperation(watches: Watches, batcher: ReadBatcher): ShardOperation<ScanOp> {
   return {
-    ...spanChecks,
     isLeaderOnly: true,
     // A forwarded operation has only one response.
     forwardedFor: 'nobody',
     precheck: (_op, caller) =>
       caller.watches === undefined ? invalidArgument('op', 'NEEDS_STREAM', 'a watch needs a batch stream') : null,
     decode: ({ body }) => decodeScanOp(body),
+    authorize(scan, { shard }, permissions) {
+      const { watchedKeys = [] } = scan;
+      if (watchedKeys.length === 0) return authorizeScan(permissions, shard, scan);
+      return authorizeReads(permissions, shard, watchedKeys);
+    },
+    validate(scan, { shard, shardKeys }) {
+      const engineKeys = checkKeys(shard, shardKeys, scan.watchedKeys ?? []);
+      return Array.isArray(engineKeys) ? checkSpan(scan) : engineKeys;
+    },
     cost: () => 0,
     run(scan, call, permissions) {
       const { version } = getEpoch(call.machine.shard);

@@ -1,9 +1,11 @@
-import t from 'tap';
+import t, { type Test } from 'tap';
+import { ClientCore } from '../../../src/client/core/client_core.js';
 import { KeyspaceClient } from '../../../src/client/core/keyspace_client.js';
 import { SkerryError } from '../../../src/client/errors.js';
 import { keyRow } from '../../../src/frontends/redis/data/rows.js';
-import { watchedKeysMax } from '../../../src/frontends/redis/limits.js';
+import { shardsFirst, watchedKeysMax } from '../../../src/frontends/redis/limits.js';
 import type { KvService } from '../../../store/kv/kv_service.js';
+import { Watches } from '../../../store/watches/watches.js';
 import { until } from '../../placement/support/running_members.js';
 import { redisFor } from './support.js';
 import { WireClient } from './wire_client.js';
@@ -53,12 +55,15 @@ t.test('WATCH of a missing key', async (t) => {
     const rival = await KeyspaceClient.connect({ ...cluster.connection, keyspace: 'redis' });
     t.teardown(() => [client, rival].forEach((one) => one.close()));
     const row = keyRow(Buffer.from('raw'), 0);
-    for (const undo of [() => rival.delete(row), () => rival.deleteRange({ prefix: row })]) {
-      const absence = await client.watchAbsence(row, {});
+    const neighbour = keyRow(Buffer.from('{raw}neighbour'), 0);
+    const undos = [() => rival.delete(row), () => rival.deleteRange({ prefix: row })];
+    const cases = undos.flatMap((undo) => [[row], [neighbour, row]].map((rows) => ({ undo, rows })));
+    for (const { undo, rows } of cases) {
+      const absence = await client.watchAbsence(rows, {});
       const { value } = await client.transaction(
         async (transaction) => {
           if (absence.hasChanged) return 'aborted';
-          transaction.dependOn(absence);
+          for (const read of absence.toReads()) transaction.dependOn(read);
           transaction.add({ type: 'set', key: keyRow(Buffer.from('result'), 0), value: '1' });
           await Promise.all([client.set(row, '1'), undo()]);
           await undo();
@@ -68,6 +73,41 @@ t.test('WATCH of a missing key', async (t) => {
       );
       t.equal(value, 'aborted');
     }
+  });
+
+  const many = Array.from({ length: 200 }, (_, at) => `many${at}`);
+  const countRequests = async (t: Test, keys: string[]): Promise<number> => {
+    const begins = t.capture(Watches.prototype, 'begin', Reflect.get(Watches.prototype, 'begin'));
+    await watcher.watch(keys);
+    begins.restore();
+    return begins().length;
+  };
+
+  await t.test('takes one request for each shard, and notices a change of any key', async (t) => {
+    t.equal(await countRequests(t, many), shardsFirst);
+    await other.set('unwatched', 1);
+    t.strictSame(await watcher.multi().set('result', 1).exec(), [[null, 'OK']]);
+    for (const [at, key] of ['many0', 'many77', 'many150', 'many199'].entries()) {
+      await watcher.watch(many);
+      await send(`SET ${key} 1; DEL ${key}`)();
+      t.equal(await watcher.multi()[at % 2 === 0 ? 'incr' : 'get']('count').exec(), null, key);
+    }
+  });
+
+  await t.test('takes one request for each key while a store may not know lists of keys', async (t) => {
+    t.capture(ClientCore.prototype, 'hasClusterVersion', (version: number) => version < 13);
+    t.equal(await countRequests(t, many.slice(0, 40)), 40);
+    await send('SET many39 1; DEL many39')();
+    t.equal(await watcher.multi().incr('count').exec(), null);
+  });
+
+  await t.test('sees an entry that was created before the watch began', async (t) => {
+    const client = await KeyspaceClient.connect({ ...cluster.connection, keyspace: 'redis' });
+    t.teardown(() => client.close());
+    await other.set('{early}b', 1);
+    const rows = ['{early}a', '{early}b'].map((key) => keyRow(Buffer.from(key), 0));
+    const absence = await client.watchAbsence(rows, {});
+    t.equal(absence.hasChanged, true);
   });
 
   await t.test('commits once a failed WATCH has been repeated', async (t) => {

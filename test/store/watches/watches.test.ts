@@ -37,6 +37,35 @@ t.test('a watch first requests a read, and then delivers the changes in its rang
   t.ok(client.revisions.every((revision) => revision > 0));
 });
 
+t.test('a watch of a list of keys delivers only their changes, and counts once for each', async (t) => {
+  const { world, client } = await setUp(t);
+  const { watches } = world.store(1).store.kv;
+  const list = (...keys: string[]): Partial<ScanOp> => ({ watchedKeys: keys.map((key) => Buffer.from(key)) });
+  watches.limits.watches = 3;
+  client.watch(1, list('c', 'a', 'c'));
+  await world.clock.advance(50);
+  client.watch(2, list('x', 'y'));
+  client.watch(3, list('x', ''));
+  await world.clock.advance(50);
+  t.strictSame([client.take(2), client.take(3), watches.count], [['serverIsBusy'], ['invalidArgument'], 2]);
+  for (const key of ['a', 'b', 'c', 'cc']) await world.write(1, [set(key, '1')]);
+  t.strictSame(client.take(1), ['read', 'a=1', 'c=1']);
+  client.stream.close();
+  t.equal(watches.count, 0);
+});
+
+t.test('a watch of a list of keys needs a grant for each, whatever its prefix is', async (t) => {
+  const { world, client } = await setUp(t);
+  const read = { isAll: false, has: (key: Buffer) => key.toString().startsWith('a') };
+  const permissions = { user: 'reader', forKeyspace: () => ({ read, hasAnyAccess: true }) };
+  t.capture(world.store(1).store.access, 'admit', () => ({ permissions }));
+  const prefix = Buffer.from('a');
+  client.watch(1, { prefix, watchedKeys: [Buffer.from('a1'), Buffer.from('a2')] });
+  client.watch(2, { prefix, watchedKeys: [Buffer.from('a1'), Buffer.from('b')] });
+  await world.clock.advance(50);
+  t.strictSame([client.take(1), client.take(2)], [['read'], ['permissionDenied']]);
+});
+
 t.test('the id of an open watch cannot be reused', async (t) => {
   const { world, client } = await setUp(t);
   client.watch(1, only('a'));

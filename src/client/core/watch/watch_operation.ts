@@ -23,7 +23,7 @@ export class WatchOperation extends RepeatableOperation {
 
   constructor(
     init: OperationInit,
-    range: KeySpan,
+    range: KeySpan & { readonly watchedKeys?: readonly Buffer[] },
     { prefix, meter }: { readonly prefix: Buffer; readonly meter: BufferMeter | undefined },
     resolve: (opened: OpenedWatch) => void,
   ) {

@@ -1,6 +1,12 @@
 import { createHash } from 'node:crypto';
 import { retryHoldMsMax } from '../../../base/limits.js';
-import type { OpenTransaction, RedisSession, SessionCommands, WatchedKey } from '../frontend.js';
+import {
+  listAbsences,
+  type OpenTransaction,
+  type RedisSession,
+  type SessionCommands,
+  type WatchedKey,
+} from '../frontend.js';
 import type { Keys } from '../data/keys.js';
 import { keyRow } from '../data/rows.js';
 import { requestMsMax, timeSliceMs, watchedKeysMax } from '../limits.js';
@@ -76,13 +82,11 @@ async function watch(session: RedisSession, keys: Request): Promise<Reply> {
 async function watchMissingKeys(session: RedisSession): Promise<void> {
   const { client } = session.frontend;
   const missing = [...session.watched.values()].filter(({ revision, absence }) => revision === 0 && !absence);
-  const opening = missing.map(async (one) => {
-    one.absence = await client.watchAbsence(keyRow(one.key, one.database), { timeoutMs: requestMsMax });
-    if (session.isClosed) one.absence.close();
-  });
-  // A watch that opened after the reply could miss its UNWATCH.
-  await Promise.allSettled(opening);
-  await Promise.all(opening);
+  if (missing.length === 0) return;
+  const rows = missing.map(({ key, database }) => keyRow(key, database));
+  const absence = await client.watchAbsence(rows, { timeoutMs: requestMsMax });
+  for (const one of missing) one.absence = absence;
+  if (session.isClosed) absence.close();
 }
 
 async function hasChanged(keys: Keys, { database, key, revision, absence }: WatchedKey): Promise<boolean> {
@@ -101,7 +105,7 @@ async function execute(session: RedisSession): Promise<Reply> {
     return await commit(session, transaction, watched);
   } finally {
     session.failedWatch = null;
-    for (const { absence } of watched) absence?.close();
+    for (const absence of listAbsences(watched)) absence.close();
   }
 }
 
@@ -125,7 +129,7 @@ async function commit(
       changed = [at];
       return noArray;
     }
-    for (const { absence } of watched) if (absence !== undefined) keyAccess.tx.requireAbsence(absence);
+    for (const absence of listAbsences(watched)) keyAccess.tx.requireAbsence(absence);
     const replies = await runAll(keyAccess, transaction, session);
     keyAccess.tx.afterCommit(() => (session.database = keyAccess.database));
     return replies;

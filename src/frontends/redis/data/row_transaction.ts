@@ -231,9 +231,9 @@ export class RowTransaction {
     for (const effect of this.#effects) effect();
   }
 
-  /** Makes the transaction conflict unless the key has stayed missing up to the commit. */
+  /** Makes the transaction conflict unless the keys have stayed missing up to the commit. */
   requireAbsence(absence: AbsenceWatch): void {
-    this.#transaction.dependOn(absence);
+    for (const read of absence.toReads()) this.#transaction.dependOn(read);
   }
 
   /** Prefetches key rows in one read. */
