@@ -43,3 +43,13 @@ export function computeHashToken(key: Uint8Array): number {
   const crc = tagCrc(key);
   return ((crc & 0x3fff) << 2) | (crc >> 14);
 }
+
+/** Overwrites the opening braces and the last two bytes of `key`, so that it has the token of `other`. */
+export function matchHashToken(key: Buffer, other: Uint8Array): void {
+  // Without a tag, the CRC covers the whole key. The last two bytes cannot form one.
+  for (let at = key.indexOf(openBrace); at !== -1; at = key.indexOf(openBrace, at)) key[at] = closeBrace;
+  // Two bytes are added to the CRC's register, which then shifts 16 times. This loop undoes the shifts.
+  let register = tagCrc(other);
+  for (let bit = 0; bit < 16; bit++) register = register & 1 ? ((register ^ 0x1021) >> 1) | 0x8000 : register >> 1;
+  key.writeUInt16BE(crc16(key, 0, key.length - 2) ^ register, key.length - 2);
+}

@@ -8,7 +8,7 @@ import {
   partitioningRange,
   rangesOverlap,
 } from '../../src/model/encoded_key.js';
-import { crc16, computeHashToken } from '../../src/model/slot.js';
+import { crc16, computeHashToken, matchHashToken } from '../../src/model/slot.js';
 
 const slotOf = (key: Buffer): number => computeHashToken(key) >> 2;
 
@@ -65,4 +65,16 @@ t.test('ranges: bounds are half open and an empty end is the end of the keyspace
   t.notOk(rangesOverlap(b('a'), b('b'), b('b'), b('c')));
   t.ok(rangesOverlap(b('a'), b(''), b('y'), b('z')));
   t.ok(rangesOverlap(b(''), b(''), b('y'), b('z')));
+});
+
+t.test('a key can be given the token of any other', async (t) => {
+  const missed: number[] = [];
+  for (let word = 0; word < 0x10000; word++) {
+    const bytes = Buffer.of(word >> 8, word);
+    const other = word % 2 === 0 ? bytes : Buffer.concat([Buffer.from('a{'), bytes, Buffer.from('}')]);
+    const key = Buffer.concat([Buffer.from('{a}'), bytes, bytes]);
+    matchHashToken(key, other);
+    if (computeHashToken(key) !== computeHashToken(other)) missed.push(word);
+  }
+  t.strictSame(missed, []);
 });

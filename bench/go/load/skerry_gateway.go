@@ -20,6 +20,7 @@ const (
 	requestKey            = 2
 	requestValue          = 3
 	requestIdempotencyKey = 6
+	requestPerKey         = 8
 )
 
 var (
@@ -54,7 +55,8 @@ func connectSkerryGateway(stores []string) (skerryGateway, error) {
 }
 
 func (g skerryGateway) run(r request) (*recorder, error) {
-	if r.Operation != "get" && r.Operation != "put" && r.Operation != "put once" && r.Operation != "fill" {
+	isOnce := r.Operation == "put once" || r.Operation == "put once per key"
+	if r.Operation != "get" && r.Operation != "put" && !isOnce && r.Operation != "fill" {
 		return nil, unknownOperation(r)
 	}
 	run, isGet := newRecorder(r), r.Operation == "get"
@@ -63,8 +65,11 @@ func (g skerryGateway) run(r request) (*recorder, error) {
 		if !isGet {
 			method, message = "/skerry.gateway.v1.Gateway/Put", appendField(message, requestValue, run.value)
 		}
-		if r.Operation == "put once" {
+		if isOnce {
 			message = appendField(message, requestIdempotencyKey, []byte(rand.Text()))
+		}
+		if r.Operation == "put once per key" {
+			message = append(protowire.AppendTag(message, requestPerKey, protowire.VarintType), 1)
 		}
 		if *hasDeadlines {
 			var cancel context.CancelFunc

@@ -2,6 +2,7 @@ import { createHash } from 'node:crypto';
 import { must } from '../../base/assert.js';
 import type { KeyspaceClient } from '../../client/core/keyspace_client.js';
 import type { ClientMutation } from '../../client/core/mutations.js';
+import { mayHaveApplied } from '../../client/core/router/operation_errors.js';
 import type { RawTransaction } from '../../client/core/transactions/raw_transaction.js';
 import { invalidArgument, SkerryError } from '../../client/errors.js';
 import { codecs } from '../../client/kv/codecs.js';
@@ -15,12 +16,30 @@ import {
   WriteRequest,
   WriteResponse,
 } from '../../gen/skerry/gateway/v1/gateway.js';
+import { findVersionLack } from '../../model/cluster_version.js';
+import { matchHashToken } from '../../model/slot.js';
 import { idempotencyDigestBytes, idempotencyFormatVersion, idempotencyTag } from '../../net/wire/client_rows.js';
 import type { DecodedRow } from '../../net/wire/row_codec.js';
 import type { GatewayCall } from './gateway_call.js';
 import { idempotencyMs } from './limits.js';
 import { acceptTicket } from './tickets.js';
 import { checkUniqueText, toRejection, type WritePlan } from './write_plan.js';
+
+/** The first version in which all gateways know `idempotency_per_key`. */
+const idempotencyPerKeyVersion = 13;
+
+export interface OnceOptions {
+  /** The messages that the write enqueues. */
+  readonly messages?: readonly NewMessage[];
+  /** See PutRequest.idempotency_per_key. */
+  readonly isPerKey?: boolean | undefined;
+}
+
+/** The record of an idempotency key, and the first bytes of its value, which identify the request. */
+interface RecordIdentity {
+  readonly key: Buffer;
+  readonly header: Buffer;
+}
 
 /**
  * Applies a write at most once, whichever stores its attempts reach. One transaction applies the write and
@@ -31,19 +50,80 @@ import { checkUniqueText, toRejection, type WritePlan } from './write_plan.js';
  *
  * A failed check is recorded too. Otherwise a delayed attempt could be applied after the caller has learned
  * that the write was not.
+ *
+ * With `isPerKey`, the digest also covers the written key, and is adjusted to have the hash token of that key.
  * @throws SkerryError
  */
 export async function writeOnce(
   call: GatewayCall,
   client: KeyspaceClient,
   request: WriteRequest,
-  messages: readonly NewMessage[],
   plan: WritePlan,
+  { messages = [], isPerKey = false }: OnceOptions,
 ): Promise<WriteResponse> {
-  const key = toRecordKey([call.user, request.idempotencyKey]);
+  const first = must(plan.mutations[0], 'a write with a record has a mutation');
+  if (isPerKey) await checkPerKeyVersion(call, client);
+  const identity = [call.user, request.idempotencyKey];
+  const key = toRecordKey(isPerKey ? [...identity, 'key', first.key.toString('base64')] : identity);
+  if (isPerKey) matchHashToken(key, first.key);
   const encoded = WriteRequest.encode({ ...request, keyspace: '', reservedKeys: false });
   for (const message of messages) encoded.bytes(NewMessage.encode(message).finish());
-  const header = toHeader(encoded.finish());
+  const record = { key, header: toHeader(encoded.finish()) };
+  const transact = (): Promise<WriteResponse> => transactOnce(call, client, request, plan, record);
+  const isPut = first.type === 'set' && plan.mutations.length === 1 && plan.checks.length + messages.length === 0;
+  if (!isPut) return transact();
+  // A full quota, a standby or an unavailable shard must not hide the response of an earlier attempt.
+  return putFirstTime(call, client, first, record).then(
+    (response) => response ?? transact(),
+    (error: unknown) => {
+      if (!(error instanceof SkerryError)) throw error;
+      return transact().catch((later: unknown) => {
+        throw mayHaveApplied(error) ? error : later;
+      });
+    },
+  );
+}
+
+/** An earlier release ignores the field. It would look for another record, and apply a retry again. */
+async function checkPerKeyVersion(call: GatewayCall, client: KeyspaceClient): Promise<void> {
+  const active = await client.clusterVersion(idempotencyPerKeyVersion, call.timeoutMs());
+  const lack = findVersionLack({ active, required: active }, idempotencyPerKeyVersion, 'idempotency_per_key');
+  if (lack !== null) throw new SkerryError('FAILED_PRECONDITION', lack, { details: { reason: 'VERSION_TOO_LOW' } });
+}
+
+const putResponse: WriteResponse = {
+  applied: true,
+  revision: 0,
+  failedChecks: [],
+  lostLocks: [],
+  results: [{ found: false, counter: '0' }],
+};
+const encodedPutResponse = WriteResponse.encode(putResponse).finish();
+
+/**
+ * Nearly every request is a first attempt, so a put checks in its commit that the record is missing, instead
+ * of reading it. Returns null if the record exists. It leaves half of the call's time for reading the record.
+ */
+async function putFirstTime(
+  call: GatewayCall,
+  client: KeyspaceClient,
+  put: ClientMutation,
+  { key, header }: RecordIdentity,
+): Promise<WriteResponse | null> {
+  // The shard of the first mutation is the primary, so a repeated put ends at its prepare step.
+  const mutations = [put, toRecord(key, header, encodedPutResponse)];
+  const options = { timeoutMs: call.timeoutMs() / 2, signal: call.signal };
+  const outcome = await client.write({ checks: [{ key, revision: 0 }], mutations }, options);
+  return outcome.ok ? { ...putResponse, revision: outcome.revision } : null;
+}
+
+async function transactOnce(
+  call: GatewayCall,
+  client: KeyspaceClient,
+  request: WriteRequest,
+  plan: WritePlan,
+  { key, header }: RecordIdentity,
+): Promise<WriteResponse> {
   // The results of these mutations depend on the entries, and must be known before the commit.
   const readKeys = plan.mutations.filter(({ type }) => type !== 'set').map((mutation) => mutation.key);
   const body = async (transaction: RawTransaction): Promise<WriteResponse> => {
@@ -54,7 +134,7 @@ export async function writeOnce(
       return recorded.applied ? { ...recorded, revision: record.revision } : recorded;
     }
     const response = await apply(transaction, request, plan);
-    addRecord(transaction, key, header, WriteResponse.encode(response).finish());
+    transaction.add(toRecord(key, header, WriteResponse.encode(response).finish()));
     return response;
   };
   const listFailed = ({ failedChecks, lostLocks }: WriteResponse): number[] => [
@@ -104,7 +184,7 @@ export async function enqueueOnce(
     const record = await transaction.getEntry(key);
     if (record !== null) return EnqueueResponse.decode(readRecord(record, header));
     for (const mutation of mutations) transaction.add(mutation);
-    addRecord(transaction, key, header, EnqueueResponse.encode(response).finish());
+    transaction.add(toRecord(key, header, EnqueueResponse.encode(response).finish()));
     return response;
   };
   return (await client.transaction(body, { ...call.operationOptions(), isIndependent: true })).value;
@@ -126,7 +206,7 @@ export function recordCommit(transaction: RawTransaction, key: Buffer): void {
     const message = 'this transaction_id was resolved or has committed before: give each stream an id of its own';
     return invalidArgument('transaction_id', 'IDEMPOTENCY_KEY_REUSED', message);
   });
-  addRecord(transaction, key, outcomeHeader, outcomes.committed);
+  transaction.add(toRecord(key, outcomeHeader, outcomes.committed));
 }
 
 /**
@@ -150,7 +230,7 @@ export async function resolveTransaction(
   const key = transactionRecordKey(call, transactionId);
   const body = async (transaction: RawTransaction): Promise<ResolveTransactionResponse> => {
     const record = await transaction.getEntry(key);
-    if (record === null) addRecord(transaction, key, outcomeHeader, outcomes.aborted);
+    if (record === null) transaction.add(toRecord(key, outcomeHeader, outcomes.aborted));
     const committed = record !== null && readRecord(record, outcomeHeader).equals(outcomes.committed);
     return { committed, revision: committed ? record.revision : 0 };
   };
@@ -169,8 +249,8 @@ function toHeader(request: Uint8Array): Buffer {
   return Buffer.concat([Buffer.of(idempotencyFormatVersion), digest(request)]);
 }
 
-function addRecord(transaction: RawTransaction, key: Buffer, header: Buffer, response: Uint8Array): void {
-  transaction.add({ type: 'set', key, value: Buffer.concat([header, response]), expireInMs: idempotencyMs });
+function toRecord(key: Buffer, header: Buffer, response: Uint8Array): ClientMutation {
+  return { type: 'set', key, value: Buffer.concat([header, response]), expireInMs: idempotencyMs };
 }
 
 /** Returns the part of a record that follows its header. */

@@ -6,7 +6,7 @@ import { toMapKey } from '../../model/encoded_key.js';
 import type * as wire from '../../gen/skerry/gateway/v1/gateway.js';
 import { counterBytes, type WriteResult } from '../../net/wire/kv_codec.js';
 import type { GatewayCall } from './gateway_call.js';
-import { toWriterId, writeOnce } from './idempotency.js';
+import { type OnceOptions, toWriterId, writeOnce } from './idempotency.js';
 import { isReserved, reservedKeyError, selectRange } from './key_selection.js';
 import { requestWritesMax } from './limits.js';
 import { toEnqueueMutations } from './queues.js';
@@ -16,8 +16,9 @@ import { checkElementCount, type PlannedMutation, planWrite, toRejection } from 
 export async function write(
   call: GatewayCall,
   request: wire.WriteRequest,
-  messages: readonly wire.NewMessage[] = [],
+  options: OnceOptions = {},
 ): Promise<wire.WriteResponse> {
+  const { messages = [] } = options;
   const scope = await call.open(request.keyspace);
   const { client } = scope;
   checkElementCount('messages', messages.length, requestWritesMax);
@@ -32,7 +33,7 @@ export async function write(
   const read = [...checks, ...reported.filter(({ type }) => type === 'fold')];
   call.require({ of: 'keys', grant: 'read', keys: read.map(toKey) });
   // A write of checks alone is safe to repeat, and its caller may lack the grant to store anything.
-  if (request.idempotencyKey !== '' && mutations.length > 0) return writeOnce(call, client, request, messages, plan);
+  if (request.idempotencyKey !== '' && mutations.length > 0) return writeOnce(call, client, request, plan, options);
   const mayHold = (key: Buffer): boolean => call.mayHold(key);
   // A report makes the store read each entry.
   const content = { checks, mutations, mayHold, report: reported.some(({ type }) => type !== 'set') };
@@ -70,12 +71,15 @@ export async function writeAndEnqueue(
   request: wire.WriteAndEnqueueRequest,
 ): Promise<wire.WriteAndEnqueueResponse> {
   if (request.write === undefined) throw invalidArgument('write', 'MISSING', 'pass a write, which may be empty');
-  return { write: await write(call, request.write, request.messages) };
+  return { write: await write(call, request.write, { messages: request.messages }) };
 }
 
 export async function put(call: GatewayCall, request: wire.PutRequest): Promise<wire.PutResponse> {
   const { value, tag, ttlMs } = request;
-  if (request.idempotencyKey !== '') return writeKey(call, request, { op: { $case: 'put', value }, tag, ttlMs });
+  if (request.idempotencyKey !== '') {
+    const change = { op: { $case: 'put', value }, tag, ttlMs } as const;
+    return writeKey(call, request, change, { isPerKey: request.idempotencyPerKey });
+  }
   const { client } = await call.open(request.keyspace);
   const key = validateKey(request.key);
   if (!request.reservedKeys && isReserved(key)) throw reservedKeyError('key');
@@ -113,10 +117,11 @@ async function writeKey(
   call: GatewayCall,
   { keyspace, key, idempotencyKey, reservedKeys }: wire.DeleteRequest,
   change: Pick<wire.Mutation, 'op'> & Partial<wire.Mutation>,
+  options?: OnceOptions,
 ): Promise<wire.MutationResult & { readonly revision: number }> {
   const mutations = [{ key, tag: 0, ttlMs: 0, keepExpiry: false, ...change }];
   const request = { keyspace, checks: [], holding: [], mutations, idempotencyKey, reservedKeys };
-  const { revision, results } = await write(call, request);
+  const { revision, results } = await write(call, request, options);
   return { revision, ...must(results[0], 'a write without checks is applied') };
 }
 

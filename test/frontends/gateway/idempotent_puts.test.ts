@@ -1,0 +1,122 @@
+import t, { type Test } from 'tap';
+import { KeyspaceClient } from '../../../src/client/core/keyspace_client.js';
+import { CommitOperation } from '../../../src/client/core/transactions/commit_operation.js';
+import { AdminClient, SkerryError } from '../../../src/client/index.js';
+import type { Mutation } from '../../../src/net/wire/kv_codec.js';
+import { startCluster } from '../../../src/testing/index.js';
+import { StoreAdmission } from '../../../store/kv/store_admission.js';
+import { assertRejects } from '../../support/assertions.js';
+import { createUnreplicatedKeyspace } from '../../support/keyspaces.js';
+import { Caller, gatewayFor, putOf, text } from './support.js';
+
+const cluster = await startCluster({ stores: 1, keyspace: { splitKeys: ['h', 'p'] } });
+t.teardown(() => cluster.stop());
+await createUnreplicatedKeyspace(cluster, 'hashed', { shards: 4 });
+const [one, two] = [await gatewayFor(t, cluster), await gatewayFor(t, cluster)];
+const [first, second] = [new Caller(t, one.address), new Caller(t, two.address)];
+const hashed = new Caller(t, one.address, { keyspace: 'hashed' });
+
+const reused = { status: 'INVALID_ARGUMENT', info: { reason: 'IDEMPOTENCY_KEY_REUSED' } };
+
+function countCalls<T extends object>(t: Test, prototype: T, method: keyof T & string): () => number {
+  const original = Reflect.get(prototype, method) as (...args: unknown[]) => unknown;
+  let count = 0;
+  t.teardown(() => void Reflect.set(prototype, method, original));
+  Reflect.set(prototype, method, function (this: T, ...args: unknown[]) {
+    count++;
+    return original.apply(this, args);
+  });
+  return () => count;
+}
+
+for (const idempotencyPerKey of [false, true]) {
+  const once = (name: string): object => ({ idempotencyKey: name, idempotencyPerKey });
+
+  t.test(`a put reads its record only if it is repeated (per key: ${idempotencyPerKey})`, async (t) => {
+    const transactions = countCalls(t, KeyspaceClient.prototype, 'transaction');
+    const response = await first.put('a', 'first', once('read'));
+    t.equal(transactions(), 0);
+    t.equal((await first.get('a')).entry?.revision, response.revision);
+    await first.put('a', 'later');
+    const writes = t.capture(StoreAdmission.prototype, 'expiryRetryDelayMs', () => 0);
+    t.strictSame(await second.put('a', 'first', once('read')), response);
+    const keys = writes().flatMap(({ args }) => (args[1] as Mutation[]).map(({ key }) => String(key)));
+    t.strictSame([keys.length > 0, keys.includes('a')], [true, false], 'only the shard of the record gets a write');
+    await assertRejects(t, second.put('a', 'other', once('read')), reused);
+    t.equal(text((await first.get('a')).entry?.value), 'later');
+  });
+
+  t.test(`concurrent attempts of a put get one response (per key: ${idempotencyPerKey})`, async (t) => {
+    for (const keyspace of ['default', 'hashed']) {
+      const attempts = [first, second, first, second].map((caller) =>
+        caller.put('b', 'v', { ...once('race'), keyspace }),
+      );
+      const revisions = new Set((await Promise.all(attempts)).map(({ revision }) => revision));
+      t.strictSame([...revisions], [(await first.get('b', { keyspace })).entry?.revision]);
+    }
+  });
+}
+
+t.test('a put and an equal write share their record, as with earlier releases', async (t) => {
+  const { revision } = await first.put('c', 'v', { idempotencyKey: 'shared' });
+  t.strictSame(await second.write({ mutations: [putOf('c', 'v')], idempotencyKey: 'shared' }), {
+    applied: true,
+    revision,
+    failedChecks: [],
+    lostLocks: [],
+    results: [{ found: false, counter: '0' }],
+  });
+  await assertRejects(t, first.put('other', 'v', { idempotencyKey: 'shared' }), reused);
+});
+
+t.test('an unknown outcome is reported unless the record resolves it', async (t) => {
+  const write = Reflect.get(KeyspaceClient.prototype, 'write');
+  t.capture(
+    KeyspaceClient.prototype,
+    'write',
+    async function (this: KeyspaceClient, ...args: Parameters<typeof write>) {
+      await write.apply(this, args);
+      throw new SkerryError('UNDETERMINED', 'the response was lost');
+    },
+  );
+  const { revision } = await first.put('d', 'v', { idempotencyKey: 'lost' });
+  t.equal((await first.get('d')).entry?.revision, revision);
+  t.capture(KeyspaceClient.prototype, 'transaction', () => Promise.reject(new SkerryError('SERVER_BUSY', 'busy')));
+  await assertRejects(t, first.put('d', 'w', { idempotencyKey: 'unknown' }), { info: { may_be_applied: 'true' } });
+});
+
+t.test('with idempotency_per_key, each key has its own record, in its own shard', async (t) => {
+  const twoPhaseCommits = countCalls(t, CommitOperation.prototype, 'onSuspended');
+  for (const key of ['a', 'b', 'c', 'd', 'e', 'f', '{tag}a', '{}', '}{']) {
+    await hashed.put(key, key, { idempotencyKey: 'same', idempotencyPerKey: true });
+    t.equal(text((await hashed.get(key)).entry?.value), key);
+  }
+  t.equal(twoPhaseCommits(), 0);
+  for (const key of ['a', 'b', 'c', 'd']) await hashed.put(key, key, { idempotencyKey: `own ${key}` });
+  t.ok(twoPhaseCommits() > 0, 'without the field, a record can be in another shard');
+});
+
+t.test('idempotency_per_key is rejected while a store may ignore it', async (t) => {
+  t.capture(KeyspaceClient.prototype, 'clusterVersion', () => Promise.resolve(12));
+  const tooLow = { status: 'FAILED_PRECONDITION', info: { reason: 'VERSION_TOO_LOW', may_be_applied: 'false' } };
+  await assertRejects(t, hashed.put('early', 'v', { idempotencyKey: 'early', idempotencyPerKey: true }), tooLow);
+  t.equal((await hashed.get('early')).entry, undefined);
+});
+
+t.test('a full quota does not hide the response of an earlier attempt', async (t) => {
+  const admin = await AdminClient.connect(cluster.connection);
+  t.teardown(() => admin.close());
+  const attempt = (): Promise<unknown> =>
+    Promise.all(
+      [false, true].map((idempotencyPerKey) =>
+        hashed.put('big', 'x'.repeat(5_000), { idempotencyKey: 'big', idempotencyPerKey }),
+      ),
+    );
+  const responses = await attempt();
+  await hashed.put('big', 'small');
+  await hashed.put('filler', 'x'.repeat(5_000));
+  await admin.setKeyspaceLimits('hashed', { storageBytes: 1_000 });
+  await cluster.advance(3_000);
+  await assertRejects(t, hashed.put('more', 'v', { idempotencyKey: 'more' }), { reason: 'QUOTA_EXCEEDED' });
+  t.strictSame(await attempt(), responses);
+});
