@@ -43,7 +43,7 @@
  *   whether or not they are awaited. A write that fails with UNDETERMINED is applied before the next one or
  *   not at all. Such writes are sent one at a time (router/key_queues.ts), except that queued writes to
  *   the same keys are sent together (router/write_run.ts). Each acknowledged write was applied and has its
- *   own revision, unless it shares a commit with other additions (transactions/commit_group.ts).
+ *   own revision, even if it shares a commit with other additions (transactions/commit_group.ts).
  * - A deleteRange is ordered like a write to every key of its range (router/range_write.ts).
  * - There is no other ordering. A read or a write to another key may overtake a write that was not awaited,
  *   and the operations of different clients are not ordered.

@@ -167,6 +167,9 @@ export const remnantPositionVersion = 13;
 /** The first version in which an outdated replica gives up its rows for a shard that was split from it. */
 export const displacementVersion = 13;
 
+/** The first version in which the shards apply each write of a group commit at a revision of its own. */
+export const memberRevisionVersion = 13;
+
 /** The first version in which the copies for moves yield to callers. */
 export const yieldingCopyVersion = 13;
 

@@ -3,6 +3,7 @@ import {
   chainedRunVersion,
   type ClusterVersion,
   groupCommitVersion,
+  memberRevisionVersion,
   interactiveTransactionVersion,
   keepExpiryVersion,
   ticketVersion,
@@ -29,6 +30,7 @@ import { type Mutation, needsFullEntry, type WriteCommand } from '../../src/net/
 import type { ShardKeys } from '../shard/shard_keys.js';
 import type { ShardWrite } from '../shard/shard_write.js';
 import { needsInteractiveVersion } from '../transactions/keyed_step.js';
+import { findWriters } from '../transactions/member_revisions.js';
 import { carriesWrite, checkStep } from '../transactions/step_checks.js';
 import { boundBytesMax, busyRetryAfterMs, deletedRangesMax, sessionSequencesMax, writeBytesMax } from '../limits.js';
 import type { RevisionBounds } from '../clock/revision_bounds.js';
@@ -117,7 +119,7 @@ export function checkWriteLimits({ mutations, checks = [] }: WriteCommand): Type
 
 /** Rejects a write that the replicas of an earlier release could not apply. */
 export function checkVersion(write: ShardWrite, { active, required }: ClusterVersion): TypedError | null {
-  if (active >= groupCommitVersion) return null;
+  if (active >= memberRevisionVersion) return null;
   const needed = findNewestFeature(write);
   if (needed === null || active >= needed.version) return null;
   const { feature, version } = needed;
@@ -128,6 +130,7 @@ export function checkVersion(write: ShardWrite, { active, required }: ClusterVer
 }
 
 function findNewestFeature({ command, mutations, step }: ShardWrite): { feature: string; version: number } | null {
+  if (findWriters(step) !== undefined) return { feature: 'this group commit', version: memberRevisionVersion };
   if (step?.content.$case === 'commit' && step.content.value.group !== undefined) {
     return { feature: 'a group commit', version: groupCommitVersion };
   }

@@ -1,5 +1,6 @@
 import { must } from '../../src/base/assert.js';
 import { chainedRunVersion, mergedSessionsVersion, ticketVersion } from '../../src/model/cluster_version.js';
+import type { PreparedVersions } from '../../src/gen/skerry/v1/kv.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import { noKey } from '../../src/model/encoded_key.js';
 import { lockKey, type RowRange } from '../../src/storage/keys.js';
@@ -11,6 +12,7 @@ import { applyIdempotentStep, lockRanges, prepare, recordCommit, type StepTarget
 import { findGroupStep, insertPrepared, recordMembers } from '../transactions/group_commit.js';
 import { highestStepRevision, isIdempotent, takesLocks } from '../transactions/keyed_step.js';
 import { findWriteBlocker } from '../transactions/lock_conflicts.js';
+import { planVersions, VersionWriter } from '../transactions/member_revisions.js';
 import type { AppliedChanges } from './applied_changes.js';
 import { isRoutedBeforeMerge } from './merge_rules.js';
 import type { ShardInstant } from './shard_clock.js';
@@ -65,7 +67,7 @@ export function applyWrite(shard: WriteTarget, index: number, write: ShardWrite,
     return { kind: 'mirrored', reason };
   }
   const group = findGroupStep(write, ctx);
-  // Each member may need a revision. The commit deadline applies to the last one.
+  // Each member gets a revision. The commit deadline applies to the last one.
   if (group !== null) clock.advancePast(clock.revision + group.members.length - 1);
   if (step !== null || !locks.isEmpty) {
     const blocker = findWriteBlocker(write, ranges, shard.state, ctx);
@@ -81,11 +83,12 @@ export function applyWrite(shard: WriteTarget, index: number, write: ShardWrite,
   if (verdict === 'refused') {
     return group === null ? { kind: 'sessionExpired', sessionId: command.sessionId } : refusedGroup;
   }
-  if (group !== null && !recordMembers(write, group, shard.state, index, ctx)) {
+  const versions = planVersions(write, clock.timeUs, ctx);
+  if (versions === 'overflow' || (group !== null && !recordMembers(write, group, shard.state, index, ctx))) {
     sessions.record(command, index, null, ctx.stamp.clusterVersion);
     return refusedGroup;
   }
-  const findings = applyMutations(shard, write, ranges, ctx);
+  const findings = applyMutations(shard, write, ranges, versions, ctx);
   if (mirror !== null && command.mirror !== undefined && !takesLocks(step)) {
     shard.state.setMirror(recordProgress(mirror, command.mirror, clock.timeMs, ctx.stamp.clusterVersion));
   }
@@ -98,12 +101,15 @@ function applyMutations(
   shard: WriteTarget,
   write: ShardWrite,
   ranges: readonly RowRange[],
+  versions: readonly PreparedVersions[] | null,
   ctx: ApplyContext,
 ): readonly MutationResult[] {
   const { clock } = shard.state;
   const { revision } = clock;
   const { mutations, step } = write;
-  if (step?.content.$case === 'prepare') return prepare(write, step.content.value, clock, ctx, stepTarget(shard, ctx));
+  if (step?.content.$case === 'prepare') {
+    return prepare(write, step.content.value, versions, clock, ctx, stepTarget(shard, ctx));
+  }
   if (step?.content.$case === 'lockRanges') lockRanges(step.content.value, clock, stepTarget(shard, ctx));
   const { report = false } = write.command;
   const findings: MutationResult[] = [];
@@ -116,7 +122,9 @@ function applyMutations(
       shard.changes.apply({ kind: 'deleteRange', start, end, revision, rangesBefore: range }, ctx.batch);
       rows = new RevisionWriter(shard.changes, revision, ctx, ++range);
     } else {
-      const mutationResult = applyToRow(mutation, write.keyAt(at), clock, report, ctx, rows);
+      const own = versions === null ? null : toVersionWriter(shard, must(versions[at], 'versions'), ctx);
+      const now = own === null ? clock : { revision: own.revision, timeUs: clock.timeUs, hasOwnTime: clock.hasOwnTime };
+      const mutationResult = applyToRow(mutation, write.keyAt(at), now, report, ctx, own ?? rows);
       if (report) findings.push(mutationResult);
     }
   }
@@ -125,6 +133,16 @@ function applyMutations(
   const { prepared } = step.content.value;
   if (prepared !== undefined && ctx.stamp.clusterVersion >= ticketVersion) insertPrepared(findings, prepared);
   return findings;
+}
+
+/** The primary shard has reserved a revision for each member, so it needs no floor. */
+function toVersionWriter(
+  { state, changes }: WriteTarget,
+  versions: PreparedVersions,
+  ctx: ApplyContext,
+): VersionWriter {
+  const bounds = { commitRevision: state.clock.revision, floor: 0 };
+  return new VersionWriter(versions, bounds, (revision) => new RevisionWriter(changes, revision, ctx));
 }
 
 /** Applies row changes with one revision. It is a class because closures would be allocated for every put. */

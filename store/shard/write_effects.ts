@@ -146,7 +146,7 @@ export function computeExpiry(
 }
 
 /** Returns the new counter value, or the reason for the failure. */
-function fold(mutation: FoldMutation, row: Buffer | null): Buffer | 'NOT_A_COUNTER' | 'COUNTER_OVERFLOW' {
+export function fold(mutation: FoldMutation, row: Buffer | null): Buffer | 'NOT_A_COUNTER' | 'COUNTER_OVERFLOW' {
   if (row === null) return mutation.operand;
   const { tag, value } = decodeRow(row);
   if (tag !== counterTag || value.length !== counterBytes) return 'NOT_A_COUNTER';

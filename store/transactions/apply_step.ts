@@ -7,6 +7,7 @@ import type {
   EncodedRange,
   Lock,
   LockRangesStep,
+  PreparedVersions,
   PreparedWrite,
   PrepareStep,
   ReleaseStep,
@@ -25,6 +26,7 @@ import { applyToRow, computeExpiry, liveRow, type RowWriter } from '../shard/wri
 import type { WriteOutcome } from '../shard/write_outcome.js';
 import type { KeyedStep } from './keyed_step.js';
 import { transactionLifetimeMs, type LockTable, prepareTimeUs } from './lock_table.js';
+import { VersionWriter } from './member_revisions.js';
 import type { RollbackRecords } from './rollback_records.js';
 
 /**
@@ -73,6 +75,7 @@ export function lockRanges(step: LockRangesStep, now: ShardInstant, target: Step
 export function prepare(
   write: ShardWrite,
   step: PrepareStep,
+  versions: readonly PreparedVersions[] | null,
   now: ShardInstant,
   ctx: ApplyContext,
   target: StepTarget,
@@ -105,6 +108,7 @@ export function prepare(
         prepared = { tag: 0, revision: 0, expireInMs: 0, expiresAtMs: 0 };
       },
     });
+    if (prepared !== undefined && versions !== null) prepared.versions = versions[at];
     writes.set(key.toString('latin1'), { key, write: prepared });
     // The expiry is not known before the commit.
     if (report) findings.push({ found: mutationResult.found, counter: mutationResult.counter });
@@ -211,7 +215,9 @@ function resolveLock(
   const { lock } = removed;
   if (lock?.write === undefined || revision === 0) return;
   const { write } = lock;
-  const rows = target.rowsAt(revision);
+  const bounds = { commitRevision: revision, floor: Math.min(revision, lock.revision + 1) };
+  const versions = write.versions && new VersionWriter(write.versions, bounds, (one) => target.rowsAt(one));
+  const rows = versions ?? target.rowsAt(revision);
   if (write.value === undefined) {
     rows.delete(key);
     return;
@@ -221,7 +227,7 @@ function resolveLock(
   const commitTimeUs = now.hasOwnTime ? Math.min(Math.max(revision, prepareTimeUs(lock)), now.timeUs) : revision;
   const head = encodeRowHeader(
     write.tag,
-    write.revision === 0 ? revision : write.revision,
+    write.revision === 0 ? (versions?.revision ?? revision) : write.revision,
     computeExpiry(write, commitTimeUs),
   );
   rows.put(key, Buffer.from(write.value), head);

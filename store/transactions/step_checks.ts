@@ -6,14 +6,15 @@ import {
   transactionLifetimeMsMax,
 } from '../../src/base/limits.js';
 import { invalidArgument, keyNotInShard, type TypedError } from '../../src/model/wire_errors.js';
-import type { EncodedRange } from '../../src/gen/skerry/v1/kv.js';
+import type { EncodedRange, KeyWriters } from '../../src/gen/skerry/v1/kv.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
-import { counterBytes } from '../../src/net/wire/kv_codec.js';
+import { counterBytes, type Mutation } from '../../src/net/wire/kv_codec.js';
 import type { RevisionBounds } from '../clock/revision_bounds.js';
 import { boundBytesMax, clockAheadMsMax } from '../limits.js';
 import type { ShardKeys } from '../shard/shard_keys.js';
 import type { ShardWrite } from '../shard/shard_write.js';
 import { highestStepRevision, type KeyedStep, type StepContent } from './keyed_step.js';
+import { findWriters } from './member_revisions.js';
 
 /** Validates a transaction step before it is proposed. */
 export function checkStep(
@@ -39,6 +40,10 @@ export function checkStep(
   if (members.reduce((sum, { operands }) => sum + Math.max(1, operands.length / counterBytes), 0) > commandOpsMax) {
     return invalidStep('BATCH_TOO_LARGE', `the writes of a group commit can have at most ${commandOpsMax} results`);
   }
+  const writers = findWriters(step);
+  const problem =
+    writers && checkWriters(mutations, writers, content.$case === 'commit' ? members.length : commandOpsMax);
+  if (problem !== undefined) return problem;
   if (!revisions.allows(highestStepRevision(step), clockAheadMsMax)) {
     return invalidStep('REVISION_TOO_LATE', 'a revision is more than a year ahead of the clock');
   }
@@ -57,6 +62,24 @@ export function checkStep(
     'RANGE_IN_TRANSACTION',
     'a range delete cannot be part of a write that spans shards',
   );
+}
+
+function checkWriters(
+  mutations: readonly Mutation[],
+  writers: readonly KeyWriters[],
+  members: number,
+): TypedError | undefined {
+  if (writers.reduce((sum, { laterWrites }) => sum + laterWrites.length, 0) > commandOpsMax) {
+    return invalidStep('BATCH_TOO_LARGE', `the writes of a group commit can have at most ${commandOpsMax} mutations`);
+  }
+  const isValid = ({ laterWrites, operands }: KeyWriters, at: number): boolean => {
+    const kind = mutations[at]?.kind;
+    if (kind === 'deleteRange' || (kind !== 'fold' && laterWrites.length > 1)) return false;
+    const isDescending = laterWrites.every((later, index) => later < (laterWrites[index - 1] ?? members));
+    return isDescending && operands.length === (laterWrites.length - 1) * counterBytes;
+  };
+  if (writers.length === mutations.length && writers.every(isValid)) return undefined;
+  return invalidStep('MALFORMED', 'each mutation must name its writers in order, and only a counter can have several');
 }
 
 /** Whether the step's command has mutations or checks. */

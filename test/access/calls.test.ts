@@ -335,7 +335,9 @@ const operations: Readonly<Record<string, readonly [kind: OpKind, body: Buffer, 
             latest: 0,
             keys: [],
             group: {
-              members: [{ sessionId: 1_022, sequence: 1, ackedBelow: 0, isRecent: true, operands: Buffer.of() }],
+              members: [
+                { sessionId: 1_022, sequence: 1, ackedBelow: 0, isRecent: true, operands: Buffer.of(), positions: [] },
+              ],
             },
           },
         },

@@ -5,6 +5,7 @@ import { isTransient, noKey, wholeKeyspace } from '../../src/client/core/history
 import { type LoggedChange, type SkerryClient, SkerryError } from '../../src/client/index.js';
 import type { MachineEnvironment } from '../../src/testing/machines/machine.js';
 import { decodeRow, mayExpire } from '../../src/net/wire/row_codec.js';
+import { GroupAdditions } from './group_additions.js';
 import type { Plan } from './plan.js';
 import { LivenessError, SafetyError } from './verdict.js';
 import { SimClient } from './workload.js';
@@ -21,6 +22,8 @@ const everything = { ...wholeKeyspace, prefix: noKey };
 
 /** Rows by encoded key. */
 type Rows = Map<string, Buffer>;
+
+type LaneStep = (client: SimClient, skerry: SkerryClient) => Promise<void>;
 
 interface MarkerWrite {
   readonly value: string;
@@ -46,6 +49,7 @@ interface FeedCopy {
  *
  * - An archiver reads the whole change log. It must contain exactly the writes that the writers here have
  *   committed, each complete and at its revision, and its replay must equal the final keyspace.
+ *   That includes the writes that commit in groups (group_additions.ts).
  * - A snapshot at revision T must equal the replay of the log up to T, and cover every acknowledged write.
  * - Feeds start with a snapshot, and are interrupted and resumed, also during that snapshot. They must miss no
  *   change, and their copies must equal the keyspace. An ordered feed's copy never has half of a write.
@@ -58,6 +62,7 @@ export class HistoryReaders {
   readonly #prng: Prng;
   readonly #log: LoggedChange[] = [];
   readonly #writes: MarkerWrite[] = [];
+  readonly #additions = new GroupAdditions();
   readonly #snapshots: { readonly revision: number; readonly rows: Rows }[] = [];
   readonly #copies: FeedCopy[] = [];
   /** The markers that an ordered feed's copy had after each batch that was not initial. */
@@ -102,6 +107,7 @@ export class HistoryReaders {
     if (this.#plan.retainMs === 0) return;
     for (let writers = 0; writers < 2; writers++) this.#startLane((client, skerry) => this.#write(client, skerry));
     this.#startLane((client, skerry) => this.#takeSnapshot(client, skerry));
+    this.#startLane((client, skerry) => this.#addInBurst(client, skerry));
     for (const isOrdered of [false, true]) {
       const client = this.#newClient();
       const copy: FeedCopy = { isOrdered, rows: new Map(), cursor: undefined, received: new Map(), isComplete: false };
@@ -138,6 +144,7 @@ export class HistoryReaders {
     for (const one of [client, ...this.#readers]) one.kill();
     if (this.#archivedUpTo < after) throw new LivenessError('the archiver does not catch up');
     this.#checkLog();
+    this.#additions.checkLog(this.#log);
     expectSame(this.#replay(after), stored, 'the replay of the change log and the keyspace');
     for (const { revision, rows } of this.#snapshots) {
       expectSame(this.#replay(revision), rows, `the replay up to ${revision} and the snapshot at it`);
@@ -228,7 +235,7 @@ export class HistoryReaders {
     if (keys.length === 0) return;
     const write: MarkerWrite = { value: `write ${this.#writes.length}`, keys, above: this.#closed, revision: null };
     this.#writes.push(write);
-    if (prng.chance(0.06)) this.#killSoon(client);
+    if (prng.chance(0.06)) this.#killSoon(client, (next, raw) => this.#write(next, raw));
     try {
       const mutations = keys.map((key) => ({ type: 'set', key, value: write.value }) as const);
       const result = await skerry.write({ mutations }, { timeoutMs: 10_000 });
@@ -240,13 +247,19 @@ export class HistoryReaders {
     }
   }
 
+  async #addInBurst(client: SimClient, skerry: SkerryClient): Promise<void> {
+    await client.pause(client.prng.random() * 800);
+    if (client.prng.chance(0.06)) this.#killSoon(client, (next, raw) => this.#addInBurst(next, raw));
+    await this.#additions.addInBurst(skerry, client.prng);
+  }
+
   /** Kills a coordinator between any two steps of its transaction, and starts a replacement. */
-  #killSoon(client: SimClient): void {
+  #killSoon(client: SimClient, step: LaneStep): void {
     this.#around.clock.addTimer(client.prng.random() * 20, () => {
       if (!this.#lanes.delete(client)) return;
       this.#around.log(`${client.name} dies`);
       client.kill();
-      if (!this.#isStopped) this.#startLane((next, skerry) => this.#write(next, skerry));
+      if (!this.#isStopped) this.#startLane(step);
     });
   }
 
@@ -319,7 +332,7 @@ export class HistoryReaders {
     }
   }
 
-  #startLane(step: (client: SimClient, skerry: SkerryClient) => Promise<void>): void {
+  #startLane(step: LaneStep): void {
     const client = this.#newClient();
     this.#lanes.add(client);
     const run = async (): Promise<void> => {

@@ -21,8 +21,9 @@ const locksTag = (1 << 3) | 2;
 const recordsTag = (2 << 3) | 2;
 
 export function encodeKeyLocks({ locks, records, ranges = [] }: Content): Buffer {
-  // Rows with ranges are rare enough for the generated encoder.
-  if (ranges.length > 0 || records.some(({ span }) => span !== undefined)) {
+  // Rows with ranges are rare enough for the generated encoder, and a group commit has saved many other rows.
+  const hasVersions = locks.some(({ write }) => write?.versions !== undefined);
+  if (hasVersions || ranges.length > 0 || records.some(({ span }) => span !== undefined)) {
     return Buffer.from(KeyLocks.encode({ locks: [...locks], records: [...records], ranges: [...ranges] }).finish());
   }
   let size = 0;

@@ -16,6 +16,7 @@ import {
   valuesAreCold,
   writesAreTorn,
 } from './disk_scenarios.js';
+import { groupKeepsLease, groupsKeepRevisions } from './group_scenarios.js';
 import {
   joinerIsCutOff,
   joinerIsRemoved,
@@ -59,6 +60,8 @@ import {
  */
 
 const scenarios = {
+  groupKeepsLease,
+  groupsKeepRevisions,
   additionsShareCommit,
   appendsAreDuplicated,
   laggardCampaigns,

@@ -1,6 +1,6 @@
 import t from 'tap';
 import type { TypedError } from '../../../src/model/wire_errors.js';
-import { TransactionStep } from '../../../src/gen/skerry/v1/kv.js';
+import { type KeyWriters, TransactionStep } from '../../../src/gen/skerry/v1/kv.js';
 import type { Mutation, WriteCommand } from '../../../src/net/wire/kv_codec.js';
 import { commandOpsMax, keyBytesMax, fullEntryReadsMax } from '../../../src/base/limits.js';
 import { checkWrite } from '../../../store/kv/kv_checks.js';
@@ -42,7 +42,7 @@ t.test('a commit may list only valid keys, because others could never be resolve
 
 t.test('a group commit has a limited number of members', async (t) => {
   const outcome = (length: number): TypedError | null => {
-    const member = { sessionId: 1, ackedBelow: 0, isRecent: true, operands: Buffer.of() };
+    const member = { sessionId: 1, ackedBelow: 0, isRecent: true, operands: Buffer.of(), positions: [] };
     const group = { members: Array.from({ length }, (_, at) => ({ ...member, sequence: at + 1 })) };
     const value = {
       id: { sessionId: 1, number: 1 },
@@ -57,6 +57,32 @@ t.test('a group commit has a limited number of members', async (t) => {
   };
   t.equal(outcome(commandOpsMax), null);
   assertMatch(t, outcome(commandOpsMax + 1), { detail: { value: { reason: 'BATCH_TOO_LARGE' } } });
+});
+
+t.test('the writers of a group commit must match its mutations and members', async (t) => {
+  const sum: Mutation = { kind: 'fold', key: Buffer.from('a'), by: 'sum', operand: Buffer.alloc(8) };
+  const writers = (...laterWrites: number[]): KeyWriters => {
+    return { laterWrites, operands: Buffer.alloc(8 * Math.max(0, laterWrites.length - 1)) };
+  };
+  const outcome = (mutation: Mutation, keys: KeyWriters[]): TypedError | null => {
+    const head = { id: { sessionId: 1, number: 1 }, primaryKey: Buffer.from('a') };
+    const value = { ...head, group: { members: [{}, {}] }, writers: { keys } };
+    const step = TransactionStep.fromPartial({ step: { $case: 'commit', value } });
+    return validate([mutation], { transaction: Buffer.from(TransactionStep.encode(step).finish()) });
+  };
+  t.equal(outcome(sum, [writers(1, 0)]), null);
+  t.equal(outcome(set('a', '1'), [writers(1)]), null);
+  const refused = [
+    outcome(sum, []),
+    outcome(sum, [writers()]),
+    outcome(sum, [writers(2, 0)]),
+    outcome(sum, [writers(0, 1)]),
+    outcome(sum, [writers(1, 1)]),
+    outcome(sum, [{ ...writers(1, 0), operands: Buffer.alloc(7) }]),
+    outcome(set('a', '1'), [writers(1, 0)]),
+    outcome(delRange('a', 'b'), [writers(0)]),
+  ];
+  for (const error of refused) assertMatch(t, error, { detail: { value: { reason: 'MALFORMED' } } });
 });
 
 t.test('a write may touch a limited number of entries, each only once', async (t) => {

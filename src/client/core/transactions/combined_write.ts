@@ -1,23 +1,23 @@
 import { must } from '../../../base/assert.js';
 import { commandOpsMax } from '../../../base/limits.js';
-import type { CommitMember } from '../../../gen/skerry/v1/kv.js';
+import type { CommitMember, KeyWriters } from '../../../gen/skerry/v1/kv.js';
 import { toMapKey } from '../../../model/encoded_key.js';
-import { type Check, foldCounter, type Mutation } from '../../../net/wire/kv_codec.js';
-import { writesSameKeys } from '../../../net/wire/write_run_rules.js';
+import { type Check, counterBytes, foldCounter, type Mutation } from '../../../net/wire/kv_codec.js';
 import { preparedBytesMax, preparedKeysMax } from '../../limits.js';
 import { commandWeight, type WriteContent } from './commit_plan.js';
 
 /** Whether a write may be part of a group commit. */
-export function mayBeCombined({ mutations, report, isLarge, rangeLocks, mirror, reservation }: WriteContent): boolean {
+export function mayBeCombined({ mutations, isLarge, rangeLocks, mirror, reservation }: WriteContent): boolean {
   if (isLarge === true || rangeLocks !== undefined || mirror !== undefined || reservation !== 0) return false;
-  if (!mutations.some(({ kind }) => kind === 'fold')) return false;
-  // A write that reports counters gets a revision of its own, which no other entry of the group could have.
-  return mutations.every((one) => (report ? one.kind === 'fold' && one.by === 'sum' : one.kind !== 'swap'));
+  return mutations.some(({ kind }) => kind === 'fold') && mutations.every(({ kind }) => kind !== 'swap');
 }
 
-/** Whether the primary shard must know the members of a group that begins with this write. */
-export function needsMemberList({ ticket, report }: WriteContent): boolean {
-  return ticket !== undefined || report;
+/** The combined change of one key. */
+interface KeyChange {
+  /** Its index among the combined mutations. */
+  readonly position: number;
+  /** The index of each write that changes the key, with the effect of the writes up to that one. */
+  readonly steps: { readonly writer: number; readonly mutation: Mutation }[];
 }
 
 /**
@@ -26,21 +26,24 @@ export function needsMemberList({ ticket, report }: WriteContent): boolean {
  */
 export class CombinedWrite {
   readonly #writes: WriteContent[] = [];
-  readonly #mutations = new Map<string, Mutation>();
+  readonly #mutations = new Map<string, KeyChange>();
   readonly #checks = new Map<string, Check>();
   #bytes = 0;
+  /** The shards write a version, and may record a result, for each mutation of each write. */
+  #versions = 0;
 
   /** Appends a write, or returns false and changes nothing. */
   tryAdd(write: WriteContent): boolean {
     if (!mayBeCombined(write) || !this.#matchesFirst(write)) return false;
     const bytes = this.#bytes + commandWeight(write.mutations, write.checks);
     const items = this.#mutations.size + this.#checks.size + write.mutations.length + write.checks.length;
-    if (bytes > preparedBytesMax || items > preparedKeysMax) return false;
+    const versions = this.#versions + write.mutations.length;
+    if (bytes > preparedBytesMax || items > preparedKeysMax || versions > commandOpsMax) return false;
     const mutations = new Map<string, Mutation>();
     for (const mutation of write.mutations) {
       const name = toMapKey(mutation.key);
-      const earlier = this.#mutations.get(name);
-      const combined = earlier === undefined ? mutation : combineFolds(earlier, mutation);
+      const earlier = this.#mutations.get(name)?.steps.at(-1)?.mutation;
+      const combined = earlier === undefined ? mutation : combineFolds(earlier, mutation, write.report);
       if (combined === null || mutations.has(name) || this.#checks.has(name)) return false;
       mutations.set(name, combined);
     }
@@ -51,56 +54,72 @@ export class CombinedWrite {
       if (this.#mutations.has(name) || earlier.revision !== check.revision) return false;
       checks.set(name, check);
     }
-    for (const [name, mutation] of mutations) this.#mutations.set(name, mutation);
+    for (const [name, mutation] of mutations) {
+      const change = this.#mutations.get(name) ?? { position: this.#mutations.size, steps: [] };
+      change.steps.push({ writer: this.#writes.length, mutation });
+      this.#mutations.set(name, change);
+    }
     for (const [name, check] of checks) this.#checks.set(name, check);
     this.#writes.push(write);
     this.#bytes = bytes;
+    this.#versions = versions;
     return true;
   }
 
-  #matchesFirst({ ticket, report, mutations }: WriteContent): boolean {
+  #matchesFirst({ ticket, report }: WriteContent): boolean {
     const [first] = this.#writes;
     if (first === undefined) return true;
     if (report !== first.report) return false;
     // The commit point must be in the shard of every ticket.
-    if (ticket !== undefined && first.ticket?.key.equals(ticket.key) !== true) return false;
-    const results = (this.#writes.length + 1) * mutations.length;
-    return !report || (results <= commandOpsMax && writesSameKeys(mutations, first.mutations));
-  }
-
-  listSharedCounters(): Buffer[] {
-    const own = new Set(this.#writes.flatMap(({ mutations }) => mutations));
-    return [...this.#mutations.values()].flatMap((mutation) => (own.has(mutation) ? [] : [mutation.key]));
+    return ticket === undefined || first.ticket?.key.equals(ticket.key) === true;
   }
 
   toContent(): WriteContent {
     const writes = this.#writes;
     const first = must(writes[0], 'a write');
-    const shared = first.mutations.find((mutation) => this.#mutations.get(toMapKey(mutation.key)) !== mutation);
+    const changes = [...this.#mutations.values()];
+    const mutations = changes.map(({ steps }) => must(steps.at(-1), 'a writer').mutation);
+    const shared = first.mutations.find((_, position) => changes[position]?.steps.length !== 1);
     return {
-      mutations: [...this.#mutations.values()],
+      mutations,
       checks: [...this.#checks.values()],
       report: first.report,
       after: Math.max(...writes.map(({ after }) => after)),
       reservation: 0,
       writer: writes.find(({ writer = 0 }) => writer !== 0)?.writer ?? 0,
       commitKey: (first.ticket ?? shared)?.key,
-      members: needsMemberList(first) ? writes.map(toMember) : undefined,
+      members: writes.map((write) => this.#toMember(write)),
+      writers: changes.map((change) => toWriters(change, writes.length)),
     };
+  }
+
+  #toMember({ ticket, report, mutations }: WriteContent): CommitMember {
+    const { sessionId = 0, sequence = 0, ackedBelow = 0 } = ticket ?? {};
+    const reported = report ? mutations : [];
+    const positions = reported.map(({ key }) => must(this.#mutations.get(toMapKey(key)), 'a change').position);
+    const operands = joinOperands(reported);
+    return { sessionId, sequence, ackedBelow, isRecent: ticket?.isRecent() ?? false, operands, positions };
   }
 }
 
 /** Returns null unless one operation on a counter has the effect of these two. */
-function combineFolds(earlier: Mutation, later: Mutation): Mutation | null {
+function combineFolds(earlier: Mutation, later: Mutation, report: boolean): Mutation | null {
   if (earlier.kind !== 'fold' || later.kind !== 'fold' || earlier.by !== later.by) return null;
+  // Only the earlier values of a sum follow from its final value.
+  if (report && later.by !== 'sum') return null;
   if ((earlier.expireInMs ?? 0) !== (later.expireInMs ?? 0)) return null;
   if ((earlier.keepExpiry ?? false) !== (later.keepExpiry ?? false)) return null;
   const operand = foldCounter(later, earlier.operand);
   return operand === null ? null : { ...earlier, operand };
 }
 
-function toMember({ ticket, report, mutations }: WriteContent): CommitMember {
-  const { sessionId = 0, sequence = 0, ackedBelow = 0 } = ticket ?? {};
-  const operands = Buffer.concat(mutations.flatMap((one) => (report && one.kind === 'fold' ? [one.operand] : [])));
-  return { sessionId, sequence, ackedBelow, isRecent: ticket?.isRecent() ?? false, operands };
+function toWriters({ steps }: KeyChange, writes: number): KeyWriters {
+  return {
+    laterWrites: steps.map(({ writer }) => writes - 1 - writer),
+    operands: joinOperands(steps.slice(0, -1).map(({ mutation }) => mutation)),
+  };
+}
+
+function joinOperands(mutations: readonly Mutation[]): Buffer {
+  return Buffer.concat(mutations.map((one) => (one.kind === 'fold' ? one.operand : Buffer.alloc(counterBytes))));
 }

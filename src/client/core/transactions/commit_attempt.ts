@@ -3,7 +3,7 @@ import { backoffMs } from '../../../base/backoff.js';
 import { lastKeyBelow } from '../../../model/encoded_key.js';
 import { commandOpsMax, transactionMsMax } from '../../../base/limits.js';
 import { sleep, within } from '../../../base/runtime.js';
-import type { CommitStep, PreparedFindings, TransactionId } from '../../../gen/skerry/v1/kv.js';
+import type { CommitStep, GroupWriters, PreparedFindings, TransactionId } from '../../../gen/skerry/v1/kv.js';
 import { fenceRevision, type MutationResult, type WriteResult } from '../../../net/wire/kv_codec.js';
 import { commitFromResult, type TransactionStatus } from '../../../net/wire/transaction_status.js';
 import { forEachBounded } from '../bounded.js';
@@ -198,7 +198,7 @@ export class CommitAttempt {
       await this.#forEach(this.#plan.secondaries, async (part) => {
         if (rejected.length > 0 || this.#callers.done) return;
         this.#sentParts.push(part);
-        const sent = this.#sendPart(part, { $case: 'prepare', value });
+        const sent = this.#sendPart(part, { $case: 'prepare', value: { ...value, writers: this.#listWriters(part) } });
         this.#preparing.set(part, sent);
         const result = await sent;
         this.#preparing.delete(part);
@@ -259,6 +259,7 @@ export class CommitAttempt {
       latest: this.#latest,
       prepared,
       group,
+      writers: this.#listWriters(primary),
       ...this.#recordedKeys(),
     };
     this.#callers.beginCommit();
@@ -287,6 +288,11 @@ export class CommitAttempt {
     return this.#rollBack(
       commit.kind === 'late' ? { kind: 'retry', clock: commit.clock } : conflict([{ part: primary, result }]),
     );
+  }
+
+  #listWriters({ mutationIndexes }: CommitPart): GroupWriters | undefined {
+    const { writers } = this.#content;
+    return writers && { keys: mutationIndexes.map((at) => must(writers[at], 'the writers of a mutation')) };
   }
 
   #listPrepared(): PreparedFindings {

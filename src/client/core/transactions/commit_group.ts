@@ -1,8 +1,8 @@
 import { assert, must } from '../../../base/assert.js';
 import { backoffMs } from '../../../base/backoff.js';
 import { markReached } from '../../../base/coverage_marks.js';
-import { sleep, within } from '../../../base/runtime.js';
-import { groupCommitVersion } from '../../../model/cluster_version.js';
+import { sleep } from '../../../base/runtime.js';
+import { memberRevisionVersion } from '../../../model/cluster_version.js';
 import { toMapKey } from '../../../model/encoded_key.js';
 import type { Footprint } from '../../../model/footprint.js';
 import { divideResult } from '../../../net/wire/commit_members.js';
@@ -13,19 +13,17 @@ import type { WriteOperation } from '../router/operation.js';
 import { isUncertain } from '../router/operation_errors.js';
 import type { KeyGroups } from '../router/operation_policy.js';
 import type { SuspendableWrite, SuspendingRouter } from '../router/suspendable_write.js';
-import { CombinedWrite, mayBeCombined, needsMemberList } from './combined_write.js';
+import { CombinedWrite, mayBeCombined } from './combined_write.js';
 import { type AttemptOutcome, CommitAttempt, type CommitCallers } from './commit_attempt.js';
 import { groupByShard, planCommit, toFootprintRange, type WriteContent } from './commit_plan.js';
 import type { LockReleaser } from './lock_releaser.js';
 import { Reservation } from './reservation.js';
-import { type OnSilentShard, passRevision, type TransactionPort } from './steps.js';
+import { type OnSilentShard, type TransactionPort } from './steps.js';
 
 /** A group waits this long for its locks. It exceeds a Raft round between continents. */
 const patienceMsMax = 2 * shardSilenceMs;
 /** A member that is about to time out must not make healthy shards look silent. */
 const patienceMsMin = 20;
-/** This is enough time for a write to wait for a group, and then to commit by itself. */
-const separateCommitMsMin = 4 * patienceMsMax;
 
 export interface CommitPort extends TransactionPort {
   readonly locks: LockReleaser;
@@ -122,8 +120,7 @@ export class Commit implements CommitCallers {
       if (outcome.kind === 'retry') await this.#prepareRetry(outcome);
       else if (this.#stage === 'locking' && combined !== null) this.#divide(content, outcome);
       else if (outcome.kind === 'failed') this.#finish(outcome.error);
-      else if (combined === null) this.#resolveAlone(outcome.result);
-      else await locks.track(this.#resolveGroup(combined, content, outcome.result));
+      else this.#resolve(content, outcome.result);
     }
     if (this.#isDone()) return;
     this.#router.resume(write);
@@ -147,15 +144,8 @@ export class Commit implements CommitCallers {
       if (write.done || write.failsFast || isUncertain(write) || member.groupSizeMax === 1) return false;
       return combined.tryAdd(member.content) && members.push(member) > 0;
     };
-    const { content } = first;
-    if (mayBeCombined(content) && (!needsMemberList(content) || this.#port.hasClusterVersion(groupCommitVersion))) {
-      let last: WriteOperation | null = first.write;
-      for (const write of this.#router.successors(first.write)) {
-        last = tryAdd(last) ? write : null;
-        if (last === null) break;
-      }
-      // The last write commits separately if it has the time, so that the counters end with its revision.
-      if (last !== null && (content.report || last.deadlineMs - nowMs < separateCommitMsMin)) tryAdd(last);
+    if (mayBeCombined(first.content) && this.#port.hasClusterVersion(memberRevisionVersion) && tryAdd(first.write)) {
+      for (const write of this.#router.successors(first.write)) if (!tryAdd(write)) break;
     }
     this.#members = members.length > 1 ? members : [first];
     const deadlines = this.#members.map(({ write }) => write.deadlineMs);
@@ -213,31 +203,11 @@ export class Commit implements CommitCallers {
     return hasTime && first !== undefined && findFirstUser([first], silentKeys) === 0;
   }
 
-  #resolveAlone(result: WriteResult): void {
-    this.#releaseReservation();
-    if (!this.#first.write.done) this.#first.write.resolve(result);
+  #resolve({ members }: WriteContent, whole: WriteResult): void {
+    if (members !== undefined) markReached('group-committed');
+    const results = members === undefined ? [whole] : must(divideResult(members, whole), 'results that were accepted');
+    for (const [at, { write }] of this.#members.entries()) if (!write.done) write.resolve({ ...whole, ...results[at] });
     this.#finish();
-  }
-
-  /**
-   * Gives each member its own result. The shared counters first get a later revision, because a check with
-   * that of a member would not notice the later members. The next group does not wait for this.
-   */
-  async #resolveGroup(combined: CombinedWrite, content: WriteContent, whole: WriteResult): Promise<void> {
-    markReached('group-committed');
-    this.#releaseReservation();
-    const port = this.#port;
-    const results = must(divideResult(content.members ?? [], whole), 'the results that the primary has accepted');
-    const waiting = [...this.#members.entries()].filter(([, { write }]) => !write.done);
-    const counters = content.report ? [] : combined.listSharedCounters();
-    const passed = counters.map((key) => passRevision(port, key, whole.revision, this.deadlineMs));
-    this.#finish();
-    if (passed.length > 0) {
-      const dueMs = Math.min(this.deadlineMs, ...waiting.map(([, { write }]) => write.deadlineMs));
-      // The group has committed, so neither a failure nor a timeout may reach its callers.
-      await within(port.runtime, Math.max(0, dueMs - port.runtime.nowMs()), Promise.allSettled(passed));
-    }
-    for (const [at, { write }] of waiting) write.resolve({ ...whole, ...results[at] });
   }
 
   /** Returns the suspended members to the router. */

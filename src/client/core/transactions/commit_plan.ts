@@ -1,5 +1,5 @@
 import { appendTo } from '../../../base/maps.js';
-import type { CommitMember } from '../../../gen/skerry/v1/kv.js';
+import type { CommitMember, KeyWriters } from '../../../gen/skerry/v1/kv.js';
 import { keyAfter, type KeySpan } from '../../../model/encoded_key.js';
 import type { FootprintRange } from '../../../model/footprint.js';
 import {
@@ -61,6 +61,8 @@ export interface WriteContent extends CommitExtras {
   readonly commitKey?: Buffer | undefined;
   /** See CommitStep.group. */
   readonly members?: CommitMember[] | undefined;
+  /** In a group, the writers of each mutation. */
+  readonly writers?: readonly KeyWriters[] | undefined;
 }
 
 /** One command of a write, with the indexes of its mutations and checks in the whole write. */

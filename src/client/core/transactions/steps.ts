@@ -8,7 +8,6 @@ import {
   TransactionStep,
 } from '../../../gen/skerry/v1/kv.js';
 import {
-  counterBytes,
   decodeWriteResult,
   encodeWriteCommand,
   OpKind,
@@ -144,19 +143,5 @@ export function sendStep(
     const operation = repeatable(stepInit(key, deadlineMs, reject), { transaction: encodeStep(step) }, resolve);
     operation.failsFast = onSilentShard === 'fail';
     port.submit(operation, signal, 'direct');
-  });
-}
-
-/** Adds zero to a counter that still has this revision. The check makes the write idempotent. */
-export function passRevision(
-  port: TransactionPort,
-  key: Buffer,
-  revision: number,
-  deadlineMs: number,
-): Promise<WriteResult> {
-  const addition = { kind: 'fold', key, by: 'sum', operand: Buffer.alloc(counterBytes) } as const;
-  const content = { mutations: [addition], checks: [{ key, revision }], writer: 0 };
-  return new Promise((resolve, reject) => {
-    port.submit(repeatable(stepInit(port.encodedKey(key), deadlineMs, reject), content, resolve), undefined, 'direct');
   });
 }

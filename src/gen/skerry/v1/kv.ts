@@ -389,6 +389,8 @@ export interface PrepareStep {
    * seconds. All steps of a transaction have the same value. It needs cluster version 3.
    */
   lifetimeMs?: number | undefined;
+  /** See CommitStep. */
+  writers?: GroupWriters | undefined;
 }
 
 /**
@@ -415,8 +417,23 @@ export interface CommitStep {
    * needs cluster version 11.
    */
   prepared?: PreparedFindings | undefined;
-  /** Set if the transaction combines writes that have tickets or report results. It needs cluster version 12. */
+  /** Set if the transaction combines several writes. It needs cluster version 12. */
   group?: CommitMembers | undefined;
+  /** With this, each of those writes takes effect at a revision of its own. It needs cluster version 13. */
+  writers?: GroupWriters | undefined;
+}
+
+/** Says for each mutation of a step which writes of a group commit it combines. */
+export interface GroupWriters {
+  keys: KeyWriters[];
+}
+
+/** The writes of a group commit that change one key, in their order. Only a counter can have several. */
+export interface KeyWriters {
+  /** For each, the number of later writes in the group. Its revision is that much below the commit revision. */
+  laterWrites: number[];
+  /** For each but the last, the combined operand of the writes up to it, as a signed 64-bit big-endian integer. */
+  operands: Uint8Array;
 }
 
 /** The writes of a group commit, in their order. The shard refuses the commit unless all their tickets are unused. */
@@ -431,8 +448,10 @@ export interface CommitMember {
   sequence: number;
   ackedBelow: number;
   isRecent: boolean;
-  /** With `report`, what this write adds to each counter of the transaction, as signed 64-bit big-endian integers. */
+  /** With `report`, the operand of each of its mutations, or zero, as signed 64-bit big-endian integers. */
   operands: Uint8Array;
+  /** With `report` and `writers`, the position of each of its mutations among those of the transaction. */
+  positions: number[];
 }
 
 /** The results of the mutations that a transaction has prepared in other shards. */
@@ -585,6 +604,16 @@ export interface PreparedWrite {
   /** The TTL, counted from the commit. If 0, expires_at_ms applies. */
   expireInMs: number;
   expiresAtMs: number;
+  /** Set in a group commit. It needs cluster version 13. */
+  versions?: PreparedVersions | undefined;
+}
+
+/** The versions that the writes of a group commit give an entry. The last one is the PreparedWrite itself. */
+export interface PreparedVersions {
+  /** See KeyWriters. */
+  laterWrites: number[];
+  /** The value of the counter after each write but the last, as signed 64-bit big-endian integers. */
+  earlierValues: Uint8Array;
 }
 
 /** CommitRecord records that a transaction has committed. It is kept until all its locks are resolved. */
@@ -3421,7 +3450,7 @@ export const TransactionId: MessageFns<TransactionId> = {
 };
 
 function createBasePrepareStep(): PrepareStep {
-  return { id: undefined, primaryKey: new Uint8Array(0), clock: 0, lifetimeMs: undefined };
+  return { id: undefined, primaryKey: new Uint8Array(0), clock: 0, lifetimeMs: undefined, writers: undefined };
 }
 
 export const PrepareStep: MessageFns<PrepareStep> = {
@@ -3437,6 +3466,9 @@ export const PrepareStep: MessageFns<PrepareStep> = {
     }
     if (message.lifetimeMs !== undefined) {
       writer.uint32(32).uint32(message.lifetimeMs);
+    }
+    if (message.writers !== undefined) {
+      GroupWriters.encode(message.writers, writer.uint32(42).fork()).join();
     }
     return writer;
   },
@@ -3486,6 +3518,14 @@ export const PrepareStep: MessageFns<PrepareStep> = {
             message.lifetimeMs = reader.uint32();
             continue;
           }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.writers = GroupWriters.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3507,6 +3547,8 @@ export const PrepareStep: MessageFns<PrepareStep> = {
     message.primaryKey = object.primaryKey ?? new Uint8Array(0);
     message.clock = object.clock ?? 0;
     message.lifetimeMs = object.lifetimeMs ?? undefined;
+    message.writers =
+      object.writers !== undefined && object.writers !== null ? GroupWriters.fromPartial(object.writers) : undefined;
     return message;
   },
 };
@@ -3522,6 +3564,7 @@ function createBaseCommitStep(): CommitStep {
     span: undefined,
     prepared: undefined,
     group: undefined,
+    writers: undefined,
   };
 }
 
@@ -3553,6 +3596,9 @@ export const CommitStep: MessageFns<CommitStep> = {
     }
     if (message.group !== undefined) {
       CommitMembers.encode(message.group, writer.uint32(74).fork()).join();
+    }
+    if (message.writers !== undefined) {
+      GroupWriters.encode(message.writers, writer.uint32(82).fork()).join();
     }
     return writer;
   },
@@ -3642,6 +3688,14 @@ export const CommitStep: MessageFns<CommitStep> = {
             message.group = CommitMembers.decode(reader, reader.uint32());
             continue;
           }
+          case 10: {
+            if (tag !== 82) {
+              break;
+            }
+
+            message.writers = GroupWriters.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3673,6 +3727,144 @@ export const CommitStep: MessageFns<CommitStep> = {
         : undefined;
     message.group =
       object.group !== undefined && object.group !== null ? CommitMembers.fromPartial(object.group) : undefined;
+    message.writers =
+      object.writers !== undefined && object.writers !== null ? GroupWriters.fromPartial(object.writers) : undefined;
+    return message;
+  },
+};
+
+function createBaseGroupWriters(): GroupWriters {
+  return { keys: [] };
+}
+
+export const GroupWriters: MessageFns<GroupWriters> = {
+  encode(message: GroupWriters, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.keys) {
+      KeyWriters.encode(v!, writer.uint32(10).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): GroupWriters {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseGroupWriters();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.keys.push(KeyWriters.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<GroupWriters>): GroupWriters {
+    return GroupWriters.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<GroupWriters>): GroupWriters {
+    const message = createBaseGroupWriters();
+    message.keys = object.keys?.map((e) => KeyWriters.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseKeyWriters(): KeyWriters {
+  return { laterWrites: [], operands: new Uint8Array(0) };
+}
+
+export const KeyWriters: MessageFns<KeyWriters> = {
+  encode(message: KeyWriters, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.laterWrites.length !== 0) {
+      writer.uint32(10).fork();
+      for (const v of message.laterWrites) {
+        writer.uint32(v);
+      }
+      writer.join();
+    }
+    if (message.operands.length !== 0) {
+      writer.uint32(18).bytes(message.operands);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): KeyWriters {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseKeyWriters();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag === 8) {
+              message.laterWrites.push(reader.uint32());
+
+              continue;
+            }
+
+            if (tag === 10) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.laterWrites.push(reader.uint32());
+              }
+
+              continue;
+            }
+
+            break;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.operands = reader.bytes();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<KeyWriters>): KeyWriters {
+    return KeyWriters.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<KeyWriters>): KeyWriters {
+    const message = createBaseKeyWriters();
+    message.laterWrites = object.laterWrites?.map((e) => e) || [];
+    message.operands = object.operands ?? new Uint8Array(0);
     return message;
   },
 };
@@ -3733,7 +3925,7 @@ export const CommitMembers: MessageFns<CommitMembers> = {
 };
 
 function createBaseCommitMember(): CommitMember {
-  return { sessionId: 0, sequence: 0, ackedBelow: 0, isRecent: false, operands: new Uint8Array(0) };
+  return { sessionId: 0, sequence: 0, ackedBelow: 0, isRecent: false, operands: new Uint8Array(0), positions: [] };
 }
 
 export const CommitMember: MessageFns<CommitMember> = {
@@ -3752,6 +3944,13 @@ export const CommitMember: MessageFns<CommitMember> = {
     }
     if (message.operands.length !== 0) {
       writer.uint32(42).bytes(message.operands);
+    }
+    if (message.positions.length !== 0) {
+      writer.uint32(50).fork();
+      for (const v of message.positions) {
+        writer.uint32(v);
+      }
+      writer.join();
     }
     return writer;
   },
@@ -3809,6 +4008,24 @@ export const CommitMember: MessageFns<CommitMember> = {
             message.operands = reader.bytes();
             continue;
           }
+          case 6: {
+            if (tag === 48) {
+              message.positions.push(reader.uint32());
+
+              continue;
+            }
+
+            if (tag === 50) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.positions.push(reader.uint32());
+              }
+
+              continue;
+            }
+
+            break;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3831,6 +4048,7 @@ export const CommitMember: MessageFns<CommitMember> = {
     message.ackedBelow = object.ackedBelow ?? 0;
     message.isRecent = object.isRecent ?? false;
     message.operands = object.operands ?? new Uint8Array(0);
+    message.positions = object.positions?.map((e) => e) || [];
     return message;
   },
 };
@@ -4904,7 +5122,7 @@ export const Lock: MessageFns<Lock> = {
 };
 
 function createBasePreparedWrite(): PreparedWrite {
-  return { value: undefined, tag: 0, revision: 0, expireInMs: 0, expiresAtMs: 0 };
+  return { value: undefined, tag: 0, revision: 0, expireInMs: 0, expiresAtMs: 0, versions: undefined };
 }
 
 export const PreparedWrite: MessageFns<PreparedWrite> = {
@@ -4923,6 +5141,9 @@ export const PreparedWrite: MessageFns<PreparedWrite> = {
     }
     if (message.expiresAtMs !== 0) {
       writer.uint32(40).uint64(message.expiresAtMs);
+    }
+    if (message.versions !== undefined) {
+      PreparedVersions.encode(message.versions, writer.uint32(50).fork()).join();
     }
     return writer;
   },
@@ -4980,6 +5201,14 @@ export const PreparedWrite: MessageFns<PreparedWrite> = {
             message.expiresAtMs = longToNumber(reader.uint64());
             continue;
           }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.versions = PreparedVersions.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5002,6 +5231,91 @@ export const PreparedWrite: MessageFns<PreparedWrite> = {
     message.revision = object.revision ?? 0;
     message.expireInMs = object.expireInMs ?? 0;
     message.expiresAtMs = object.expiresAtMs ?? 0;
+    message.versions =
+      object.versions !== undefined && object.versions !== null
+        ? PreparedVersions.fromPartial(object.versions)
+        : undefined;
+    return message;
+  },
+};
+
+function createBasePreparedVersions(): PreparedVersions {
+  return { laterWrites: [], earlierValues: new Uint8Array(0) };
+}
+
+export const PreparedVersions: MessageFns<PreparedVersions> = {
+  encode(message: PreparedVersions, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.laterWrites.length !== 0) {
+      writer.uint32(10).fork();
+      for (const v of message.laterWrites) {
+        writer.uint32(v);
+      }
+      writer.join();
+    }
+    if (message.earlierValues.length !== 0) {
+      writer.uint32(18).bytes(message.earlierValues);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): PreparedVersions {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBasePreparedVersions();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag === 8) {
+              message.laterWrites.push(reader.uint32());
+
+              continue;
+            }
+
+            if (tag === 10) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.laterWrites.push(reader.uint32());
+              }
+
+              continue;
+            }
+
+            break;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.earlierValues = reader.bytes();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<PreparedVersions>): PreparedVersions {
+    return PreparedVersions.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<PreparedVersions>): PreparedVersions {
+    const message = createBasePreparedVersions();
+    message.laterWrites = object.laterWrites?.map((e) => e) || [];
+    message.earlierValues = object.earlierValues ?? new Uint8Array(0);
     return message;
   },
 };

@@ -1,8 +1,10 @@
 import t from 'tap';
 import { must } from '../../../../src/base/assert.js';
 import { Prng } from '../../../../src/base/prng.js';
+import { ClientCore } from '../../../../src/client/core/client_core.js';
 import { KeyspaceClient } from '../../../../src/client/core/keyspace_client.js';
 import { connect, type Kv, SkerryError } from '../../../../src/client/index.js';
+import { memberRevisionVersion } from '../../../../src/model/cluster_version.js';
 import { moveLeader } from '../../../sim/scenarios/stage.js';
 import { rounds } from '../../../support/rounds.js';
 import { listSeeds } from '../../../support/seeds.js';
@@ -70,7 +72,7 @@ await world.test(t, 'the revision of an addition passes a check only until the n
     for (const key of ['a-own', 'z-own']) {
       const check = (revision: string) => toOutcome(other.atomic().check({ key, revision }).commit());
       t.strictSame(new Set(await Promise.all(revisions.slice(0, -1).map(check))), new Set(['conflict']));
-      if (!isLastRefused) t.equal(await check(must(revisions.at(-1), 'a revision')), 'ok');
+      t.equal(await check(must(revisions.at(-1), 'a revision')), 'ok');
     }
   }
   t.strictSame(await readNumbers(kv, ['a-own', 'z-own']), [11, 11]);
@@ -175,6 +177,67 @@ await world.test(t, 'each ticket keeps its own result, whichever gateways repeat
   const outcomes = await Promise.all(operands.map((operand, at) => toOutcome(add(0, 41 + at, operand))));
   t.strictSame(outcomes, ['ok', 'FAILED_PRECONDITION', 'ok'], 'an overflow in the middle is noticed');
   for (const gateway of gateways) gateway.close();
+});
+
+await world.test(t, 'writes with tickets get their own results, whatever else they change', async (t, kv) => {
+  const gateways = await times(2, (at) => KeyspaceClient.connect(world.options(undefined, `mixed-${at}`)));
+  await kv.set('h-mixed3', 1);
+  const write = (gateway: number, at: number, report: boolean) => {
+    const key = Buffer.from('a-mixed');
+    const ticket = { sessionId: 1_000_001, sequence: at + 1, ackedBelow: 1, key, isRecent: () => true };
+    const mutations = [
+      { type: 'delete', key: `h-mixed${at}` },
+      { type: 'fold', key: `z-mixed${at % 2}`, by: 'sum', operand: BigInt(at) },
+      { type: 'fold', key, by: 'sum', operand: 1n },
+      { type: 'fold', key: 'z-mixed', by: 'sum', operand: 1n },
+    ] as const;
+    return must(gateways[gateway], 'a gateway').writeWithTicket({ mutations, report, ticket, writerId: 0 }, {});
+  };
+  const beganMs = clock.nowMs;
+  const results = await times(6, (at) => write(0, at, true));
+  t.ok(clock.nowMs - beganMs < 100, 'they commit together');
+  t.strictSame(
+    results.map(({ findings }) => findings.map((one) => (one.counter.length > 0 ? one.counter[7] : one.found))),
+    [0, 1, 2, 4, 6, 9].map((sum, at) => [at === 3, sum, at + 1, at + 1]),
+  );
+  results.push(...(await times(6, (at) => write(0, at + 6, false))));
+  const revisions = results.map(({ revision }) => revision);
+  t.ok(revisions.every((revision, at) => revision > (revisions[at - 1] ?? 0)));
+  t.strictSame(await times(12, (at) => write(1, at, at < 6)), results, 'another gateway gets the same results');
+  const entries = await kv.raw.getEntries(['z-mixed0', 'z-mixed1', 'a-mixed']);
+  t.strictSame(
+    entries.map((entry) => entry?.revision),
+    [10, 11, 11].map((at) => revisions[at]),
+  );
+  for (const gateway of gateways) gateway.close();
+});
+
+await world.test(t, 'an addition that overflows fails, even if the total of its group fits', async (t, kv) => {
+  for (const keys of [
+    ['a-full', 'z-free'],
+    ['a-free', 'z-full'],
+  ]) {
+    const [full = ''] = keys.filter((key) => key.endsWith('full'));
+    await kv
+      .atomic()
+      .sum(full, 2n ** 63n - 2n)
+      .commit();
+    const add = (amount: number) => keys.reduce((write, key) => write.sum(key, amount), kv.atomic()).commit();
+    const outcomes = await Promise.all([1, 1, -1].map((amount) => toOutcome(add(amount))));
+    t.strictSame(outcomes, ['ok', 'FAILED_PRECONDITION', 'ok']);
+  }
+});
+
+await world.test(t, 'no group forms until the client knows that the shards assign its revisions', async (t, kv) => {
+  const measureBurst = async (): Promise<number> => {
+    const beganMs = clock.nowMs;
+    await times(20, (at) => kv.atomic().sum('a-old', 1).set(`z-old${at}`, 1).commit());
+    return clock.nowMs - beganMs;
+  };
+  // One commit takes two Raft rounds of at least 4 ms each.
+  t.ok((await measureBurst()) < 20 * 8);
+  t.capture(ClientCore.prototype, 'hasClusterVersion', (version: number) => version < memberRevisionVersion);
+  t.ok((await measureBurst()) >= 20 * 8);
 });
 
 await world.test(t, 'a counter error is definite, even if the first response was lost', async (t) => {

@@ -274,18 +274,20 @@ class ClusterVersion(_message.Message):
     def __init__(self, active: _Optional[int] = ..., required: _Optional[int] = ...) -> None: ...
 
 class CommitMember(_message.Message):
-    __slots__ = ("session_id", "sequence", "acked_below", "is_recent", "operands")
+    __slots__ = ("session_id", "sequence", "acked_below", "is_recent", "operands", "positions")
     SESSION_ID_FIELD_NUMBER: _ClassVar[int]
     SEQUENCE_FIELD_NUMBER: _ClassVar[int]
     ACKED_BELOW_FIELD_NUMBER: _ClassVar[int]
     IS_RECENT_FIELD_NUMBER: _ClassVar[int]
     OPERANDS_FIELD_NUMBER: _ClassVar[int]
+    POSITIONS_FIELD_NUMBER: _ClassVar[int]
     session_id: int
     sequence: int
     acked_below: int
     is_recent: bool
     operands: bytes
-    def __init__(self, session_id: _Optional[int] = ..., sequence: _Optional[int] = ..., acked_below: _Optional[int] = ..., is_recent: _Optional[bool] = ..., operands: _Optional[bytes] = ...) -> None: ...
+    positions: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, session_id: _Optional[int] = ..., sequence: _Optional[int] = ..., acked_below: _Optional[int] = ..., is_recent: _Optional[bool] = ..., operands: _Optional[bytes] = ..., positions: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class CommitMembers(_message.Message):
     __slots__ = ("members",)
@@ -294,7 +296,7 @@ class CommitMembers(_message.Message):
     def __init__(self, members: _Optional[_Iterable[_Union[CommitMember, _Mapping]]] = ...) -> None: ...
 
 class CommitStep(_message.Message):
-    __slots__ = ("id", "primary_key", "earliest", "latest", "keys", "lifetime_ms", "span", "prepared", "group")
+    __slots__ = ("id", "primary_key", "earliest", "latest", "keys", "lifetime_ms", "span", "prepared", "group", "writers")
     ID_FIELD_NUMBER: _ClassVar[int]
     PRIMARY_KEY_FIELD_NUMBER: _ClassVar[int]
     EARLIEST_FIELD_NUMBER: _ClassVar[int]
@@ -304,6 +306,7 @@ class CommitStep(_message.Message):
     SPAN_FIELD_NUMBER: _ClassVar[int]
     PREPARED_FIELD_NUMBER: _ClassVar[int]
     GROUP_FIELD_NUMBER: _ClassVar[int]
+    WRITERS_FIELD_NUMBER: _ClassVar[int]
     id: TransactionId
     primary_key: bytes
     earliest: int
@@ -313,7 +316,8 @@ class CommitStep(_message.Message):
     span: EncodedRange
     prepared: PreparedFindings
     group: CommitMembers
-    def __init__(self, id: _Optional[_Union[TransactionId, _Mapping]] = ..., primary_key: _Optional[bytes] = ..., earliest: _Optional[int] = ..., latest: _Optional[int] = ..., keys: _Optional[_Iterable[bytes]] = ..., lifetime_ms: _Optional[int] = ..., span: _Optional[_Union[EncodedRange, _Mapping]] = ..., prepared: _Optional[_Union[PreparedFindings, _Mapping]] = ..., group: _Optional[_Union[CommitMembers, _Mapping]] = ...) -> None: ...
+    writers: GroupWriters
+    def __init__(self, id: _Optional[_Union[TransactionId, _Mapping]] = ..., primary_key: _Optional[bytes] = ..., earliest: _Optional[int] = ..., latest: _Optional[int] = ..., keys: _Optional[_Iterable[bytes]] = ..., lifetime_ms: _Optional[int] = ..., span: _Optional[_Union[EncodedRange, _Mapping]] = ..., prepared: _Optional[_Union[PreparedFindings, _Mapping]] = ..., group: _Optional[_Union[CommitMembers, _Mapping]] = ..., writers: _Optional[_Union[GroupWriters, _Mapping]] = ...) -> None: ...
 
 class CopyOp(_message.Message):
     __slots__ = ("start_key", "end_key", "view", "sha256")
@@ -519,6 +523,12 @@ class GetResponse(_message.Message):
     tag: int
     def __init__(self, error: _Optional[_Union[Error, _Mapping]] = ..., value: _Optional[bytes] = ..., revision: _Optional[int] = ..., expires_at_ms: _Optional[int] = ..., tag: _Optional[int] = ...) -> None: ...
 
+class GroupWriters(_message.Message):
+    __slots__ = ("keys",)
+    KEYS_FIELD_NUMBER: _ClassVar[int]
+    keys: _containers.RepeatedCompositeFieldContainer[KeyWriters]
+    def __init__(self, keys: _Optional[_Iterable[_Union[KeyWriters, _Mapping]]] = ...) -> None: ...
+
 class HistoryOp(_message.Message):
     __slots__ = ("start_key", "end_key", "prefix", "status", "close", "read", "set_retention", "hold", "release", "mirror", "start_timeline")
     START_KEY_FIELD_NUMBER: _ClassVar[int]
@@ -618,6 +628,14 @@ class KeyRow(_message.Message):
     key: bytes
     row: bytes
     def __init__(self, key: _Optional[bytes] = ..., row: _Optional[bytes] = ...) -> None: ...
+
+class KeyWriters(_message.Message):
+    __slots__ = ("later_writes", "operands")
+    LATER_WRITES_FIELD_NUMBER: _ClassVar[int]
+    OPERANDS_FIELD_NUMBER: _ClassVar[int]
+    later_writes: _containers.RepeatedScalarFieldContainer[int]
+    operands: bytes
+    def __init__(self, later_writes: _Optional[_Iterable[int]] = ..., operands: _Optional[bytes] = ...) -> None: ...
 
 class Keyspace(_message.Message):
     __slots__ = ("keyspace_id", "name", "partitioning", "replica_count", "state", "initial_shards", "limits", "is_restoring")
@@ -938,16 +956,18 @@ class PlacementUnavailable(_message.Message):
     def __init__(self, leader_address: _Optional[str] = ...) -> None: ...
 
 class PrepareStep(_message.Message):
-    __slots__ = ("id", "primary_key", "clock", "lifetime_ms")
+    __slots__ = ("id", "primary_key", "clock", "lifetime_ms", "writers")
     ID_FIELD_NUMBER: _ClassVar[int]
     PRIMARY_KEY_FIELD_NUMBER: _ClassVar[int]
     CLOCK_FIELD_NUMBER: _ClassVar[int]
     LIFETIME_MS_FIELD_NUMBER: _ClassVar[int]
+    WRITERS_FIELD_NUMBER: _ClassVar[int]
     id: TransactionId
     primary_key: bytes
     clock: int
     lifetime_ms: int
-    def __init__(self, id: _Optional[_Union[TransactionId, _Mapping]] = ..., primary_key: _Optional[bytes] = ..., clock: _Optional[int] = ..., lifetime_ms: _Optional[int] = ...) -> None: ...
+    writers: GroupWriters
+    def __init__(self, id: _Optional[_Union[TransactionId, _Mapping]] = ..., primary_key: _Optional[bytes] = ..., clock: _Optional[int] = ..., lifetime_ms: _Optional[int] = ..., writers: _Optional[_Union[GroupWriters, _Mapping]] = ...) -> None: ...
 
 class PreparedFindings(_message.Message):
     __slots__ = ("findings", "indexes")
@@ -1112,7 +1132,7 @@ class RunResult(_message.Message):
     def __init__(self, results: _Optional[_Iterable[_Union[BatchResult, _Mapping]]] = ...) -> None: ...
 
 class ScanOp(_message.Message):
-    __slots__ = ("start_key", "end_key", "limit", "reverse", "keys_only", "prefix", "count_only", "count_below")
+    __slots__ = ("start_key", "end_key", "limit", "reverse", "keys_only", "prefix", "count_only", "count_below", "watched_keys")
     START_KEY_FIELD_NUMBER: _ClassVar[int]
     END_KEY_FIELD_NUMBER: _ClassVar[int]
     LIMIT_FIELD_NUMBER: _ClassVar[int]
@@ -1121,6 +1141,7 @@ class ScanOp(_message.Message):
     PREFIX_FIELD_NUMBER: _ClassVar[int]
     COUNT_ONLY_FIELD_NUMBER: _ClassVar[int]
     COUNT_BELOW_FIELD_NUMBER: _ClassVar[int]
+    WATCHED_KEYS_FIELD_NUMBER: _ClassVar[int]
     start_key: bytes
     end_key: bytes
     limit: int
@@ -1129,7 +1150,8 @@ class ScanOp(_message.Message):
     prefix: bytes
     count_only: bool
     count_below: bytes
-    def __init__(self, start_key: _Optional[bytes] = ..., end_key: _Optional[bytes] = ..., limit: _Optional[int] = ..., reverse: _Optional[bool] = ..., keys_only: _Optional[bool] = ..., prefix: _Optional[bytes] = ..., count_only: _Optional[bool] = ..., count_below: _Optional[bytes] = ...) -> None: ...
+    watched_keys: _containers.RepeatedScalarFieldContainer[bytes]
+    def __init__(self, start_key: _Optional[bytes] = ..., end_key: _Optional[bytes] = ..., limit: _Optional[int] = ..., reverse: _Optional[bool] = ..., keys_only: _Optional[bool] = ..., prefix: _Optional[bytes] = ..., count_only: _Optional[bool] = ..., count_below: _Optional[bytes] = ..., watched_keys: _Optional[_Iterable[bytes]] = ...) -> None: ...
 
 class SealedSpan(_message.Message):
     __slots__ = ("start_key", "end_key")
