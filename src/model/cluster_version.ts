@@ -194,6 +194,12 @@ export const keylessHistoryVersion = 13;
 /** The first version in which all stores accept a write run that checks keys which it does not change. */
 export const checkingRunVersion = 13;
 
+/** The first version in which all gateways know `idempotency_per_key`. */
+export const idempotencyPerKeyVersion = 13;
+
+/** The first version in which a watch can have a list of keys. Earlier stores would ignore the list. */
+export const watchedKeysVersion = 13;
+
 /** The version of a cluster that has never been raised. */
 export const initialClusterVersion: ClusterVersion = Object.freeze({ active: 1, required: 1 });
 

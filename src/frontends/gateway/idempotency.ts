@@ -16,7 +16,7 @@ import {
   WriteRequest,
   WriteResponse,
 } from '../../gen/skerry/gateway/v1/gateway.js';
-import { findVersionLack } from '../../model/cluster_version.js';
+import { findVersionLack, idempotencyPerKeyVersion } from '../../model/cluster_version.js';
 import { matchHashToken } from '../../model/slot.js';
 import { idempotencyDigestBytes, idempotencyFormatVersion, idempotencyTag } from '../../net/wire/client_rows.js';
 import type { DecodedRow } from '../../net/wire/row_codec.js';
@@ -24,9 +24,6 @@ import type { GatewayCall } from './gateway_call.js';
 import { idempotencyMs } from './limits.js';
 import { acceptTicket } from './tickets.js';
 import { checkUniqueText, toRejection, type WritePlan } from './write_plan.js';
-
-/** The first version in which all gateways know `idempotency_per_key`. */
-const idempotencyPerKeyVersion = 13;
 
 export interface OnceOptions {
   /** The messages that the write enqueues. */

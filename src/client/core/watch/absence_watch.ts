@@ -1,6 +1,7 @@
 import { must } from '../../../base/assert.js';
 import { divideBySize } from '../../../base/chunks.js';
 import { commandBytesMax, commandOpsMax } from '../../../base/limits.js';
+import { watchedKeysVersion } from '../../../model/cluster_version.js';
 import { keyAfter, noKey } from '../../../model/encoded_key.js';
 import type { WatchResult } from '../../../net/wire/kv_codec.js';
 import { isExpirySweep } from '../../../net/wire/row_codec.js';
@@ -20,9 +21,6 @@ import type { PrefixedSpan } from '../transactions/commit_plan.js';
 import type { RangeRead } from '../transactions/range_reads.js';
 import type { WatchFeed } from './watch_feed.js';
 import { WatchOperation } from './watch_operation.js';
-
-/** The first version in which a watch can have a list of keys. Earlier stores would ignore the list. */
-const watchedKeysVersion = 13;
 
 type KeyItem = BatchItem<Buffer>;
 
