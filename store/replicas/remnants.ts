@@ -1,23 +1,24 @@
 import { must } from '../../src/base/assert.js';
-import { RemnantRecord } from '../../src/gen/skerry/v1/kv.js';
+import { RemnantRecord, SessionRecord } from '../../src/gen/skerry/v1/kv.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { RemnantQuery } from '../../src/gen/skerry/v1/placement.js';
 import { lifecycleVersion, remnantPositionVersion } from '../../src/model/cluster_version.js';
 import { inRange, isBelow, rangesOverlap } from '../../src/model/encoded_key.js';
-import { decodeUnbounded, encodeGenerated } from '../../src/net/wire/generated_messages.js';
+import { asBuffer, decodeUnbounded, encodeGenerated } from '../../src/net/wire/generated_messages.js';
 import type { Engine, EngineBatch } from '../../src/storage/engine.js';
-import { keyedRanges, storeKey } from '../../src/storage/keys.js';
+import { keyedRanges, type RowRange, storeKey } from '../../src/storage/keys.js';
 import { isLost, type LostRows } from '../../src/storage/rocksdb/rebuild.js';
 import type { TimeSource } from '../clock/leader_clock.js';
 import { queriedReplicasMax } from '../limits.js';
 import { dropRows, encodeSessionRecord } from '../shard/replica_records.js';
+import type { ShardStateRow } from '../shard/session_table.js';
 import type { FormerReplica, RemnantHost } from '../snapshots/install_snapshot.js';
 import { rowsIn } from '../snapshots/shard_snapshot.js';
 import { LocalRanges } from './held_ranges.js';
 
 const rowPrefix = 'remnant/';
 /** The character after the slash. */
-const rows = { start: storeKey(rowPrefix), end: storeKey('remnant0') };
+export const remnantRows: RowRange = { start: storeKey(rowPrefix), end: storeKey('remnant0') };
 
 export interface Remnant extends RemnantRecord {
   readonly shard: Shard;
@@ -54,10 +55,7 @@ export class Remnants implements RemnantHost {
   /** Must be called before the replicas start. `occupied` yields their descriptors. */
   async load(lostRows: LostRows | null, occupied: AsyncIterable<Shard>): Promise<void> {
     const sinceMs = this.#time.runtime.nowMs();
-    for await (const { value } of rowsIn(this.#engine, rows)) {
-      const record = decodeUnbounded(RemnantRecord, Buffer.from(value));
-      this.#index({ ...record, shard: must(record.shard, 'the range of a remnant'), sinceMs });
-    }
+    for await (const record of readRemnants(this.#engine)) this.#index({ ...record, sinceMs });
     if (this.#byId.size === 0) return;
     // The rebuild of a corrupt engine can bring a deleted record back. It must not cost a replica its rows.
     const batch = this.#engine.newBatch();
@@ -150,12 +148,24 @@ export class Remnants implements RemnantHost {
   }
 }
 
+export async function* readRemnants(engine: Engine): AsyncGenerator<Omit<Remnant, 'sinceMs'>> {
+  for await (const { value } of rowsIn(engine, remnantRows)) {
+    const record = decodeUnbounded(RemnantRecord, Buffer.from(value));
+    yield { ...record, shard: must(record.shard, 'the range of a remnant') };
+  }
+}
+
+/** Returns the rows for the ShardState of a remnant. */
+export function decodeRemnantState({ state }: RemnantRecord): ShardStateRow[] {
+  return state.map(({ rowId, record }) => [Number(rowId), decodeUnbounded(SessionRecord, asBuffer(record))]);
+}
+
 function toRowKey({ keyspaceId, startKey }: Shard): Buffer {
   return Buffer.concat([storeKey(`${rowPrefix}${keyspaceId}/`), startKey]);
 }
 
 /** Returns the parts of a range that lie outside another one of the same keyspace. */
-function subtract(whole: Shard, { startKey, endKey }: Shard): Shard[] {
+export function subtract(whole: Shard, { startKey, endKey }: Shard): Shard[] {
   if (!rangesOverlap(whole.startKey, whole.endKey, startKey, endKey)) return [whole];
   const parts: Shard[] = [];
   if (isBelow(whole.startKey, startKey)) parts.push({ ...whole, endKey: startKey });

@@ -2,11 +2,10 @@ import { must } from '../../src/base/assert.js';
 import { randomInt } from '../../src/base/runtime.js';
 import type { GroupSpec } from '../../src/consensus/host/host.js';
 import type { MultiRaft } from '../../src/consensus/host/multiraft.js';
-import { ReplicaState, SessionRecord } from '../../src/gen/skerry/v1/kv.js';
+import { ReplicaState } from '../../src/gen/skerry/v1/kv.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import { timelineVersion } from '../../src/model/cluster_version.js';
 import { timelineIdEnd } from '../../src/model/timeline.js';
-import { asBuffer, decodeUnbounded } from '../../src/net/wire/generated_messages.js';
 import type { EngineBatch, Row } from '../../src/storage/engine.js';
 import { dataKey, keyedRanges, lockKey, replicaKey, sessionKey } from '../../src/storage/keys.js';
 import { rebuildTtlIndex } from '../expiry/ttl_index.js';
@@ -26,6 +25,7 @@ import { rowsIn } from '../snapshots/shard_snapshot.js';
 import type { StoreParts } from '../store_parts.js';
 import { LockTable } from '../transactions/lock_table.js';
 import type { LogTailOptions } from './log_tail.js';
+import { decodeRemnantState } from './remnants.js';
 
 export interface RestartOptions extends LogTailOptions, Pick<StoreParts, 'logger'> {
   readonly multi: Pick<MultiRaft, 'stopGroup'>;
@@ -80,10 +80,7 @@ export async function restartRemnant(
   for await (const row of rowsIn(engine, lockRange)) locks.push(row);
   if (remnants.find(shard)?.state !== remnant.state) return false;
   logger.warn({ shardId: shard.shardId, replicaId }, 'recovering keys from the rows that a replica has left behind');
-  const rows = remnant.state.map(
-    ({ rowId, record }) => [Number(rowId), decodeUnbounded(SessionRecord, asBuffer(record))] as const,
-  );
-  const rest = new ShardState(rows, LockTable.load(locks));
+  const rest = new ShardState(decodeRemnantState(remnant), LockTable.load(locks));
   const batch = engine.newBatch();
   remnants.cede(batch, shard);
   // The keys beyond the end may belong to a replica, so only the rows before it are written.

@@ -6,7 +6,7 @@
  *     open a copy of each engine, and each log      engine_copy.ts, table_manifest.ts, stopped_log.ts
  *     decide which entries were committed           commit_point.ts
  *     apply them with the servers' state machines   replay_shards.ts, stopped_store.ts, stopped_placement.ts
- *     choose a replica for each key range           catalog.ts, range_plan.ts
+ *     choose a replica or remnant for each range    catalog.ts, stopped_remnants.ts, range_plan.ts
  *     resolve the locks of unfinished transactions  resolve_transactions.ts
  *     write the entries and settings                read_range.ts, save_keyspace.ts, save_settings.ts
  *
@@ -18,6 +18,7 @@
 import { mkdir, mkdtemp, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { ClusterState } from '../../../placement/state/cluster_state.js';
+import { getEpoch } from '../../../store/shard/descriptor.js';
 import { backupNames, newBackupName, type SavedKeyspace, writeManifest } from '../backup/manifest.js';
 import { type LocationOptions, openLocation } from '../backup/open_target.js';
 import type { DirectoryLock } from '../../base/locks/directory_lock.js';
@@ -40,6 +41,7 @@ import {
   type SourceDirectory,
 } from './source_directory.js';
 import { readPlacementState } from './stopped_placement.js';
+import { loadRemnants } from './stopped_remnants.js';
 import { StoppedStore } from './stopped_store.js';
 
 export interface SalvageOptions extends LocationOptions {
@@ -140,7 +142,8 @@ class SalvageRun {
       throw differentClusters('the stores', 'placement');
     const replayed = await this.#replay(placement?.state);
     const latest = await findLatestCatalog(placement, this.#stores, this.#warn);
-    const replicas = sortByPreference(replayed, latest);
+    const remnants = await Promise.all(this.#stores.map((store) => loadRemnants(store, this.#warn)));
+    const replicas = sortByPreference([...replayed, ...remnants.flat()], latest);
     const shards = replicas.map(({ machine }) => machine.shard);
     const catalog = listKeyspaces(latest, shards, this.#warn);
     const keyspaces: SavedKeyspace[] = [];
@@ -221,13 +224,21 @@ class SalvageRun {
 
 /**
  * Prefers intact replicas, and among those the most advanced. A store that was removed from the cluster comes
- * last, because `skerry recover` may have replaced the history of its shards.
+ * last, because `skerry recover` may have replaced the history of its shards. For the same reason, no remnant of
+ * the same version wins against a replica that has all acknowledged writes.
  */
 function sortByPreference(replicas: readonly ReplayedReplica[], placement: ClusterState | null): ReplayedReplica[] {
   const isRemoved = ({ store }: ReplayedReplica): boolean => placement?.wasRemoved(store.source.id) === true;
   const rank = (replica: ReplayedReplica): number =>
     (replica.corruption === null ? 0 : 2) + (isRemoved(replica) ? 1 : 0);
+  const removed = 'its store was removed from the cluster';
   return replicas
-    .map((replica) => (isRemoved(replica) ? { ...replica, lag: 'its store was removed from the cluster' } : replica))
-    .sort((a, b) => rank(a) - rank(b) || byProgress(a, b));
+    .map((replica) => (isRemoved(replica) && replica.isRemnant !== true ? { ...replica, lag: removed } : replica))
+    .sort(
+      (a, b) =>
+        rank(a) - rank(b) ||
+        getEpoch(b.machine.shard).version - getEpoch(a.machine.shard).version ||
+        Number(a.lag !== null) - Number(b.lag !== null) ||
+        byProgress(a, b),
+    );
 }

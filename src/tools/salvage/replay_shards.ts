@@ -8,6 +8,8 @@ import type { StoppedReplica, StoppedStore } from './stopped_store.js';
 export interface ReplayedReplica extends StoppedReplica {
   /** Why it may lack acknowledged writes, or null if it has them all. */
   readonly lag: string | null;
+  /** True for the rows that a replica has left behind (stopped_remnants.ts). */
+  readonly isRemnant?: true;
 }
 
 /** Orders replicas with overlapping ranges, the most advanced first. Epochs order those of different shards. */

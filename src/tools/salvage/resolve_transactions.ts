@@ -30,9 +30,12 @@ export class TransactionResolver {
   /** `replicas` are all replicas of one keyspace, in order of preference. */
   constructor(replicas: readonly ReplayedReplica[]) {
     this.#replicas = replicas;
-    for (const { machine } of replicas) {
-      for (const { lock } of machine.locks.all()) {
-        if (isCommitRecord(lock)) this.#revisions.set(transactionKey(lock.id), lock.revision);
+    for (const replica of replicas) {
+      for (const { key, lock } of replica.machine.locks.all()) {
+        if (!isCommitRecord(lock)) continue;
+        // A remnant can have the effects of uncommitted entries, so its record counts only together with its rows.
+        if (replica.isRemnant === true && this.#findPreferred(key) !== replica) continue;
+        this.#revisions.set(transactionKey(lock.id), lock.revision);
       }
     }
   }
@@ -53,7 +56,8 @@ export class TransactionResolver {
       // Commit records and locks that only protect reads leave no trace in a backup.
       if (lock.write === undefined) continue;
       const revision = this.#revisions.get(transactionKey(lock.id)) ?? 0;
-      const uncommitted = this.#hasCurrentPrimary(lock) ? 'rolledBack' : 'undetermined';
+      // A remnant can keep a lock long after the commit record was deleted.
+      const uncommitted = replica.isRemnant !== true && this.#hasCurrentPrimary(lock) ? 'rolledBack' : 'undetermined';
       this.#outcomes.set(transactionKey(lock.id), revision > 0 ? 'committed' : uncommitted);
       settlements.push({ id: lock.id, key: machine.shardKeys.userKey(key), revision });
     }
@@ -71,8 +75,12 @@ export class TransactionResolver {
 
   #hasCurrentPrimary({ primaryKey }: Lock): boolean {
     const key = this.#replicas[0]?.machine.shardKeys.engineKey(Buffer.from(primaryKey)) ?? emptyBytes;
-    const primary = this.#replicas.find(({ machine }) => machine.shardKeys.contains(key));
+    const primary = this.#findPreferred(key);
     return primary?.lag === null && primary.corruption === null;
+  }
+
+  #findPreferred(key: Buffer): ReplayedReplica | undefined {
+    return this.#replicas.find(({ machine }) => machine.shardKeys.contains(key));
   }
 }
 

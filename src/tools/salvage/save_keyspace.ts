@@ -20,7 +20,7 @@ import { saveRanges } from '../backup/saved_ranges.js';
  *     complete   the backup has every acknowledged write to the range
  *     behind     the backup has the range as of some point in time, and may lack later writes
  *     corrupt    some or all entries of the range cannot be read
- *     missing    none of the directories has a replica of the range
+ *     missing    none of the directories has a replica or a remnant of the range
  */
 export type RangeStatus = 'complete' | 'behind' | 'corrupt' | 'missing';
 
@@ -37,8 +37,12 @@ export interface SalvagedRange {
   /** The replica that the entries came from. Both are 0 if there is none. */
   readonly shardId: number;
   readonly storeId: number;
+  /** True if the entries came from the rows that this replica has left behind. */
+  readonly isRemnant?: true;
   entries: number;
 }
+
+type RangeOutcome = Pick<SalvagedRange, 'status' | 'reason' | 'shardId' | 'storeId' | 'isRemnant'>;
 
 /** Writes the entries of a keyspace to a backup. `replicas` are its replicas, in order of preference. */
 export async function saveKeyspace(
@@ -120,8 +124,8 @@ class KeyspaceWriter implements RangeSink {
   }
 
   recordCovered(range: RowRange, replica: ReplayedReplica): void {
-    const { machine, store, corruption, lag } = replica;
-    const origin = { shardId: machine.shardId, storeId: store.source.id };
+    const { machine, store, corruption, lag, isRemnant } = replica;
+    const origin = { shardId: machine.shardId, storeId: store.source.id, ...(isRemnant && { isRemnant }) };
     const { version } = getEpoch(machine.shard);
     const isOutdated = this.#planned?.replicas.some((other) => getEpoch(other.machine.shard).version > version);
     const lagReason = lag ?? (isOutdated === true ? 'it has missed a split or a merge' : null);
@@ -152,13 +156,13 @@ class KeyspaceWriter implements RangeSink {
     this.#pendingBytes = 0;
   }
 
-  #report({ start, end }: RowRange, outcome: Pick<SalvagedRange, 'status' | 'reason' | 'shardId' | 'storeId'>): void {
+  #report({ start, end }: RowRange, outcome: RangeOutcome): void {
     const { name: keyspace, partitioning } = this.#keyspace;
     const [endKey, entries] = [toEncodedKey(end), this.#entries];
     this.#entries = 0;
     const last = this.ranges.at(-1);
     const isSameOrigin = last?.shardId === outcome.shardId && last.storeId === outcome.storeId;
-    if (isSameOrigin && last.status === outcome.status)
+    if (isSameOrigin && last.status === outcome.status && last.isRemnant === outcome.isRemnant)
       Object.assign(last, { endKey, entries: last.entries + entries });
     else this.ranges.push({ keyspace, partitioning, startKey: toEncodedKey(start), endKey, ...outcome, entries });
   }

@@ -153,6 +153,12 @@ export class StoppedStore {
     return LockTable.load(rows);
   }
 
+  /** Whether the engine may have lost rows in one of these ranges. */
+  hasLost(ranges: readonly RowRange[]): boolean {
+    const lost = this.#lostRows;
+    return lost !== null && ranges.some(({ start, end }) => start.compare(lost.end) < 0 && lost.start.compare(end) < 0);
+  }
+
   async close(): Promise<void> {
     await this.log.close();
     await closeEngineCopy(this.engine);
@@ -190,10 +196,8 @@ export class StoppedStore {
   }
 
   #hasLostRows({ shardId, keyspaceId, startKey, endKey }: Shard): boolean {
-    const lost = this.#lostRows;
     const record = { start: replicaKey(shardId), end: replicaKey(shardId + 1) };
-    const ranges = [...keyedRanges(keyspaceId, startKey, endKey), sessionRange(shardId), record];
-    return lost !== null && ranges.some(({ start, end }) => start.compare(lost.end) < 0 && lost.start.compare(end) < 0);
+    return this.hasLost([...keyedRanges(keyspaceId, startKey, endKey), sessionRange(shardId), record]);
   }
 
   #add(machine: ShardStateMachine, corruption: string | null): void {
