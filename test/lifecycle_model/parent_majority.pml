@@ -17,6 +17,11 @@ byte loggedSplits[STORES];
 byte appliedSplits[STORES];
 bool isDisplaced[STORES];
 
+/* An empty replica has no range that could keep a half out, and takes no entries before its first snapshot. */
+bool isLastEmpty = EMPTY_PARENT;
+#define isEmpty(store) (store == STORES - 1 && isLastEmpty)
+#define hasRows(store) (!isDisplaced[store] && !isEmpty(store))
+
 /* The initialized replicas of the halves on each store, and the halves that have committed an entry, as bits. */
 byte halves[STORES];
 byte committedHalves;
@@ -31,22 +36,25 @@ byte committedHalves;
 
 /* The parent's state on one store overlaps none of the halves on another. */
 #define canRepair(from, to) \
-  (!isDisplaced[from] && appliedSplits[from] > appliedSplits[to] && halves[to] < bitOf(appliedSplits[from] + 1))
+  (hasRows(from) && (isEmpty(to) || appliedSplits[from] > appliedSplits[to]) && \
+   halves[to] < bitOf(appliedSplits[from] + 1))
 
 inline receiveParent(from) {
   printf("store %d installs a snapshot of the parent from store %d\n", self, from);
   appliedSplits[self] = appliedSplits[from];
   loggedSplits[self] = (hasLogged(self, appliedSplits[self]) -> loggedSplits[self] : appliedSplits[self]);
+  isLastEmpty = isLastEmpty && !isEmpty(self);
   isDisplaced[self] = false
 }
 
 /* The offer of a snapshot either displaces the parent or is accepted, so that a store can crash in between. */
 inline receiveHalf(half) {
   if
-  :: appliedSplits[self] >= half || (isDisplaced[self] && (hasCommitted(half) || WITHOUT_CLOSED_RANGE)) ->
+  :: appliedSplits[self] >= half || isEmpty(self) ||
+     (isDisplaced[self] && (hasCommitted(half) || WITHOUT_CLOSED_RANGE)) ->
      printf("store %d installs a snapshot of half %d\n", self, half);
      halves[self] = halves[self] | bitOf(half)
-  :: appliedSplits[self] < half && !isDisplaced[self] && (hasCommitted(half) || WITHOUT_COMMIT_PROOF) ->
+  :: appliedSplits[self] < half && hasRows(self) && (hasCommitted(half) || WITHOUT_COMMIT_PROOF) ->
      printf("half %d displaces the parent on store %d\n", half, self);
      isDisplaced[self] = true
   :: else
@@ -61,13 +69,13 @@ inline commitInHalf(half) {
 active [STORES] proctype Store() {
   do
   :: d_step {
-       !isDisplaced[self] && loggedSplits[self] <= committedSplits && loggedSplits[self] < OPS ->
+       hasRows(self) && loggedSplits[self] <= committedSplits && loggedSplits[self] < OPS ->
        loggedSplits[self]++;
        printf("store %d appends split %d\n", self, loggedSplits[self])
      }
   :: d_step { isMajority(countStores(hasLogged, committedSplits + 1)) -> committedSplits++ }
   :: d_step {
-       !isDisplaced[self] && appliedSplits[self] < loggedSplits[self] && appliedSplits[self] < committedSplits ->
+       hasRows(self) && appliedSplits[self] < loggedSplits[self] && appliedSplits[self] < committedSplits ->
        appliedSplits[self]++;
        printf("store %d applies split %d\n", self, appliedSplits[self]);
        halves[self] = halves[self] | bitOf(appliedSplits[self])

@@ -74,6 +74,13 @@ for (const omitted of ['WITHOUT_COMMIT_PROOF', 'WITHOUT_CLOSED_RANGE']) {
   });
 }
 
+testModel(t, 'a parent with an empty replica can still depend on the only store that has applied its split', {
+  file: 'parent_majority.pml',
+  operations: 1,
+  switches: ['EMPTY_PARENT'],
+  violation: 'a majority of the parent cannot repair a displaced replica',
+});
+
 testModel(t, 'an upgrade from 0.5.0 is safe at any moment, and the cluster settles', {
   operations: 2,
   switches: ['UPGRADE'],

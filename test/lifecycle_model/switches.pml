@@ -74,6 +74,11 @@
 #define WITHOUT_CLOSED_RANGE false
 #endif
 
+/* The last store begins with an empty replica of the parent (parent_majority.pml). */
+#ifndef EMPTY_PARENT
+#define EMPTY_PARENT false
+#endif
+
 /* ---- Release 0.5.0 ---- */
 
 /* The run begins on 0.5.0. The stores are upgraded at any moment, and cluster version 12 follows. */
