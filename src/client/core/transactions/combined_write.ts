@@ -4,11 +4,13 @@ import type { CommitMember, KeyWriters } from '../../../gen/skerry/v1/kv.js';
 import { toMapKey } from '../../../model/encoded_key.js';
 import { type Check, counterBytes, foldCounter, type Mutation } from '../../../net/wire/kv_codec.js';
 import { preparedBytesMax, preparedKeysMax } from '../../limits.js';
+import { CombinedRanges } from './combined_ranges.js';
 import { commandWeight, type WriteContent } from './commit_plan.js';
+import type { TransactionPort } from './steps.js';
 
 /** Whether a write may be part of a group commit. */
-export function mayBeCombined({ mutations, isLarge, rangeLocks, mirror, reservation }: WriteContent): boolean {
-  if (isLarge === true || rangeLocks !== undefined || mirror !== undefined || reservation !== 0) return false;
+export function mayBeCombined({ mutations, isLarge, mirror, reservation }: WriteContent): boolean {
+  if (isLarge === true || mirror !== undefined || reservation !== 0) return false;
   return mutations.some(({ kind }) => kind === 'fold') && mutations.every(({ kind }) => kind !== 'swap');
 }
 
@@ -22,19 +24,24 @@ interface KeyChange {
 
 /**
  * One write with the effect of several consecutive ones. They may share counters, whose operands it combines,
- * and keys that they only check. No write therefore depends on the effect of an earlier one.
+ * and keys and ranges that they only read. No write therefore depends on the effect of an earlier one.
  */
 export class CombinedWrite {
   readonly #writes: WriteContent[] = [];
   readonly #mutations = new Map<string, KeyChange>();
   readonly #checks = new Map<string, Check>();
+  readonly #ranges: CombinedRanges;
   #bytes = 0;
   /** The shards write a version, and may record a result, for each mutation of each write. */
   #versions = 0;
 
+  constructor(port: Pick<TransactionPort, 'encodedKey'>) {
+    this.#ranges = new CombinedRanges(port);
+  }
+
   /** Appends a write, or returns false and changes nothing. */
   tryAdd(write: WriteContent): boolean {
-    if (!mayBeCombined(write) || !this.#matchesFirst(write)) return false;
+    if (!mayBeCombined(write) || !this.#matchesFirst(write) || !this.#ranges.mayAdd(write)) return false;
     const bytes = this.#bytes + commandWeight(write.mutations, write.checks);
     const items = this.#mutations.size + this.#checks.size + write.mutations.length + write.checks.length;
     const versions = this.#versions + write.mutations.length;
@@ -61,6 +68,7 @@ export class CombinedWrite {
     }
     for (const [name, check] of checks) this.#checks.set(name, check);
     this.#writes.push(write);
+    this.#ranges.add(write);
     this.#bytes = bytes;
     this.#versions = versions;
     return true;
@@ -83,6 +91,7 @@ export class CombinedWrite {
     return {
       mutations,
       checks: [...this.#checks.values()],
+      rangeLocks: this.#ranges.locks,
       report: first.report,
       after: Math.max(...writes.map(({ after }) => after)),
       reservation: 0,

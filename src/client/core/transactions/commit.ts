@@ -9,7 +9,7 @@ import { isNotification, mutationBytes } from '../mutations.js';
 import { type BatchContext, toBatchItem } from '../router/batch.js';
 import type { Ticket } from '../router/ticket.js';
 import { atomicWrite } from './commit_operation.js';
-import { commandWeight } from './commit_plan.js';
+import { commandWeight, type RangeLocks } from './commit_plan.js';
 import { commitBeforeNotifying } from './notifications.js';
 import type { RangeRead } from './range_reads.js';
 import { checkTransactionSize } from './write_buffer.js';
@@ -76,14 +76,12 @@ export async function commitAtomically(context: BatchContext, request: CommitReq
   }
   // A row that expires under the transaction's own range lock would block the validation until its deadline.
   const validation: BatchContext = { ...context, lane: 'noWait' };
-  return atomicWrite(context, items, conditions, {
-    isLarge,
-    rangeLocks: {
-      spans: ranges.flatMap(({ covered }) => covered ?? []),
-      entries: ranges.reduce((sum, { entries }) => sum + entries, 0),
-      validate: () => areUnchanged(validation, ranges),
-    },
-  });
+  const locks: RangeLocks = {
+    spans: ranges.flatMap(({ covered }) => covered ?? []),
+    entries: ranges.reduce((sum, { entries }) => sum + entries, 0),
+    validate: (wait) => areUnchanged({ ...validation, ...wait }, ranges),
+  };
+  return atomicWrite(context, items, conditions, { isLarge, rangeLocks: [locks] });
 }
 
 /** Whether the write does not fit into one command. */

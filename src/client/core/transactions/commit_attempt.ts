@@ -32,14 +32,20 @@ import {
   type TransactionPort,
 } from './steps.js';
 
+/** Some of the keys and ranges of a commit. A group finds by them which of its members are concerned. */
+export interface CommitItems {
+  readonly keys: readonly Buffer[];
+  readonly ranges: readonly RangeLocks[];
+}
+
 export type AttemptOutcome =
-  | { readonly kind: 'completed'; readonly result: WriteResult }
+  | { readonly kind: 'completed'; readonly result: WriteResult; readonly changedRanges?: readonly RangeLocks[] }
   | { readonly kind: 'failed'; readonly error: SkerryError }
   /**
    * The attempt had no effect. If the primary rejected the commit as late, `clock` is its revision.
-   * `silentKeys` are those whose shards did not respond within `patienceMs`.
+   * `silent` has the items whose shards did not respond within `patienceMs`.
    */
-  | { readonly kind: 'retry'; readonly clock: number; readonly silentKeys?: readonly Buffer[] };
+  | { readonly kind: 'retry'; readonly clock: number; readonly silent?: CommitItems };
 
 /** The group of one or more writes that an attempt commits (commit_group.ts). */
 export interface CommitCallers {
@@ -51,7 +57,7 @@ export interface CommitCallers {
   readonly hasLostMember: boolean;
   /** With `shrink`, the attempt asks keepsWaiting() at this interval until it has all its locks. */
   readonly patienceMs: number;
-  keepsWaiting(silentKeys: readonly Buffer[], waitedMs: number): boolean;
+  keepsWaiting(silent: CommitItems, waitedMs: number): boolean;
   beginCommit(): void;
   responseLost(): void;
   commitRefused(): void;
@@ -87,10 +93,12 @@ export class CommitAttempt {
   readonly #clock: number;
   /** The parts and ranges that may be locked, because a step was sent for them. */
   readonly #sentParts: CommitPart[] = [];
-  readonly #sentRanges: PrefixedSpan[] = [];
+  readonly #sentRanges = new Map<RangeLocks, PrefixedSpan[]>();
   readonly #results: PartResult[] = [];
   /** The prepare steps that have no result yet. */
   readonly #preparing = new Map<CommitPart, Promise<WriteResult>>();
+  /** The ranges that are being locked or validated. */
+  readonly #validating = new Map<RangeLocks, Promise<boolean>>();
   /** The lowest and the highest revision of the locks. */
   #earliest = Infinity;
   #latest = 0;
@@ -121,10 +129,11 @@ export class CommitAttempt {
     const { primary } = this.#plan;
     try {
       if (checkVersion !== undefined) await checkVersion();
-      if (rangeLocks !== undefined && !(await this.#lockRanges(rangeLocks))) return await this.#rollBack(conflict([]));
-      const { onSilentShard } = this.#callers;
-      const prepared = onSilentShard === 'fail' ? this.#prepareAndCheckPrimary() : this.#prepare();
-      const rejected = await (onSilentShard === 'shrink' ? this.#awaitLocks(prepared) : prepared);
+      const changedRanges = rangeLocks === undefined ? [] : await this.#awaitLocks(this.#findChanged(rangeLocks));
+      if (changedRanges === null) return this.#leaveSilentShards();
+      if (changedRanges.length > 0) return await this.#rollBack({ ...conflict([]), changedRanges });
+      const prepared = this.#callers.onSilentShard === 'fail' ? this.#prepareAndCheckPrimary() : this.#prepare();
+      const rejected = await this.#awaitLocks(prepared);
       if (rejected === null) return this.#leaveSilentShards();
       if (rejected.length > 0) return await this.#rollBack(conflict(rejected));
       if (this.#callers.done || this.#callers.hasLostMember) return await this.#rollBack(retry);
@@ -163,15 +172,30 @@ export class CommitAttempt {
     }
   }
 
+  /** Locks the ranges of each write separately, so that a silent shard or a change concerns only that write. */
+  async #findChanged(all: readonly RangeLocks[]): Promise<RangeLocks[]> {
+    const changed: RangeLocks[] = [];
+    await this.#forEach(all, async (locks) => {
+      const validated = this.#lockRanges(locks).finally(() => this.#validating.delete(locks));
+      this.#validating.set(locks, validated);
+      if (!(await validated)) changed.push(locks);
+    });
+    return changed;
+  }
+
   /** Returns whether the ranges are unchanged. They stay so until their locks are released. */
-  async #lockRanges({ spans, validate }: RangeLocks): Promise<boolean> {
-    await this.#forEach(await planRangeLocks(this.#port, spans, this.#callers.deadlineMs), async (ranges) => {
+  async #lockRanges(locks: RangeLocks): Promise<boolean> {
+    const { deadlineMs, onSilentShard } = this.#callers;
+    const sent: PrefixedSpan[] = [];
+    this.#sentRanges.set(locks, sent);
+    await this.#forEach(await planRangeLocks(this.#port, locks.spans, deadlineMs), async (ranges) => {
       const keys = ranges.flatMap(({ startKey, endKey }) => [startKey, lastKeyBelow(endKey)]);
-      this.#sentRanges.push(...ranges);
+      sent.push(...ranges);
       const value = { ...this.#head, clock: this.#clock, ranges };
       this.#locked(await this.#send(keys, null, { $case: 'lockRanges', value }));
     });
-    return validate();
+    // A group may commit a write whose caller has left.
+    return locks.validate(onSilentShard === 'shrink' ? { deadlineMs, signal: undefined } : undefined);
   }
 
   /**
@@ -212,25 +236,30 @@ export class CommitAttempt {
   }
 
   /** Returns null if the callers have stopped waiting. */
-  async #awaitLocks(prepared: Promise<PartResult[]>): Promise<PartResult[] | null> {
-    const { patienceMs } = this.#callers;
+  async #awaitLocks<T>(locked: Promise<T[]>): Promise<T[] | null> {
+    const { onSilentShard, patienceMs } = this.#callers;
+    if (onSilentShard !== 'shrink') return locked;
     for (let waitedMs = patienceMs; ; waitedMs += patienceMs) {
-      const rejected = await within(this.#port.runtime, patienceMs, prepared);
-      if (rejected !== null || !this.#callers.keepsWaiting(this.#listSilentKeys(), waitedMs)) return rejected;
+      const failed = await within(this.#port.runtime, patienceMs, locked);
+      if (failed !== null || !this.#callers.keepsWaiting(this.#listSilent(), waitedMs)) return failed;
     }
   }
 
-  #listSilentKeys(): Buffer[] {
-    return [...this.#preparing.keys()].flatMap(listKeys);
+  #listSilent(): CommitItems {
+    return { keys: [...this.#preparing.keys()].flatMap(listKeys), ranges: [...this.#validating.keys()] };
   }
 
-  /** Rolls each part back in the background, as soon as the rollback cannot overtake its prepare step. */
+  /** Rolls each part and range back in the background, as soon as the rollback cannot overtake its lock. */
   #leaveSilentShards(): AttemptOutcome {
     for (const part of this.#sentParts) {
       const release = (): Promise<boolean> => this.#locks.resolveLocks(this.#head.id, [listKeys(part)], 0);
       void (this.#preparing.get(part)?.then(release, release) ?? release());
     }
-    return { kind: 'retry', clock: 0, silentKeys: this.#listSilentKeys() };
+    for (const [locks, sent] of this.#sentRanges) {
+      const release = (): Promise<boolean> => this.#locks.releaseRanges(this.#head.id, sent, 0, 0);
+      void (this.#validating.get(locks)?.then(release, release) ?? release());
+    }
+    return { kind: 'retry', clock: 0, silent: this.#listSilent() };
   }
 
   /**
@@ -423,7 +452,7 @@ export class CommitAttempt {
     const { id } = this.#head;
     await Promise.all([
       this.#locks.resolveLocks(id, this.#keyGroups('checkedKeys'), clock),
-      this.#locks.releaseRanges(id, this.#sentRanges, revision, clock),
+      this.#locks.releaseRanges(id, [...this.#sentRanges.values()].flat(), revision, clock),
     ]);
   }
 
@@ -447,7 +476,7 @@ function copyFindings({ findings }: WriteResult): MutationResult[] {
 }
 
 /** Builds the outcome for failed checks, a failed compare-and-swap or a changed range. */
-function conflict(rejected: readonly PartResult[]): AttemptOutcome {
+function conflict(rejected: readonly PartResult[]): Extract<AttemptOutcome, { kind: 'completed' }> {
   const failedChecks = rejected
     .flatMap(({ part, result }) => result.failedChecks.flatMap((at) => part.checkIndexes[at] ?? []))
     .sort((a, b) => a - b);

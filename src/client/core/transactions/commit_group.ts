@@ -14,8 +14,8 @@ import { isUncertain } from '../router/operation_errors.js';
 import type { KeyGroups } from '../router/operation_policy.js';
 import type { SuspendableWrite, SuspendingRouter } from '../router/suspendable_write.js';
 import { CombinedWrite, mayBeCombined } from './combined_write.js';
-import { type AttemptOutcome, CommitAttempt, type CommitCallers } from './commit_attempt.js';
-import { groupByShard, planCommit, toFootprintRange, type WriteContent } from './commit_plan.js';
+import { type AttemptOutcome, CommitAttempt, type CommitCallers, type CommitItems } from './commit_attempt.js';
+import { groupByShard, planCommit, type RangeLocks, toFootprintRange, type WriteContent } from './commit_plan.js';
 import type { LockReleaser } from './lock_releaser.js';
 import { Reservation } from './reservation.js';
 import { type OnSilentShard, type TransactionPort } from './steps.js';
@@ -115,7 +115,7 @@ export class Commit implements CommitCallers {
     const content = combined?.toContent() ?? own;
     const shards = combined === null ? groups : groupByShard(this.#port, content);
     // The shards of a group may just have merged.
-    if (combined === null || shards.length > 1) {
+    if (combined === null || shards.length > 1 || content.rangeLocks !== undefined) {
       const outcome = await this.#run(content, shards);
       if (outcome.kind === 'retry') await this.#prepareRetry(outcome);
       else if (this.#stage === 'locking' && combined !== null) this.#divide(content, outcome);
@@ -136,7 +136,7 @@ export class Commit implements CommitCallers {
   #gatherMembers(): CombinedWrite | null {
     const first = this.#first;
     const nowMs = this.#port.runtime.nowMs();
-    const combined = new CombinedWrite();
+    const combined = new CombinedWrite(this.#port);
     const members: Member[] = [];
     const tryAdd = (write: WriteOperation): boolean => {
       const member = this.#findMember(write);
@@ -164,7 +164,7 @@ export class Commit implements CommitCallers {
     const attempt = new CommitAttempt(this.#port, locks, this, content, planCommit(content, groups), clock);
     const outcome = await locks.track(attempt.run());
     // The next group does not bind its members while a shard is silent, because it would not commit anyway.
-    const binds = this.hasLostMember && outcome.kind === 'retry' && outcome.silentKeys === undefined;
+    const binds = this.hasLostMember && outcome.kind === 'retry' && outcome.silent === undefined;
     for (const member of bindable) member.bindsGroup = binds;
     if (this.#stage === 'bound') this.commitRefused();
     return outcome;
@@ -197,10 +197,10 @@ export class Commit implements CommitCallers {
   }
 
   /** A smaller group is no use while the earliest member that has a caller needs a silent shard too. */
-  keepsWaiting(silentKeys: readonly Buffer[], waitedMs: number): boolean {
+  keepsWaiting(silent: CommitItems, waitedMs: number): boolean {
     const first = this.#members.find(({ write }) => !write.done);
     const hasTime = waitedMs + this.patienceMs <= patienceMsMax;
-    return hasTime && first !== undefined && findFirstUser([first], silentKeys) === 0;
+    return hasTime && first !== undefined && findFirstUser([first], silent) === 0;
   }
 
   #resolve({ members }: WriteContent, whole: WriteResult): void {
@@ -219,14 +219,17 @@ export class Commit implements CommitCallers {
     for (const { write } of [...followers, this.#first]) this.#router.finishSuspended(write, error);
   }
 
-  /** Makes the members with a failed check run alone. If there is none, it halves the group. */
-  #divide({ checks }: WriteContent, outcome: AttemptOutcome): void {
-    const failedChecks = outcome.kind === 'completed' ? outcome.result.failedChecks : [];
-    if (failedChecks.length === 0) this.#halve();
+  /** Makes the members with a failed check or a changed range run alone. If there is none, it halves the group. */
+  #divide({ checks }: WriteContent, outcome: Exclude<AttemptOutcome, Retry>): void {
+    const isCompleted = outcome.kind === 'completed';
+    const keys = isCompleted ? outcome.result.failedChecks.map((at) => must(checks[at], 'a check').key) : [];
+    const ranges = (isCompleted ? outcome.changedRanges : undefined) ?? [];
+    if (keys.length + ranges.length === 0) this.#halve();
     else markReached('group-divided');
-    const failed = new Set(failedChecks.map((at) => toMapKey(must(checks[at], 'a check').key)));
+    const failed = new Set(keys.map(toMapKey));
     for (const member of this.#members) {
-      if (member.content.checks.some(({ key }) => failed.has(toMapKey(key)))) limitGroup(member, 1);
+      const hasFailedCheck = member.content.checks.some(({ key }) => failed.has(toMapKey(key)));
+      if (hasFailedCheck || hasRangeOf(member, ranges)) limitGroup(member, 1);
     }
   }
 
@@ -235,17 +238,17 @@ export class Commit implements CommitCallers {
     for (const member of this.#members) limitGroup(member, Math.ceil(this.#members.length / 2));
   }
 
-  /** Ends the next groups before the first member that uses one of these keys. */
-  #avoid(keys: readonly Buffer[]): void {
-    const end = findFirstUser(this.#members, keys);
+  /** Ends the next groups before the first member that uses one of these keys or ranges. */
+  #avoid(silent: CommitItems): void {
+    const end = findFirstUser(this.#members, silent);
     for (const [at, member] of this.#members.slice(0, end + 1).entries()) limitGroup(member, end - at);
     // The size of the group may be what made it slow.
     if (end <= 0) this.#halve();
   }
 
-  async #prepareRetry({ clock, silentKeys }: Retry): Promise<void> {
+  async #prepareRetry({ clock, silent }: Retry): Promise<void> {
     this.#clock = Math.max(this.#clock, clock);
-    if (silentKeys !== undefined) this.#avoid(silentKeys);
+    if (silent !== undefined) this.#avoid(silent);
     // Reserving the counters has not helped, so the lock may be on the key of a single member.
     else if (this.#members.length > 1 && this.#attempts >= 2 * conflictsBeforeReserving) this.#halve();
     else await this.#backOff();
@@ -282,17 +285,21 @@ function limitGroup(member: Member, size: number): void {
   member.groupSizeMax = Math.min(member.groupSizeMax, Math.max(1, size));
 }
 
-function findFirstUser(members: readonly Member[], keys: readonly Buffer[]): number {
+function findFirstUser(members: readonly Member[], { keys, ranges }: CommitItems): number {
   const names = new Set(keys.map(toMapKey));
-  return members.findIndex(({ content }) =>
-    [...content.mutations, ...content.checks].some(({ key }) => names.has(toMapKey(key))),
-  );
+  const usesKey = ({ content }: Member): boolean =>
+    [...content.mutations, ...content.checks].some(({ key }) => names.has(toMapKey(key)));
+  return members.findIndex((member) => usesKey(member) || hasRangeOf(member, ranges));
+}
+
+function hasRangeOf({ content }: Member, ranges: readonly RangeLocks[]): boolean {
+  return content.rangeLocks?.some((own) => ranges.includes(own)) ?? false;
 }
 
 /** Written keys count as read, because another transaction's write lock would block this one. */
 function toFootprint(port: TransactionPort, { mutations, checks, rangeLocks }: WriteContent): Footprint {
   const toName = ({ key }: { readonly key: Buffer }): string => toMapKey(port.encodedKey(key));
   const writes = new Set(mutations.map(toName));
-  const ranges = rangeLocks?.spans.map(toFootprintRange) ?? [];
+  const ranges = rangeLocks?.flatMap(({ spans }) => spans.map(toFootprintRange)) ?? [];
   return { reads: new Set([...writes, ...checks.map(toName)]), ranges, writes };
 }

@@ -12,6 +12,7 @@ import {
 import { type Check, type Mutation, needsFullEntry } from '../../../net/wire/kv_codec.js';
 import * as limits from '../../limits.js';
 import { mutationBytes } from '../mutations.js';
+import type { BatchContext } from '../router/batch.js';
 import type { Ticket } from '../router/ticket.js';
 import type { TransactionPort } from './steps.js';
 
@@ -29,8 +30,8 @@ export interface RangeLocks {
   readonly spans: readonly PrefixedSpan[];
   /** The number of entries that `validate` reads. */
   readonly entries: number;
-  /** Returns whether the ranges are unchanged. It runs while they are locked. */
-  readonly validate: () => Promise<boolean>;
+  /** Returns whether the ranges are unchanged. It runs while they are locked, by default within the caller's time. */
+  readonly validate: (wait?: Pick<BatchContext, 'deadlineMs' | 'signal'>) => Promise<boolean>;
 }
 
 /** The optional features of a two-phase commit. */
@@ -39,7 +40,8 @@ export interface CommitExtras {
   readonly isLarge?: boolean;
   /** Runs before the first step, and rejects if the cluster does not support the write. */
   readonly checkVersion?: () => Promise<void>;
-  readonly rangeLocks?: RangeLocks;
+  /** One item for each write of the group that has read ranges. */
+  readonly rangeLocks?: readonly RangeLocks[] | undefined;
   /** The read of a read-only transaction, which runs while its keys are locked. */
   readonly whileLocked?: () => Promise<void>;
 }
@@ -87,7 +89,7 @@ export interface CommitPlan {
 /** Each group holds the indexes of one shard's items. */
 export function planCommit(content: WriteContent, groups: readonly (readonly number[])[]): CommitPlan {
   if (content.mutations.length + content.checks.length === 0) {
-    return { primary: null, primaryKey: routingKeyFor(content.rangeLocks?.spans[0]), secondaries: [] };
+    return { primary: null, primaryKey: routingKeyFor(content.rangeLocks?.[0]?.spans[0]), secondaries: [] };
   }
   const chunks = content.isLarge === true ? groups.flatMap((group) => splitGroup(content, group)) : groups;
   const parts = chunks.map((chunk) => buildPart(content, chunk));
@@ -164,10 +166,12 @@ export function commandWeight(mutations: readonly Mutation[], checks: readonly C
 /** Returns how long the transaction may hold its locks, or 0 for the default. */
 export function estimateLifetimeMs({ mutations, checks, isLarge, rangeLocks }: WriteContent): number {
   if (isLarge !== true && rangeLocks === undefined) return 0;
-  const workMs =
-    (mutations.length + checks.length + (rangeLocks?.spans.length ?? 0)) * limits.lifetimeMsPerKey +
-    commandWeight(mutations, checks) * limits.lifetimeMsPerByte +
-    (rangeLocks?.entries ?? 0) * limits.lifetimeMsPerScannedKey;
+  let workMs =
+    (mutations.length + checks.length) * limits.lifetimeMsPerKey +
+    commandWeight(mutations, checks) * limits.lifetimeMsPerByte;
+  for (const { spans, entries } of rangeLocks ?? []) {
+    workMs += spans.length * limits.lifetimeMsPerKey + entries * limits.lifetimeMsPerScannedKey;
+  }
   return Math.min(transactionMsMax + Math.floor(workMs), transactionLifetimeMsMax);
 }
 

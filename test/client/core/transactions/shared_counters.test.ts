@@ -1,16 +1,19 @@
 import t from 'tap';
 import { must } from '../../../../src/base/assert.js';
 import { Prng } from '../../../../src/base/prng.js';
-import { connect, type Kv } from '../../../../src/client/index.js';
+import { connect, type Kv, SkerryError } from '../../../../src/client/index.js';
+import { moveLeader } from '../../../sim/scenarios/stage.js';
 import { rounds } from '../../../support/rounds.js';
 import { listSeeds } from '../../../support/seeds.js';
 import { SimWorld } from '../../support/sim_world.js';
-import { times } from './support.js';
+import { collect, times } from './support.js';
 
 /* Writes that share only a counter commit together, whatever else they read. All times are virtual. */
 
 const world = await SimWorld.start({ splitKeys: ['g', 'm'] });
 const { clock, cluster } = world;
+for (const [at, shard] of cluster.shards().entries())
+  await moveLeader(cluster, shard, must(cluster.stores[at], 'a store'));
 cluster.net.setConditions(0, 0, 2);
 
 await world.test(t, 'writes in one shard that check a key of no write take few rounds', async (t, kv) => {
@@ -70,5 +73,108 @@ async function checkRandomRuns(other: Kv, seed: number): Promise<string[]> {
 for (const seed of listSeeds(rounds(12))) {
   await world.test(t, `a locked check holds up the later writes of its run, seed ${seed}`, async (t, kv) => {
     t.strictSame(await checkRandomRuns(kv, seed), []);
+  });
+}
+
+for (const total of ['h-listed', 'z-listed']) {
+  await world.test(t, `transactions that list a range and add to ${total} take few rounds`, async (t, kv) => {
+    const order = (at: number): Promise<void> =>
+      kv.transaction(async (tx) => {
+        const items = await collect(tx.list({ prefix: `h-cart${at}/` }));
+        tx.set(`h-order${at}`, items.length).sum(total, 1);
+      });
+    await order(-1);
+    const beganMs = clock.nowMs;
+    await order(-2);
+    const aloneMs = clock.nowMs - beganMs;
+    await times(50, order);
+    t.ok(clock.nowMs - beganMs < 10 * aloneMs, `${clock.nowMs - beganMs} ms, at ${aloneMs} ms for one transaction`);
+    t.equal(Number((await kv.get(total)).value), 52);
+  });
+}
+
+await world.test(t, 'an unreachable range of a later member does not fail the earlier ones', async (t, other) => {
+  await using kv = await connect(world.options(undefined, 'cut-off'));
+  const prefixes = ['a-cut0/', 'a-cut1/', 'h-cut/', 'a-cut3/'];
+  const gate = world.pass(200).then(() => {
+    cluster.net.cut('cut-off', world.leaderOf(must(world.shardIds()[1], 'a shard')).name);
+  });
+  const outcomes = prefixes.map((prefix, at) =>
+    kv
+      .transaction(
+        async (tx) => {
+          await collect(tx.list({ prefix }));
+          await gate;
+          // They commit in one burst, and in this order.
+          for (let turn = 0; turn < 20 * at; turn++) await Promise.resolve();
+          tx.sum('z-cut', 1);
+        },
+        { timeoutMs: at < 3 ? 1_000 : 30_000 },
+      )
+      .then(
+        () => 'ok',
+        (error: unknown) => (error instanceof SkerryError ? error.code : String(error)),
+      ),
+  );
+  t.strictSame(await Promise.all(outcomes.slice(0, 3)), ['ok', 'ok', 'DEADLINE_EXCEEDED']);
+  cluster.net.healAll();
+  t.equal(await outcomes[3], 'ok');
+  t.equal(Number((await other.get('z-cut')).value), 3);
+  await other.atomic().set('a-cut0/row', 1).set('a-cut3/row', 1).commit({ timeoutMs: 500 });
+});
+
+/**
+ * Each transaction counts the rows of one list, and stores that number in a new row of another list. Blind
+ * writes add rows too. In the order of their revisions, every count must be that of a serial execution.
+ */
+async function checkRandomGroups(reader: Kv, seed: number): Promise<string[]> {
+  const prng = new Prng(seed);
+  const clients = await times(2, (at) =>
+    connect({ ...world.options(undefined, `lists-${seed}-${at}`), timeoutMs: 60_000 }),
+  );
+  const total = `${'ahz'.charAt(seed % 3)}-sum${seed}`;
+  const lists = Array.from({ length: 12 }, (_, at) => `${'ahz'.charAt(at % 3)}-list${seed}/${at}/`);
+  const pick = (): string => must(lists[prng.int(0, lists.length - 1)], 'a list');
+  const rows: { key: string; list: string; counted: string | null }[] = [];
+  const writes: Promise<unknown>[] = [];
+  for (let burst = 0; burst < 5; burst++) {
+    const kv = must(clients[prng.int(0, 1)], 'a client');
+    for (let left = prng.int(4, 12); left > 0; left--) {
+      const [list, counted] = [pick(), prng.chance(0.7) ? pick() : null];
+      const key = `${list}${rows.length}`;
+      rows.push({ key, list, counted });
+      // A blind write commits when the transactions of its burst have read their ranges.
+      const blind = (): Promise<unknown> => kv.atomic().set(key, 0).sum(total, 1).commit();
+      writes.push(
+        counted === null
+          ? world.pass(prng.int(0, 6)).then(blind)
+          : kv.transaction(async (tx) => {
+              tx.set(key, (await collect(tx.list({ prefix: counted }))).length).sum(total, 1);
+            }),
+      );
+    }
+    await world.pass(prng.int(0, 80));
+    if (prng.chance(0.2)) {
+      world.dropResponses(`lists-${seed}-${prng.int(0, 1)}`);
+      await world.pass(prng.int(1, 1_500));
+      cluster.net.healAll();
+    }
+  }
+  await Promise.all(writes);
+  for (const client of clients) await client.close();
+  const entries = await reader.getMany(rows.map(({ key }) => key));
+  const stored = rows.map((row, at) => ({ ...row, entry: must(entries[at], 'an entry') }));
+  const revisionOf = ({ entry }: (typeof stored)[number]): string => must(entry.revision, 'a revision');
+  const problems = stored.flatMap((row) => {
+    const earlier = stored.filter((one) => one.list === row.counted && revisionOf(one) < revisionOf(row));
+    return row.entry.value === earlier.length ? [] : [`${row.key} has not counted ${earlier.length} rows`];
+  });
+  if (Number((await reader.get(total)).value) !== rows.length) problems.push('total');
+  return problems;
+}
+
+for (const seed of listSeeds(rounds(12))) {
+  await world.test(t, `groups with ranges are serializable, seed ${seed}`, async (t, kv) => {
+    t.strictSame(await checkRandomGroups(kv, seed), []);
   });
 }
