@@ -221,11 +221,11 @@ export class Commit implements CommitCallers {
 
   /** Makes the members with a failed check or a changed range run alone. If there is none, it halves the group. */
   #divide({ checks }: WriteContent, outcome: Exclude<AttemptOutcome, Retry>): void {
+    markReached('group-divided');
     const isCompleted = outcome.kind === 'completed';
     const keys = isCompleted ? outcome.result.failedChecks.map((at) => must(checks[at], 'a check').key) : [];
     const ranges = (isCompleted ? outcome.changedRanges : undefined) ?? [];
     if (keys.length + ranges.length === 0) this.#halve();
-    else markReached('group-divided');
     const failed = new Set(keys.map(toMapKey));
     for (const member of this.#members) {
       const hasFailedCheck = member.content.checks.some(({ key }) => failed.has(toMapKey(key)));
@@ -234,7 +234,6 @@ export class Commit implements CommitCallers {
   }
 
   #halve(): void {
-    markReached('group-divided');
     for (const member of this.#members) limitGroup(member, Math.ceil(this.#members.length / 2));
   }
 
