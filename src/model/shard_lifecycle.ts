@@ -99,3 +99,12 @@ export function snapshotDisplaces(
 ): boolean {
   return hasCommitted && versionOf(snapshot) > versionOf(overlapped) && !mayBeSource;
 }
+
+/**
+ * Rule 6: whether the snapshot of another shard may have keys of a displaced replica. The first commit of a half
+ * must still prove that a majority has applied its split. An older snapshot is a delayed one, and the displaced
+ * replica's own snapshot would take that replica for one that was merged away (rule 3).
+ */
+export function displacedAdmits(displaced: Shard, snapshot: Shard, hasCommitted: boolean): boolean {
+  return hasCommitted && versionOf(snapshot) > versionOf(displaced);
+}

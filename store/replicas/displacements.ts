@@ -6,7 +6,7 @@ import { ReplicaState } from '../../src/gen/skerry/v1/kv.js';
 import { ReplicaRole, type Shard } from '../../src/gen/skerry/v1/meta.js';
 import { displacementVersion } from '../../src/model/cluster_version.js';
 import { rangesOverlap } from '../../src/model/encoded_key.js';
-import { snapshotDisplaces } from '../../src/model/shard_lifecycle.js';
+import { displacedAdmits, snapshotDisplaces } from '../../src/model/shard_lifecycle.js';
 import { replicaOn } from '../../src/model/shard_rules.js';
 import { decodeEntryPayload } from '../../src/net/wire/entry_codec.js';
 import { EntryType, type LogEntry } from '../../src/raft/message.js';
@@ -92,14 +92,13 @@ export class Displacements {
     return [...this.#displaced.values()].some((shard) => shard.keyspaceId === keyspaceId);
   }
 
-  /**
-   * Returns the displaced shards that had keys of a snapshot. They keep out a half that has committed nothing,
-   * because its first commit would otherwise not prove that a majority has applied its split.
-   */
-  findOverlapped({ shardId, keyspaceId, startKey, endKey }: Shard): number[] {
+  /** Returns the displaced shards that keep a snapshot out of the keys that they had. */
+  findSnapshotBlockers(snapshot: Shard, hasCommitted: boolean): number[] {
+    const { shardId, keyspaceId, startKey, endKey } = snapshot;
     return [...this.#displaced.values()]
       .filter((one) => one.shardId !== shardId && one.keyspaceId === keyspaceId)
       .filter((one) => rangesOverlap(one.startKey, one.endKey, startKey, endKey))
+      .filter((one) => !displacedAdmits(one, snapshot, hasCommitted))
       .map((one) => one.shardId);
   }
 

@@ -485,7 +485,7 @@ export class Replicas implements ShardHost<ShardStateMachine> {
     const shard = Shard.decode(head.descriptor);
     const others = this.merges.findSnapshotBlockers(shard, phase !== 'uninitialized');
     const hasCommitted = (head.message.snapshot?.index ?? 0) > initialPosition.index;
-    if (!hasCommitted) others.push(...this.displacements.findOverlapped(shard));
+    others.push(...this.displacements.findSnapshotBlockers(shard, hasCommitted));
     if (others.length === 0 && this.#claims.claim(groupId, shard)) return true;
     this.displacements.makeRoom(shard, hasCommitted, others);
     const { logger } = this.#options;

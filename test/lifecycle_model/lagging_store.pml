@@ -91,6 +91,9 @@ inline applyNextEntry(id) {
 inline checkOverlaps(id, snapshot) {
   mayInstall = waitsForNeighbours || !awaitsTarget(id);
   forEachShard(otherId) {
+    when(otherId != id && isDisplaced(otherId) && overlaps(applied(otherId), snapshot))
+      mayInstall = mayInstall && displacedAdmits(applied(otherId), snapshot, true)
+    fi;
     when(mayInstall && otherId != id && isInitialized(otherId) && overlaps(applied(otherId), snapshot))
       if
       :: waitsForNeighbours ->

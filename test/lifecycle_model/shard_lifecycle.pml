@@ -48,3 +48,6 @@ inline markMerge(result, left, right) {
 /* Rule 6: the snapshot of a shard that has committed an entry may take the rows of an older local replica. */
 #define snapshotDisplaces(snapshot, hasCommitted, overlapped, mayBeSource) \
   (hasCommitted && snapshot.version > overlapped.version && !mayBeSource)
+
+/* Rule 6: a displaced replica still keeps out the snapshots of its keys that are older than its descriptor. */
+#define displacedAdmits(displaced, snapshot, hasCommitted) (hasCommitted && snapshot.version > displaced.version)
