@@ -148,6 +148,75 @@ func TestClusterAtomicWritesAndLocks(t *testing.T) {
 	expect(t, must(db.Atomic().Holding(lock).Put("a-late", 1).Commit(ctx)), AtomicResult{LostLocks: []int{0}})
 }
 
+// The gateway commits waiting writes as a group if they share counters in several shards.
+func TestClusterGroupCommitsGiveEachWriteItsRevision(t *testing.T) {
+	db, ctx := connectTo(t, "ordered"), t.Context()
+	const burst, burstsMax = 16, 20
+	counters, fed := []string{"a-group/count", "z-group/count"}, Range{Prefix: "z-group/"}
+	var cursor string
+	for batch, err := range db.Changes(ctx, fed, ChangesOptions{Snapshot: true}) {
+		check(t, err)
+		if cursor = batch.Cursor; !batch.Initial {
+			break
+		}
+	}
+
+	// The revisions are in the order of the additions. Only the members of a group have consecutive ones.
+	var revisions []Revision
+	for isGrouped := false; !isGrouped; {
+		if len(revisions) == burst*burstsMax {
+			t.Fatal("no burst has formed a group")
+		}
+		first := len(revisions)
+		revisions = append(revisions, make([]Revision, burst)...)
+		results := make([]AtomicResult, burst)
+		ownKeys := func(i int) []string {
+			return []string{fmt.Sprint("a-group/", first+i), fmt.Sprint("z-group/", first+i)}
+		}
+		var writers sync.WaitGroup
+		for i := range results {
+			write := db.Atomic().Increment(counters[0], 1).Increment(counters[1], 1)
+			writers.Go(func() { results[i] = must(write.Put(ownKeys(i)[0], i).Put(ownKeys(i)[1], i).Commit(ctx)) })
+		}
+		writers.Wait()
+		for i, result := range results {
+			expect(t, result.Results[1].Counter, result.Results[0].Counter)
+			revisions[result.Results[0].Counter-1] = result.Revision
+			for _, key := range ownKeys(i) {
+				expect(t, must(db.Get(ctx, key)).Revision, result.Revision)
+			}
+		}
+		for i := max(first, 1); i < len(revisions); i++ {
+			expect(t, revisions[i-1] > 0 && revisions[i] > revisions[i-1], true)
+			isGrouped = isGrouped || revisions[i] == revisions[i-1]+1
+		}
+	}
+
+	for _, counter := range counters {
+		expect(t, read[int](t, db, counter), len(revisions))
+		for i, revision := range revisions {
+			expect(t, must(db.Atomic().Check(counter, revision).Put("a-checked", i).Commit(ctx)).Applied, i == len(revisions)-1)
+		}
+	}
+
+	// The feed has each addition at the revision that its write returned.
+	fedRevisions := make([]Revision, len(revisions))
+	for batch, err := range db.Changes(ctx, fed, ChangesOptions{After: cursor, Transactions: true}) {
+		check(t, err)
+		for _, change := range batch.Changes {
+			if change.Key == counters[1] {
+				var count int
+				check(t, change.Entry.Value.Decode(&count))
+				fedRevisions[count-1] = change.Revision
+			}
+		}
+		if fedRevisions[len(revisions)-1] != 0 {
+			break
+		}
+	}
+	expect(t, fedRevisions, revisions)
+}
+
 func TestClusterKeyspaceIsDroppedAndCreatedAgain(t *testing.T) {
 	control(t, "create", "brief")
 	db, ctx := connectTo(t, "brief"), t.Context()

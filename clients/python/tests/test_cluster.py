@@ -5,6 +5,7 @@ import codecs
 import os
 import time
 from collections.abc import AsyncIterator
+from itertools import pairwise
 from pathlib import Path
 
 import pytest
@@ -81,6 +82,51 @@ async def test_atomic_writes(ordered: skerry.AsyncClient) -> None:
     assert await ordered.get("z") is None
     with raises("FAILED_PRECONDITION", "NOT_A_COUNTER"):
         await ordered.atomic().increment("a").commit()
+
+
+async def test_group_commits_give_each_write_its_revision(ordered: skerry.AsyncClient) -> None:
+    """The gateway commits waiting writes as a group if they share counters in several shards."""
+    burst, bursts_max = 16, 20
+    counters = ("a-group/count", "z-group/count")
+    revisions: list[int] = []
+
+    async def write(number: int) -> tuple[int, int]:
+        own = (f"a-group/{number}", f"z-group/{number}")
+        atomic = ordered.atomic().increment(counters[0]).increment(counters[1])
+        result = await atomic.put(own[0], number).put(own[1], number).commit()
+        assert result.counters[counters[0]] == result.counters[counters[1]]
+        for key in own:
+            entry = await ordered.get(key)
+            assert entry is not None
+            assert entry.revision == result.revision
+        return result.counters[counters[0]], result.revision
+
+    async with ordered.changes("z-group/", snapshot=True) as feed:
+        while (start := await anext(feed)).initial:
+            pass
+
+    # The revisions are in the order of the additions. Only the members of a group have consecutive ones.
+    while not any(later == earlier + 1 for earlier, later in pairwise(revisions)):
+        assert len(revisions) < burst * bursts_max, "no burst has formed a group"
+        numbers = range(len(revisions) + 1, len(revisions) + burst + 1)
+        results = sorted(await asyncio.gather(*map(write, numbers)))
+        assert [count for count, _ in results] == list(numbers)
+        revisions += [revision for _, revision in results]
+        assert revisions == sorted(set(revisions))
+
+    for counter in counters:
+        assert await read(ordered, counter) == len(revisions)
+        passed = [one for one in revisions if await ordered.atomic().check(counter, one).put("a-checked", 1).commit()]
+        assert passed == revisions[-1:]
+
+    # The feed has each addition at the revision that its write returned.
+    fed: dict[int, int] = {}
+    async with ordered.changes("z-group/", after=start.cursor, transactions=True) as feed:
+        while len(revisions) not in fed:
+            for change in (await anext(feed)).changes:
+                if isinstance(change, skerry.Change) and change.entry is not None and change.key == counters[1]:
+                    fed[change.entry.value] = change.revision
+    assert fed == dict(enumerate(revisions, 1))
 
 
 async def test_locks(kv: skerry.AsyncClient) -> None:
