@@ -429,6 +429,8 @@ export const storesNamedMax = 16;
 export const memberLagMax = 32;
 /** Intervals, in milliseconds, at which the leader checks the membership and others check for their removal. */
 export const memberCheckMs = 500;
+/** How long a sole member delays a second voter for a third one that is announced. */
+export const memberPartnerWaitMs = 15_000;
 export const removalCheckMs = 2_000;
 /** The interval and timeout for sending the member list to disconnected members, in milliseconds. */
 export const memberNoticeMs = 2_000;

@@ -11,7 +11,7 @@ export type MemberChange =
   /** The member's removal from the configuration is durable, so its record can be deleted. */
   | { readonly kind: 'forget'; readonly memberId: number }
   /** Nothing can be done right now. */
-  | { readonly kind: 'wait'; readonly memberId: number; readonly reason: string };
+  | { readonly kind: 'wait'; readonly memberId: number; readonly reason: string; readonly isForPartner?: true };
 
 /**
  * Returns the next membership change, or null if the configuration matches the records. Each change affects a
@@ -20,7 +20,8 @@ export type MemberChange =
  * where its predecessor stopped.
  *
  * The exception is a sole voter that is to get two more. It promotes them together, because with two voters the
- * group would need both.
+ * group would need both. It does so only while `waitsForPartner` is set, because a script may start the third
+ * member only once the second one votes.
  *
  * For `isMembershipCommitted`, see Group.isMembershipCommitted().
  */
@@ -28,6 +29,7 @@ export function nextMemberChange(
   records: readonly MemberRecord[],
   status: Pick<GroupStatus, 'replicaId' | 'confState' | 'progress' | 'lastIndex'>,
   isMembershipCommitted: () => boolean,
+  waitsForPartner = true,
 ): MemberChange | null {
   const { voters, learners, votersOutgoing, learnersNext } = status.confState;
   const isMember = (id: number): boolean => voters.includes(id) || learners.includes(id);
@@ -40,8 +42,9 @@ export function nextMemberChange(
   const staying = records.filter((m) => !m.leaving).map((m) => m.memberId);
   const [ready, partnerId] = staying.filter((id) => learners.includes(id) && describeLag(status, id) === null);
   const needsPartner = voters.length === 1 && staying.length > 2;
-  if (ready !== undefined && !needsPartner) return { kind: 'promote', memberId: ready };
-  if (ready !== undefined && partnerId !== undefined) return { kind: 'promote', memberId: ready, partnerId };
+  if (ready !== undefined && needsPartner && partnerId !== undefined)
+    return { kind: 'promote', memberId: ready, partnerId };
+  if (ready !== undefined && !(needsPartner && waitsForPartner)) return { kind: 'promote', memberId: ready };
   const removed = records.find((m) => m.leaving && !isMember(m.memberId));
   if (removed !== undefined) {
     if (isMembershipCommitted()) return { kind: 'forget', memberId: removed.memberId };
@@ -55,7 +58,7 @@ export function nextMemberChange(
   const leaving = records.filter((m) => m.leaving).sort((a, b) => order(a, replicaId) - order(b, replicaId))[0];
   if (leaving !== undefined) return removal(leaving.memberId, records, status);
   if (ready !== undefined)
-    return { kind: 'wait', memberId: ready, reason: 'it votes once a third member has caught up too' };
+    return { kind: 'wait', memberId: ready, reason: 'it waits for a third member to catch up too', isForPartner: true };
   const lagging = records.find((m) => learners.includes(m.memberId));
   if (lagging === undefined) return null;
   return {

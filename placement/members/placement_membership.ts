@@ -3,7 +3,7 @@ import type { Logger } from '../../src/base/logger.js';
 import type { Runtime, TimerHandle } from '../../src/base/runtime.js';
 import type { Group, ProposalOutcome } from '../../src/consensus/host/host.js';
 import { ConfChangeTransition, ConfChangeType } from '../../src/raft/confchange/conf_change.js';
-import { memberCheckMs } from '../limits.js';
+import { memberCheckMs, memberPartnerWaitMs } from '../limits.js';
 import { type MemberChange, nextMemberChange } from './member_changes.js';
 import type { MemberAddress } from '../../src/gen/skerry/v1/members.js';
 import type { Proposer } from '../group/proposer.js';
@@ -43,6 +43,8 @@ export class Membership {
   #busy = false;
   #closed = false;
   #currentChange: MemberChange | null = null;
+  /** Since when a member that has caught up has waited for another one. */
+  #partnerAwaitedSinceMs: number | null = null;
 
   constructor(options: MembershipOptions) {
     this.#options = options;
@@ -61,11 +63,14 @@ export class Membership {
       this.#propose(nextRecordCommand);
       return;
     }
-    const { group, state, isConnected } = this.#options;
+    const { group, state, isConnected, runtime } = this.#options;
     const isMembershipCommitted = (): boolean => group.isMembershipCommitted();
     const status = group.status();
     const progress = status.progress.map((p) => ({ ...p, recentActive: p.recentActive && isConnected(p.replicaId) }));
-    const change = nextMemberChange(state().members.all(), { ...status, progress }, isMembershipCommitted);
+    const sinceMs = this.#partnerAwaitedSinceMs ?? runtime.nowMs();
+    const waits = runtime.nowMs() - sinceMs < memberPartnerWaitMs;
+    const change = nextMemberChange(state().members.all(), { ...status, progress }, isMembershipCommitted, waits);
+    this.#partnerAwaitedSinceMs = change?.kind === 'wait' && change.isForPartner === true ? sinceMs : null;
     this.#currentChange = change;
     if (change !== null) this.#execute(change);
   }

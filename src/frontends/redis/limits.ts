@@ -257,8 +257,7 @@ export const sweepPauseFactor = 9;
 
 assert(argumentBytesMax <= requestBytesMax, 'the largest value fits a request');
 assert(
-  bulkLimits.commandsMax <= commandOpsMax &&
-    bulkLimits.commandsMax * (keyBytesMax + bulkLimits.valueBytesMax) <= commandBytesMax,
+  bulkLimits.commandsMax <= Math.min(commandOpsMax, commandBytesMax / (keyBytesMax + bulkLimits.valueBytesMax)),
   'a shared commit is never a large one, which would need more time than requestMsMax',
 );
 

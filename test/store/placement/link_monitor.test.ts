@@ -54,6 +54,6 @@ t.test('a link that comes up is reported without a periodic check or report, aft
     const isUsable = report.storesListed && report.disconnectedStoreIds.length + report.failed.length === 0;
     if (!isUsable || reports > 3) late.push(history.join(' '));
   }
-  t.same(late.slice(0, 5), []);
+  t.strictSame(late.slice(0, 5), []);
   t.end();
 });

@@ -106,7 +106,8 @@ export class Commit implements CommitCallers {
 
   /** Makes one attempt, and then returns the members to the router. `groups` are the shards of the first. */
   async attempt(groups: KeyGroups): Promise<void> {
-    assert(this.#stage === 'locking', 'only a commit that has had no effect makes another attempt');
+    const stage = this.#stage;
+    assert(stage === 'locking', 'only a commit that has had no effect makes another attempt');
     const { locks, runtime } = this.#port;
     const { write, content: own } = this.#first;
     // The rest of a burst arrives meanwhile, and the locks of the previous commit are resolved first.
