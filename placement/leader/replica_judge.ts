@@ -19,6 +19,9 @@ interface ReplicaJudgeOptions {
  * The state keeps nothing of a shard that was merged or dropped. An unknown id belongs either to such a shard
  * or to a split that is not reported yet. That split would show as a gap between the known shards, or as a
  * shard whose leader does not report. If there is neither, the id is known to be gone, however long ago.
+ *
+ * No replica is declared removed while there is such a gap. A store could otherwise raise its watermark above the
+ * ids of the unreported half, which could then get the vote that it needs only from a replica that already exists.
  */
 export class ReplicaJudge {
   readonly #options: ReplicaJudgeOptions;
@@ -31,7 +34,7 @@ export class ReplicaJudge {
 
   /** The caller must have confirmed its leadership, because an old state lists removed replicas. */
   judge(storeId: number, replicas: readonly HeldReplica[]): void {
-    const { view, send } = this.#options;
+    const { view } = this.#options;
     const verdicts: ReplicaVerdicts = { members: [], removed: [] };
     const unknown = [...(this.#unknown.get(storeId) ?? [])];
     for (const replica of replicas.slice(0, replicaQueriesMax)) {
@@ -42,12 +45,18 @@ export class ReplicaJudge {
       else if (this.#isCurrent(shard.shardId)) verdicts.removed.push(replica);
     }
     if (unknown.length > 0) this.#unknown.set(storeId, unknown.slice(-replicaQueriesMax));
-    if (verdicts.members.length + verdicts.removed.length > 0) send(storeId, verdicts);
+    this.#send(storeId, verdicts);
+  }
+
+  #send(storeId: number, { members, removed }: ReplicaVerdicts): void {
+    const { view, send } = this.#options;
+    const verdicts = { members, removed: view.state.gaps.size > 0 ? [] : removed };
+    if (members.length + verdicts.removed.length > 0) send(storeId, verdicts);
   }
 
   /** Responds to the queries about unknown shards, with one pass over the shards for all stores. */
   *judgeUnknown(): Steps {
-    const { view, send } = this.#options;
+    const { view } = this.#options;
     const queries = this.#unknown;
     if (queries.size === 0) return;
     this.#unknown = new Map();
@@ -59,8 +68,7 @@ export class ReplicaJudge {
       view.state.shards.get(shardId) === undefined &&
       (keyspaceId === 0 ? incomplete.size === 0 : !incomplete.has(keyspaceId));
     for (const [storeId, replicas] of queries) {
-      const removed = replicas.filter(isRemoved);
-      if (removed.length > 0) send(storeId, { members: [], removed });
+      this.#send(storeId, { members: [], removed: replicas.filter(isRemoved) });
       yield replicas.length;
     }
   }

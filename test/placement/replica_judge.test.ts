@@ -49,6 +49,16 @@ t.test('a replica counts as removed only if no unreported change can have create
   }
 });
 
+t.test('no tombstone can go while a split has left a gap, whatever its shard and keyspace', async (t) => {
+  for (const keyspaceId of [1, 2]) {
+    const fixed = makeView();
+    fixed.state.gaps.put({ keyspaceId, gaps: [{ start: '', end: '10', version: 2 }] });
+    t.strictSame(judgeAll(fixed), ['member', 'none', 'none', 'none', 'none']);
+    fixed.state.gaps.delete(keyspaceId);
+    t.strictSame(judgeAll(fixed), ['member', 'removed', 'removed', 'removed', 'removed']);
+  }
+});
+
 t.test('a remnant may go only if each of its keys has a leader that has reported since', async (t) => {
   const mayDrop = ({ view }: FixedView, change: Partial<RemnantQuery> = {}): boolean => {
     const judge = new ReplicaJudge({ view, isOutdated: () => false, send: () => undefined });
