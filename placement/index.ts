@@ -135,8 +135,9 @@
  *    are ignored from then on. The administrator is responsible for confirming that they are no longer
  *    running.
  * 2. All other stores must report their replicas. This identifies, for each key, the shard that still has a
- *    majority, or else the surviving replica with the latest version and the most up-to-date log (Raft
- *    §5.4.1, with "all survivors" in place of "a majority"). Keys without a replica get their latest remnant.
+ *    majority, or else the surviving replica or remnant with the latest version and the most up-to-date log
+ *    (Raft §5.4.1, with "all survivors" in place of "a majority"). The recovery stops if that would give up a
+ *    copy that the confirmed plan does not name.
  * 3. The choices are committed to the placement log before their stores are notified. Two stores are
  *    therefore never chosen for one key, and a new leader can resume from the records.
  * 4. The epoch and the term are increased by one million, which is more than the dead replicas can have

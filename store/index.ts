@@ -37,7 +37,8 @@
  * write again when it applies it, because a split or an earlier attempt may have been applied first. Every
  * admitted operation is a KvCall with a deadline, and gets exactly one response.
  *
- * replicas.ts explains how replicas are created and destroyed, and which of them may serve requests.
+ * replicas.ts explains how replicas are created and destroyed, and which of them may serve requests. Every
+ * destruction needs a proof (replica_proof.ts).
  *
  * Two protocols have their own correctness arguments: merges (merge_rules.ts, implemented by merges.ts and
  * merge_driver.ts), and unsafe recovery from one replica after a permanent loss of quorum

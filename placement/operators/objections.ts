@@ -26,7 +26,7 @@ import { previewSteps } from './plans.js';
  *   has it, whichever release wrote it.
  * - A store that would get a replica or the leadership is being given up.
  * - The result would break a rule of the policy.
- * - A sole voter would come to depend on a second one, although nobody has asked for two.
+ * - A sole voter would come to depend on a second one, although no policy or request asks for two.
  *
  * An objection that exists when the operator is created is waived, because its author knew of it: a repair or a
  * forced change may break a rule. Any later one ends the operator.

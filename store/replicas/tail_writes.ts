@@ -94,7 +94,7 @@ export class TailWrites implements WriteTarget {
     }));
   }
 
-  /** Nobody waits for the locks of a remnant. */
+  /** No request waits for the locks of a remnant. */
   readonly locksChanged = (): undefined => undefined;
 
   #split(command: SplitCommand, { batch, stamp }: ApplyPass): void {

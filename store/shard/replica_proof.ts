@@ -2,7 +2,7 @@ import type { Epoch } from '../../src/gen/skerry/v1/meta.js';
 
 /**
  * Why a store may give up the rows, the log or the vote of a replica (INV-75). Replicas.giveUp() requires one,
- * and nothing else stops a replica for good or lets it be overwritten.
+ * and nothing else stops a replica permanently or lets it be overwritten.
  *
  * Two steps look similar but give up no replica. A start finishes the destructions and installations that had
  * their proofs before a crash. A split whose new half was already given up leaves its rows as a remnant.

@@ -70,7 +70,7 @@ export const sharedCommandsMax = 128;
 export const bulkLimits = {
   /** A pipeline with fewer shards is cheap, and its connection may not use the shards of the others. */
   shardsMin: 8,
-  /** Two shards suffice after this many SETs in a row for shards that this store leads, which is no chance. */
+  /** Two shards suffice after this many consecutive SETs for shards that this store leads, as in a cluster client. */
   ledCommandsMin: 32,
   valueBytesMax: 4_096,
   commandsMax: 512,

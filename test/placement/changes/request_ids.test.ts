@@ -147,7 +147,7 @@ t.test('a full table stays within its limit, applies nothing twice, and is the s
   let reloaded = new RequestTable();
   let [repeated, peakBytes, differences] = [0, 0, 0];
   for (let step = 0; step < 2_000; step++) {
-    // Many users with one large result each leave nobody with a second record to give up.
+    // If many users have one large result each, no user has a second record to give up.
     const key = toRequestKey(String(step), `user ${prng.int(1, step < 1_000 ? 3 : 300)}`);
     const response = must(responses[prng.int(0, 2)], 'a response');
     const claim = { generation: 0, afterSequence: table.lastSequence, key, path: '', fingerprint: '', response };
