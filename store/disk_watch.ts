@@ -1,6 +1,7 @@
 import type { DiskSpaceLevel } from '../src/base/disk.js';
 import type { TimerHandle } from '../src/base/runtime.js';
 import { blobFileVersion } from '../src/model/cluster_version.js';
+import type { SpaceFigures } from '../src/storage/space/account.js';
 import { diskWatchMs, reclaimSpaceMs, snapshotPauseMs } from './limits.js';
 import type { StoreParts } from './store_parts.js';
 
@@ -46,6 +47,15 @@ export class DiskWatch {
     this.#timer?.cancel();
     this.#timer = null;
     this.#reclaimTimer?.cancel();
+  }
+
+  /** The account as of the last measurement. */
+  get space(): SpaceFigures {
+    const { totalBytes, freeBytes, usedBytes } = this;
+    const { deadBytes, pinnedBytes, workBytes } = this.#parts.engine.stats.space;
+    const liveBytes = Math.max(0, usedBytes - deadBytes - pinnedBytes);
+    const reservedBytes = Math.max(this.#parts.diskReserveBytes, workBytes);
+    return { totalBytes, freeBytes, liveBytes, deadBytes, pinnedBytes, reservedBytes };
   }
 
   /** It is also false for a while after a snapshot did not fit, because an early retry would fail again. */

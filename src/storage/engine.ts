@@ -1,4 +1,5 @@
 import type { RowRange } from './keys.js';
+import type { EngineSpace } from './space/account.js';
 
 /**
  * The interface of a key-value storage engine.
@@ -90,8 +91,9 @@ export interface CompactionStats {
   readonly level0Files: number;
 }
 
-/** The state of compaction is as of the last diskBytes(). */
+/** The state of compaction and the space are as of the last diskBytes(). */
 export interface EngineStats extends CompactionStats {
+  readonly space: EngineSpace;
   /** True if the engine uses the native accelerator (accelerator/accelerator.ts). */
   readonly isAccelerated: boolean;
   /** The threads that read while the disk is slow, as of the latest reply. */

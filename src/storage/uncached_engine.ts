@@ -10,6 +10,7 @@ import {
   type RangeScan,
   type StagedTables,
 } from './engine.js';
+import { noEngineSpace } from './space/account.js';
 import type { RowRange } from './keys.js';
 import { openLoadersMax, openViewsMax } from './limits.js';
 import { OpBatch, RowSlabs } from './op_batch.js';
@@ -18,7 +19,7 @@ import { packPage, unpackPage } from './rocksdb/rocksdb_protocol.js';
 
 /** The base class of engines that have no value cache. */
 export abstract class UncachedEngine {
-  stats: EngineStats = { debtBytes: 0, level0Files: 0, isAccelerated: false, readerThreads: 0 };
+  stats: EngineStats = { debtBytes: 0, level0Files: 0, space: noEngineSpace, isAccelerated: false, readerThreads: 0 };
   writeBacklogBytes = 0;
   /** The first fatal failure: every later call is rejected with it (INV-24). */
   protected failure: EngineError | null = null;

@@ -9,6 +9,7 @@ import { EngineError } from '../engine.js';
 import type { RowRange } from '../keys.js';
 import { infoLogCheckMs, tableBytesPerCacheByteMax } from '../limits.js';
 import { inSharedPool } from '../pool_share.js';
+import { type BindingSpace, readBindingSpace } from './binding_space.js';
 import { readCompactionState } from './compaction_state.js';
 import { trimInfoLogs } from './info_log.js';
 import { rethrow, translateErrors } from './nxtedition_errors.js';
@@ -157,6 +158,10 @@ class NxteditionDatabase implements Database {
 
   compactionState(): CompactionState {
     return readCompactionState((name) => this.#native.db_get_property(this.#db, name));
+  }
+
+  space(): BindingSpace {
+    return readBindingSpace((name) => this.#native.db_get_property(this.#db, name));
   }
 
   close(): Promise<void> {

@@ -1,6 +1,7 @@
 import type { Accelerator } from '../accelerator/accelerator.js';
 import { type CompactionStats, EngineError, type EngineErrorCode } from '../engine.js';
 import type { RowRange } from '../keys.js';
+import type { BindingSpace } from './binding_space.js';
 
 /**
  * The interface between the storage thread and RocksDB. Each binding has an adapter that implements it and
@@ -43,6 +44,8 @@ export interface Database extends DatabaseReader {
    */
   prepareFlush(): () => boolean;
   compactionState(): CompactionState;
+  /** It is called a few times a second, so it must not read rows. */
+  space?(): BindingSpace;
   /** No cursor or view may be open, and nothing may be used afterwards, or the process can crash. */
   close(): Promise<void>;
 }

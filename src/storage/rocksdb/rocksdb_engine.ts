@@ -260,8 +260,8 @@ class RocksdbEngine extends UncachedEngine implements Engine, PageEncoder {
   }
 
   diskBytes(): Promise<number> {
-    return this.#request({ kind: 'diskBytes' }, null, ({ bytes, debtBytes, level0Files }) => {
-      this.stats = { ...this.stats, debtBytes, level0Files };
+    return this.#request({ kind: 'diskBytes' }, null, ({ bytes, debtBytes, level0Files, space }) => {
+      this.stats = { ...this.stats, debtBytes, level0Files, space };
       return bytes;
     });
   }

@@ -1,5 +1,6 @@
 import type { EncodedPage, EncodedScan } from '../encoded_page.js';
 import type {
+  CompactionStats,
   EngineError,
   LoadTarget,
   PackedPage,
@@ -10,6 +11,7 @@ import type {
   StagedTables,
 } from '../engine.js';
 import { cutChunks, nextStart, packedBytes, packRows } from '../packed_rows.js';
+import type { EngineSpace } from '../space/account.js';
 
 /**
  * A request to the storage thread. Each message carries a list of requests, in order, or a list of replies.
@@ -91,7 +93,7 @@ interface ReplyBodies {
   readonly finishLoader: Partial<Packed> & { readonly rows: number };
   readonly reclaim: { readonly hasMoreWork: boolean };
   readonly collectBlobs: { readonly hasMoreWork: boolean };
-  readonly diskBytes: { readonly bytes: number; readonly debtBytes: number; readonly level0Files: number };
+  readonly diskBytes: CompactionStats & { readonly bytes: number; readonly space: EngineSpace };
 }
 
 export type ReplyBody<Kind extends StorageCall['kind'] = StorageCall['kind']> = Kind extends keyof ReplyBodies

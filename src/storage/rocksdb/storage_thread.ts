@@ -211,7 +211,9 @@ class Storage {
       case 'diskBytes':
         this.#read(id, (): ReplyBody<'diskBytes'> => {
           const { debtBytes, level0Files } = this.#db.compactionState();
-          return { bytes: directoryBytes(this.#directory), debtBytes, level0Files };
+          const { garbageBytes = 0, pinnedBytes = 0, flushBytes = 0, compactionBytes = 0 } = this.#db.space?.() ?? {};
+          const space = { deadBytes: garbageBytes, pinnedBytes, workBytes: flushBytes + compactionBytes };
+          return { bytes: directoryBytes(this.#directory), debtBytes, level0Files, space };
         });
         return;
       case 'reclaim':
