@@ -11,7 +11,7 @@ import {
 import type { ClientCore } from './client_core.js';
 import type { PendingCalls } from './pending_calls.js';
 import type { BatchContext } from './router/batch.js';
-import type { Lane, OperationInit } from './router/operation.js';
+import type { Lane, OnSilentShard, OperationInit, WaitOptions } from './router/operation.js';
 import type { TraceSubject } from './tracing.js';
 import type { TransactionRunner } from './transactions/runner.js';
 
@@ -45,6 +45,18 @@ export interface Call<Input, Options, Request, Result> {
   readonly run: (target: CallTarget, request: Request, options: Options) => Result;
 }
 
+/** The option of a frontend whose caller holds keys of other shards, and so must not wait for a silent one. */
+export interface SilentShardOptions {
+  readonly onSilentShard?: Exclude<OnSilentShard, 'shrink'> | undefined;
+}
+
+/** Returns the same call with that option, which the public clients do not have. */
+export function allowSilentShardOption<Input, Options, Request, Result>(
+  call: Call<Input, Options, Request, Result>,
+): Call<Input, Options & SilentShardOptions, Request, Result> {
+  return { ...call, optionNames: new Set([...call.optionNames, 'onSilentShard']) };
+}
+
 export function toTimeLimits(core: ClientCore, options: OperationOptions): TimeLimits {
   return resolveTimeLimits(options, core.timeoutMs, core.runtime);
 }
@@ -67,13 +79,18 @@ export function toOperationInit(
   };
 }
 
-export function toBatchContext(core: ClientCore, options: ReadOptions, lane: Lane = 'queued'): BatchContext {
+export function toBatchContext(
+  core: ClientCore,
+  options: ReadOptions & WaitOptions,
+  lane: Lane = 'queued',
+): BatchContext {
   return {
     core,
     consistency: parseConsistency(options),
     maxStalenessMs: parseMaxStaleness(options),
     deadlineMs: computeDeadlineMs(toTimeLimits(core, options), core.runtime),
     signal: options.signal,
+    onSilentShard: options.onSilentShard,
     lane,
   };
 }

@@ -6,7 +6,7 @@ import { abortedError, SkerryError } from '../errors.js';
 import { backoffMs } from '../../base/backoff.js';
 import { readyWaitMs, retryDelays, timeoutMsDefault } from '../limits.js';
 import { wheelTickMs, placementCallTimeoutMs } from '../../base/limits.js';
-import type { Lane, Operation } from './router/operation.js';
+import type { Operation, SubmitOptions, WaitOptions } from './router/operation.js';
 import { LockReleaser } from './transactions/lock_releaser.js';
 import type { TransactionPort } from './transactions/steps.js';
 import type { TransactionId } from '../../gen/skerry/v1/kv.js';
@@ -17,7 +17,6 @@ import { Router } from './router/router.js';
 import type { RouterLimits, RouterPort, RouterStats } from './router/router_port.js';
 import type { CachedShard } from './router/shard_cache.js';
 import { divideByCache, divideByFetching, hasAllRoutes, type SpanPart } from './router/span_parts.js';
-import { failFastSignal } from './router/unresponsive_shards.js';
 import { computeDeadlineMs, type OperationOptions, type WaitLimits } from './arguments.js';
 import { Signals, unlessAborted } from './abort_signals.js';
 import { StorePool, type StoreTraffic } from './connections/store_pool.js';
@@ -287,10 +286,10 @@ export class ClientCore implements RouterPort, TransactionPort {
   }
 
   /** Submits an operation, which settles its own promise. */
-  submit(operation: Operation, signal?: AbortSignal, lane: Lane = 'queued'): void {
-    if (signal !== undefined) this.followSignal(operation, signal);
+  submit(operation: Operation, options: SubmitOptions): void {
+    this.followCaller(operation, options);
     if (operation.done) return;
-    operation.lane = lane;
+    operation.lane = options.lane ?? 'queued';
     this.#router.submit(operation, this.isStartingRefusableCall);
     this.#armTimer();
   }
@@ -316,15 +315,16 @@ export class ClientCore implements RouterPort, TransactionPort {
     return this.#placement.knownVersion;
   }
 
-  /** Aborts the operation when the signal fires. */
-  followSignal(operation: Operation, signal: AbortSignal): void {
+  /** Makes the operation wait as its caller wants, and aborts it when the signal fires. */
+  followCaller(operation: Operation, { signal, onSilentShard = 'wait' }: WaitOptions): void {
+    operation.onSilentShard = onSilentShard;
+    if (signal === undefined) return;
     if (signal.aborted) {
       operation.markDone();
       operation.reject(abortedError(signal.reason));
       return;
     }
-    if (signal === failFastSignal) operation.failsFast = true;
-    else this.#signals.register(operation, signal);
+    this.#signals.register(operation, signal);
   }
 
   #armTimer(): void {

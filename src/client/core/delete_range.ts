@@ -149,7 +149,7 @@ function runInOrder(
       resolve(deletion);
       return deletion;
     });
-    core.submit(write, context.signal, context.lane);
+    core.submit(write, context);
   });
 }
 
@@ -159,7 +159,7 @@ export async function deleteSpan(context: BatchContext, range: KeySpan, conditio
   let { startKey } = range;
   for (let parts = 0; ; parts++) {
     const part = start(context, startKey, endKey, false, conditions);
-    context.core.submit(part.operation, context.signal, context.lane);
+    context.core.submit(part.operation, context);
     const end = await part.result.catch((error: unknown) => {
       throw failureAfter(parts, error);
     });

@@ -3,6 +3,7 @@ import type { Runtime } from '../../base/runtime.js';
 import type { CopyOp, CopyPage, KeyRow, WriteResult } from '../../net/wire/kv_codec.js';
 import { decodeRow, type DecodedRow } from '../../net/wire/row_codec.js';
 import { Signals } from './abort_signals.js';
+import type { SilentShardOptions } from './call.js';
 import type {
   BatchWriteOptions,
   CountOptions,
@@ -128,6 +129,10 @@ export class KeyspaceClient {
     return this.#calls.invoke(reads.getEntryCall, key, options);
   }
 
+  getEntryForFrontend(key: KeyLike, options: ReadOptions & SilentShardOptions): Promise<DecodedRow | null> {
+    return this.#calls.invoke(reads.frontendGetEntryCall, key, options);
+  }
+
   /**
    * Reads synchronously from the local store (`ownStore`). Returns undefined if that store cannot serve the
    * read immediately. The result is valid only until other work runs, so use or copy it right away.
@@ -246,6 +251,10 @@ export class KeyspaceClient {
 
   write(request: WriteRequest, options: OperationOptions = noOptions): Promise<WriteAnswer> {
     return this.#calls.invoke(writes.writeCall, request, options);
+  }
+
+  writeForFrontend(request: WriteRequest, options: OperationOptions & SilentShardOptions): Promise<WriteAnswer> {
+    return this.#calls.invoke(writes.frontendWriteCall, request, options);
   }
 
   writeWithTicket(request: WriteRequest & Ticketed, options: OperationOptions): Promise<WriteResult> {

@@ -115,7 +115,7 @@ function isUnchanged(before: Reading, after: Reading): boolean {
 
 /** Reads keys in one response. It fails if a split has separated them. */
 function readShard(
-  { core, consistency, deadlineMs, signal, lane }: BatchContext,
+  { core, consistency, deadlineMs, signal, onSilentShard, lane }: BatchContext,
   group: readonly KeyReads[],
   round: 'before' | 'after',
   budget: Budget,
@@ -135,6 +135,6 @@ function readShard(
       resolve();
     });
     operation.moreKeys = moreKeys;
-    core.submit(operation, signal, lane);
+    core.submit(operation, { signal, onSilentShard, lane });
   });
 }

@@ -15,7 +15,7 @@ import { copyOperation, existsOperation, getOperation } from './router/repeatabl
 import { atomicWrite } from './transactions/commit_operation.js';
 import { readInOrder } from './ordered_reads.js';
 import { AbsenceWatch } from './watch/absence_watch.js';
-import { type Call, toBatchContext, toOperationInit, toTimeLimits } from './call.js';
+import { allowSilentShardOption, type Call, toBatchContext, toOperationInit, toTimeLimits } from './call.js';
 
 /** The calls that only read. KeyspaceClient has a method for each. */
 
@@ -37,7 +37,7 @@ function declareGet<T>(decode: (row: Buffer) => T): KeyRead<T | null> {
           resolve(row === null ? null : decode(row));
           pending.end();
         });
-        core.submit(operation, options.signal);
+        core.submit(operation, options);
         pending.begin();
       }),
   };
@@ -45,6 +45,7 @@ function declareGet<T>(decode: (row: Buffer) => T): KeyRead<T | null> {
 
 export const getCall = declareGet((row) => decodeRow(row).value);
 export const getEntryCall = declareGet(decodeRow);
+export const frontendGetEntryCall = allowSilentShardOption(getEntryCall);
 
 export const existsCall: KeyRead<boolean> = {
   optionNames: check.readOptionNames,
@@ -54,7 +55,7 @@ export const existsCall: KeyRead<boolean> = {
   run: ({ core }, key, options) =>
     new Promise((resolve, reject) => {
       const init = toOperationInit(core, core.encodedKey(key), key.length, options, reject);
-      core.submit(existsOperation(init, key, resolve), options.signal);
+      core.submit(existsOperation(init, key, resolve), options);
     }),
 };
 
@@ -188,6 +189,6 @@ export const copyPageCall: Call<CopyOp, OperationOptions, CopyOp, Promise<CopyPa
   run: ({ core }, request, options) =>
     new Promise((resolve, reject) => {
       const init = toOperationInit(core, request.startKey, 0, options, reject);
-      core.submit(copyOperation(init, request, resolve), options.signal);
+      core.submit(copyOperation(init, request, resolve), options);
     }),
 };

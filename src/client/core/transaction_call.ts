@@ -1,12 +1,13 @@
 import { validateKey, validateRevision, writeOptionNames } from './arguments.js';
 import type { BaseTransactionOptions } from './raw_types.js';
 import type { Committed, TransactionRequest } from './transactions/runner.js';
-import { type Call, toBatchContext } from './call.js';
+import { type Call, type SilentShardOptions, toBatchContext } from './call.js';
 
 /** The public options of a transaction, and the switches that the frontends need. */
 export interface TransactionCallOptions<T = unknown>
   extends
     BaseTransactionOptions,
+    SilentShardOptions,
     Pick<TransactionRequest<T>, 'allowUnlockedRanges' | 'requestTimeoutMs' | 'isIndependent' | 'checked'> {}
 
 type Body = TransactionRequest<unknown>['body'];
@@ -19,6 +20,7 @@ export const transactionCall: Call<Body, TransactionCallOptions, Parsed, Promise
     'requestTimeoutMs',
     'isIndependent',
     'checked',
+    'onSilentShard',
     'report',
     'after',
     'allowUnlockedRanges',

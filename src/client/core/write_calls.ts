@@ -21,7 +21,7 @@ import { type Lane, noKeys, WriteOperation } from './router/operation.js';
 import { listKeys, nameWrite, type TracedOperationName } from './tracing.js';
 import { commitAtomically, type CommitRequest } from './transactions/commit.js';
 import { atomicWrite } from './transactions/commit_operation.js';
-import { type Call, toBatchContext, toOperationInit } from './call.js';
+import { allowSilentShardOption, type Call, toBatchContext, toOperationInit } from './call.js';
 
 /** The calls that write without reading first. KeyspaceClient has a method for each. */
 
@@ -48,7 +48,7 @@ function declareKeyWrite<Input extends { readonly key: KeyLike }, Options extend
           resolve(toResult(result));
           pending.end();
         });
-        core.submit(write, options.signal);
+        core.submit(write, options);
         pending.begin();
       }),
   };
@@ -146,6 +146,7 @@ export function parseWrite(request: WriteRequest & Pick<CommitRequest, 'mayHold'
 }
 
 export const writeCall = declareWrite('queued');
+export const frontendWriteCall = allowSilentShardOption(writeCall);
 export const releaseCall: typeof writeCall = { ...writeCall, isRefusable: false };
 export const urgentWriteCall = declareWrite('direct');
 

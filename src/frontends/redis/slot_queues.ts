@@ -3,11 +3,7 @@ import { toMapKey } from '../../model/encoded_key.js';
 import { must } from '../../base/assert.js';
 import { inMicrotask } from '../../base/microtask.js';
 import type { TimerHandle } from '../../base/runtime.js';
-import {
-  failFastSignal,
-  findUnresponsiveShard,
-  unresponsiveShardError,
-} from '../../client/core/router/unresponsive_shards.js';
+import { findUnresponsiveShard, unresponsiveShardError } from '../../client/core/router/unresponsive_shards.js';
 import { mayHaveApplied } from '../../client/core/router/operation_errors.js';
 import { keyspaceRateLimit } from '../../model/wire_errors.js';
 import type { CheckedWrite } from '../../client/core/transactions/checked_write.js';
@@ -336,7 +332,10 @@ export class SlotQueues {
   }
 
   async #writeBlindly(tasks: readonly Task[], mutations: readonly ClientMutation[]): Promise<Reply[]> {
-    await this.#options.client.write({ mutations }, { timeoutMs: requestMsMax, signal: this.#chooseSignal(tasks) });
+    await this.#options.client.writeForFrontend(
+      { mutations },
+      { timeoutMs: requestMsMax, onSilentShard: this.#chooseOnSilentShard(tasks) },
+    );
     return tasks.map(() => ok);
   }
 
@@ -435,14 +434,15 @@ export class SlotQueues {
     const [key] = rows;
     if (key === undefined || rows.length < tasks.length || !rows.every((row) => row.equals(key))) return null;
     const { client, runtime } = this.#options;
-    const reading = client.getEntry(key, { ...plainReadOptions, signal: this.#chooseSignal(tasks) });
+    const reading = client.getEntryForFrontend(key, {
+      ...plainReadOptions,
+      onSilentShard: this.#chooseOnSilentShard(tasks),
+    });
     return reading.then((row) => tasks.map((task) => replyToRead(task, row, runtime.wallMs())));
   }
 
-  #chooseSignal(tasks: readonly Task[]): AbortSignal | undefined {
-    return tasks.every((task) => task.hasRetryHold !== true && this.#parked.mayInterrupt(task))
-      ? failFastSignal
-      : undefined;
+  #chooseOnSilentShard(tasks: readonly Task[]): 'wait' | 'fail' {
+    return tasks.every((task) => task.hasRetryHold !== true && this.#parked.mayInterrupt(task)) ? 'fail' : 'wait';
   }
 
   async #transact(tasks: readonly Task[], writesAhead: boolean, extend?: () => boolean): Promise<Reply[]> {
@@ -459,7 +459,7 @@ export class SlotQueues {
         keys: isReadOnly ? undefined : tasks.flatMap((task) => [...knownRows(task), ...this.#sharedRows.predict(task)]),
         timeoutMs: commandMsMax,
         requestTimeoutMs: requestMsMax,
-        signal: this.#chooseSignal(tasks),
+        onSilentShard: this.#chooseOnSilentShard(tasks),
         allowUnlockedRanges: tasks[0]?.checked !== undefined,
         isIndependent: true,
         checked: tasks[0]?.checked,

@@ -33,9 +33,9 @@ async function start(t: Test, inspect: Inspect = () => undefined) {
       return transaction.call(this, inspected, options);
     },
   );
-  const write = Reflect.get(KeyspaceClient.prototype, 'write');
-  t.teardown(() => void (KeyspaceClient.prototype.write = write));
-  KeyspaceClient.prototype.write = async function (request, options) {
+  const write = Reflect.get(KeyspaceClient.prototype, 'writeForFrontend');
+  t.teardown(() => void (KeyspaceClient.prototype.writeForFrontend = write));
+  KeyspaceClient.prototype.writeForFrontend = async function (request, options) {
     inspect(
       (request.mutations ?? []).map(({ key }) => String(key)),
       'write',

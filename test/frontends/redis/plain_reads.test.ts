@@ -15,7 +15,8 @@ t.test('commands on the row of one key need no transaction, and keep their order
   const calls: string[] = [];
   const { queues } = await queuesFor(t, (client) => {
     const spy = (name: keyof KeyspaceClient): unknown => {
-      if (name === 'transaction' || name === 'getEntry') calls.push(name);
+      if (name === 'transaction') calls.push(name);
+      if (name === 'getEntry' || name === 'getEntryForFrontend') calls.push('getEntry');
       const member: unknown = Reflect.get(client, name);
       return typeof member === 'function' ? member.bind(client) : member;
     };

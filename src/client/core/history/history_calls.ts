@@ -38,7 +38,7 @@ export async function callShard(
     const accept = (result: Buffer): void => resolve(decodeUnbounded(HistoryResult, result));
     const operation = new RepeatableOperation(init, OpKind.history, body, ResultKind.history, accept);
     operation.isBackground = true;
-    core.submit(operation, signal, 'direct');
+    core.submit(operation, { signal, lane: 'direct' });
   }).catch(explainOldStore);
 }
 
@@ -57,7 +57,7 @@ export async function callStore(
     const operation = new RepeatableOperation(init, OpKind.readSnapshot, body, ResultKind.readSnapshot, accept);
     operation.pinnedStoreId = storeId;
     operation.isBackground = op.request?.$case !== 'read';
-    core.submit(operation, signal, operation.isBackground ? 'direct' : 'queued');
+    core.submit(operation, { signal, lane: operation.isBackground ? 'direct' : 'queued' });
   }).catch(explainOldStore);
 }
 

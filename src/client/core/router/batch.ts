@@ -10,7 +10,14 @@ import {
 } from '../../../net/wire/kv_codec.js';
 import type { ClientCore } from '../client_core.js';
 import { SkerryError } from '../../errors.js';
-import { type Lane, type Operation, type OperationInit, WriteOperation, type WriteOwner } from './operation.js';
+import {
+  type Lane,
+  type OnSilentShard,
+  type Operation,
+  type OperationInit,
+  WriteOperation,
+  type WriteOwner,
+} from './operation.js';
 import { batchGetOperation } from './repeatable_operations.js';
 
 /** The context of a multi-key operation, which is split by shard and whose results are then combined. */
@@ -20,6 +27,7 @@ export interface BatchContext {
   readonly maxStalenessMs?: number | undefined;
   readonly deadlineMs: number;
   readonly signal: AbortSignal | undefined;
+  readonly onSilentShard?: OnSilentShard | undefined;
   /** A transaction changes it after its first response. */
   lane: Lane;
   readonly owner?: WriteOwner;
@@ -51,7 +59,7 @@ export interface BatchPart<R> {
 
 /** Creates an operation that the router can split into one part per shard. */
 export function makeSplittable<R, Whole extends Operation>(
-  { core, signal }: BatchContext,
+  context: BatchContext,
   create: (resolve: (result: R | Promise<R>) => void, reject: (error: SkerryError) => void) => Whole,
   splitIntoParts: (original: Whole, ...found: Parameters<NonNullable<Operation['divide']>>) => BatchPart<R>[],
   combine: (outcomes: PromiseSettledResult<R>[]) => R,
@@ -65,7 +73,7 @@ export function makeSplittable<R, Whole extends Operation>(
       Promise.allSettled(parts.map((part) => part.result))
         .then(combine)
         .then(resolve, reject);
-      if (signal !== undefined) for (const part of parts) core.followSignal(part.operation, signal);
+      for (const part of parts) context.core.followCaller(part.operation, context);
       return parts.map((part) => part.operation);
     };
   });
@@ -87,7 +95,7 @@ function startRead(context: BatchContext, items: readonly BatchItem<Buffer>[]): 
   /** Requests the remaining keys if the values did not fit into one response. */
   const readRemaining = async (rows: readonly KeyRow[], keysRead: number): Promise<readonly KeyRow[]> => {
     const rest = startRead(context, items.slice(keysRead));
-    context.core.submit(rest.operation, context.signal, context.lane);
+    context.core.submit(rest.operation, context);
     return [...rows, ...(await rest.result)];
   };
   return makeSplittable<readonly KeyRow[], Operation>(
@@ -169,13 +177,13 @@ function combineWrites(outcomes: readonly PromiseSettledResult<WriteResult>[]): 
 
 export async function batchGet(context: BatchContext, items: readonly BatchItem<Buffer>[]): Promise<readonly KeyRow[]> {
   const parts = [...splitIntoChunks(items)].map((chunk) => startRead(context, chunk));
-  for (const { operation } of parts) context.core.submit(operation, context.signal, context.lane);
+  for (const { operation } of parts) context.core.submit(operation, context);
   return combineReads(await Promise.allSettled(parts.map((p) => p.result)));
 }
 
 /** Writes a batch that is atomic within each shard, but not across shards. */
 export async function batchWrite(context: BatchContext, items: readonly BatchItem<Mutation>[]): Promise<WriteResult> {
   const parts = [...splitIntoChunks(items)].map((chunk) => startWrite(context, chunk));
-  for (const { operation } of parts) context.core.submit(operation, context.signal, context.lane);
+  for (const { operation } of parts) context.core.submit(operation, context);
   return combineWrites(await Promise.allSettled(parts.map((p) => p.result)));
 }

@@ -49,6 +49,25 @@ export const noKeys: readonly Buffer[] = [];
 export const noStoreIds: readonly number[] = [];
 const noBody: Buffer = Buffer.alloc(0);
 
+/**
+ * What a call does about a shard that does not respond. It waits until its deadline, or fails once the router has
+ * found the shard unresponsive (unresponsive_shards.ts). A group commit can instead shrink to a group that does not
+ * need the shard, and the router lets its steps wait.
+ */
+export type OnSilentShard = 'wait' | 'fail' | 'shrink';
+
+/** How the operations of a call wait. */
+export interface WaitOptions {
+  readonly signal?: AbortSignal | undefined;
+  /** Default: `wait`. */
+  readonly onSilentShard?: OnSilentShard | undefined;
+}
+
+export interface SubmitOptions extends WaitOptions {
+  /** Default: `queued`. */
+  readonly lane?: Lane | undefined;
+}
+
 export interface OperationInit {
   /** The encoded key by which the operation is routed. */
   readonly key: Buffer;
@@ -111,9 +130,8 @@ export abstract class Operation extends OperationState implements WireOp, WheelE
   isPart = false;
   /** True if a store may hold it for long. It then takes no in-flight slot and is no latency sample. */
   isBackground = false;
-  /** True if it fails instead of waiting for an unresponsive shard (unresponsive_shards.ts). */
-  failsFast = false;
-  /** True once a search for such shards has found it unfinished. */
+  onSilentShard: OnSilentShard = 'wait';
+  /** True once a search for unresponsive shards has found it unfinished. */
   isOverdue = false;
   /** If not 0, only this store can serve it, and it fails if the store is unreachable. */
   pinnedStoreId = 0;

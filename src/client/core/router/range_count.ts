@@ -5,7 +5,7 @@ import { countRowsBelow } from '../../../net/wire/kv_codec.js';
 import type { KeyBounds, TimeLimits } from '../arguments.js';
 import type { ClientCore } from '../client_core.js';
 import { countedShardsMax } from '../../limits.js';
-import type { Lane } from './operation.js';
+import type { Lane, OnSilentShard } from './operation.js';
 import { encodedRange, fetchPage, rangeAfter } from './range_scan.js';
 import { stepThroughSpan } from './span_steps.js';
 
@@ -17,6 +17,7 @@ interface CountRequest extends KeyBounds {
   /** The timeout of each page, and the deadline of the whole count. */
   readonly time: TimeLimits;
   readonly signal: AbortSignal | undefined;
+  readonly onSilentShard?: OnSilentShard | undefined;
   readonly lane?: Lane;
 }
 

@@ -5,7 +5,7 @@ import { computeDeadlineMs, type KeyBounds, type TimeLimits } from '../arguments
 import type { ClientCore } from '../client_core.js';
 import { invalidArgument } from '../../errors.js';
 import { isTracing, trace } from '../tracing.js';
-import type { Lane } from './operation.js';
+import type { Lane, OnSilentShard } from './operation.js';
 import { ScanOperation, type ScanPage } from './repeatable_operations.js';
 
 interface ScanRequest extends KeyBounds {
@@ -23,6 +23,7 @@ interface ScanRequest extends KeyBounds {
   /** The timeout of each page, and the deadline of the scan. */
   readonly time: TimeLimits;
   readonly signal: AbortSignal | undefined;
+  readonly onSilentShard?: OnSilentShard | undefined;
   readonly lane?: Lane;
   readonly prefersLeader?: boolean;
 }
@@ -118,7 +119,7 @@ export function fetchPage(
   range: KeySpan,
   remaining: number,
 ): Promise<ScanPage> {
-  const { prefix, reverse, keysOnly, pageSize, consistency, maxStalenessMs, time, signal, countBelow } = request;
+  const { prefix, reverse, keysOnly, pageSize, consistency, maxStalenessMs, time, countBelow } = request;
   const counting = countBelow === undefined ? {} : { countOnly: true, countBelow };
   const { startKey, endKey } = range;
   const bounds = { startKey, endKey, prefix, reverse, keysOnly, limit: Math.min(pageSize, remaining), ...counting };
@@ -128,7 +129,7 @@ export function fetchPage(
     const init = { key, consistency, maxStalenessMs, deadlineMs: computeDeadlineMs(time, core.runtime), bytes, reject };
     const operation = new ScanOperation(init, bounds, resolve);
     operation.prefersLeader = request.prefersLeader ?? false;
-    core.submit(operation, signal, request.lane);
+    core.submit(operation, request);
   });
 }
 

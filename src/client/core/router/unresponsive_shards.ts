@@ -7,12 +7,6 @@ import { isUncertain } from './operation_errors.js';
 import { ScanOperation } from './repeatable_operations.js';
 import type { CachedShard } from './shard_cache.js';
 
-/**
- * The signal of a call that must not wait for an unresponsive shard, because it holds keys of other shards.
- * It never fires. The router instead fails the operations that have it, unless they may have been applied.
- */
-export const failFastSignal: AbortSignal = new AbortController().signal;
-
 const unresponsiveReason = 'SHARD_UNRESPONSIVE';
 
 /** The parts of the router that the detection uses. */
@@ -89,7 +83,7 @@ export class UnresponsiveShards {
 
 /** A step that only takes locks may have an unknown outcome, because its coordinator then rolls it back. */
 function mayFailEarly(operation: Operation): boolean {
-  return operation.failsFast && (operation.lane === 'noWait' || !isUncertain(operation));
+  return operation.onSilentShard === 'fail' && (operation.lane === 'noWait' || !isUncertain(operation));
 }
 
 export function unresponsiveShardError(shardId: number): SkerryError {
@@ -100,7 +94,7 @@ export function unresponsiveShardError(shardId: number): SkerryError {
   });
 }
 
-/** Returns the shard for which a call with failFastSignal has failed, or null for any other error. */
+/** Returns the shard for which a call with `onSilentShard: 'fail'` has failed, or null for any other error. */
 export function findUnresponsiveShard(error: unknown): number | null {
   const isEarly = error instanceof SkerryError && error.details['reason'] === unresponsiveReason;
   return isEarly ? Number(error.details['shardId']) : null;

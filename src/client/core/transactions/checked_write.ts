@@ -27,7 +27,7 @@ export interface CheckedWrite<Result> {
  * commit, or a check that a frontend verifies in a transaction.
  */
 export async function runCheckedWrite<Result>(
-  { core, deadlineMs, signal }: BatchContext,
+  { core, deadlineMs, signal, onSilentShard }: BatchContext,
   policy: ContentionPolicy | null,
   { writerId = core.sessionId, checks, listFailed, mayHold = () => true, onHeld }: CheckedWrite<Result>,
   attempt: (writerId: number) => Promise<Result>,
@@ -44,7 +44,8 @@ export async function runCheckedWrite<Result>(
   const footprint = toCheckedFootprint(core, [...new Set([...lost, ...holdable])]);
   const revision = checks.reduce((highest, check) => Math.max(highest, check.revision), 0);
   // A leader waits for half of this time.
-  const wait = { deadlineMs: Math.min(deadlineMs, core.runtime.nowMs() + 2 * retryHoldWaitMsMax), signal };
+  const endMs = Math.min(deadlineMs, core.runtime.nowMs() + 2 * retryHoldWaitMsMax);
+  const wait = { deadlineMs: endMs, signal, onSilentShard };
   try {
     if (await reportLoss(core, footprint, { writer: writerId, revision }, wait)) onHeld?.();
   } catch (error) {

@@ -9,7 +9,7 @@ import { commitFromResult, type TransactionStatus } from '../../../net/wire/tran
 import { forEachBounded } from '../bounded.js';
 import { SkerryError } from '../../errors.js';
 import { largePreparesMax, retryDelays, resolveTimeoutMs, shardSilenceMs } from '../../limits.js';
-import { WriteOperation } from '../router/operation.js';
+import { type OnSilentShard, WriteOperation } from '../router/operation.js';
 import { isCounterError, mayHaveApplied } from '../router/operation_errors.js';
 import {
   type CommitPart,
@@ -25,7 +25,6 @@ import type { LockReleaser } from './lock_releaser.js';
 import {
   checkTransactionStatus,
   encodeStep,
-  type OnSilentShard,
   type ProtocolStep,
   sendStep,
   stepInit,
@@ -427,8 +426,8 @@ export class CommitAttempt {
       };
       const init = stepInit(must(key, 'the key of a step'), this.#callers.deadlineMs, reject);
       this.#lastStep = new WriteOperation(init, moreKeys, part?.mutations ?? [], resolve, conditions);
-      this.#lastStep.failsFast = this.#callers.onSilentShard === 'fail';
-      this.#port.submit(this.#lastStep, undefined, step?.$case === 'commit' ? 'commit' : 'noWait');
+      const { onSilentShard } = this.#callers;
+      this.#port.submit(this.#lastStep, { onSilentShard, lane: step?.$case === 'commit' ? 'commit' : 'noWait' });
     });
   }
 

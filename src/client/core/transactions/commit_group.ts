@@ -9,7 +9,7 @@ import { divideResult } from '../../../net/wire/commit_members.js';
 import type { WriteResult } from '../../../net/wire/kv_codec.js';
 import { SkerryError } from '../../errors.js';
 import { conflictsBeforeReserving, lockDelays, shardSilenceMs } from '../../limits.js';
-import type { WriteOperation } from '../router/operation.js';
+import type { OnSilentShard, WriteOperation } from '../router/operation.js';
 import { isUncertain } from '../router/operation_errors.js';
 import type { KeyGroups } from '../router/operation_policy.js';
 import type { SuspendableWrite, SuspendingRouter } from '../router/suspendable_write.js';
@@ -18,7 +18,7 @@ import { type AttemptOutcome, CommitAttempt, type CommitCallers, type CommitItem
 import { groupByShard, planCommit, type RangeLocks, toFootprintRange, type WriteContent } from './commit_plan.js';
 import type { LockReleaser } from './lock_releaser.js';
 import { Reservation } from './reservation.js';
-import { type OnSilentShard, type TransactionPort } from './steps.js';
+import type { TransactionPort } from './steps.js';
 
 /** A group waits this long for its locks. It exceeds a Raft round between continents. */
 const patienceMsMax = 2 * shardSilenceMs;
@@ -92,8 +92,7 @@ export class Commit implements CommitCallers {
   }
 
   get onSilentShard(): OnSilentShard {
-    if (this.#members.length > 1) return 'shrink';
-    return this.#first.write.failsFast ? 'fail' : 'wait';
+    return this.#members.length > 1 ? 'shrink' : this.#first.write.onSilentShard;
   }
 
   get done(): boolean {
@@ -142,7 +141,7 @@ export class Commit implements CommitCallers {
     const tryAdd = (write: WriteOperation): boolean => {
       const member = this.#findMember(write);
       if (member === null || members.length === first.groupSizeMax) return false;
-      if (write.done || write.failsFast || isUncertain(write) || member.groupSizeMax === 1) return false;
+      if (write.done || write.onSilentShard === 'fail' || isUncertain(write) || member.groupSizeMax === 1) return false;
       return combined.tryAdd(member.content) && members.push(member) > 0;
     };
     if (mayBeCombined(first.content) && this.#port.hasClusterVersion(memberRevisionVersion) && tryAdd(first.write)) {

@@ -80,10 +80,10 @@ export function atomicWrite(
   extras?: CommitExtras,
 ): Promise<WriteResult> {
   return new Promise((resolve, reject) => {
-    const { core, signal, lane } = context;
+    const { core } = context;
     const mutations = items.map(({ content }) => content).filter((content) => content !== null);
     const init = createInit(context, items, reject);
     const write = new CommitOperation(core, init, additionalKeys(items), mutations, resolve, conditions, extras);
-    core.submit(write, signal, lane);
+    core.submit(write, context);
   });
 }

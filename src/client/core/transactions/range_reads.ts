@@ -40,10 +40,10 @@ export async function* readPages(
   span: PrefixedSpan,
   options: PageOptions,
 ): AsyncGenerator<ScanPage, void, undefined> {
-  const { core, consistency, signal, lane } = context;
+  const { core, consistency, signal, onSilentShard, lane } = context;
   for (let rest: KeySpan | null = span; rest !== null;) {
     const time = { timeoutMs: Infinity, endMs: context.deadlineMs };
-    const request = { ...options, prefix: span.prefix, consistency, time, signal, lane };
+    const request = { ...options, prefix: span.prefix, consistency, time, signal, onSilentShard, lane };
     const page = await fetchPage(core, request, rest, Infinity);
     rest = rangeAfter(page, rest, options.reverse);
     yield page;
@@ -121,9 +121,13 @@ export class CountedRange implements RangeRead {
   }
 
   static async read(context: BatchContext, span: PrefixedSpan, below: Buffer): Promise<CountedRange> {
-    const { core, consistency, deadlineMs, signal, lane } = context;
+    const { core, consistency, deadlineMs, signal, onSilentShard, lane } = context;
     const time = { timeoutMs: Infinity, endMs: deadlineMs };
-    const entries = await countSpan(core, { prefix: span.prefix, below, consistency, time, signal, lane }, span);
+    const entries = await countSpan(
+      core,
+      { prefix: span.prefix, below, consistency, time, signal, onSilentShard, lane },
+      span,
+    );
     return new CountedRange(span, below, entries);
   }
 

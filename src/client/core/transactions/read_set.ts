@@ -209,13 +209,13 @@ function readOwnStore(core: BatchContext['core'], keys: readonly Buffer[]): Fetc
 }
 
 async function fetchRows(context: BatchContext, keys: readonly Buffer[]): Promise<FetchedRows> {
-  const { core, consistency, maxStalenessMs, deadlineMs, signal, lane } = context;
+  const { core, consistency, maxStalenessMs, deadlineMs, signal, onSilentShard, lane } = context;
   const [first] = keys;
   if (first !== undefined && keys.length === 1) {
     return new Promise((resolve, reject) => {
       const init = { key: core.encodedKey(first), consistency, deadlineMs, bytes: first.length, reject };
       const operation = getOperation(init, first, (row) => resolve({ rows: [row === null ? null : decodeRow(row)] }));
-      core.submit(operation, signal, lane);
+      core.submit(operation, context);
     });
   }
   const names = keys.map((key) => key.toString('latin1'));
@@ -226,7 +226,7 @@ async function fetchRows(context: BatchContext, keys: readonly Buffer[]): Promis
     for (const key of covered) stamped.set(key.toString('latin1'), stamps);
   };
   // Spreading `context` into an object with another property would take a slow path of V8.
-  const stamping = { core, consistency, maxStalenessMs, deadlineMs, signal, lane, onStamps };
+  const stamping = { core, consistency, maxStalenessMs, deadlineMs, signal, onSilentShard, lane, onStamps };
   for (const { key, row } of await batchGet(stamping, [...distinct.values()])) {
     found.set(key.toString('latin1'), decodeRow(Buffer.from(row)));
   }

@@ -4,10 +4,11 @@ import type { TimerHandle } from '../../../base/runtime.js';
 import { type Loss, ReserveStep, type TransactionId } from '../../../gen/skerry/v1/kv.js';
 import { SkerryError } from '../../errors.js';
 import { reservationRenewalMs } from '../../limits.js';
-import { sendStep, type StepOptions, type TransactionPort } from './steps.js';
+import type { WaitOptions } from '../router/operation.js';
+import { sendStep, type TransactionPort } from './steps.js';
 import { decodeRow, type DecodedRow } from '../../../net/wire/row_codec.js';
 
-interface ReservationOptions extends StepOptions {
+interface ReservationOptions extends WaitOptions {
   readonly deadlineMs: number;
   /** If false, the reservation ends after reservationMs at the latest. */
   readonly isRenewed: boolean;
@@ -137,7 +138,7 @@ export async function reportLoss(
   port: TransactionPort,
   checked: Footprint,
   loss: Loss,
-  { deadlineMs, signal }: Pick<ReservationOptions, 'deadlineMs' | 'signal'>,
+  wait: WaitOptions & { readonly deadlineMs: number },
 ): Promise<boolean> {
   if (port.sessionId === 0 || loss.writer === 0) return false;
   for (const [at, { routingKey, footprint }] of splitByShard(port, checked).entries()) {
@@ -147,7 +148,7 @@ export async function reportLoss(
       writes: Array.from(footprint.writes, toBytes),
       loss: at === 0 ? loss : { ...loss, revision: 0 },
     });
-    const { applied } = await sendStep(port, routingKey, { $case: 'reserve', value }, deadlineMs, { signal });
+    const { applied } = await sendStep(port, routingKey, { $case: 'reserve', value }, wait.deadlineMs, wait);
     if (!applied) return at > 0;
   }
   return true;

@@ -178,7 +178,7 @@ export class TransactionRunner {
   async #waitForKeys<T>(progress: Progress, { context, isIndependent = false }: TransactionRequest<T>): Promise<void> {
     const { footprint } = progress;
     if (footprint === null) return;
-    const { deadlineMs, signal } = context;
+    const { deadlineMs, signal, onSilentShard } = context;
     progress.claim ??= await this.#local.enter(coarsenFootprint(footprint, reservedKeysMax), context);
     if (progress.reservation !== null || (progress.remoteConflicts === 0 && !this.#isContended(footprint))) return;
     // Before its first conflict a transaction keeps others waiting only briefly, because its callback may be
@@ -190,6 +190,7 @@ export class TransactionRunner {
     progress.reservation = await Reservation.acquire(this.core, exclusive, {
       deadlineMs,
       signal,
+      onSilentShard,
       isRenewed,
       returnRow: footprint.reads.size === 1,
     });
@@ -341,11 +342,12 @@ export class TransactionRunner {
 /** Returns a context whose deadline is `timeoutMs` after the start of each request, at the latest. */
 function withRequestTimeout(context: BatchContext, timeoutMs: number | undefined): BatchContext {
   if (timeoutMs === undefined) return context;
-  const { core, consistency, signal, lane } = context;
+  const { core, consistency, signal, onSilentShard, lane } = context;
   return {
     core,
     consistency,
     signal,
+    onSilentShard,
     lane,
     get deadlineMs() {
       return Math.min(context.deadlineMs, core.runtime.nowMs() + timeoutMs);

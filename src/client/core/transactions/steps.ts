@@ -16,7 +16,7 @@ import {
   type WriteResult,
 } from '../../../net/wire/kv_codec.js';
 import { consistencyLinearizable } from '../router/consistency.js';
-import type { Lane, Operation, OperationInit } from '../router/operation.js';
+import type { Operation, OperationInit, SubmitOptions, WaitOptions } from '../router/operation.js';
 import { RepeatableOperation } from '../router/repeatable_operations.js';
 import type { WaitLimits } from '../arguments.js';
 import type { SpanPart } from '../router/span_parts.js';
@@ -38,18 +38,7 @@ export interface TransactionPort {
   /** Divides a span by shards, and fetches the routes that are missing. */
   divideSpan(span: KeySpan, limits: WaitLimits): SpanPart[] | Promise<SpanPart[]>;
   newTransactionId(): TransactionId;
-  submit(operation: Operation, signal: AbortSignal | undefined, lane: Lane): void;
-}
-
-/**
- * What a commit does about a shard that does not respond: it waits until its deadline, fails once the router has
- * found the shard unresponsive, or continues as a smaller group that does not need the shard.
- */
-export type OnSilentShard = 'wait' | 'fail' | 'shrink';
-
-export interface StepOptions {
-  readonly signal?: AbortSignal | undefined;
-  readonly onSilentShard?: OnSilentShard;
+  submit(operation: Operation, options: SubmitOptions): void;
 }
 
 export type ProtocolStep = NonNullable<TransactionStep['step']>;
@@ -82,7 +71,7 @@ export function sendResolveLocks(
   deadlineMs: number,
 ): Promise<void> {
   return new Promise((resolve, reject) => {
-    port.submit(createResolveStep(port, settlements, deadlineMs, resolve, reject), undefined, 'direct');
+    port.submit(createResolveStep(port, settlements, deadlineMs, resolve, reject), { lane: 'direct' });
   });
 }
 
@@ -137,11 +126,10 @@ export function sendStep(
   key: Buffer,
   step: ProtocolStep,
   deadlineMs: number,
-  { signal, onSilentShard }: StepOptions = {},
+  { signal, onSilentShard }: WaitOptions = {},
 ): Promise<WriteResult> {
   return new Promise((resolve, reject) => {
     const operation = repeatable(stepInit(key, deadlineMs, reject), { transaction: encodeStep(step) }, resolve);
-    operation.failsFast = onSilentShard === 'fail';
-    port.submit(operation, signal, 'direct');
+    port.submit(operation, { signal, onSilentShard, lane: 'direct' });
   });
 }

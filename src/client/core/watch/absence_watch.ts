@@ -36,13 +36,13 @@ export class AbsenceWatch {
 
   /** The caller must close the result. @throws SkerryError */
   static async open(context: BatchContext, keys: readonly Buffer[]): Promise<AbsenceWatch> {
-    const { core, signal, lane } = context;
+    const { core } = context;
     const items = keys.map((key) => toBatchItem(core, key, key));
     const keysMax = items.length > 1 && core.hasClusterVersion(watchedKeysVersion) ? commandOpsMax : 1;
     const watch = new AbsenceWatch();
     const chunks = [...divideBySize(items, ({ bytes }) => bytes, commandBytesMax, keysMax)];
     const requests = chunks.map((chunk) => watch.#createRequest(context, chunk));
-    for (const { operation } of requests) core.submit(operation, signal, lane);
+    for (const { operation } of requests) core.submit(operation, context);
     try {
       // A part that opened after the failure of another would stay open.
       throwFirstFailure(await Promise.allSettled(requests.map(({ result }) => result)));
@@ -117,7 +117,7 @@ class ShardAbsence {
 
   /** The response to an existence check follows the watch's events of all earlier writes, from the same store. */
   async isUnchanged(context: BatchContext): Promise<boolean> {
-    const { core, signal, lane } = context;
+    const { core } = context;
     // Each key must be read, because a committed transaction may still have to write it.
     if (this.#items.length > 1 && (await batchGet(context, this.#items.slice(1))).length > 0) this.close();
     const first = must(this.#items[0], 'a watch has a key');
@@ -126,7 +126,7 @@ class ShardAbsence {
         if (exists || operation.storeId !== this.#storeId) this.close();
         resolve();
       });
-      core.submit(operation, signal, lane);
+      core.submit(operation, context);
     });
     // #follow() pauses after each range deletion, so it may not have seen all events of the same frame.
     for (let result = this.#feed.shift(); result !== null; result = this.#feed.shift()) this.#consume(result);

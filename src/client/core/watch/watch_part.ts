@@ -142,7 +142,7 @@ export class WatchPart {
   #open(): Promise<OpenedWatch> {
     const { core, signal } = this.#host;
     return new Promise<OpenedWatch>((resolve, reject) => {
-      core.submit(new WatchOperation(this.#init(reject), this.#span, this.#host, resolve), signal);
+      core.submit(new WatchOperation(this.#init(reject), this.#span, this.#host, resolve), { signal });
     });
   }
 
@@ -266,7 +266,7 @@ export class WatchPart {
     const key = this.#key;
     if (key !== null) {
       const row = await new Promise<Buffer | null>((resolve, reject) => {
-        core.submit(getOperation(this.#init(reject), key, resolve), signal);
+        core.submit(getOperation(this.#init(reject), key, resolve), { signal });
       });
       yield row === null ? [] : [{ key, row }];
       return;
