@@ -3,6 +3,7 @@ import { runInNewContext } from 'node:vm';
 import { exitCodes } from '../src/base/config/exit_codes.js';
 import { runServer } from '../src/server/run_server.js';
 import { StoreDirectoryError } from './directory_errors.js';
+import { restartWithFrugalAllocator } from './memory/allocator.js';
 import { PlacementRejection } from './placement/registration.js';
 import { storeConfigSchema } from './store_config.js';
 import { needsSupervisor } from './supervisor/process_plan.js';
@@ -33,6 +34,7 @@ export function main(argv: readonly string[]): Promise<void> {
       create: async (own) => {
         const supervised = asSupervisedStore(own);
         if (supervised === null && needsSupervisor(own.config)) return new Supervisor(own, argv);
+        if (!argv.includes('--check')) await restartWithFrugalAllocator(own.config, own.logger);
         // The server is imported here, so that a supervisor does not spend time and memory on loading it.
         const { StoreServer } = await import('./store_server.js');
         const { tcpNetwork } = await import('../src/server/tcp_network.js');

@@ -18,6 +18,7 @@ import { measureMachine } from './machine_resources.js';
 import { type PlannedProcess, planProcesses } from './process_plan.js';
 import { moveSingleStore } from './single_store.js';
 import { SupervisedStore } from './supervised_store.js';
+import { findAllocatorVariables } from '../memory/allocator.js';
 import { describeExcessBudget } from '../memory/available_memory.js';
 
 /** The variable that marks a supervised store. Its value is the store's index. */
@@ -138,12 +139,13 @@ export class Supervisor {
       const remedy = 'to retire it, drain it, stop the supervisor and delete its directory';
       logger.warn({ dataDir }, `a store beyond the configured number of processes keeps running: ${remedy}`);
     }
+    const allocator = await findAllocatorVariables({ engine: this.#own.config.engine, dataDir }, process.env);
     await this.#waitForOrphan(dataDir);
     const isNew = isNewDirectory(dataDir);
     const flags = Object.entries(settings).map(([name, value]) => `--${name.replace(/[._]/g, '-')}=${value}`);
     const store = new SupervisedStore({
       args: [...process.execArgv, process.argv[1] ?? '', ...this.#argv, ...flags, '--exit-on-stdin-end'],
-      environment: { ...process.env, [indexVariable]: String(index), SKERRY_READY_FILE: undefined },
+      environment: { ...process.env, ...allocator, [indexVariable]: String(index), SKERRY_READY_FILE: undefined },
       logger,
     });
     this.#stores.push(store);

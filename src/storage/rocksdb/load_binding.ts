@@ -87,7 +87,7 @@ export function describeLoadFailure(error: unknown): string {
  * Even the binaries that harper publishes for musl are linked against glibc. A compatibility layer might load
  * them, and then fail at the first call of a function that it lacks.
  */
-function usesMusl(): boolean {
+export function usesMusl(): boolean {
   // On Debian the loader is a link to libc.so, and the memory map shows the target of the link.
   const muslPath = /\/ld-musl-|-linux-musl\/libc\.so/;
   return process.platform === 'linux' && muslPath.test(readFileSync('/proc/self/maps', 'latin1'));

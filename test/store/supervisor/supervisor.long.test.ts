@@ -1,6 +1,6 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { existsSync, readdirSync, writeFileSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { hostname } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
@@ -57,9 +57,13 @@ t.test('a single store without a host label reports its machine', async (t) => {
 });
 
 t.test('a supervisor adopts that store, restarts a killed one, and stops all on Ctrl-C', async (t) => {
-  const supervisor = startStore(t, '--processes', '2', '--labels', 'zone=a');
+  const supervisor = startStore(t, '--processes', '2', '--labels', 'zone=a', '--engine-accelerator=false');
   const ready = await supervisor.ready();
   assertMatch(t, ready, { event: 'ready', storeId: 2, stores: [{ storeId: 2 }, { storeId: 3 }] });
+  if (process.platform === 'linux') {
+    const environment = readFileSync(`/proc/${must(ready.stores?.[1], 'a store').pid}/environ`, 'latin1');
+    t.match(environment, /MALLOC_MMAP_THRESHOLD_=131072/, 'a store without the accelerator returns freed buffers');
+  }
   const labels = `host=${hostname()},zone=a`;
   await eventually('both have one host label', async () => (await listLabels())[1] === labels || null);
   t.equal((await listLabels())[2], labels);

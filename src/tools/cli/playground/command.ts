@@ -97,6 +97,8 @@ async function run(flags: PlaygroundFlags, print: (text: string) => void, aborte
   const lock = flags.dataDir === undefined ? null : lockDirectory(flags.dataDir, 'exclusive');
   let cluster: LocalCluster | null = null;
   try {
+    // It is loaded only here, because `skerry --help` loads every command.
+    const { findAllocatorVariables } = await import('../../../../store/memory/allocator.js');
     cluster = await startLocalCluster({
       stores: flags.stores,
       placements: flags.placements,
@@ -106,6 +108,7 @@ async function run(flags: PlaygroundFlags, print: (text: string) => void, aborte
       redis: flags.redis,
       redisPort,
       storeFlags: engineFlags,
+      storeEnvironment: await findAllocatorVariables({}, process.env),
       placementFlags: engineFlags,
       onProgress: print,
       signal: aborted,

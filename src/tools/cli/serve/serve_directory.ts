@@ -5,6 +5,7 @@ import { MemberDirectoryError } from '../../../../placement/group/member_directo
 import type { PlacementMember } from '../../../../placement/group/placement_member.js';
 import { placementConfigSchema } from '../../../../placement/placement_config.js';
 import { StoreDirectoryError } from '../../../../store/directory_errors.js';
+import { restartWithFrugalAllocator } from '../../../../store/memory/allocator.js';
 import { PlacementRejection } from '../../../../store/placement/registration.js';
 import { storeConfigProblems, storeConfigSchema } from '../../../../store/store_config.js';
 import { readStoreIdentity } from '../../../../store/store_directory.js';
@@ -42,7 +43,11 @@ export function serveDirectory(directory: string, flags: ServeFlags): Promise<vo
       name: 'skerry-serve',
       description: 'The servers of an embedded database',
       schema: z.object({ logLevel: serverSettings.logLevel }),
-      create: (own) => new ServedDirectory(resolve(directory), flags, own),
+      create: async (own) => {
+        const served = new ServedDirectory(resolve(directory), flags, own);
+        await restartWithFrugalAllocator({ dataDir: findPaths(resolve(directory)).store }, own.logger);
+        return served;
+      },
       ready: (served) => served.ready(),
       chooseExitCode: (error) => (usageErrors.some((type) => error instanceof type) ? exitCodes.usage : null),
     },
