@@ -60,7 +60,6 @@ export interface KvCallContext {
   readonly meter: RequestMeter;
   readonly lockConflict: LockListener;
   readonly reservations: {
-    protectRetry(shardId: number, engineKey: Buffer): void;
     protect(call: KvCall, engineKeys: readonly Buffer[], ranges: readonly EncodedRange[]): void;
   };
 }
@@ -150,13 +149,19 @@ export class KvCall extends RequestTimer implements DeadlineEntry, MeasuredReque
 
   /**
    * Calls `retry` once a transaction's lock is released, which usually takes a few milliseconds. If the lock
-   * stays, its coordinator may have crashed (lock_resolver.ts). The call then fails with `keyLocked`, and the
-   * client retries.
+   * stays, its coordinator may have crashed (lock_resolver.ts). The call then fails with `keyLocked` after
+   * `onGivenUp`, and the client retries.
    *
    * A call on many keys could hit a new lock after each wait. From its second wait on, it therefore reserves
    * `engineKeys` and `range`, which blocks new locks on them.
    */
-  waitForLock(conflict: LockConflict, retry: () => void, engineKeys: readonly Buffer[], range?: EncodedRange): void {
+  waitForLock(
+    conflict: LockConflict,
+    retry: () => void,
+    engineKeys: readonly Buffer[],
+    range?: EncodedRange,
+    onGivenUp?: () => void,
+  ): void {
     if (this.isDone) return;
     const { machine } = this;
     const context = this.#context;
@@ -173,13 +178,7 @@ export class KvCall extends RequestTimer implements DeadlineEntry, MeasuredReque
     const expire = (): void => {
       machine.locks.removeWaiter(recheck);
       context.lockConflict(machine, conflict);
-      if (
-        this.op.kind === OpKind.write &&
-        conflict.lock.write === undefined &&
-        engineKeys.some((key) => key.equals(conflict.key))
-      ) {
-        context.reservations.protectRetry(machine.shardId, conflict.key);
-      }
+      onGivenUp?.();
       this.fail(keyLocked());
     };
     const timeout = { ...notInWheel, expire };

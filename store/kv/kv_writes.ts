@@ -181,7 +181,9 @@ export class KvWrites {
       else this.#batcher.respondFromMemory({ call, engineKeys: [], finish: () => this.#respondToWrite(call, result) });
     } else if (write.step === null) {
       call.proposed = false;
-      call.waitForLock(result, () => this.#write(call, write, following), [...write.keys, ...write.checkKeys]);
+      const retry = (): void => this.#write(call, write, following);
+      const keepPlace = (): void => this.#context.reservations.protectRetry(machine.shardId, write);
+      call.waitForLock(result, retry, [...write.keys, ...write.checkKeys], undefined, keepPlace);
     } else {
       // A transaction may hold locks itself, so it fails instead of waiting. This prevents deadlocks.
       this.#context.lockConflict(machine, result);

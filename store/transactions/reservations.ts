@@ -84,8 +84,9 @@ export class Reservations {
     this.#runtime = runtime;
     this.#deadlines = deadlines;
     this.#holds = new RetryHolds(runtime, deadlines, (attempt, onGranted) => this.#claimForHold(attempt, onGranted));
-    this.#blockedWriters = new BlockedWriters(deadlines, (shardId, key) => {
-      const claim = new Claim({ reads: emptyKeySet, ranges: [], writes: new Set([key]) }, () => undefined);
+    this.#blockedWriters = new BlockedWriters(deadlines, memory, (shardId, engineKeys) => {
+      // A claim that reads nothing delays no single-shard write, and so not the retry itself.
+      const claim = new Claim({ reads: emptyKeySet, ranges: [], writes: toMapKeys(engineKeys) }, () => undefined);
       this.#getQueue(shardId).add(claim);
       return () => this.#release(shardId, claim);
     });
@@ -154,6 +155,8 @@ export class Reservations {
     addTo(this.#delayed, writer, delayed);
     call.onDone(() => removeFrom(this.#delayed, writer, delayed));
     call.beginLockWait(call.key);
+    // The write would otherwise wait behind the reservations that wait for its own earlier claim.
+    this.#blockedWriters.release(call.op.shardId, write);
     this.#claimFor(call, delayed.footprint, start);
   }
 
@@ -168,7 +171,7 @@ export class Reservations {
 
   /** Ends the hold or the reservation of a write that was applied, without waiting for its client. */
   recordApplied(shardId: number, write: ShardWrite, proposedMs: number): void {
-    if (!this.#blockedWriters.isEmpty) this.#blockedWriters.release(shardId, toMapKeys(write.keys));
+    this.#blockedWriters.release(shardId, write);
     const { reservation: number, sessionId, writer } = write.command;
     const attempt = this.#holds.isEmpty || writer === 0 ? null : toAttempt(shardId, write);
     if (attempt !== null) this.#holds.recordWin(attempt, proposedMs);
@@ -187,7 +190,7 @@ export class Reservations {
       ? toAttempt(call.op.shardId, write, failedChecks, mayHold)
       : null;
     // The hold would wait behind the claims of its own call.
-    if (!this.#blockedWriters.isEmpty) this.#blockedWriters.release(shard.shardId, toMapKeys(write.keys));
+    this.#blockedWriters.release(shard.shardId, write);
     this.#releaseClaims(call);
     if (attempt === null) respond();
     else this.#holds.recordLoss(call, attempt, respond);
@@ -200,9 +203,9 @@ export class Reservations {
     this.#claimFor(call, { reads, ranges: ranges.map(footprintRange), writes }, null);
   }
 
-  /** Blocks new read locks on a key until the retry of a write that has waited for one in vain. */
-  protectRetry(shardId: number, engineKey: Buffer): void {
-    this.#blockedWriters.add(shardId, toMapKey(toEncodedKey(engineKey)));
+  /** Blocks new locks on the keys of a write that has waited for one in vain, until its retry. */
+  protectRetry(shardId: number, write: ShardWrite): void {
+    this.#blockedWriters.add(shardId, write);
   }
 
   #claimFor(call: KvCall, footprint: Footprint, start: (() => void) | null): void {
@@ -340,8 +343,8 @@ function isUnreportedLoss(write: ShardWrite, failedChecks: readonly number[]): b
 
 function toFootprint({ step, keys, checkKeys }: ShardWrite): Footprint {
   return {
-    // Read locks would block a waiting writer, just as write locks block a reader.
-    reads: takesLocks(step) ? toMapKeys(checkKeys) : emptyKeySet,
+    // Every lock would block a waiting writer, so all keys of a step that takes locks count as read.
+    reads: takesLocks(step) ? toMapKeys([...keys, ...checkKeys]) : emptyKeySet,
     ranges: step?.content.$case === 'lockRanges' ? step.content.value.ranges.map(footprintRange) : [],
     writes: toMapKeys(keys),
   };

@@ -257,8 +257,9 @@ export class Commit implements CommitCallers {
     const { runtime } = this.#port;
     const { write, content } = this.#first;
     const attempts = ++this.#attempts;
-    if (attempts % conflictsBeforeReserving === 0 && content.reservation === 0 && !write.done) {
-      // An earlier reservation may have been lost in a leader change.
+    // Reserving again without need would let a later client lock one of the keys in between.
+    const needsReservation = content.reservation === 0 && this.#reservation?.isIntact !== true;
+    if (attempts % conflictsBeforeReserving === 0 && needsReservation && !write.done) {
       this.#releaseReservation();
       try {
         const options = { deadlineMs: write.deadlineMs, onSilentShard: this.onSilentShard, isRenewed: true };

@@ -36,15 +36,18 @@ interface ShardFootprint {
 export class Reservation {
   readonly #port: TransactionPort;
   readonly #id: TransactionId;
+  readonly #footprint: Footprint;
   /** The routing keys of the shards to which a request was sent. */
   readonly #contactedKeys: Buffer[] = [];
   /** True if the footprint is a single key. */
   readonly isForOneKey: boolean;
   #row: { readonly encodedKey: Buffer; readonly row: DecodedRow } | undefined;
   #granted = 0;
+  #hasLapsed = false;
   #timer: TimerHandle | null = null;
 
-  private constructor(port: TransactionPort, { reads, ranges, writes }: Footprint) {
+  private constructor(port: TransactionPort, footprint: Footprint) {
+    const { reads, ranges, writes } = (this.#footprint = footprint);
     this.isForOneKey = ranges.length === 0 && new Set([...reads, ...writes]).size === 1;
     this.#port = port;
     this.#id = port.newTransactionId();
@@ -75,6 +78,11 @@ export class Reservation {
   /** The number that the transaction's writes carry, so that the leaders do not delay them. */
   get number(): number {
     return this.#id.number;
+  }
+
+  /** False once a leader has not confirmed a renewal, or the shards of the keys have split or merged. */
+  get isIntact(): boolean {
+    return !this.#hasLapsed && splitByShard(this.#port, this.#footprint).length === this.#granted;
   }
 
   /** Returns the row that came with the grant, if there is one. It is valid for one attempt. */
@@ -125,7 +133,10 @@ export class Reservation {
   #notify(routingKey: Buffer, action: 'renew' | 'release'): void {
     const value = ReserveStep.create({ id: this.#id, [action]: true });
     const deadlineMs = this.#port.runtime.nowMs() + reservationMs;
-    sendStep(this.#port, routingKey, { $case: 'reserve', value }, deadlineMs).catch(() => undefined);
+    sendStep(this.#port, routingKey, { $case: 'reserve', value }, deadlineMs).then(
+      ({ applied }) => (this.#hasLapsed ||= !applied),
+      () => (this.#hasLapsed = true),
+    );
   }
 }
 
