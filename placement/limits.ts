@@ -261,9 +261,11 @@ export const diskEvacuationRatio: number = 0.9;
  * brief reports of a full disk that follow a snapshot that did not fit.
  */
 export const fullDiskGraceMs = 60_000;
+/** Garbage explains a full disk if freeing it would leave this share more than the reserved bytes free. */
+export const fullDiskMarginShare = 0.1;
 /** For this many milliseconds after a disk was full, the store's usage at that time counts as its capacity. */
 export const fullDiskMemoryMs = 30 * 60_000;
-/** How long a store may take to reclaim the space of a removed replica, in milliseconds. */
+/** How long a store may take to reclaim the space of a removed replica or of other garbage, in milliseconds. */
 export const reclaimDelayMs = 5 * 60_000;
 /** Bytes added to each replica's size in balancing, because shards with less data all cost about the same. */
 export const replicaBaseBytes = 4 * 1024 * 1024;

@@ -24,6 +24,8 @@ import { entryAddsData } from './shard/adds_data.js';
 import { Checksums } from './shard/checksums.js';
 import { SessionSweeper } from './shard/session_sweeper.js';
 import { CommandExecutor } from './placement/command_executor.js';
+import type { DiskSpace } from '../src/gen/skerry/v1/meta.js';
+import type { SpaceFigures } from '../src/storage/space/account.js';
 import { DiskWatch } from './disk_watch.js';
 import { ExpirySweeper } from './expiry/expiry_sweeper.js';
 import { RestoredReplicas } from './history/restored_replicas.js';
@@ -384,6 +386,7 @@ export class Store {
     return {
       capacityBytes: capacityBytes === 0 ? this.diskWatch.totalBytes : capacityBytes,
       usedBytes: this.diskWatch.usedBytes,
+      space: spaceToWire(this.diskWatch.space),
       replicaCount: this.multi.groupCount,
       leaderCount: this.multi.leaderCount,
       incarnation,
@@ -424,4 +427,17 @@ export class Store {
     this.#failed = true;
     this.#parts.fatal(toError(error));
   }
+}
+
+/** Some figures are estimates, and the wire has only whole numbers. */
+function spaceToWire(space: SpaceFigures): DiskSpace {
+  const toWhole = (bytes: number): number => Math.max(0, Math.round(bytes));
+  return {
+    totalBytes: toWhole(space.totalBytes),
+    freeBytes: toWhole(space.freeBytes),
+    liveBytes: toWhole(space.liveBytes),
+    deadBytes: toWhole(space.deadBytes),
+    pinnedBytes: toWhole(space.pinnedBytes),
+    reservedBytes: toWhole(space.reservedBytes),
+  };
 }

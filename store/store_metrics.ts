@@ -128,6 +128,10 @@ function diskMetrics({ gauge }: Meter, { diskWatch, kv }: Store): void {
   gauge('disk_total_bytes', 'Size of the disk that holds the data directory.', () => diskWatch.totalBytes);
   gauge('disk_free_bytes', 'Free space on the disk of the data directory.', () => diskWatch.freeBytes);
   gauge('disk_used_bytes', 'Bytes that this store uses.', () => diskWatch.usedBytes);
+  gauge('disk_live_bytes', 'Used bytes that hold current data or the Raft log.', () => diskWatch.space.liveBytes);
+  gauge('disk_dead_bytes', 'Used bytes that collection can free.', () => diskWatch.space.deadBytes);
+  gauge('disk_pinned_bytes', 'Used bytes that only open snapshots keep.', () => diskWatch.space.pinnedBytes);
+  gauge('disk_reserved_bytes', "Free bytes set aside for the store's own work.", () => diskWatch.space.reservedBytes);
   gauge('disk_full', '1 while writes are refused because the disk is nearly full.', () => (kv.diskFull ? 1 : 0));
 }
 

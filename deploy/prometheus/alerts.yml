@@ -19,7 +19,10 @@ groups:
         labels: { severity: warning }
         annotations: { summary: '{{ $labels.instance }} is not connected to the placement leader' }
       - alert: SkerryDiskFilling
-        expr: skerry_disk_free_bytes / skerry_disk_total_bytes < 0.15
+        # Dead bytes return by themselves. A store of 0.6.0 or earlier has only the free bytes.
+        expr: >-
+          (skerry_disk_free_bytes + skerry_disk_dead_bytes - skerry_disk_reserved_bytes or skerry_disk_free_bytes)
+          / skerry_disk_total_bytes < 0.15
         for: 10m
         labels: { severity: warning }
         annotations: { summary: 'the disk of {{ $labels.instance }} has {{ $value | humanizePercentage }} left' }

@@ -125,6 +125,7 @@ function buildStoreRow({ view, monitor: { activity } }: PageContext['work'], sto
     state: enumName(StoreState, view.storeState(store)),
     usedBytes: report?.usedBytes ?? 0,
     capacityBytes: report?.capacityBytes ?? 0,
+    space: report?.space ?? null,
     leaders: view.leaders.countOn(storeId),
     replicas: view.state.shards.idsOn(storeId).size,
     readsPerS: summary?.perSecond.reads ?? null,

@@ -1,5 +1,6 @@
 import { isJointShard, replicaOn } from '../../src/model/shard_rules.js';
 import { diskBalanceRatioMax } from '../limits.js';
+import { countKeptBytes } from '../view/store_space.js';
 import { describeViolation } from '../planning/rules/describe_rules.js';
 import {
   computeFit,
@@ -185,7 +186,9 @@ function isFull({ view }: Change): (storeId: number) => boolean {
   return (storeId) => {
     const report = view.report(storeId);
     return (
-      report === undefined || report.diskFull || report.usedBytes >= diskBalanceRatioMax * view.capacityBytes(storeId)
+      report === undefined ||
+      report.diskFull ||
+      countKeptBytes(report) >= diskBalanceRatioMax * view.capacityBytes(storeId)
     );
   };
 }

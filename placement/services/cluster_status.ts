@@ -12,6 +12,8 @@ import { findDependentMachines, findSharedMachine } from '../view/failure_domain
 import { findFrozenIssues, findMirrorWarnings, listMirrors, type NamedMirror } from '../view/mirror_reports.js';
 import type { UnhealthyShards } from '../view/shard_census.js';
 import { keyspaceToWire, storeToWire } from './convert.js';
+import { describeFullDisk } from './disk_health.js';
+import { countKeptBytes } from '../view/store_space.js';
 import { findLimitWarnings } from './limits_service.js';
 import { findLinkIssues } from './link_issues.js';
 import { findMachineWarnings } from './machine_warnings.js';
@@ -156,8 +158,10 @@ function findReservationWarnings({ state }: PlacementMember): HealthWarning[] {
 
 function findCapacityWarnings(view: LeaderWork['view']): HealthWarning[] {
   return view.state.stores.withoutTombstones().flatMap(({ storeId }) => {
-    const { usedBytes = 0, capacityBytes = 0 } = view.report(storeId) ?? {};
-    if (capacityBytes === 0 || usedBytes <= capacityBytes || view.isDown(storeId)) return [];
+    const report = view.report(storeId);
+    if (report === undefined || view.isDown(storeId)) return [];
+    const { usedBytes, capacityBytes } = report;
+    if (capacityBytes === 0 || countKeptBytes(report) <= capacityBytes) return [];
     const use = `store ${storeId} uses ${formatSize(usedBytes)}, more than its capacity of ${formatSize(capacityBytes)}`;
     return { problem: `${use}: add a store, or raise capacity_bytes`, command: 'skerry store list' };
   });
@@ -357,7 +361,10 @@ function findStoreIssues(work: LeaderWork): HealthWarning[] {
     if (staysInMaintenance && view.isConnected(storeId)) {
       add('is in maintenance, so it gets no leaders or replicas', `skerry store drain ${storeId} --cancel`);
     }
-    if (report.diskFull) add('has a full disk: delete data, or add a store', 'skerry kv delete --prefix PREFIX');
+    if (report.diskFull) {
+      const { text, command } = describeFullDisk(report);
+      add(text, command);
+    }
     if (report.diskStalled) add('has a disk that does not sync', `skerry store drain ${storeId}`);
     const mark = view.slowStores.get(storeId);
     if (mark !== undefined && isSlowLeader(view, storeId)) found.push(describeSlowStore(mark));

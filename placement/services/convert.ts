@@ -50,6 +50,7 @@ export function storeToWire(store: StoreRecord, state: ClusterState, view: Clust
     ...(slowCause && { slowCause }),
     ...(view?.links.isUnreachable(store.storeId) === true && { unreachable: true }),
     ...(report?.accelerated !== undefined && { accelerated: report.accelerated }),
+    ...(report?.space !== undefined && { space: report.space }),
   };
 }
 

@@ -1,5 +1,6 @@
 import type { StoreReport } from '../../src/gen/skerry/v1/placement.js';
 import { fullDiskGraceMs, fullDiskMemoryMs, reclaimDelayMs, diskEvacuationRatio } from '../limits.js';
+import { countGarbageBytes, countKeptBytes, countUsableBytes, findFullDiskCause } from './store_space.js';
 
 interface DiskHistory {
   /** The time since which the store has continuously reported a full disk, or null. */
@@ -20,7 +21,8 @@ export class DiskPressure {
   readonly #disks = new Map<number, DiskHistory>();
 
   /** `replicaBytes` is the size of the store's replicas, as their leaders estimate it. */
-  recordReport(storeId: number, { diskFull, usedBytes }: StoreReport, replicaBytes: number, nowMs: number): void {
+  recordReport(storeId: number, report: StoreReport, replicaBytes: number, nowMs: number): void {
+    const { diskFull, usedBytes } = report;
     const disk = this.#disks.get(storeId) ?? {
       fullSinceMs: null,
       lastFull: null,
@@ -30,7 +32,7 @@ export class DiskPressure {
     this.#disks.set(storeId, disk);
     if (nowMs - disk.arrived.sinceMs >= arrivalPeriodMs)
       disk.arrived = { bytes: 0, earlierBytes: disk.arrived.bytes, sinceMs: nowMs };
-    const wasFullForLong = this.#isFullForLong(disk, nowMs);
+    const wasFullForLong = this.#isFullForLong(disk, report, nowMs);
     disk.fullSinceMs = diskFull ? (disk.fullSinceMs ?? nowMs) : null;
     if (diskFull && wasFullForLong) disk.lastFull = { usedBytes, atMs: nowMs };
     else if (nowMs - (disk.lastFull?.atMs ?? nowMs) > fullDiskMemoryMs) disk.lastFull = null;
@@ -45,7 +47,8 @@ export class DiskPressure {
    */
   capacityBytes(storeId: number, report: StoreReport): number {
     const usedWhenFull = this.#disks.get(storeId)?.lastFull?.usedBytes ?? 0;
-    return usedWhenFull === 0 ? report.capacityBytes : Math.min(report.capacityBytes, usedWhenFull);
+    const usableBytes = countUsableBytes(report);
+    return usedWhenFull === 0 ? usableBytes : Math.min(usableBytes, usedWhenFull);
   }
 
   recordArrival(storeId: number, bytes: number): void {
@@ -53,10 +56,10 @@ export class DiskPressure {
     if (disk !== undefined) disk.arrived.bytes += bytes;
   }
 
-  /** The rest of the store's capacity. It counts recent copies, which the report may not show yet. */
+  /** The rest of the store's usable space. It counts recent copies, which the report may not show yet. */
   freeBytes(storeId: number, report: StoreReport | undefined): number {
     if (report === undefined || report.capacityBytes === 0 || report.usedBytes === 0) return Infinity;
-    return report.capacityBytes - report.usedBytes - this.arrivedBytes(storeId);
+    return countUsableBytes(report) - countKeptBytes(report) - this.arrivedBytes(storeId);
   }
 
   /** The bytes of the recent copies to the store. */
@@ -67,7 +70,8 @@ export class DiskPressure {
 
   /**
    * Whether more replicas should leave the store. `planned` counts the moves in flight as complete. The
-   * space of replicas that have left recently counts as free, because reclaiming it takes minutes.
+   * space of replicas that have left recently counts as free, because reclaiming it takes minutes. So do
+   * dead and pinned bytes, which a move would not free any sooner.
    */
   needsRelief(
     storeId: number,
@@ -78,8 +82,10 @@ export class DiskPressure {
     const disk = this.#disks.get(storeId);
     if (disk === undefined) return false;
     // A full store reclaims space within seconds, so its reports are current.
-    if (this.#isFullForLong(disk, nowMs)) return true;
-    const freedBytes = Math.max(disk.peak.bytes, replicaBytes.now) - replicaBytes.planned;
+    if (this.#isFullForLong(disk, report, nowMs)) return true;
+    const leftBytes = Math.max(0, disk.peak.bytes - replicaBytes.now);
+    // The store's garbage includes the replicas that have left, as soon as it has measured them.
+    const freedBytes = Math.max(leftBytes, countGarbageBytes(report)) + replicaBytes.now - replicaBytes.planned;
     return report.capacityBytes > 0 && report.usedBytes - freedBytes >= report.capacityBytes * diskEvacuationRatio;
   }
 
@@ -87,7 +93,9 @@ export class DiskPressure {
     this.#disks.delete(storeId);
   }
 
-  #isFullForLong({ fullSinceMs }: DiskHistory, nowMs: number): boolean {
-    return fullSinceMs !== null && nowMs - fullSinceMs >= fullDiskGraceMs;
+  /** A store that garbage has filled gets time to free it. The time is limited, because it may be unable to. */
+  #isFullForLong({ fullSinceMs }: DiskHistory, { space }: StoreReport, nowMs: number): boolean {
+    const graceMs = findFullDiskCause(space) === 'live' ? fullDiskGraceMs : reclaimDelayMs;
+    return fullSinceMs !== null && nowMs - fullSinceMs >= graceMs;
   }
 }

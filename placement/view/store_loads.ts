@@ -1,8 +1,10 @@
+import type { StoreReport } from '../../src/gen/skerry/v1/placement.js';
 import { diskBalanceRatioMax } from '../limits.js';
 import type { ClusterView } from './cluster_view.js';
 import { computePlanEffect, type OperatorPlan } from '../operators/operator.js';
 import type { OperatorTable } from '../operators/operator_table.js';
 import type { StoreRecord } from '../state/state_records.js';
+import { countKeptBytes } from './store_space.js';
 
 /** A store's load as it will be once all changes in flight are complete. */
 export interface StoreLoad {
@@ -14,7 +16,7 @@ export interface StoreLoad {
   bytes: number;
   /** How many more bytes it can accept before its disk counts as nearly full. */
   spareBytes: number;
-  /** How many more bytes it can accept within its capacity. Replicas that are leaving still count. */
+  /** How many more bytes it can accept within its usable space. Replicas that are leaving still count. */
   freeBytes: number;
   leaders: number;
   /** The operations per second that its replicas handle. */
@@ -50,7 +52,7 @@ export function storeLoads(view: ClusterView, operators: OperatorTable): Map<num
       weight: weights.get(readCapacity(store)) ?? 1,
       replicas: view.state.shards.idsOn(store.storeId).size,
       bytes: view.usage.on(store.storeId).bytes,
-      spareBytes: spareBytes(view.capacityBytes(store.storeId), view.report(store.storeId)?.usedBytes ?? 0),
+      spareBytes: spareBytes(view.capacityBytes(store.storeId), view.report(store.storeId)),
       freeBytes: view.disks.freeBytes(store.storeId, view.report(store.storeId)),
       leaders: view.leaders.countOn(store.storeId),
       work: view.usage.on(store.storeId).work,
@@ -73,8 +75,9 @@ export function hasSpace(load: StoreLoad | undefined): boolean {
 }
 
 /** A store that has not reported its disk usage is assumed to have space. */
-function spareBytes(capacityBytes: number, usedBytes: number): number {
-  return capacityBytes === 0 || usedBytes === 0 ? Infinity : capacityBytes * diskBalanceRatioMax - usedBytes;
+function spareBytes(capacityBytes: number, report: StoreReport | undefined): number {
+  if (report === undefined || capacityBytes === 0 || report.usedBytes === 0) return Infinity;
+  return capacityBytes * diskBalanceRatioMax - countKeptBytes(report);
 }
 
 /** Adds a planned change to the loads as if it were complete. */

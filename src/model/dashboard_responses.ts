@@ -135,6 +135,10 @@ export interface StoreRow {
   readonly state: string;
   readonly usedBytes: number;
   readonly capacityBytes: number;
+  /** Null if the store has not reported its account of disk space. */
+  readonly space: Readonly<
+    Record<'liveBytes' | 'deadBytes' | 'pinnedBytes' | 'reservedBytes' | 'freeBytes', number>
+  > | null;
   readonly leaders: number;
   readonly replicas: number;
   /** The measurements of the last few seconds. They are null while the store does not report. */

@@ -33,6 +33,7 @@ const storeMetrics = [
   ...['groups', 'leaders', 'elections_started_total', 'snapshots_sent_total', 'snapshots_received_total'],
   ...['event_loop_lag_seconds', 'operations_in_flight', 'operations_in_flight_bytes', 'engine_write_backlog_bytes'],
   ...['busy_rejections_total', 'admission_refusals_total', 'deadlines_expired_total', 'raft_messages_dropped_total'],
+  ...['disk_live_bytes', 'disk_dead_bytes', 'disk_pinned_bytes', 'disk_reserved_bytes'],
   ...['disk_total_bytes', 'disk_free_bytes', 'disk_used_bytes', 'write_seconds', 'build_info'],
   ...['engine_compaction_debt_bytes', 'engine_level0_files', 'memory_account_bytes'],
   ...['disk_stalled', 'disk_full', 'placement_session_up', 'quarantined_replicas'],

@@ -89,6 +89,26 @@ tests:
           exp_samples: [{ labels: '{alertname="SkerryStoreWithoutPlacement"}', value: 1 }],
         }
 
+  - name: dead bytes do not fill a disk
+    interval: 1m
+    input_series:
+      - { series: 'skerry_disk_free_bytes{instance="s1"}', values: 10+0x30 }
+      - { series: 'skerry_disk_dead_bytes{instance="s1"}', values: 30+0x30 }
+      - { series: 'skerry_disk_reserved_bytes{instance="s1"}', values: 5+0x30 }
+      - { series: 'skerry_disk_total_bytes{instance="s1"}', values: 100+0x30 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 11m, exp_samples: [] }
+
+  - name: reserved bytes do
+    interval: 1m
+    input_series:
+      - { series: 'skerry_disk_free_bytes{instance="s1"}', values: 20+0x30 }
+      - { series: 'skerry_disk_dead_bytes{instance="s1"}', values: 0+0x30 }
+      - { series: 'skerry_disk_reserved_bytes{instance="s1"}', values: 10+0x30 }
+      - { series: 'skerry_disk_total_bytes{instance="s1"}', values: 100+0x30 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 11m, exp_samples: [{ labels: '{alertname="SkerryDiskFilling"}', value: 1 }] }
+
   - name: SkerryDiskFilling
     interval: 1m
     input_series:

@@ -60,6 +60,17 @@ function listFigures({ store: row, version, engine, uptimeMs, residentBytes }: S
     ['Event loop lag', '99th percentile', milliseconds(row.lagP99Ms)],
     ['Sync latency', 'mean', milliseconds(row.syncMs)],
     ['Disk used', `of ${bytes(row.capacityBytes)}`, bytes(row.usedBytes)],
+    ...listSpaceFigures(row.space),
+  ];
+}
+
+function listSpaceFigures(space: StoreDetail['store']['space']): Figure[] {
+  if (space === null) return [];
+  return [
+    ['Live', 'data and Raft log', bytes(space.liveBytes)],
+    ['Dead', 'awaits collection', bytes(space.deadBytes)],
+    ['Pinned', 'by open snapshots', bytes(space.pinnedBytes)],
+    ['Reserved', `of ${bytes(space.freeBytes)} free`, bytes(space.reservedBytes)],
   ];
 }
 

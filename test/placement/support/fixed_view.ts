@@ -1,5 +1,5 @@
 import { must } from '../../../src/base/assert.js';
-import { Partitioning, ReplicaRole } from '../../../src/gen/skerry/v1/meta.js';
+import { type DiskSpace, Partitioning, ReplicaRole } from '../../../src/gen/skerry/v1/meta.js';
 import { StoreReport } from '../../../src/gen/skerry/v1/placement.js';
 import { ClusterView } from '../../../placement/view/cluster_view.js';
 import { LeaderTable } from '../../../placement/view/leader_table.js';
@@ -35,6 +35,7 @@ export interface StoreSpec {
   readonly labels?: Readonly<Record<string, string>>;
   readonly capacity?: number;
   readonly used?: number;
+  readonly space?: DiskSpace | undefined;
   readonly diskFull?: boolean;
   readonly diskStalled?: boolean;
   readonly clockAheadMs?: number;
@@ -157,6 +158,7 @@ function heartbeat(view: ClusterView, storeId: number, spec: StoreSpec): void {
     ...StoreReport.create(),
     capacityBytes: spec.capacity ?? 1_000,
     usedBytes: spec.used ?? 0,
+    space: spec.space,
     diskFull: spec.diskFull ?? false,
     diskStalled: spec.diskStalled ?? false,
     wallMs: view.nowMs + (spec.clockAheadMs ?? 0),

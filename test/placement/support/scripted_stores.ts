@@ -61,6 +61,8 @@ export class ScriptedStore {
   /** The member list version that it reports. If undefined, it acts like a release that reports none. */
   membersVersion: number | undefined = undefined;
   raftTiming: RaftTiming | undefined = undefined;
+  /** Fields that replace those of its heartbeats. */
+  reportChanges: Partial<StoreReport> = {};
   ended = false;
   readonly #world: World;
   readonly #address: string;
@@ -112,7 +114,8 @@ export class ScriptedStore {
     const quarantinedCount = quarantined.length;
     const told = membersVersion === undefined ? {} : { membersVersion };
     const report = { address, capacityBytes: 1_000_000, incarnation: 1, reportIntervalMs: beatMs, raftTiming, ...told };
-    return StoreReport.create({ ...report, quarantined, quarantinedCount, supportedVersions, clusterVersion });
+    const own = { ...report, quarantined, quarantinedCount, supportedVersions, clusterVersion };
+    return StoreReport.create({ ...own, ...this.reportChanges });
   }
 
   #receive(frame: StoreSessionResponse): void {

@@ -23,7 +23,10 @@ const attemptsMax = 150;
 const pauseMs = 1_000;
 
 /** The numbers in these columns depend on the machine, or on the winner of an election. */
-const varyingColumns = ['LEADER', 'LEADERS', 'USED', 'CAPACITY', 'HEARTBEAT', 'SIZE', 'READS/S', 'WRITES/S'];
+const varyingColumns = [
+  ...['LEADER', 'LEADERS', 'USED', 'CAPACITY', 'HEARTBEAT', 'SIZE', 'READS/S', 'WRITES/S'],
+  ...['LIVE', 'DEAD', 'PINNED', 'RESERVED'],
+];
 
 function normalizeCell(cell: string, column = ''): string {
   if (column === 'VOTERS') return cell.split(',').sort().join();

@@ -252,6 +252,24 @@ export interface Store {
   accelerated?: boolean | undefined;
   /** True if the store reports to placement, but most other stores cannot connect to it. Otherwise absent. */
   unreachable?: boolean | undefined;
+  /** Absent if the store has not reported it, as a store of release 0.6.0 or older never does. */
+  space?: DiskSpace | undefined;
+}
+
+/** DiskSpace is a store's account of its disk. The live, dead and pinned bytes add up to the bytes that it uses. */
+export interface DiskSpace {
+  /** The size of the file system. Other programs may use a part of it. */
+  totalBytes: number;
+  /** The free space of the file system, which includes reserved_bytes. */
+  freeBytes: number;
+  /** The store's files, including its Raft log, except for their dead and pinned bytes. */
+  liveBytes: number;
+  /** Deleted and replaced data that collection can free. */
+  deadBytes: number;
+  /** Deleted and replaced data that open snapshots keep on the disk. */
+  pinnedBytes: number;
+  /** The free space that is set aside for the store's own work. It rejects writes if no more is free. */
+  reservedBytes: number;
 }
 
 /** VersionRange is the range of cluster versions that a server supports, both ends included. */
@@ -1510,6 +1528,7 @@ function createBaseStore(): Store {
     slowCause: undefined,
     accelerated: undefined,
     unreachable: undefined,
+    space: undefined,
   };
 }
 
@@ -1559,6 +1578,9 @@ export const Store: MessageFns<Store> = {
     }
     if (message.unreachable !== undefined) {
       writer.uint32(168).bool(message.unreachable);
+    }
+    if (message.space !== undefined) {
+      DiskSpace.encode(message.space, writer.uint32(178).fork()).join();
     }
     return writer;
   },
@@ -1696,6 +1718,14 @@ export const Store: MessageFns<Store> = {
             message.unreachable = reader.bool();
             continue;
           }
+          case 22: {
+            if (tag !== 178) {
+              break;
+            }
+
+            message.space = DiskSpace.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1728,6 +1758,123 @@ export const Store: MessageFns<Store> = {
     message.slowCause = object.slowCause ?? undefined;
     message.accelerated = object.accelerated ?? undefined;
     message.unreachable = object.unreachable ?? undefined;
+    message.space =
+      object.space !== undefined && object.space !== null ? DiskSpace.fromPartial(object.space) : undefined;
+    return message;
+  },
+};
+
+function createBaseDiskSpace(): DiskSpace {
+  return { totalBytes: 0, freeBytes: 0, liveBytes: 0, deadBytes: 0, pinnedBytes: 0, reservedBytes: 0 };
+}
+
+export const DiskSpace: MessageFns<DiskSpace> = {
+  encode(message: DiskSpace, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.totalBytes !== 0) {
+      writer.uint32(8).uint64(message.totalBytes);
+    }
+    if (message.freeBytes !== 0) {
+      writer.uint32(16).uint64(message.freeBytes);
+    }
+    if (message.liveBytes !== 0) {
+      writer.uint32(24).uint64(message.liveBytes);
+    }
+    if (message.deadBytes !== 0) {
+      writer.uint32(32).uint64(message.deadBytes);
+    }
+    if (message.pinnedBytes !== 0) {
+      writer.uint32(40).uint64(message.pinnedBytes);
+    }
+    if (message.reservedBytes !== 0) {
+      writer.uint32(48).uint64(message.reservedBytes);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): DiskSpace {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseDiskSpace();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.totalBytes = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.freeBytes = longToNumber(reader.uint64());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.liveBytes = longToNumber(reader.uint64());
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.deadBytes = longToNumber(reader.uint64());
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.pinnedBytes = longToNumber(reader.uint64());
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.reservedBytes = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<DiskSpace>): DiskSpace {
+    return DiskSpace.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<DiskSpace>): DiskSpace {
+    const message = createBaseDiskSpace();
+    message.totalBytes = object.totalBytes ?? 0;
+    message.freeBytes = object.freeBytes ?? 0;
+    message.liveBytes = object.liveBytes ?? 0;
+    message.deadBytes = object.deadBytes ?? 0;
+    message.pinnedBytes = object.pinnedBytes ?? 0;
+    message.reservedBytes = object.reservedBytes ?? 0;
     return message;
   },
 };

@@ -19,6 +19,7 @@ import { MemberList } from './members.js';
 import {
   BoundMarks,
   ClusterVersion,
+  DiskSpace,
   Epoch,
   Keyspace,
   Label,
@@ -168,6 +169,8 @@ export interface StoreReport {
   storedCatalog?: CatalogPosition | undefined;
   /** The replicas that have given up their rows for a shard that was split from theirs, and wait for a snapshot. */
   displacedCount?: number | undefined;
+  /** Absent if the store is of release 0.6.0 or older. */
+  space?: DiskSpace | undefined;
 }
 
 /** LinkReport describes the connections of a store to the other stores. */
@@ -1624,6 +1627,7 @@ function createBaseStoreReport(): StoreReport {
     reportsSnapshots: undefined,
     storedCatalog: undefined,
     displacedCount: undefined,
+    space: undefined,
   };
 }
 
@@ -1715,6 +1719,9 @@ export const StoreReport: MessageFns<StoreReport> = {
     }
     if (message.displacedCount !== undefined) {
       writer.uint32(800).uint32(message.displacedCount);
+    }
+    if (message.space !== undefined) {
+      DiskSpace.encode(message.space, writer.uint32(882).fork()).join();
     }
     return writer;
   },
@@ -1964,6 +1971,14 @@ export const StoreReport: MessageFns<StoreReport> = {
             message.displacedCount = reader.uint32();
             continue;
           }
+          case 110: {
+            if (tag !== 882) {
+              break;
+            }
+
+            message.space = DiskSpace.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2025,6 +2040,8 @@ export const StoreReport: MessageFns<StoreReport> = {
         ? CatalogPosition.fromPartial(object.storedCatalog)
         : undefined;
     message.displacedCount = object.displacedCount ?? undefined;
+    message.space =
+      object.space !== undefined && object.space !== null ? DiskSpace.fromPartial(object.space) : undefined;
     return message;
   },
 };

@@ -5,13 +5,13 @@ import { parseStoreName, resolveStoreId, type StoreName, storeNameHelp } from '.
 import { storeDrainCommand } from './store_drain.js';
 import { storeInspectCommand } from './store_inspect.js';
 import { storeSalvageCommand } from './store_salvage.js';
-import { storeColumns, storeView } from './store_view.js';
+import { storeListColumns, storeView } from './store_view.js';
 import { whyCommand } from './why_command.js';
 
 export function storeCommand(): Command {
   const list = adminCommand('list')
     .description('list stores')
-    .run(async (admin) => printRows((await admin.listStores()).map(storeView), storeColumns));
+    .run(async (admin) => printRows((await admin.listStores()).map(storeView), storeListColumns));
   const remove = adminCommand('remove')
     .description('permanently remove a stopped or lost store; it must hold no replicas')
     .argument('<store>', storeNameHelp, parseStoreName)

@@ -14,7 +14,7 @@ export function storeView({ replicaCount, leaderCount, ...store }: Store) {
   };
 }
 
-export const storeColumns: readonly Column<StoreView>[] = [
+const leadingColumns: readonly Column<StoreView>[] = [
   { title: 'STORE', value: (s) => s.storeId },
   { title: 'ADDRESS', value: (s) => s.address },
   {
@@ -28,6 +28,15 @@ export const storeColumns: readonly Column<StoreView>[] = [
   { title: 'REPLICAS', value: (s) => s.replicas },
   { title: 'USED', value: (s) => formatSize(s.usedBytes) },
   { title: 'CAPACITY', value: (s) => formatSize(s.capacityBytes) },
+];
+
+const spaceFields = { LIVE: 'liveBytes', DEAD: 'deadBytes', PINNED: 'pinnedBytes', RESERVED: 'reservedBytes' } as const;
+const spaceColumns: readonly Column<StoreView>[] = Object.entries(spaceFields).map(([title, field]) => ({
+  title,
+  value: ({ space }) => (space === undefined ? '-' : formatSize(space[field])),
+}));
+
+const trailingColumns: readonly Column<StoreView>[] = [
   { title: 'HEARTBEAT', value: (s) => (s.lastHeartbeatAgeMs < 0 ? '-' : `${s.lastHeartbeatAgeMs} ms ago`) },
   {
     title: 'LABELS',
@@ -37,3 +46,7 @@ export const storeColumns: readonly Column<StoreView>[] = [
         .join(','),
   },
 ];
+
+export const storeColumns: readonly Column<StoreView>[] = [...leadingColumns, ...trailingColumns];
+/** Only `store list` has room for the account of disk space. */
+export const storeListColumns: readonly Column<StoreView>[] = [...leadingColumns, ...spaceColumns, ...trailingColumns];

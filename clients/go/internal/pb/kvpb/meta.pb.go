@@ -987,6 +987,7 @@ type Store struct {
 	SlowCause          *string                `protobuf:"bytes,13,opt,name=slow_cause,json=slowCause,proto3,oneof" json:"slow_cause,omitempty"`
 	Accelerated        *bool                  `protobuf:"varint,20,opt,name=accelerated,proto3,oneof" json:"accelerated,omitempty"`
 	Unreachable        *bool                  `protobuf:"varint,21,opt,name=unreachable,proto3,oneof" json:"unreachable,omitempty"`
+	Space              *DiskSpace             `protobuf:"bytes,22,opt,name=space,proto3,oneof" json:"space,omitempty"`
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -1126,6 +1127,97 @@ func (x *Store) GetUnreachable() bool {
 	return false
 }
 
+func (x *Store) GetSpace() *DiskSpace {
+	if x != nil {
+		return x.Space
+	}
+	return nil
+}
+
+type DiskSpace struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	TotalBytes    uint64                 `protobuf:"varint,1,opt,name=total_bytes,json=totalBytes,proto3" json:"total_bytes,omitempty"`
+	FreeBytes     uint64                 `protobuf:"varint,2,opt,name=free_bytes,json=freeBytes,proto3" json:"free_bytes,omitempty"`
+	LiveBytes     uint64                 `protobuf:"varint,3,opt,name=live_bytes,json=liveBytes,proto3" json:"live_bytes,omitempty"`
+	DeadBytes     uint64                 `protobuf:"varint,4,opt,name=dead_bytes,json=deadBytes,proto3" json:"dead_bytes,omitempty"`
+	PinnedBytes   uint64                 `protobuf:"varint,5,opt,name=pinned_bytes,json=pinnedBytes,proto3" json:"pinned_bytes,omitempty"`
+	ReservedBytes uint64                 `protobuf:"varint,6,opt,name=reserved_bytes,json=reservedBytes,proto3" json:"reserved_bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DiskSpace) Reset() {
+	*x = DiskSpace{}
+	mi := &file_skerry_go_v1_meta_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DiskSpace) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DiskSpace) ProtoMessage() {}
+
+func (x *DiskSpace) ProtoReflect() protoreflect.Message {
+	mi := &file_skerry_go_v1_meta_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DiskSpace.ProtoReflect.Descriptor instead.
+func (*DiskSpace) Descriptor() ([]byte, []int) {
+	return file_skerry_go_v1_meta_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *DiskSpace) GetTotalBytes() uint64 {
+	if x != nil {
+		return x.TotalBytes
+	}
+	return 0
+}
+
+func (x *DiskSpace) GetFreeBytes() uint64 {
+	if x != nil {
+		return x.FreeBytes
+	}
+	return 0
+}
+
+func (x *DiskSpace) GetLiveBytes() uint64 {
+	if x != nil {
+		return x.LiveBytes
+	}
+	return 0
+}
+
+func (x *DiskSpace) GetDeadBytes() uint64 {
+	if x != nil {
+		return x.DeadBytes
+	}
+	return 0
+}
+
+func (x *DiskSpace) GetPinnedBytes() uint64 {
+	if x != nil {
+		return x.PinnedBytes
+	}
+	return 0
+}
+
+func (x *DiskSpace) GetReservedBytes() uint64 {
+	if x != nil {
+		return x.ReservedBytes
+	}
+	return 0
+}
+
 type VersionRange struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Min           uint32                 `protobuf:"varint,1,opt,name=min,proto3" json:"min,omitempty"`
@@ -1136,7 +1228,7 @@ type VersionRange struct {
 
 func (x *VersionRange) Reset() {
 	*x = VersionRange{}
-	mi := &file_skerry_go_v1_meta_proto_msgTypes[12]
+	mi := &file_skerry_go_v1_meta_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1148,7 +1240,7 @@ func (x *VersionRange) String() string {
 func (*VersionRange) ProtoMessage() {}
 
 func (x *VersionRange) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_v1_meta_proto_msgTypes[12]
+	mi := &file_skerry_go_v1_meta_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1161,7 +1253,7 @@ func (x *VersionRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionRange.ProtoReflect.Descriptor instead.
 func (*VersionRange) Descriptor() ([]byte, []int) {
-	return file_skerry_go_v1_meta_proto_rawDescGZIP(), []int{12}
+	return file_skerry_go_v1_meta_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *VersionRange) GetMin() uint32 {
@@ -1188,7 +1280,7 @@ type ClusterVersion struct {
 
 func (x *ClusterVersion) Reset() {
 	*x = ClusterVersion{}
-	mi := &file_skerry_go_v1_meta_proto_msgTypes[13]
+	mi := &file_skerry_go_v1_meta_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1200,7 +1292,7 @@ func (x *ClusterVersion) String() string {
 func (*ClusterVersion) ProtoMessage() {}
 
 func (x *ClusterVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_v1_meta_proto_msgTypes[13]
+	mi := &file_skerry_go_v1_meta_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1213,7 +1305,7 @@ func (x *ClusterVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterVersion.ProtoReflect.Descriptor instead.
 func (*ClusterVersion) Descriptor() ([]byte, []int) {
-	return file_skerry_go_v1_meta_proto_rawDescGZIP(), []int{13}
+	return file_skerry_go_v1_meta_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ClusterVersion) GetActive() uint32 {
@@ -1298,7 +1390,7 @@ const file_skerry_go_v1_meta_proto_rawDesc = "" +
 	"\x13requests_per_second\x18\x02 \x01(\rR\x11requestsPerSecond\"/\n" +
 	"\x05Label\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value\"\xca\x04\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value\"\x88\x05\n" +
 	"\x05Store\x12\x19\n" +
 	"\bstore_id\x18\x01 \x01(\x04R\astoreId\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12+\n" +
@@ -1317,10 +1409,23 @@ const file_skerry_go_v1_meta_proto_rawDesc = "" +
 	"\n" +
 	"slow_cause\x18\r \x01(\tH\x00R\tslowCause\x88\x01\x01\x12%\n" +
 	"\vaccelerated\x18\x14 \x01(\bH\x01R\vaccelerated\x88\x01\x01\x12%\n" +
-	"\vunreachable\x18\x15 \x01(\bH\x02R\vunreachable\x88\x01\x01B\r\n" +
+	"\vunreachable\x18\x15 \x01(\bH\x02R\vunreachable\x88\x01\x01\x122\n" +
+	"\x05space\x18\x16 \x01(\v2\x17.skerry_go.v1.DiskSpaceH\x03R\x05space\x88\x01\x01B\r\n" +
 	"\v_slow_causeB\x0e\n" +
 	"\f_acceleratedB\x0e\n" +
-	"\f_unreachable\"2\n" +
+	"\f_unreachableB\b\n" +
+	"\x06_space\"\xd3\x01\n" +
+	"\tDiskSpace\x12\x1f\n" +
+	"\vtotal_bytes\x18\x01 \x01(\x04R\n" +
+	"totalBytes\x12\x1d\n" +
+	"\n" +
+	"free_bytes\x18\x02 \x01(\x04R\tfreeBytes\x12\x1d\n" +
+	"\n" +
+	"live_bytes\x18\x03 \x01(\x04R\tliveBytes\x12\x1d\n" +
+	"\n" +
+	"dead_bytes\x18\x04 \x01(\x04R\tdeadBytes\x12!\n" +
+	"\fpinned_bytes\x18\x05 \x01(\x04R\vpinnedBytes\x12%\n" +
+	"\x0ereserved_bytes\x18\x06 \x01(\x04R\rreservedBytes\"2\n" +
 	"\fVersionRange\x12\x10\n" +
 	"\x03min\x18\x01 \x01(\rR\x03min\x12\x10\n" +
 	"\x03max\x18\x02 \x01(\rR\x03max\"D\n" +
@@ -1366,7 +1471,7 @@ func file_skerry_go_v1_meta_proto_rawDescGZIP() []byte {
 }
 
 var file_skerry_go_v1_meta_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_skerry_go_v1_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
+var file_skerry_go_v1_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
 var file_skerry_go_v1_meta_proto_goTypes = []any{
 	(ReplicaRole)(0),       // 0: skerry_go.v1.ReplicaRole
 	(Partitioning)(0),      // 1: skerry_go.v1.Partitioning
@@ -1384,8 +1489,9 @@ var file_skerry_go_v1_meta_proto_goTypes = []any{
 	(*KeyspaceLimits)(nil), // 13: skerry_go.v1.KeyspaceLimits
 	(*Label)(nil),          // 14: skerry_go.v1.Label
 	(*Store)(nil),          // 15: skerry_go.v1.Store
-	(*VersionRange)(nil),   // 16: skerry_go.v1.VersionRange
-	(*ClusterVersion)(nil), // 17: skerry_go.v1.ClusterVersion
+	(*DiskSpace)(nil),      // 16: skerry_go.v1.DiskSpace
+	(*VersionRange)(nil),   // 17: skerry_go.v1.VersionRange
+	(*ClusterVersion)(nil), // 18: skerry_go.v1.ClusterVersion
 }
 var file_skerry_go_v1_meta_proto_depIdxs = []int32{
 	0,  // 0: skerry_go.v1.Replica.role:type_name -> skerry_go.v1.ReplicaRole
@@ -1403,11 +1509,12 @@ var file_skerry_go_v1_meta_proto_depIdxs = []int32{
 	13, // 12: skerry_go.v1.Keyspace.limits:type_name -> skerry_go.v1.KeyspaceLimits
 	14, // 13: skerry_go.v1.Store.labels:type_name -> skerry_go.v1.Label
 	3,  // 14: skerry_go.v1.Store.state:type_name -> skerry_go.v1.StoreState
-	15, // [15:15] is the sub-list for method output_type
-	15, // [15:15] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	16, // 15: skerry_go.v1.Store.space:type_name -> skerry_go.v1.DiskSpace
+	16, // [16:16] is the sub-list for method output_type
+	16, // [16:16] is the sub-list for method input_type
+	16, // [16:16] is the sub-list for extension type_name
+	16, // [16:16] is the sub-list for extension extendee
+	0,  // [0:16] is the sub-list for field type_name
 }
 
 func init() { file_skerry_go_v1_meta_proto_init() }
@@ -1425,7 +1532,7 @@ func file_skerry_go_v1_meta_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skerry_go_v1_meta_proto_rawDesc), len(file_skerry_go_v1_meta_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   14,
+			NumMessages:   15,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

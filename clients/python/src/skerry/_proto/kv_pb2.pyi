@@ -359,6 +359,22 @@ class DiskFull(_message.Message):
     store_id: int
     def __init__(self, store_id: _Optional[int] = ...) -> None: ...
 
+class DiskSpace(_message.Message):
+    __slots__ = ("total_bytes", "free_bytes", "live_bytes", "dead_bytes", "pinned_bytes", "reserved_bytes")
+    TOTAL_BYTES_FIELD_NUMBER: _ClassVar[int]
+    FREE_BYTES_FIELD_NUMBER: _ClassVar[int]
+    LIVE_BYTES_FIELD_NUMBER: _ClassVar[int]
+    DEAD_BYTES_FIELD_NUMBER: _ClassVar[int]
+    PINNED_BYTES_FIELD_NUMBER: _ClassVar[int]
+    RESERVED_BYTES_FIELD_NUMBER: _ClassVar[int]
+    total_bytes: int
+    free_bytes: int
+    live_bytes: int
+    dead_bytes: int
+    pinned_bytes: int
+    reserved_bytes: int
+    def __init__(self, total_bytes: _Optional[int] = ..., free_bytes: _Optional[int] = ..., live_bytes: _Optional[int] = ..., dead_bytes: _Optional[int] = ..., pinned_bytes: _Optional[int] = ..., reserved_bytes: _Optional[int] = ...) -> None: ...
+
 class EncodedRange(_message.Message):
     __slots__ = ("start_key", "end_key", "prefix")
     START_KEY_FIELD_NUMBER: _ClassVar[int]
@@ -1262,7 +1278,7 @@ class SnapshotRow(_message.Message):
     def __init__(self, key: _Optional[bytes] = ..., row: _Optional[bytes] = ...) -> None: ...
 
 class Store(_message.Message):
-    __slots__ = ("store_id", "address", "labels", "state", "capacity_bytes", "used_bytes", "replica_count", "leader_count", "version", "engine", "last_heartbeat_age_ms", "disk_full", "slow_cause", "accelerated", "unreachable")
+    __slots__ = ("store_id", "address", "labels", "state", "capacity_bytes", "used_bytes", "replica_count", "leader_count", "version", "engine", "last_heartbeat_age_ms", "disk_full", "slow_cause", "accelerated", "unreachable", "space")
     STORE_ID_FIELD_NUMBER: _ClassVar[int]
     ADDRESS_FIELD_NUMBER: _ClassVar[int]
     LABELS_FIELD_NUMBER: _ClassVar[int]
@@ -1278,6 +1294,7 @@ class Store(_message.Message):
     SLOW_CAUSE_FIELD_NUMBER: _ClassVar[int]
     ACCELERATED_FIELD_NUMBER: _ClassVar[int]
     UNREACHABLE_FIELD_NUMBER: _ClassVar[int]
+    SPACE_FIELD_NUMBER: _ClassVar[int]
     store_id: int
     address: str
     labels: _containers.RepeatedCompositeFieldContainer[Label]
@@ -1293,7 +1310,8 @@ class Store(_message.Message):
     slow_cause: str
     accelerated: bool
     unreachable: bool
-    def __init__(self, store_id: _Optional[int] = ..., address: _Optional[str] = ..., labels: _Optional[_Iterable[_Union[Label, _Mapping]]] = ..., state: _Optional[_Union[StoreState, str]] = ..., capacity_bytes: _Optional[int] = ..., used_bytes: _Optional[int] = ..., replica_count: _Optional[int] = ..., leader_count: _Optional[int] = ..., version: _Optional[str] = ..., engine: _Optional[str] = ..., last_heartbeat_age_ms: _Optional[int] = ..., disk_full: _Optional[bool] = ..., slow_cause: _Optional[str] = ..., accelerated: _Optional[bool] = ..., unreachable: _Optional[bool] = ...) -> None: ...
+    space: DiskSpace
+    def __init__(self, store_id: _Optional[int] = ..., address: _Optional[str] = ..., labels: _Optional[_Iterable[_Union[Label, _Mapping]]] = ..., state: _Optional[_Union[StoreState, str]] = ..., capacity_bytes: _Optional[int] = ..., used_bytes: _Optional[int] = ..., replica_count: _Optional[int] = ..., leader_count: _Optional[int] = ..., version: _Optional[str] = ..., engine: _Optional[str] = ..., last_heartbeat_age_ms: _Optional[int] = ..., disk_full: _Optional[bool] = ..., slow_cause: _Optional[str] = ..., accelerated: _Optional[bool] = ..., unreachable: _Optional[bool] = ..., space: _Optional[_Union[DiskSpace, _Mapping]] = ...) -> None: ...
 
 class StoreNotFound(_message.Message):
     __slots__ = ("store_id",)
