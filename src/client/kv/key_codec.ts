@@ -98,6 +98,12 @@ export class KeyCodec {
     return KeyCodec.#queues.at([...toParts(whole), '}']).#root;
   }
 
+  /** Whether the bytes begin and end like a result of queuePrefix(). */
+  static isQueuePrefix(bytes: Buffer): boolean {
+    const end = Buffer.of(separator, stringCode, '}'.charCodeAt(0), 0, separator);
+    return bytes[0] === queueTag && bytes.subarray(-end.length).equals(end);
+  }
+
   static get #queues(): KeyCodec {
     return new KeyCodec(Buffer.of(queueTag)).at(['{']);
   }

@@ -1,8 +1,9 @@
 import { validateKey, validateRevision } from '../../client/core/arguments.js';
-import type { ClientMutation } from '../../client/core/mutations.js';
+import { asNotification, type ClientMutation } from '../../client/core/mutations.js';
 import { checkTransactionSize } from '../../client/core/transactions/write_buffer.js';
 import { invalidArgument, SkerryError } from '../../client/errors.js';
 import { type Key, KeyCodec } from '../../client/kv/key_codec.js';
+import { isNotificationKey } from '../../client/recipes/queue/queue.js';
 import { toMapKey } from '../../model/encoded_key.js';
 import type { HeldLock, Mutation, WriteRequest, WriteResponse } from '../../gen/skerry/gateway/v1/gateway.js';
 import { asBuffer } from '../../net/wire/generated_messages.js';
@@ -39,7 +40,7 @@ export function planWrite(request: WriteRequest, enqueued: readonly PlannedMutat
   }));
   for (const held of request.holding) checks.push(toHeldCheck(held));
   const isInTransaction = request.ticket !== undefined && request.isTransaction === true;
-  const mutations = request.mutations.map((one) => toClientMutation(one, isInTransaction));
+  const mutations = request.mutations.map((one) => markNotification(toClientMutation(one, isInTransaction), request));
   if (checks.length + mutations.length + enqueued.length === 0) {
     throw invalidArgument('mutations', 'BATCH_EMPTY', 'a write needs a mutation or a check');
   }
@@ -48,6 +49,13 @@ export function planWrite(request: WriteRequest, enqueued: readonly PlannedMutat
     throw invalidArgument('mutations', 'DUPLICATE_KEY', 'a write can change each key once: combine its mutations');
   }
   return { checks, mutations: mutations.concat(enqueued) };
+}
+
+/** Go and Python send the rows of their messages as puts. The key of a ticket must stay in its commit. */
+function markNotification(mutation: PlannedMutation, { reservedKeys, ticket }: WriteRequest): PlannedMutation {
+  const { key } = mutation;
+  if (!reservedKeys || mutation.type !== 'set' || mutation.value.length > 0 || !isNotificationKey(key)) return mutation;
+  return ticket !== undefined && key.equals(ticket.key) ? mutation : asNotification(mutation);
 }
 
 /** @throws SkerryError INVALID_ARGUMENT */

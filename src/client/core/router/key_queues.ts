@@ -29,8 +29,8 @@ export interface QueuedWrite extends KeyNode {
   moreKeyNodes: readonly KeyNode[] | null;
   /** The number of queues in which it waits for another write. */
   blockedQueues: number;
-  /** A key whose queue the write does not join. */
-  readonly unorderedKey?: Buffer | null;
+  /** Selects the keys whose queues the write does not join. `at` is an index in [key, ...moreKeys]. */
+  readonly isUnordered?: ((key: Buffer, at: number) => boolean) | null;
   /** The index in [key, ...moreKeys] from which the keys are those of checks, or -1. */
   readonly checksFrom: number;
 }
@@ -59,7 +59,7 @@ export class KeyQueueEntry<
   following: KeyNode | null = null;
   moreKeyNodes: readonly KeyNode[] | null = null;
   blockedQueues = 0;
-  unorderedKey: Buffer | null = null;
+  isUnordered: ((key: Buffer, at: number) => boolean) | null = null;
 
   constructor(write: W) {
     this.write = write;
@@ -106,13 +106,15 @@ export class KeyQueues<T extends QueuedWrite> {
    * later.
    */
   enter(write: T): boolean {
-    this.#queue(write);
+    if (write.isUnordered?.(write.key, 0) !== true) this.#queue(write);
     if (write.moreKeys.length > 0) {
       const { checksFrom } = write;
       write.moreKeyNodes = write.moreKeys.map((key, at) =>
         createNode(key, write, checksFrom >= 0 && at + 1 >= checksFrom),
       );
-      for (const node of write.moreKeyNodes) this.#queue(node);
+      for (const [at, node] of write.moreKeyNodes.entries()) {
+        if (write.isUnordered?.(node.key, at + 1) !== true) this.#queue(node);
+      }
     }
     if (this.#ranges.size > 0) this.#waitForRanges(write);
     return write.blockedQueues === 0;
@@ -224,7 +226,6 @@ export class KeyQueues<T extends QueuedWrite> {
   }
 
   #queue(node: KeyNode): void {
-    if (node.holder.unorderedKey?.equals(node.key) === true) return;
     const hash = hashKey(node.key);
     const first = this.#findHead(hash, node.key);
     const last = first?.previous ?? null;

@@ -1,5 +1,6 @@
 import type { Mutation, WriteResult } from '../../../net/wire/kv_codec.js';
 import { preparedKeysMax } from '../../limits.js';
+import { isNotification } from '../mutations.js';
 import { additionalKeys, type BatchContext, type BatchItem, createInit } from '../router/batch.js';
 import type { OperationInit, WriteConditions, WriteOperation } from '../router/operation.js';
 import type { KeyGroups } from '../router/operation_policy.js';
@@ -36,7 +37,12 @@ export class CommitOperation extends SuspendableWrite {
     this.#extras = extras;
     const { ticket } = conditions;
     // The ticket's key needs no key queue: gateway calls are unordered, and that key is never locked.
-    if (ticket !== undefined) this.queueEntry.unorderedKey = port.encodedKey(ticket.key);
+    // Neither does a notification, which unrelated enqueues share and whose order has no meaning.
+    if (ticket !== undefined || mutations.some(isNotification)) {
+      const ticketKey = ticket && port.encodedKey(ticket.key);
+      const notifies = mutations.map(isNotification);
+      this.queueEntry.isUnordered = (key, at) => notifies[at] === true || ticketKey?.equals(key) === true;
+    }
     this.queueEntry.checksFrom = mutations.length;
   }
 

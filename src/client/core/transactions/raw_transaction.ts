@@ -6,7 +6,7 @@ import { decodeRow, type DecodedRow } from '../../../net/wire/row_codec.js';
 import type { CountOptions, KeyLike, ScanOptions, UserKeyRange } from '../arguments.js';
 import * as check from '../arguments.js';
 import { invalidArgument, type SkerryError } from '../../errors.js';
-import { type ClientMutation, toWireMutation } from '../mutations.js';
+import { type ClientMutation, isNotification, toWireMutation } from '../mutations.js';
 import type { BatchContext } from '../router/batch.js';
 import { encodedRange, rangeAfterKey } from '../router/range_scan.js';
 import type { Ticket } from '../router/ticket.js';
@@ -311,7 +311,10 @@ export class TransactionAttempt {
   /** @internal See ReadSet.footprintRanges() for `wholeRanges`. */
   footprint(wholeRanges: boolean): Footprint {
     const ranges = this.reads.footprintRanges(wholeRanges);
-    return { reads: new Set(this.reads.keys.keys()), ranges, writes: new Set(this.#writes.keys.keys()) };
+    const writes = new Set<string>();
+    // The reservation of a notification key would delay the other enqueues that share it.
+    for (const { name, last } of this.#writes.keys.values()) if (!isNotification(last)) writes.add(name);
+    return { reads: new Set(this.reads.keys.keys()), ranges, writes };
   }
 
   #toSpan(options: TransactionScanOptions): PrefixedSpan | null {

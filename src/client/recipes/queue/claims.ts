@@ -1,5 +1,6 @@
 import type { OperationOptions } from '../../core/arguments.js';
 import { SkerryError } from '../../errors.js';
+import { DeadLetterWriter } from './dead_letter_writer.js';
 import { claimRacesMax, renewalSteps } from './limits.js';
 import type { StoredMessage } from './message_codec.js';
 import { MessageRow } from './message_row.js';
@@ -32,12 +33,17 @@ interface Found {
 export class Claims {
   readonly #settings: ConsumerSettings<StoredMessage>;
   readonly #stepMs: number;
+  readonly #deadLetters: DeadLetterWriter;
   readonly #readOptions: () => OperationOptions;
 
   constructor(settings: ConsumerSettings<StoredMessage>, readOptions: () => OperationOptions = () => ({})) {
     this.#settings = settings;
     this.#stepMs = Math.floor(settings.visibilityTimeoutMs / renewalSteps);
     this.#readOptions = readOptions;
+    this.#deadLetters = new DeadLetterWriter(settings, (error) => {
+      // The call has returned. The consumer that finds the expired lease repeats the move, and reports its errors.
+      if (!(error instanceof SkerryError)) throw error;
+    });
   }
 
   /** Hides the message for up to a visibility timeout from now. Returns null if the claim is lost. */
@@ -58,7 +64,7 @@ export class Claims {
 
   async fail(known: MessageClaim, error: unknown): Promise<void> {
     await this.#change(known, async ({ claim, row, message }) =>
-      (await recordFailure(this.#settings, row, message, error)) ? claim : null,
+      (await recordFailure(this.#settings, this.#deadLetters, row, message, error)) ? claim : null,
     );
   }
 

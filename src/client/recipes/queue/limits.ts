@@ -6,10 +6,7 @@ export const messageBytesMax = 1024 * 1024;
 export const messageDelayMsMax = 10 * 365 * 24 * 60 * 60 * 1000;
 /** The number of characters of a handler's error message that are stored with the message. */
 export const failureTextMax = 1_000;
-/**
- * The notification keys of a queue. Writes to one key wait for each other, so this is also the number of
- * enqueues that one client can have in a Raft round.
- */
+/** The notification keys of a queue. Clients up to 0.6.0 order their enqueues that share one. */
 export const notificationKeysMax = 256;
 /** The TTL of a notification. Consumers poll far more often, so none depends on an older one. */
 export const notificationTtlMs = 60_000;
@@ -42,8 +39,14 @@ export const ownHandlerWaitMs = 5_000;
 export const pollIntervalMs = 5_000;
 /** How often a consumer that skips locked messages checks them again. Each check waits at the store. */
 export const lockRecheckMs = 1_000;
-/** The stored messages that a consumer skips because they are locked. It waits behind further ones. */
-export const lockedMessagesMax = 1_000;
+/** The messages whose locks a consumer examines at a time. Each needs a request of its own. */
+export const probedMessagesMax = 1_000;
+/** How long a message occupies its consumer while it moves to a dead-letter queue. It is many writes. */
+export const deadLetterWaitMs = 250;
+/** The slower moves that a consumer keeps in flight beyond its concurrency. Further ones are postponed. */
+export const overdueDeadLettersMax = 100;
+/** How long a message without attempts is hidden while a consumer tries to move it. */
+export const deadLetterRetryMs = 30_000;
 /** The backoff of a consumer that cannot reach its queue. */
 export const pollRetryDelays: DelayBounds = { firstMs: 100, maxMs: 5_000 };
 /** The number of messages that a consumer claims in one poll. */

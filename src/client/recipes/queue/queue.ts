@@ -12,7 +12,7 @@ import {
 import { rejectGenerator } from '../../core/callbacks.js';
 import { closedError, hasErrorCode, invalidArgument, SkerryError } from '../../errors.js';
 import type { Scope } from '../../kv/entry.js';
-import { copyKey, type Key, type KeyPart, toParts } from '../../kv/key_codec.js';
+import { copyKey, type Key, KeyCodec, type KeyPart, toParts } from '../../kv/key_codec.js';
 import * as limits from './limits.js';
 import { decodeMessage, encodeMessage, type StoredMessage } from './message_codec.js';
 import { type ConsumerSettings, QueueConsumer } from './queue_consumer.js';
@@ -236,6 +236,11 @@ function toEnvelope(stored: StoredMessage, id: Buffer): Omit<QueueMessage<never>
     enqueuedAt: stored.enqueuedAtMs,
     lastError: stored.lastError === '' ? null : stored.lastError,
   };
+}
+
+/** Whether a key is a notification key of some queue. Its last byte is the number of the notification. */
+export function isNotificationKey(key: Buffer): boolean {
+  return key.subarray(-2, -1).equals(notificationsTag) && KeyCodec.isQueuePrefix(key.subarray(0, -2));
 }
 
 /** Returns the mutations that enqueue a message. A queue that is given by name belongs to `scope`. */

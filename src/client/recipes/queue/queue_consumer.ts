@@ -7,7 +7,15 @@ import type { ClientMutation } from '../../core/mutations.js';
 import type { KeyspaceClient } from '../../core/keyspace_client.js';
 import type { KeyChange } from '../../core/watch/watch_part.js';
 import { ClaimSpread } from './claim_spread.js';
-import { claimsMax, messageBytesMax, ownHandlerWaitMs, pollIntervalMs, pollRetryDelays } from './limits.js';
+import { DeadLetterWriter } from './dead_letter_writer.js';
+import {
+  claimsMax,
+  deadLetterRetryMs,
+  messageBytesMax,
+  ownHandlerWaitMs,
+  pollIntervalMs,
+  pollRetryDelays,
+} from './limits.js';
 import { expiredError, MessageLease } from './message_lease.js';
 import { MessageReader } from './message_reader.js';
 import { MessageRow } from './message_row.js';
@@ -84,6 +92,7 @@ export class QueueConsumer<M> {
   readonly #options: QueueConsumerOptions<M>;
   readonly #spread: ClaimSpread;
   readonly #reader: MessageReader;
+  readonly #deadLetters: DeadLetterWriter;
   /** The messages that are being handled, until their outcome is written. */
   readonly #deliveries = new Set<MessageLease>();
   /** The codes that were reported since the queue last worked. */
@@ -116,7 +125,8 @@ export class QueueConsumer<M> {
   constructor(options: QueueConsumerOptions<M>) {
     this.#options = options;
     this.#spread = new ClaimSpread(options.runtime);
-    this.#reader = new MessageReader(options.client, options.runtime, options.layout.messagePrefix);
+    this.#reader = new MessageReader(options.client, options.runtime, options.layout);
+    this.#deadLetters = new DeadLetterWriter(options, (error) => this.#report(error));
   }
 
   /** Resolves after stop() or abort(). Rejects after an error that no retry can fix. */
@@ -147,6 +157,7 @@ export class QueueConsumer<M> {
       }
       await this.#wait(pollIntervalMs);
     }
+    if (!this.#isAborted && this.#failure === null) await this.#deadLetters.finish();
     release?.cancel();
     if (this.#failure !== null) throw this.#failure.error;
   }
@@ -306,13 +317,17 @@ export class QueueConsumer<M> {
   /** Returns false if another consumer was faster. */
   async #claim(key: Buffer, stored: DecodedRow | null): Promise<boolean> {
     if (stored === null) return false;
-    const { client, layout, format } = this.#options;
+    const { client, layout, format, runtime } = this.#options;
     const row = new MessageRow(client, layout, key, stored.revision);
     const { message, isLeased } = format.decode(stored.value);
     if (!isLeased) return (await this.#lease(row, message)) !== null;
     // An expired lease is a failed attempt. The visibility timeout has served as its backoff.
     const next = format.retry(message, expiredError());
-    if (next === null) return row.remove(format.deadLetter(message, expiredError(), row.id));
+    if (next === null) {
+      // A new lease keeps the message out of the next polls if its dead-letter queue is unavailable.
+      if (!(await row.move(runtime.wallMs() + deadLetterRetryMs, stored.value))) return false;
+      return this.#deadLetters.move(row, format.deadLetter(message, expiredError(), row.id));
+    }
     if (this.#hasSuspect) {
       if (this.#lastDeferredKey?.compare(key) !== 1) this.#lastDeferredKey = key;
       return true;
@@ -364,18 +379,19 @@ export class QueueConsumer<M> {
     await lease.end();
     if (this.#isAborted) return;
     if (outcome.status === 'fulfilled') await row.remove();
-    else await recordFailure(this.#options, row, message, outcome.reason);
+    else await recordFailure(this.#options, this.#deadLetters, row, message, outcome.reason);
   }
 }
 
 /** Schedules the next attempt, or stores a dead letter. Returns false if the row has changed. */
 export function recordFailure<M>(
   { format, runtime }: ConsumerSettings<M>,
+  deadLetters: DeadLetterWriter,
   row: MessageRow,
   message: M,
   error: unknown,
 ): Promise<boolean> {
   const next = format.retry(message, error);
-  if (next === null) return row.remove(format.deadLetter(message, error, row.id));
+  if (next === null) return deadLetters.move(row, format.deadLetter(message, error, row.id));
   return row.move(runtime.wallMs() + next.delayMs, format.encode(next.message, false));
 }
