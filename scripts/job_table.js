@@ -167,6 +167,14 @@ export const jobs = {
     ],
     covers: `${servers} src/client/core src/frontends/redis`,
   },
+  'disk-space': {
+    subject: 'Both promises about disk space, with new seeds and each binding',
+    // The job `long` runs the first seed with the accelerator.
+    files: below('cluster/disk_space', 'plain harper'),
+    command: `export SEED=$S SEED_COUNT=2 STEPS=24 LIVE_MIB=800 && \
+      ${test} cluster/disk_space/accelerator. && ${test} --job disk-space`,
+    covers: 'src/storage src/consensus/log store/disk_watch.ts store/snapshots test/cluster/disk_space',
+  },
   model: {
     subject: 'The largest cases of the model of splits and merges',
     files: ['lifecycle_model/large_cases.'],

@@ -1,0 +1,3 @@
+import { runFile, withHarper } from '../../support/harper_runs.js';
+
+runFile('cluster/disk_space/plain.long.test.ts', withHarper);

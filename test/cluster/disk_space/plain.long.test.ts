@@ -1,0 +1,11 @@
+import t from 'tap';
+import { loadTestedBinding } from '../../storage/tested_binding.js';
+import { testDiskSpace } from './run.js';
+
+// harper.long.test.ts runs this file on the other binding.
+const { name } = await loadTestedBinding();
+testDiskSpace(t, {
+  name: `${name} without the accelerator`,
+  storeFlags: ['--engine-accelerator', 'false'],
+  factor: 2.5,
+});
