@@ -12,6 +12,7 @@ export function wrapDatabase(db: Database, replaced: Partial<Database>): Databas
     openView: db.openView.bind(db),
     prepareFlush: db.prepareFlush.bind(db),
     compactionState: db.compactionState.bind(db),
+    space: db.space.bind(db),
     close: db.close.bind(db),
     ...replaced,
   };

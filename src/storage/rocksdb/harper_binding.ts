@@ -5,8 +5,10 @@ import type { Row } from '../engine.js';
 import { afterAllKeys, fillKey, type RowRange } from '../keys.js';
 import { harperDeferredRangesMax, harperDeleteSliceKeys, harperGetSliceKeys, infoLogBytesMax } from '../limits.js';
 import { keyAfter } from '../../model/encoded_key.js';
+import { type BindingSpace, type CompactionOptions, fileBytesDefault, readBindingSpace } from './binding_space.js';
 import { readCompactionState } from './compaction_state.js';
 import { DeferredRanges, type RowWrite, type StoredRows, visibleParts } from './deferred_ranges.js';
+import { cacheFileList, type FileList } from './file_list.js';
 import type {
   HarperCursor,
   HarperDatabase,
@@ -36,8 +38,12 @@ import {
  * - Write batches. A batch is a list of operations that is committed as one transaction.
  * - Range tombstones. deleteRange() hides a range, whose keys are deleted in the background
  *   (deferred_ranges.ts).
- * - Seeking. A view is a transaction with a snapshot, and each seek opens a new cursor in it.
+ * - Seeking. A view is a transaction with a snapshot, and each read opens a new cursor in it. A cursor that stayed
+ *   open would keep the files that compactions replace.
  * - Keys of more than 4,096 bytes, a bound on the bytes of a multi-get, and exclusion within one process.
+ *
+ * The package makes every compaction copy the values in the oldest quarter of the blob files, and has no option
+ * for that. The store therefore reserves the space (binding_space.ts).
  *
  * The package resumes writing after a full disk. The adapter latches the first failure, as the storage thread
  * does, so no write is acknowledged after one that failed.
@@ -59,8 +65,6 @@ export function harperBinding(harper: HarperModule): RocksdbBinding {
 
 /** The longest key that the package's multi-get accepts. */
 const multiGetKeyBytesMax = 4_096;
-/** RocksDB's default, which the other binding uses too. */
-const writeBufferBytesDefault = 64 * 1024 * 1024;
 const infoLogLevelWarn = 2;
 const lowestKey = Buffer.from([0]);
 const noBytes = Buffer.alloc(0);
@@ -91,14 +95,14 @@ function openDatabase(harper: HarperModule, settings: StorageSettings): Database
 
 /** Opens the database, or joins the thread that has it open. */
 function connect(harper: HarperModule, settings: StorageSettings): HarperDatabase {
-  const { path, compression, writeBufferBytes, backgroundJobs } = withDefaults(settings);
+  const { path, compression, backgroundJobs } = withDefaults(settings);
   const database = harper.RocksDatabase.open(path, {
     encoding: 'binary',
     keyEncoding: 'binary',
     compression: compression ? 'zstd' : 'none',
     // There is one writer. Its locks never wait, whereas optimistic commits search the write buffer.
     pessimistic: true,
-    writeBufferSize: compression ? Math.ceil(writeBufferBytes / 4) : writeBufferBytesDefault,
+    writeBufferSize: toCompactionOptions(settings).writeBufferBytes,
     maxWriteBufferNumber: compression ? 4 : 2,
     // Keep as few flushed write buffers in memory as possible. The value 0 would select the maximum.
     maxWriteBufferSizeToMaintain: 1,
@@ -110,8 +114,15 @@ function connect(harper: HarperModule, settings: StorageSettings): HarperDatabas
   return database;
 }
 
+function toCompactionOptions(settings: StorageSettings): CompactionOptions {
+  const { compression, writeBufferBytes: budgetBytes, backgroundJobs } = withDefaults(settings);
+  const writeBufferBytes = compression ? Math.ceil(budgetBytes / 4) : fileBytesDefault;
+  return { writeBufferBytes, tableBytes: fileBytesDefault, backgroundJobs, collectsBlobs: true };
+}
+
 class Connection implements Database {
   readonly handle: StorageSettings;
+  readonly listFiles: () => FileList = cacheFileList((name) => this.#database.getDBProperty(name));
   readonly #harper: HarperModule;
   readonly #database: HarperDatabase;
   readonly #release: () => void;
@@ -119,6 +130,7 @@ class Connection implements Database {
   #nextStep: NodeJS.Immediate | null = null;
   /** The flush in progress. It never rejects. */
   #flush: Promise<void> | null = null;
+  #isCompacting = false;
   /** The first failed write, which may have been one in the background. Every later write throws it. */
   #failure: Error | null = null;
   #onTombstone: (key: Buffer) => void = () => undefined;
@@ -141,7 +153,22 @@ class Connection implements Database {
 
   compactionState(): CompactionState {
     const state = readCompactionState((name) => this.#database.getDBProperty(name));
-    return { ...state, isBusy: state.isBusy || this.#flush !== null || this.#deferred.current.length > 0 };
+    const isWorking = this.#flush !== null || this.#isCompacting || this.#deferred.current.length > 0;
+    return { ...state, isBusy: state.isBusy || isWorking };
+  }
+
+  space(): BindingSpace {
+    const options = toCompactionOptions(this.handle);
+    return readBindingSpace((name) => this.#database.getDBProperty(name), this.listFiles(), options);
+  }
+
+  /** Closing the database cancels the compaction. */
+  compact(): void {
+    this.#isCompacting = true;
+    void this.#database
+      .compact()
+      .catch((error: unknown) => void (this.#failure ??= translateError(error)))
+      .finally(() => (this.#isCompacting = false));
   }
 
   prepareFlush(): () => boolean {
@@ -198,7 +225,7 @@ class Connection implements Database {
     cursor.seek(lowestKey, afterAllKeys);
     return {
       seek: (start, end) => cursor.seek(start, end),
-      read: (rowsMax) => runLater(() => cursor.read(rowsMax)),
+      read: (rowsMax) => runLater(() => cursor.readAndSuspend(rowsMax)),
       close: () => {
         cursor.close();
         snapshot.abort();
@@ -281,7 +308,12 @@ class Connection implements Database {
       }
       transaction.commitSync();
     } catch (error) {
-      transaction.abort();
+      try {
+        transaction.abort();
+      } catch (abortError) {
+        // After a failed commit the rollback fails too. Only the first error names the cause, such as a full disk.
+        throw new AggregateError([error, abortError], errorMessage(error), { cause: abortError });
+      }
       throw error;
     }
   }
@@ -363,6 +395,8 @@ class VisibleRows implements RowCursor {
   #parts: RowRange[] = [];
   /** A read opens the cursor, so that it reports any failure. */
   #cursor: HarperCursor | null = null;
+  /** Where the part of the cursor ends. */
+  #end: Buffer = noBytes;
 
   constructor(reader: HarperReader, deferred: readonly RowRange[], options: ReadOptions, fillCache: boolean) {
     this.#reader = reader;
@@ -381,6 +415,17 @@ class VisibleRows implements RowCursor {
     return translateErrors(() => this.#read(rowsMax));
   }
 
+  /** Reads forwards, and leaves no cursor open. */
+  readAndSuspend(rowsMax: number): CursorRows {
+    const found = this.read(rowsMax);
+    const lastKey = found.rows.at(-2);
+    if (this.#cursor === null || lastKey === undefined) return found;
+    this.close();
+    const start = keyAfter(lastKey);
+    if (Buffer.compare(start, this.#end) < 0) this.#parts.push({ start, end: this.#end });
+    return found;
+  }
+
   close(): void {
     this.#cursor?.return();
     this.#cursor = null;
@@ -393,6 +438,7 @@ class VisibleRows implements RowCursor {
       if (this.#cursor === null) {
         const part = this.#parts.pop();
         if (part === undefined) return { rows, finished: true };
+        this.#end = part.end;
         this.#cursor = iterate(this.#reader, part, { reverse, values, fillCache: this.#fillCache });
       }
       const row = this.#cursor.next();

@@ -71,6 +71,8 @@ export interface HarperDatabase extends HarperReader {
   getDBProperty(name: string): string | undefined;
   syncWalSync(): void;
   flush(): Promise<void>;
+  /** Flushes, and compacts each level into the next. Tables that no upper one overlaps stay as they are. */
+  compact(): Promise<void>;
   close(): void;
 }
 

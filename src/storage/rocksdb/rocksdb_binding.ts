@@ -2,6 +2,7 @@ import type { Accelerator } from '../accelerator/accelerator.js';
 import { type CompactionStats, EngineError, type EngineErrorCode } from '../engine.js';
 import type { RowRange } from '../keys.js';
 import type { BindingSpace } from './binding_space.js';
+import type { FileList } from './file_list.js';
 
 /**
  * The interface between the storage thread and RocksDB. Each binding has an adapter that implements it and
@@ -45,7 +46,10 @@ export interface Database extends DatabaseReader {
   prepareFlush(): () => boolean;
   compactionState(): CompactionState;
   /** It is called a few times a second, so it must not read rows. */
-  space?(): BindingSpace;
+  space(): BindingSpace;
+  listFiles?(): FileList;
+  /** Starts to compact the write buffer and the upper levels into the last one. Only `harper` can. */
+  compact?(): void;
   /** No cursor or view may be open, and nothing may be used afterwards, or the process can crash. */
   close(): Promise<void>;
 }
