@@ -17,7 +17,7 @@ export function divideResult(members: readonly CommitMember[], whole: MemberResu
   // The loop undoes the additions, from the last write to the first.
   const remaining = [...whole.findings];
   const results: MemberResult[] = [];
-  for (const [later, { positions, operands }] of members.toReversed().entries()) {
+  for (const [later, { positions, operands, omitsResults = false }] of members.toReversed().entries()) {
     if (operands.length !== positions.length * counterBytes) return null;
     const findings: MutationResult[] = [];
     for (const [at, position] of positions.entries()) {
@@ -30,7 +30,7 @@ export function divideResult(members: readonly CommitMember[], whole: MemberResu
       if (counter === null) return null;
       remaining[position] = { ...finding, counter };
     }
-    results.push({ revision: whole.revision - later, findings });
+    results.push({ revision: whole.revision - later, findings: omitsResults ? [] : findings });
   }
   return results.reverse();
 }

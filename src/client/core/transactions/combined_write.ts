@@ -46,11 +46,13 @@ export class CombinedWrite {
     const items = this.#mutations.size + this.#checks.size + write.mutations.length + write.checks.length;
     const versions = this.#versions + write.mutations.length;
     if (bytes > preparedBytesMax || items > preparedKeysMax || versions > commandOpsMax) return false;
+    const { report, ticket } = this.#writes[0] ?? write;
+    const mayReport = report || ticket !== undefined;
     const mutations = new Map<string, Mutation>();
     for (const mutation of write.mutations) {
       const name = toMapKey(mutation.key);
       const earlier = this.#mutations.get(name)?.steps.at(-1)?.mutation;
-      const combined = earlier === undefined ? mutation : combineFolds(earlier, mutation, write.report);
+      const combined = earlier === undefined ? mutation : combineFolds(earlier, mutation, mayReport);
       if (combined === null || mutations.has(name) || this.#checks.has(name)) return false;
       mutations.set(name, combined);
     }
@@ -77,9 +79,8 @@ export class CombinedWrite {
   #matchesFirst({ ticket, report }: WriteContent): boolean {
     const [first] = this.#writes;
     if (first === undefined) return true;
-    if (report !== first.report) return false;
     // The commit point must be in the shard of every ticket.
-    return ticket === undefined || first.ticket?.key.equals(ticket.key) === true;
+    return ticket === undefined ? report === first.report : first.ticket?.key.equals(ticket.key) === true;
   }
 
   toContent(): WriteContent {
@@ -88,34 +89,35 @@ export class CombinedWrite {
     const changes = [...this.#mutations.values()];
     const mutations = changes.map(({ steps }) => must(steps.at(-1), 'a writer').mutation);
     const shared = first.mutations.find((_, position) => changes[position]?.steps.length !== 1);
+    const report = writes.some((write) => write.report);
     return {
       mutations,
       checks: [...this.#checks.values()],
       rangeLocks: this.#ranges.locks,
-      report: first.report,
+      report,
       after: Math.max(...writes.map(({ after }) => after)),
       reservation: 0,
       writer: writes.find(({ writer = 0 }) => writer !== 0)?.writer ?? 0,
       commitKey: (first.ticket ?? shared)?.key,
-      members: writes.map((write) => this.#toMember(write)),
+      members: writes.map((write) => this.#toMember(write, report)),
       writers: changes.map((change) => toWriters(change, writes.length)),
     };
   }
 
-  #toMember({ ticket, report, mutations }: WriteContent): CommitMember {
+  #toMember({ ticket, report, mutations }: WriteContent, groupReports: boolean): CommitMember {
     const { sessionId = 0, sequence = 0, ackedBelow = 0 } = ticket ?? {};
-    const reported = report ? mutations : [];
+    const reported = groupReports ? mutations : [];
     const positions = reported.map(({ key }) => must(this.#mutations.get(toMapKey(key)), 'a change').position);
-    const operands = joinOperands(reported);
-    return { sessionId, sequence, ackedBelow, isRecent: ticket?.isRecent() ?? false, operands, positions };
+    const results = { operands: joinOperands(reported), positions, omitsResults: groupReports && !report };
+    return { sessionId, sequence, ackedBelow, isRecent: ticket?.isRecent() ?? false, ...results };
   }
 }
 
 /** Returns null unless one operation on a counter has the effect of these two. */
-function combineFolds(earlier: Mutation, later: Mutation, report: boolean): Mutation | null {
+function combineFolds(earlier: Mutation, later: Mutation, mayReport: boolean): Mutation | null {
   if (earlier.kind !== 'fold' || later.kind !== 'fold' || earlier.by !== later.by) return null;
   // Only the earlier values of a sum follow from its final value.
-  if (report && later.by !== 'sum') return null;
+  if (mayReport && later.by !== 'sum') return null;
   if ((earlier.expireInMs ?? 0) !== (later.expireInMs ?? 0)) return null;
   if ((earlier.keepExpiry ?? false) !== (later.keepExpiry ?? false)) return null;
   const operand = foldCounter(later, earlier.operand);

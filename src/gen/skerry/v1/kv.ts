@@ -452,6 +452,8 @@ export interface CommitMember {
   operands: Uint8Array;
   /** With `report` and `writers`, the position of each of its mutations among those of the transaction. */
   positions: number[];
+  /** With `report`, this write has not asked for results, and gets none. Its caller may lack the grant to read them. */
+  omitsResults?: boolean | undefined;
 }
 
 /** The results of the mutations that a transaction has prepared in other shards. */
@@ -3925,7 +3927,15 @@ export const CommitMembers: MessageFns<CommitMembers> = {
 };
 
 function createBaseCommitMember(): CommitMember {
-  return { sessionId: 0, sequence: 0, ackedBelow: 0, isRecent: false, operands: new Uint8Array(0), positions: [] };
+  return {
+    sessionId: 0,
+    sequence: 0,
+    ackedBelow: 0,
+    isRecent: false,
+    operands: new Uint8Array(0),
+    positions: [],
+    omitsResults: undefined,
+  };
 }
 
 export const CommitMember: MessageFns<CommitMember> = {
@@ -3951,6 +3961,9 @@ export const CommitMember: MessageFns<CommitMember> = {
         writer.uint32(v);
       }
       writer.join();
+    }
+    if (message.omitsResults !== undefined) {
+      writer.uint32(56).bool(message.omitsResults);
     }
     return writer;
   },
@@ -4026,6 +4039,14 @@ export const CommitMember: MessageFns<CommitMember> = {
 
             break;
           }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.omitsResults = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4049,6 +4070,7 @@ export const CommitMember: MessageFns<CommitMember> = {
     message.isRecent = object.isRecent ?? false;
     message.operands = object.operands ?? new Uint8Array(0);
     message.positions = object.positions?.map((e) => e) || [];
+    message.omitsResults = object.omitsResults ?? undefined;
     return message;
   },
 };

@@ -274,20 +274,22 @@ class ClusterVersion(_message.Message):
     def __init__(self, active: _Optional[int] = ..., required: _Optional[int] = ...) -> None: ...
 
 class CommitMember(_message.Message):
-    __slots__ = ("session_id", "sequence", "acked_below", "is_recent", "operands", "positions")
+    __slots__ = ("session_id", "sequence", "acked_below", "is_recent", "operands", "positions", "omits_results")
     SESSION_ID_FIELD_NUMBER: _ClassVar[int]
     SEQUENCE_FIELD_NUMBER: _ClassVar[int]
     ACKED_BELOW_FIELD_NUMBER: _ClassVar[int]
     IS_RECENT_FIELD_NUMBER: _ClassVar[int]
     OPERANDS_FIELD_NUMBER: _ClassVar[int]
     POSITIONS_FIELD_NUMBER: _ClassVar[int]
+    OMITS_RESULTS_FIELD_NUMBER: _ClassVar[int]
     session_id: int
     sequence: int
     acked_below: int
     is_recent: bool
     operands: bytes
     positions: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, session_id: _Optional[int] = ..., sequence: _Optional[int] = ..., acked_below: _Optional[int] = ..., is_recent: _Optional[bool] = ..., operands: _Optional[bytes] = ..., positions: _Optional[_Iterable[int]] = ...) -> None: ...
+    omits_results: bool
+    def __init__(self, session_id: _Optional[int] = ..., sequence: _Optional[int] = ..., acked_below: _Optional[int] = ..., is_recent: _Optional[bool] = ..., operands: _Optional[bytes] = ..., positions: _Optional[_Iterable[int]] = ..., omits_results: _Optional[bool] = ...) -> None: ...
 
 class CommitMembers(_message.Message):
     __slots__ = ("members",)
