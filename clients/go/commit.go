@@ -139,7 +139,7 @@ func (c *Client) commitWithTicket(ctx context.Context, w *commit) (*gatewaypb.Wr
 	}
 	defer pass.leave(false)
 	// A ticket that was issued before the wait could be older than the shard remembers.
-	issued, finish := c.issueTicket(ctx, w.chooseTicketKey())
+	issued, finish := c.issueTicket(ctx, c.tickets.uses.chooseKey(w.listCounters(), w.choosePlainKey()))
 	defer finish()
 	request.ReservedKeys, request.Ticket, request.IsTransaction = true, issued, &w.isTransaction
 	response := new(gatewaypb.WriteResponse)
@@ -154,13 +154,19 @@ func (c *Client) commitWithTicket(ctx context.Context, w *commit) (*gatewaypb.Wr
 	return response, nil
 }
 
-// chooseTicketKey prefers a key that other writers may share, because the key of a ticket is never locked.
-func (w *commit) chooseTicketKey() []byte {
-	key := w.mutations[0].Key
+func (w *commit) listCounters() (keys [][]byte) {
 	for _, m := range w.mutations {
 		if _, isIncrement := m.Op.(*gatewaypb.Mutation_Increment); isIncrement {
-			return m.Key
+			keys = append(keys, m.Key)
 		}
+	}
+	return keys
+}
+
+// choosePlainKey returns the ticket's key for a write without counters. Other writers may share a checked key.
+func (w *commit) choosePlainKey() []byte {
+	key := w.mutations[0].Key
+	for _, m := range w.mutations {
 		if len(w.checks) > 0 && slices.Equal(m.Key, w.checks[0].Key) {
 			key = m.Key
 		}

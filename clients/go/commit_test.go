@@ -91,6 +91,33 @@ func TestTicketIsReplacedByARecordOnlyIfNothingWasApplied(t *testing.T) {
 	expect(t, second.Ticket == nil && second.IdempotencyKey != "" && receive(t, result).Applied, true)
 }
 
+func TestTicketTakesTheSharedCounter(t *testing.T) {
+	cluster, db := startClusterWithTickets(t)
+	for _, own := range []string{"a1", "a2"} {
+		var request gatewaypb.WriteRequest
+		result := startAtomic(t, db.Atomic().Increment(own, 1).Increment("z", 1))
+		cluster.nextCall(&request).reply(t, &gatewaypb.WriteResponse{Applied: true})
+		receive(t, result)
+		expect(t, string(request.Ticket.Key) == "z", own != "a1")
+	}
+
+	result := start(func() error {
+		return db.Transaction(t.Context(), func(_ context.Context, tx *Tx) error {
+			return errors.Join(tx.Increment("a3", 1), tx.Increment("z", 1), tx.Put("b", 1))
+		})
+	})
+	var request gatewaypb.WriteRequest
+	cluster.nextCall(&request).reply(t, &gatewaypb.WriteResponse{Applied: true, Revision: 7})
+	check(t, receive(t, result))
+	expect(t, string(request.Ticket.Key), "z")
+
+	uses := &db.tickets.uses
+	for own := range 3 * countedKeysMax {
+		expect(t, string(uses.chooseKey([][]byte{[]byte(strconv.Itoa(own)), []byte("z")}, nil)), "z")
+		expect(t, len(uses.counts) <= countedKeysMax, true)
+	}
+}
+
 func TestWriterThatHasLostRetriesAtTheLeader(t *testing.T) {
 	cluster, db := startClusterWithTickets(t)
 	write := db.Atomic().Check("a", 5).Put("a", 1)

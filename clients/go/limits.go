@@ -164,6 +164,8 @@ const (
 	// A key counts as contended for longer than a leader remembers the loss of a writer.
 	contendedFor     = 2 * time.Second
 	contendedKeysMax = 4096
+	// countedKeysMax bounds the counters whose uses a client remembers, in order to choose the keys of tickets.
+	countedKeysMax = 1024
 	// Without a session for tickets, a commit uses a record after ticketWaitMax. Placement is asked again after
 	// ticketRequestInterval, because the cluster may have been upgraded.
 	ticketWaitMax         = time.Second

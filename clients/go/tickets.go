@@ -1,6 +1,7 @@
 package skerry
 
 import (
+	"bytes"
 	"context"
 	"sync"
 	"sync/atomic"
@@ -29,11 +30,50 @@ type ticketSession struct {
 // ticket instead would let a dead shard stop the commits to all others.
 type ticketIssuer struct {
 	current atomic.Pointer[ticketSession]
+	uses    counterUses
 
 	mutex       sync.Mutex
 	requestedAt time.Time
 	// firstRequest ends with the first request for the id. No commit waits for a later one.
 	firstRequest context.Context
+}
+
+// counterUses counts how often the commits with tickets have changed each counter.
+type counterUses struct {
+	mutex  sync.Mutex
+	counts map[string]int
+}
+
+// chooseKey returns the key for the ticket of a commit, which is plainKey if it has no counters. The key of a ticket
+// is never locked, and only tickets with one key can share a group commit. It is therefore the most used counter.
+func (u *counterUses) chooseKey(counters [][]byte, plainKey []byte) []byte {
+	if len(counters) == 0 {
+		return plainKey
+	}
+	u.mutex.Lock()
+	defer u.mutex.Unlock()
+	chosen, most := counters[0], 0
+	for _, key := range counters {
+		// A tie goes to the lowest key, so that clients agree whatever the order of their mutations is.
+		if count := u.counts[string(key)]; count > most || count > 0 && count == most && bytes.Compare(key, chosen) < 0 {
+			chosen, most = key, count
+		}
+	}
+	if u.counts == nil {
+		u.counts = map[string]int{}
+	}
+	for _, key := range counters {
+		u.counts[string(key)]++
+	}
+	// Halving forgets the rare counters first.
+	for len(u.counts) > countedKeysMax {
+		for key, count := range u.counts {
+			if u.counts[key] = count / 2; count == 1 {
+				delete(u.counts, key)
+			}
+		}
+	}
+	return chosen
 }
 
 // issueTicket returns nil if the cluster is too old or placement is unavailable. After finish, the shards may

@@ -244,7 +244,7 @@ func (t *transaction) commit(ctx context.Context, tx *Tx, request *gatewaypb.Tra
 	if response == nil && err == nil {
 		if tx.writtenKey != nil && !t.needsRecord {
 			var finish func()
-			request.Ticket, finish = t.client.issueTicket(ctx, tx.writtenKey)
+			request.Ticket, finish = t.client.issueTicket(ctx, t.client.tickets.uses.chooseKey(tx.counters, tx.writtenKey))
 			defer finish()
 		}
 		response, err = tx.exchange(request)

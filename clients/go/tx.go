@@ -46,7 +46,9 @@ type ReadTx struct {
 	hasWritten  bool
 	// writtenKey is that of the last mutation, or nil.
 	writtenKey []byte
-	leased     leasedKeys
+	// counters has the keys of the first increments, which are the candidates for the key of a ticket.
+	counters [][]byte
+	leased   leasedKeys
 }
 
 // Tx is an attempt that can also write. Its writes are buffered, and are applied together at the commit. A write
@@ -169,6 +171,9 @@ func (tx *Tx) mutate(m mutation, err error) error {
 	return tx.buffer(m.Mutation, err, func() {
 		tx.unsent.Mutations, tx.hasWritten = append(tx.unsent.Mutations, m.Mutation), true
 		tx.writtenKey = m.Key
+		if _, isIncrement := m.Op.(*gatewaypb.Mutation_Increment); isIncrement && len(tx.counters) < countedKeysMax {
+			tx.counters = append(tx.counters, m.Key)
+		}
 		tx.leased.record(m)
 	})
 }

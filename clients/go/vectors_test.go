@@ -35,6 +35,10 @@ type windowStep struct {
 }
 
 type vector struct {
+	Commits []struct {
+		Counters []string
+		Chosen   string
+	}
 	Steps                                         []windowStep
 	Results, Writes                               int
 	Key                                           keyVector
@@ -114,6 +118,16 @@ func TestSharedVectors(t *testing.T) {
 					w.observe(time.Duration(step.Ms)*time.Millisecond, step.Served, step.Waiters)
 				}
 				expect(t, w.size, step.Size)
+			}
+		},
+		"ticket_keys": func(t *testing.T, v vector) {
+			var uses counterUses
+			for _, commit := range v.Commits {
+				var counters [][]byte
+				for _, key := range commit.Counters {
+					counters = append(counters, []byte(key))
+				}
+				expect(t, string(uses.chooseKey(counters, []byte("plain"))), commit.Chosen)
 			}
 		},
 		"names": func(t *testing.T, v vector) {

@@ -5,14 +5,16 @@ from typing import Any
 
 import grpc
 import pytest
-from clusters import raises
+from clusters import VECTORS, raises
 from fake_cluster import FakeCluster, shard
 
+import skerry
 from skerry import _limits as limits
 from skerry._contention import Contention
 from skerry._proto import gateway_pb2 as pb
 from skerry._proto import kv_pb2 as kv
 from skerry._router import FENCE_REVISION
+from skerry._tickets import CounterUses
 
 UNDETERMINED = kv.Error(undetermined=kv.Undetermined())
 SPLIT = kv.Error(epoch_not_match=kv.EpochNotMatch(current_shards=[shard(1, b"", b"f", 2), shard(3, b"f", b"m", 2)]))
@@ -54,6 +56,39 @@ async def test_a_ticket_is_retried_until_it_is_used_up(fake: FakeCluster, monkey
     assert await serve_write(fake, applied=False) == first
     last = await serve_write(fake)
     assert (last.HasField("ticket"), bool(last.idempotency_key), (await commit).applied) == (False, True, True)
+
+
+async def test_a_ticket_takes_the_shared_counter(fake: FakeCluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def add(tx: skerry.AsyncTransaction) -> None:
+        tx.increment("a3")
+        tx.increment("z")
+        tx.put("b", 1)
+
+    monkeypatch.setattr(limits, "TICKET_WAIT_MAX", 600)
+    await fake.client.connect()
+    fake.client._cluster.placement.cluster_version = 11
+    for own, expected in (("a1", b"a1"), ("a2", b"z")):
+        commit = asyncio.create_task(fake.client.atomic().increment(own).increment("z").commit())
+        assert (await serve_write(fake)).ticket.key == expected
+        await commit
+    transaction = asyncio.create_task(fake.client.transaction(add))
+    assert (await serve_write(fake)).ticket.key == b"z"
+    await transaction
+
+
+def test_the_keys_of_tickets_follow_the_vectors() -> None:
+    for vector in VECTORS["ticket_keys"]:
+        uses = CounterUses()
+        for commit in vector["commits"]:
+            assert uses.choose_key([key.encode() for key in commit["counters"]], b"plain").decode() == commit["chosen"]
+
+
+def test_the_counted_keys_are_bounded() -> None:
+    uses = CounterUses()
+    uses.choose_key([b"z"], b"")
+    for own in range(3 * limits.COUNTED_KEYS_MAX):
+        assert uses.choose_key([b"%d" % own, b"z"], b"") == b"z"
+        assert len(uses._counts) <= limits.COUNTED_KEYS_MAX
 
 
 async def test_a_writer_that_has_lost_retries_at_the_leader(fake: FakeCluster) -> None:

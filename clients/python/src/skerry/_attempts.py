@@ -58,6 +58,8 @@ class Attempt:
         self.is_read_only = run.is_read_only
         self.server = server
         self.written_key: bytes | None = None
+        self.counters: list[bytes] = []
+        """The keys of the first increments, which are the candidates for the key of a ticket."""
         self.reads = reads
         self.declared = to_entry(first.results[0]) if first.results else None
         """The entry of the key of update()."""
@@ -91,6 +93,8 @@ class Attempt:
             self.has_written = True
         if isinstance(write, pb.Mutation):
             self.written_key = write.key
+            if write.HasField("increment") and len(self.counters) < limits.COUNTED_KEYS_MAX:
+                self.counters.append(write.key)
         self._unsent.append(write)
 
     async def read(self, request: pb.TransactionRequest) -> pb.TransactionResponse:
@@ -297,6 +301,8 @@ class Run:
         if not isinstance(stream := attempt.server, Duplex):
             return None
         key = None if self._needs_record else attempt.written_key
+        if key is not None:
+            key = self.gateway.tickets.uses.choose_key(attempt.counters, key)
         async with self.gateway.tickets.issued(key, self.deadline) as ticket:
             return await self._commit_at(stream, attempt, ticket)
 

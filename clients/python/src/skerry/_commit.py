@@ -96,8 +96,10 @@ class Commit:
         if not await self._gateway.tickets.open_session(deadline):
             return None
         gateway, checked = self._gateway, {one.key for one in self._checks}
-        # The key of a ticket is never locked, so it should be one that other writers may share.
-        key = max(self._mutations, key=lambda one: (one.HasField("increment"), one.key in checked)).key
+        # Other writers may share a checked key.
+        plain_key = max(self._mutations, key=lambda one: one.key in checked).key
+        counters = [one.key for one in self._mutations if one.HasField("increment")]
+        key = gateway.tickets.uses.choose_key(counters, plain_key)
         request = pb.WriteRequest(
             keyspace=gateway.cluster.keyspace,
             checks=self._checks,

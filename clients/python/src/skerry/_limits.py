@@ -45,6 +45,8 @@ LOCAL_UPDATE_WAIT_MAX = 0.25
 # A key counts as contended for longer than a leader remembers the loss of a writer.
 CONTENDED_FOR = 2.0
 CONTENDED_KEYS_MAX = 4096
+# The counters whose uses a client remembers, in order to choose the keys of tickets.
+COUNTED_KEYS_MAX = 1024
 # Without a session for tickets, a commit uses an idempotency record after this time.
 TICKET_WAIT_MAX = 1.0
 # The backoff, from about one round trip up to a small fraction of an election.

@@ -9,8 +9,8 @@ ticket instead would let a dead shard stop the commits to all others.
 import asyncio
 import math
 import time
-from collections import OrderedDict
-from collections.abc import AsyncIterator
+from collections import Counter, OrderedDict
+from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 
 from skerry import _limits as limits
@@ -22,8 +22,33 @@ _TICKET_VERSION = 11
 TICKET_EXPIRED = "TICKET_EXPIRED"
 
 
+class CounterUses:
+    """Counts how often the commits with tickets have changed each counter."""
+
+    def __init__(self) -> None:
+        self._counts: Counter[bytes] = Counter()
+
+    def choose_key(self, counters: Sequence[bytes], plain_key: bytes) -> bytes:
+        """Returns the key for the ticket of a commit, which is `plain_key` if it has no counters.
+
+        The key of a ticket is never locked, and only tickets with one key can share a group commit. It is
+        therefore the most used counter.
+        """
+        if not counters:
+            return plain_key
+        known = [key for key in counters if key in self._counts]
+        # A tie goes to the lowest key, so that clients agree whatever the order of their mutations is.
+        chosen = min(known, key=lambda key: (-self._counts[key], key), default=counters[0])
+        self._counts.update(counters)
+        # Halving forgets the rare counters first.
+        while len(self._counts) > limits.COUNTED_KEYS_MAX:
+            self._counts = Counter({key: count // 2 for key, count in self._counts.items() if count > 1})
+        return chosen
+
+
 class Tickets:
     def __init__(self, cluster: Cluster) -> None:
+        self.uses = CounterUses()
         self._cluster = cluster
         self._session_id = self._last_sequence = 0
         self._outstanding: OrderedDict[int, None] = OrderedDict()
