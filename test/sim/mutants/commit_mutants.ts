@@ -1,6 +1,6 @@
 import type { SimMutant } from './mutant.js';
 
-/** Faults in the revisions of group commits. */
+/** Faults in the revisions of group commits, and in the rules for which writes may form a group or a run. */
 export const commitMutants: readonly SimMutant[] = [
   {
     name: 'members-share-revision',
@@ -28,5 +28,41 @@ export const commitMutants: readonly SimMutant[] = [
     replace: 'this.revision = revisions.pop() + Math.min(1, revisions.length);',
     about: 'a shared counter ends with a revision that no write returned, so its lease cannot renew it',
     foundBy: { scenario: 'groupKeepsLease' },
+  },
+  {
+    name: 'member-checks-written-key',
+    area: 'transactions',
+    file: 'src/client/core/transactions/combined_write.js',
+    find: 'this.#mutations.has(name) || earlier.revision',
+    replace: 'earlier.revision',
+    about: 'a write of a group passes its check of a key that an earlier member changes',
+    foundBy: { scenario: 'groupMembersCheck' },
+  },
+  {
+    name: 'members-share-one-check',
+    area: 'transactions',
+    file: 'src/client/core/transactions/combined_write.js',
+    find: ' || earlier.revision !== check.revision',
+    replace: '',
+    about: 'a group keeps only the last check of a key, so a write with an outdated check is applied',
+    foundBy: { scenario: 'groupMembersCheck' },
+  },
+  {
+    name: 'member-reads-written-range',
+    area: 'transactions',
+    file: 'src/client/core/transactions/combined_ranges.js',
+    find: 'rangeContains(range, key)',
+    replace: 'false',
+    about: 'a transaction of a group misses the row that an earlier member adds to its range',
+    foundBy: { scenario: 'groupMembersCount' },
+  },
+  {
+    name: 'checking-run-is-not-chained',
+    area: 'sessions',
+    file: 'src/net/wire/write_run_rules.js',
+    find: ' || checksOtherKeys(previous) || checksOtherKeys(write)',
+    replace: '',
+    about: 'a lock on a key that a write of a run only checks does not stop the later ones, which apply twice',
+    foundBy: { scenario: 'runMeetsLockedCheck' },
   },
 ];

@@ -1,10 +1,13 @@
-import type { LoggedChange } from '../../../src/client/index.js';
+import type { Atomic, LoggedChange } from '../../../src/client/index.js';
 import { GroupAdditions } from '../group_additions.js';
 import { SafetyError } from '../verdict.js';
+import { SimClient } from '../workload.js';
 import { connectRaw, splitInTwo, type Stage } from './stage.js';
 
 const bursts = 8;
 const leaseMs = 5_000;
+/** A request reaches its leader within this time, and no follower campaigns before twice as much has passed. */
+const deliveryMs = 30;
 
 /** Bursts of additions commit in groups, and every other one loses its responses for a while. */
 export async function groupsKeepRevisions(stage: Stage): Promise<void> {
@@ -47,6 +50,88 @@ export async function groupKeepsLease(stage: Stage): Promise<void> {
   const counts = (await clock.resolve(kv.getMany(['a-leased', 'z-leased']))).map(({ value }) => Number(value)).join();
   if (counts !== `${bursts},${bursts - 2}`) throw new SafetyError(`counters under a lease have [${counts}]`);
   await clock.resolve(lease.release());
+}
+
+/** The second of two writes that share counters must not be judged by the state or the check of the first. */
+export async function groupMembersCheck(stage: Stage): Promise<void> {
+  const { kv } = stage;
+  const { clock } = stage.cluster;
+  await splitInTwo(stage);
+  const add = (): Atomic => kv.atomic().sum('a-total', 1).sum('z-total', 1);
+  const expect = async (expected: string, writes: readonly Atomic[]): Promise<void> => {
+    const results = await clock.resolve(Promise.all(writes.map((write) => write.commit())));
+    const outcomes = results.map(({ ok }) => (ok ? 'ok' : 'conflict')).join();
+    if (outcomes !== expected) throw new SafetyError(`checked additions had [${outcomes}] instead of [${expected}]`);
+  };
+  const first = await clock.resolve(kv.get('first'));
+  for (let burst = 0; burst < bursts; burst++) {
+    const key = `z-flag-${burst}`;
+    await expect('ok,conflict', [add().set(key, 1), add().check({ key, revision: null })]);
+    await expect('conflict,ok', [add().check({ key: 'first', revision: null }), add().check(first)]);
+  }
+}
+
+/** A write adds a row to a range that a transaction has counted, and then both commit to the same counter. */
+export async function groupMembersCount(stage: Stage): Promise<void> {
+  const { client, kv } = stage;
+  const { clock } = stage.cluster;
+  await splitInTwo(stage);
+  const add = (key: string): Promise<unknown> => kv.atomic().sum('a-total', 1).set(key, 0).commit();
+  for (let rows = 1; rows <= bursts; rows++) {
+    const added: Promise<unknown>[] = [];
+    const count = await clock.resolve(
+      kv.transaction(async (tx) => {
+        const found = await tx.count({ prefix: 'z-row/' });
+        if (added.length === 0) {
+          // Both wait for this commit, and then try to form a group.
+          added.push(add('z-earlier'));
+          await client.pause(0.1);
+          added.push(add(`z-row/${rows}`));
+        }
+        tx.sum('a-total', 1);
+        return found;
+      }),
+    );
+    await clock.resolve(Promise.all(added));
+    if (count !== rows) throw new SafetyError(`a transaction has counted ${count} of ${rows} rows`);
+  }
+}
+
+/**
+ * Writes of a run check a key whose lock is in the log but not yet applied, so the leader proposes the whole run.
+ * The later writes must not be applied, because the client sends them again.
+ */
+export async function runMeetsLockedCheck(stage: Stage): Promise<void> {
+  const { cluster, client, kv } = stage;
+  const { clock } = cluster;
+  await splitInTwo(stage);
+  const rival = new SimClient('rival', client.number + 1, cluster.environment, client.prng.nextU32());
+  const locker = await clock.resolve(connectRaw(rival));
+  const mutations = ['a-primary', 'z-locked'].map((key) => ({ type: 'delete', key }) as const);
+  const add = async (isChecked: boolean): Promise<string> => {
+    const write = kv.atomic().sum('z-total', 1);
+    const result = await (isChecked ? write.check({ key: 'z-locked', revision: null }) : write).commit();
+    if (!result.ok) throw new SafetyError('a check has found a key that was never set');
+    return result.revision;
+  };
+  for (let burst = 0; burst < bursts; burst++) {
+    for (const from of cluster.stores)
+      for (const to of cluster.stores) if (from !== to) cluster.net.cut(from.name, to.name);
+    const locked = locker.write({ mutations });
+    await clock.advance(deliveryMs);
+    const added = Promise.all([false, true, false, true, false].map(add));
+    await clock.advance(deliveryMs);
+    cluster.net.healAll();
+    const [revisions] = await clock.resolve(Promise.all([added, locked]));
+    if (revisions.join() !== revisions.toSorted().join()) {
+      throw new SafetyError(`the writes of a run were applied out of order, at [${revisions.join()}]`);
+    }
+    const total = Number((await clock.resolve(kv.get('z-total'))).value);
+    const expected = (burst + 1) * revisions.length;
+    if (total !== expected) throw new SafetyError(`${expected} additions in runs have the sum ${total}`);
+    // The lock is resolved in the background, and the next one would wait for that in the client.
+    await clock.advance(10 * deliveryMs);
+  }
 }
 
 /** Drops the responses to the stage's client, from a random step of its commit on. */

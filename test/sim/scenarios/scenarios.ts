@@ -16,7 +16,13 @@ import {
   valuesAreCold,
   writesAreTorn,
 } from './disk_scenarios.js';
-import { groupKeepsLease, groupsKeepRevisions } from './group_scenarios.js';
+import {
+  groupKeepsLease,
+  groupMembersCheck,
+  groupMembersCount,
+  groupsKeepRevisions,
+  runMeetsLockedCheck,
+} from './group_scenarios.js';
 import {
   joinerIsCutOff,
   joinerIsRemoved,
@@ -61,7 +67,10 @@ import {
 
 const scenarios = {
   groupKeepsLease,
+  groupMembersCheck,
+  groupMembersCount,
   groupsKeepRevisions,
+  runMeetsLockedCheck,
   additionsShareCommit,
   appendsAreDuplicated,
   laggardCampaigns,
