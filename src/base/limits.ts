@@ -97,5 +97,7 @@ export const recentRetryMsMax = 3 * 60_000;
 export const profileMsMax = 60_000;
 /** The interval at which a server repeats a lasting problem in its log, in milliseconds. */
 export const repeatedLogMs = 60_000;
+/** The lasting problems that one part of a server tells apart. With more, it logs some of them more often. */
+export const repeatedProblemsMax = 1_024;
 /** A server is abandoned if its graceful shutdown takes this many milliseconds, as with a hung disk. */
 export const serverCloseMsMax = 15_000;

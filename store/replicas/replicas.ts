@@ -1,6 +1,7 @@
 import pLimit from 'p-limit';
 import { assert } from '../../src/base/assert.js';
 import { markReached } from '../../src/base/coverage_marks.js';
+import { RepeatFilter } from '../../src/base/repeat_filter.js';
 import { lifecycleVersion } from '../../src/model/cluster_version.js';
 import { failedPrecondition, type TypedError } from '../../src/model/wire_errors.js';
 import { emptyTombstoneId } from '../../src/model/shard_lifecycle.js';
@@ -104,6 +105,7 @@ export class Replicas implements ShardHost<ShardStateMachine> {
   readonly #options: ReplicasOptions;
   readonly #entries: ReplicaEntries;
   readonly #claims: SnapshotClaims;
+  readonly #waitingSnapshots = new RepeatFilter();
 
   constructor(options: ReplicasOptions) {
     this.#options = options;
@@ -488,11 +490,12 @@ export class Replicas implements ShardHost<ShardStateMachine> {
     others.push(...this.displacements.findSnapshotBlockers(shard, hasCommitted));
     if (others.length === 0 && this.#claims.claim(groupId, shard)) return true;
     this.displacements.makeRoom(shard, hasCommitted, others);
-    const { logger } = this.#options;
+    const { logger, runtime } = this.#options;
     const overlaps = others.slice(0, staleQueriesMax);
     for (const shardId of overlaps) this.#options.onBlocksSnapshot(shardId, this.held(shardId)?.replicaId ?? 0);
     markReached('snapshot-overlaps-replica');
-    logger.info({ shardId: groupId, overlaps }, 'a snapshot must wait: its range overlaps another replica');
+    if (this.#waitingSnapshots.admit(`${groupId} ${overlaps.join()}`, runtime.nowMs()))
+      logger.info({ shardId: groupId, overlaps }, 'a snapshot must wait: its range overlaps another replica');
     return false;
   }
 

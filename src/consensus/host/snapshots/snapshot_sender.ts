@@ -1,4 +1,6 @@
 import { markReached } from '../../../base/coverage_marks.js';
+import { RepeatFilter } from '../../../base/repeat_filter.js';
+import { errorMessage } from '../../../base/thrown.js';
 import { isCorruptionError } from '../../../storage/engine.js';
 import { isMember } from '../../../raft/confchange/conf_state.js';
 import type { Message } from '../../../raft/message.js';
@@ -29,6 +31,7 @@ interface SendJob {
 export class SnapshotSender {
   readonly #host: HostContext;
   readonly #active = new Set<string>();
+  readonly #failures = new RepeatFilter();
   readonly #queue: SendJob[] = [];
   readonly #running = new Map<Promise<void>, SendJob>();
   /** The learner whose snapshots may yield. Placement adds one at a time. */
@@ -116,10 +119,9 @@ export class SnapshotSender {
     } catch (error) {
       markReached('snapshot-not-delivered');
       // The stream failed or the receiver rejected the snapshot. The core will retry.
-      this.#host.logger.info(
-        { err: error, groupId: peer.groupId, to: message.to },
-        'the receiver did not accept a snapshot',
-      );
+      const { logger, runtime } = this.#host;
+      if (this.#failures.admit(`${key} ${errorMessage(error)}`, runtime.nowMs()))
+        logger.info({ err: error, groupId: peer.groupId, to: message.to }, 'the receiver did not accept a snapshot');
     }
     this.#active.delete(key);
     if (ok) {

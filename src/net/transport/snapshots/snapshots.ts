@@ -1,4 +1,5 @@
 import { sleep, type TimerHandle } from '../../../base/runtime.js';
+import { RepeatFilter } from '../../../base/repeat_filter.js';
 import { errorMessage } from '../../../base/thrown.js';
 import type { FrameStream } from '../frames/frame_stream.js';
 import { checkHello, helloTo } from '../handshake.js';
@@ -38,6 +39,7 @@ export class Snapshots {
    */
   readonly #parked = new Map<number, { readonly incoming: IncomingSnapshot; readonly timer: TimerHandle }>();
   readonly #aborting = new Set<Promise<void>>();
+  readonly #rejections = new RepeatFilter();
   #lastSnapshotId = 0;
   #closed = false;
 
@@ -172,7 +174,8 @@ export class Snapshots {
     try {
       incoming = (await this.#unpark(key, groupId)) ?? { key, groupId, sink: await open(), chunks: 0, bytes: 0 };
     } catch (error) {
-      this.#context.logger.info({ groupId, error: String(error) }, 'rejected an incoming snapshot');
+      if (this.#rejections.admit(`${groupId} ${String(error)}`, this.#context.runtime.nowMs()))
+        this.#context.logger.info({ groupId, error: String(error) }, 'rejected an incoming snapshot');
       channel.leave(0, `refused: ${errorMessage(error)}`);
       return;
     }
