@@ -45,7 +45,7 @@ import {
  * another step needs. Older replicas therefore get lower versions, and go first (recovery_driver.ts).
  */
 export interface RangeFacts extends GroupFacts, Pick<RecoveryInput, 'lastKnown'> {
-  readonly keyspaces: readonly Pick<KeyspaceRecord, 'keyspaceId' | 'phase'>[];
+  readonly keyspaces: readonly Pick<KeyspaceRecord, 'keyspaceId' | 'phase' | 'partitioning'>[];
   /** The gaps between `records`. */
   readonly gaps: GapTable;
   /** The unfinished steps of earlier plans. */
@@ -170,7 +170,8 @@ class KeyspacePlanner {
     const group = must(this.#owners.findGroup(copy.shard.shardId), 'the group of a replica');
     if (!this.#owners.isOwner(group)) return [this.#planRestart(group, copy) ?? []].flat();
     for (const span of this.#owners.take(toHexSpan(copy.shard))) {
-      const problem = `its replica on store ${copy.storeId} has the newest copy of ${describeSpan(span)}`;
+      const keys = describeSpan(span, this.#keyspace.partitioning);
+      const problem = `its replica on store ${copy.storeId} has the newest copy of ${keys}`;
       this.#giveUp(copy.shard.shardId, `${problem}: plan again when that has caught up`);
     }
     return [];
@@ -261,13 +262,13 @@ class KeyspacePlanner {
 
   #reportGap(gap: HexSpan): void {
     const lost = this.#owners.listGroups(gap);
-    if (lost.length === 0) this.#giveUp(0, `no usable replica is left of ${describeSpan(gap)}`);
+    const keys = describeSpan(gap, this.#keyspace.partitioning);
+    if (lost.length === 0) this.#giveUp(0, `no usable replica is left of ${keys}`);
     for (const { shard, voters, votersLeft } of lost) {
       const isBeingCreated = this.#keyspace.phase === 'creating' && 2 * votersLeft > voters;
       const { start, end } = toHexSpan(shard);
       const isWhole = start >= gap.start && (gap.end === '' || (end !== '' && end <= gap.end));
-      if (!isBeingCreated)
-        this.#giveUp(shard.shardId, `no usable replica is left${isWhole ? '' : ` of ${describeSpan(gap)}`}`);
+      if (!isBeingCreated) this.#giveUp(shard.shardId, `no usable replica is left${isWhole ? '' : ` of ${keys}`}`);
     }
   }
 

@@ -1,4 +1,5 @@
-import { type Partitioning, ReplicaRole, type Shard } from '../../src/gen/skerry/v1/meta.js';
+import { Partitioning, ReplicaRole, type Shard } from '../../src/gen/skerry/v1/meta.js';
+import { formatSpan } from '../../src/model/range_policy.js';
 import { type HexSpan, isBeforeEnd, toKeySpan } from '../state/hex_spans.js';
 import type { RangeRecovery, RecoveryRecord } from '../state/state_records.js';
 
@@ -55,18 +56,21 @@ export function mustWaitFor({ range, epoch, shardId }: RecoveryRecord, earlier: 
   );
 }
 
-export function describeSpan({ start, end }: HexSpan): string {
-  return `the keys from ${start === '' ? 'the start' : `0x${start}`} to ${end === '' ? 'the end' : `0x${end}`}`;
+/** Writes the keys as the table of a plan does. */
+export function describeSpan(span: HexSpan, partitioning: Partitioning): string {
+  const text = formatSpan(toKeySpan(span), partitioning === Partitioning.HASH);
+  return partitioning === Partitioning.HASH && text.startsWith('slots ') ? text : `the range ${text}`;
 }
 
 /** Tells the administrator what a step does, unless it simply restarts a whole shard. */
-export function describeRecovery(range: RangeRecovery): string {
+export function describeRecovery(range: RangeRecovery, partitioning: Partitioning): string {
+  const describe = (span: HexSpan): string => describeSpan(span, partitioning);
   const { action, parts, discards } = range;
   const clauses: string[] = [];
   if (action.kind === 'renew')
     clauses.push(action.startsTimeline ? 'replaces a lost history of its keys' : 'ends its merge');
-  else if (action.isRemnant) clauses.push(`supplies ${describeSpan(range)} out of a remnant`);
-  else if (!isWhole(range)) clauses.push(`supplies ${parts.map(describeSpan).join(' and ')}`);
+  else if (action.isRemnant) clauses.push(`supplies ${describe(range)} out of a remnant`);
+  else if (!isWhole(range)) clauses.push(`supplies ${parts.map(describe).join(' and ')}`);
   for (const { shardId, storeId } of discards) {
     const isMember = shardId === parts[0]?.shardId;
     clauses.push(isMember ? `deletes the replica on store ${storeId}` : `deletes shard ${shardId}`);

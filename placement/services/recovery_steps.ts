@@ -209,8 +209,11 @@ function computePlanId(deadStoreIds: readonly number[], { recoveries, unrecovera
 function toWire(step: ShardRecovery): WireRecovery {
   const { record, shard, kept, deletes, ...counts } = step;
   const { range } = record;
-  const { keyspaceId, epoch } = shard;
-  const outcome = range && { detail: describeRecovery(range), keepsReplicas: range.action.kind === 'renew' };
+  const { keyspaceId, epoch, partitioning } = shard;
+  const outcome = range && {
+    detail: describeRecovery(range, partitioning),
+    keepsReplicas: range.action.kind === 'renew',
+  };
   const keys = listKeys(step).map(({ start, end }) => ({ startKey: start, endKey: end }));
   return { ...nameCopy(kept), keyspaceId, epoch, keys, deletes: deletes.map(nameCopy), ...counts, ...outcome };
 }

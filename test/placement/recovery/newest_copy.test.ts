@@ -8,7 +8,7 @@ import { GapTable } from '../../../placement/state/gap_table.js';
 import { toKeySpan } from '../../../placement/state/hex_spans.js';
 import { assert, must } from '../../../src/base/assert.js';
 import type { Prng } from '../../../src/base/prng.js';
-import { ReplicaRole, Shard } from '../../../src/gen/skerry/v1/meta.js';
+import { Partitioning, ReplicaRole, Shard } from '../../../src/gen/skerry/v1/meta.js';
 import { SurveyedReplica } from '../../../src/gen/skerry/v1/placement.js';
 import { inRange } from '../../../src/model/encoded_key.js';
 import { createRandom } from '../../support/random.js';
@@ -170,7 +170,7 @@ function plan(copies: readonly ModelCopy[]): RangePlan {
   return finish(
     planRanges({
       gaps: new GapTable(),
-      keyspaces: [{ keyspaceId: 1, phase: 'ready' }],
+      keyspaces: [{ keyspaceId: 1, phase: 'ready', partitioning: Partitioning.RANGE }],
       records: [],
       replicas: copies.map(toSurveyed),
       pending: [],

@@ -60,7 +60,7 @@ function plan(
   return finish(
     planRanges({
       gaps: new GapTable(),
-      keyspaces: [{ keyspaceId: 1, phase: 'ready' }],
+      keyspaces: [{ keyspaceId: 1, phase: 'ready', partitioning: Partitioning.RANGE }],
       records,
       replicas,
       pending: [],
@@ -211,7 +211,7 @@ t.test('waits for a lagging member of a healthy shard that has the newest copy o
   const leaders = [1, 2].map((storeId) => held(storeId, left, { appliedIndex: 12, isServing: storeId === 1 }));
   const replicas = [...leaders, held(3, whole, { appliedIndex: 9, lastIndex: 9 }), leftBehind(6, whole, 7)];
   t.strictSame(summarize(plan([left], replicas)), [
-    '1: its replica on store 3 has the newest copy of the keys from 0x63 to the end: plan again when that has caught up',
+    '1: its replica on store 3 has the newest copy of the range c to end: plan again when that has caught up',
   ]);
 });
 
@@ -253,14 +253,20 @@ t.test('a confirmed renewal allows no restart, and a new timeline needs a confir
   t.equal(findExcess([later], [held(1, shard), held(2, shard)], healthy), 1);
 });
 
+t.test('names the keys of a hash keyspace by their slots', async (t) => {
+  const left = { ...createShard(1, '-c', 1, [1, 2, 3]), endKey: Buffer.of(0x80, 0) };
+  const keyspaces = [{ keyspaceId: 1, phase: 'ready', partitioning: Partitioning.HASH }] as const;
+  t.strictSame(summarize(plan([left], serving(left), { keyspaces })), [
+    '0: no usable replica is left of slots 8192-16383',
+  ]);
+});
+
 t.test('names the keys of which nothing is left', async (t) => {
   const left = createShard(1, '-c', 1, [1, 2, 3]);
   t.strictSame(summarize(plan([left, createShard(2, 'c-', 1, [4, 5])], serving(left))), [
     '2: no usable replica is left',
   ]);
-  t.strictSame(summarize(plan([left], serving(left))), [
-    '0: no usable replica is left of the keys from 0x63 to the end',
-  ]);
+  t.strictSame(summarize(plan([left], serving(left))), ['0: no usable replica is left of the range c to end']);
 });
 
 /** Returns the shards after a random split, move or step of a merge. `newId` is above all ids so far. */

@@ -99,7 +99,7 @@ t.test('a replica that missed two splits supplies the keys around a healthy shar
   const { shards } = await loseAndRecover(cluster, [1, 2]);
   t.strictSame(
     shards.map(({ detail }) => detail),
-    ['supplies the keys from the start to 0x63 and the keys from 0x66 to 0x6d', ''],
+    ['supplies the range start to c and the range f to m', ''],
   );
   const countLocks = () =>
     cluster
@@ -130,7 +130,7 @@ t.test('recovers a parent that missed its split after the new half has displaced
   const { shards } = await loseAndRecover(cluster, [1, 4]);
   t.strictSame(
     shards.map(({ detail }) => detail),
-    ['supplies the keys from the start to 0x66 out of a remnant'],
+    ['supplies the range start to f out of a remnant'],
   );
   t.strictSame(await cluster.read('h'), ['later']);
   await checkRecovered(t, cluster);
