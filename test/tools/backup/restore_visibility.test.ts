@@ -4,7 +4,7 @@ import { createBackup } from '../../../src/tools/backup/create_backup.js';
 import { restoreSilenceMs } from '../../../src/tools/backup/limits.js';
 import { restoreKeyspace } from '../../../src/tools/backup/restore_backup.js';
 import { reserveNames } from '../../../src/tools/backup/restore_claim.js';
-import { keyspaceViews } from '../../../src/tools/cli/commands/keyspace_command.js';
+import { describeDrop, keyspaceColumns, keyspaceViews } from '../../../src/tools/cli/commands/keyspace_command.js';
 import { planBackup } from '../../../src/tools/backup/restore_plan.js';
 import { assertRejects } from '../../support/assertions.js';
 import { clusterFor, connectBackupCluster, fullBackup, memoryTarget, plainRestore } from './support/backup_rig.js';
@@ -74,7 +74,13 @@ t.test('the list of keyspaces names the phase, and a drop frees a reserved name'
     (await admin.listKeyspaces()).some(({ name }) => name === 'waiting'),
     'released tools would take it for the keyspace of an application',
   );
-  await admin.dropKeyspace('waiting');
+  const rows = keyspaceViews(await admin.clusterStatus()).filter(({ name }) => name === 'waiting');
+  t.strictSame(
+    rows.map((row) => keyspaceColumns.slice(1).map(({ value }) => value(row))),
+    [['waiting', '-', '-', 'reserved', '-']],
+  );
+  t.equal(describeDrop(await admin.dropKeyspace('waiting')), 'the reserved name waiting was dropped; it had no keys');
+  t.match(describeDrop(await admin.dropKeyspace('begun')), /the stores are now deleting its keys$/);
   await admin.createKeyspace('waiting', { replicas: 1, wait: true });
   await t.resolves(saved.connect('waiting').then((client) => client.close()));
 });

@@ -83,8 +83,10 @@ export function clusterText(view: ClusterReport): string {
   const members = view.placementMembers.map(
     (m) => `${m.memberId} (${m.address}${m.memberId === view.placementLeader ? ', leads' : ''})`,
   );
-  const keyspaces = view.keyspaces.map(
-    (k) => `${k.name} (${describePartitioning(k.partitioning)}, ${plural(k.replicas, 'replica')}, ${k.state})`,
+  const keyspaces = view.keyspaces.map((k) =>
+    k.partitioning === null
+      ? `${k.name} (${k.state})`
+      : `${k.name} (${describePartitioning(k.partitioning)}, ${plural(k.replicas, 'replica')}, ${k.state})`,
   );
   const lines = [
     `cluster    ${view.clusterId}`,

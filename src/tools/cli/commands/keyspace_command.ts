@@ -13,11 +13,17 @@ import { overridesCommand } from './overrides_command.js';
 import { locateCommand } from './locate_command.js';
 import { planOption, policyCommand, rangeCommand, readPolicy } from './policy_command.js';
 
-function keyspaceView({ replicaCount, isRestoring = false, ...keyspace }: Keyspace) {
-  const restoreState = keyspace.initialShards === 0 ? 'reserved' : 'restoring';
+/** A name that a restore has reserved has no partitioning, replicas, shards or keys yet. */
+function isReservation({ isRestoring, initialShards }: Keyspace): boolean {
+  return isRestoring === true && initialShards === 0;
+}
+
+function keyspaceView(given: Keyspace) {
+  const { replicaCount, isRestoring = false, ...keyspace } = given;
+  const restoreState = isReservation(given) ? 'reserved' : 'restoring';
   return {
     ...keyspace,
-    partitioning: enumName(Partitioning, keyspace.partitioning),
+    partitioning: isReservation(given) ? null : enumName(Partitioning, keyspace.partitioning),
     replicas: replicaCount,
     state: isRestoring ? restoreState : enumName(KeyspaceState, keyspace.state),
   };
@@ -32,13 +38,19 @@ export function keyspaceViews({ keyspaces, mirrors }: Pick<GetClusterStatusRespo
   return keyspaces.map((keyspace) => ({ ...keyspaceView(keyspace), mirror: mirrorView(mirrors, keyspace.keyspaceId) }));
 }
 
-const columns: readonly Column<ReturnType<typeof keyspaceView>>[] = [
+export function describeDrop(keyspace: Keyspace): string {
+  return isReservation(keyspace)
+    ? `the reserved name ${keyspace.name} was dropped; it had no keys`
+    : `keyspace ${keyspace.name} was dropped; the stores are now deleting its keys`;
+}
+
+export const keyspaceColumns: readonly Column<ReturnType<typeof keyspaceView>>[] = [
   { title: 'ID', value: (k) => k.keyspaceId },
   { title: 'NAME', value: (k) => k.name },
-  { title: 'PARTITIONING', value: (k) => describePartitioning(k.partitioning) },
-  { title: 'REPLICAS', value: (k) => k.replicas },
+  { title: 'PARTITIONING', value: (k) => (k.partitioning === null ? '-' : describePartitioning(k.partitioning)) },
+  { title: 'REPLICAS', value: (k) => (k.partitioning === null ? '-' : k.replicas) },
   { title: 'STATE', value: (k) => k.state },
-  { title: 'INITIAL SHARDS', value: (k) => k.initialShards },
+  { title: 'INITIAL SHARDS', value: (k) => (k.partitioning === null ? '-' : k.initialShards) },
 ];
 
 interface CreateFlags {
@@ -90,7 +102,7 @@ export function keyspaceCommand(): Command {
       const advice = { work: `the creation of keyspace ${name}`, show: 'keyspace list' };
       const keyspace = await withAdvice(advice, () => admin.createKeyspace(name, options));
       message(`keyspace ${name} was created`);
-      await printRows([keyspaceView(keyspace)], columns);
+      await printRows([keyspaceView(keyspace)], keyspaceColumns);
     });
   const list = adminCommand('list')
     .description('list keyspaces')
@@ -100,7 +112,7 @@ export function keyspaceCommand(): Command {
         title: 'MIRROR',
         value: (k) => (k.mirror === null ? '-' : describeMirror(k.mirror)),
       };
-      await printRows(rows, rows.some((k) => k.mirror !== null) ? [...columns, mirror] : columns);
+      await printRows(rows, rows.some((k) => k.mirror !== null) ? [...keyspaceColumns, mirror] : keyspaceColumns);
     });
   const drop = new Command('drop')
     .description('permanently delete a keyspace and all of its keys')
@@ -110,9 +122,9 @@ export function keyspaceCommand(): Command {
       if (confirm !== name) throw new CommandError(exitCodes.usage, `--confirm must repeat the name: ${name}`);
       return withAdmin(command, async (admin) => {
         const keyspace = await admin.dropKeyspace(name);
-        message(`keyspace ${name} was dropped; the stores are now deleting its keys`);
+        message(describeDrop(keyspace));
         // The reply describes the keyspace as it was before the drop.
-        await printRows([{ ...keyspaceView(keyspace), state: 'dropped' }], columns);
+        await printRows([{ ...keyspaceView(keyspace), state: 'dropped' }], keyspaceColumns);
       });
     });
   const verbs = [
