@@ -126,6 +126,6 @@ export function buildShardRow(
     writesPerS: Math.round(writes),
     bytes: status?.approximateBytes ?? 0,
     keys: status?.approximateKeys ?? 0,
-    leaderStoreId: view.findLeader(shardId)?.leaderStoreId ?? 0,
+    leaderStoreId: view.findShownLeader(shardId)?.leaderStoreId ?? 0,
   };
 }

@@ -3,7 +3,6 @@ import type { MoveLimits } from './planning_settings.js';
 
 /** The blocking reasons that have no parameters. */
 const plainTexts = {
-  noLeader: 'the shard has no reachable leader',
   noShard: 'the fuller stores have no shard that the emptier ones could take',
   overshoot: 'the shard is so large that its move would reverse the difference',
   repairing: 'repairs, drains and the moves of policies go first',
@@ -39,6 +38,8 @@ const plainTexts = {
  */
 export type BlockingReason =
   | { readonly kind: keyof typeof plainTexts }
+  /** If the shard has also lost its majority, `missingStoreIds` are the stores of the voters that cannot vote. */
+  | { readonly kind: 'noLeader'; readonly missingStoreIds?: readonly number[] }
   /** A cluster setting pauses this kind of change. */
   | { readonly kind: 'paused'; readonly activity: 'balancing' | 'splits' | 'merges' | 'policyMoves' }
   /** No store can accept the replica. */
@@ -121,6 +122,8 @@ const namedStoresMax = 8;
 /** Returns a human-readable description. `nowMs` is used to compute the remaining cooldown. */
 export function describeBlockingReason(blocker: BlockingReason, nowMs: number): string {
   switch (blocker.kind) {
+    case 'noLeader':
+      return `the shard has no reachable leader${describeLostMajority(blocker.missingStoreIds)}`;
     case 'paused': {
       const command = `skerry cluster settings reset pause.${snakeCase(blocker.activity)}`;
       return `an administrator has paused this (to resume: \`${command}\`)`;
@@ -152,6 +155,13 @@ export function describeBlockingReason(blocker: BlockingReason, nowMs: number): 
     default:
       return plainTexts[blocker.kind];
   }
+}
+
+function describeLostMajority(storeIds: readonly number[] | undefined): string {
+  if (storeIds === undefined) return '';
+  const stores = `store${storeIds.length === 1 ? '' : 's'} ${storeIds.join(', ')}`;
+  const remedy = 'start the stopped stores, or see `skerry recover plan` if they are lost';
+  return `, and has lost its majority, because the voters on ${stores} are unreachable or have lost data: ${remedy}`;
 }
 
 function describeNeighbours(rejected: readonly NeighbourRejection[]): string {

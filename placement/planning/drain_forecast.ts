@@ -11,6 +11,7 @@ import { type Step, stepEffect } from '../operators/step.js';
 import type { Steps } from '../paced_work.js';
 import type { ShardRecord, StoreRecord } from '../state/state_records.js';
 import type { ClusterView } from '../view/cluster_view.js';
+import { hasLiveMajority } from '../view/live_majority.js';
 import { addInFlight } from '../view/store_loads.js';
 import { describeBlockingReason } from './blocking_reason.js';
 import { type CheckResult, checkWork, healthy } from './checkers/check_result.js';
@@ -347,15 +348,6 @@ function leaveJoint(shard: ShardRecord): ShardRecord {
       replica.role === ReplicaRole.INCOMING_VOTER ? { ...replica, role: ReplicaRole.VOTER } : replica,
     );
   return { ...shard, replicas };
-}
-
-/** Whether the shard can commit a change at all. A missing leader alone is no obstacle, because elections end. */
-function hasLiveMajority(view: ClusterView, { replicas }: ShardRecord): boolean {
-  return [ReplicaRole.INCOMING_VOTER, ReplicaRole.OUTGOING_VOTER].every((jointRole) => {
-    const voters = replicas.filter(({ role }) => role === ReplicaRole.VOTER || role === jointRole);
-    const live = voters.filter(({ storeId, replicaId }) => view.isPresent(storeId) && !view.isQuarantined(replicaId));
-    return 2 * live.length > voters.length;
-  });
 }
 
 /** Whether the controller would hold the step back. */

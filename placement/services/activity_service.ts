@@ -67,7 +67,7 @@ export function listHottest(
   };
   return {
     shards: rank('shards').map((load) => {
-      return { ...describe(load), leaderStoreId: view.findLeader(load.shardId)?.leaderStoreId ?? 0 };
+      return { ...describe(load), leaderStoreId: view.findShownLeader(load.shardId)?.leaderStoreId ?? 0 };
     }),
     keys: rank('keys').map((load) => ({ ...describe(load), ...revealKey(caller, load) })),
   };

@@ -107,8 +107,10 @@ export function shardStatusToWire(
 ): WireShardStatus {
   const status = view.status(shard.shardId);
   const load = view.measuredLoad(shard.shardId);
+  const route = buildRoute(shard, view.leaders);
+  const hasLeader = view.findShownLeader(shard.shardId) !== undefined;
   return {
-    route: buildRoute(shard, view.leaders),
+    route: hasLeader ? route : { ...route, leaderReplicaId: 0, leaderStoreId: 0 },
     keyspace: view.state.keyspaces.get(shard.keyspaceId)?.name ?? '',
     progress: listProgress(shard, view),
     approximateBytes: status?.approximateBytes ?? 0,

@@ -434,6 +434,11 @@ export class ClusterView {
     return leadership !== undefined && this.isConnected(leadership.leaderStoreId) ? leadership : undefined;
   }
 
+  /** The leader to show to an administrator. A new placement leader cannot tell yet whether its store is dead. */
+  findShownLeader(shardId: number): ShardLeader | undefined {
+    return this.findLiveLeader(shardId) ?? (this.isWarmedUp() ? undefined : this.findLeader(shardId));
+  }
+
   status(shardId: number): ShardStatus | undefined {
     return this.#statuses.get(shardId);
   }

@@ -12,6 +12,23 @@ t.test('a shard counts as leaderless after its leader has restarted without a ma
   assertMatch(t, await admin((a) => a.clusterStatus()), { shards: 6, shardsWithoutLeader: 6 });
 });
 
+t.test('a shard that has lost its majority says so, and names no dead leader', async (t) => {
+  const { clock, cluster, admin } = await startWholeCluster(t, { stores: 3, placements: 1 }, { splitKeys: [] });
+  const readRoute = () =>
+    admin(async (a) => {
+      for await (const { route } of a.listShards()) return must(route, 'a route');
+      throw new Error('the keyspace has no shard');
+    });
+  const { leaderStoreId, shard } = await readRoute();
+  const killed = [leaderStoreId, (leaderStoreId % 3) + 1].sort();
+  for (const store of cluster.stores) if (killed.includes(store.storeId)) store.kill();
+  await clock.advance(30_000);
+  assertMatch(t, await readRoute(), { leaderStoreId: 0, leaderReplicaId: 0 });
+  const detail = new RegExp(`lost its majority, because the voters on stores ${killed.join(', ')} are unreachable`);
+  const decisions = await admin((a) => a.whyShard(must(shard, 'a shard').shardId));
+  assertMatch(t, decisions.at(-1), { by: 'leader', heldBy: 'noLeader', detail });
+});
+
 t.test('a member without a leader does not count unknown shard leaders as present', async (t) => {
   const { clock, member, admin } = await startWholeCluster(t, { stores: 3, placements: 3 });
   for (const at of [0, 1, 2]) member(at).kill();

@@ -45,6 +45,18 @@ t.test('each checker and scheduler reports its blocking reason for a shard', asy
   t.equal(contextOf(leaderless).held('leader'), 'noLeader');
 });
 
+t.test('a leaderless shard blames its majority only if it has lost it', async (t) => {
+  const explain = (stores: readonly StoreSpec[], replicas: Record<number, string>): unknown => {
+    const fixed = fixedView({ stores, shards: [{ replicas, leader: 0 }] });
+    return explainShard(contextIn(fixed), must(fixed.shards[0], 'a shard')).at(-1)?.blocker;
+  };
+  const down = { state: 'down' } as const;
+  t.strictSame(explain([down, {}, {}, down], { ...three, 4: 'l' }), { kind: 'noLeader' });
+  const lost = { kind: 'noLeader', missingStoreIds: [1, 2] };
+  t.strictSame(explain([down, {}, {}, down], { ...three, 2: 'vx', 4: 'l' }), lost);
+  t.strictSame(explain([down, down, {}, {}], { ...three, 2: 'o', 4: 'i' }), lost);
+});
+
 t.test('explains the current step of an operator and what it waits for', async (t) => {
   const fixed = fixedView({ stores: [{}, {}, {}, {}], shards: [{ replicas: { ...three, 4: 'l!' } }] });
   const steps = [{ kind: 'addLearner', storeId: 4, replicaId: 104 }] as const;
