@@ -90,7 +90,7 @@ export class Invoker implements CallTarget {
   #check<I, O extends object, R>(call: Call<I, O, R, unknown>, input: I, options: O): R {
     checkOptionNames(options, call.optionNames);
     const request = call.parse(input, options);
-    if (call.listMutations !== undefined) this.#runner?.checkWrite(call.listMutations(request), keyOf);
+    if (call.listMutations !== undefined) this.#runner?.callbacks.checkWrite(call.listMutations(request), keyOf);
     return request;
   }
 

@@ -8,7 +8,7 @@ import { isTracing, trace } from '../tracing.js';
 import type { Lane, OnSilentShard } from './operation.js';
 import { ScanOperation, type ScanPage } from './repeatable_operations.js';
 
-interface ScanRequest extends KeyBounds {
+export interface ScanRequest extends KeyBounds {
   /** The encoded keys to read, if they are only a part of the bounds. */
   readonly span?: KeySpan;
   /** The user key after which the scan continues. */

@@ -7,29 +7,24 @@ import { invalidArgument, SkerryError } from '../../errors.js';
 import { transactionKeysMax, validatedRangesMax } from '../../limits.js';
 import { isNotification, mutationBytes } from '../mutations.js';
 import { type BatchContext, toBatchItem } from '../router/batch.js';
-import type { Ticket } from '../router/ticket.js';
+import type { WriteConditions } from '../router/operation.js';
 import { atomicWrite } from './commit_operation.js';
-import { commandWeight, type RangeLocks } from './commit_plan.js';
+import { commandWeight, groupByKey, type RangeLocks } from './commit_plan.js';
 import { commitBeforeNotifying } from './notifications.js';
 import type { RangeRead } from './range_reads.js';
 import { checkTransactionSize } from './write_buffer.js';
 
-export interface CommitRequest {
+export interface CommitRequest extends Pick<WriteConditions, 'reservation' | 'mirror' | 'ticket'> {
   readonly mutations: readonly Mutation[];
   readonly checks: readonly Check[];
   readonly ranges?: readonly RangeRead[];
   readonly report?: boolean | undefined;
   /** The revision of the commit will be greater than this one. */
   readonly after?: number | undefined;
-  /** Identifies the transaction's place in the leaders' wait queues (reservation.ts), if it has one. */
-  readonly reservation?: number | undefined;
   /** The writer whose retry hold the commit may use. By default, it wants none. */
   readonly writerId?: number;
   /** See CheckedWrite. */
   readonly mayHold?: ((key: Buffer) => boolean) | undefined;
-  /** See WriteCommand. */
-  readonly mirror?: Buffer | undefined;
-  readonly ticket?: Ticket | undefined;
   /**
    * On a cluster without range locks, validate ranges by reading them again instead of failing. This misses
    * an entry that is created and deleted in between.
@@ -103,26 +98,14 @@ function checkLimits({ mutations, checks }: CommitRequest): void {
     counted.length,
     counted.reduce((sum, mutation) => sum + mutationBytes(mutation), 0),
   );
-  checkItemsPerKey(mutations, checks);
+  for (const { indexes, bytes } of groupByKey({ mutations, checks }, [...mutations, ...checks].keys())) {
+    if (indexes.length <= commandOpsMax && bytes <= commandBytesMax) continue;
+    const limit = `${commandOpsMax} mutations and checks, and ${commandBytesMax} bytes`;
+    throw invalidArgument('mutations', 'BATCH_TOO_LARGE', `one key of an atomic write can have at most ${limit}`);
+  }
   if (checks.filter(({ key }) => !isIdempotencyKey(key)).length <= transactionKeysMax) return;
   const message = `a write can check at most ${transactionKeysMax} keys: read a range in a transaction instead`;
   throw invalidArgument('checks', 'BATCH_TOO_LARGE', message);
-}
-
-/** All mutations and checks of one key are sent in one command. */
-function checkItemsPerKey(mutations: readonly Mutation[], checks: readonly Check[]): void {
-  const usage = new Map<string, { count: number; bytes: number }>();
-  const add = (key: Buffer, bytes: number): void => {
-    const name = key.toString('latin1');
-    const used = usage.get(name) ?? { count: 0, bytes: 0 };
-    usage.set(name, used);
-    used.bytes += bytes;
-    if (++used.count <= commandOpsMax && used.bytes <= commandBytesMax) return;
-    const limit = `${commandOpsMax} mutations and checks, and ${commandBytesMax} bytes`;
-    throw invalidArgument('mutations', 'BATCH_TOO_LARGE', `one key of an atomic write can have at most ${limit}`);
-  };
-  for (const mutation of mutations) add(mutation.key, commandWeight([mutation], []));
-  for (const { key } of checks) add(key, key.length);
 }
 
 async function checkLargeWriteVersion({ core, deadlineMs }: BatchContext): Promise<void> {

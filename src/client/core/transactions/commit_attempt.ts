@@ -5,31 +5,26 @@ import { commandOpsMax, transactionMsMax } from '../../../base/limits.js';
 import { sleep, within } from '../../../base/runtime.js';
 import type { CommitStep, GroupWriters, PreparedFindings, TransactionId } from '../../../gen/skerry/v1/kv.js';
 import { fenceRevision, type MutationResult, type WriteResult } from '../../../net/wire/kv_codec.js';
-import { commitFromResult, type TransactionStatus } from '../../../net/wire/transaction_status.js';
+import { commitFromResult, statusFromResult, type TransactionStatus } from '../../../net/wire/transaction_status.js';
 import { forEachBounded } from '../bounded.js';
 import { SkerryError } from '../../errors.js';
 import { largePreparesMax, retryDelays, resolveTimeoutMs, shardSilenceMs } from '../../limits.js';
 import { type OnSilentShard, WriteOperation } from '../router/operation.js';
 import { isCounterError, mayHaveApplied } from '../router/operation_errors.js';
+import type { KeyGroups } from '../router/operation_policy.js';
 import {
   type CommitPart,
   type CommitPlan,
   coveringSpan,
   estimateLifetimeMs,
+  planCommit,
   planRangeLocks,
   type PrefixedSpan,
   type RangeLocks,
   type WriteContent,
 } from './commit_plan.js';
 import type { LockReleaser } from './lock_releaser.js';
-import {
-  checkTransactionStatus,
-  encodeStep,
-  type ProtocolStep,
-  sendStep,
-  stepInit,
-  type TransactionPort,
-} from './steps.js';
+import { encodeStep, type ProtocolStep, sendStep, stepInit, type TransactionPort } from './steps.js';
 
 /** Some of the keys and ranges of a commit. A group finds by them which of its members are concerned. */
 export interface CommitItems {
@@ -62,6 +57,8 @@ export interface CommitCallers {
   commitRefused(): void;
 }
 
+type AttemptPort = TransactionPort & { readonly locks: LockReleaser };
+
 interface PartResult {
   readonly part: CommitPart;
   readonly result: WriteResult;
@@ -82,8 +79,7 @@ const retry: AttemptOutcome = Object.freeze({ kind: 'retry', clock: 0 });
  * still has them, and rolls back.
  */
 export class CommitAttempt {
-  readonly #port: TransactionPort;
-  readonly #locks: LockReleaser;
+  readonly #port: AttemptPort;
   readonly #callers: CommitCallers;
   readonly #content: WriteContent;
   readonly #plan: CommitPlan;
@@ -104,22 +100,14 @@ export class CommitAttempt {
   /** The last step that was sent. */
   #lastStep: WriteOperation | null = null;
 
-  constructor(
-    port: TransactionPort,
-    locks: LockReleaser,
-    callers: CommitCallers,
-    content: WriteContent,
-    plan: CommitPlan,
-    clock: number,
-  ) {
+  constructor(port: AttemptPort, callers: CommitCallers, content: WriteContent, groups: KeyGroups, clock: number) {
     this.#port = port;
-    this.#locks = locks;
     this.#callers = callers;
     this.#content = content;
-    this.#plan = plan;
+    this.#plan = planCommit(content, groups);
     this.#clock = clock;
     const lifetimeMs = estimateLifetimeMs(content);
-    const head = { id: port.newTransactionId(), primaryKey: plan.primaryKey };
+    const head = { id: port.newTransactionId(), primaryKey: this.#plan.primaryKey };
     this.#head = lifetimeMs > transactionMsMax ? { ...head, lifetimeMs } : head;
   }
 
@@ -164,7 +152,7 @@ export class CommitAttempt {
     const checks = [...primary.checks, { key: this.#plan.primaryKey, revision: fenceRevision }];
     try {
       const result = await this.#sendPart({ ...primary, mutations: [], checks }, null);
-      if (result.applied) return applied(result.revision, copyFindings(result));
+      if (result.applied) return applied(result.revision, result.findings);
       return result.failedChecks.length > 1 ? conflict([{ part: primary, result }]) : failed;
     } catch (failure) {
       return classifyError(failure);
@@ -251,11 +239,11 @@ export class CommitAttempt {
   /** Rolls each part and range back in the background, as soon as the rollback cannot overtake its lock. */
   #leaveSilentShards(): AttemptOutcome {
     for (const part of this.#sentParts) {
-      const release = (): Promise<boolean> => this.#locks.resolveLocks(this.#head.id, [listKeys(part)], 0);
+      const release = (): Promise<boolean> => this.#port.locks.resolveLocks(this.#head.id, [listKeys(part)], 0);
       void (this.#preparing.get(part)?.then(release, release) ?? release());
     }
     for (const [locks, sent] of this.#sentRanges) {
-      const release = (): Promise<boolean> => this.#locks.releaseRanges(this.#head.id, sent, 0, 0);
+      const release = (): Promise<boolean> => this.#port.locks.releaseRanges(this.#head.id, sent, 0, 0);
       void (this.#validating.get(locks)?.then(release, release) ?? release());
     }
     return { kind: 'retry', clock: 0, silent: this.#listSilent() };
@@ -301,7 +289,7 @@ export class CommitAttempt {
     }
     const commit = commitFromResult(result);
     if (commit.kind === 'committed' && (ticket ?? group) !== undefined) {
-      const outcome = applied(commit.revision, copyFindings(result));
+      const outcome = applied(commit.revision, result.findings);
       // Another attempt with the ticket may have committed. It wrote the same keys, so a write lock of this
       // one was either rolled back before that commit, or taken after it and has a higher revision.
       if (commit.revision <= this.#latest) return this.#rollBack(outcome);
@@ -323,11 +311,18 @@ export class CommitAttempt {
     return writers && { keys: mutationIndexes.map((at) => must(writers[at], 'the writers of a mutation')) };
   }
 
+  /** Returns the results that the shards have reported so far, each at the index of its mutation. */
+  #collectFindings(): MutationResult[] {
+    const findings: MutationResult[] = [];
+    for (const { part, result } of this.#results) {
+      for (const [at, one] of result.findings.entries()) findings[part.mutationIndexes[at] ?? 0] = one;
+    }
+    return findings;
+  }
+
   #listPrepared(): PreparedFindings {
-    const all = this.#results
-      .flatMap(({ part, result }) => result.findings.map((one, at) => ({ one, index: part.mutationIndexes[at] ?? 0 })))
-      .sort((a, b) => a.index - b.index);
-    return { findings: all.map(({ one }) => one), indexes: all.map(({ index }) => index) };
+    const sparse = this.#collectFindings();
+    return { findings: sparse.flat(), indexes: sparse.flatMap((_, index) => index) };
   }
 
   /** The commit record says where the write locks are. Read locks do not depend on the outcome. */
@@ -345,15 +340,9 @@ export class CommitAttempt {
     assert(revision > this.#latest, 'a transaction commits above the revisions of its locks');
     const { id, primaryKey } = this.#head;
     const written = this.#keyGroups('writtenKeys');
-    if (written.length > 0) void this.#locks.finish(id, primaryKey, written, revision);
+    if (written.length > 0) void this.#port.locks.track(this.#port.locks.finish(id, primaryKey, written, revision));
     void this.#releaseReadLocks(revision, revision);
-    const findings: MutationResult[] = [];
-    for (const { part, result } of this.#results) {
-      for (const [at, mutationResult] of result.findings.entries()) {
-        findings[part.mutationIndexes[at] ?? 0] = { ...mutationResult, counter: Buffer.from(mutationResult.counter) };
-      }
-    }
-    return applied(revision, findings);
+    return applied(revision, this.#collectFindings());
   }
 
   /**
@@ -389,8 +378,10 @@ export class CommitAttempt {
     return unknown;
   }
 
-  #status(deadlineMs: number): Promise<TransactionStatus> {
-    return checkTransactionStatus(this.#port, { ...this.#head, revision: this.#earliest, clock: 0 }, deadlineMs);
+  async #status(deadlineMs: number): Promise<TransactionStatus> {
+    const value = { ...this.#head, revision: this.#earliest, clock: 0 };
+    const key = this.#port.encodedKey(value.primaryKey);
+    return statusFromResult(await sendStep(this.#port, key, { $case: 'ask', value }, deadlineMs));
   }
 
   /**
@@ -433,7 +424,7 @@ export class CommitAttempt {
 
   /** Only a retry waits for the rollback, because it would conflict with the locks. */
   async #rollBack(outcome: AttemptOutcome, clock = 0): Promise<AttemptOutcome> {
-    const written = this.#locks.resolveLocks(this.#head.id, this.#keyGroups('writtenKeys'), 0);
+    const written = this.#port.locks.resolveLocks(this.#head.id, this.#keyGroups('writtenKeys'), 0);
     const read = this.#releaseReadLocks(0, clock);
     if (outcome.kind !== 'retry') return outcome;
     const released = Promise.all([written, read]);
@@ -450,8 +441,8 @@ export class CommitAttempt {
   async #releaseReadLocks(revision: number, clock: number): Promise<void> {
     const { id } = this.#head;
     await Promise.all([
-      this.#locks.resolveLocks(id, this.#keyGroups('checkedKeys'), clock),
-      this.#locks.releaseRanges(id, [...this.#sentRanges.values()].flat(), revision, clock),
+      this.#port.locks.resolveLocks(id, this.#keyGroups('checkedKeys'), clock),
+      this.#port.locks.releaseRanges(id, [...this.#sentRanges.values()].flat(), revision, clock),
     ]);
   }
 
@@ -466,12 +457,9 @@ function listKeys({ writtenKeys, checkedKeys }: CommitPart): Buffer[] {
   return [...writtenKeys, ...checkedKeys];
 }
 
-function applied(revision: number, findings: readonly MutationResult[]): AttemptOutcome {
+function applied(revision: number, received: readonly MutationResult[]): AttemptOutcome {
+  const findings = received.map((one) => ({ ...one, counter: Buffer.from(one.counter) }));
   return { kind: 'completed', result: { applied: true, current: null, revision, failedChecks: [], findings } };
-}
-
-function copyFindings({ findings }: WriteResult): MutationResult[] {
-  return findings.map((one) => ({ ...one, counter: Buffer.from(one.counter) }));
 }
 
 /** Builds the outcome for failed checks, a failed compare-and-swap or a changed range. */

@@ -15,7 +15,7 @@ import type { KeyGroups } from '../router/operation_policy.js';
 import type { SuspendableWrite, SuspendingRouter } from '../router/suspendable_write.js';
 import { CombinedWrite, mayBeCombined } from './combined_write.js';
 import { type AttemptOutcome, CommitAttempt, type CommitCallers, type CommitItems } from './commit_attempt.js';
-import { groupByShard, planCommit, type RangeLocks, toFootprintRange, type WriteContent } from './commit_plan.js';
+import { groupByShard, toFootprintRange, type WriteContent } from './commit_plan.js';
 import type { LockReleaser } from './lock_releaser.js';
 import { Reservation } from './reservation.js';
 import type { TransactionPort } from './steps.js';
@@ -156,13 +156,12 @@ export class Commit implements CommitCallers {
   }
 
   async #run(given: WriteContent, groups: KeyGroups): Promise<AttemptOutcome> {
-    const { locks } = this.#port;
     const bindable = this.#members.length > 1 ? this.#members : [];
     if (bindable.some(({ bindsGroup }) => bindsGroup)) this.#leaveLocking('bound');
     const content = { ...given, reservation: this.#reservation?.number ?? given.reservation };
     const clock = Math.max(this.#clock, content.after);
-    const attempt = new CommitAttempt(this.#port, locks, this, content, planCommit(content, groups), clock);
-    const outcome = await locks.track(attempt.run());
+    const attempt = new CommitAttempt(this.#port, this, content, groups, clock);
+    const outcome = await this.#port.locks.track(attempt.run());
     // The next group does not bind its members while a shard is silent, because it would not commit anyway.
     const binds = this.hasLostMember && outcome.kind === 'retry' && outcome.silent === undefined;
     for (const member of bindable) member.bindsGroup = binds;
@@ -200,7 +199,7 @@ export class Commit implements CommitCallers {
   keepsWaiting(silent: CommitItems, waitedMs: number): boolean {
     const first = this.#members.find(({ write }) => !write.done);
     const hasTime = waitedMs + this.patienceMs <= patienceMsMax;
-    return hasTime && first !== undefined && findFirstUser([first], silent) === 0;
+    return hasTime && first !== undefined && createUserTest(silent)(first);
   }
 
   #resolve({ members }: WriteContent, whole: WriteResult): void {
@@ -226,11 +225,7 @@ export class Commit implements CommitCallers {
     const keys = isCompleted ? outcome.result.failedChecks.map((at) => must(checks[at], 'a check').key) : [];
     const ranges = (isCompleted ? outcome.changedRanges : undefined) ?? [];
     if (keys.length + ranges.length === 0) this.#halve();
-    const failed = new Set(keys.map(toMapKey));
-    for (const member of this.#members) {
-      const hasFailedCheck = member.content.checks.some(({ key }) => failed.has(toMapKey(key)));
-      if (hasFailedCheck || hasRangeOf(member, ranges)) limitGroup(member, 1);
-    }
+    for (const member of this.#members.filter(createUserTest({ keys, ranges }))) limitGroup(member, 1);
   }
 
   #halve(): void {
@@ -239,7 +234,7 @@ export class Commit implements CommitCallers {
 
   /** Ends the next groups before the first member that uses one of these keys or ranges. */
   #avoid(silent: CommitItems): void {
-    const end = findFirstUser(this.#members, silent);
+    const end = this.#members.findIndex(createUserTest(silent));
     for (const [at, member] of this.#members.slice(0, end + 1).entries()) limitGroup(member, end - at);
     // The size of the group may be what made it slow.
     if (end <= 0) this.#halve();
@@ -285,15 +280,12 @@ function limitGroup(member: Member, size: number): void {
   member.groupSizeMax = Math.min(member.groupSizeMax, Math.max(1, size));
 }
 
-function findFirstUser(members: readonly Member[], { keys, ranges }: CommitItems): number {
+/** Returns a function that tells whether a member uses one of these keys or ranges. */
+function createUserTest({ keys, ranges }: CommitItems): (member: Member) => boolean {
   const names = new Set(keys.map(toMapKey));
-  const usesKey = ({ content }: Member): boolean =>
-    [...content.mutations, ...content.checks].some(({ key }) => names.has(toMapKey(key)));
-  return members.findIndex((member) => usesKey(member) || hasRangeOf(member, ranges));
-}
-
-function hasRangeOf({ content }: Member, ranges: readonly RangeLocks[]): boolean {
-  return content.rangeLocks?.some((own) => ranges.includes(own)) ?? false;
+  return ({ content: { mutations, checks, rangeLocks = [] } }) =>
+    [...mutations, ...checks].some(({ key }) => names.has(toMapKey(key))) ||
+    rangeLocks.some((own) => ranges.includes(own));
 }
 
 /** Written keys count as read, because another transaction's write lock would block this one. */

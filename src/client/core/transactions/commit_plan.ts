@@ -1,3 +1,4 @@
+import { divideBySize } from '../../../base/chunks.js';
 import { appendTo } from '../../../base/maps.js';
 import type { CommitMember, KeyWriters } from '../../../gen/skerry/v1/kv.js';
 import { keyAfter, type KeySpan } from '../../../model/encoded_key.js';
@@ -13,7 +14,7 @@ import { type Check, type Mutation, needsFullEntry } from '../../../net/wire/kv_
 import * as limits from '../../limits.js';
 import { mutationBytes } from '../mutations.js';
 import type { BatchContext } from '../router/batch.js';
-import type { Ticket } from '../router/ticket.js';
+import type { WriteConditions } from '../router/operation.js';
 import type { TransactionPort } from './steps.js';
 
 /** A span of encoded keys. In a hash keyspace, it contains only the user keys with `prefix`. */
@@ -47,7 +48,7 @@ export interface CommitExtras {
 }
 
 /** The content of a write. The operation's [key, ...moreKeys] lists the mutations' keys, then the checks'. */
-export interface WriteContent extends CommitExtras {
+export interface WriteContent extends CommitExtras, Pick<WriteConditions, 'writer' | 'mirror' | 'ticket'> {
   readonly mutations: readonly Mutation[];
   readonly checks: readonly Check[];
   readonly report: boolean;
@@ -55,10 +56,6 @@ export interface WriteContent extends CommitExtras {
   readonly after: number;
   /** Identifies the transaction's place in the leaders' wait queues (reservation.ts), or 0 if it has none. */
   readonly reservation: number;
-  readonly writer?: number | undefined;
-  /** See WriteCommand. A shard stores the record only at the commit point. */
-  readonly mirror?: Buffer | undefined;
-  readonly ticket?: Ticket | undefined;
   /** A written key whose shard must be the primary. By default, it is that of the ticket. */
   readonly commitKey?: Buffer | undefined;
   /** See CommitStep.group. */
@@ -131,21 +128,13 @@ export async function planRangeLocks(
   deadlineMs: number,
 ): Promise<PrefixedSpan[][]> {
   const byShard = new Map<string, PrefixedSpan[]>();
-  const steps: PrefixedSpan[][] = [];
   const wait = { time: { timeoutMs: Infinity, endMs: deadlineMs }, signal: undefined };
   for (const span of spans) {
     for (const { startKey, endKey, shard: route } of await routes.divideSpan(span, wait)) {
-      const shard = (route?.startKey ?? startKey).toString('latin1');
-      let step = byShard.get(shard);
-      if (step === undefined || step.length === lockedRangesMax) {
-        step = [];
-        byShard.set(shard, step);
-        steps.push(step);
-      }
-      step.push({ startKey, endKey, prefix: span.prefix });
+      appendTo(byShard, (route?.startKey ?? startKey).toString('latin1'), { startKey, endKey, prefix: span.prefix });
     }
   }
-  return steps;
+  return [...byShard.values()].flatMap((ranges) => [...divideBySize(ranges, () => 1, lockedRangesMax)]);
 }
 
 /** Returns the smallest span that contains these encoded keys. */
@@ -179,10 +168,13 @@ function mutationWeight(mutation: Mutation): number {
   return Math.max(mutationBytes(mutation), needsFullEntry(mutation) ? fullEntryReadBytes : 0);
 }
 
-/** Splits a shard's items into commands that apply quickly. All items of a key stay in one command. */
-function splitGroup({ mutations, checks }: WriteContent, group: readonly number[]): number[][] {
+/** Groups items by key, with their weight. All items of a key are sent in one command. */
+export function groupByKey(
+  { mutations, checks }: Pick<WriteContent, 'mutations' | 'checks'>,
+  indexes: Iterable<number>,
+): { readonly indexes: number[]; bytes: number }[] {
   const byKey = new Map<string, { readonly indexes: number[]; bytes: number }>();
-  for (const at of group) {
+  for (const at of indexes) {
     const mutation = mutations[at];
     const name = (mutation ?? checks[at - mutations.length])?.key.toString('latin1') ?? '';
     const item = byKey.get(name) ?? { indexes: [], bytes: 0 };
@@ -190,9 +182,14 @@ function splitGroup({ mutations, checks }: WriteContent, group: readonly number[
     item.bytes += mutation === undefined ? name.length : mutationWeight(mutation);
     byKey.set(name, item);
   }
+  return [...byKey.values()];
+}
+
+/** Splits a shard's items into commands that apply quickly. */
+function splitGroup(content: WriteContent, group: readonly number[]): number[][] {
   const chunks: number[][] = [];
   let bytes = 0;
-  for (const item of byKey.values()) {
+  for (const item of groupByKey(content, group)) {
     const last = chunks.at(-1);
     bytes += item.bytes;
     if (

@@ -1,7 +1,7 @@
 import { divideBySize } from '../../../base/chunks.js';
 import { markReached } from '../../../base/coverage_marks.js';
 import { sleep, within } from '../../../base/runtime.js';
-import type { EncodedRange, Settlement, TransactionId } from '../../../gen/skerry/v1/kv.js';
+import type { EncodedRange, ReleaseStep, Settlement, TransactionId } from '../../../gen/skerry/v1/kv.js';
 import {
   forgetDelayMs,
   largePreparesMax,
@@ -10,8 +10,12 @@ import {
   resolveWaitMs,
   validatedRangesMax,
 } from '../../limits.js';
-import { releaseRange, sendResolveLocks, type TransactionPort } from './steps.js';
+import type { Operation } from '../router/operation.js';
+import { createRepeatableStep, type ProtocolStep, sendStep, stepInit, type TransactionPort } from './steps.js';
 import { forEachBounded } from '../bounded.js';
+
+/** Keys in groups, each of which one step can resolve. */
+type KeyLists = readonly (readonly Buffer[])[];
 
 interface PendingResolution {
   readonly settlements: readonly Settlement[];
@@ -37,7 +41,7 @@ export class LockReleaser {
   }
 
   /** Resolves the locks on these keys, a few groups at a time. Returns false if that failed. */
-  resolveLocks(id: TransactionId, groups: readonly (readonly Buffer[])[], revision: number): Promise<boolean> {
+  resolveLocks(id: TransactionId, groups: KeyLists, revision: number): Promise<boolean> {
     const resolveGroup = (keys: readonly Buffer[]): Promise<boolean> =>
       new Promise((done) => {
         if (this.#pending.length === 0) this.#port.runtime.nextTurn(() => this.#flushPending());
@@ -58,11 +62,18 @@ export class LockReleaser {
   /** Releases range locks. See ReleaseStep in kv.proto for `revision` and `clock`. */
   releaseRanges(id: TransactionId, ranges: readonly EncodedRange[], revision: number, clock: number): Promise<boolean> {
     if (ranges.length === 0) return Promise.resolve(true);
-    const release = (range: EncodedRange): Promise<boolean> =>
-      releaseRange(this.#port, { id, range, revision, clock }, this.#port.runtime.nowMs() + resolveTimeoutMs).then(
-        () => true,
-        () => false,
-      );
+    // A range may take several steps and span several shards.
+    const release = async (range: EncodedRange): Promise<boolean> => {
+      const deadlineMs = this.#port.runtime.nowMs() + resolveTimeoutMs;
+      for (let startKey: Buffer | undefined = Buffer.from(range.startKey); startKey !== undefined;) {
+        const value: ReleaseStep = { id, range: { ...range, startKey }, revision, clock };
+        const sent = sendStep(this.#port, startKey, { $case: 'release', value }, deadlineMs);
+        const result = await sent.catch(() => null);
+        if (result === null) return false;
+        startKey = result.resumeKey;
+      }
+      return true;
+    };
     return this.track(allSucceed(ranges, validatedRangesMax, release));
   }
 
@@ -70,16 +81,33 @@ export class LockReleaser {
     const pending = this.#pending;
     this.#pending = [];
     for (const batch of divideBySize(pending, ({ settlements }) => settlements.length, resolveBatchKeysMax)) {
-      const notify = (isResolved: boolean): void => batch.forEach(({ done }) => done(isResolved));
-      this.#resolveNow(batch.flatMap(({ settlements }) => settlements)).then(
-        () => notify(true),
-        () => notify(false),
-      );
+      const resolved = this.#resolveNow(batch.flatMap(({ settlements }) => settlements));
+      for (const { done } of batch) void resolved.then(done);
     }
   }
 
-  #resolveNow(settlements: readonly Settlement[]): Promise<void> {
-    return sendResolveLocks(this.#port, settlements, this.#port.runtime.nowMs() + resolveTimeoutMs);
+  /** The keys may be in any number of shards. Returns false if the step has failed in one of them. */
+  #resolveNow(settlements: readonly Settlement[]): Promise<boolean> {
+    const port = this.#port;
+    const deadlineMs = port.runtime.nowMs() + resolveTimeoutMs;
+    return new Promise((done) => {
+      let missing = 1;
+      const createStep = (part: readonly Settlement[]): Operation => {
+        const [key = Buffer.alloc(0), ...moreKeys] = part.map((one) => port.encodedKey(Buffer.from(one.key)));
+        const init = stepInit(key, deadlineMs, () => done(false));
+        const content: ProtocolStep = { $case: 'settle', value: { settlements: [...part] } };
+        const step = createRepeatableStep(init, content, () => {
+          if (--missing === 0) done(true);
+        });
+        step.moreKeys = moreKeys;
+        step.divide = (groups) => {
+          missing += groups.length - 1;
+          return groups.map((group) => createStep(group.flatMap((at) => part[at] ?? [])));
+        };
+        return step;
+      };
+      port.submit(createStep(settlements), { lane: 'direct' });
+    });
   }
 
   /** Waits until this client's transactions have left no locks or records, for at most resolveWaitMs. */
@@ -103,24 +131,12 @@ export class LockReleaser {
   }
 
   /** Resolves the locks of a committed transaction, and then deletes its record. */
-  finish(id: TransactionId, primaryKey: Buffer, keys: readonly (readonly Buffer[])[], revision: number): Promise<void> {
-    return this.track(this.#finish(id, primaryKey, keys, revision));
-  }
-
-  async #finish(
-    id: TransactionId,
-    primaryKey: Buffer,
-    keys: readonly (readonly Buffer[])[],
-    revision: number,
-  ): Promise<void> {
+  async finish(id: TransactionId, primaryKey: Buffer, keys: KeyLists, revision: number): Promise<void> {
     if (!(await this.resolveLocks(id, keys, revision))) return;
     this.#forgotten.push({ id, key: primaryKey, revision: 0 });
     if (this.#forgotten.length > 1) return;
     await sleep(this.#port.runtime, forgetDelayMs);
-    while (this.#forgotten.length > 0) {
-      const records = this.#forgotten.splice(0, resolveBatchKeysMax);
-      await this.#resolveNow(records).catch(() => undefined);
-    }
+    while (this.#forgotten.length > 0) await this.#resolveNow(this.#forgotten.splice(0, resolveBatchKeysMax));
   }
 }
 

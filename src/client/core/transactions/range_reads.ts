@@ -5,7 +5,7 @@ import { decodeRow } from '../../../net/wire/row_codec.js';
 import type { KeyRow } from '../../../net/wire/kv_codec.js';
 import type { BatchContext } from '../router/batch.js';
 import { countSpan } from '../router/range_count.js';
-import { fetchPage, rangeAfter } from '../router/range_scan.js';
+import { fetchPage, rangeAfter, type ScanRequest } from '../router/range_scan.js';
 import type { ScanPage } from '../router/repeatable_operations.js';
 import type { PrefixedSpan } from './commit_plan.js';
 
@@ -28,17 +28,11 @@ export function prefixedSpan(partitioning: number, span: KeySpan, prefix: Buffer
   return { ...span, prefix: partitioning === partitioningHash ? prefix : Buffer.alloc(0) };
 }
 
-export interface PageOptions {
-  readonly reverse: boolean;
-  readonly keysOnly: boolean;
-  readonly pageSize: number;
-}
-
 /** Reads pages on demand. Prefetching would count as a second read of a range that needs only one. */
 export async function* readPages(
   context: BatchContext,
   span: PrefixedSpan,
-  options: PageOptions,
+  options: Pick<ScanRequest, 'reverse' | 'keysOnly' | 'pageSize'>,
 ): AsyncGenerator<ScanPage, void, undefined> {
   const { core, consistency, signal, onSilentShard, lane } = context;
   for (let rest: KeySpan | null = span; rest !== null;) {

@@ -163,14 +163,13 @@ export class ReadSet {
   }
 
   async #areKeysUnchanged(): Promise<boolean | null> {
-    const checks = this.checks();
-    if (checks.length === 0) return true;
-    const keys = checks.map(({ key }) => key);
     const earlier = [...this.keys.values()];
+    if (earlier.length === 0) return true;
+    const keys = earlier.map(({ key }) => key);
     const lacksStamps = earlier.some(({ row, stamps }) => row === null && stamps === undefined);
     if (lacksStamps && keys.length > 1 && this.#context.core.findCommonShard(keys) === null) return null;
     const { rows, stamps, isSnapshot } = await this.#fetchRows(keys);
-    if (checks.some(({ revision }, at) => (rows[at]?.revision ?? 0) !== revision)) return false;
+    if (earlier.some(({ row }, at) => rows[at]?.revision !== row?.revision)) return false;
     return isSnapshot || earlier.every((one, at) => one.row !== null || isUnwritten(one.stamps, stamps?.[at])) || null;
   }
 

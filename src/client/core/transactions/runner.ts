@@ -86,13 +86,13 @@ interface Progress extends CallbackHistory {
 export class TransactionRunner {
   readonly core: ClientCore;
   readonly #local: LocalQueue;
-  readonly #callbacks: RunningCallbacks;
+  readonly callbacks: RunningCallbacks;
   readonly #policy: ContentionPolicy | null;
 
   constructor(core: ClientCore, { usesContentionPolicy = true }: RunnerOptions) {
     this.core = core;
     this.#local = new LocalQueue(core.runtime, core.shedsLoad);
-    this.#callbacks = new RunningCallbacks(core);
+    this.callbacks = new RunningCallbacks(core);
     this.#policy = usesContentionPolicy ? new ContentionPolicy(core.runtime, this.#local) : null;
   }
 
@@ -130,7 +130,7 @@ export class TransactionRunner {
       selfConflict: null,
       longestCallbackMs: 0,
     };
-    this.checkWrite(request.keys, (key) => key);
+    this.callbacks.checkWrite(request.keys, (key) => key);
     try {
       for (;;) {
         const isHeld = progress.heldAttempts > 0;
@@ -164,15 +164,9 @@ export class TransactionRunner {
     }
   }
 
-  /** See RunningCallbacks.checkWrite(). */
-  checkWrite<T>(writes: readonly T[], keyOf: (write: T) => Buffer): void {
-    if (!this.#callbacks.hasPaused) return;
-    this.#callbacks.checkWrite(writes.map((write) => this.core.encodedKey(keyOf(write)).toString('latin1')));
-  }
-
   close(message?: string): void {
     this.#local.close(message);
-    this.#callbacks.close(message);
+    this.callbacks.close(message);
   }
 
   async #waitForKeys<T>(progress: Progress, { context, isIndependent = false }: TransactionRequest<T>): Promise<void> {
@@ -203,29 +197,17 @@ export class TransactionRunner {
     request: TransactionRequest<T>,
     context: BatchContext,
   ): Promise<Committed<T> | null> {
-    const { body, allowUnlockedRanges, checked } = request;
+    const { body, report, after, allowUnlockedRanges, requestTimeoutMs, checked } = request;
     const { reads, requirements } = transaction;
-    const reservation = progress.reservation?.number;
-    const commit = (write: Partial<CommitRequest>): ReturnType<typeof commitAtomically> => {
-      const { mutations = [], checks = reads.checks(), report, after, ticket } = write;
-      const merged = {
-        mutations,
-        checks,
-        report,
-        after,
-        ticket,
-        ranges: reads.ranges,
-        reservation,
-        writerId: progress.writerId,
-        allowUnlockedRanges,
-      };
+    const { writerId } = progress;
+    const reservation = progress.reservation?.number ?? 0;
+    const conditions = { ranges: reads.ranges, reservation, writerId, allowUnlockedRanges };
+    const commit = (write: CommitRequest): Promise<WriteResult> => {
       context.lane = reads.lane;
-      return commitAtomically(
-        isLargeCommit(merged) ? context : withRequestTimeout(context, request.requestTimeoutMs),
-        merged,
-      );
+      return commitAtomically(isLargeCommit(write) ? context : withRequestTimeout(context, requestTimeoutMs), write);
     };
-    const validate = async (): Promise<boolean> => (await reads.isConsistent()) ?? (await commit({})).applied;
+    const validate = async (): Promise<boolean> =>
+      (await reads.isConsistent()) ?? (await commit({ mutations: [], checks: reads.checks(), ...conditions })).applied;
 
     await this.#prefetch(transaction, progress);
     let value: T;
@@ -233,7 +215,7 @@ export class TransactionRunner {
     try {
       value = await (request.isIndependent === true
         ? body(transaction)
-        : this.#callbacks.run(body, transaction, progress, context));
+        : this.callbacks.run(body, transaction, progress, context));
       transaction.end();
       mutations = await transaction.mutations();
     } catch (error) {
@@ -246,17 +228,12 @@ export class TransactionRunner {
     if (mutations.length + requirements.length === 0) {
       return (await validate()) ? { value, revision: 0, findings: [] } : null;
     }
-    this.checkWrite(mutations, ({ key }) => key);
+    this.callbacks.checkWrite(mutations, ({ key }) => key);
     const hasWaited = progress.footprint !== null || progress.heldAttempts > 0;
     if (!hasWaited && !this.#mayCommitFirstAttempt(transaction, progress)) return null;
     const checks = [...requirements, ...reads.checks()];
-    const { applied, revision, findings, failedChecks } = await commit({
-      mutations,
-      checks,
-      report: request.report,
-      after: request.after,
-      ticket: transaction.ticket,
-    });
+    const write = { mutations, checks, report, after, ticket: transaction.ticket, ...conditions };
+    const { applied, revision, findings, failedChecks } = await commit(write);
     const unmet = failedChecks.map((at) => requirements[at]).find((one) => one !== undefined);
     if (unmet !== undefined) throw unmet.error();
     if (!applied) return null;
@@ -271,7 +248,7 @@ export class TransactionRunner {
     ) {
       progress.reservation.forget();
     }
-    const isHandedOver = reservation === undefined && this.#policy?.handOver(transaction, mutations, revision) === true;
+    const isHandedOver = reservation === 0 && this.#policy?.handOver(transaction, mutations, revision) === true;
     if (isHandedOver && checks.length > 1 && !reads.isOneShard([...checks, ...mutations])) {
       // The requests that resolve this commit's locks are sent on the next tick. The successor needs no read,
       // so its commit would otherwise overtake them and hit the locks.

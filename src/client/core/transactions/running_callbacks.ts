@@ -14,6 +14,7 @@ const deadlockSuspicionMs = 500;
 
 interface CallbackHost {
   readonly runtime: Runtime;
+  encodedKey(userKey: Buffer): Buffer;
   hasWriteOlderThan(ageMs: number): boolean;
 }
 
@@ -51,7 +52,6 @@ interface Callback {
  */
 export class RunningCallbacks {
   readonly #host: CallbackHost;
-  readonly #runtime: Runtime;
   readonly #running = new Map<string, Callback>();
   /** The callbacks that have read something and are not waiting for another read. */
   readonly #paused = new Set<Callback>();
@@ -63,7 +63,6 @@ export class RunningCallbacks {
 
   constructor(host: CallbackHost) {
     this.#host = host;
-    this.#runtime = host.runtime;
   }
 
   /**
@@ -88,7 +87,7 @@ export class RunningCallbacks {
       throw missingAwaitError();
     };
     const frameName = nameFrame(call);
-    const beganMs = this.#runtime.nowMs();
+    const beganMs = this.#host.runtime.nowMs();
     try {
       return await new Promise<T>((resolve, reject) => {
         const callback: Callback = { frameName, attempt, history, beganMs, deadlineMs, reject, detach: null };
@@ -96,21 +95,18 @@ export class RunningCallbacks {
         call().then(resolve, reject);
       });
     } finally {
-      history.longestCallbackMs = Math.max(history.longestCallbackMs, this.#runtime.nowMs() - beganMs);
+      history.longestCallbackMs = Math.max(history.longestCallbackMs, this.#host.runtime.nowMs() - beganMs);
       this.#remove(frameName);
     }
-  }
-
-  /** Whether checkWrite() has anything to check. */
-  get hasPaused(): boolean {
-    return this.#paused.size > 0;
   }
 
   /**
    * Must be called before a write of these keys is sent, in the call chain of the write's caller.
    * @throws SkerryError INVALID_ARGUMENT NESTED_WRITE
    */
-  checkWrite(names: readonly string[]): void {
+  checkWrite<T>(writes: readonly T[], keyOf: (write: T) => Buffer): void {
+    if (this.#paused.size === 0) return;
+    const names = writes.map((write) => this.#host.encodedKey(keyOf(write)).toString('latin1'));
     const conflicts = ({ attempt }: Callback): boolean => attempt.reads.includesAny(names);
     if (this.#paused.size <= pausedCallbacksCheckedMax && ![...this.#paused].some(conflicts)) return;
     for (const frameName of findCallerFrames()) {
@@ -138,7 +134,7 @@ export class RunningCallbacks {
       else this.#paused.delete(callback);
     };
     if (signal !== undefined) this.#signals.register(callback, signal);
-    this.#timer ??= this.#runtime.every(transactionCheckMs, () => {
+    this.#timer ??= this.#host.runtime.every(transactionCheckMs, () => {
       this.#checkDeadlines();
       this.#breakDeadlocks();
     });
@@ -162,7 +158,7 @@ export class RunningCallbacks {
    * A wrong suspicion costs one attempt, and the next one gets twice the time.
    */
   #breakDeadlocks(): void {
-    const nowMs = this.#runtime.nowMs();
+    const nowMs = this.#host.runtime.nowMs();
     let hasStalledWrite: boolean | undefined;
     for (const { attempt, history, beganMs } of this.#running.values()) {
       if (history.reservation === null || attempt.readsInFlight > 0) continue;
@@ -175,7 +171,7 @@ export class RunningCallbacks {
   }
 
   #checkDeadlines(): void {
-    const nowMs = this.#runtime.nowMs();
+    const nowMs = this.#host.runtime.nowMs();
     for (const { attempt, deadlineMs, reject } of this.#running.values()) {
       // A read fails at the deadline by itself, and its error names the cause.
       if (nowMs >= deadlineMs + (attempt.readsInFlight > 0 ? callbackGraceMs : 0)) reject(callbackTimeoutError());
