@@ -7,6 +7,7 @@ import type { StoreReport } from '../../src/gen/skerry/v1/placement.js';
 import type { PageResponses } from '../../src/model/dashboard_responses.js';
 import { storeListColumns, storeView } from '../../src/tools/cli/commands/store_view.js';
 import { tableLines } from '../../src/tools/cli/output.js';
+import { assertMatch } from '../support/assertions.js';
 import { ScriptedCluster } from './support/scripted_cluster.js';
 import { startWholeCluster } from './support/whole_cluster.js';
 
@@ -65,7 +66,7 @@ t.test('health says what fills a disk', async (t) => {
     [await start(500, 10, 440, diskFull), /^store 1 has a full disk, on which open snapshots pin 440.0 MiB: close/],
     [await start(500, 450, 0, { ...diskFull, space: undefined }), /^store 1 has a full disk: delete data/],
   ] as const;
-  for (const [{ status }, expected] of cases) t.match(status.findings.join('\n'), expected);
+  for (const [{ status }, expected] of cases) assertMatch(t, status.findings.join('\n'), expected);
 });
 
 t.test('dead bytes do not count as exceeding the capacity', async (t) => {
