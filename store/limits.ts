@@ -134,7 +134,7 @@ export const resultOverheadBytes = 128;
 export const streamReplyBytesMax: number = 4 * scanBytesMax;
 /** A write response with more results or keys than this waits until its client has capacity for it. */
 export const immediateResultsMax = 64;
-/** Bytes of values per fetch. A larger fetch is split in halves, down to a single value. */
+/** Bytes of values per fetch, and per response. The reads that a fetch does not reach go into the next one. */
 export const fetchBytesMax: number = 2 * valueBytesMax;
 /** Bytes of values per fetch for existence checks. */
 export const existsBytesMax: number = 1024 * 1024;

@@ -17,7 +17,7 @@ import type {
 import type { RowRange } from './keys.js';
 import { getManyBytesMax, getManyKeysMax, heldBytesMax, heldOperationsMax, heldOperationsMin } from './limits.js';
 import { deleteRangeOp, OpBatch, putOp } from './op_batch.js';
-import { checkTotalSize } from './scan_options.js';
+import { limitValues } from './scan_options.js';
 import { ValueCache } from './value_cache.js';
 
 /** What the value cache of an engine offers beyond Engine. */
@@ -207,11 +207,12 @@ export class CachedEngine implements Engine, EngineCache, PageEncoder {
     const found = missing.length === 0 ? [] : await this.#inner.getMany(missing, bytesMax);
     let next = 0;
     const all = values.map((known) => (known === undefined ? (found[next++] ?? null) : known));
-    checkTotalSize(all, bytesMax);
-    kept.forEach((key, i) => {
-      if (!this.#isLoading(key)) this.#cache.fill(key, found[i] ?? null, stamp);
+    found.forEach((value, i) => {
+      const key = must(kept[i], 'a key for each value');
+      if (!this.#isLoading(key)) this.#cache.fill(key, value, stamp);
     });
-    return all;
+    // If `found` has ended early, it exceeds the limit, so the keys that were not read are cut off here.
+    return limitValues(all, bytesMax);
   }
 
   scan(options: RangeScan): Promise<RangePage> {

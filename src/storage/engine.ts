@@ -37,8 +37,8 @@ export interface Engine {
   sync(): Promise<void>;
   /**
    * Returns one value per key, in the order given, with null for absent keys. They are views into one
-   * buffer, so copy any that you keep for long. Rejects with `tooLarge` above `bytesMax` (default
-   * getManyBytesMax).
+   * buffer, so copy any that you keep for long. The result ends early, after the value with which it
+   * exceeds `bytesMax` (default getManyBytesMax), so that the caller can continue without reading it again.
    */
   getMany(keys: readonly Buffer[], bytesMax?: number): Promise<(Buffer | null)[]>;
   /**
@@ -260,12 +260,11 @@ export interface StagedTables {
  *   closed        the engine, view or loader is closed
  *   busy          too many reads are queued or loaders are open; retry later
  *   tooManyViews  openViewsMax views are open
- *   tooLarge      the values of one getMany exceed its byte limit
  *   stalled       the write backlog exceeded writeBacklogBytesMax (fatal)
  *   died          the storage thread exited unexpectedly (fatal)
  */
 export type EngineErrorCode =
-  'unsupported' | 'locked' | 'corruption' | 'io' | 'closed' | 'busy' | 'tooManyViews' | 'tooLarge' | 'stalled' | 'died';
+  'unsupported' | 'locked' | 'corruption' | 'io' | 'closed' | 'busy' | 'tooManyViews' | 'stalled' | 'died';
 
 /** Returns true if a read hit corrupt rows. The engine keeps running, but the replica that owns them cannot. */
 export function isCorruptionError(error: unknown): boolean {

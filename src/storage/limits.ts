@@ -7,7 +7,7 @@ export const engineKeyBytesMax = 8 * 1024;
 export const engineValueBytesMax = 64 * 1024 * 1024;
 /** The maximum number of keys per getMany, whose response is a single buffer. */
 export const getManyKeysMax = 16_384;
-/** The default byte limit for the values of one getMany. Above it, the call fails with `tooLarge`. */
+/** The default byte limit for the values of one getMany. */
 export const getManyBytesMax = 128 * 1024 * 1024;
 /** The maximum number of open views. Each pins obsolete files and memory. Snapshots need far fewer. */
 export const openViewsMax = 64;
@@ -55,6 +55,10 @@ export const slowSeekMs = 0.6;
 export const readBytesPerMs = 256 * 1024;
 /** The keys that the storage thread reads at once. It bounds the stall when the disk turns slow. */
 export const inlineGetKeysMax = 32;
+/** A getMany may read this much beyond its limit, so that values of ordinary sizes always fill a batch. */
+export const readWindowBytesMin = 1024 * 1024;
+/** Large values keep batches small for a few times this long, which covers the pauses of a caller that pages. */
+export const largeValueHalfLifeMs = 10_000;
 /** The share of the storage thread that reads keys itself to notice that the disk is fast again. */
 export const getProbeShare = 0.02;
 /** The maximum number of reader threads, and therefore of concurrent disk reads. */
@@ -88,6 +92,19 @@ export const acceleratedGetThreadsMax = 64;
 /** The unit in which the accelerator reads table files, for views and pages of readAheadRowsMin rows. */
 export const acceleratedReadAheadBytes = 256 * 1024;
 export const readAheadRowsMin = 256;
+/** See scan_read_ahead.ts. */
+export const scanReadAhead = {
+  /** A page of the default size takes less than this if its values are small or cached. */
+  slowPageMs: 10,
+  activeMs: 10_000,
+  /** A shorter page is read before another thread could help it. */
+  rowsMin: 32,
+  /** A longer page is usually followed by more, so the blobs of several pages are fetched. */
+  longPageRowsMin: readAheadRowsMin,
+  pages: 4,
+  /** Further scans get no help meanwhile, so that advice cannot queue up in the shared pool. */
+  jobsMax: 2,
+} as const;
 /** A load ingests only the rows after this many bytes. A smaller load is not worth a file and its syncs. */
 export const ingestAfterBytes = 4 * 1024 * 1024;
 /** The size of an ingested file. It matches the files that compactions write. */

@@ -1,6 +1,6 @@
 import { keyAfter } from '../model/encoded_key.js';
 import { assert } from '../base/assert.js';
-import { type Engine, EngineError, type EngineView, type RangePage, type RangeScan, type Row } from './engine.js';
+import type { Engine, EngineView, RangePage, RangeScan, Row } from './engine.js';
 import { cutPageBytesMax, engineKeyBytesMax } from './limits.js';
 import { nextStart } from './packed_rows.js';
 
@@ -13,13 +13,17 @@ export function assertScan(options: RangeScan): void {
   assert(start.length <= engineKeyBytesMax && end.length <= engineKeyBytesMax, 'range bounds are engine keys');
 }
 
-/** Throws `tooLarge` if the values of a getMany exceed its limit, in bytes. A null counts as `nullBytes`. */
-export function checkTotalSize(values: readonly (Buffer | null | undefined)[], bytesMax: number, nullBytes = 0): void {
+/** Returns how many of the first values fit into `bytesMax` together. */
+export function countFittingValues(values: readonly (Buffer | null)[], bytesMax: number): number {
   let bytes = 0;
-  for (const value of values) bytes += value === null ? nullBytes : (value?.length ?? 0);
-  if (bytes > bytesMax) {
-    throw new EngineError('tooLarge', `the values of ${values.length} keys exceed ${bytesMax} bytes`);
-  }
+  const excess = values.findIndex((value) => (bytes += value?.length ?? 0) > bytesMax);
+  return excess === -1 ? values.length : excess;
+}
+
+/** Ends the result of a getMany after the value with which it exceeds `bytesMax`. */
+export function limitValues(values: (Buffer | null)[], bytesMax: number): (Buffer | null)[] {
+  const count = countFittingValues(values, bytesMax) + 1;
+  return count < values.length ? values.slice(0, count) : values;
 }
 
 /** Returns the value of a key in a view, or null if it is absent. */

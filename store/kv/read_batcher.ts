@@ -4,11 +4,10 @@ import { keyNotInShard, serverIsBusy, shardNotFound, type TypedError } from '../
 import { cacheOf } from '../../src/storage/cached_engine.js';
 import { EngineError, isCorruptionError } from '../../src/storage/engine.js';
 import { getManyKeysMax } from '../../src/storage/limits.js';
-import { keyAfter } from '../../src/model/encoded_key.js';
+import { countFittingValues } from '../../src/storage/scan_options.js';
 import { Consistency } from '../../src/gen/skerry/v1/kv.js';
 import type { Group, ReadFailure } from '../../src/consensus/host/host.js';
 import { OpKind } from '../../src/net/wire/kv_codec.js';
-import { rowHeaderBytesMax } from '../../src/net/wire/row_codec.js';
 import type { EngineReadTimer } from '../activity/engine_read_timer.js';
 import { busyRetryAfterMs, existsBytesMax, fetchBytesMax, fetchesInFlightMax, scansInFlightMax } from '../limits.js';
 import type { Replicas } from '../replicas/replicas.js';
@@ -29,8 +28,8 @@ import { leaderError, unreadableError } from './wrong_replica.js';
  * The shard is checked again after step 1, because it may have been split, moved or replaced by a snapshot in
  * the meantime.
  *
- * The size of the values is unknown until they are read. A getMany therefore has a size limit, and a fetch
- * that exceeds it is retried in halves.
+ * The size of the values is unknown until they are read. A getMany therefore ends at a size limit, and the
+ * reads that it has not completed return to the front of the queue.
  */
 export class ReadBatcher {
   readonly #replicas: Pick<Replicas, 'engine' | 'reportCorruption' | 'findDamageError'>;
@@ -137,13 +136,21 @@ export class ReadBatcher {
       for (const [index, read] of reads.entries()) {
         const from = at;
         at += read.engineKeys.length;
-        const reading = this.#finish(read, values.slice(from, at), clocks[index] ?? 0);
+        const own = values.slice(from, at);
+        const fitting = countFittingValues(own, fetchBytesMax);
+        // A read gets only a part of its values if they do not fit in one response.
+        if (at > values.length && fitting === own.length) {
+          // In halves, so that the keys of a long queue are not sent to the engine for every few large values.
+          const middle = (index + reads.length + 1) >> 1;
+          this.#queueFor(read).addParts([reads.slice(index, middle), reads.slice(middle)].filter(isNotEmpty));
+          return;
+        }
+        const reading = this.#finish(read, fitting < own.length ? own.slice(0, fitting) : own, clocks[index] ?? 0);
         // Only a scan is asynchronous here. Not awaiting the others lets their responses share one frame.
         if (reading !== undefined) await reading;
       }
     } catch (error) {
-      if (error instanceof EngineError && error.code === 'tooLarge') this.#divide(reads);
-      else this.#fail(reads, error);
+      this.#fail(reads, error);
     }
   }
 
@@ -170,35 +177,6 @@ export class ReadBatcher {
     read.call.waitForLock(conflict, () => this.run(read), read.engineKeys, read.range);
   }
 
-  /** Divides reads whose values are too large to be read at once. */
-  #divide(reads: Fetch): void {
-    const read = must(reads[0], 'the oversized read');
-    const { engineKeys } = read;
-    if (reads.length > 1) {
-      const middle = reads.length >> 1;
-      this.#queueFor(read).addParts([reads.slice(0, middle), reads.slice(middle)]);
-    } else if (engineKeys.length > 1) {
-      this.#values.addParts([[{ ...read, engineKeys: engineKeys.slice(0, engineKeys.length >> 1) }]]);
-    } else {
-      // A single value always fits in a response. Only existence checks have a smaller limit.
-      void this.#readHead(read);
-    }
-  }
-
-  /** Reads only the row header, which shows whether the entry has expired. */
-  async #readHead(read: ShardRead): Promise<void> {
-    const start = must(read.engineKeys[0], 'a key');
-    if (!this.#mayRead(read)) return;
-    const { timeUs } = read.call.machine;
-    try {
-      const bounds = { limit: 1, maxBytes: 1, valueBytesMax: rowHeaderBytesMax, inOrder: true };
-      const { rows } = await this.#replicas.engine.scan({ start, end: keyAfter(start), reverse: false, ...bounds });
-      await this.#finish(read, [rows[0]?.value ?? null], timeUs);
-    } catch (error) {
-      this.#fail([read], error);
-    }
-  }
-
   #fail(reads: Fetch, error: unknown): void {
     if (isCorruptionError(error)) this.#isolateCorruption(reads);
     else if (error instanceof EngineError && (error.code === 'busy' || error.code === 'closed')) {
@@ -219,6 +197,8 @@ export class ReadBatcher {
     read.call.fail(this.#replicas.findDamageError(shardId) ?? shardNotFound(shardId));
   }
 }
+
+const isNotEmpty = (reads: Fetch): boolean => reads.length > 0;
 
 function seesLocks({ call }: ShardRead): boolean {
   return call.op.consistency !== Consistency.STALE;

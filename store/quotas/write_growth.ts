@@ -1,4 +1,4 @@
-import { type Engine, EngineError } from '../../src/storage/engine.js';
+import type { Engine } from '../../src/storage/engine.js';
 import { isConsumerRow, isIdempotencyRow, isLockRow } from '../../src/net/wire/client_rows.js';
 import { isLeasedDenoMessage, isRedisNodeRow } from '../../src/net/wire/frontend_rows.js';
 import { counterBytes, type Mutation } from '../../src/net/wire/kv_codec.js';
@@ -35,14 +35,8 @@ export async function grows(engine: Pick<Engine, 'getMany'>, write: ShardWrite):
     keys.push(key);
     if (valueBytes >= 0) addedBytes += key.length + valueBytes;
   }
-  let rows: (Buffer | null)[];
-  try {
-    rows = await engine.getMany(keys, addedBytes + keys.length * rowHeaderBytesMax);
-  } catch (error) {
-    // The existing values alone are larger than all that the write adds, so there is no need to load them.
-    if (error instanceof EngineError && error.code === 'tooLarge') return false;
-    throw error;
-  }
+  // The rows end early only if they alone are larger than all that the write adds.
+  const rows = await engine.getMany(keys, addedBytes + keys.length * rowHeaderBytesMax);
   let freedBytes = 0;
   for (const [at, key] of keys.entries()) {
     const row = rows[at] ?? null;

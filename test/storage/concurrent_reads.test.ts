@@ -135,11 +135,11 @@ t.test('a get returns the values as of its request, although its readers see lat
   t.equal(db.isWaiting, false);
 });
 
-t.test('a get that is too large or corrupt fails alone', async (t) => {
+t.test('a get that is too large ends early, and one that is corrupt fails alone', async (t) => {
   const db = new Bench('abc');
-  const results = [db.get(['a', 'b', 'c'], 8), db.get(['a', 'corrupt']), db.get(['b', 'c'])];
+  const results = [db.get(['a', 'b', 'c'], 5), db.get(['a', 'corrupt']), db.get(['b', 'c'])];
   db.startReaders()()();
-  t.strictSame(await Promise.all(results), ['the values of 3 keys exceed 8 bytes', 'a bad block', 'old,old']);
+  t.strictSame(await Promise.all(results), ['old,old', 'a bad block', 'old,old']);
   t.equal(db.isWaiting, false);
 });
 

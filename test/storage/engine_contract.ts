@@ -131,17 +131,20 @@ function testOrder(test: Define): void {
     t.equal((await scan(engine, { reverse: true })).rows.length, 1);
   });
 
-  test('a getMany whose values are too large fails without affecting other reads', async (t, { engine }) => {
+  test('a getMany ends after the value that exceeds its limit, without affecting other reads', async (t, {
+    engine,
+  }) => {
     const large = Buffer.alloc(16 << 20, 0x61);
     const batch = engine.newBatch();
     batch.put(bytes('large'), large);
     batch.put(bytes('small'), bytes('1'));
     await engine.write(batch);
     const before = get(engine, 'small');
-    const keys = new Array<Buffer>(getManyBytesMax / large.length + 1).fill(bytes('large'));
-    const refused = rejectsWith(t, engine.getMany(keys), 'tooLarge');
+    const keys = new Array<Buffer>(getManyBytesMax / large.length + 3).fill(bytes('large'));
+    const limited = engine.getMany(keys);
     const after = get(engine, 'small', 'none');
-    await refused;
+    t.equal((await limited).filter((value) => value?.equals(large)).length, keys.length - 2);
+    t.equal((await limited).length, keys.length - 2);
     t.strictSame(await before, ['1']);
     t.strictSame(await after, ['1', null]);
   });

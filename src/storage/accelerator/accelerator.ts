@@ -1,6 +1,6 @@
 import type { EmptySpans } from '../empty_spans.js';
 import type { EncodedPage, EncodedScan } from '../encoded_page.js';
-import type { PackOptions } from '../engine.js';
+import type { PackOptions, RangeScan } from '../engine.js';
 import type { ReplyBody } from '../rocksdb/rocksdb_protocol.js';
 
 /**
@@ -28,15 +28,17 @@ export interface Accelerator {
   /** The threads that getMany() has started. They last until the database closes. */
   readonly getThreads: number;
   /**
-   * Reads the keys concurrently, as they are at the time of the call. Resolves to null if the values exceed
-   * `bytesMax`. Returns undefined if no thread can start.
+   * Reads the keys concurrently, as they are at the time of the call, and starts no more once the values exceed
+   * `bytesMax`. `window` is the first size of its ReadWindow. Returns undefined if no thread can start.
    */
-  getMany(keys: readonly Buffer[], bytesMax: number): Promise<(Buffer | null)[] | null> | undefined;
+  getMany(keys: readonly Buffer[], bytesMax: number, window: number): Promise<(Buffer | null)[]> | undefined;
   /**
    * Reads a page of the live data synchronously. Returns null if the page would cross a run of tombstones,
    * which only RangeReader can skip without blocking the thread.
    */
   encodePage(options: EncodedScan, emptySpans: Pick<EmptySpans, 'firstGap'>): AcceleratedPage | null;
+  /** Starts to load the blobs of a page into the page cache. It is only advice, and may be ignored. */
+  readBlobsAhead(page: RangeScan): void;
   /** Opens a view of the database as it is now. */
   openView(): PackingView;
   openTable(path: string): TableFile;

@@ -314,7 +314,7 @@ napi_value startGet(const Call& call) {
   std::vector<string> keys;
   for (Slice key : call.buffers(1)) keys.push_back(key.ToString());
   require(!keys.empty(), "at least one key");
-  const Get* get = attachment.getThreads->start(std::move(keys), call.count(2));
+  const Get* get = attachment.getThreads->start(std::move(keys), {call.count(2), call.count(3), call.count(4)});
   if (get == nullptr) return nullptr;
   if (attachment.pendingGets.empty()) check(napi_ref_threadsafe_function(env, attachment.wake));
   napi_value promise;
@@ -331,11 +331,10 @@ char* putValue(char* out, std::optional<Slice> value) {
 
 Output packValues(const Get& get, size_t threads) {
   check(get.status);
-  Output output{{}, {get.isTooLarge(), threads}};
-  if (get.isTooLarge()) return output;
-  output.bytes.resize(get.bytes + sizeof(uint32_t) * get.values.size());
+  Output output{{}, {threads}};
+  output.bytes.resize(get.window.bytes + sizeof(uint32_t) * get.started);
   char* out = output.bytes.data();
-  for (const auto& value : get.values) out = putValue(out, value);
+  for (size_t at = 0; at < get.started; at++) out = putValue(out, get.values[at]);
   return output;
 }
 
@@ -511,6 +510,12 @@ napi_value encodePage(const Call& call) {
   check(napi_set_element(call.env, result, 4, toNumber(call.env, static_cast<size_t>(seekTime.count()))));
   if (page.bytes.capacity() <= spareBytesMax) spare = std::move(page.bytes);
   return result;
+}
+
+napi_value readBlobsAhead(const Call& call) {
+  const BlobReadAhead::Page page{call.bytes(1).ToString(), call.bytes(2).ToString(), call.flag(3),
+                                 call.count(4), call.count(5), call.count(6)};
+  return startJob(call, nullptr, [db = call.attachment().db, page](Output&) { BlobReadAhead(*db).fetch(page); });
 }
 
 // Packed rows (src/storage/packed_rows.ts)
@@ -745,6 +750,7 @@ NAPI_MODULE_INIT() {
       {"pushDown", exported<pushDown>},
       {"startGet", exported<startGet>},
       {"encodePage", exported<encodePage>},
+      {"readBlobsAhead", exported<readBlobsAhead>},
       {"openView", exported<openView>},
       {"packPage", exported<packPage>},
       {"openTable", exported<openTable>},

@@ -33,7 +33,9 @@ export interface Addon {
     db: Attachment,
     keys: readonly Buffer[],
     bytesMax: number,
-  ): Promise<[values: Buffer, isTooLarge: number, threads: number]> | undefined;
+    window: number,
+    windowBytesMin: number,
+  ): Promise<[values: Buffer, threads: number]> | undefined;
   /** Returns undefined if one step would skip more than `skippedMax` tombstones. */
   encodePage(
     db: Attachment,
@@ -46,6 +48,16 @@ export interface Addon {
     skippedMax: number,
     readAheadBytes: number,
   ): [body: Buffer, mayExpire: number, more: number, lastKeyLatin1: string, seekNs: number] | undefined;
+  /** See blob_read_ahead.h. */
+  readBlobsAhead(
+    db: Attachment,
+    start: Buffer,
+    end: Buffer,
+    reverse: boolean,
+    limit: number,
+    maxBytes: number,
+    skippedMax: number,
+  ): Promise<unknown>;
   openView(db: Attachment, readAheadBytes: number): number;
   /** The page has the layout of packPage() in rocksdb_protocol.ts. */
   packPage(

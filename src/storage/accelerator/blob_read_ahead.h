@@ -8,6 +8,7 @@
 
 #include <fcntl.h>
 #include <rocksdb/db.h>
+#include <sys/uio.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -44,6 +45,13 @@ class DBImpl {
 
 class BlobReadAhead {
  public:
+  /** The rows that another thread is about to read. */
+  struct Page {
+    std::string start, end;
+    bool reverse;
+    size_t rowsMax, bytesMax, skippedMax;
+  };
+
   explicit BlobReadAhead(rocksdb::DB& db) : db(db) {}
 
   /** Must be called when the reader jumps to another range. */
@@ -60,11 +68,32 @@ class BlobReadAhead {
     else if (valueBytes >= blobBytesLowest) step(key);
   }
 
+  /** Fetches the blobs of a page, unless its first ones are cached. */
+  void fetch(const Page& page) {
+    upper = page.end;
+    lower = page.start;
+    open(page.skippedMax);
+    if (page.reverse) locations->SeekToLast();
+    else locations->SeekToFirst();
+    Step next = collect(std::min(page.rowsMax, probedRows), page.bytesMax, page.reverse);
+    if (areCached(next.blobs)) return;
+    for (size_t rows = 0, bytes = 0; !next.blobs.empty();) {
+      advise(std::move(next.blobs));
+      rows += next.rows;
+      bytes += next.blobBytes;
+      // The steps double, so that the reader does not wait for a long one.
+      const size_t stepRows = std::min({page.rowsMax - rows, 3 * rows, stepRowsMax});
+      next = collect(stepRows, page.bytesMax - std::min(bytes, page.bytesMax), page.reverse);
+    }
+  }
+
  private:
   /** See blobBytesMinLowest in src/storage/limits.ts. */
   static constexpr size_t blobBytesLowest = 512;
   /** A step covers this much. Its runs are long even if the range is spread over dozens of files. */
   static constexpr size_t stepBytes = 8 << 20, stepRowsMax = 8'192;
+  /** These rows show whether a page is cached. They are spread over most of its files. */
+  static constexpr size_t probedRows = 32;
   /** Large values can also be in tables. A step reads those twice, so it gives up early and pauses for long. */
   static constexpr size_t inlineBytesMax = 256 << 10, pauseFactor = 32;
   /** Blobs that are at most this far apart form one run. The gap holds a record's header and its key. */
@@ -77,15 +106,22 @@ class BlobReadAhead {
     auto operator<=>(const Location&) const = default;
   };
 
+  struct Step {
+    std::vector<Location> blobs;
+    size_t rows = 0, blobBytes = 0;
+  };
+
   rocksdb::DB& db;
   std::string end;
-  rocksdb::Slice upper;
+  rocksdb::Slice lower, upper;
   std::unique_ptr<rocksdb::Iterator> locations;
   /** The rows from the reader to `locations`, and to the row at which the next step is due. */
   size_t rowsAhead = 0, rowsUntilStep = 0;
 
-  void open() {
+  void open(size_t skippedMax = 0) {
     rocksdb::ReadOptions options;
+    options.max_skippable_internal_keys = skippedMax;
+    options.iterate_lower_bound = &lower;
     options.iterate_upper_bound = &upper;
     options.fill_cache = false;
     options.background_purge_on_iterator_cleanup = true;
@@ -100,19 +136,26 @@ class BlobReadAhead {
   void step(rocksdb::Slice key) {
     if (locations == nullptr) open();
     if (rowsAhead == 0) locations->Seek(key);
-    std::vector<Location> blobs;
-    size_t rows = 0, blobBytes = 0, inlineBytes = 0;
-    for (; locations->Valid() && rows < stepRowsMax; locations->Next(), rows++) {
-      if (blobBytes >= stepBytes || inlineBytes >= inlineBytesMax + blobBytes / 4) break;
-      const std::optional<Location> blob = decode(locations->value());
-      if (blob) blobs.push_back(*blob);
-      if (blob) blobBytes += blob->bytes;
-      else inlineBytes += locations->value().size();
-    }
+    auto [blobs, rows, blobBytes] = collect(stepRowsMax, stepBytes, false);
     advise(std::move(blobs));
     rowsAhead += rows;
     if (!locations->Valid()) rowsUntilStep = SIZE_MAX;
     else rowsUntilStep = blobBytes == 0 ? rows * pauseFactor : rowsAhead - rows / 2;
+  }
+
+  Step collect(size_t rowsMax, size_t bytesMax, bool reverse) {
+    Step found;
+    size_t inlineBytes = 0;
+    for (; locations->Valid() && found.rows < rowsMax; found.rows++) {
+      if (found.blobBytes >= bytesMax || inlineBytes >= inlineBytesMax + found.blobBytes / 4) break;
+      const std::optional<Location> blob = decode(locations->value());
+      if (blob) found.blobs.push_back(*blob);
+      if (blob) found.blobBytes += blob->bytes;
+      else inlineBytes += locations->value().size();
+      if (reverse) locations->Prev();
+      else locations->Next();
+    }
+    return found;
   }
 
   /**
@@ -135,14 +178,30 @@ class BlobReadAhead {
     return Location{fields[0], fields[1], std::min<uint64_t>(fields[2], stepBytes)};
   }
 
+  int openFile(uint64_t number) const {
+    char name[32];
+    std::snprintf(name, sizeof name, "/%06llu.blob", static_cast<unsigned long long>(number));
+    return ::open((db.GetName() + name).c_str(), O_RDONLY | O_CLOEXEC);
+  }
+
+  bool areCached(const std::vector<Location>& blobs) const {
+    return std::all_of(blobs.begin(), blobs.end(), [this](const Location& blob) {
+      const int file = openFile(blob.file);
+      if (file < 0) return true;
+      char byte;
+      const iovec target{&byte, 1};
+      const bool isCached = preadv2(file, &target, 1, static_cast<off_t>(blob.offset), RWF_NOWAIT) >= 0;
+      close(file);
+      return isCached;
+    });
+  }
+
   /** The page cache belongs to the file, so advice through a descriptor of our own also serves RocksDB's. */
   void advise(std::vector<Location> blobs) const {
     std::sort(blobs.begin(), blobs.end());
     for (auto blob = blobs.begin(); blob != blobs.end();) {
       const uint64_t number = blob->file;
-      char name[32];
-      std::snprintf(name, sizeof name, "/%06llu.blob", static_cast<unsigned long long>(number));
-      const int file = ::open((db.GetName() + name).c_str(), O_RDONLY | O_CLOEXEC);
+      const int file = openFile(number);
       while (blob != blobs.end() && blob->file == number) {
         uint64_t from = blob->offset, to = from;
         for (; blob != blobs.end() && blob->file == number && blob->offset <= to + gapBytesMax; ++blob)

@@ -6,6 +6,7 @@
 #include <rocksdb/db.h>
 #include <rocksdb/snapshot.h>
 
+#include <algorithm>
 #include <condition_variable>
 #include <deque>
 #include <functional>
@@ -18,21 +19,37 @@
 #include <utility>
 #include <vector>
 
+/** See ReadWindow in src/storage/rocksdb/read_window.ts. */
+struct ReadWindow {
+  size_t bytesMax, keys, roomBytesMin;
+  size_t bytes = 0, largestBytes = 1;
+
+  bool isExceeded() const { return bytes > bytesMax; }
+
+  void add(size_t valueBytes) {
+    bytes += valueBytes;
+    largestBytes = std::max(largestBytes, valueBytes);
+    if (!isExceeded()) keys = std::clamp<size_t>(std::max(roomBytesMin, bytesMax - bytes) / largestBytes, 1, keys + 1);
+  }
+};
+
 /** The keys of one request. They are read from one snapshot, so later writes need not wait for them. */
 struct Get {
   rocksdb::ManagedSnapshot snapshot;
   const std::vector<std::string> keys;
-  const size_t bytesMax;
+  ReadWindow window;
   std::vector<std::optional<std::string>> values;
   /** The first failure. */
   rocksdb::Status status;
-  size_t bytes = 0, started = 0, finished = 0;
+  size_t started = 0, finished = 0;
+  bool isWaiting = true;
 
-  Get(rocksdb::DB& db, std::vector<std::string> wanted, size_t bytesMax)
-      : snapshot(&db), keys(std::move(wanted)), bytesMax(bytesMax), values(keys.size()) {}
+  Get(rocksdb::DB& db, std::vector<std::string> wanted, ReadWindow window)
+      : snapshot(&db), keys(std::move(wanted)), window(window), values(keys.size()) {}
 
-  bool isTooLarge() const { return bytes > bytesMax; }
-  bool hasFailed() const { return isTooLarge() || !status.ok(); }
+  bool mayStart() const {
+    return started < keys.size() && status.ok() && !window.isExceeded() && started - finished < window.keys;
+  }
 };
 
 /** One thread owns an instance, and calls all of its methods. */
@@ -55,8 +72,8 @@ class GetThreads {
   size_t size() const { return threads.size(); }
 
   /** Returns null if no thread is running and none can start. */
-  const Get* start(std::vector<std::string> keys, size_t bytesMax) {
-    const auto get = std::make_shared<Get>(db, std::move(keys), bytesMax);
+  const Get* start(std::vector<std::string> keys, ReadWindow window) {
+    const auto get = std::make_shared<Get>(db, std::move(keys), window);
     if (!startThreads(unfinishedKeys + get->keys.size())) return nullptr;
     unfinishedKeys += get->keys.size();
     {
@@ -105,16 +122,30 @@ class GetThreads {
       if (isClosed) return;
       std::shared_ptr<Get> get = std::move(waiting.front());
       waiting.pop_front();
-      const size_t at = get->started++;
-      if (get->started < get->keys.size()) waiting.push_back(get);
-      if (!get->hasFailed()) read(*get, at, lock);
-      if (++get->finished < get->keys.size()) continue;
+      get->isWaiting = false;
+      if (get->mayStart()) {
+        const size_t at = get->started++;
+        // Threads fall asleep while a window is full.
+        if (offer(get)) hasWork.notify_one();
+        read(*get, at, lock);
+        get->finished++;
+        offer(get);
+      }
+      if (get->isWaiting || get->finished < get->started) continue;
       finished.push_back(std::move(get));
       if (finished.size() > 1) continue;
       lock.unlock();
       onFinished();
       lock.lock();
     }
+  }
+
+  /** Queues the request if another of its keys may be read now. */
+  bool offer(const std::shared_ptr<Get>& get) {
+    if (get->isWaiting || !get->mayStart()) return false;
+    get->isWaiting = true;
+    waiting.push_back(get);
+    return true;
   }
 
   /** Releases the lock while it waits for the disk. */
@@ -125,8 +156,8 @@ class GetThreads {
     std::string value;
     const rocksdb::Status status = db.Get(options, get.keys[at], &value);
     lock.lock();
+    get.window.add(status.ok() ? value.size() : 0);
     if (status.ok()) {
-      get.bytes += value.size();
       get.values[at] = std::move(value);
     } else if (!status.IsNotFound() && get.status.ok()) {
       get.status = status;

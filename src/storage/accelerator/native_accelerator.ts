@@ -1,12 +1,15 @@
 import type { EmptySpans } from '../empty_spans.js';
 import type { EncodedScan } from '../encoded_page.js';
+import type { RangeScan } from '../engine.js';
 import { rowBounds } from '../keys.js';
 import {
   acceleratedGetThreadsMax,
   acceleratedReadAheadBytes,
   blobFileBytes,
   readAheadRowsMin,
+  readWindowBytesMin,
   scanCheckpointStride,
+  scanReadAhead,
   tableDictionaryBufferBytes,
   tableWritebackBytes,
 } from '../limits.js';
@@ -22,6 +25,7 @@ export class NativeAccelerator implements Accelerator {
   getThreads = 0;
   readonly #addon: Addon;
   readonly #db: Attachment;
+  readonly #readsAhead = new Set<Promise<unknown>>();
 
   constructor(addon: Addon, db: NativeDatabase) {
     this.#addon = addon;
@@ -32,10 +36,10 @@ export class NativeAccelerator implements Accelerator {
     translateErrors(() => addon.setOptions(this.#db, options));
   }
 
-  getMany(keys: readonly Buffer[], bytesMax: number): Promise<(Buffer | null)[] | null> | undefined {
-    return this.#addon.startGet(this.#db, keys, bytesMax)?.then(([values, isTooLarge, threads]) => {
+  getMany(keys: readonly Buffer[], bytesMax: number, window: number): Promise<(Buffer | null)[]> | undefined {
+    return this.#addon.startGet(this.#db, keys, bytesMax, window, readWindowBytesMin)?.then(([values, threads]) => {
       this.getThreads = threads;
-      return isTooLarge === 1 ? null : unpackBuffers(values.buffer);
+      return unpackBuffers(values.buffer);
     }, rethrow);
   }
 
@@ -63,6 +67,15 @@ export class NativeAccelerator implements Accelerator {
     if (more === 0 && !isLast) return null;
     const last = lastKey === '' ? null : Buffer.from(lastKey, 'latin1');
     return { body, mayExpire: mayExpire === 1, more: more === 1, last, seekMs: seekNs / 1e6 };
+  }
+
+  readBlobsAhead({ start, end, reverse, limit, maxBytes }: RangeScan): void {
+    if (this.#readsAhead.size >= scanReadAhead.jobsMax || Buffer.compare(start, end) >= 0) return;
+    // The job ignores unreadable files, because the scan reports them.
+    const job = inSharedPool(() =>
+      this.#addon.readBlobsAhead(this.#db, start, end, reverse, limit, maxBytes, scanCheckpointStride),
+    ).finally(() => this.#readsAhead.delete(job));
+    this.#readsAhead.add(job);
   }
 
   openView(): PackingView {
@@ -120,8 +133,9 @@ export class NativeAccelerator implements Accelerator {
     };
   }
 
-  /** No call may be in progress. */
-  close(): void {
+  /** No other call may be in progress. */
+  async close(): Promise<void> {
+    await Promise.all(this.#readsAhead);
     this.#addon.detach(this.#db);
   }
 }

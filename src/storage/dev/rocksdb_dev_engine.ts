@@ -27,7 +27,7 @@ import { LocalEngine } from '../uncached_engine.js';
 import { deleteRangeOp, OpBatch, putOp, visitAll } from '../op_batch.js';
 import { firstKey, afterAllKeys, redoKey, rowBounds, type RowRange } from '../keys.js';
 import type { RocksdbEngineOptions } from '../rocksdb/rocksdb_engine.js';
-import { assertScan, PageRows, checkTotalSize } from '../scan_options.js';
+import { assertScan, PageRows, limitValues } from '../scan_options.js';
 
 /** Types for the parts of `rocksdb` 5.2.1 that this engine uses. It is an untyped abstract-leveldown. */
 type Done<T = void> = (error?: Error | null, result?: T) => void;
@@ -167,8 +167,10 @@ class RocksdbDevEngine extends LocalEngine<DevIterator> implements Engine {
       const values = await callAsync<(Buffer | undefined)[]>((done) =>
         this.#db.getMany(copied, { asBuffer: true }, done),
       );
-      checkTotalSize(values, bytesMax);
-      return values.map((value) => value ?? null);
+      return limitValues(
+        values.map((value) => value ?? null),
+        bytesMax,
+      );
     });
   }
 

@@ -13,7 +13,7 @@ import { engineKeyBytesMax, getManyBytesMax, getManyKeysMax, memorySlabBytes, un
 import { firstKey, afterAllKeys } from '../keys.js';
 import { LocalEngine } from '../uncached_engine.js';
 import { deleteOp, deleteRangeOp, OpBatch, putOp, visitAll } from '../op_batch.js';
-import { assertScan, measure, PageRows, checkTotalSize } from '../scan_options.js';
+import { assertScan, measure, PageRows, limitValues } from '../scan_options.js';
 
 export interface MemoryEngineOptions {
   /**
@@ -133,8 +133,7 @@ export class MemoryEngine extends LocalEngine<SortedMap> implements Engine {
     const found = this.read(() => {
       this.#checkCorruption((corruptKey) => keys.some((key) => key.equals(corruptKey)));
       const values = keys.map((key) => this.contents.get(key));
-      checkTotalSize(values, bytesMax);
-      return values;
+      return limitValues(values, bytesMax);
     });
     return this.#maybeDelay(found, (values) => values);
   }

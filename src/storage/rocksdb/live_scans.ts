@@ -17,6 +17,7 @@ import type { ReaderPool, ReaderTask } from './reader_pool.js';
 import type { CursorOptions, Database, RowCursor } from './rocksdb_binding.js';
 import { toEncodedReply } from './rocksdb_protocol.js';
 import { RangeReader } from './rocksdb_reader.js';
+import { ScanReadAhead } from './scan_read_ahead.js';
 import type { StorageClock } from './storage_clock.js';
 
 export interface ScanResult {
@@ -34,6 +35,7 @@ export interface ScanRequest {
 
 interface PendingScan extends RowRange {
   readonly request: ScanRequest;
+  readonly endPage: () => void;
   /** Of the keys in the range that were written since the request, the one that the scan reaches first. */
   firstWritten: Buffer | null;
   /** The part of the range that a reader thread is reading. */
@@ -62,6 +64,8 @@ export class LiveScans {
   readonly #latency: ReadLatency;
   /** Reads on the storage thread. Its seeks show when the disk becomes slow. */
   readonly reader: RangeReader;
+  /** Serves the scans of views too. */
+  readonly readAhead: ScanReadAhead;
   /** The scans that later writes can overtake. */
   readonly #pending = new Set<PendingScan>();
   /** The scans that are skipping many tombstones, and the scans queued behind them. */
@@ -79,6 +83,7 @@ export class LiveScans {
     this.#emptySpans = emptySpans;
     this.#pool = pool;
     this.#latency = new ReadLatency(slowMs);
+    this.readAhead = new ScanReadAhead(db.accelerator, clock);
     this.reader = new RangeReader({ openCursor: this.#openCursor }, emptySpans, clock.nowMs);
   }
 
@@ -111,7 +116,9 @@ export class LiveScans {
 
   scan(request: ScanRequest): void {
     const { options } = request;
-    const scan = { request, ...rowBounds(options.start, options.end), firstWritten: null, job: null, isTorn: false };
+    const endPage = this.readAhead.beginPage(options);
+    const bounds = rowBounds(options.start, options.end);
+    const scan = { request, endPage, ...bounds, firstWritten: null, job: null, isTorn: false };
     this.#pending.add(scan);
     if (options.inOrder !== true && this.usesReaders()) this.#handOver(scan);
     else this.#readInline(scan);
@@ -234,6 +241,7 @@ export class LiveScans {
 
   #finish(scan: PendingScan, result: ScanResult | Error): void {
     this.#pending.delete(scan);
+    scan.endPage();
     const { request, firstWritten } = scan;
     const isUnchanged =
       result instanceof Error ||

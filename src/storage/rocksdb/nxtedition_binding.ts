@@ -164,10 +164,10 @@ class NxteditionDatabase implements Database {
     return readBindingSpace((name) => this.#native.db_get_property(this.#db, name));
   }
 
-  close(): Promise<void> {
+  async close(): Promise<void> {
     clearInterval(this.#logTimer);
-    this.accelerator?.close();
-    return callAsync((done) => this.#native.db_close(this.#db, done)).catch(rethrow);
+    await this.accelerator?.close();
+    await callAsync((done) => this.#native.db_close(this.#db, done)).catch(rethrow);
   }
 
   /** Lets other requests run between the slices of a page. */

@@ -3,11 +3,11 @@ import { appendTo } from '../../base/maps.js';
 import { toError } from '../../base/thrown.js';
 import { inRange, keyAfter } from '../../model/encoded_key.js';
 import type { Accelerator } from '../accelerator/accelerator.js';
-import { EngineError } from '../engine.js';
 import { getProbeShare, inlineGetKeysMax, readerJobKeysMax, readerThreadsMax, readBytesPerMs } from '../limits.js';
 import { deleteRangeOp } from '../op_batch.js';
 import { ReadLatency } from './read_latency.js';
-import { type KeyName, type ReaderResult, toKeyName } from './reader_jobs.js';
+import { ReadWindow, RecentValueSize } from './read_window.js';
+import { type KeyName, type ReaderResult, readSomeValues, toKeyName } from './reader_jobs.js';
 import type { ReaderPool, ReaderTask } from './reader_pool.js';
 import type { Database } from './rocksdb_binding.js';
 import { unpackBuffers } from './rocksdb_protocol.js';
@@ -19,26 +19,38 @@ type PointDatabase = Pick<Database, 'getMany' | 'hidesRows' | 'accelerator'>;
 export interface GetRequest {
   readonly keys: readonly Buffer[];
   readonly bytesMax: number;
-  /** Called once, with one value for each key. Absent keys have none. */
+  /** Called once, with the result that Engine.getMany() describes. Absent keys have no value. */
   readonly done: (result: readonly Value[] | Error) => void;
 }
 
 interface PendingGet {
   readonly request: GetRequest;
+  readonly lookups: Lookup[];
+  readonly window: ReadWindow;
+  /** The values of the first keys, up to one that is not read yet, and their bytes. */
   readonly values: Value[];
-  missing: number;
   bytes: number;
   isDone: boolean;
+}
+
+/** The lookups of a request that were handed over to the reader threads. */
+interface ReaderQueue {
+  readonly get: PendingGet;
+  /** Those that no reader has, in reverse order. */
+  readonly lookups: Lookup[];
+  readingCount: number;
+  /** True while the pool asks for its tasks. */
+  isInPool: boolean;
 }
 
 /** One key of a request. */
 interface Lookup {
   readonly get: PendingGet;
-  readonly at: number;
   readonly key: Buffer;
   /** Set while the lookup waits for a reader thread. */
   name: KeyName | null;
   isRead: boolean;
+  value: Value;
 }
 
 /**
@@ -60,6 +72,7 @@ export class PointReads {
   readonly #latency: ReadLatency;
   /** The lookups that wait for a reader thread. */
   readonly #waiting = new Map<KeyName, Lookup[]>();
+  readonly #recentSize = new RecentValueSize();
   #nextProbeMs = 0;
 
   constructor(db: PointDatabase, pool: Pick<ReaderPool, 'prepare' | 'add'>, slowMs: number, clock: StorageClock) {
@@ -78,11 +91,16 @@ export class PointReads {
   read(requests: readonly GetRequest[]): void {
     const { accelerator } = this.#db;
     const lookups: Lookup[] = [];
+    const expectedBytes = this.#recentSize.get(this.#clock.nowMs());
     for (const request of requests) {
-      const { keys } = request;
-      const get = { request, values: new Array<Value>(keys.length), missing: keys.length, bytes: 0, isDone: false };
-      if (keys.length === 0) request.done([]);
-      keys.forEach((key, at) => lookups.push({ get, at, key, name: null, isRead: false }));
+      const window = new ReadWindow(request.bytesMax, expectedBytes);
+      const get: PendingGet = { request, lookups: [], window, values: [], bytes: 0, isDone: false };
+      if (request.keys.length === 0) request.done([]);
+      for (const key of request.keys) {
+        const lookup = { get, key, name: null, isRead: false, value: undefined };
+        get.lookups.push(lookup);
+        lookups.push(lookup);
+      }
     }
     for (let from = 0; from < lookups.length;) {
       const isSlow = this.#latency.isSlow && (accelerator !== undefined || this.#pool.prepare());
@@ -111,37 +129,42 @@ export class PointReads {
   }
 
   /** Returns the time that it took. */
-  #readInline(candidates: readonly Lookup[]): number {
-    const lookups = candidates.filter(isWanted);
-    if (lookups.length === 0) return 0;
+  #readInline(lookups: readonly Lookup[]): number {
+    let tookMs = 0;
+    for (let rest = lookups.filter(isWanted); rest.length > 0; rest = rest.filter(isWanted)) {
+      const end = rest.findIndex(({ get }, at) => at >= get.window.keys);
+      tookMs += this.#readBatch(end === -1 ? rest : rest.slice(0, end));
+    }
+    return tookMs;
+  }
+
+  /** Reads at least one of the keys, and returns the time that it took. */
+  #readBatch(lookups: readonly Lookup[]): number {
     const beganMs = this.#clock.readMs();
     let values: Value[];
     try {
       const bytesMax = lookups.reduce((most, { get }) => Math.max(most, get.request.bytesMax - get.bytes), 0);
-      values = this.#db.getMany(lookups.map(getKey), bytesMax);
+      values = readSomeValues(this.#db, lookups.map(getKey), bytesMax);
     } catch (error) {
       if (error instanceof AssertionError) throw error;
       this.#isolateFailure(lookups, toError(error));
       return this.#clock.readMs() - beganMs;
     }
     const tookMs = this.#clock.readMs() - beganMs;
-    // A null means that the read has stopped at `bytesMax`.
-    if (values.includes(null)) {
-      this.#isolateFailure(lookups, null);
-      return tookMs;
-    }
     const bytes = values.reduce((sum, value) => sum + (value?.length ?? 0), 0);
     this.#latency.record(tookMs - bytes / readBytesPerMs, lookups.length);
-    lookups.forEach((lookup, i) => this.#fill(lookup, values[i]));
+    values.forEach((value, i) => {
+      if (value !== null) this.#fill(must(lookups[i], 'a key for each value'), value);
+    });
     return tookMs;
   }
 
-  /** Fails only the request that causes a shared read to fail. A null error means too many bytes. */
-  #isolateFailure(lookups: readonly Lookup[], error: Error | null): void {
+  /** Fails only the request that causes a shared read to fail. */
+  #isolateFailure(lookups: readonly Lookup[], error: Error): void {
     const gets = new Set(lookups.map(({ get }) => get));
     for (const get of gets) {
       if (gets.size > 1) this.#readInline(lookups.filter((lookup) => lookup.get === get));
-      else this.#fail(get, error ?? tooLarge(get));
+      else this.#finish(get, error);
     }
   }
 
@@ -149,55 +172,68 @@ export class PointReads {
     const byGet = new Map<PendingGet, Lookup[]>();
     for (const lookup of lookups) if (isWanted(lookup)) appendTo(byGet, lookup.get, lookup);
     for (const [get, own] of byGet) {
-      const reading = accelerator.getMany(own.map(getKey), get.request.bytesMax - get.bytes);
+      const reading = accelerator.getMany(own.map(getKey), get.request.bytesMax - get.bytes, get.window.keys);
       if (reading === undefined) this.#readInline(own);
       reading?.then(
-        (values) => {
-          if (values === null) this.#fail(get, tooLarge(get));
-          else own.forEach((lookup, i) => this.#fill(lookup, values[i]));
-        },
-        (error: unknown) => this.#fail(get, toError(error)),
+        (values) => values.forEach((value, i) => this.#fill(must(own[i], 'a key for each value'), value)),
+        (error: unknown) => this.#finish(get, toError(error)),
       );
     }
   }
 
   #handOver(lookups: readonly Lookup[]): void {
-    const queues = new Map<PendingGet, Lookup[]>();
+    const byGet = new Map<PendingGet, Lookup[]>();
     for (const lookup of lookups) {
       const { key, get } = lookup;
       if (this.#db.hidesRows({ start: key, end: keyAfter(key) })) this.#fill(lookup, undefined);
       if (!isWanted(lookup)) continue;
       lookup.name = toKeyName(key);
       appendTo(this.#waiting, lookup.name, lookup);
-      appendTo(queues, get, lookup);
+      appendTo(byGet, get, lookup);
     }
-    for (const [get, queue] of queues) this.#pool.add('get', () => this.#nextTask(get, queue));
+    for (const [get, own] of byGet) this.#offer({ get, lookups: own.reverse(), readingCount: 0, isInPool: false });
+  }
+
+  #offer(queue: ReaderQueue): void {
+    if (queue.isInPool || queue.get.isDone || queue.lookups.length === 0) return;
+    if (!this.#pool.prepare()) {
+      this.#readInline(queue.lookups.splice(0).reverse());
+      return;
+    }
+    queue.isInPool = true;
+    this.#pool.add('get', () => this.#nextTask(queue));
   }
 
   /** A job reads its keys one after another, so it gets several only if all threads have work. */
-  #nextTask(get: PendingGet, queue: Lookup[]): ReaderTask | null {
-    const count = Math.min(readerJobKeysMax, Math.ceil(this.#waiting.size / readerThreadsMax));
+  #nextTask(queue: ReaderQueue): ReaderTask | null {
+    const { get } = queue;
+    const share = Math.ceil(this.#waiting.size / readerThreadsMax);
+    const count = Math.min(readerJobKeysMax, share, get.window.keys - queue.readingCount);
     const lookups: Lookup[] = [];
     while (lookups.length < count && !get.isDone) {
-      const lookup = queue.pop();
+      const lookup = queue.lookups.pop();
       if (lookup === undefined) break;
       if (!lookup.isRead) lookups.push(lookup);
     }
-    if (lookups.length === 0) return null;
+    queue.isInPool = lookups.length > 0;
+    if (!queue.isInPool) return null;
+    queue.readingCount += lookups.length;
     const keys = lookups.map(({ name }) => must(name, 'the name of a waiting key'));
     const job = { kind: 'get', keys, bytesMax: get.request.bytesMax - get.bytes } as const;
-    return { job, done: (result) => this.#complete(get, lookups, result) };
+    return { job, done: (result) => this.#complete(queue, lookups, result) };
   }
 
-  #complete(get: PendingGet, lookups: readonly Lookup[], result: ReaderResult | Error): void {
-    if (result instanceof Error || result.isTooLarge === true) {
+  #complete(queue: ReaderQueue, lookups: readonly Lookup[], result: ReaderResult | Error): void {
+    queue.readingCount -= lookups.length;
+    if (!(result instanceof Error)) {
+      const values = unpackBuffers(result.packed);
+      values.forEach((value, i) => this.#fill(must(lookups[i], 'a key for each value'), value));
+      queue.lookups.push(...lookups.slice(values.length).reverse());
+    } else if (lookups.some(({ isRead }) => isRead)) {
       // A value that was written after the request must not fail it.
-      if (lookups.some(({ isRead }) => isRead)) this.#readInline(lookups);
-      else this.#fail(get, result instanceof Error ? result : tooLarge(get));
-      return;
-    }
-    const values = unpackBuffers(result.packed);
-    lookups.forEach((lookup, i) => this.#fill(lookup, values[i]));
+      this.#readInline(lookups);
+    } else this.#finish(queue.get, result);
+    this.#offer(queue);
   }
 
   /** All lookups that wait for a key get the same value, because a write would have ended their wait. */
@@ -212,20 +248,24 @@ export class PointReads {
   #setValue(lookup: Lookup, value: Value): void {
     const { get } = lookup;
     lookup.isRead = true;
-    get.values[lookup.at] = value;
-    get.bytes += value?.length ?? 0;
-    if (get.bytes > get.request.bytesMax) this.#fail(get, tooLarge(get));
-    else if (--get.missing === 0) {
-      get.isDone = true;
-      get.request.done(get.values);
+    lookup.value = value;
+    get.window.add(value?.length ?? 0);
+    for (let next = get.lookups[get.values.length]; next?.isRead === true; next = get.lookups[get.values.length]) {
+      get.values.push(next.value);
+      get.bytes += next.value?.length ?? 0;
+      if (get.bytes > get.request.bytesMax || get.values.length === get.lookups.length) {
+        this.#finish(get, get.values);
+        return;
+      }
     }
   }
 
-  #fail(get: PendingGet, error: Error): void {
+  #finish(get: PendingGet, result: readonly Value[] | Error): void {
     if (get.isDone) return;
     get.isDone = true;
-    if (this.#waiting.size > 0) for (const name of new Set(get.request.keys.map(toKeyName))) this.#stopWaiting(name);
-    get.request.done(error);
+    this.#recentSize.record(get.window.largestBytes, this.#clock.nowMs());
+    for (const { name, isRead } of get.lookups) if (name !== null && !isRead) this.#stopWaiting(name);
+    get.request.done(result);
   }
 
   /** Removes the lookups of a key that no longer need a value. */
@@ -238,7 +278,3 @@ export class PointReads {
 
 const isWanted = ({ isRead, get }: Lookup): boolean => !isRead && !get.isDone;
 const getKey = ({ key }: Lookup): Buffer => key;
-
-function tooLarge({ request: { keys, bytesMax } }: PendingGet): EngineError {
-  return new EngineError('tooLarge', `the values of ${keys.length} keys exceed ${bytesMax} bytes`);
-}

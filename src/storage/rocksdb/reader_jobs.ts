@@ -47,10 +47,8 @@ export type ReaderJob =
     };
 
 export interface ReaderResult {
-  /** For a get: the values. */
+  /** For a get: the values of its first keys, or of all. */
   readonly packed?: ArrayBufferLike;
-  /** For a get: true if the values exceed `bytesMax`. */
-  readonly isTooLarge?: boolean;
   /** For a scan: the page, its last key, whether more may follow, and the time to find the first row. */
   readonly scan?: {
     readonly reply: PageReply;
@@ -63,7 +61,7 @@ export interface ReaderResult {
 const emptyBuffer = Buffer.alloc(0);
 
 export function runJob(db: DatabaseReader, job: ReaderJob, clock: StorageClock): ReaderResult {
-  if (job.kind === 'get') return toGetResult(db.getMany(job.keys.map(fromKeyName), job.bytesMax));
+  if (job.kind === 'get') return toGetResult(readSomeValues(db, job.keys.map(fromKeyName), job.bytesMax));
   const options = { ...job.limits, start: fromKeyName(job.start), end: fromKeyName(job.end) };
   const { rows, more: isFull, seekMs } = readPage(db, options, clock);
   const more = isFull || job.isPartial;
@@ -72,8 +70,21 @@ export function runJob(db: DatabaseReader, job: ReaderJob, clock: StorageClock):
   return { scan: { reply, last: last === undefined ? null : toKeyName(last), more, seekMs } };
 }
 
+/** Reads the first key, and the others up to `bytesMax`. A null stands for a key that was not read. */
+export function readSomeValues(
+  db: Pick<DatabaseReader, 'getMany'>,
+  keys: readonly Buffer[],
+  bytesMax: number,
+): (Buffer | null | undefined)[] {
+  if (keys.length === 1) return db.getMany(keys);
+  const values = db.getMany(keys, bytesMax);
+  // RocksDB reads in sorted order, and also drops the value that exceeds the limit.
+  return values[0] === null ? values.with(0, db.getMany(keys.slice(0, 1))[0]) : values;
+}
+
 function toGetResult(values: readonly (Buffer | null | undefined)[]): ReaderResult {
-  return values.includes(null) ? { isTooLarge: true } : { packed: packBuffers(values) };
+  const unread = values.indexOf(null);
+  return { packed: packBuffers(unread === -1 ? values : values.slice(0, unread)) };
 }
 
 /** Reads a page with one cursor, so that its rows are from one point in time. */

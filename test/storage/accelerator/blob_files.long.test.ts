@@ -168,7 +168,7 @@ void t.test('live values are not copied, and are readable without the accelerato
     t.equal(page.rows.filter(({ value }, at) => db.model.get(99 - at)?.equals(value)).length, 100);
     const keys = scattered.slice(3_000, 3_040).map(toKey);
     t.equal((await db.engine.getMany(keys, 40 * valueBytes)).length, 40);
-    await rejectsWith(t, db.engine.getMany(keys, 40 * valueBytes - 1), 'tooLarge');
+    t.equal((await db.engine.getMany(keys, 30 * valueBytes - 1)).length, 30);
     const { bytes } = await db.engine.approximateSize(toKey(0), toKey(rows));
     t.ok(Math.abs(bytes / (rows * valueBytes) - 1) < 0.2, `the size is estimated as ${bytes}`);
   }

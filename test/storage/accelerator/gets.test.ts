@@ -34,10 +34,10 @@ void t.test('gets use a bounded number of threads, and do not see later writes',
   t.equal(engine.stats.readerThreads, acceleratedGetThreadsMax + 1);
 });
 
-void t.test('a get that is too large fails alone', { skip }, async (t) => {
+void t.test('a get that is too large ends early, and alone', { skip }, async (t) => {
   const { engine } = await open(t);
   const fitting = engine.getMany(keys, 1_000_000);
-  await rejectsWith(t, engine.getMany(keys, 999_999), 'tooLarge');
+  t.equal((await engine.getMany(keys, 499_999)).length, 500);
   t.equal((await fitting).length, keys.length);
 });
 

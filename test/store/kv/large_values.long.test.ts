@@ -183,7 +183,7 @@ t.test('values that are too large for one response are paginated', async (t) => 
   t.strictSame(await batchGet(keys), [`a${value.length},b${value.length}`, true, 'c']);
   t.strictSame(await batchGet(['x', 'd', 'e']), [`d${value.length},e${value.length}`, false, '']);
   t.strictSame(await batchGet(['e', 'x']), [`e${value.length}`, false, '']);
-  t.strictSame(await world.op(1, OpKind.exists, Buffer.from('a')), { exists: true }, 'although its value is not read');
+  t.strictSame(await world.op(1, OpKind.exists, Buffer.from('a')), { exists: true });
   await world.close();
 });
 

@@ -1,4 +1,4 @@
-import { assert } from '../../../base/assert.js';
+import { must } from '../../../base/assert.js';
 import { sleep } from '../../../base/runtime.js';
 import { toMapKey } from '../../../model/encoded_key.js';
 import { cacheOf } from '../../../storage/cached_engine.js';
@@ -9,21 +9,38 @@ import type { Overlay } from './apply_pass.js';
 
 type Source = Pick<HostContext, 'engine' | 'runtime'>;
 
-/** Reads the values that a pass needs. Returns null if they exceed `bytesMax` in total. */
-export async function readKeys(from: Source, keys: readonly Buffer[], bytesMax: number): Promise<Overlay | null> {
+/**
+ * Reads the values that a pass needs. Returns null if they exceed `bytesMax` in total. `known` keeps what was
+ * read, so that a further attempt with fewer keys or a higher limit does not read it again.
+ */
+export async function readKeys(
+  from: Source,
+  keys: readonly Buffer[],
+  bytesMax: number,
+  known: Overlay = new Map(),
+): Promise<Overlay | null> {
   const overlay: Overlay = new Map();
+  const missing: Buffer[] = [];
   let bytesLeft = bytesMax;
-  for (let start = 0; start < keys.length; start += prefetchKeysMax) {
-    const part = keys.slice(start, start + prefetchKeysMax);
-    const values = await readValues(from, part, bytesLeft);
-    if (values === null) return null;
-    for (const [at, key] of part.entries()) {
-      const value = values[at] ?? null;
-      overlay.set(toMapKey(key), value);
-      bytesLeft -= value?.length ?? 0;
+  const add = (name: string, value: Buffer | null): void => {
+    overlay.set(name, value);
+    bytesLeft -= value?.length ?? 0;
+  };
+  for (const key of keys) {
+    const name = toMapKey(key);
+    const value = known.get(name);
+    if (value === undefined) missing.push(key);
+    else add(name, value);
+  }
+  for (let start = 0; start < missing.length && bytesLeft >= 0; start += prefetchKeysMax) {
+    const part = missing.slice(start, start + prefetchKeysMax);
+    for (const [at, value] of (await readValues(from, part, bytesLeft)).entries()) {
+      const name = toMapKey(must(part[at], 'a key for each value'));
+      known.set(name, value);
+      add(name, value);
     }
   }
-  return overlay;
+  return bytesLeft < 0 ? null : overlay;
 }
 
 /** Adds the values to the overlay and returns their bytes. Returns null unless all are cached and fit. */
@@ -55,31 +72,29 @@ export async function readHeads(
   bytesMax: number,
   whole: ReadonlySet<string> = new Set(),
 ): Promise<Overlay> {
-  const values = keys.length <= prefetchKeysMax ? await readValues(from, keys, bytesMax) : null;
-  if (values === null) {
-    assert(keys.length > 1, 'any one value can be read');
-    const middle = keys.length >> 1;
-    const first = await readHeads(from, keys.slice(0, middle), bytesMax, whole);
-    return new Map([...first, ...(await readHeads(from, keys.slice(middle), bytesMax, whole))]);
+  const heads: Overlay = new Map();
+  let next = 0;
+  while (next < keys.length) {
+    for (const value of await readValues(from, keys.slice(next, next + prefetchKeysMax), bytesMax)) {
+      const name = toMapKey(must(keys[next++], 'a key for each value'));
+      // Copy the value, because it is a view that would keep the whole response buffer alive.
+      heads.set(name, value && Buffer.from(whole.has(name) ? value : value.subarray(0, valueHeaderBytes)));
+    }
   }
-  const heads = keys.map((key, at): [string, Buffer | null] => {
-    const name = toMapKey(key);
-    const value = values[at] ?? null;
-    // Copy the value, because it is a view that would keep the whole response buffer alive.
-    return [name, value && Buffer.from(whole.has(name) ? value : value.subarray(0, valueHeaderBytes))];
-  });
-  return new Map(heads);
+  return heads;
 }
 
-/** Retries while the engine is busy, because applying must not fail. Returns null if `bytesMax` is exceeded. */
-async function readValues({ engine, runtime }: Source, keys: readonly Buffer[], bytesMax: number) {
+/** Retries while the engine is busy, because applying must not fail. */
+async function readValues(
+  { engine, runtime }: Source,
+  keys: readonly Buffer[],
+  bytesMax: number,
+): Promise<(Buffer | null)[]> {
   for (;;) {
     try {
       return await engine.getMany(keys, bytesMax);
     } catch (error) {
-      if (!(error instanceof EngineError)) throw error;
-      if (error.code === 'tooLarge') return null;
-      if (error.code !== 'busy') throw error;
+      if (!(error instanceof EngineError) || error.code !== 'busy') throw error;
       await sleep(runtime, prefetchRetryMs);
     }
   }

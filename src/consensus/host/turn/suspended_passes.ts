@@ -100,12 +100,16 @@ export class SuspendedPasses {
     return readIntact(keysToRead, (keys) => readKeys(this.#host, keys, bytesMax));
   }
 
-  async #readLarge(jobs: readonly ApplyJob[], keysToRead: readonly KeysToRead[]): Promise<JobsWithValues> {
+  async #readLarge(
+    jobs: readonly ApplyJob[],
+    keysToRead: readonly KeysToRead[],
+    known: Overlay = new Map(),
+  ): Promise<JobsWithValues> {
     const bytesMax = this.#host.options.limits.applyReadBytes;
-    const overlay = await readIntact(keysToRead, (keys) => readKeys(this.#host, keys, bytesMax));
+    const overlay = await readIntact(keysToRead, (keys) => readKeys(this.#host, keys, bytesMax, known));
     if (overlay !== null) return { jobs, overlay };
     const half = takeFirstHalf(jobs);
-    if (half !== null) return this.#readLarge(half, collectKeysToRead(half));
+    if (half !== null) return this.#readLarge(half, collectKeysToRead(half), known);
     const whole = new Set(collectKeysToRead(jobs, true).flatMap(({ keys }) => keys.map(toMapKey)));
     const heads = await readIntact(keysToRead, (keys) => readHeads(this.#host, keys, bytesMax, whole));
     return { jobs, overlay: must(heads, 'value headers always fit the read limit') };
