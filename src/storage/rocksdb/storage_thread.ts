@@ -172,7 +172,10 @@ class Storage {
       case 'scan': {
         const options = { ...call.limits, start, end };
         if (call.view === 0) this.#handleScan(id, options, { kind: 'rows' });
-        else this.#readView(id, call.view, (view) => view.scan(options).then(toPageReply));
+        else
+          this.#readView(id, call.view, (view) =>
+            view.scan(options).finally(this.#scans.readAhead.beginPage(options)).then(toPageReply),
+          );
         return;
       }
       case 'scanEncoded':
