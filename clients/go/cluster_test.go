@@ -16,15 +16,21 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
+
+	"skerry/internal/pb/gatewaypb"
 )
 
-func connectTo(t *testing.T, keyspace string) *Client {
-	config := Config{Placement: []string{os.Getenv("SKERRY_PLACEMENT")}, Keyspace: keyspace, Timeout: patience}
+func connectTo(t *testing.T, keyspace string, options ...grpc.DialOption) *Client {
+	config := Config{Placement: []string{os.Getenv("SKERRY_PLACEMENT")}, Keyspace: keyspace, Timeout: patience, DialOptions: options}
 	client := must(Connect(t.Context(), config))
 	t.Cleanup(func() { check(t, client.Close()) })
 	return client
@@ -148,11 +154,49 @@ func TestClusterAtomicWritesAndLocks(t *testing.T) {
 	expect(t, must(db.Atomic().Holding(lock).Put("a-late", 1).Commit(ctx)), AtomicResult{LostLocks: []int{0}})
 }
 
+// responseLoser drops the first response to every third ticket, and compares it with the response to the retry.
+type responseLoser struct {
+	t *testing.T
+	// lost has a lostResponse for the sequence of each such ticket.
+	lost sync.Map
+	// moved counts the retries at another store.
+	moved atomic.Int32
+}
+
+type lostResponse struct {
+	store    string
+	response proto.Message
+}
+
+func (l *responseLoser) intercept(ctx context.Context, method string, request, response any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, options ...grpc.CallOption) error {
+	err := invoke(ctx, method, request, response, conn, options...)
+	write, _ := request.(*gatewaypb.WriteRequest)
+	if err != nil || write.GetTicket() == nil || write.Ticket.Sequence%3 != 0 {
+		return err
+	}
+	received := lostResponse{conn.Target(), proto.Clone(response.(proto.Message))}
+	stored, isRetry := l.lost.LoadOrStore(write.Ticket.Sequence, received)
+	if !isRetry {
+		return errBroken
+	}
+	first := stored.(lostResponse)
+	if !proto.Equal(first.response, received.response) {
+		l.t.Errorf("a retry has got %v instead of %v", received.response, first.response)
+	}
+	if first.store != received.store {
+		l.moved.Add(1)
+	}
+	return nil
+}
+
 // The gateway commits waiting writes as a group if they share counters in several shards.
 func TestClusterGroupCommitsGiveEachWriteItsRevision(t *testing.T) {
-	db, ctx := connectTo(t, "ordered"), t.Context()
+	loser := &responseLoser{t: t}
+	db, ctx := connectTo(t, "ordered", grpc.WithChainUnaryInterceptor(loser.intercept)), t.Context()
 	const burst, burstsMax = 16, 20
 	counters, fed := []string{"a-group/count", "z-group/count"}, Range{Prefix: "z-group/"}
+	lease := must(db.Lease(ctx, time.Hour))
+	leased := slices.Clone(counters)
 	var cursor string
 	for batch, err := range db.Changes(ctx, fed, ChangesOptions{Snapshot: true}) {
 		check(t, err)
@@ -163,9 +207,9 @@ func TestClusterGroupCommitsGiveEachWriteItsRevision(t *testing.T) {
 
 	// The revisions are in the order of the additions. Only the members of a group have consecutive ones.
 	var revisions []Revision
-	for isGrouped := false; !isGrouped; {
+	for isGrouped := false; !isGrouped || loser.moved.Load() == 0; {
 		if len(revisions) == burst*burstsMax {
-			t.Fatal("no burst has formed a group")
+			t.Fatal("no burst has formed a group, or no retry has reached another store")
 		}
 		first := len(revisions)
 		revisions = append(revisions, make([]Revision, burst)...)
@@ -175,13 +219,16 @@ func TestClusterGroupCommitsGiveEachWriteItsRevision(t *testing.T) {
 		}
 		var writers sync.WaitGroup
 		for i := range results {
-			write := db.Atomic().Increment(counters[0], 1).Increment(counters[1], 1)
-			writers.Go(func() { results[i] = must(write.Put(ownKeys(i)[0], i).Put(ownKeys(i)[1], i).Commit(ctx)) })
+			// The first counter of a write is not the one that it shares.
+			write := db.Atomic().Increment(ownKeys(i)[0], 1, WithLease(lease)).Put(ownKeys(i)[1], i, WithLease(lease))
+			write.Increment(counters[0], 1, WithLease(lease)).Increment(counters[1], 1, WithLease(lease))
+			writers.Go(func() { results[i] = must(write.Commit(ctx)) })
+			leased = append(leased, ownKeys(i)...)
 		}
 		writers.Wait()
 		for i, result := range results {
-			expect(t, result.Results[1].Counter, result.Results[0].Counter)
-			revisions[result.Results[0].Counter-1] = result.Revision
+			expect(t, []int64{result.Results[0].Counter, result.Results[3].Counter}, []int64{1, result.Results[2].Counter})
+			revisions[result.Results[2].Counter-1] = result.Revision
 			for _, key := range ownKeys(i) {
 				expect(t, must(db.Get(ctx, key)).Revision, result.Revision)
 			}
@@ -215,6 +262,24 @@ func TestClusterGroupCommitsGiveEachWriteItsRevision(t *testing.T) {
 		}
 	}
 	expect(t, fedRevisions, revisions)
+
+	// A lease renews and deletes an entry only if it knows its revision.
+	listExpiries := func() (expiries []time.Time) {
+		for _, key := range leased {
+			expiries = append(expiries, must(db.Get(ctx, key)).ExpiresAt)
+		}
+		return expiries
+	}
+	before := listExpiries()
+	eventually(t, func() bool {
+		lease.renewSoon()
+		return slices.EqualFunc(listExpiries(), before, time.Time.After)
+	})
+	check(t, lease.Release(ctx))
+	for _, key := range leased {
+		_, err := db.Get(ctx, key)
+		expectError(t, err, ErrNotFound)
+	}
 }
 
 func TestClusterKeyspaceIsDroppedAndCreatedAgain(t *testing.T) {

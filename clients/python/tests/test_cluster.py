@@ -4,7 +4,7 @@ import asyncio
 import codecs
 import os
 import time
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable
 from itertools import pairwise
 from pathlib import Path
 
@@ -12,6 +12,8 @@ import pytest
 from clusters import TIMEOUT, Cluster, eventually, raises, read
 
 import skerry
+from skerry._liveness import GuardedCall
+from skerry._proto.gateway_pb2 import WriteResponse
 
 
 async def list_keys(entries: AsyncIterator[skerry.Entry]) -> list[skerry.Key]:
@@ -84,16 +86,45 @@ async def test_atomic_writes(ordered: skerry.AsyncClient) -> None:
         await ordered.atomic().increment("a").commit()
 
 
+class ResponseLoser:
+    """Drops the first response to every third addition, so that the client repeats the write at another store."""
+
+    def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
+        self.repeated = 0
+        self._lost: dict[int, bytes] = {}
+        wait = GuardedCall.wait
+
+        async def wait_or_lose(guard: GuardedCall, call: Awaitable[bytes], is_write: bool = False) -> bytes:
+            encoded = await wait(guard, call, is_write)
+            return self._lose(encoded) if is_write else encoded
+
+        monkeypatch.setattr(GuardedCall, "wait", wait_or_lose)
+
+    def _lose(self, encoded: bytes) -> bytes:
+        count = WriteResponse.FromString(encoded).results[-1].counter
+        if count % 3 != 0:
+            return encoded
+        if count not in self._lost:
+            self._lost[count] = encoded
+            raise skerry.SkerryError("STORE_UNAVAILABLE", "the response was lost", may_be_applied=True)
+        assert encoded == self._lost[count]
+        self.repeated += 1
+        return encoded
+
+
 async def test_group_commits_give_each_write_its_revision(ordered: skerry.AsyncClient) -> None:
     """The gateway commits waiting writes as a group if they share counters in several shards."""
     burst, bursts_max = 16, 20
     counters = ("a-group/count", "z-group/count")
     revisions: list[int] = []
+    lease = await ordered.lease(3600).__aenter__()
 
     async def write(number: int) -> tuple[int, int]:
         own = (f"a-group/{number}", f"z-group/{number}")
-        atomic = ordered.atomic().increment(counters[0]).increment(counters[1])
-        result = await atomic.put(own[0], number).put(own[1], number).commit()
+        # The first counter of a write is not the one that it shares.
+        atomic = ordered.atomic().increment(own[0]).put(own[1], number, lease=lease)
+        result = await atomic.increment(counters[0]).increment(counters[1]).commit()
+        assert result.counters[own[0]] == 1
         assert result.counters[counters[0]] == result.counters[counters[1]]
         for key in own:
             entry = await ordered.get(key)
@@ -109,7 +140,10 @@ async def test_group_commits_give_each_write_its_revision(ordered: skerry.AsyncC
     while not any(later == earlier + 1 for earlier, later in pairwise(revisions)):
         assert len(revisions) < burst * bursts_max, "no burst has formed a group"
         numbers = range(len(revisions) + 1, len(revisions) + burst + 1)
-        results = sorted(await asyncio.gather(*map(write, numbers)))
+        with pytest.MonkeyPatch.context() as monkeypatch:
+            loser = ResponseLoser(monkeypatch)
+            results = sorted(await asyncio.gather(*map(write, numbers)))
+        assert loser.repeated == sum(number % 3 == 0 for number in numbers)
         assert [count for count, _ in results] == list(numbers)
         revisions += [revision for _, revision in results]
         assert revisions == sorted(set(revisions))
@@ -127,6 +161,15 @@ async def test_group_commits_give_each_write_its_revision(ordered: skerry.AsyncC
                 if isinstance(change, skerry.Change) and change.entry is not None and change.key == counters[1]:
                     fed[change.entry.value] = change.revision
     assert fed == dict(enumerate(revisions, 1))
+
+    # A lease renews and deletes an entry only if it knows its revision.
+    leased = [f"z-group/{number}" for number in fed]
+    before = await ordered.get_many(leased)
+    await lease._keeper._renew()
+    for old, new in zip(before, await ordered.get_many(leased), strict=True):
+        assert 0 < ((old and old.expires_at) or 0) < ((new and new.expires_at) or 0)
+    await lease.release()
+    assert await ordered.get_many(leased) == [None] * len(leased)
 
 
 async def test_locks(kv: skerry.AsyncClient) -> None:
