@@ -5,12 +5,12 @@ import { supportedVersions } from '../../src/model/cluster_version.js';
 import { freePorts } from '../../src/tools/local_cluster/free_ports.js';
 import type { LocalCluster } from '../../src/tools/local_cluster/local_cluster.js';
 import { ServerProcess } from '../../src/tools/local_cluster/server_process.js';
-import { connect } from '../../src/client/index.js';
+import { connect, type Kv } from '../../src/client/index.js';
 import { packageRoot } from '../../src/base/package_root.js';
 import { clusterFor } from '../cluster/support.js';
 import { assertRejects } from '../support/assertions.js';
 import { collect } from './support/command.js';
-import { buildRelease, requiresRelease } from './support/releases.js';
+import { buildRelease, releases, requiresRelease } from './support/releases.js';
 import { UpgradeSteps } from './support/upgrade.js';
 
 /** Adds a placement member that runs the package at `root`. The member is removed again in any case. */
@@ -108,6 +108,58 @@ t.test('a rollback to 4643a14e is possible until the version rises', requiresRel
   await store.start();
   await steps.command.waitUntilHealthy();
   await writeAndVerify('5 after the rejected starts');
+});
+
+/**
+ * Adds to counters in a burst. Some writes check a key that none changes, and some a flag that an earlier one
+ * sets. The outcomes and revisions must be those of a serial execution.
+ */
+async function checkSharedCounters(t: Test, kv: Kv, name: string, counters: readonly string[]): Promise<void> {
+  const numbers = Array.from({ length: 40 }, (_, at) => at);
+  const [flag, flagSetter] = [`z/${name}/flag`, 20];
+  const results = await Promise.all(
+    numbers.map((at) => {
+      const write = counters.reduce((all, key) => all.sum(key, 1), kv.atomic()).max(`z/${name}/max`, at);
+      if (at === flagSetter) write.set(flag, true);
+      if (at % 4 === 1) write.check({ key: flag, revision: null });
+      if (at % 4 === 2) write.check({ key: `z/${name}/absent`, revision: null });
+      return write.set(`z/${name}/row/${at}`, at).commit();
+    }),
+  );
+  const applied = numbers.filter((at) => at % 4 !== 1 || at < flagSetter);
+  t.strictSame(
+    results.flatMap(({ ok }, at) => (ok ? at : [])),
+    applied,
+    `${name}: the outcomes`,
+  );
+  const revisions = results.flatMap((result) => (result.ok ? result.revision : []));
+  t.strictSame(revisions, [...new Set(revisions)].sort(), `${name}: the revisions ascend`);
+  const rows = await kv.getMany(numbers.map((at) => `z/${name}/row/${at}`));
+  t.strictSame(
+    rows.flatMap(({ revision }) => revision ?? []),
+    revisions,
+    `${name}: the rows have them`,
+  );
+  t.strictSame(
+    (await kv.getMany([...counters, `z/${name}/max`])).map(({ value, revision }) => [Number(value), revision]),
+    [...counters.map(() => [applied.length, revisions.at(-1)]), [numbers.at(-1), revisions.at(-1)]],
+    `${name}: the counters`,
+  );
+}
+
+t.test('a current client shares counters correctly on stores of 50163e2a', requiresRelease('50163e2a'), async (t) => {
+  const released = await buildRelease('50163e2a');
+  const cluster = await clusterFor(t, { stores: 1, root: () => released });
+  await cluster.createKeyspace('default', { splitKeys: ['m'] });
+  await using kv = await connect({ ...cluster.connection, timeoutMs: 60_000 });
+  await new UpgradeSteps(cluster).waitForVersion(releases['50163e2a'].clusterVersion);
+  await checkSharedCounters(t, kv, 'run', ['z/run/total']);
+  await checkSharedCounters(t, kv, 'group', ['a/group/total', 'z/group/total']);
+
+  const count = (): Promise<void> =>
+    kv.transaction(async (tx) => void tx.sum('a/counted', await tx.count({ prefix: 'z/run/row/' })));
+  await Promise.all(Array.from({ length: 8 }, count));
+  t.equal(Number((await kv.get('a/counted')).value), 8 * (await kv.count({ prefix: 'z/run/row/' })), 'with ranges');
 });
 
 t.test('a current store and a current client reject a cluster of 45cd09f', requiresRelease('45cd09f'), async (t) => {
