@@ -27,11 +27,15 @@ async function code(promise: Promise<unknown>): Promise<string> {
 // Servers load the binding in the main thread too, so its process-wide state outlives the storage thread.
 const { name: binding } = await loadTestedBinding();
 let fatals = 0;
+let cause = '';
 const engine = await openRocksdbEngine({
   binding,
   path,
   cacheBytes: 1 << 20,
-  onFatal: () => fatals++,
+  onFatal: ({ message }) => {
+    fatals++;
+    cause = message;
+  },
 }).catch((error: unknown) => {
   say(codeOf(error));
   process.exit(0);
@@ -83,6 +87,6 @@ if (mode === 'fail') {
     await code(engine.getMany([Buffer.from('count')])),
     await code(engine.openView()),
   ];
-  say({ acknowledged, failure, later, fatals });
+  say({ acknowledged, failure, later, fatals, cause });
   await engine.close();
 }

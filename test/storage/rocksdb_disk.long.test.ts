@@ -52,7 +52,8 @@ testOnDisk('after a full disk the engine stays failed although space is freed', 
   for await (const report of linesOf(child)) reports.push(report);
   await exited(child);
   t.equal(child.exitCode, 0);
-  const { acknowledged, ...rest } = reports[0] as { acknowledged: number };
+  const { acknowledged, cause, ...rest } = reports[0] as { acknowledged: number; cause: string };
+  t.match(cause, /engine\/\d+\.log: No space left on device/, 'the error names the disk');
   t.strictSame(rest, { failure: 'io, read behind it: io', later: ['io', 'io', 'io', 'io'], fatals: 1 });
   t.ok(acknowledged > 10, `${acknowledged} batches were acknowledged`);
   const engine = await open(path);

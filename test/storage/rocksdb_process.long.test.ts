@@ -81,7 +81,8 @@ void t.test('a failed disk write is latched, and nothing is acknowledged after i
     for await (const report of linesOf(child)) reports.push(report);
     await exited(child);
     t.equal(child.exitCode, 0);
-    const { acknowledged, ...rest } = reports[0] as { acknowledged: number };
+    const { acknowledged, cause, ...rest } = reports[0] as { acknowledged: number; cause: string };
+    t.match(cause, /File too large/);
     t.strictSame(rest, { failure: 'io, read behind it: io', later: ['io', 'io', 'io', 'io'], fatals: 1 });
     const engine = await open(path);
     const [value] = await engine.getMany([Buffer.from('count')]);
