@@ -13,6 +13,7 @@ export function wrapDatabase(db: Database, replaced: Partial<Database>): Databas
     prepareFlush: db.prepareFlush.bind(db),
     compactionState: db.compactionState.bind(db),
     space: db.space.bind(db),
+    listFiles: db.listFiles.bind(db),
     close: db.close.bind(db),
     ...replaced,
   };

@@ -12,6 +12,8 @@ export interface BindingSpace {
   readonly flushBytes: number;
   /** The most that the compactions which RocksDB starts by itself can write before they delete their inputs. */
   readonly compactionBytes: number;
+  /** The part of that which copies table files. */
+  readonly tableCopyBytes: number;
 }
 
 /** The options of RocksDB that decide how much its background work writes. Neither binding can lower them. */
@@ -37,28 +39,22 @@ const preallocationFactor = 1.1;
 /** With fewer blob files than this, their oldest quarter is empty. */
 export const collectedBlobFilesMin = 4;
 
-export function readBindingSpace(
-  getProperty: GetProperty,
-  files: FileList = { tables: [], blobs: [] },
-  options: CompactionOptions = {
-    writeBufferBytes: fileBytesDefault,
-    tableBytes: fileBytesDefault,
-    backgroundJobs: 2,
-    collectsBlobs: false,
-  },
-): BindingSpace {
+export function readBindingSpace(getProperty: GetProperty, files: FileList, options: CompactionOptions): BindingSpace {
   const count = (name: string): number => Number(getProperty(`rocksdb.${name}`) ?? 0);
   const listedBytes = count('total-sst-files-size') + count('total-blob-file-size');
   const pinnedBytes = Math.max(0, listedBytes - count('live-sst-files-size') - count('live-blob-file-size'));
   const bufferedBytes = count('cur-size-all-mem-tables');
   const blobBytes = options.collectsBlobs ? predictBlobCopies(files.blobs) : 0;
-  const copiedBytes = predictTableCopies(files, options) + blobBytes;
+  const tableCopyBytes = predictTableCopies(files, options);
   return {
     listedBytes,
     garbageBytes: count('live-blob-file-garbage-size'),
     pinnedBytes,
     flushBytes: Math.ceil(bufferedBytes + preallocationFactor * options.writeBufferBytes),
-    compactionBytes: Math.ceil(copiedBytes + preallocationFactor * options.tableBytes),
+    compactionBytes: Math.ceil(
+      tableCopyBytes + blobBytes + preallocationFactor * Math.min(tableCopyBytes, options.tableBytes),
+    ),
+    tableCopyBytes,
   };
 }
 
@@ -66,7 +62,7 @@ export function readBindingSpace(
  * The most table bytes that concurrent compactions write. The current overlaps are no bound, because the next
  * flush can be a small file of tombstones that overlaps everything.
  */
-export function predictTableCopies({ tables }: FileList, { tableBytes, backgroundJobs }: CompactionOptions): number {
+function predictTableCopies({ tables }: FileList, { tableBytes, backgroundJobs }: CompactionOptions): number {
   const baseLevel = tables.find(({ level }) => level > 0)?.level ?? 0;
   const upperBytes = sumBytes(tables.filter(({ level }) => level <= baseLevel));
   // RocksDB gives a quarter of its jobs to flushes.

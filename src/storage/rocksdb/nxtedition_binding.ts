@@ -1,6 +1,6 @@
 import { existsSync } from 'node:fs';
 import { setImmediate as nextIteration } from 'node:timers/promises';
-import { assert } from '../../base/assert.js';
+import { assert, must } from '../../base/assert.js';
 import { loadAddon } from '../accelerator/addon.js';
 import { NativeAccelerator } from '../accelerator/native_accelerator.js';
 import { callAsync } from '../call_async.js';
@@ -9,8 +9,9 @@ import { EngineError } from '../engine.js';
 import type { RowRange } from '../keys.js';
 import { infoLogCheckMs, tableBytesPerCacheByteMax } from '../limits.js';
 import { inSharedPool } from '../pool_share.js';
-import { type BindingSpace, readBindingSpace } from './binding_space.js';
+import { type BindingSpace, type CompactionOptions, fileBytesDefault, readBindingSpace } from './binding_space.js';
 import { readCompactionState } from './compaction_state.js';
+import { cacheFileList, type FileList } from './file_list.js';
 import { trimInfoLogs } from './info_log.js';
 import { rethrow, translateErrors } from './nxtedition_errors.js';
 import { flushByFilling, flushDirectly } from './nxtedition_flush.js';
@@ -57,12 +58,14 @@ export function nxteditionBinding(native: NxteditionModule): RocksdbBinding {
       await callAsync((done) => native.db_open(db, options, done))
         .catch(rethrow)
         .finally(trimLogs);
-      return new NxteditionDatabase(
-        native,
-        db,
-        setInterval(trimLogs, infoLogCheckMs).unref(),
-        settings.accelerator === true,
-      );
+      const fileSizes = compression
+        ? { writeBufferBytes: memtableMemoryBudget / 4, tableBytes: memtableMemoryBudget / 8 }
+        : { writeBufferBytes: fileBytesDefault, tableBytes: fileBytesDefault };
+      const opener = {
+        logTimer: setInterval(trimLogs, infoLogCheckMs).unref(),
+        compaction: { backgroundJobs, collectsBlobs: false, ...fileSizes },
+      };
+      return new NxteditionDatabase(native, db, opener, settings.accelerator === true);
     },
     attach: (handle) => {
       assert(typeof handle === 'bigint', 'the handle is from this binding');
@@ -72,20 +75,21 @@ export function nxteditionBinding(native: NxteditionModule): RocksdbBinding {
   };
 }
 
+/** What only the thread that opened the database has. */
+interface Opener {
+  readonly logTimer: NodeJS.Timeout;
+  readonly compaction: CompactionOptions;
+}
+
 class NxteditionDatabase implements Database {
   readonly accelerator: NativeAccelerator | undefined;
+  readonly listFiles: () => FileList = cacheFileList((name) => this.#native.db_get_property(this.#db, name));
   readonly #native: NxteditionModule;
   readonly #db: NativeDatabase;
-  /** Only the thread that opened the database has one. */
-  readonly #logTimer: NodeJS.Timeout | undefined;
+  readonly #opener: Opener | undefined;
 
-  constructor(
-    native: NxteditionModule,
-    db: NativeDatabase,
-    logTimer: NodeJS.Timeout | undefined,
-    isAccelerated = false,
-  ) {
-    this.#logTimer = logTimer;
+  constructor(native: NxteditionModule, db: NativeDatabase, opener: Opener | undefined, isAccelerated = false) {
+    this.#opener = opener;
     this.#native = native;
     this.#db = db;
     if (!isAccelerated) return;
@@ -161,11 +165,12 @@ class NxteditionDatabase implements Database {
   }
 
   space(): BindingSpace {
-    return readBindingSpace((name) => this.#native.db_get_property(this.#db, name));
+    const { compaction } = must(this.#opener, 'the options of the opener');
+    return readBindingSpace((name) => this.#native.db_get_property(this.#db, name), this.listFiles(), compaction);
   }
 
   async close(): Promise<void> {
-    clearInterval(this.#logTimer);
+    clearInterval(this.#opener?.logTimer);
     await this.accelerator?.close();
     await callAsync((done) => this.#native.db_close(this.#db, done)).catch(rethrow);
   }

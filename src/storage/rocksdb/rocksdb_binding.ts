@@ -47,7 +47,7 @@ export interface Database extends DatabaseReader {
   compactionState(): CompactionState;
   /** It is called a few times a second, so it must not read rows. */
   space(): BindingSpace;
-  listFiles?(): FileList;
+  listFiles(): FileList;
   /** Starts to compact the write buffer and the upper levels into the last one. Only `harper` can. */
   compact?(): void;
   /** No cursor or view may be open, and nothing may be used afterwards, or the process can crash. */
