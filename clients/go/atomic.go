@@ -130,12 +130,18 @@ func (a *Atomic) Commit(ctx context.Context) (AtomicResult, error) {
 	if err != nil {
 		return AtomicResult{}, err
 	}
+	a.client.rounds.recordAttempt(a.mutations)
 	response, err := a.client.sendCommit(ctx, planCommit(request, a.messages))
 	if response == nil && err == nil {
 		response, err = a.sendWithRecord(ctx, withMessages)
 	}
 	if finish(Revision(response.GetRevision()), err); err != nil {
 		return AtomicResult{}, err
+	}
+	if response.Applied {
+		a.client.rounds.recordWin(ctx, a.mutations, response.Revision)
+	} else {
+		a.client.rounds.recordLosses(a.checks, response.FailedChecks)
 	}
 	a.client.contended.recordFailures(a.checks, response.FailedChecks)
 	result := AtomicResult{Applied: response.Applied, Revision: Revision(response.Revision)}

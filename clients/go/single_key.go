@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"skerry/internal/pb/gatewaypb"
 	"skerry/internal/pb/kvpb"
 )
 
@@ -76,6 +77,15 @@ func (c *Client) write(ctx context.Context, key Key, mutation *kvpb.Mutation, le
 	mutation.Key, op.wantsReport = op.key[hashBytes:], wantsReport
 	if err := c.checkNestedWrite(ctx, mutation.Key); err != nil {
 		return 0, nil, err
+	}
+	if c.rounds.isUsed.Load() {
+		changed := []*gatewaypb.Mutation{{Key: mutation.Key}}
+		c.rounds.recordAttempt(changed)
+		defer func() {
+			if failure == nil {
+				c.rounds.recordWin(ctx, changed, uint64(revision))
+			}
+		}()
 	}
 	if lease != nil {
 		value := Value{Tag: TagCounter}

@@ -21,6 +21,7 @@ import { computeDeadlineMs, type OperationOptions, type WaitLimits } from './arg
 import { Signals, unlessAborted } from './abort_signals.js';
 import { StorePool, type StoreTraffic } from './connections/store_pool.js';
 import type { CloseCode } from './router/operation_errors.js';
+import { WriteRounds } from './write_rounds.js';
 
 export interface CoreOptions extends PlacementOptions {
   readonly keyspace: string;
@@ -72,6 +73,7 @@ export class ClientCore implements RouterPort, TransactionPort {
   readonly #pool: StorePool;
   readonly #ownStore: OwnStore | undefined;
   readonly locks = new LockReleaser(this);
+  readonly rounds: WriteRounds;
   #lastTransactionNumber = 0;
   readonly #signals = new Signals<Operation>((operation, reason) => this.#router.abort(operation, reason));
   #timer: TimerHandle | null = null;
@@ -101,6 +103,7 @@ export class ClientCore implements RouterPort, TransactionPort {
     this.timeoutMs = options.timeoutMs;
     this.shedsLoad = options.limits.shedLoad ?? true;
     this.runtime = options.runtime;
+    this.rounds = new WriteRounds(this.runtime);
     this.#placement = placement;
     this.#ownStore = options.ownStore;
     this.#router = new Router(keyspace, options.runtime, this, options.limits);

@@ -1,6 +1,8 @@
 import { validateKey, validateRevision, writeOptionNames } from './arguments.js';
 import type { BaseTransactionOptions } from './raw_types.js';
 import type { Committed, TransactionRequest } from './transactions/runner.js';
+import type { CheckedWrite } from './transactions/checked_write.js';
+import type { RoundOutcome, RoundWrite } from './write_rounds.js';
 import { type Call, type SilentShardOptions, toBatchContext } from './call.js';
 
 /** The public options of a transaction, and the switches that the frontends need. */
@@ -8,7 +10,10 @@ export interface TransactionCallOptions<T = unknown>
   extends
     BaseTransactionOptions,
     SilentShardOptions,
-    Pick<TransactionRequest<T>, 'allowUnlockedRanges' | 'requestTimeoutMs' | 'isIndependent' | 'checked'> {}
+    Pick<TransactionRequest<T>, 'allowUnlockedRanges' | 'requestTimeoutMs' | 'isIndependent'> {
+  /** With `mutations`, the write takes part in the rounds of a client whose callers have no writer ids. */
+  readonly checked?: (CheckedWrite<T> & Partial<Pick<RoundWrite, 'mutations'>>) | undefined;
+}
 
 type Body = TransactionRequest<unknown>['body'];
 type Parsed = Pick<TransactionRequest<unknown>, 'body' | 'keys' | 'after'>;
@@ -32,16 +37,26 @@ export const transactionCall: Call<Body, TransactionCallOptions, Parsed, Promise
     keys: options.keys?.map((key) => validateKey(key)) ?? [],
     after: validateRevision(options.after ?? 0),
   }),
-  run: async ({ core, transactions }, { body, keys, after }, options) =>
-    transactions.run({
-      body,
-      keys,
-      context: toBatchContext(core, options),
-      report: options.report,
-      after,
-      allowUnlockedRanges: options.allowUnlockedRanges,
-      requestTimeoutMs: options.requestTimeoutMs,
-      isIndependent: options.isIndependent,
-      checked: options.checked,
-    }),
+  run: async ({ core, transactions }, { body, keys, after }, options) => {
+    const { checked } = options;
+    const context = toBatchContext(core, options);
+    const run = (): Promise<Committed<unknown>> =>
+      transactions.run({
+        body,
+        keys,
+        context,
+        report: options.report,
+        after,
+        allowUnlockedRanges: options.allowUnlockedRanges,
+        requestTimeoutMs: options.requestTimeoutMs,
+        isIndependent: options.isIndependent,
+        checked,
+      });
+    if (checked?.mutations === undefined) return run();
+    const toOutcome = ({ value, revision }: Committed<unknown>): RoundOutcome => {
+      const failed = checked.listFailed(value);
+      return failed.length === 0 ? { revision } : { failed };
+    };
+    return core.rounds.run({ checks: checked.checks, mutations: checked.mutations }, context, run, toOutcome);
+  },
 };

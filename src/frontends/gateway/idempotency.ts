@@ -139,8 +139,7 @@ async function transactOnce(
     ...lostLocks.map((at) => request.checks.length + at),
   ];
   const mayHold = (key: Buffer): boolean => call.mayHold(key);
-  const checked =
-    plan.checks.length === 0 ? undefined : { writerId: toWriterId(call), checks: plan.checks, listFailed, mayHold };
+  const checked = plan.checks.length === 0 ? undefined : { writerId: toWriterId(call), ...plan, listFailed, mayHold };
   const options = { ...call.operationOptions(), keys: readKeys, isIndependent: true, checked };
   const { value: response, revision } = await client.transaction(body, options);
   return response.applied && response.revision === 0 ? { ...response, revision } : response;

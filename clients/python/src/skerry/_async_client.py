@@ -17,7 +17,7 @@ from skerry._lock import AsyncLock
 from skerry._lock_holders import HolderWatch, LockHolder, to_holder
 from skerry._nested_writes import check_range_deletion, check_write
 from skerry._proto import gateway_pb2 as pb
-from skerry._proto.kv_pb2 import FOLDING_SUM, WriteCommand
+from skerry._proto.kv_pb2 import FOLDING_SUM, BatchResult, WriteCommand
 from skerry._queue import AsyncQueue
 from skerry._reads import encode_keys, read_many, read_pages
 from skerry._router import Router
@@ -120,13 +120,18 @@ class AsyncClient:
         write.mutations.add(key=encoded, set=data, tag=tag, expire_in_ms=to_expiry_ms(self._gateway, ttl, lease))
         check_write(self._cluster, [encoded])
         if lease is None:
-            return (await self._router.execute(encoded, write, len(data), seconds)).write.revision
+            return (await self._write_key(encoded, write, len(data), seconds)).write.revision
         deadline = now() + seconds
 
         async def send() -> int:
             return (await self._router.execute(encoded, write, len(data), deadline - now())).write.revision
 
-        return await write_leased({encoded: LeasedPut(lease, data, tag)}, deadline, send, int)
+        leased = write_leased({encoded: LeasedPut(lease, data, tag)}, deadline, send, int)
+        return await self._gateway.rounds.follow(encoded, seconds, leased, int)
+
+    def _write_key(self, key: bytes, write: WriteCommand, size: int, timeout: float) -> Awaitable[BatchResult]:
+        sent = self._router.execute(key, write, size, timeout)
+        return self._gateway.rounds.follow(key, timeout, sent, _read_revision)
 
     async def delete(self, key: Key, *, timeout: Duration | None = None) -> bool:
         """Removes an entry, and returns whether it existed."""
@@ -135,7 +140,7 @@ class AsyncClient:
         encoded, write = encode_key(key), WriteCommand(report=True)
         write.mutations.add(key=encoded, delete=True)
         check_write(self._cluster, [encoded])
-        return (await self._router.execute(encoded, write, 0, seconds)).write.findings[0].found
+        return (await self._write_key(encoded, write, 0, seconds)).write.findings[0].found
 
     async def increment(
         self,
@@ -157,7 +162,7 @@ class AsyncClient:
         fold = mutation.fold_keeping_expiry if keep_expiry else mutation.fold
         fold.by, fold.operand = FOLDING_SUM, encode_counter(by, "by")
         check_write(self._cluster, [encoded])
-        result = await self._router.execute(encoded, write, 0, seconds)
+        result = await self._write_key(encoded, write, 0, seconds)
         return decode_counter(result.write.findings[0].counter)
 
     async def range(
@@ -411,3 +416,7 @@ class AsyncClient:
             keyspace=self._cluster.keyspace, name=encode_key(name), heartbeat_ms=limits.HEARTBEAT_MS
         )
         return AsyncSubscription(self._gateway, HolderWatch(self._gateway, request).read)
+
+
+def _read_revision(result: BatchResult) -> int:
+    return result.write.revision

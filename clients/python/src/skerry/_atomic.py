@@ -117,11 +117,18 @@ class AtomicBuilder:
             message = f"an atomic write can have at most {MESSAGE_BYTES_MAX} bytes: divide it into several"
             raise invalid_argument("mutations", "BATCH_TOO_LARGE", message)
         check_write(self._gateway.cluster, (one.key for one in request.mutations))
-        response = await write_leased(
+        write = write_leased(
             self._leases,
             deadline,
             lambda: self._send(request, messages, deadline),
             lambda written: written.revision if written.applied else 0,
+        )
+        response = await self._gateway.rounds.run(
+            request.checks,
+            [one.key for one in request.mutations],
+            deadline - now(),
+            write,
+            lambda written: written.revision if written.applied else written.failed_checks,
         )
         self._gateway.contention.record_failures(request.checks, response.failed_checks)
         results = zip(request.mutations, response.results, strict=False)

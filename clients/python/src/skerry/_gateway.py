@@ -24,6 +24,7 @@ from skerry._runtime import back_off, logger, now
 from skerry._store import Store
 from skerry._tickets import Tickets
 from skerry._transport import serialize
+from skerry._write_rounds import WriteRounds
 
 Response = TypeVar("Response", bound=Message)
 StreamResponse = TypeVar("StreamResponse", WatchResponse, ChangesResponse, WatchLockResponse)
@@ -39,6 +40,7 @@ class Gateway:
         """It serves the commits and reads that need no gateway."""
         self.tickets = Tickets(cluster)
         self.contention = Contention()
+        self.rounds = WriteRounds()
         self.lanes = GatewayLanes(Refusals())
         # Clients start at different stores, and each stays at its store until a call fails there.
         self._position = random.getrandbits(32)

@@ -105,7 +105,7 @@ async function readAndWrite(
     ...options,
     keys,
     after: source.latest,
-    checked: { checks, listFailed: (failed) => failed },
+    checked: { checks, mutations: changes, listFailed: (failed) => failed },
   });
   return failedChecks.length > 0 ? { ok: false, failedChecks } : { ok: true, revision };
 }
