@@ -1,9 +1,12 @@
+import { keyAfter } from '../model/encoded_key.js';
 import type { RowRange } from './keys.js';
 import { engineKeyBytesMax, gapSearch } from './limits.js';
 
 /** A request for the first key of a range, or in reverse for its last one. */
 export interface Probe extends RowRange {
   readonly reverse: boolean;
+  /** If true, the row's value need not be readable. */
+  readonly keyOnly?: boolean;
 }
 
 export type ProbeResult = Buffer | 'empty' | 'corrupt';
@@ -11,7 +14,8 @@ export type ProbeResult = Buffer | 'empty' | 'corrupt';
 /**
  * Finds intact rows in gaps, which are ranges with an unreadable row at each end.
  *
- * An unreadable blob file leaves thousands of gaps of one row, so most searches must end soon. However, a gap
+ * An unreadable blob file leaves thousands of gaps of one row. The accelerator lists their keys, and each is
+ * tried once. Otherwise the gap is bisected, and most searches must end soon. However, a gap
  * can also hide all keys with some long prefix, which takes a step for each bit of that prefix. The bounds of
  * such a gap differ unusually early, so the first gaps whose bounds differ at each offset get more steps.
  */
@@ -19,8 +23,20 @@ export class GapSearch {
   /** The searches that found nothing, by the length of the common prefix of their bounds. */
   readonly #failures = new Map<number, number>();
 
-  /** Looks on both sides of the middle, and then in each half that is not empty. The caller reads. */
-  *findKey(gap: RowRange): Generator<Probe, Buffer | null, ProbeResult> {
+  /** Returns `empty` if the gap has no intact row, and `corrupt` if that remains unknown. The caller reads. */
+  *findKey(gap: RowRange): Generator<Probe, ProbeResult, ProbeResult> {
+    for (let { start } = gap; start.compare(gap.end) < 0;) {
+      const key = yield { start, end: gap.end, reverse: false, keyOnly: true };
+      if (key === 'empty') break;
+      if (key === 'corrupt') return yield* this.#bisect(gap);
+      start = keyAfter(key);
+      if ((yield { start: key, end: start, reverse: false }) !== 'corrupt') return key;
+    }
+    return 'empty';
+  }
+
+  /** Looks on both sides of the middle, and then in each half that is not empty. */
+  *#bisect(gap: RowRange): Generator<Probe, Buffer | 'corrupt', ProbeResult> {
     const shared = countSharedBytes(gap);
     const failures = this.#failures.get(shared) ?? 0;
     const stepsMax = failures < gapSearch.deepFailuresMax ? gapSearch.deepStepsMax : gapSearch.stepsMax;
@@ -39,7 +55,7 @@ export class GapSearch {
       }
     }
     this.#failures.set(shared, failures + 1);
-    return null;
+    return 'corrupt';
   }
 }
 

@@ -37,6 +37,11 @@ export interface Accelerator {
    * which only RangeReader can skip without blocking the thread.
    */
   encodePage(options: EncodedScan, emptySpans: Pick<EmptySpans, 'firstGap'>): AcceleratedPage | null;
+  /**
+   * Returns the first keys of a range synchronously, without reading their blobs. Returns null if one step would
+   * skip more than `skippedMax` tombstones, for which 0 means no limit.
+   */
+  listKeys(range: Pick<RangeScan, 'start' | 'end' | 'reverse'>, limit: number, skippedMax: number): Buffer[] | null;
   /** Starts to load the blobs of a page into the page cache. It is only advice, and may be ignored. */
   readBlobsAhead(page: RangeScan): void;
   /** Opens a view of the database as it is now. */

@@ -512,6 +512,27 @@ napi_value encodePage(const Call& call) {
   return result;
 }
 
+napi_value listKeys(const Call& call) {
+  const Slice lower = call.bytes(1), upper = call.bytes(2);
+  const bool reverse = call.flag(3);
+  const size_t limit = call.count(4);
+  const auto iterator = openLocations(*call.attachment().db, lower, upper, call.count(5));
+  if (reverse) iterator->SeekToLast();
+  else iterator->SeekToFirst();
+  Output list;
+  for (size_t rows = 1; iterator->Valid(); rows++) {
+    const size_t at = list.bytes.size();
+    list.bytes.resize(at + sizeof(uint32_t) + iterator->key().size());
+    putValue(list.bytes.data() + at, iterator->key());
+    if (rows >= limit) break;
+    if (reverse) iterator->Prev();
+    else iterator->Next();
+  }
+  if (iterator->status().IsIncomplete()) return nullptr;
+  check(iterator->status());
+  return list.toValue(call.env);
+}
+
 napi_value readBlobsAhead(const Call& call) {
   const BlobReadAhead::Page page{call.bytes(1).ToString(), call.bytes(2).ToString(), call.flag(3),
                                  call.count(4), call.count(5), call.count(6)};
@@ -750,6 +771,7 @@ NAPI_MODULE_INIT() {
       {"pushDown", exported<pushDown>},
       {"startGet", exported<startGet>},
       {"encodePage", exported<encodePage>},
+      {"listKeys", exported<listKeys>},
       {"readBlobsAhead", exported<readBlobsAhead>},
       {"openView", exported<openView>},
       {"packPage", exported<packPage>},

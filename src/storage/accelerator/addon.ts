@@ -48,6 +48,15 @@ export interface Addon {
     skippedMax: number,
     readAheadBytes: number,
   ): [body: Buffer, mayExpire: number, more: number, lastKeyLatin1: string, seekNs: number] | undefined;
+  /** The keys have the layout of packBuffers(). Returns undefined as encodePage() does. */
+  listKeys(
+    db: Attachment,
+    start: Buffer,
+    end: Buffer,
+    reverse: boolean,
+    limit: number,
+    skippedMax: number,
+  ): [keys: Buffer] | undefined;
   /** See blob_read_ahead.h. */
   readBlobsAhead(
     db: Attachment,

@@ -43,6 +43,23 @@ class DBImpl {
 };
 }  // namespace rocksdb
 
+/** Opens an iterator that yields the location of each blob instead of its content. The bounds must outlive it. */
+inline std::unique_ptr<rocksdb::Iterator> openLocations(rocksdb::DB& db, const rocksdb::Slice& lower,
+                                                        const rocksdb::Slice& upper, size_t skippedMax) {
+  rocksdb::ReadOptions options;
+  options.iterate_lower_bound = &lower;
+  options.iterate_upper_bound = &upper;
+  options.max_skippable_internal_keys = skippedMax;
+  options.fill_cache = false;
+  options.background_purge_on_iterator_cleanup = true;
+  auto* inner = reinterpret_cast<rocksdb::DBImpl*>(db.GetRootDB());
+  auto* family = reinterpret_cast<rocksdb::ColumnFamilyHandleImpl*>(db.DefaultColumnFamily());
+  constexpr rocksdb::SequenceNumber latest = (uint64_t{1} << 56) - 1;
+  rocksdb::SuperVersion* files = family->cfd()->GetReferencedSuperVersion(inner);
+  auto* iterator = inner->NewIteratorImpl(options, family, files, latest, nullptr, true, false);
+  return std::unique_ptr<rocksdb::Iterator>(reinterpret_cast<rocksdb::Iterator*>(iterator));
+}
+
 class BlobReadAhead {
  public:
   /** The rows that another thread is about to read. */
@@ -72,7 +89,7 @@ class BlobReadAhead {
   void fetch(const Page& page) {
     upper = page.end;
     lower = page.start;
-    open(page.skippedMax);
+    locations = openLocations(db, lower, upper, page.skippedMax);
     if (page.reverse) locations->SeekToLast();
     else locations->SeekToFirst();
     Step next = collect(std::min(page.rowsMax, probedRows), page.bytesMax, page.reverse);
@@ -118,23 +135,8 @@ class BlobReadAhead {
   /** The rows from the reader to `locations`, and to the row at which the next step is due. */
   size_t rowsAhead = 0, rowsUntilStep = 0;
 
-  void open(size_t skippedMax = 0) {
-    rocksdb::ReadOptions options;
-    options.max_skippable_internal_keys = skippedMax;
-    options.iterate_lower_bound = &lower;
-    options.iterate_upper_bound = &upper;
-    options.fill_cache = false;
-    options.background_purge_on_iterator_cleanup = true;
-    auto* inner = reinterpret_cast<rocksdb::DBImpl*>(db.GetRootDB());
-    auto* family = reinterpret_cast<rocksdb::ColumnFamilyHandleImpl*>(db.DefaultColumnFamily());
-    constexpr rocksdb::SequenceNumber latest = (uint64_t{1} << 56) - 1;
-    rocksdb::SuperVersion* files = family->cfd()->GetReferencedSuperVersion(inner);
-    auto* iterator = inner->NewIteratorImpl(options, family, files, latest, nullptr, true, false);
-    locations.reset(reinterpret_cast<rocksdb::Iterator*>(iterator));
-  }
-
   void step(rocksdb::Slice key) {
-    if (locations == nullptr) open();
+    if (locations == nullptr) locations = openLocations(db, lower, upper, 0);
     if (rowsAhead == 0) locations->Seek(key);
     auto [blobs, rows, blobBytes] = collect(stepRowsMax, stepBytes, false);
     advise(std::move(blobs));

@@ -1,3 +1,4 @@
+import { must } from '../../base/assert.js';
 import type { EmptySpans } from '../empty_spans.js';
 import type { EncodedScan } from '../encoded_page.js';
 import type { RangeScan } from '../engine.js';
@@ -67,6 +68,15 @@ export class NativeAccelerator implements Accelerator {
     if (more === 0 && !isLast) return null;
     const last = lastKey === '' ? null : Buffer.from(lastKey, 'latin1');
     return { body, mayExpire: mayExpire === 1, more: more === 1, last, seekMs: seekNs / 1e6 };
+  }
+
+  listKeys(
+    { start, end, reverse }: Pick<RangeScan, 'start' | 'end' | 'reverse'>,
+    limit: number,
+    skippedMax: number,
+  ): Buffer[] | null {
+    const list = translateErrors(() => this.#addon.listKeys(this.#db, start, end, reverse, limit, skippedMax));
+    return list === undefined ? null : unpackBuffers(list[0].buffer).map((key) => must(key, 'a key'));
   }
 
   readBlobsAhead({ start, end, reverse, limit, maxBytes }: RangeScan): void {

@@ -3,7 +3,9 @@ import { toError } from '../../base/thrown.js';
 import type { EmptySpans, ScanProgress } from '../empty_spans.js';
 import type { RangeScan } from '../engine.js';
 import { rowBounds, type RowRange } from '../keys.js';
+import { scanCheckpointStride } from '../limits.js';
 import { deleteRangeOp } from '../op_batch.js';
+import { PageRows } from '../scan_options.js';
 import { ReadLatency } from './read_latency.js';
 import {
   formatPage,
@@ -26,7 +28,7 @@ export interface ScanResult {
   readonly last: Buffer | null;
 }
 
-export interface ScanRequest {
+export interface LiveScanRequest {
   readonly options: RangeScan;
   readonly format: PageFormat;
   /** Called once. */
@@ -34,7 +36,7 @@ export interface ScanRequest {
 }
 
 interface PendingScan extends RowRange {
-  readonly request: ScanRequest;
+  readonly request: LiveScanRequest;
   readonly endPage: () => void;
   /** Of the keys in the range that were written since the request, the one that the scan reaches first. */
   firstWritten: Buffer | null;
@@ -114,7 +116,7 @@ export class LiveScans {
     };
   };
 
-  scan(request: ScanRequest): void {
+  scan(request: LiveScanRequest): void {
     const { options } = request;
     const endPage = this.readAhead.beginPage(options);
     const bounds = rowBounds(options.start, options.end);
@@ -193,9 +195,9 @@ export class LiveScans {
   }
 
   /** Returns null if the page is not one that the accelerator reads. */
-  #readAccelerated({ options, format }: ScanRequest): ScanResult | Error | null {
-    if (format.kind !== 'encoded') return null;
+  #readAccelerated({ options, format }: LiveScanRequest): ScanResult | Error | null {
     try {
+      if (format.kind !== 'encoded') return options.valueBytesMax === 0 ? this.#listKeys(options, format) : null;
       const page =
         this.#db.accelerator?.encodePage({ ...options, userKeyAt: format.userKeyAt }, this.#emptySpans) ?? null;
       if (page === null) return null;
@@ -205,6 +207,21 @@ export class LiveScans {
       if (error instanceof AssertionError) throw error;
       return toError(error);
     }
+  }
+
+  /** RocksDB's own iterator would read the blob of every key. */
+  #listKeys(options: RangeScan, format: PageFormat): ScanResult | null {
+    const { reverse, limit } = options;
+    const { start, end, isLast } = this.#emptySpans.firstGap(rowBounds(options.start, options.end), reverse);
+    if (Buffer.compare(start, end) >= 0) return null;
+    const keys = this.#db.accelerator?.listKeys({ start, end, reverse }, limit + 1, scanCheckpointStride) ?? null;
+    if (keys === null) return null;
+    const page = new PageRows(options);
+    for (const key of keys) if (!page.isFull) page.add(key, key.subarray(0, 0));
+    const { rows } = page;
+    const more = rows.length < keys.length;
+    if (!more && !isLast) return null;
+    return { reply: formatPage({ rows, more }, options, format), last: more ? must(rows.at(-1), 'a row').key : null };
   }
 
   #continue(scan: PendingScan, progress: ScanProgress): void {

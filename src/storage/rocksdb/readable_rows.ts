@@ -2,7 +2,7 @@ import { keyAfter } from '../../model/encoded_key.js';
 import { countSharedBytes, GapSearch, type Probe, type ProbeResult } from '../gap_search.js';
 import { afterAllKeys, type RowRange } from '../keys.js';
 import { mergedBatchBytesMax, rebuildProbeBytesMax, rebuildProbesMax } from '../limits.js';
-import { type Database, toErrorCode } from './rocksdb_binding.js';
+import { type Database, type RowCursor, toErrorCode } from './rocksdb_binding.js';
 
 /**
  * Copies the readable rows of a corrupt database, and returns the ranges that it could not read.
@@ -13,7 +13,7 @@ import { type Database, toErrorCode } from './rocksdb_binding.js';
  * way. A gap in which no probe succeeds is returned, without the intact kinds of rows at its ends.
  *
  * An unreadable blob file leaves thousands of gaps of one row, which would use up the probes. Each gap is
- * therefore bisected first, which takes few seeks.
+ * therefore given to a GapSearch first, which takes few seeks.
  */
 export function copyReadableRows(from: Database, to: Database, probesMax = rebuildProbesMax): RowRange[] {
   let probes = 0;
@@ -23,7 +23,9 @@ export function copyReadableRows(from: Database, to: Database, probesMax = rebui
     const search = gaps.findKey(gap);
     let step = search.next();
     while (step.done !== true) step = search.next(readFirstKey(from, step.value));
-    if (step.value !== null) return step.value;
+    if (step.value === 'empty') return null;
+    // Copying has already failed at the start of the gap, and would do so again.
+    if (step.value !== 'corrupt' && !step.value.equals(gap.start)) return step.value;
     for (const start of generateProbeKeys(gap)) {
       if (++probes > probesMax) break;
       const key = readFirstKey(from, { start, end: gap.end, reverse: false });
@@ -73,14 +75,19 @@ function* generateProbeKeys({ start, end }: RowRange): Iterable<Buffer> {
 }
 
 function readFirstKey(db: Database, probe: Probe): ProbeResult {
-  const cursor = db.openCursor({ ...probe, values: true, stepBytes: mergedBatchBytesMax });
+  let cursor: RowCursor | undefined;
   try {
+    if (probe.keyOnly === true) {
+      const keys = db.accelerator?.listKeys(probe, 1, 0) ?? null;
+      return keys === null ? 'corrupt' : (keys[0] ?? 'empty');
+    }
+    cursor = db.openCursor({ ...probe, values: true, stepBytes: mergedBatchBytesMax });
     return cursor.read(1).rows[0] ?? 'empty';
   } catch (error) {
     if (toErrorCode(error) !== 'corruption') throw error;
     return 'corrupt';
   } finally {
-    cursor.close();
+    cursor?.close();
   }
 }
 

@@ -4,7 +4,7 @@ import { join, resolve } from 'node:path';
 import { silentLogger } from '../../base/logger.js';
 import { errorMessage } from '../../base/thrown.js';
 import { type Engine, EngineError, isCorruptionError } from '../../storage/engine.js';
-import { openEngine, selectBinding } from '../../storage/open_engine.js';
+import { openEngine, selectAccelerator, selectBinding } from '../../storage/open_engine.js';
 import { coverRanges, type LostRows, readLostRows } from '../../storage/rocksdb/rebuild.js';
 import { engineCacheBytes } from './limits.js';
 import type { SourceDirectory } from './source_directory.js';
@@ -40,8 +40,9 @@ export async function openEngineCopy(source: SourceDirectory, workPath: string):
   const directory = { enginePath: path, recorded: source.binding, record: () => undefined };
   const binding = await selectBinding({ kind: 'any', binding: 'auto' }, directory);
   await source.format.prepareEngine?.(path, engineCacheBytes);
+  const accelerator = selectAccelerator(true, binding, silentLogger);
   // After a fatal error every call rejects with it, which is how the caller learns of it.
-  const settings = { binding, path, cacheBytes: engineCacheBytes, onFatal: () => undefined };
+  const settings = { binding, accelerator, path, cacheBytes: engineCacheBytes, onFatal: () => undefined };
   let lostRows = readLostRows(path);
   const droppedTables: string[] = [];
   // Each round removes a table, so the loop ends.

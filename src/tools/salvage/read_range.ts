@@ -66,14 +66,16 @@ async function findIntactKey(engine: Engine, gap: RowRange, gaps: GapSearch): Pr
   const search = gaps.findKey(gap);
   let step = search.next();
   while (step.done !== true) step = search.next(await readFirstKey(engine, step.value));
-  if (step.value === null) return null;
+  if (typeof step.value === 'string') return null;
   // At the end of a block, even the scan of a single row can fail. Returning its key would never end.
   const row = { start: step.value, end: keyAfter(step.value), reverse: false };
   return (await readFirstKey(engine, row)) === 'corrupt' ? null : step.value;
 }
 
-async function readFirstKey(engine: Engine, probe: Probe): Promise<ProbeResult> {
-  const reading = engine.scan({ ...probe, limit: 1, maxBytes: scanBytesMax });
+async function readFirstKey(engine: Engine, { keyOnly, ...probe }: Probe): Promise<ProbeResult> {
+  // Only the storage thread has the accelerator.
+  const values = keyOnly === true ? { valueBytesMax: 0, inOrder: true } : {};
+  const reading = engine.scan({ ...probe, ...values, limit: 1, maxBytes: scanBytesMax });
   if ((await catchEngineError(reading)) !== null) return 'corrupt';
   const [row] = (await reading).rows;
   return row === undefined ? 'empty' : Buffer.from(row.key);
