@@ -50,7 +50,7 @@ export const commitMutants: readonly SimMutant[] = [
   {
     name: 'member-reads-written-range',
     area: 'transactions',
-    file: 'src/client/core/transactions/combined_ranges.js',
+    file: 'src/client/core/transactions/combined_write.js',
     find: 'rangeContains(range, key)',
     replace: 'false',
     about: 'a transaction of a group misses the row that an earlier member adds to its range',

@@ -1,11 +1,11 @@
 import { must } from '../../../base/assert.js';
-import { commandOpsMax } from '../../../base/limits.js';
+import { commandOpsMax, lockedRangesMax, scanRowsMax } from '../../../base/limits.js';
 import type { CommitMember, KeyWriters } from '../../../gen/skerry/v1/kv.js';
 import { toMapKey } from '../../../model/encoded_key.js';
+import { rangeContains } from '../../../model/footprint.js';
 import { type Check, counterBytes, foldCounter, type Mutation } from '../../../net/wire/kv_codec.js';
 import { preparedBytesMax, preparedKeysMax } from '../../limits.js';
-import { CombinedRanges } from './combined_ranges.js';
-import { commandWeight, type WriteContent } from './commit_plan.js';
+import { commandWeight, type RangeLocks, toFootprintRange, type WriteContent } from './commit_plan.js';
 import type { TransactionPort } from './steps.js';
 
 /** Whether a write may be part of a group commit. */
@@ -20,6 +20,8 @@ interface KeyChange {
   readonly position: number;
   /** The index of each write that changes the key, with the effect of the writes up to that one. */
   readonly steps: { readonly writer: number; readonly mutation: Mutation }[];
+  /** It is computed on demand, because a group without ranges does not need it. */
+  encodedKey?: string;
 }
 
 /**
@@ -27,21 +29,22 @@ interface KeyChange {
  * and keys and ranges that they only read. No write therefore depends on the effect of an earlier one.
  */
 export class CombinedWrite {
+  readonly #port: Pick<TransactionPort, 'encodedKey'>;
   readonly #writes: WriteContent[] = [];
   readonly #mutations = new Map<string, KeyChange>();
   readonly #checks = new Map<string, Check>();
-  readonly #ranges: CombinedRanges;
+  readonly #rangeLocks: RangeLocks[] = [];
   #bytes = 0;
   /** The shards write a version, and may record a result, for each mutation of each write. */
   #versions = 0;
 
   constructor(port: Pick<TransactionPort, 'encodedKey'>) {
-    this.#ranges = new CombinedRanges(port);
+    this.#port = port;
   }
 
   /** Appends a write, or returns false and changes nothing. */
   tryAdd(write: WriteContent): boolean {
-    if (!mayBeCombined(write) || !this.#matchesFirst(write) || !this.#ranges.mayAdd(write)) return false;
+    if (!mayBeCombined(write) || !this.#matchesFirst(write) || !this.#mayAddRanges(write)) return false;
     const bytes = this.#bytes + commandWeight(write.mutations, write.checks);
     const items = this.#mutations.size + this.#checks.size + write.mutations.length + write.checks.length;
     const versions = this.#versions + write.mutations.length;
@@ -70,7 +73,7 @@ export class CombinedWrite {
     }
     for (const [name, check] of checks) this.#checks.set(name, check);
     this.#writes.push(write);
-    this.#ranges.add(write);
+    this.#rangeLocks.push(...(write.rangeLocks ?? []));
     this.#bytes = bytes;
     this.#versions = versions;
     return true;
@@ -83,6 +86,21 @@ export class CombinedWrite {
     return ticket === undefined ? report === first.report : first.ticket?.key.equals(ticket.key) === true;
   }
 
+  /** All ranges are validated before any write is applied, so none may contain a key that an earlier write changes. */
+  #mayAddRanges({ rangeLocks }: WriteContent): boolean {
+    if (rangeLocks === undefined) return true;
+    // A long validation would make healthy shards look silent.
+    const all = [...this.#rangeLocks, ...rangeLocks];
+    if (all.reduce((sum, { spans }) => sum + spans.length, 0) > lockedRangesMax) return false;
+    if (all.reduce((sum, { entries }) => sum + entries, 0) > scanRowsMax) return false;
+    const ranges = rangeLocks.flatMap(({ spans }) => spans.map(toFootprintRange));
+    for (const [name, change] of this.#mutations) {
+      const key = (change.encodedKey ??= toMapKey(this.#port.encodedKey(Buffer.from(name, 'latin1'))));
+      if (ranges.some((range) => rangeContains(range, key))) return false;
+    }
+    return true;
+  }
+
   toContent(): WriteContent {
     const writes = this.#writes;
     const first = must(writes[0], 'a write');
@@ -93,7 +111,7 @@ export class CombinedWrite {
     return {
       mutations,
       checks: [...this.#checks.values()],
-      rangeLocks: this.#ranges.locks,
+      rangeLocks: this.#rangeLocks.length === 0 ? undefined : this.#rangeLocks,
       report,
       after: Math.max(...writes.map(({ after }) => after)),
       reservation: 0,

@@ -1,5 +1,5 @@
 import { createHash, type Hash } from 'node:crypto';
-import { encodeKey, type KeySpan, partitioningHash, keyAfter } from '../../../model/encoded_key.js';
+import { encodeKey, type KeySpan, keyAfter } from '../../../model/encoded_key.js';
 import { scanRowsMax } from '../../../base/limits.js';
 import { decodeRow } from '../../../net/wire/row_codec.js';
 import type { KeyRow } from '../../../net/wire/kv_codec.js';
@@ -21,11 +21,6 @@ export interface RangeRead {
   readonly isWatched?: boolean;
   /** Reads the covered part again. */
   isUnchanged(context: BatchContext): Promise<boolean>;
-}
-
-export function prefixedSpan(partitioning: number, span: KeySpan, prefix: Buffer): PrefixedSpan {
-  // In an ordered keyspace, the span already excludes the keys without the prefix.
-  return { ...span, prefix: partitioning === partitioningHash ? prefix : Buffer.alloc(0) };
 }
 
 /** Reads pages on demand. Prefetching would count as a second read of a range that needs only one. */

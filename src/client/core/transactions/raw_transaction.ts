@@ -1,4 +1,4 @@
-import { hasPrefix } from '../../../model/encoded_key.js';
+import { hasPrefix, noKey, partitioningHash } from '../../../model/encoded_key.js';
 import { type Footprint, rangeContains } from '../../../model/footprint.js';
 import { scanRowsDefault, scanRowsMax } from '../../../base/limits.js';
 import type { Check } from '../../../net/wire/kv_codec.js';
@@ -11,7 +11,7 @@ import type { BatchContext } from '../router/batch.js';
 import { encodedRange, rangeAfterKey } from '../router/range_scan.js';
 import type { Ticket } from '../router/ticket.js';
 import type { PrefixedSpan } from './commit_plan.js';
-import { CountedRange, prefixedSpan, type RangeRead, readPages, ScannedRange } from './range_reads.js';
+import { CountedRange, type RangeRead, readPages, ScannedRange } from './range_reads.js';
 import { ReadSet } from './read_set.js';
 import {
   type BufferedKey,
@@ -137,7 +137,7 @@ export class TransactionAttempt {
     if (validate) {
       await this.#track(this.reads.prefetch(storedKeys));
       rows = stored.map(({ name }) => this.reads.use(name));
-    } else if (stored.length > 0) rows = await this.#track(this.reads.fetch(storedKeys));
+    } else if (stored.length > 0) rows = (await this.#track(this.reads.fetch(storedKeys))).rows;
     let next = 0;
     return requested.map(({ buffered }) => {
       const row = needsStoredRow(buffered) ? (rows[next++] ?? null) : null;
@@ -325,7 +325,8 @@ export class TransactionAttempt {
     if (span !== null && options.after !== undefined) {
       span = rangeAfterKey(span, core.encodedKey(check.toKeyBytes(options.after, 'after')), options.reverse ?? false);
     }
-    return span === null ? null : prefixedSpan(partitioning, span, bounds.prefix);
+    // In an ordered keyspace, the span already excludes the keys without the prefix.
+    return span === null ? null : { ...span, prefix: partitioning === partitioningHash ? bounds.prefix : noKey };
   }
 
   #bufferedKeysInRange({ startKey, endKey, prefix }: PrefixedSpan): BufferedKey[] {

@@ -71,7 +71,7 @@ export class ReadSet {
     if (missing.length === 0) return;
     const count = this.#fetched.size + missing.length - (missing.some(isIdempotencyKey) ? 1 : 0);
     if (count > transactionKeysMax) throw tooManyReads(`${transactionKeysMax} keys`);
-    const { rows, stamps } = await this.#fetchAndCount(missing);
+    const { rows, stamps } = await this.fetch(missing);
     for (const [at, key] of missing.entries()) {
       const name = this.toMapKey(key);
       // If two reads of a key overlap, the first result stands, so that reads are repeatable.
@@ -91,11 +91,7 @@ export class ReadSet {
   }
 
   /** Reads rows from the stores without remembering them. */
-  async fetch(keys: readonly Buffer[]): Promise<(DecodedRow | null)[]> {
-    return (await this.#fetchAndCount(keys)).rows;
-  }
-
-  async #fetchAndCount(keys: readonly Buffer[]): Promise<FetchedRows> {
+  async fetch(keys: readonly Buffer[]): Promise<FetchedRows> {
     this.roundTrips++;
     const fetched = await this.#fetchRows(keys);
     this.responses += fetched.isSnapshot ? 1 : Infinity;
