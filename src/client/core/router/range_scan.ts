@@ -8,7 +8,7 @@ import { isTracing, trace } from '../tracing.js';
 import type { Lane, OnSilentShard } from './operation.js';
 import { ScanOperation, type ScanPage } from './repeatable_operations.js';
 
-export interface ScanRequest extends KeyBounds {
+interface ScanRequest extends KeyBounds {
   /** The encoded keys to read, if they are only a part of the bounds. */
   readonly span?: KeySpan;
   /** The user key after which the scan continues. */
@@ -102,20 +102,25 @@ export function hasHashTag(prefix: Buffer): boolean {
 }
 
 /** The parameters that all pages of a scan share. */
-interface PageRequest extends Omit<ScanRequest, 'start' | 'end' | 'fullScan' | 'limit' | 'after'> {
+export interface ScanPageRequest extends Omit<ScanRequest, 'start' | 'end' | 'fullScan' | 'limit' | 'after'> {
   /** If this is given, the store counts the rows instead of returning them. See ScanOp. */
   readonly countBelow?: Buffer;
 }
 
 /** Each page is traced by itself, because the time between two pages belongs to the caller. */
-function fetchTracedPage(core: ClientCore, request: PageRequest, range: KeySpan, remaining: number): Promise<ScanPage> {
+function fetchTracedPage(
+  core: ClientCore,
+  request: ScanPageRequest,
+  range: KeySpan,
+  remaining: number,
+): Promise<ScanPage> {
   if (!isTracing()) return fetchPage(core, request, range, remaining);
   return trace(core, { operation: 'scan', keys: [] }, () => fetchPage(core, request, range, remaining));
 }
 
 export function fetchPage(
   core: ClientCore,
-  request: PageRequest,
+  request: ScanPageRequest,
   range: KeySpan,
   remaining: number,
 ): Promise<ScanPage> {

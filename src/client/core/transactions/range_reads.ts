@@ -5,7 +5,7 @@ import { decodeRow } from '../../../net/wire/row_codec.js';
 import type { KeyRow } from '../../../net/wire/kv_codec.js';
 import type { BatchContext } from '../router/batch.js';
 import { countSpan } from '../router/range_count.js';
-import { fetchPage, rangeAfter, type ScanRequest } from '../router/range_scan.js';
+import { fetchPage, rangeAfter, type ScanPageRequest } from '../router/range_scan.js';
 import type { ScanPage } from '../router/repeatable_operations.js';
 import type { PrefixedSpan } from './commit_plan.js';
 
@@ -27,7 +27,7 @@ export interface RangeRead {
 export async function* readPages(
   context: BatchContext,
   span: PrefixedSpan,
-  options: Pick<ScanRequest, 'reverse' | 'keysOnly' | 'pageSize'>,
+  options: Pick<ScanPageRequest, 'reverse' | 'keysOnly' | 'pageSize'>,
 ): AsyncGenerator<ScanPage, void, undefined> {
   const { core, consistency, signal, onSilentShard, lane } = context;
   for (let rest: KeySpan | null = span; rest !== null;) {
