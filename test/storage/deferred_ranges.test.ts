@@ -8,7 +8,7 @@ import {
   visibleParts,
 } from '../../src/storage/rocksdb/deferred_ranges.js';
 
-const limits = { sliceKeys: 3, rangesMax: 4 };
+const limits = { sliceKeys: 3, gapKeys: 2, rangesMax: 4 };
 const everything = { start: Buffer.from([0]), end: Buffer.from([0xff]) };
 const bytes = (text: string): Buffer => Buffer.from(text, 'latin1');
 const text = (buffer: Buffer): string => buffer.toString('latin1');
@@ -61,7 +61,7 @@ for (const seed of [1, 2, 3]) {
         deferred.add(range);
       } else if (choice < 15) {
         const write = (): RowWrite => [randomKey(), prng.int(0, 9) === 0 ? null : bytes(String(round))];
-        const writes = Array.from({ length: prng.int(1, 3) }, write);
+        const writes = Array.from({ length: prng.int(1, 6) }, write);
         deferred.prepareForWrites(writes);
         model.commit(writes);
         stored.commit(writes);
@@ -88,4 +88,17 @@ void t.test('deleting a range removes no row, and a step removes one slice', asy
   t.equal(stored.read(letters, Infinity).length, 8);
   deferred.step();
   t.equal(stored.read(letters, Infinity).length, 8 - limits.sliceKeys);
+});
+
+void t.test('a write of distant keys leaves the rows between them to the background', async (t) => {
+  const stored = new MapRows();
+  for (let number = 1_000; number < 2_000; number++) stored.map.set(`k${number}`, '');
+  const deferred = new DeferredRanges(stored, limits);
+  const range = { start: bytes('k'), end: bytes('l') };
+  deferred.add(range);
+  const writes = ['k1990', 'k1010', 'k1500'].map((key): RowWrite => [bytes(key), bytes('new')]);
+  deferred.prepareForWrites(writes);
+  t.ok(stored.read(range, Infinity).length >= 1_000 - 2 * limits.gapKeys * writes.length);
+  stored.commit(writes);
+  t.equal(stored.show(visibleParts(deferred.current, range)), 'k1010=new,k1500=new,k1990=new');
 });

@@ -18,11 +18,16 @@ export interface StoredRows {
 export interface DeferredRangeLimits {
   /** Keys that one commit deletes. */
   readonly sliceKeys: number;
+  /** Keys between two written ones that a write deletes itself. More stay deferred, as a range of their own. */
+  readonly gapKeys: number;
   readonly rangesMax: number;
 }
 
 /** Holds one row for each deferred range: the key is this prefix and its start, and the value is its end. */
 const markers: RowRange = { start: Buffer.from('\0gone:'), end: Buffer.from('\0gone;') };
+
+/** The slices that one range gets in a row while there are too many ranges. */
+const slicesInRowMax = 16;
 
 const markerKey = ({ start }: RowRange): Buffer => Buffer.concat([markers.start, start]);
 const isBefore = (a: Buffer, b: Buffer): boolean => Buffer.compare(a, b) < 0;
@@ -33,7 +38,7 @@ const isBefore = (a: Buffer, b: Buffer): boolean => Buffer.compare(a, b) < 0;
  * between other requests.
  *
  * The invariant is that no live row lies in a recorded range. Before a write puts rows there,
- * prepareForWrites() deletes the span of those rows and takes it out of the range. Only add() changes what
+ * prepareForWrites() deletes the old rows of those keys and takes the keys out of the range. Only add() changes what
  * readers see, so a crash after any commit leaves a correct state.
  */
 export class DeferredRanges {
@@ -81,47 +86,65 @@ export class DeferredRanges {
   /** Must precede the commit of these writes. */
   prepareForWrites(writes: readonly RowWrite[]): void {
     if (this.#ranges.length === 0) return;
-    const spans = new Map<number, { first: Buffer; last: Buffer }>();
-    for (const [key, value] of writes) {
-      const at = value === null ? -1 : this.#indexOf(key);
-      if (at === -1) continue;
-      const span = spans.get(at);
-      if (span === undefined) spans.set(at, { first: key, last: key });
-      else if (isBefore(key, span.first)) span.first = key;
-      else if (isBefore(span.last, key)) span.last = key;
+    const keys = writes.flatMap(([key, value]) => (value !== null && this.covers(key) ? [key] : []));
+    const keysByRange = new Map<number, Buffer[]>();
+    for (const key of keys.sort((a, b) => a.compare(b))) {
+      const at = this.#indexOf(key);
+      keysByRange
+        .set(at, keysByRange.get(at) ?? [])
+        .get(at)
+        ?.push(key);
     }
-    for (const { first, last } of spans.values()) {
-      const span: RowRange = { start: Buffer.from(first), end: keyAfter(last) };
-      for (let { start } = span; isBefore(start, span.end);) {
-        const { deletes, next } = this.#nextSlice({ start, end: span.end });
-        this.#rows.commit(deletes);
-        start = next;
-      }
-      const at = this.#indexOf(first);
-      const { start, end } = rangeAt(this.#ranges, at);
-      const before = { start, end: span.start };
-      this.#replace(at, at + 1, [before, { start: span.end, end }], []);
-    }
+    // The last range comes first, so that the positions of the others stay valid.
+    for (const [at, written] of [...keysByRange].reverse()) this.#takeOut(at, written);
     this.#enforceLimit();
+  }
+
+  /** Takes sorted keys out of a range. The rows between two of them stay deferred unless they are few. */
+  #takeOut(at: number, keys: readonly Buffer[]): void {
+    const range = rangeAt(this.#ranges, at);
+    const [first, end] = [Buffer.from(must(keys[0], 'a key')), keyAfter(must(keys.at(-1), 'a key'))];
+    const kept: RowRange[] = [{ start: range.start, end: first }];
+    const deletes: RowWrite[] = [];
+    const clearFrom = (start: Buffer): Buffer => {
+      const slice = this.#nextSlice({ start, end }, this.#limits.gapKeys);
+      deletes.push(...slice.deletes);
+      return slice.next;
+    };
+    let cleared: Buffer = first;
+    for (const key of keys) {
+      if (!isBefore(key, cleared)) cleared = clearFrom(cleared);
+      if (isBefore(key, cleared)) continue;
+      kept.push({ start: cleared, end: Buffer.from(key) });
+      cleared = clearFrom(key);
+    }
+    this.#replace(at, at + 1, [...kept, { start: end, end: range.end }], deletes);
   }
 
   /** Deletes one slice. The ranges are served round-robin, so that small ones do not wait for large ones. */
   step(): void {
-    if (this.#ranges.length === 0) return;
-    const at = this.#steps++ % this.#ranges.length;
+    if (this.#ranges.length > 0) this.#deleteSlice(this.#steps++ % this.#ranges.length);
+  }
+
+  #deleteSlice(at: number): void {
     const range = rangeAt(this.#ranges, at);
     const { deletes, next } = this.#nextSlice(range);
     this.#replace(at, at + 1, [{ start: next, end: range.end }], deletes);
   }
 
   #enforceLimit(): void {
-    while (this.#ranges.length > this.#limits.rangesMax) this.step();
+    while (this.#ranges.length > this.#limits.rangesMax) {
+      // Round-robin alone would finish no range of many equal ones before it had nearly finished them all.
+      const count = this.#ranges.length;
+      const at = this.#steps++ % count;
+      for (let slice = 0; slice < slicesInRowMax && this.#ranges.length === count; slice++) this.#deleteSlice(at);
+    }
   }
 
   /** The deletions of the first keys of a range, and where its remainder starts. */
-  #nextSlice(range: RowRange): { deletes: RowWrite[]; next: Buffer } {
-    const rows = this.#rows.read(range, this.#limits.sliceKeys, false);
-    const last = rows[this.#limits.sliceKeys - 1];
+  #nextSlice(range: RowRange, keysMax = this.#limits.sliceKeys): { deletes: RowWrite[]; next: Buffer } {
+    const rows = this.#rows.read(range, keysMax, false);
+    const last = rows[keysMax - 1];
     return { deletes: rows.map(({ key }) => [key, null]), next: last === undefined ? range.end : keyAfter(last.key) };
   }
 

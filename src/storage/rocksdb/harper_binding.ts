@@ -65,6 +65,8 @@ export function harperBinding(harper: HarperModule): RocksdbBinding {
 
 /** The longest key that the package's multi-get accepts. */
 const multiGetKeyBytesMax = 4_096;
+/** The deleted keys between two written ones that a write removes itself: tens of microseconds each time. */
+const gapKeys = 32;
 const infoLogLevelWarn = 2;
 const lowestKey = Buffer.from([0]);
 const noBytes = Buffer.alloc(0);
@@ -140,7 +142,7 @@ class Connection implements Database {
     this.#harper = harper;
     this.#database = database;
     this.#release = release;
-    const limits = { sliceKeys: harperDeleteSliceKeys, rangesMax: harperDeferredRangesMax };
+    const limits = { sliceKeys: harperDeleteSliceKeys, gapKeys, rangesMax: harperDeferredRangesMax };
     this.#deferred = new DeferredRanges(this.#storedRows(database), limits);
     this.#planStep();
   }
