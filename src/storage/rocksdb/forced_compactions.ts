@@ -66,8 +66,8 @@ export class ForcedCompactions {
       this.#db.compact();
       return;
     }
-    // Level 0 needs no weight, because RocksDB compacts it at four files.
-    const keyHex = tables.some(({ level }) => level === 0) ? undefined : findSparsestOverlap(tables);
+    // RocksDB compacts level 0 when it is heavy enough, and otherwise at four files.
+    const keyHex = findSparsestOverlap(tables);
     if (keyHex !== undefined) {
       const lowestBytes = sumBytes(selectLastLevel(tables));
       const { count, lowestBytes: bytesBefore } = push.attempt ?? { count: firstTombstones, lowestBytes: NaN };
