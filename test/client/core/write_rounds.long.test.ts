@@ -1,11 +1,12 @@
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
-import { randomInt } from '../../../src/base/runtime.js';
 import { connect } from '../../../src/client/index.js';
+import { createRandom } from '../../support/random.js';
 import { SimWorld } from '../support/sim_world.js';
 
 /* The callers of one client compete for a key. The tests run in virtual time. */
 
+const random = createRandom();
 const world = await SimWorld.start({ splitKeys: ['m'] });
 const kv = await world.resolve(connect<number>(world.options()));
 const { client, runtime } = kv.queue('unused').toConsumerSettings({});
@@ -83,9 +84,9 @@ for (const [name, attempt] of Object.entries(kinds)) {
 t.test('each of a random set of callers wins within a bounded number of attempts', async (t) => {
   const attempts = [checking([]), checking(['z']), swapping, setting];
   for (let round = 0; round < 4; round++) {
-    const callers = Array.from({ length: randomInt(runtime, 2, 8) }, () => {
-      const thinkMs = randomInt(runtime, 0, 1) * randomInt(runtime, 1, 40);
-      return [must(attempts[randomInt(runtime, 0, 3)], 'an attempt'), thinkMs] as const;
+    const callers = Array.from({ length: random.int(2, 8) }, () => {
+      const thinkMs = random.int(0, 1) * random.int(1, 40);
+      return [must(attempts[random.int(0, 3)], 'an attempt'), thinkMs] as const;
     });
     const lossesMax = 8 + 3 * callers.length;
     const longest = await world.resolve(compete(callers, lossesMax));

@@ -1,22 +1,21 @@
 import t from 'tap';
 import { must } from '../../../../src/base/assert.js';
-import { randomInt } from '../../../../src/base/runtime.js';
 import { connect, type Kv } from '../../../../src/client/index.js';
 import { Claims } from '../../../../src/client/recipes/queue/claims.js';
 import { decodeMessage, encodeMessage } from '../../../../src/client/recipes/queue/message_codec.js';
 import { planWrite } from '../../../../src/frontends/gateway/write_plan.js';
 import { WriteRequest } from '../../../../src/gen/skerry/gateway/v1/gateway.js';
+import { createRandom } from '../../../support/random.js';
 import { SimWorld } from '../../support/sim_world.js';
 
 /* One shard has a single replica, which is down. The work that does not need it must continue. */
 
+const random = createRandom();
 const count = (length: number, first = 0): number[] => Array.from({ length }, (_, at) => first + at);
 
 /** The keys below `m` are in one shard. The queue `jobs` is in a second one, and the queue `zdead` in a third. */
-async function start(seed = 1) {
+async function start() {
   const world = await SimWorld.start({});
-  // A process seeds its random numbers with its ordinal.
-  for (let at = 0; at < seed; at++) world.newProcess();
   const probe = await world.resolve(connect(world.options()));
   const deadPrefix = probe.queue('zdead').toConsumerSettings({}).layout.messagePrefix;
   const splitKeys = [Buffer.from('m'), deadPrefix];
@@ -24,7 +23,7 @@ async function start(seed = 1) {
   const open = (): Promise<Kv> => world.resolve(connect({ ...world.options(), keyspace: 'single' }));
   const kv = await open();
   const queue = kv.queue<number>('jobs');
-  const { client, layout, runtime } = queue.toConsumerSettings({});
+  const { client, layout } = queue.toConsumerSettings({});
   const [primary, dead] = [world.leaderOf(client.shardOf('a')), world.leaderOf(client.shardOf(deadPrefix))];
   /** Locks stored rows, by a commit whose primary shard is down. */
   const lock = async (keys: readonly Buffer[]): Promise<void> => {
@@ -37,18 +36,18 @@ async function start(seed = 1) {
     locker.raw.close();
     await world.resolve(commit);
   };
-  return { world, open, kv, queue, client, layout, runtime, primary, dead, lock };
+  return { world, open, kv, queue, client, layout, primary, dead, lock };
 }
 
-for (const seed of [1, 2, 3]) {
-  t.test(`a consumer passes a random set of over 1,000 locked messages, seed ${seed}`, async (t) => {
-    const { world, kv, queue, client, layout, runtime, primary, lock } = await start(seed);
-    const rows = count(randomInt(runtime, 1_100, 1_300)).map((value) => must(queue.toMutations(value)[0], 'a row'));
+for (const round of [1, 2, 3]) {
+  t.test(`a consumer passes a random set of over 1,000 locked messages, round ${round}`, async (t) => {
+    const { world, kv, queue, client, layout, primary, lock } = await start();
+    const rows = count(random.int(1_100, 1_300)).map((value) => must(queue.toMutations(value)[0], 'a row'));
     await world.resolve(client.write({ mutations: rows }));
-    const free = new Set(count(seed * 4).map(() => randomInt(runtime, 0, rows.length - 1)));
+    const free = new Set(count(round * 4).map(() => random.int(0, rows.length - 1)));
     await lock(rows.filter((_, at) => !free.has(at)).map(({ key }) => key));
     const seen: number[] = [];
-    const concurrency = seed === 1 ? 1 : randomInt(runtime, 2, 50);
+    const concurrency = round === 1 ? 1 : random.int(2, 50);
     const consumer = queue.consume(({ value }) => seen.push(value), { concurrency, onError: () => undefined });
     await world.resolve(queue.enqueue(-1));
     await world.resolve(world.pass(4_000));
@@ -60,7 +59,7 @@ for (const seed of [1, 2, 3]) {
     await world.resolve(world.pass(3_000));
     t.strictSame(seen.splice(0), [-2], 'a message that arrives behind the cursor');
 
-    if (seed === 2) {
+    if (round === 2) {
       primary.boot();
       while (seen.length < rows.length - free.size) await world.resolve(world.pass(500));
       t.strictSame(new Set([...seen, ...free]), new Set(count(rows.length)), 'the commit was rolled back');
@@ -69,9 +68,9 @@ for (const seed of [1, 2, 3]) {
     await world.resolve(kv.close());
   });
 
-  t.test(`an unavailable dead-letter queue stops no other message, seed ${seed}`, async (t) => {
-    const { world, kv, queue, client, runtime, dead } = await start(seed);
-    const kinds = count(seed === 3 ? 250 : 30).map(() => randomInt(runtime, 0, 2));
+  t.test(`an unavailable dead-letter queue stops no other message, round ${round}`, async (t) => {
+    const { world, kv, queue, client, dead } = await start();
+    const kinds = count(round === 3 ? 250 : 30).map(() => random.int(0, 2));
     const [good, failing, expired] = [0, 1, 2];
     for (const [value, kind] of kinds.entries()) {
       const row = must(queue.toMutations(value)[0], 'a row');
@@ -83,9 +82,9 @@ for (const seed of [1, 2, 3]) {
       seen.push(value);
       if (kinds[value] === failing) throw new Error('failed');
     };
-    const options = { concurrency: seed, maxAttempts: 1, deadLetter: 'zdead', onError: () => undefined };
+    const options = { concurrency: round, maxAttempts: 1, deadLetter: 'zdead', onError: () => undefined };
     const consumer = queue.consume(handle, options);
-    await world.resolve(world.pass(seed === 3 ? 8_000 : 3_000));
+    await world.resolve(world.pass(round === 3 ? 8_000 : 3_000));
     const select = (isIncluded: (kind?: number) => boolean) =>
       count(kinds.length).filter((at) => isIncluded(kinds[at]));
     t.strictSame(new Set(seen), new Set(select((kind) => kind !== expired)));
@@ -125,8 +124,8 @@ t.test('the failure of a remote handler is settled while its dead-letter queue i
 
 for (const way of ['atomic', 'transaction', 'gateway'] as const) {
   t.test(`a waiting commit holds up no other enqueue of its client: ${way}`, async (t) => {
-    const { world, kv, queue, client, runtime, lock } = await start();
-    const values = count(randomInt(runtime, 100, 200));
+    const { world, kv, queue, client, lock } = await start();
+    const values = count(random.int(100, 200));
     const options = { timeoutMs: 3_000 };
     await world.resolve(client.set('n', ''));
     await lock([Buffer.from('n')]);
