@@ -6,7 +6,7 @@ import { fileURLToPath } from 'node:url';
 
 export const root = fileURLToPath(new URL('..', import.meta.url));
 export const source = join(root, 'src/storage/accelerator/addon.cc');
-export const headers = ['blob_read_ahead.h', 'crc_folding.h', 'get_threads.h'].map((name) =>
+export const headers = ['blob_read_ahead.h', 'crc_folding.h', 'data_files.h', 'get_threads.h'].map((name) =>
   join(root, 'src/storage/accelerator', name),
 );
 const bindingName = '@nxtedition/rocksdb';

@@ -1,14 +1,27 @@
 import type { DiskSpaceLevel } from '../src/base/disk.js';
 import type { TimerHandle } from '../src/base/runtime.js';
 import { blobFileVersion } from '../src/model/cluster_version.js';
-import type { SpaceFigures } from '../src/storage/space/account.js';
+import { SpaceAccount, type SpaceFigures } from '../src/storage/space/account.js';
 import { diskWatchMs, reclaimSpaceMs, snapshotPauseMs } from './limits.js';
 import type { StoreParts } from './store_parts.js';
 
+/** With less free space than this many reserves, a fast writer could use the margin between two measurements. */
+const nearReserves = 8;
+/** The disk is then measured this often while writers wait, or while the log grows by a share of the reserve. */
+export const nearDiskWatchMs = 100;
+const nearGrowthShare = 1 / 64;
+
+/** What the store does with the state of its disk. */
+export interface DiskUsers {
+  setLevel(level: DiskSpaceLevel, rejectsWrites: boolean): void;
+  /** The snapshots that are being received or installed. */
+  stagedBytes(): number;
+}
+
 /**
- * Monitors free disk space. A store with a full disk transfers its leaderships and rejects writes and
- * snapshots. If space becomes critical, it also rejects the log entries of shards that have a quorum without
- * it. It continues all other work.
+ * Measures the disk for the account of its space (src/storage/space/account.ts), and has the engine collect.
+ * A store with a full disk transfers its leaderships and rejects writes and snapshots. If space becomes
+ * critical, it also rejects the log entries of shards that have a quorum without it. It continues all other work.
  */
 export class DiskWatch {
   totalBytes = 0;
@@ -16,63 +29,68 @@ export class DiskWatch {
   /** Bytes that this store uses. */
   usedBytes = 0;
   readonly #parts: StoreParts;
-  readonly #setLevel: (level: DiskSpaceLevel) => void;
-  #timer: TimerHandle | null = null;
-  #reclaimTimer: TimerHandle | null = null;
+  readonly #users: DiskUsers;
+  readonly #account: SpaceAccount;
+  #timers: TimerHandle[] = [];
+  #nearTimer: TimerHandle | null = null;
   #level: DiskSpaceLevel = 'enough';
+  #rejectsWrites = false;
   #pausedUntilMs = 0;
   #allowsBlobFiles = false;
+  #isMeasuring = false;
+  /** The end of the Raft log at the last measurement. */
+  #measuredAddress = 0;
+  /** The calls of Engine.reclaimSpace() that have not resolved. */
+  #collections = 0;
+  /** True if writers have waited since the engine was last told. */
+  #isCollectionUrgent = false;
 
-  constructor(parts: StoreParts, setLevel: (level: DiskSpaceLevel) => void) {
+  constructor(parts: StoreParts, users: DiskUsers) {
     this.#parts = parts;
-    this.#setLevel = setLevel;
+    this.#users = users;
+    this.#account = new SpaceAccount(parts.diskReserveBytes);
   }
 
   async start(): Promise<void> {
-    await this.#check();
-    this.#timer = this.#parts.runtime.every(diskWatchMs, () => {
-      this.#check().catch((error: unknown) => {
-        if (this.#timer !== null) this.#parts.logger.warn({ err: error }, 'cannot read the free disk space');
-      });
-    });
-    this.#reclaimTimer = this.#parts.runtime.every(reclaimSpaceMs, () => {
-      this.#parts.engine.reclaimSpace(this.#level !== 'enough').catch((error: unknown) => {
-        // A failed write stops the store through the engine's own failure callback.
-        if (this.#timer !== null) this.#parts.logger.warn({ err: error }, 'cannot free the space of deleted rows');
-      });
-    });
+    const { runtime } = this.#parts;
+    await this.#measure();
+    this.#timers = [
+      runtime.every(diskWatchMs, () => this.#measureLater()),
+      runtime.every(reclaimSpaceMs, () => this.#collect()),
+    ];
   }
 
   stop(): void {
-    this.#timer?.cancel();
-    this.#timer = null;
-    this.#reclaimTimer?.cancel();
+    for (const timer of this.#timers.splice(0)) timer.cancel();
+    this.#watchClosely(false);
   }
 
   /** The account as of the last measurement. */
   get space(): SpaceFigures {
-    const { totalBytes, freeBytes, usedBytes } = this;
-    const { deadBytes, pinnedBytes, workBytes } = this.#parts.engine.stats.space;
-    const liveBytes = Math.max(0, usedBytes - deadBytes - pinnedBytes);
-    const reservedBytes = Math.max(this.#parts.diskReserveBytes, workBytes);
-    return { totalBytes, freeBytes, liveBytes, deadBytes, pinnedBytes, reservedBytes };
+    return this.#account.figures;
   }
 
   /** It is also false for a while after a snapshot did not fit, because an early retry would fail again. */
   get acceptsReplicas(): boolean {
-    return this.#level === 'enough' && this.#parts.runtime.nowMs() >= this.#pausedUntilMs;
+    const hasSpace = this.#level === 'enough' && this.#account.state === 'enough';
+    return hasSpace && this.#parts.runtime.nowMs() >= this.#pausedUntilMs;
   }
 
-  /**
-   * Whether snapshots with `stagedBytes` staged can be installed. Installing them writes the same amount
-   * again, and the last measurement may not include the staged files. With 0, returns whether a new snapshot
-   * may start.
-   */
+  /** Reserves the space of a write. If it returns false, the write must wait for collection or be rejected. */
+  reserveWrite(bytes: number): boolean {
+    return this.#account.reserveWrite(bytes);
+  }
+
+  /** Whether snapshots with `stagedBytes` staged can be installed. With 0, returns whether a new one may start. */
   hasSpaceFor(stagedBytes: number): boolean {
     if (stagedBytes === 0 || this.#level !== 'enough') return this.acceptsReplicas;
-    const fits = this.freeBytes - 2 * stagedBytes >= this.#parts.diskReserveBytes;
+    const fits = this.#account.fitsReplicas(stagedBytes);
     if (!fits) this.#pausedUntilMs = this.#parts.runtime.nowMs() + snapshotPauseMs;
     return fits;
+  }
+
+  get #isRunning(): boolean {
+    return this.#timers.length > 0;
   }
 
   /** Blob files need the periodic reclaiming of this class, which an earlier release would not continue. */
@@ -82,42 +100,96 @@ export class DiskWatch {
     this.#allowsBlobFiles = true;
     engine.allowBlobFiles().catch((error: unknown) => {
       this.#allowsBlobFiles = false;
-      if (this.#timer !== null) logger.warn({ err: error }, 'cannot enable blob files');
+      if (this.#isRunning) logger.warn({ err: error }, 'cannot enable blob files');
     });
   }
 
-  async #check(): Promise<void> {
+  #collect(): void {
+    const { engine, logger } = this.#parts;
+    this.#collections++;
+    this.#isCollectionUrgent = !this.acceptsReplicas;
+    void engine
+      .reclaimSpace(this.#isCollectionUrgent)
+      .catch((error: unknown) => {
+        // A failed write stops the store through the engine's own failure callback.
+        if (this.#isRunning) logger.warn({ err: error }, 'cannot free the space of deleted rows');
+      })
+      .then(() => this.#collections--);
+  }
+
+  #measureLater(): void {
+    if (this.#isMeasuring) return;
+    this.#isMeasuring = true;
+    void this.#measure()
+      .catch((error: unknown) => {
+        if (this.#isRunning) this.#parts.logger.warn({ err: error }, 'cannot read the free disk space');
+      })
+      .then(() => (this.#isMeasuring = false));
+  }
+
+  async #measure(): Promise<void> {
     this.#allowBlobFiles();
-    const { disk, engine, raftLog, logger, dataDirectory, diskReserveBytes } = this.#parts;
+    const { disk, engine, raftLog, runtime, dataDirectory } = this.#parts;
+    const account = this.#account;
+    const before = { writtenBytes: account.writtenBytes, isCollecting: this.#collections > 0 };
+    this.#measuredAddress = raftLog.endAddress;
+    // The engine replies after its earlier writes, so the free space includes them.
+    const engineBytes = await engine.diskBytes();
     const { freeBytes, totalBytes } = await disk.space(dataDirectory);
     this.totalBytes = totalBytes;
     this.freeBytes = freeBytes;
-    const log = raftLog.stats();
-    this.usedBytes = (await engine.diskBytes()) + log.diskBytes;
-    const reserveLeft = freeBytes / Math.max(1, diskReserveBytes);
-    const isSpaceLow = diskReserveBytes > 0 && reserveLeft < this.#threshold(1, 'full');
-    const critical = diskReserveBytes > 0 && reserveLeft < this.#threshold(0.5, 'critical');
-    const level = critical ? 'critical' : isSpaceLow || log.underPressure ? 'full' : 'enough';
-    if (level === this.#level) return;
-    this.#level = level;
-    if (isSpaceLow)
+    this.usedBytes = engineBytes + raftLog.stats().diskBytes;
+    account.update({
+      ...before,
+      nowMs: runtime.nowMs(),
+      totalBytes,
+      freeBytes,
+      usedBytes: this.usedBytes,
+      engine: engine.stats.space,
+      segmentBytes: raftLog.segmentBytes,
+      stagedBytes: this.#users.stagedBytes(),
+    });
+    this.#announce();
+    if (!this.#isRunning) return;
+    if (account.state === 'slowed' && (this.#collections === 0 || !this.#isCollectionUrgent)) this.#collect();
+    this.#watchClosely(freeBytes < nearReserves * account.figures.reservedBytes);
+  }
+
+  #watchClosely(isNear: boolean): void {
+    const { runtime, raftLog } = this.#parts;
+    if (!isNear) {
+      this.#nearTimer?.cancel();
+      this.#nearTimer = null;
+      return;
+    }
+    this.#nearTimer ??= runtime.every(nearDiskWatchMs, () => {
+      const { state, figures } = this.#account;
+      const hasGrown = raftLog.endAddress - this.#measuredAddress > nearGrowthShare * figures.reservedBytes;
+      if (hasGrown || (state !== 'full' && !this.#account.reserveWrite(0))) this.#measureLater();
+    });
+  }
+
+  #announce(): void {
+    const { raftLog, logger, diskReserveBytes } = this.#parts;
+    const { state, figures, level: diskLevel } = this.#account;
+    const { underPressure, diskBytes, diskBytesMax, liveBytes } = raftLog.stats();
+    const level = diskLevel === 'enough' && underPressure ? 'full' : diskLevel;
+    const rejectsWrites = state === 'full' || underPressure;
+    if (level === this.#level && rejectsWrites === this.#rejectsWrites) return;
+    if (state === 'full')
       logger.error(
-        { room: level, freeBytes, diskReserveBytes },
+        { room: level, ...figures, diskReserveBytes },
         'the disk is nearly full: writes are rejected until space is freed',
       );
-    else if (level === 'full') {
-      const { diskBytes, diskBytesMax, liveBytes } = log;
+    else if (underPressure)
       logger.error(
         { diskBytes, diskBytesMax, liveBytes },
         'the Raft log is near its size limit: writes are rejected until it is compacted',
       );
-    } else logger.info({ freeBytes }, 'the disk has free space again: writes are accepted');
-    this.#setLevel(level);
-  }
-
-  /** Adds hysteresis, so that a disk near a threshold does not change state at every check. */
-  #threshold(share: number, level: DiskSpaceLevel): number {
-    const within = this.#level === level || this.#level === 'critical';
-    return within ? share * 1.1 : share;
+    else if (state === 'slowed') logger.warn(figures, 'the disk is nearly full: writes wait while space is freed');
+    else logger.info({ freeBytes: figures.freeBytes }, 'the disk has free space again: writes are accepted');
+    this.#level = level;
+    this.#rejectsWrites = rejectsWrites;
+    this.#users.setLevel(level, rejectsWrites);
   }
 }

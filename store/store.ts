@@ -183,15 +183,14 @@ export class Store {
     const changeLogs = (): ReturnType<LogRetention['listLogs']> => this.logRetention.listLogs();
     this.activity = new ActivityReports({ ...parts, meter, roundTrips, changeLogs });
     const restored = (this.#restored = new RestoredReplicas({ ...parts, replicas, execute, forward, fatal }));
-    this.kv = new KvService({ ...parts, clock, replicas, access, meter, audit, restored, ...locks, forward, fatal });
+    const reserveSpace = (bytes: number): boolean => this.diskWatch.reserveWrite(bytes);
+    const calls = { ...locks, reserveSpace, forward, fatal };
+    this.kv = new KvService({ ...parts, clock, replicas, access, meter, audit, restored, ...calls });
     this.#reports = new ShardReports(replicas, runtime);
     this.addresses = new KnownAddresses({ ...parts, storesChanged: (removedIds) => clock.storesChanged(removedIds) });
     this.#links = new LinkMonitor({ ...parts, otherStoreIds: () => this.addresses.otherStoreIds() });
     this.catalog = new StoredCatalog(parts.engine);
-    this.diskWatch = new DiskWatch(parts, (level) => {
-      this.kv.diskFull = level !== 'enough';
-      this.multi.setDiskSpaceLevel(level);
-    });
+    this.diskWatch = this.#makeDiskWatch(parts);
     this.#staleReplicas = new StaleReplicas({ ...parts, replicas, fatal });
     this.#merges = new MergeDriver({ ...parts, replicas, multi, fatal });
     this.expiry = new ExpirySweeper({ replicas, runtime: clusterRuntime, logger });
@@ -199,6 +198,16 @@ export class Store {
     this.timeRepair = new TimeRepair({ runtime, logger, clock, replicas, reportNow: () => this.session.reportNow() });
     this.#wallFollower = new WallFollower({ ...parts, clock, replicas, fatal });
     this.session = this.#makeSession(parts, fatal);
+  }
+
+  #makeDiskWatch(parts: StoreParts): DiskWatch {
+    return new DiskWatch(parts, {
+      setLevel: (level, rejectsWrites) => {
+        this.kv.diskFull = rejectsWrites;
+        this.multi.setDiskSpaceLevel(level);
+      },
+      stagedBytes: () => this.multi.stagedBytes,
+    });
   }
 
   #makeSession(parts: StoreParts, fatal: (error: unknown) => void): PlacementSession {

@@ -1,8 +1,18 @@
 import { readdirSync, statfsSync, statSync } from 'node:fs';
 
 export function directoryBytes(directory: string): number {
+  return measureFiles(directory, readdirSync(directory));
+}
+
+/** Returns the size of the table and blob files. */
+export function dataFileBytes(directory: string): number {
+  const names = readdirSync(directory).filter((name) => /^\d+\.(sst|blob)$/.test(name));
+  return measureFiles(directory, names);
+}
+
+function measureFiles(directory: string, names: readonly string[]): number {
   let bytes = 0;
-  for (const name of readdirSync(directory)) {
+  for (const name of names) {
     // A compaction may have deleted the file since the directory was listed.
     const stats = statSync(`${directory}/${name}`, { throwIfNoEntry: false });
     // RocksDB's log may begin with a hole (rocksdb/info_log.ts).

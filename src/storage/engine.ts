@@ -76,9 +76,9 @@ export interface Engine {
   /** Lets the engine keep large values in blob files until it closes. Only reclaimSpace() collects them. */
   allowBlobFiles(): Promise<void>;
   /**
-   * Reclaims the disk space of deleted and replaced rows in the background. Call it periodically, even if an
-   * earlier call is still collecting blob files. It is nearly free if there is nothing to reclaim. With
-   * `isSpaceLow`, it also reclaims small amounts.
+   * Reclaims the disk space of deleted and replaced rows in the background, and resolves once nothing more can be
+   * freed. Call it periodically, even if an earlier call is still running. It is nearly free if there is nothing
+   * to reclaim. With `isSpaceLow`, it also reclaims small amounts.
    */
   reclaimSpace(isSpaceLow: boolean): Promise<void>;
   close(): Promise<void>;

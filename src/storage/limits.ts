@@ -127,51 +127,6 @@ export const blobBytesMinDefault = 2_048;
 export const blobBytesMinLowest = 512;
 /** The maximum size of a blob file. Collecting one needs free space for its live values. */
 export const blobFileBytes = 64 * 1024 * 1024;
-/** The thresholds of blob_collector.ts. Shares refer to the bytes of all table and blob files. */
-export const blobCollection = {
-  /**
-   * Relocation runs from `startShare` of known garbage down to `stopShare`. A push runs once known and
-   * suspected garbage reach `deadShare`, of which `hiddenShare` must be suspected. Neither runs for less than
-   * `bytesMin`. The files then stay below 1.5 times the live data. `compactionBytes` limits one compaction of
-   * table files. The ample value is RocksDB's default.
-   */
-  ample: {
-    startShare: 0.25,
-    stopShare: 0.2,
-    deadShare: 0.3,
-    hiddenShare: 0.05,
-    bytesMin: 8 * 1024 * 1024,
-    compactionBytes: 1_600 * 1024 * 1024,
-  },
-  /** The thresholds on a full disk, where space matters more than the cost of copying. */
-  scarce: {
-    startShare: 0.02,
-    stopShare: 0.01,
-    deadShare: 0.02,
-    hiddenShare: 0.01,
-    bytesMin: 1024 * 1024,
-    compactionBytes: 64 * 1024 * 1024,
-  },
-  /** After smaller changes, pushes are this far apart, and rewrite table files at no more than this rate. */
-  pushIntervalMsMin: 300_000,
-  pushBytesPerMs: 256,
-  /**
-   * A relocation waits while large ranges are deleted at intervals below `gapMs`, as when replicas leave the
-   * store. It waits for at most `waitMsMax`, because placement expects the space within five minutes, and
-   * only until the files have grown by `growthShare`.
-   */
-  removals: { gapMs: 60_000, waitMsMax: 180_000, growthShare: 0.05 },
-  /** One compaction relocates this much, or this share of the blob files if that is less. */
-  stepBytes: 256 * 1024 * 1024,
-  stepShare: 1 / 8,
-  /** It relocates more if it would otherwise spend its time on rewriting table files. */
-  stepBytesPerTableByte: 4,
-  /** Blob files are merged if there are this many, plus one for each `smallFileBytes` of the database. */
-  smallFilesMax: 256,
-  smallFileBytes: 8 * 1024 * 1024,
-  /** The interval at which work in progress is checked. */
-  pollMs: 250,
-} as const;
 
 /** Keys that the harper binding deletes in one background step: a few milliseconds of the storage thread. */
 export const harperDeleteSliceKeys = 512;
@@ -214,8 +169,6 @@ export const slowStepMsMax = 32;
 export const slowStepsMax = 256;
 /** The bytes written per step of a flush with nxtedition: a few milliseconds of the storage thread. */
 export const reclaimFillBytes = 4 * 1024 * 1024;
-/** The free space needed to reclaim space, enough for a write buffer's WAL and its table file. */
-export const reclaimHeadroomBytes = 96 * 1024 * 1024;
 /** The number of level 0 files at which RocksDB compacts them regardless of their size. */
 export const reclaimFlushesMax = 4;
 /** While space is not scarce, it is reclaimed once about this many bytes were deleted. */

@@ -14,6 +14,7 @@ import {
   sizeTrackedPutBytes,
 } from './limits.js';
 import { CountBudget, LookupSampler } from './size_budgets.js';
+import { LargeValues } from './space/large_values.js';
 
 /** A counted part of a range. `next` is where to continue, or null at the end of the range. */
 export interface CountedSlice {
@@ -126,14 +127,15 @@ const middleShareMax = 0.65;
  * A counted range without writes costs nothing. The buckets outlast a restart (saved_sizes.ts).
  */
 export class SizeMap {
-  /** An estimate of the bytes of all rows that were deleted, individually or in ranges. */
+  /** The bytes of all rows that were deleted, individually or in ranges. Only `#largeValues` count exactly. */
   deletedBytes = 0;
-  /** An estimate of the bytes of all large values that puts have replaced. */
+  /** Likewise, the bytes of all values that puts have replaced and that may be in blob files. */
   replacedBytes = 0;
   #buckets: Bucket[];
   readonly #source: SizeSource;
   readonly #budget: CountBudget;
   readonly #lookups = new LookupSampler();
+  readonly #largeValues = new LargeValues();
   readonly #prng = new Prng(1);
   #untilSample = 1;
   #writes = 0;
@@ -158,6 +160,10 @@ export class SizeMap {
     return this.#writes + this.#counts;
   }
 
+  get writeCount(): number {
+    return this.#writes;
+  }
+
   save(): SavedBucket[] {
     return this.#buckets.map((bucket) => ({
       start: bucket.start,
@@ -174,8 +180,10 @@ export class SizeMap {
   /** Must be called before the row is written. */
   notePut(key: Buffer, value: Buffer): void {
     this.#writes++;
+    const knownBytes = this.#largeValues.replace(key, value.length);
+    this.replacedBytes += knownBytes;
     const lookupWeight = this.#lookups.sample(value.length);
-    if (lookupWeight > 0) this.#addGrowth(key, value, lookupWeight);
+    if (lookupWeight > 0) this.#addGrowth(key, value, lookupWeight, knownBytes > 0);
     const isTracked = this.#trackedSince !== null && value.length >= sizeTrackedPutBytes;
     if (!isTracked && !this.#shouldSample()) return;
     const weight = isTracked ? 1 : sizeSampleStride;
@@ -185,14 +193,14 @@ export class SizeMap {
   }
 
   /** Looks up the row that a put replaces, and adds the difference for the `weight` puts it represents. */
-  #addGrowth(key: Buffer, value: Buffer, weight: number): void {
+  #addGrowth(key: Buffer, value: Buffer, weight: number, isCounted: boolean): void {
     const beganMs = this.#source.nowMs();
     const oldLength = this.#source.readValueLength(key);
     this.#lookups.noteDuration(this.#source.nowMs() - beganMs);
     if (oldLength === null) return;
     const bucket = this.#findBucket(key);
     if (oldLength === undefined) bucket.addedKeys += weight;
-    else if (oldLength >= blobBytesMinLowest) this.replacedBytes += weight * oldLength;
+    else if (!isCounted && oldLength >= blobBytesMinLowest) this.replacedBytes += weight * oldLength;
     bucket.addedBytes += weight * (oldLength === undefined ? key.length + value.length : value.length - oldLength);
     if (bucket.addedBytes <= sizeBucketGrowthBytes) return;
     if (this.#buckets.length >= sizeBucketsMax) this.#coarsen();
@@ -201,12 +209,14 @@ export class SizeMap {
 
   noteDelete(key: Buffer): void {
     this.#writes++;
+    const knownBytes = this.#largeValues.replace(key, 0);
+    this.deletedBytes += knownBytes;
     const isTracked = this.#trackedSince !== null;
     if (!isTracked && !this.#shouldSample()) return;
     const bucket = this.#findBucket(key);
     const weight = isTracked ? 1 : sizeSampleStride;
     bucket.deletedKeys += weight;
-    this.deletedBytes += weight * estimateRowBytes(bucket);
+    if (knownBytes === 0) this.deletedBytes += weight * estimateRowBytes(bucket);
   }
 
   /** Records that [start, end) was deleted, or was loaded with `content`. An empty `end` means unbounded. */

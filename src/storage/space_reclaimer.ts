@@ -1,4 +1,4 @@
-import { reclaimCooldownCalls, reclaimDeletedBytesMin, reclaimFlushesMax, reclaimHeadroomBytes } from './limits.js';
+import { reclaimCooldownCalls, reclaimDeletedBytesMin, reclaimFlushesMax } from './limits.js';
 import type { BatchApplier } from './rocksdb/batch_applier.js';
 import type { Database } from './rocksdb/rocksdb_binding.js';
 
@@ -22,7 +22,8 @@ type Deletions = Pick<BatchApplier, 'largeRanges' | 'deletedBytes'>;
 export class SpaceReclaimer {
   readonly #db: FlushableDatabase;
   readonly #applier: Deletions;
-  readonly #freeBytes: () => number;
+  /** Whether the account has room for a flush, and for the compaction that it may start. */
+  readonly #mayFlush: () => boolean;
   /** Runs the next step of the flush in progress, or is null. */
   #continueFlush: (() => boolean) | null = null;
   /** The flushes that may still be forced so that level 0 is compacted. */
@@ -34,16 +35,21 @@ export class SpaceReclaimer {
   /** The requests that must pass before the next flush while space is not scarce. */
   #cooldownCalls = 0;
 
-  constructor(db: FlushableDatabase, applier: Deletions, freeBytes: () => number) {
+  constructor(db: FlushableDatabase, applier: Deletions, mayFlush: () => boolean) {
     this.#db = db;
     this.#applier = applier;
-    this.#freeBytes = freeBytes;
+    this.#mayFlush = mayFlush;
+  }
+
+  /** True if further steps on a full disk will flush. */
+  get isFlushDue(): boolean {
+    return this.#flushesLeft > 0 && this.#mayFlush();
   }
 
   /** Runs one step of a flush, if one is needed. Returns true if more steps are needed. */
   step(isSpaceLow: boolean): boolean {
     if (this.#continueFlush === null && !this.#shouldFlush(isSpaceLow)) return false;
-    const step = this.#freeBytes() < reclaimHeadroomBytes ? null : (this.#continueFlush ?? this.#db.prepareFlush());
+    const step = this.#mayFlush() ? (this.#continueFlush ?? this.#db.prepareFlush()) : null;
     this.#continueFlush = step?.() === true ? step : null;
     return this.#continueFlush !== null;
   }

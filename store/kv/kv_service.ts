@@ -50,6 +50,8 @@ export interface KvServiceOptions extends Pick<
   readonly audit: AuditRecords;
   readonly lockConflict: LockListener;
   readonly lockSweeper: Pick<LockSweeper, 'abandon'>;
+  /** Reserves the disk space of a write, or returns false if there is none at present. */
+  readonly reserveSpace: (bytes: number) => boolean;
   readonly forward: Forward;
   readonly fatal: (error: unknown) => void;
 }
@@ -145,6 +147,7 @@ export class KvService {
       reads: this.#reads,
       writes: new KvWrites({ runtime, replicas, context, batcher, fatal }),
       isDiskFull: () => this.diskFull,
+      reserveSpace: options.reserveSpace,
     });
     this.#pipeline = new RequestPipeline({ operations, context, replicas, limiters, audit, forward, fatal });
   }

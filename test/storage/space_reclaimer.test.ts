@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { setTimeout } from 'node:timers/promises';
 import t, { type Test } from 'tap';
 import type { Engine, EngineBatch } from '../../src/storage/engine.js';
-import { reclaimCooldownCalls, reclaimDeletedBytesMin, reclaimHeadroomBytes } from '../../src/storage/limits.js';
+import { reclaimCooldownCalls, reclaimDeletedBytesMin } from '../../src/storage/limits.js';
 import { readCompactionState } from '../../src/storage/rocksdb/compaction_state.js';
 import { flushByFilling } from '../../src/storage/rocksdb/nxtedition_flush.js';
 import { openRocksdbEngine } from '../../src/storage/rocksdb/rocksdb_engine.js';
@@ -104,7 +104,7 @@ class CountingDatabase {
   level0 = 0;
   flushes = 0;
   runningFlushes = 0;
-  freeBytes = 1 << 30;
+  hasRoom = true;
   readonly applier = { largeRanges: 0, deletedBytes: 0 };
   readonly #reclaimer = new SpaceReclaimer(
     {
@@ -116,7 +116,7 @@ class CountingDatabase {
       compactionState: () => readCompactionState((name) => String(this.#property(name))),
     },
     this.applier,
-    () => this.freeBytes,
+    () => this.hasRoom,
   );
 
   /** Runs one reclaim request and returns the number of flushes that it forced. */
@@ -184,9 +184,9 @@ t.test('no flush is forced while another is running or when the disk is almost f
   db.runningFlushes = 1;
   t.equal(db.reclaim(true), 0);
   db.runningFlushes = 0;
-  db.freeBytes = reclaimHeadroomBytes - 1;
+  db.hasRoom = false;
   t.equal(db.reclaim(true), 0);
-  db.freeBytes = reclaimHeadroomBytes;
+  db.hasRoom = true;
   t.equal(db.reclaim(true), 1);
   t.end();
 });

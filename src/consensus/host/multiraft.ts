@@ -184,6 +184,11 @@ export class MultiRaft<Result = unknown> {
     this.#parts.apply.retryBlocked();
   }
 
+  /** The bytes of the snapshots that are being received or installed. */
+  get stagedBytes(): number {
+    return this.#parts.receiver.stagedBytes;
+  }
+
   /**
    * While the disk is full, the host transfers its leaderships to hosts with space and keeps its log short.
    * At the critical level, it also drops entries from leaders on other hosts, which resend them later, unless

@@ -55,31 +55,63 @@ export interface Accelerator {
   useBlobFiles(bytesMin: number, compression: boolean): BlobStore;
 }
 
-/** Controls the garbage collection of blob files. Only one call may be in progress. */
+/** Controls compactions and the garbage collection of blob files. */
 export interface BlobStore {
   listFiles(): Promise<DataFiles>;
+  /** Resolves once the write buffer is in level 0. */
+  flush(): Promise<unknown>;
+  /** Schedules the compaction of each level into the next. */
+  pushDown(): Promise<unknown>;
   /**
-   * Schedules the compaction of each level into the next, or returns false if one of these compactions would
-   * exceed `bytesMax`. With `flushes`, it includes the write buffer.
+   * Compacts table files of one level into files of about `fileBytes` in `level`, which is their own unless that
+   * is 0. Resolves to false if a compaction of RocksDB has taken one of them.
    */
-  pushDown(flushes: boolean, bytesMax: number): Promise<boolean>;
-  /** Makes RocksDB cut new table files so that their later compactions have about this size at most. */
-  limitCompactions(bytes: number): Promise<unknown>;
+  rewrite(tables: readonly ListedTable[], level: number, fileBytes: number): Promise<boolean>;
+  limitCompactions(limits: CompactionLimits): Promise<unknown>;
   /** Makes RocksDB copy the live values of this share of the files, again and again until the share is 0. */
   relocateOldest(share: number): Promise<unknown>;
 }
 
+export interface CompactionLimits {
+  /** RocksDB cuts new table files so that their later compactions have about this size at most. */
+  readonly bytes: number;
+  readonly fileBytes: number;
+  /** If true, RocksDB starts no compaction by itself. */
+  readonly isPaused: boolean;
+}
+
 export interface DataFiles {
   /** Oldest first. */
-  readonly blobs: readonly { readonly number: number; readonly bytes: number; readonly garbageBytes: number }[];
-  /** By ascending level. `oldestBlob` is the number of the oldest file to which a table refers, or 0. */
-  readonly tables: readonly {
-    readonly level: number;
-    readonly bytes: number;
-    readonly oldestBlob: number;
-    /** True if it contains mostly large values, as after a snapshot, a rebuild or an upgrade. */
-    readonly hasLargeValues: boolean;
-  }[];
+  readonly blobs: readonly BlobFile[];
+  /** By ascending level. Level 0 begins with its newest file, and the others with their first key. */
+  readonly tables: readonly ListedTable[];
+  readonly levels: number;
+  /** The level into which level 0 is compacted. */
+  readonly baseLevel: number;
+  /** The size of new table files. */
+  readonly fileBytes: number;
+  /** The size of the write buffers. */
+  readonly bufferedBytes: number;
+}
+
+export interface BlobFile {
+  readonly number: number;
+  readonly bytes: number;
+  readonly garbageBytes: number;
+}
+
+export interface ListedTable {
+  readonly number: number;
+  readonly level: number;
+  readonly bytes: number;
+  /** The number of the oldest blob file to which it refers, or 0. */
+  readonly oldestBlob: number;
+  /** True if it contains mostly large values, as after a snapshot, a rebuild or an upgrade. */
+  readonly hasLargeValues: boolean;
+  /** Numbers that are ordered like its first and last key. */
+  readonly firstKey: number;
+  readonly lastKey: number;
+  readonly isCompacting: boolean;
 }
 
 export interface AcceleratedPage extends EncodedPage {

@@ -32,6 +32,7 @@
 
 #include "blob_read_ahead.h"
 #include "crc_folding.h"
+#include "data_files.h"
 #include "get_threads.h"
 
 static_assert(ROCKSDB_MAJOR == 9 && ROCKSDB_MINOR == 7 && ROCKSDB_PATCH == 4, "review this file for a new binding");
@@ -685,52 +686,33 @@ napi_value startFlush(const Call& call) {
   return nullptr;
 }
 
+napi_value flush(const Call& call) {
+  return startJob(call, nullptr, [db = call.attachment().db](Output&) { check(db->Flush(rocksdb::FlushOptions())); });
+}
+
 napi_value listFiles(const Call& call) {
   return startJob(call, nullptr, [db = call.attachment().db](Output& list) {
-    const auto put = [&list](std::initializer_list<uint64_t> numbers) {
-      list.bytes.append(reinterpret_cast<const char*>(numbers.begin()), numbers.size() * sizeof(uint64_t));
-    };
-    rocksdb::ColumnFamilyMetaData files;
-    db->GetColumnFamilyMetaData(&files);
-    for (const auto& blob : files.blob_files) put({blob.blob_file_number, blob.blob_file_size, blob.garbage_blob_bytes});
-    for (const auto& level : files.levels) {
-      const auto number = static_cast<uint64_t>(level.level);
-      for (const auto& table : level.files)
-        put({number, table.size, table.oldest_blob_file_number, table.num_entries});
-    }
-    list.numbers[0] = files.blob_files.size();
+    const auto numbers = data_files::list(*db);
+    list.bytes.assign(reinterpret_cast<const char*>(numbers.data()), numbers.size() * sizeof(uint64_t));
   });
 }
 
-/** Returns the input of the largest compaction that moves a file, or all of level 0, one level down. */
-uint64_t measureLargestCompaction(rocksdb::DB& db, const std::vector<rocksdb::LevelMetaData>& levels) {
-  uint64_t baseLevel = 1;
-  db.GetIntProperty("rocksdb.base-level", &baseLevel);
-  uint64_t largest = levels.at(0).files.empty() ? 0 : levels.at(0).size + levels.at(baseLevel).size;
-  for (size_t level = 1; level + 1 < levels.size(); level++) {
-    const auto& below = levels[level + 1].files;
-    auto first = below.begin();
-    for (const auto& file : levels[level].files) {
-      while (first != below.end() && first->largestkey < file.smallestkey) ++first;
-      uint64_t bytes = file.size;
-      for (auto at = first; at != below.end() && at->smallestkey <= file.largestkey; ++at) bytes += at->size;
-      largest = std::max(largest, bytes);
-    }
-  }
-  return largest;
+napi_value pushDown(const Call& call) {
+  return startJob(call, nullptr, [db = call.attachment().db](Output&) { check(data_files::pushDown(*db)); });
 }
 
-napi_value pushDown(const Call& call) {
-  const size_t bytesMax = call.count(2);
-  return startJob(call, nullptr, [db = call.attachment().db, flushes = call.flag(1), bytesMax](Output& output) {
-    if (flushes) check(db->Flush(rocksdb::FlushOptions()));
-    rocksdb::ColumnFamilyMetaData files;
-    db->GetColumnFamilyMetaData(&files);
-    if (measureLargestCompaction(*db, files.levels) > bytesMax) return;
+napi_value rewriteTables(const Call& call) {
+  std::vector<string> names;
+  for (Slice name : call.buffers(1)) names.push_back(name.ToString());
+  const int level = static_cast<int>(call.count(2));
+  const size_t fileBytes = call.count(3);
+  const bool isFromLevel0 = call.flag(4);
+  return startJob(call, nullptr, [=, db = call.attachment().db](Output& output) {
+    const Status status = data_files::rewrite(*db, names, level, fileBytes, isFromLevel0);
+    // Another compaction has one of the files, or has replaced it.
+    if (status.IsAborted() || status.IsInvalidArgument()) return;
+    check(status);
     output.numbers[0] = 1;
-    // A suggestion skips the last level that has files. If that is level 0, the database is small.
-    if (files.levels.at(0).files.size() == files.file_count) check(db->CompactRange({}, nullptr, nullptr));
-    else check(db->SuggestCompactRange(db->DefaultColumnFamily(), nullptr, nullptr));
   });
 }
 
@@ -767,8 +749,10 @@ NAPI_MODULE_INIT() {
       {"setOptions", exported<setOptions>},
       {"setOptionsLater", exported<setOptionsLater>},
       {"startFlush", exported<startFlush>},
+      {"flush", exported<flush>},
       {"listFiles", exported<listFiles>},
       {"pushDown", exported<pushDown>},
+      {"rewriteTables", exported<rewriteTables>},
       {"startGet", exported<startGet>},
       {"encodePage", exported<encodePage>},
       {"listKeys", exported<listKeys>},

@@ -21,10 +21,18 @@ export interface Addon {
   setOptionsLater(db: Attachment, options: Buffer): Promise<unknown>;
   /** See Accelerator. */
   startFlush(db: Attachment): void;
-  /** The list has the fields of DataFiles as 64-bit numbers, with a table's row count as its last. */
-  listFiles(db: Attachment): Promise<[list: Buffer, blobs: number]>;
-  /** See BlobStore. */
-  pushDown(db: Attachment, flushes: boolean, bytesMax: number): Promise<[unused: Buffer, isScheduled: number]>;
+  /** The list has the fields of DataFiles as 64-bit numbers (data_files.h). */
+  listFiles(db: Attachment): Promise<[list: Buffer]>;
+  /** See BlobStore for these three. */
+  flush(db: Attachment): Promise<unknown>;
+  pushDown(db: Attachment): Promise<unknown>;
+  rewriteTables(
+    db: Attachment,
+    names: readonly Buffer[],
+    level: number,
+    fileBytes: number,
+    isFromLevel0: boolean,
+  ): Promise<[unused: Buffer, isDone: number]>;
   /**
    * Reads the keys as they are now, in the addon's own threads. Returns undefined if no thread can start. The
    * values have the layout of packBuffers() in rocksdb_protocol.ts.
@@ -116,7 +124,7 @@ function readField(path: string, field: string): unknown {
 }
 
 /** The files that scripts/build_accelerator.js compiles, in the order in which it hashes them. */
-const sources = ['addon.cc', 'blob_read_ahead.h', 'crc_folding.h', 'get_threads.h'].map((name) =>
+const sources = ['addon.cc', 'blob_read_ahead.h', 'crc_folding.h', 'data_files.h', 'get_threads.h'].map((name) =>
   join(packageRoot, 'src/storage/accelerator', name),
 );
 

@@ -1,155 +1,196 @@
-import { blobCollection as limits, reclaimHeadroomBytes } from '../limits.js';
+import type { Collector, CollectorSpace, Room, Surroundings } from '../space/collector.js';
+import {
+  countEfficient,
+  countFitting,
+  countWorthwhile,
+  measureCost,
+  measureSmallestStep,
+  sum,
+  sumFiles,
+} from '../space/costs.js';
+import { collection as limits } from '../space/limits.js';
 import type { BlobStore, DataFiles } from './accelerator.js';
-
-/** What the collector observes of its storage thread. */
-export interface BlobSurroundings {
-  /** An estimate of the bytes of all rows that were deleted, and of all large values that were replaced. */
-  releasedBytes(): number;
-  /** Increases whenever a large range is deleted. */
-  largeRanges(): number;
-  freeBytes(): number;
-  /** True while a flush or a compaction is running or due. */
-  isBusy(): boolean;
-  nowMs(): number;
-}
+import { CompactionGuard, type Survey } from './compaction_guard.js';
 
 interface Totals {
   readonly tableBytes: number;
-  readonly blobBytes: number;
+  readonly allBytes: number;
   readonly garbageBytes: number;
   /** The bytes of all files with large values. A push moves those of table files into blob files. */
   readonly largeBytes: number;
 }
 
-/** A relocation ends at the latest when `lastFile`, the newest file at its start, is gone. */
+interface Push {
+  /** The levels that it has yet to pass. */
+  levelsLeft: number;
+  /** True if RocksDB has not been told about the current level yet. */
+  isPending: boolean;
+  /** The garbage that it is expected to leave. */
+  readonly garbageBytes: number;
+}
+
+/** A relocation ends when `lastFile` is gone. */
 interface Relocation {
   readonly lastFile: number;
-  /** True if its purpose is to merge small files, and not to free garbage. */
-  readonly isMerging: boolean;
+  /** True if it was chosen while space was low, and may thus be too costly otherwise. */
+  readonly isUrgent: boolean;
 }
 
 /**
- * Frees the space of dead values in blob files. RocksDB does the work in its compactions, but its own policy
- * copies live values all the time, and frees nothing once the writes have ended.
+ * The collector of a database with the accelerator. RocksDB does the work in its compactions, but its own
+ * policy copies live values all the time, and frees nothing once the writes have ended.
  *
- * 1. Pushing down. RocksDB learns that a value is dead only when a compaction joins it with the later write.
- *    The table files hold only references, so they may never grow enough to cause one. The collector
- *    therefore has the upper levels compacted when much was released, and at a low rate otherwise.
+ * 1. Pushing down. RocksDB learns that a row is dead only when a compaction joins it with the later write.
+ *    Tombstones and references are small, so they may never cause one. The collector therefore has the upper
+ *    levels compacted when much was released, and at a low rate otherwise.
  * 2. Relocation. RocksDB deletes a blob file once all its values are dead. While there is much garbage, the
- *    collector has it copy the live values of the oldest files, as few at a time as is efficient. While
- *    replicas leave the store it waits for a while, because it would copy values that are about to be deleted.
+ *    collector has it copy the live values of the oldest files, as few at a time as is efficient. The copy must
+ *    fit, and must free a share of what it copies. It waits for open views, which would keep the old files, and
+ *    for a while for replicas that leave the store, whose values it would copy in vain.
  */
-export class BlobCollector {
+export class BlobCollector implements Collector {
   readonly #store: BlobStore;
-  readonly #around: BlobSurroundings;
-  /** releasedBytes() at the last push. It starts below zero, to cover what an earlier run released. */
-  #pushedBytes = -1;
-  #pushedMs: number;
-  /** The levels that the current push has yet to pass. */
-  #pushesLeft = 0;
-  /** True if the last step of that push did not fit on the disk, and must be repeated. */
-  #isPushRefused = false;
+  readonly #around: Surroundings;
+  readonly #guard: CompactionGuard;
+  #survey: Survey | null = null;
+  /** The counters at the start of the last push. They start below zero, to cover what an earlier run released. */
+  #pushed: { readonly bytes: number; readonly writes: number; readonly atMs: number };
+  #push: Push | null = null;
+  /** True if a push has begun since space became low. */
+  #hasPushedUrgently = false;
+  /** releasedBytes() when it had last grown much, and the time of that. */
+  #released = { bytes: 0, atMs: -Infinity };
   #relocation: Relocation | null = null;
   /** The share of the files that RocksDB relocates, or NaN if a change of it has failed. */
   #share = 0;
-  /** The number of files that the last complete relocation left. */
+  /** The bytes that one compaction of that share copies. */
+  #copyBytes = 0;
+  /** The newest view that was open when the relocation began to wait for views. */
+  #awaitedView: number | null = null;
+  /** The number of files that the last merge left. */
   #mergedFiles = 0;
-  #limitsCompactions = false;
   /** largeRanges() when it last changed, the time of that change, and the time since the one before. */
   #removal = { count: 0, atMs: -Infinity, gapMs: Infinity };
   /** When the relocation that is waiting became due, and the size of all files then. */
   #waiting: { readonly sinceMs: number; readonly bytes: number } | null = null;
 
-  constructor(store: BlobStore, around: BlobSurroundings) {
+  /** RocksDB runs `compactionSlots` compactions at the same time. */
+  constructor(store: BlobStore, around: Surroundings, compactionSlots = 1) {
     this.#store = store;
     this.#around = around;
-    this.#pushedMs = around.nowMs();
+    this.#guard = new CompactionGuard(store, around, compactionSlots);
+    this.#pushed = { bytes: -1, writes: -1, atMs: around.nowMs() };
   }
 
-  /** Starts or ends background work. If it returns true, call it again soon. Calls must not overlap. */
+  get allowsFlush(): boolean {
+    return this.#guard.allowsFlush;
+  }
+
+  async measure(room: Room): Promise<CollectorSpace> {
+    if (this.#survey === null || !this.#guard.isAmple(room)) this.#survey = await this.#guard.check();
+    const { files, compactionBytes } = this.#survey;
+    const totals = addUp(files);
+    const expectedBytes = Math.max(0, (this.#push?.garbageBytes ?? 0) - totals.garbageBytes);
+    const largestBlobBytes = files.blobs.reduce((most, { bytes }) => Math.max(most, bytes), 0);
+    const stepBytes = Math.max(measureSmallestStep(files), largestBlobBytes + measureTableCopy(files));
+    return {
+      hiddenBytes: Math.min(totals.allBytes - totals.garbageBytes, this.#measureHidden(totals) + expectedBytes),
+      compactionBytes,
+      collectionBytes: Math.max(stepBytes, this.#copyBytes),
+    };
+  }
+
   async step(isSpaceLow: boolean): Promise<boolean> {
     // Read first, so that the list includes the result of a compaction that ends in between.
     const isBusy = this.#around.isBusy();
-    const files = await this.#store.listFiles();
-    const blobBytes = sum(files.blobs, (blob) => blob.bytes);
-    const totals = {
-      tableBytes: sum(files.tables, (table) => table.bytes),
-      blobBytes,
-      largeBytes: blobBytes + sum(files.tables, (table) => (table.hasLargeValues ? table.bytes : 0)),
-      garbageBytes: sum(files.blobs, (blob) => blob.garbageBytes),
-    };
-    // The other half is for the writes that continue.
-    const roomBytes = (this.#around.freeBytes() - reclaimHeadroomBytes) / 2;
-    this.#noteRemovals();
-    this.#updateRelocation(files, totals, isSpaceLow);
-    await this.#relocate(files, totals, roomBytes);
-    if (roomBytes < 0) return false;
-    await this.#limitCompactions(totals, roomBytes);
-    // A full disk takes no writes, so it needs no room for them.
-    const bytesMax = Math.floor(isSpaceLow ? 2 * roomBytes : roomBytes);
-    if (this.#pushesLeft === 0 && this.#isPushDue(totals, isSpaceLow)) await this.#startPush(files, bytesMax);
-    else if (this.#pushesLeft > 0 && !isBusy) await this.#continuePush(files, bytesMax);
-    return (this.#pushesLeft > 0 && !this.#isPushRefused) || this.#share > 0;
+    let survey = (this.#survey = await this.#guard.check());
+    const totals = addUp(survey.files);
+    this.#noteReleases(totals);
+    this.#hasPushedUrgently &&= isSpaceLow;
+    this.#updateRelocation(survey.files, totals, isSpaceLow);
+    await this.#relocate(survey, isSpaceLow);
+    if (survey.room.bytes < 0) return survey.room.unfinishedBytes > 0;
+    if (this.#push === null && this.#isPushDue(totals, isSpaceLow)) {
+      this.#startPush(survey.files, totals, isSpaceLow);
+      survey = this.#survey = await this.#guard.flush();
+    }
+    if (survey.oversized !== null) {
+      // The files may move to another level, and lose RocksDB's marks.
+      if (this.#push !== null) this.#push = { ...this.#push, levelsLeft: countLevels(survey.files), isPending: true };
+      return this.#guard.shrink(survey);
+    }
+    await this.#continuePush(survey.files, isBusy);
+    return this.#push !== null || this.#share > 0 || (isSpaceLow && isBusy);
   }
 
-  /** A small file of references can overlap the whole next level, which its compaction rewrites at once. */
-  async #limitCompactions({ tableBytes, largeBytes, blobBytes }: Totals, roomBytes: number): Promise<void> {
-    const { ample, scarce } = limits;
-    const mayPush = largeBytes >= scarce.deadShare * (tableBytes + blobBytes);
-    const isNeeded = mayPush && roomBytes < Math.min(tableBytes, ample.compactionBytes);
-    if (isNeeded === this.#limitsCompactions) return;
-    await this.#store.limitCompactions((isNeeded ? scarce : ample).compactionBytes);
-    this.#limitsCompactions = isNeeded;
+  #measureHidden({ allBytes, garbageBytes }: Totals): number {
+    return Math.max(0, Math.min(this.#around.releasedBytes() - this.#pushed.bytes, allBytes - garbageBytes));
   }
 
-  #isPushDue({ tableBytes, blobBytes, garbageBytes, largeBytes }: Totals, isSpaceLow: boolean): boolean {
-    const allBytes = tableBytes + blobBytes;
+  #isPushDue(totals: Totals, isSpaceLow: boolean): boolean {
+    const { tableBytes, allBytes, garbageBytes, largeBytes } = totals;
     const { hiddenShare, deadShare, bytesMin } = isSpaceLow ? limits.scarce : limits.ample;
-    const hiddenBytes = Math.min(this.#around.releasedBytes() - this.#pushedBytes, largeBytes - garbageBytes);
-    if (hiddenBytes <= 0 || largeBytes < deadShare * allBytes) return false;
-    const isMuch = hiddenBytes >= Math.max(bytesMin, hiddenShare * allBytes, deadShare * allBytes - garbageBytes);
-    // The estimate misses a few large values among many small ones.
+    const [hiddenBytes, nowMs] = [this.#measureHidden(totals), this.#around.nowMs()];
+    const hasLargeValues = allBytes > 0 && largeBytes >= deadShare * allBytes;
+    if (hiddenBytes >= Math.max(bytesMin, hiddenShare * allBytes, deadShare * allBytes - garbageBytes)) {
+      // While small entries are being deleted, RocksDB's own compactions free them at a lower cost.
+      return isSpaceLow || hasLargeValues || nowMs - this.#released.atMs >= limits.quietMs;
+    }
+    // A flush is all that smaller deletions need (space_reclaimer.ts), but only a push can make room for it.
+    if (isSpaceLow && !this.allowsFlush && hiddenBytes >= bytesMin) return true;
+    // The estimate misses some of the large values that were written before the engine was opened.
+    if (!hasLargeValues || this.#around.writes() === this.#pushed.writes) return false;
+    if (isSpaceLow && !this.#hasPushedUrgently && tableBytes <= limits.scarce.gainShare * allBytes) return true;
     const intervalMs = Math.max(limits.pushIntervalMsMin, tableBytes / limits.pushBytesPerMs);
-    return isMuch || this.#around.nowMs() - this.#pushedMs >= intervalMs;
+    return nowMs - this.#pushed.atMs >= intervalMs;
   }
 
-  async #startPush({ tables }: DataFiles, bytesMax: number): Promise<void> {
-    this.#pushedBytes = this.#around.releasedBytes();
-    this.#pushedMs = this.#around.nowMs();
-    // Level 0 and the level into which it is compacted may be empty now.
-    this.#pushesLeft = new Set(tables.map(({ level }) => level).filter((level) => level > 0)).size + 1;
-    this.#isPushRefused = !(await this.#store.pushDown(true, bytesMax));
+  #startPush(files: DataFiles, totals: Totals, isSpaceLow: boolean): void {
+    const garbageBytes = totals.garbageBytes + this.#measureHidden(totals);
+    this.#push = { levelsLeft: countLevels(files), isPending: true, garbageBytes };
+    this.#pushed = { bytes: this.#around.releasedBytes(), writes: this.#around.writes(), atMs: this.#around.nowMs() };
+    this.#hasPushedUrgently = isSpaceLow;
   }
 
-  async #continuePush({ tables }: DataFiles, bytesMax: number): Promise<void> {
+  async #continuePush({ tables }: DataFiles, isBusy: boolean): Promise<void> {
+    const push = this.#push;
+    if (push === null || (isBusy && !push.isPending)) return;
     const lastLevel = tables.at(-1)?.level ?? 0;
     const hasArrived = tables.every(({ level }) => level === 0 || level === lastLevel);
-    if (!this.#isPushRefused) this.#pushesLeft = hasArrived ? 0 : this.#pushesLeft - 1;
-    if (this.#pushesLeft > 0) this.#isPushRefused = !(await this.#store.pushDown(false, bytesMax));
+    if (!push.isPending && (hasArrived || --push.levelsLeft === 0)) {
+      this.#push = null;
+      return;
+    }
+    await this.#store.pushDown();
+    push.isPending = false;
   }
 
-  #updateRelocation({ blobs }: DataFiles, { tableBytes, blobBytes, garbageBytes }: Totals, isSpaceLow: boolean): void {
-    const allBytes = tableBytes + blobBytes;
-    const { startShare, stopShare, bytesMin } = isSpaceLow ? limits.scarce : limits.ample;
-    const hasGarbage = (share: number): boolean => garbageBytes >= Math.max(bytesMin, share * allBytes);
+  #noteReleases({ allBytes }: Totals): void {
+    const [count, bytes, atMs] = [this.#around.largeRanges(), this.#around.releasedBytes(), this.#around.nowMs()];
+    if (count !== this.#removal.count) this.#removal = { count, atMs, gapMs: atMs - this.#removal.atMs };
+    if (bytes - this.#released.bytes >= limits.ample.hiddenShare * allBytes) this.#released = { bytes, atMs };
+  }
+
+  #updateRelocation({ blobs }: DataFiles, { allBytes, garbageBytes }: Totals, isSpaceLow: boolean): void {
+    const { startShare, stopShare, gainShare, bytesMin } = isSpaceLow ? limits.scarce : limits.ample;
     if (this.#relocation !== null) {
       const isComplete = (blobs[0]?.number ?? Infinity) > this.#relocation.lastFile;
-      if (!isComplete && (this.#relocation.isMerging || hasGarbage(stopShare))) return;
-      if (isComplete) this.#mergedFiles = blobs.length;
+      if (!isComplete && (isSpaceLow || !this.#relocation.isUrgent)) return;
+      if (this.#mergedFiles === Infinity) this.#mergedFiles = blobs.length;
       this.#relocation = null;
     }
     // Each flush with one large value adds a file, and RocksDB keeps them all open.
     const filesMax = Math.max(limits.smallFilesMax + allBytes / limits.smallFileBytes, 2 * this.#mergedFiles);
     const isMerging = !isSpaceLow && blobs.length > filesMax;
-    const isDue = isMerging || hasGarbage(startShare);
-    if (isDue && !isSpaceLow && this.#waitForRemovals(allBytes)) return;
+    const wantedBytes = (garbageBytes - stopShare * allBytes) / (1 - stopShare);
+    const hasGarbage = garbageBytes >= Math.max(bytesMin, startShare * allBytes);
+    const worthwhile = hasGarbage ? countWorthwhile(blobs, gainShare, wantedBytes) : 0;
+    const last = blobs[(isMerging ? blobs.length : worthwhile) - 1];
+    if (last !== undefined && !isSpaceLow && this.#waitForRemovals(allBytes)) return;
     this.#waiting = null;
-    if (isDue) this.#relocation = { lastFile: blobs.at(-1)?.number ?? 0, isMerging };
-  }
-
-  #noteRemovals(): void {
-    const [count, atMs] = [this.#around.largeRanges(), this.#around.nowMs()];
-    if (count !== this.#removal.count) this.#removal = { count, atMs, gapMs: atMs - this.#removal.atMs };
+    if (last === undefined) return;
+    this.#relocation = { lastFile: last.number, isUrgent: isSpaceLow };
+    if (isMerging) this.#mergedFiles = Infinity;
   }
 
   /** Returns true if a relocation that is due should not start yet. */
@@ -161,45 +202,56 @@ export class BlobCollector {
     return areRemovalsOngoing && nowMs - sinceMs < waitMsMax && allBytes <= (1 + growthShare) * bytes;
   }
 
-  async #relocate(files: DataFiles, { blobBytes }: Totals, roomBytes: number): Promise<void> {
+  /** Returns the bytes of values that the next compaction may copy. */
+  #reserveCopy({ files, room, oversized }: Survey, isSpaceLow: boolean): number {
+    const views = this.#around.views();
+    const [oldestView] = views;
+    if (this.#relocation === null || oldestView === undefined) this.#awaitedView = null;
+    else this.#awaitedView ??= views.at(-1) ?? null;
+    if (oversized !== null) return -1;
+    const bytes = room.bytes + room.unfinishedBytes - measureTableCopy(files);
+    // Unless space is low, the other half is for the writes that continue.
+    if (oldestView === undefined) return isSpaceLow ? bytes : bytes / 2;
+    if (oldestView <= (this.#awaitedView ?? Infinity)) return -1;
+    // Views that overlap without a gap must not stop collection forever. They get half of the margin to pin.
+    return (bytes - room.reservedBytes - room.pinnedBytes) / 2;
+  }
+
+  async #relocate(survey: Survey, isSpaceLow: boolean): Promise<void> {
+    const { blobs } = survey.files;
     const lastFile = this.#relocation?.lastFile ?? 0;
-    const fitting = countFitting(
-      files.blobs.filter(({ number }) => number <= lastFile),
-      roomBytes,
-    );
-    const wanted = Math.min(fitting, countEfficient(files, blobBytes));
-    const current = Math.floor(this.#share * files.blobs.length);
+    const chosen = blobs.filter(({ number }) => number <= lastFile);
+    const fitting = countFitting(chosen, this.#reserveCopy(survey, isSpaceLow));
+    const wanted = Math.min(fitting, countEfficient(survey.files));
+    const current = Math.floor(this.#share * blobs.length);
     // Each change syncs RocksDB's options, so a similar share is kept.
-    if (wanted === 0 ? this.#share === 0 : 2 * current >= wanted && current <= Math.min(fitting, 2 * wanted)) return;
-    const share = wanted === 0 ? 0 : Math.min(1, (wanted + 0.5) / files.blobs.length);
+    const isKept = wanted === 0 ? this.#share === 0 : 2 * current >= wanted && current <= Math.min(fitting, 2 * wanted);
+    this.#copyBytes = sum(blobs.slice(0, isKept ? current : wanted), (blob) => blob.bytes - blob.garbageBytes);
+    if (isKept) return;
+    const share = wanted === 0 ? 0 : Math.min(1, (wanted + 0.5) / blobs.length);
     this.#share = NaN;
     await this.#store.relocateOldest(share);
     this.#share = share;
   }
 }
 
-/** Returns how many of the oldest files can be copied. They are deleted only afterwards. */
-function countFitting(blobs: DataFiles['blobs'], roomBytes: number): number {
-  let liveBytes = 0;
-  const count = blobs.findIndex(({ bytes, garbageBytes }) => (liveBytes += bytes - garbageBytes) > roomBytes);
-  return count === -1 ? blobs.length : count;
+function addUp({ blobs, tables }: DataFiles): Totals {
+  const [tableBytes, blobBytes] = [sumFiles(tables), sumFiles(blobs)];
+  return {
+    tableBytes,
+    allBytes: tableBytes + blobBytes,
+    largeBytes: blobBytes + sumFiles(tables.filter(({ hasLargeValues }) => hasLargeValues)),
+    garbageBytes: sum(blobs, (blob) => blob.garbageBytes),
+  };
 }
 
-/** Returns how many of the oldest files outweigh the table files that a relocation must rewrite for them. */
-function countEfficient({ blobs, tables }: DataFiles, blobBytes: number): number {
-  const referringBytes = new Map<number, number>();
-  for (const { oldestBlob, bytes } of tables)
-    referringBytes.set(oldestBlob, (referringBytes.get(oldestBlob) ?? 0) + bytes);
-  const bytesMin = Math.min(limits.stepBytes, limits.stepShare * blobBytes);
-  let [stepBytes, tableBytes] = [0, 0];
-  for (const [at, { number, bytes }] of blobs.entries()) {
-    stepBytes += bytes;
-    tableBytes += referringBytes.get(number) ?? 0;
-    if (stepBytes >= Math.max(bytesMin, limits.stepBytesPerTableByte * tableBytes)) return at + 1;
-  }
-  return blobs.length;
+/** Level 0 and the level into which it is compacted may be empty now. */
+function countLevels({ tables }: DataFiles): number {
+  return new Set(tables.map(({ level }) => level).filter((level) => level > 0)).size + 1;
 }
 
-function sum<T>(items: readonly T[], measure: (item: T) => number): number {
-  return items.reduce((total, item) => total + measure(item), 0);
+/** A relocation rewrites the table files that refer to its values, one at a time. */
+function measureTableCopy({ tables, fileBytes }: DataFiles): number {
+  const largestBytes = tables.reduce((most, { bytes, oldestBlob }) => Math.max(most, oldestBlob > 0 ? bytes : 0), 0);
+  return measureCost(largestBytes, fileBytes);
 }

@@ -132,10 +132,21 @@ export class NativeAccelerator implements Accelerator {
     translateErrors(() => addon.setOptions(db, options));
     return {
       listFiles: () => inSharedPool(() => addon.listFiles(db)).then((list) => decodeFiles(list, bytesMin)),
-      pushDown: (flushes, bytesMax) =>
-        inSharedPool(() => addon.pushDown(db, flushes, bytesMax)).then(([, isScheduled]) => isScheduled === 1, rethrow),
-      limitCompactions: (bytes) =>
-        inSharedPool(() => addon.setOptionsLater(db, encodeOptions({ max_compaction_bytes: bytes }))).catch(rethrow),
+      flush: () => inSharedPool(() => addon.flush(db)).catch(rethrow),
+      pushDown: () => inSharedPool(() => addon.pushDown(db)).catch(rethrow),
+      rewrite: (tables, level, fileBytes) => {
+        const names = tables.map(({ number }) => Buffer.from(`${number}.sst`));
+        const rewritten = inSharedPool(() => addon.rewriteTables(db, names, level, fileBytes, tables[0]?.level === 0));
+        return rewritten.then(([, isDone]) => isDone === 1, rethrow);
+      },
+      limitCompactions: ({ bytes, fileBytes, isPaused }) => {
+        const changed = {
+          max_compaction_bytes: bytes,
+          target_file_size_base: fileBytes,
+          disable_auto_compactions: isPaused,
+        };
+        return inSharedPool(() => addon.setOptionsLater(db, encodeOptions(changed))).catch(rethrow);
+      },
       relocateOldest: (share) => {
         const changed = { enable_blob_garbage_collection: share > 0, blob_garbage_collection_age_cutoff: share };
         return inSharedPool(() => addon.setOptionsLater(db, encodeOptions(changed))).catch(rethrow);
@@ -155,15 +166,29 @@ function encodeOptions(options: Readonly<Record<string, string | number | boolea
   return Buffer.from(pairs.join(';'));
 }
 
-function decodeFiles([list, blobs]: [Buffer, number], bytesMin: number): DataFiles {
+function decodeFiles([list]: [Buffer], bytesMin: number): DataFiles {
   let fields = 0;
   const next = (): number => Number(list.readBigUInt64LE(8 * fields++));
-  const tables = (list.length / 8 - 3 * blobs) / 4;
+  const [blobs, tables] = [next(), next()];
   return {
+    levels: next(),
+    baseLevel: next(),
+    fileBytes: next(),
+    bufferedBytes: next(),
     blobs: Array.from({ length: blobs }, () => ({ number: next(), bytes: next(), garbageBytes: next() })),
     tables: Array.from({ length: tables }, () => {
-      const [level, bytes, oldestBlob, rows] = [next(), next(), next(), next()];
-      return { level, bytes, oldestBlob, hasLargeValues: bytesMin > 0 && rows > 0 && bytes >= rows * bytesMin };
+      const [number, level, bytes, oldestBlob, rows] = [next(), next(), next(), next(), next()];
+      const hasLargeValues = bytesMin > 0 && rows > 0 && bytes >= rows * bytesMin;
+      return {
+        number,
+        level,
+        bytes,
+        oldestBlob,
+        hasLargeValues,
+        firstKey: next(),
+        lastKey: next(),
+        isCompacting: next() === 1,
+      };
     }),
   };
 }

@@ -19,7 +19,6 @@ import {
 } from '../engine.js';
 import type { RowRange } from '../keys.js';
 import {
-  blobCollection,
   engineKeyBytesMax,
   getManyBytesMax,
   getManyKeysMax,
@@ -32,6 +31,7 @@ import {
 import { OpBatch } from '../op_batch.js';
 import { packedEnd } from '../packed_rows.js';
 import { assertScan } from '../scan_options.js';
+import { collection } from '../space/limits.js';
 import { UncachedEngine } from '../uncached_engine.js';
 import { copyShared } from '../shared_copy.js';
 import type { BindingName } from './load_binding.js';
@@ -151,7 +151,8 @@ class RocksdbEngine extends UncachedEngine implements Engine, PageEncoder {
   #idle: () => void = noop;
   #hasDied = false;
   #isSpaceLow = false;
-  #isCollectingBlobs = false;
+  #isReclaimWanted = false;
+  #reclaiming: Promise<void> | null = null;
 
   constructor(worker: Worker, options: RocksdbEngineOptions) {
     super(rowSlabBytes, true, (error) => options.onFatal(error));
@@ -270,17 +271,27 @@ class RocksdbEngine extends UncachedEngine implements Engine, PageEncoder {
     return this.#request({ kind: 'allowBlobFiles' }, null, noop);
   }
 
-  async reclaimSpace(isSpaceLow: boolean): Promise<void> {
+  reclaimSpace(isSpaceLow: boolean): Promise<void> {
     this.#isSpaceLow = isSpaceLow;
-    const step = (kind: 'reclaim' | 'collectBlobs'): Promise<boolean> =>
+    this.#isReclaimWanted = true;
+    return (this.#reclaiming ??= this.#reclaim());
+  }
+
+  /** Runs until the collector rests after the latest call of reclaimSpace(). */
+  async #reclaim(): Promise<void> {
+    const step = (kind: 'reclaim' | 'collect'): Promise<boolean> =>
       this.#request({ kind, isSpaceLow: this.#isSpaceLow }, null, ({ hasMoreWork }) => hasMoreWork);
-    while (await step('reclaim'));
-    if (this.#isCollectingBlobs) return;
-    this.#isCollectingBlobs = true;
     try {
-      while (this.usable && (await step('collectBlobs'))) await sleep(blobCollection.pollMs);
+      do {
+        // With ample space, the rate of forced flushes depends on the number of calls.
+        const mayFlush = this.#isReclaimWanted || this.#isSpaceLow;
+        this.#isReclaimWanted = false;
+        while (mayFlush && (await step('reclaim')));
+        if (await step('collect')) await sleep(collection[this.#isSpaceLow ? 'scarce' : 'ample'].pollMs);
+        else if (!this.#isReclaimWanted) return;
+      } while (this.usable);
     } finally {
-      this.#isCollectingBlobs = false;
+      this.#reclaiming = null;
     }
   }
 

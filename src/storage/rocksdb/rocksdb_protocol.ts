@@ -64,7 +64,7 @@ export type StorageCall =
   | { readonly kind: 'finishLoader'; readonly loader: number }
   | { readonly kind: 'closeLoader'; readonly loader: number }
   | { readonly kind: 'closeView'; readonly view: number }
-  | { readonly kind: 'reclaim' | 'collectBlobs'; readonly isSpaceLow: boolean }
+  | { readonly kind: 'reclaim' | 'collect'; readonly isSpaceLow: boolean }
   | { readonly kind: 'allowBlobFiles' }
   | { readonly kind: 'diskBytes' }
   /** The id of an openView request becomes the view's id. */
@@ -92,7 +92,7 @@ interface ReplyBodies {
   /** For a stager, it counts the rows of the other targets, and the memory has the list of its files. */
   readonly finishLoader: Partial<Packed> & { readonly rows: number };
   readonly reclaim: { readonly hasMoreWork: boolean };
-  readonly collectBlobs: { readonly hasMoreWork: boolean };
+  readonly collect: { readonly hasMoreWork: boolean };
   readonly diskBytes: CompactionStats & { readonly bytes: number; readonly space: EngineSpace };
 }
 

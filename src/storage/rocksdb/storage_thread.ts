@@ -5,7 +5,7 @@ import { errorMessage } from '../../base/thrown.js';
 import { blockingCalls, pooledCalls } from '../../base/file_calls.js';
 import { BlobCollector } from '../accelerator/blob_collector.js';
 import { removeAbandonedTables, TableFiles, type TableRange } from '../accelerator/table_files.js';
-import { directoryBytes, freeBytes } from '../directory_space.js';
+import { directoryBytes } from '../directory_space.js';
 import { EmptySpans } from '../empty_spans.js';
 import { EngineError, type RangeScan, type RangeSize, type StagedTables } from '../engine.js';
 import {
@@ -19,7 +19,7 @@ import {
 } from '../limits.js';
 import { putOp, visitAll } from '../op_batch.js';
 import { SizeMap } from '../size_map.js';
-import { SpaceReclaimer } from '../space_reclaimer.js';
+import { SpaceKeeper } from '../space/space_keeper.js';
 import { BatchApplier } from './batch_applier.js';
 import { LiveScans } from './live_scans.js';
 import { type BindingName, bindingNames, loadBinding } from './load_binding.js';
@@ -86,9 +86,8 @@ class Storage {
   readonly #readers: ReaderPool;
   readonly #gets: PointReads;
   readonly #scans: LiveScans;
-  readonly #reclaimer: SpaceReclaimer;
+  readonly #space: SpaceKeeper;
   readonly #openBlobs: () => BlobCollector | undefined;
-  #blobs: BlobCollector | undefined;
   readonly #views = new Map<number, RocksdbView>();
   readonly #loaders: OpenLoaders;
   #replies: StorageReply[] = [];
@@ -108,7 +107,7 @@ class Storage {
   constructor(opened: OpenedDatabase, readers: ReaderPool, clock: StorageClock, settings: ThreadSettings) {
     const { db, isNew, openDatabase } = opened;
     const { path: directory, alwaysUsesReaders = false, releasesWalSpace = false, avoidsPool = false } = settings;
-    const { blobBytesMin = blobBytesMinDefault, compression = false } = settings;
+    const { blobBytesMin = blobBytesMinDefault, compression = false, backgroundJobs = 2 } = settings;
     this.#db = db;
     this.#directory = directory;
     this.#readers = readers;
@@ -120,16 +119,13 @@ class Storage {
     if (isNew) this.#sizes.noteRange(emptyBuffer, emptyBuffer);
     this.#sizeSaver = new SizeSaver(this.#sizes, directory, clock.nowMs);
     this.#applier = new BatchApplier(db, this.#sizes, this.#emptySpans, clock);
-    this.#reclaimer = new SpaceReclaimer(db, this.#applier, () => freeBytes(directory));
+    const activity = { sizes: this.#sizes, applier: this.#applier, views: () => [...this.#views.keys()] };
+    this.#space = new SpaceKeeper(db, directory, { ...activity, nowMs: clock.nowMs });
+    // RocksDB gives a quarter of its jobs to flushes.
+    const slots = Math.max(1, backgroundJobs - Math.max(1, Math.floor(backgroundJobs / 4)));
     this.#openBlobs = () =>
       db.accelerator &&
-      new BlobCollector(db.accelerator.useBlobFiles(blobBytesMin, compression), {
-        releasedBytes: () => this.#sizes.deletedBytes + this.#sizes.replacedBytes,
-        largeRanges: () => this.#applier.largeRanges,
-        freeBytes: () => freeBytes(directory),
-        isBusy: () => db.compactionState().isBusy,
-        nowMs: clock.nowMs,
-      });
+      new BlobCollector(db.accelerator.useBlobFiles(blobBytesMin, compression), this.#space.surroundings, slots);
     const tables =
       db.accelerator &&
       new TableFiles(db.accelerator, {
@@ -212,24 +208,19 @@ class Storage {
         this.#read(id, () => this.#estimateSize(id, start, end, call.thorough));
         return;
       case 'diskBytes':
-        this.#read(id, (): ReplyBody<'diskBytes'> => {
-          const { debtBytes, level0Files } = this.#db.compactionState();
-          const { garbageBytes = 0, pinnedBytes = 0, flushBytes = 0, compactionBytes = 0 } = this.#db.space?.() ?? {};
-          const space = { deadBytes: garbageBytes, pinnedBytes, workBytes: flushBytes + compactionBytes };
-          return { bytes: directoryBytes(this.#directory), debtBytes, level0Files, space };
-        });
+        this.#read(id, () => this.#measureSpace(id));
         return;
       case 'reclaim':
         this.#handleReclaim(id, call.isSpaceLow);
         return;
       case 'allowBlobFiles':
         this.#read(id, () => {
-          this.#blobs ??= this.#openBlobs();
+          this.#space.collector ??= this.#openBlobs();
           return done;
         });
         return;
-      case 'collectBlobs':
-        this.#read(id, () => this.#collectBlobs(id, call.isSpaceLow));
+      case 'collect':
+        this.#read(id, () => this.#collect(id, call.isSpaceLow));
         return;
       case 'sync':
         this.#syncs.push(id);
@@ -338,13 +329,21 @@ class Storage {
     this.#flushReads();
     this.#flushWrites();
     let hasMoreWork = false;
-    if (this.#failure === null) this.#guard(() => (hasMoreWork = this.#reclaimer.step(isSpaceLow)));
+    if (this.#failure === null) this.#guard(() => (hasMoreWork = this.#space.flush(isSpaceLow)));
     this.#finish(id, { hasMoreWork } satisfies ReplyBody<'reclaim'>);
   }
 
-  #collectBlobs(id: number, isSpaceLow: boolean): ReplyBody<'collectBlobs'> | null {
-    const body = this.#blobs?.step(isSpaceLow).then((hasMoreWork): ReplyBody<'collectBlobs'> => ({ hasMoreWork }));
-    if (body === undefined) return { hasMoreWork: false };
+  #collect(id: number, isSpaceLow: boolean): null {
+    const toReply = (hasMoreWork: boolean): ReplyBody<'collect'> => ({ hasMoreWork });
+    this.#replyAsync(id, this.#space.collect(isSpaceLow).then(toReply));
+    return null;
+  }
+
+  #measureSpace(id: number): null {
+    const body = this.#space.measure().then((space): ReplyBody<'diskBytes'> => {
+      const { debtBytes, level0Files } = this.#db.compactionState();
+      return { bytes: directoryBytes(this.#directory), debtBytes, level0Files, space };
+    });
     this.#replyAsync(id, body);
     return null;
   }

@@ -2,9 +2,11 @@ import { findVersionLack, timelineVersion } from '../../../src/model/cluster_ver
 import { diskFull, failedPrecondition, serverIsBusy, type TypedError } from '../../../src/model/wire_errors.js';
 import { isOnlyCopy } from '../../../src/model/shard_rules.js';
 import { decodeWriteCommand } from '../../../src/net/wire/kv_codec.js';
+import { mutationSize } from '../../../src/net/wire/mutation_codec.js';
 import { authorizeWrite } from '../../access/key_authorization.js';
 import type { ClusterClock } from '../../clock/cluster_clock.js';
 import type { RevisionBounds } from '../../clock/revision_bounds.js';
+import { nearDiskWatchMs } from '../../disk_watch.js';
 import type { RestoredReplicas } from '../../history/restored_replicas.js';
 import { busyRetryAfterMs, writeBytesMax } from '../../limits.js';
 import { mirrorError } from '../../mirror/shard_mirror.js';
@@ -27,6 +29,7 @@ export interface WriteParts extends Pick<StoreParts, 'clusterVersion' | 'memory'
   readonly reservations: Reservations;
   readonly writes: KvWrites;
   readonly isDiskFull: () => boolean;
+  readonly reserveSpace: (bytes: number) => boolean;
 }
 
 /** A write to one shard, or a step of a transaction. */
@@ -81,13 +84,22 @@ function checkRestore(
   return lack === null ? serverIsBusy('restore', busyRetryAfterMs) : failedPrecondition('VERSION_TOO_LOW', lack);
 }
 
+function measureWrite({ mutations }: ShardWrite): number {
+  let bytes = 0;
+  for (const mutation of mutations) bytes += mutationSize(mutation);
+  return bytes;
+}
+
 function checkSpace(
-  { replicas, memory, isDiskFull }: WriteParts,
+  { replicas, memory, isDiskFull, reserveSpace }: WriteParts,
   { shardId, shard, replicaId }: ShardStateMachine,
   write: ShardWrite,
 ): TypedError | null {
   if (replicas.engine.writeBacklogBytes > memory.operations.bytesMax) {
     return serverIsBusy('engine_write_backlog', busyRetryAfterMs);
+  }
+  if (!reserveSpace(measureWrite(write)) && !isDiskFull() && addsData(write.mutations)) {
+    return serverIsBusy('disk_space', nearDiskWatchMs);
   }
   const isFull = isDiskFull() || replicas.group(shardId)?.needsFullDisk() === true;
   if (!isFull || !addsData(write.mutations)) return null;

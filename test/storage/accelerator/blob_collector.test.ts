@@ -1,10 +1,14 @@
 import t from 'tap';
 import { Prng } from '../../../src/base/prng.js';
-import type { BlobStore } from '../../../src/storage/accelerator/accelerator.js';
+import type { BlobStore, DataFiles } from '../../../src/storage/accelerator/accelerator.js';
 import { BlobCollector } from '../../../src/storage/accelerator/blob_collector.js';
-import { blobCollection, blobFileBytes, reclaimHeadroomBytes } from '../../../src/storage/limits.js';
+import { blobFileBytes } from '../../../src/storage/limits.js';
+import { collection } from '../../../src/storage/space/limits.js';
 
 const MiB = 2 ** 20;
+const flushBytes = 96 * MiB;
+/** The tables of the model are this small, so that their compactions always fit (compaction_guard.test.ts). */
+const tableFileBytes = MiB;
 const sum = (numbers: readonly number[]): number => numbers.reduce((a, b) => a + b, 0);
 
 /** Models RocksDB's accounting. Hidden garbage shows once the later writes have reached the last level. */
@@ -19,12 +23,26 @@ class Model implements BlobStore {
   copiedBytes = 0;
   nowMs = 0;
   share = 0;
-  compactionBytes = blobCollection.ample.compactionBytes;
+  views: number[] = [];
+  /** The files that views keep. */
+  pinnedBytes = 0;
   #lastFile = 0;
   readonly #collector = new BlobCollector(this, {
     releasedBytes: () => this.releasedBytes,
     largeRanges: () => this.largeRanges,
-    freeBytes: () => this.capacityBytes - this.bytes,
+    writes: () => this.releasedBytes,
+    views: () => this.views,
+    room: () => {
+      const { pinnedBytes } = this;
+      const listedBytes = this.bytes + pinnedBytes;
+      return {
+        bytes: this.capacityBytes - listedBytes - flushBytes,
+        reservedBytes: blobFileBytes,
+        pinnedBytes,
+        listedBytes,
+        unfinishedBytes: 0,
+      };
+    },
     isBusy: () => this.share > 0,
     nowMs: () => this.nowMs,
   });
@@ -41,26 +59,29 @@ class Model implements BlobStore {
     this.blobs.push({ number: ++this.#lastFile, bytes, garbageBytes: 0, hiddenBytes: bytes * hiddenShare });
   }
 
-  async limitCompactions(bytes: number): Promise<void> {
-    this.compactionBytes = bytes;
+  async limitCompactions(): Promise<void> {}
+
+  async flush(): Promise<void> {}
+
+  async rewrite(): Promise<boolean> {
+    throw new Error('every compaction fits');
   }
 
-  async listFiles() {
-    const upper = Array.from({ length: this.depth }, (_, at) => ({
-      level: 6 - this.depth + at,
-      bytes: 0,
-      oldestBlob: 0,
-    }));
-    const last = { level: 6, bytes: this.tableBytes, oldestBlob: this.blobs[0]?.number ?? 0 };
-    return { blobs: this.blobs, tables: [...upper, last].map((table) => ({ ...table, hasLargeValues: false })) };
+  async listFiles(): Promise<DataFiles> {
+    const table = { oldestBlob: 0, hasLargeValues: false, firstKey: 0, lastKey: 0, isCompacting: false };
+    const upper = Array.from({ length: this.depth }, (_, at) => ({ ...table, level: 6 - this.depth + at, bytes: 0 }));
+    const oldestBlob = this.blobs[0]?.number ?? 0;
+    const last = { ...table, level: 6, bytes: tableFileBytes, oldestBlob };
+    // The other table files have no references, and overlap nothing.
+    const others = { ...table, level: 6, bytes: this.tableBytes - tableFileBytes, firstKey: 1, lastKey: 1 };
+    const tables = [...upper, last, others].map((one, number) => ({ ...one, number }));
+    return { blobs: this.blobs, tables, levels: 7, baseLevel: 1, fileBytes: blobFileBytes, bufferedBytes: 0 };
   }
 
-  async pushDown(_flushes: boolean, bytesMax: number): Promise<boolean> {
-    if (Math.min(this.tableBytes, this.compactionBytes) > bytesMax) return false;
+  async pushDown(): Promise<void> {
     this.depth = Math.max(0, this.depth - 1);
-    if (this.depth > 0) return true;
+    if (this.depth > 0) return;
     for (const blob of this.blobs) [blob.garbageBytes, blob.hiddenBytes] = [blob.garbageBytes + blob.hiddenBytes, 0];
-    return true;
   }
 
   async relocateOldest(share: number): Promise<void> {
@@ -73,8 +94,9 @@ class Model implements BlobStore {
       const count = Math.floor(this.share * this.blobs.length);
       const liveBytes = sum(this.blobs.slice(0, count).map((blob) => blob.bytes - blob.garbageBytes));
       for (let left = liveBytes; left > 0; left -= blobFileBytes) this.add(Math.min(left, blobFileBytes));
-      if (this.bytes > this.capacityBytes) throw new Error('a relocation has filled the disk');
-      this.blobs.splice(0, count);
+      if (this.bytes + this.pinnedBytes > this.capacityBytes) throw new Error('a relocation has filled the disk');
+      const copied = this.blobs.splice(0, count);
+      if (this.views.length > 0) this.pinnedBytes += sum(copied.map(({ bytes }) => bytes));
       this.copiedBytes += liveBytes;
     }
     if (this.share !== 0) throw new Error('RocksDB keeps relocating');
@@ -89,16 +111,19 @@ t.test('space returns wherever the garbage is, with little free space and at mos
     const [files, deadShare, isSpaceLow] = [prng.int(30, 200), 0.9 * prng.random(), prng.chance(0.3)];
     const firstDead = prng.chance(0.5) ? 0 : prng.int(0, files);
     for (let at = 0; at < files; at++) model.add(prng.int(1, 64) * MiB, at >= firstDead ? deadShare : 0);
-    model.tableBytes = model.bytes * prng.random() ** 4;
+    model.tableBytes += model.bytes * prng.random() ** 4;
     model.depth = prng.int(1, 4);
-    model.capacityBytes = model.bytes + reclaimHeadroomBytes + blobFileBytes * (prng.chance(0.5) ? 2.01 : 1_000);
+    model.capacityBytes = model.bytes + flushBytes + blobFileBytes * (prng.chance(0.5) ? 2.05 : 1_000);
     // After a restart, or among many small rows, the estimate misses what was released.
     if (prng.chance(0.7)) model.releasedBytes = model.bytes - model.liveBytes;
-    else model.nowMs = blobCollection.pushIntervalMsMin + model.tableBytes / blobCollection.pushBytesPerMs;
+    else model.nowMs = collection.pushIntervalMsMin + model.tableBytes / collection.pushBytesPerMs;
+    const bytesBefore = model.bytes;
     await model.runUntilRest(isSpaceLow);
     const [size, copies] = [model.bytes / model.liveBytes, model.copiedBytes / model.liveBytes];
-    if (size > (isSpaceLow ? 1.03 : 1.5) || copies > 1.01)
-      failures.push(`seed ${seed}: size ${size}, ${copies} copies`);
+    const { gainShare } = isSpaceLow ? collection.scarce : collection.ample;
+    const gain = (bytesBefore - model.bytes + 1) / model.copiedBytes;
+    if (size > (isSpaceLow ? 1 + gainShare + collection.scarce.deadShare : 1.5) || copies > 1.01 || gain < gainShare)
+      failures.push(`seed ${seed}: size ${size}, ${copies} copies, gain ${gain}`);
   }
   t.strictSame(failures, []);
 });
@@ -125,14 +150,14 @@ t.test('values are not copied while replicas leave, but soon afterwards', async 
   const model = newFullModel();
   await removeReplicas(model, 15, 5_000);
   t.equal(model.copiedBytes, 0);
-  model.nowMs += blobCollection.removals.gapMs;
+  model.nowMs += collection.removals.gapMs;
   await model.runUntilRest();
   t.ok(model.bytes < 1.5 * model.liveBytes);
 });
 
 t.test('removals delay a relocation only for a limited time, and not if space matters', async (t) => {
   const slow = newFullModel();
-  await removeReplicas(slow, 15, blobCollection.removals.waitMsMax / 4);
+  await removeReplicas(slow, 15, collection.removals.waitMsMax / 4);
   t.ok(slow.copiedBytes > 0, 'the removals take long');
 
   const full = newFullModel();
@@ -142,7 +167,7 @@ t.test('removals delay a relocation only for a limited time, and not if space ma
 
   const growing = newFullModel();
   await removeReplicas(growing, 10, 5_000);
-  growing.add(2 * blobCollection.removals.growthShare * growing.bytes);
+  growing.add(2 * collection.removals.growthShare * growing.bytes);
   await removeReplicas(growing, 1, 5_000);
   t.ok(growing.copiedBytes > 0, 'the files grow');
 });
@@ -161,7 +186,7 @@ t.test('nothing is copied while not even one file fits', async (t) => {
   const model = new Model();
   for (let at = 0; at < 10; at++) model.add(blobFileBytes, 0.5);
   model.releasedBytes = model.bytes / 2;
-  model.capacityBytes = model.bytes + reclaimHeadroomBytes + MiB;
+  model.capacityBytes = model.bytes + flushBytes + MiB;
   await model.runUntilRest(true);
   t.equal(model.copiedBytes, 0);
   model.capacityBytes += blobFileBytes;
@@ -169,14 +194,43 @@ t.test('nothing is copied while not even one file fits', async (t) => {
   t.equal(model.bytes, model.liveBytes);
 });
 
-t.test('a push that does not fit waits for space', async (t) => {
-  const model = new Model();
-  for (let at = 0; at < 10; at++) model.add(blobFileBytes, 0.5);
-  [model.tableBytes, model.depth, model.releasedBytes] = [500 * MiB, 3, 320 * MiB];
-  model.capacityBytes = model.bytes + reclaimHeadroomBytes + MiB;
-  for (let round = 0; round < 10; round++) await model.runUntilRest(true);
-  t.equal(model.depth, 3);
-  model.capacityBytes += 2 * blobFileBytes;
+t.test('a full disk does not copy many old values to free a few new ones', async (t) => {
+  const model = newFullModel();
+  model.add(blobFileBytes, 0.9);
+  model.releasedBytes = model.bytes - model.liveBytes;
   await model.runUntilRest(true);
-  t.equal(model.bytes, model.liveBytes);
+  t.equal(model.copiedBytes, 0);
+});
+
+function newHalfDeadModel(): Model {
+  const model = new Model();
+  for (let at = 0; at < 20; at++) model.add(blobFileBytes, 0.5);
+  model.releasedBytes = model.bytes / 2;
+  return model;
+}
+
+t.test('nothing is copied while a view keeps the old files', async (t) => {
+  for (const isSpaceLow of [false, true]) {
+    const model = newHalfDeadModel();
+    model.views = [1];
+    await model.runUntilRest(isSpaceLow);
+    model.views = [1, 2];
+    await model.runUntilRest(isSpaceLow);
+    t.equal(model.copiedBytes, 0);
+    model.views = [];
+    await model.runUntilRest(isSpaceLow);
+    t.ok(model.bytes < 1.5 * model.liveBytes);
+  }
+});
+
+t.test('views that overlap without a gap do not stop collection, and pin only a part of the free space', async (t) => {
+  const model = newHalfDeadModel();
+  const capacityBytes = model.bytes + flushBytes + 6 * blobFileBytes;
+  model.capacityBytes = capacityBytes;
+  for (let view = 1; view <= 20; view++) {
+    [model.views, model.pinnedBytes] = [[view], 0];
+    await model.runUntilRest();
+    t.ok(capacityBytes - model.bytes - model.pinnedBytes >= flushBytes + 2 * blobFileBytes);
+  }
+  t.ok(model.bytes < 1.5 * model.liveBytes);
 });

@@ -108,6 +108,10 @@ export class SnapshotReceiver {
     return peer;
   }
 
+  get stagedBytes(): number {
+    return [...this.#stagedBytes.values()].reduce((sum, staged) => sum + staged, 0);
+  }
+
   /**
    * Asks the store whether to accept the snapshot. Older snapshots get priority when space is short, because
    * otherwise none might complete.
