@@ -10,6 +10,8 @@ const nearReserves = 8;
 /** The disk is then measured this often while writers wait, or while the log grows by a share of the reserve. */
 export const nearDiskWatchMs = 100;
 const nearGrowthShare = 1 / 64;
+/** An urgent collection continues until this many reserves are free, so that writers need not wait again at once. */
+const recoveredReserves = 2;
 
 /** What the store does with the state of its disk. */
 export interface DiskUsers {
@@ -42,7 +44,7 @@ export class DiskWatch {
   #measuredAddress = 0;
   /** The calls of Engine.reclaimSpace() that have not resolved. */
   #collections = 0;
-  /** True if writers have waited since the engine was last told. */
+  /** True if the last of those calls said that space is low. */
   #isCollectionUrgent = false;
 
   constructor(parts: StoreParts, users: DiskUsers) {
@@ -106,8 +108,11 @@ export class DiskWatch {
 
   #collect(): void {
     const { engine, logger } = this.#parts;
+    const { freeBytes, reservedBytes } = this.space;
+    const continues =
+      this.#collections > 0 && this.#isCollectionUrgent && freeBytes < recoveredReserves * reservedBytes;
+    this.#isCollectionUrgent = continues || !this.acceptsReplicas;
     this.#collections++;
-    this.#isCollectionUrgent = !this.acceptsReplicas;
     void engine
       .reclaimSpace(this.#isCollectionUrgent)
       .catch((error: unknown) => {
