@@ -57,6 +57,6 @@ export const transactionCall: Call<Body, TransactionCallOptions, Parsed, Promise
       const failed = checked.listFailed(value);
       return failed.length === 0 ? { revision } : { failed };
     };
-    return core.rounds.run({ checks: checked.checks, mutations: checked.mutations }, context, run, toOutcome);
+    return core.rounds.run({ ...checked, mutations: checked.mutations }, context, run, toOutcome);
   },
 };

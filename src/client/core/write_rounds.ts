@@ -1,5 +1,6 @@
 import type { Runtime, TimerHandle } from '../../base/runtime.js';
 import { toMapKey } from '../../model/encoded_key.js';
+import { Signals } from './abort_signals.js';
 
 /** The losses to other callers of the client after which a round begins. A single race causes none. */
 const lossesBeforeRound = 3;
@@ -13,13 +14,23 @@ const roundMsMax = 1_000;
 const countLifetimeMs = 2_000;
 /** A key is forgotten this long after its last loss. */
 const keyLifetimeMs = roundMsMax + countLifetimeMs;
+/** The share of an entry's TTL that counts as the time of its write. A lease is first renewed after that share. */
+const ttlShare = 0.25;
 /** The keys that a client tracks. Further ones get no rounds meanwhile. */
 const trackedKeysMax = 4_096;
 
 export interface RoundWrite {
   /** A swap has no revision, unless it requires the absence of its key. */
   readonly checks: readonly { readonly key: Buffer; readonly revision?: number | undefined }[];
-  readonly mutations: readonly { readonly key: Buffer }[];
+  readonly mutations: readonly RoundMutation[];
+  /** Whether a frontend's caller may delay the other writers of a key. By default, it may. */
+  readonly mayHold?: ((key: Buffer) => boolean) | undefined;
+}
+
+interface RoundMutation {
+  readonly key: Buffer;
+  readonly expireInMs?: number | null | undefined;
+  readonly expiresAtMs?: number | undefined;
 }
 
 /** The revision of an applied write, or the indexes of the checks that have failed. */
@@ -29,6 +40,11 @@ export type RoundOutcome = { readonly revision: number } | { readonly failed: re
 interface CallLimits {
   readonly deadlineMs: number;
   readonly signal: AbortSignal | undefined;
+}
+
+interface WithheldResult {
+  detach: (() => void) | null;
+  readonly release: () => void;
 }
 
 /**
@@ -43,6 +59,7 @@ export class WriteRounds {
   readonly #runtime: Runtime;
   /** The keys on which a check has recently failed, in the order of their last losses. */
   readonly #keys = new Map<string, KeyRounds>();
+  readonly #signals = new Signals<WithheldResult>(({ release }) => release());
 
   constructor(runtime: Runtime) {
     this.#runtime = runtime;
@@ -55,19 +72,34 @@ export class WriteRounds {
 
   /** Calls `attempt` once and synchronously. */
   async run<Result>(
-    { checks, mutations }: RoundWrite,
-    limits: CallLimits,
+    { checks, mutations, mayHold = () => true }: RoundWrite,
+    { deadlineMs, signal }: CallLimits,
     attempt: () => Promise<Result>,
     toOutcome: (result: Result) => RoundOutcome,
   ): Promise<Result> {
     if (this.#keys.size > 0) for (const rounds of this.#find(mutations)) rounds.recordAttempt();
+    const sentMs = this.#runtime.nowMs();
     const result = await attempt();
     const outcome = toOutcome(result);
-    if ('failed' in outcome) this.#recordLosses(outcome.failed.flatMap((at) => checks[at] ?? []));
-    else if (this.#keys.size > 0) {
+    if ('failed' in outcome) {
+      const lost = outcome.failed.flatMap((at) => checks[at] ?? []);
+      this.#recordLosses(lost, mayHold);
+    } else if (this.#keys.size > 0) {
+      // The caller must be able to use or renew the entries that it has written before they expire.
+      const limits = { deadlineMs: Math.min(deadlineMs, sentMs + ttlShare * this.#findTtlMs(mutations)), signal };
       await Promise.all(Array.from(this.#find(mutations), (rounds) => rounds.recordWin(outcome.revision, limits)));
     }
     return result;
+  }
+
+  /** Returns the shortest TTL of these mutations, or Infinity. */
+  #findTtlMs(mutations: RoundWrite['mutations']): number {
+    let shortestMs = Infinity;
+    for (const { expireInMs, expiresAtMs = 0 } of mutations) {
+      if (expiresAtMs > 0) shortestMs = Math.min(shortestMs, expiresAtMs - this.#runtime.wallMs());
+      else if (typeof expireInMs === 'number' && expireInMs > 0) shortestMs = Math.min(shortestMs, expireInMs);
+    }
+    return shortestMs;
   }
 
   #find(mutations: RoundWrite['mutations']): Set<KeyRounds> {
@@ -79,12 +111,13 @@ export class WriteRounds {
     return new Set(mutations.flatMap(({ key }) => this.#keys.get(toMapKey(key)) ?? []));
   }
 
-  #recordLosses(lost: RoundWrite['checks']): void {
+  #recordLosses(lost: RoundWrite['checks'], mayHold: (key: Buffer) => boolean): void {
     // Reading again does not help a write that requires the absence of a key.
     if (lost.some(({ revision }) => revision === 0)) return;
     for (const { key, revision = 0 } of lost) {
+      if (!mayHold(key)) continue;
       const name = toMapKey(key);
-      const rounds = this.#keys.get(name) ?? new KeyRounds(this.#runtime);
+      const rounds = this.#keys.get(name) ?? new KeyRounds(this.#runtime, this.#signals);
       this.#keys.delete(name);
       if (this.#keys.size < trackedKeysMax) this.#keys.set(name, rounds);
       rounds.recordLoss(revision);
@@ -114,6 +147,7 @@ interface Round {
 class KeyRounds {
   lastLossMs = -Infinity;
   readonly #runtime: Runtime;
+  readonly #signals: Signals<WithheldResult>;
   #losses = 0;
   #contendedSinceMs = 0;
   /** The revision of this client's last write to the key since the last counted loss, or 0. */
@@ -122,8 +156,9 @@ class KeyRounds {
   #pausedUntilMs = -Infinity;
   #round: Round | null = null;
 
-  constructor(runtime: Runtime) {
+  constructor(runtime: Runtime, signals: Signals<WithheldResult>) {
     this.#runtime = runtime;
+    this.#signals = signals;
   }
 
   /** Once the callers from before a round are back, a write that is no retry comes from a new caller. */
@@ -153,23 +188,27 @@ class KeyRounds {
     if (this.#round !== null) this.#round.retries++;
   }
 
-  /** Resolves when the caller may have its result. */
-  async recordWin(revision: number, { deadlineMs, signal }: CallLimits): Promise<void> {
+  /**
+   * Resolves when the caller may have its result. As an async function, it would take longer for a withheld
+   * result than for the one that ends the round, and so return them out of order.
+   */
+  recordWin(revision: number, { deadlineMs, signal }: CallLimits): Promise<void> {
     this.#wonRevision = Math.max(this.#wonRevision, revision);
     const round = this.#round;
-    if (round === null) return;
+    if (round === null) return Promise.resolve();
     if (++round.wins >= round.callers) this.#end(round, 'complete');
-    if (this.#round === null || signal?.aborted === true) return;
+    if (this.#round === null || signal?.aborted === true) return Promise.resolve();
     this.#prolong(round);
-    await new Promise<void>((resolve) => {
+    return new Promise((resolve) => {
       const release = (): void => {
         round.withheld.delete(release);
         timer.cancel();
-        signal?.removeEventListener('abort', release);
+        result.detach?.();
         resolve();
       };
       const timer = this.#runtime.after(Math.max(0, deadlineMs - this.#runtime.nowMs()) / 2, release);
-      signal?.addEventListener('abort', release);
+      const result: WithheldResult = { detach: null, release };
+      if (signal !== undefined) this.#signals.register(result, signal);
       round.withheld.add(release);
     });
   }

@@ -1,3 +1,4 @@
+import { getEventListeners } from 'node:events';
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { connect } from '../../../src/client/index.js';
@@ -159,4 +160,97 @@ t.test('a steady arrival of new callers is not withheld for long', async (t) => 
   };
   const longestMs = await world.resolve(arrive());
   t.ok(longestMs < 200, `${longestMs} ms`);
+});
+
+/** Runs `observe` while slow callers keep a key in rounds, the first of which lasts for most of a second. */
+async function duringRounds<T>(observe: (key: string) => Promise<T>): Promise<T> {
+  const key = await createKey();
+  const state = { isOver: false };
+  const callers = Array.from({ length: 14 }, async () => {
+    while (!state.isOver) await checking([])(key, 60);
+  });
+  const result = await observe(key);
+  state.isOver = true;
+  await Promise.all(callers);
+  return result;
+}
+
+/** Repeats a write for two seconds, and returns the time that the slowest one took. */
+async function measureSlowest(write: () => Promise<unknown>): Promise<number> {
+  let slowestMs = 0;
+  for (const endMs = runtime.nowMs() + 2_000; runtime.nowMs() < endMs; await world.pass(20)) {
+    const startMs = runtime.nowMs();
+    await write();
+    slowestMs = Math.max(slowestMs, runtime.nowMs() - startMs);
+  }
+  return slowestMs;
+}
+
+t.test('a round does not end the lease of a write that it withholds', async (t) => {
+  const lease = await world.resolve(kv.lease({ ttl: 1_000 }));
+  await world.resolve(duringRounds((key) => measureSlowest(() => kv.set(key, 1, { lease }))));
+  t.equal(lease.signal.aborted, false);
+  await world.resolve(lease.release());
+});
+
+t.test('a write returns long before any of its entries expires', async (t) => {
+  for (const expiry of [() => ({ expireInMs: 400 }), () => ({ expiresAtMs: Math.floor(runtime.wallMs()) + 400 })]) {
+    const write = (key: string): Promise<unknown> =>
+      client.write({
+        mutations: [
+          { type: 'set', key, value: '' },
+          { type: 'set', key: 'a-expiring', value: '', ...expiry() },
+        ],
+      });
+    const slowestMs = await world.resolve(duringRounds((key) => measureSlowest(() => write(key))));
+    t.ok(slowestMs <= 100, `${slowestMs} ms`);
+  }
+});
+
+t.test('withheld writes share one listener of their signal, which returns their results', async (t) => {
+  const controller = new AbortController();
+  const { signal } = controller;
+  const observe = async (key: string): Promise<number> => {
+    for (;;) {
+      const writes = Promise.all(Array.from({ length: 3 }, () => client.set(key, '', { signal })));
+      if ((await Promise.race([writes, world.pass(50).then(() => null)])) === null) {
+        t.equal(getEventListeners(signal, 'abort').length, 1);
+        controller.abort();
+        const abortedMs = runtime.nowMs();
+        await writes;
+        return runtime.nowMs() - abortedMs;
+      }
+      await world.pass(20);
+    }
+  };
+  t.equal(await world.resolve(duringRounds(observe)), 0);
+  t.equal(getEventListeners(signal, 'abort').length, 0);
+});
+
+t.test('the writes of a key return in the order of their calls', async (t) => {
+  const key = await world.resolve(createKey());
+  const returned: number[] = [];
+  const writeBurst = (): Promise<unknown> =>
+    Promise.all(Array.from({ length: 3 }, () => client.set(key, '').then((revision) => returned.push(revision))));
+  const lose = (): Promise<unknown> => client.compareAndSwap(key, 'never', '');
+  await world.resolve(Promise.all([measureSlowest(writeBurst), measureSlowest(lose)]));
+  t.ok(returned.every((revision, at) => revision >= (returned[at - 1] ?? 0)));
+});
+
+t.test('a caller that may not hold a key delays none of its writers', async (t) => {
+  const mayHold = (): boolean => false;
+  const mutations = [{ type: 'set', key: Buffer.from('a-own'), value: '' }] as const;
+  const losers = {
+    write: (key: Buffer) => {
+      const request = { checks: [{ key, revision: 1 }], mutations, mayHold };
+      return client.write(request);
+    },
+    transaction: (key: Buffer) =>
+      client.transaction(() => Promise.resolve([0]), {
+        checked: { checks: [{ key, revision: 1 }], mutations, mayHold, listFailed: (failed) => failed },
+      }),
+  };
+  for (const [name, lose] of Object.entries(losers)) {
+    t.equal(await world.resolve(measureStalls((key) => measureSlowest(() => lose(Buffer.from(key))))), 0, name);
+  }
 });
