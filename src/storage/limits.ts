@@ -102,8 +102,6 @@ export const scanReadAhead = {
   /** A longer page is usually followed by more, so the blobs of several pages are fetched. */
   longPageRowsMin: readAheadRowsMin,
   pages: 4,
-  /** Further scans get no help meanwhile, so that advice cannot queue up in the shared pool. */
-  jobsMax: 2,
 } as const;
 /** A load ingests only the rows after this many bytes. A smaller load is not worth a file and its syncs. */
 export const ingestAfterBytes = 4 * 1024 * 1024;

@@ -10,7 +10,6 @@ import {
   readAheadRowsMin,
   readWindowBytesMin,
   scanCheckpointStride,
-  scanReadAhead,
   tableDictionaryBufferBytes,
   tableWritebackBytes,
 } from '../limits.js';
@@ -80,11 +79,12 @@ export class NativeAccelerator implements Accelerator {
   }
 
   readBlobsAhead({ start, end, reverse, limit, maxBytes }: RangeScan): void {
-    if (this.#readsAhead.size >= scanReadAhead.jobsMax || Buffer.compare(start, end) >= 0) return;
-    // The job ignores unreadable files, because the scan reports them.
-    const job = inSharedPool(() =>
-      this.#addon.readBlobsAhead(this.#db, start, end, reverse, limit, maxBytes, scanCheckpointStride),
-    ).finally(() => this.#readsAhead.delete(job));
+    const isPoolFull = inSharedPool.activeCount + inSharedPool.pendingCount >= inSharedPool.concurrency;
+    if (isPoolFull || Buffer.compare(start, end) >= 0) return;
+    // The pool would start the job only after this thread has read the page itself. The job ignores unreadable
+    // files, because the scan reports them.
+    const started = this.#addon.readBlobsAhead(this.#db, start, end, reverse, limit, maxBytes, scanCheckpointStride);
+    const job = inSharedPool(() => started).finally(() => this.#readsAhead.delete(job));
     this.#readsAhead.add(job);
   }
 

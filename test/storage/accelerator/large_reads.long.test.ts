@@ -130,10 +130,17 @@ void t.test('the blobs of a cold page are fetched in either direction, within it
       limit,
       maxBytes,
     });
+    // The storage thread reads its page without returning to the event loop.
+    const deadlineMs = Date.now() + 5_000;
+    while (diskReadBytes(process.pid) - before < 500 * valueBytes && Date.now() < deadlineMs);
+    const earlyRows = (diskReadBytes(process.pid) - before) / valueBytes;
     await db.close();
     const rows = (diskReadBytes(process.pid) - before) / valueBytes;
     // A file system in memory reads nothing.
-    t.ok(rows === 0 || (rows >= 1_000 && rows < 1_500), `it has read the bytes of ${Math.round(rows)} rows`);
+    t.ok(
+      rows === 0 || (earlyRows >= 500 && rows >= 1_000 && rows < 1_500),
+      `it has read the bytes of ${Math.round(rows)} rows`,
+    );
   }
 });
 
