@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -130,6 +131,7 @@ func (a *Atomic) Commit(ctx context.Context) (AtomicResult, error) {
 	if err != nil {
 		return AtomicResult{}, err
 	}
+	sent := time.Now()
 	a.client.rounds.recordAttempt(a.mutations)
 	response, err := a.client.sendCommit(ctx, planCommit(request, a.messages))
 	if response == nil && err == nil {
@@ -139,7 +141,7 @@ func (a *Atomic) Commit(ctx context.Context) (AtomicResult, error) {
 		return AtomicResult{}, err
 	}
 	if response.Applied {
-		a.client.rounds.recordWin(ctx, a.mutations, response.Revision)
+		a.client.rounds.recordWin(ctx, sent, a.mutations, response.Revision)
 	} else {
 		a.client.rounds.recordLosses(a.checks, response.FailedChecks)
 	}

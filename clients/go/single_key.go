@@ -79,11 +79,11 @@ func (c *Client) write(ctx context.Context, key Key, mutation *kvpb.Mutation, le
 		return 0, nil, err
 	}
 	if c.rounds.isUsed.Load() {
-		changed := []*gatewaypb.Mutation{{Key: mutation.Key}}
+		sent, changed := time.Now(), []*gatewaypb.Mutation{{Key: mutation.Key, TtlMs: mutation.ExpireInMs}}
 		c.rounds.recordAttempt(changed)
 		defer func() {
 			if failure == nil {
-				c.rounds.recordWin(ctx, changed, uint64(revision))
+				c.rounds.recordWin(ctx, sent, changed, uint64(revision))
 			}
 		}()
 	}

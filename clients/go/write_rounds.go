@@ -21,6 +21,7 @@ const (
 	callerCountLifetime = 2 * time.Second
 	roundKeyLifetime    = roundMax + callerCountLifetime
 	roundKeysMax        = 4096
+	roundTTLDivisor     = 4
 	uncountedCallers    = math.MaxInt
 )
 
@@ -80,7 +81,7 @@ func (r *writeRounds) recordAttempt(mutations []*gatewaypb.Mutation) {
 }
 
 // recordWin returns when the caller may have the result of its write.
-func (r *writeRounds) recordWin(ctx context.Context, mutations []*gatewaypb.Mutation, revision uint64) {
+func (r *writeRounds) recordWin(ctx context.Context, sent time.Time, mutations []*gatewaypb.Mutation, revision uint64) {
 	var withholding []*round
 	r.visit(mutations, func(k *keyRounds) {
 		if k.wonRevision = max(k.wonRevision, revision); k.round == nil {
@@ -96,10 +97,16 @@ func (r *writeRounds) recordWin(ctx context.Context, mutations []*gatewaypb.Muta
 	if len(withholding) == 0 {
 		return
 	}
-	until := time.Now().Add(roundMax)
+	left := 2 * roundMax
 	if deadline, hasDeadline := ctx.Deadline(); hasDeadline {
-		until = time.Now().Add(time.Until(deadline) / 2)
+		left = time.Until(deadline)
 	}
+	for _, mutation := range mutations {
+		if mutation.TtlMs > 0 {
+			left = min(left, time.Duration(mutation.TtlMs)*time.Millisecond/roundTTLDivisor-time.Since(sent))
+		}
+	}
+	until := time.Now().Add(left / 2)
 	for _, current := range withholding {
 		sleep(ctx, current.ended, time.Until(until))
 	}

@@ -16,6 +16,7 @@ type contendedRegister struct {
 	rounds   writeRounds
 	mutex    sync.Mutex
 	revision uint64
+	ttlMs    uint64
 }
 
 func (c *contendedRegister) read() uint64 {
@@ -27,7 +28,7 @@ func (c *contendedRegister) read() uint64 {
 
 func (c *contendedRegister) write(revision uint64) bool {
 	checks := []*gatewaypb.Check{{Key: []byte("k"), Revision: revision}}
-	mutations := []*gatewaypb.Mutation{{Key: []byte("k")}}
+	sent, mutations := time.Now(), []*gatewaypb.Mutation{{Key: []byte("k"), TtlMs: c.ttlMs}}
 	c.rounds.recordAttempt(mutations)
 	time.Sleep(time.Millisecond)
 	c.mutex.Lock()
@@ -37,7 +38,7 @@ func (c *contendedRegister) write(revision uint64) bool {
 	}
 	c.mutex.Unlock()
 	if isApplied {
-		c.rounds.recordWin(context.Background(), mutations, revision+1)
+		c.rounds.recordWin(context.Background(), sent, mutations, revision+1)
 	} else {
 		c.rounds.recordLosses(checks, []uint32{0})
 	}
@@ -87,5 +88,26 @@ func TestCallerThatCannotWinCostsOthersLittle(t *testing.T) {
 		if loser.Wait(); wins < 2000 {
 			t.Errorf("only %d of 2500 possible writes", wins)
 		}
+	})
+}
+
+func TestWriteReturnsLongBeforeItsEntryExpires(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		register, end := &contendedRegister{revision: 1, ttlMs: 400}, time.Now().Add(2*time.Second)
+		var callers sync.WaitGroup
+		for range 14 {
+			callers.Go(func() {
+				for time.Now().Before(end) {
+					revision := register.read()
+					time.Sleep(60 * time.Millisecond)
+					sent := time.Now()
+					if register.write(revision); time.Since(sent) > 100*time.Millisecond {
+						t.Errorf("a write took %v", time.Since(sent))
+						return
+					}
+				}
+			})
+		}
+		callers.Wait()
 	})
 }

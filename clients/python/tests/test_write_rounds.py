@@ -50,7 +50,7 @@ class Register:
         await asyncio.sleep(0.001)
         return self.revision
 
-    async def write(self, revision: int) -> bool:
+    async def write(self, revision: int, ttl_ms: int = 0) -> bool:
         async def apply() -> bool:
             await asyncio.sleep(0.001)
             is_applied = revision == self.revision
@@ -59,7 +59,7 @@ class Register:
 
         checks = [Check(key=b"k", revision=revision)]
         return await self.rounds.run(
-            checks, [b"k"], 10, apply(), lambda is_applied: revision + 1 if is_applied else [0]
+            checks, [b"k"], [ttl_ms], 10, apply(), lambda is_applied: revision + 1 if is_applied else [0]
         )
 
 
@@ -94,3 +94,19 @@ def test_a_caller_that_cannot_win_costs_the_others_little() -> None:
         return wins
 
     assert sum(simulate(count_wins(True), count_wins(False))) >= 2000
+
+
+def test_a_write_returns_long_before_its_entry_expires() -> None:
+    register = Register()
+
+    async def measure_slowest_ms() -> int:
+        loop, slowest = asyncio.get_running_loop(), 0.0
+        while is_before(2):
+            revision = await register.read()
+            await asyncio.sleep(0.06)
+            sent = loop.time()
+            await register.write(revision, ttl_ms=400)
+            slowest = max(slowest, loop.time() - sent)
+        return round(slowest * 1000)
+
+    assert max(simulate(*(measure_slowest_ms() for _ in range(14)))) <= 100

@@ -127,11 +127,11 @@ class AsyncClient:
             return (await self._router.execute(encoded, write, len(data), deadline - now())).write.revision
 
         leased = write_leased({encoded: LeasedPut(lease, data, tag)}, deadline, send, int)
-        return await self._gateway.rounds.follow(encoded, seconds, leased, int)
+        return await self._gateway.rounds.follow(encoded, write.mutations[0].expire_in_ms, seconds, leased, int)
 
     def _write_key(self, key: bytes, write: WriteCommand, size: int, timeout: float) -> Awaitable[BatchResult]:
         sent = self._router.execute(key, write, size, timeout)
-        return self._gateway.rounds.follow(key, timeout, sent, _read_revision)
+        return self._gateway.rounds.follow(key, write.mutations[0].expire_in_ms, timeout, sent, _read_revision)
 
     async def delete(self, key: Key, *, timeout: Duration | None = None) -> bool:
         """Removes an entry, and returns whether it existed."""

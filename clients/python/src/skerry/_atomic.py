@@ -126,6 +126,7 @@ class AtomicBuilder:
         response = await self._gateway.rounds.run(
             request.checks,
             [one.key for one in request.mutations],
+            (one.ttl_ms for one in request.mutations),
             deadline - now(),
             write,
             lambda written: written.revision if written.applied else written.failed_checks,

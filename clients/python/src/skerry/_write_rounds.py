@@ -6,7 +6,7 @@ reasons are those of src/client/core/write_rounds.ts.
 
 import asyncio
 import math
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from typing import Literal, TypeVar
 
 from skerry._proto.gateway_pb2 import Check
@@ -20,6 +20,7 @@ _ROUND_MAX = 1.0
 _COUNT_LIFETIME = 2.0
 _KEY_LIFETIME = _ROUND_MAX + _COUNT_LIFETIME
 _TRACKED_KEYS_MAX = 4096
+_TTL_SHARE = 0.25
 
 
 def _loop_time() -> float:
@@ -109,27 +110,31 @@ class WriteRounds:
         # The keys on which a check has recently failed, in the order of their last losses.
         self._keys: dict[bytes, _KeyRounds] = {}
 
-    def follow(self, key: bytes, timeout: float, write: Awaitable[T], to_revision: Callable[[T], int]) -> Awaitable[T]:
+    def follow(
+        self, key: bytes, ttl_ms: int, timeout: float, write: Awaitable[T], to_revision: Callable[[T], int]
+    ) -> Awaitable[T]:
         """Like run(), for a write of one key without a check."""
-        return self.run((), [key], timeout, write, to_revision) if key in self._keys else write
+        return self.run((), [key], [ttl_ms], timeout, write, to_revision) if key in self._keys else write
 
     async def run(
         self,
         checks: Sequence[Check],
         changed: Sequence[bytes],
+        ttls_ms: Iterable[int],
         timeout: float,
         write: Awaitable[T],
         to_outcome: Callable[[T], int | Sequence[int]],
     ) -> T:
         """`to_outcome` returns the revision of an applied write, or the indexes of the failed checks."""
-        deadline = _loop_time() + timeout
+        sent = _loop_time()
         for rounds in self._find(changed):
             rounds.record_attempt()
         result = await write
         if not isinstance(outcome := to_outcome(result), int):
             self._record_losses([checks[at] for at in outcome])
         elif ends := [end for rounds in self._find(changed) if (end := rounds.record_win(outcome)) is not None]:
-            await asyncio.wait(ends, timeout=(deadline - _loop_time()) / 2)
+            limit = min([timeout, *(_TTL_SHARE * ttl_ms / 1000 for ttl_ms in ttls_ms if ttl_ms > 0)])
+            await asyncio.wait(ends, timeout=(sent + limit - _loop_time()) / 2)
         return result
 
     def _find(self, changed: Sequence[bytes]) -> list[_KeyRounds]:
