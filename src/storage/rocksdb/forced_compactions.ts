@@ -1,5 +1,5 @@
 import { setImmediate as nextIteration } from 'node:timers/promises';
-import { fillKey } from '../keys.js';
+import { fillKey, firstKey } from '../keys.js';
 import { engineKeyBytesMax } from '../limits.js';
 import { collectedBlobFilesMin, selectOldestQuarter } from './binding_space.js';
 import { type FileList, type ListedTable, sumBytes } from './file_list.js';
@@ -117,7 +117,7 @@ export class ForcedCompactions {
       const keys = Array.from({ length }, (_, number) => toKey(slice, number));
       for (const key of keys) batch.delete(key);
       batch.write(false);
-      for (const key of keys) this.#onTombstone(key);
+      if (prefix.compare(firstKey) >= 0) for (const key of keys) this.#onTombstone(key);
       await nextIteration();
     }
   }

@@ -1,186 +1,147 @@
-import { setImmediate as nextIteration } from 'node:timers/promises';
-import { fillKey } from '../keys.js';
-import { engineKeyBytesMax } from '../limits.js';
-import { collectedBlobFilesMin, selectOldestQuarter } from './binding_space.js';
-import { type FileList, type ListedTable, sumBytes } from './file_list.js';
-import type { Database } from './rocksdb_binding.js';
+import type { Collector, CollectorSpace, Room, Surroundings } from '../space/collector.js';
+import { selectOldestQuarter } from './binding_space.js';
+import { type FileList, sumBytes } from './file_list.js';
+import { ForcedCompactions, type Push } from './forced_compactions.js';
+import { HiddenBytes, measureKeptBytes, sumGarbage } from './hidden_bytes.js';
+import { type Database, toErrorCode } from './rocksdb_binding.js';
 
 const mib = 1024 * 1024;
-/** Collection starts at this share of dead bytes, and relocation ends at that share of garbage. */
+/**
+ * Shares of all table and blob files. A push needs `deadShare` of dead bytes, of which `hiddenShare` are hidden.
+ * A relocation runs from `startShare` of known garbage down to `stopShare`. Neither runs for less than `bytesMin`.
+ */
 const thresholds = {
-  ample: { startShare: 0.25, stopShare: 0.15, bytesMin: 32 * mib },
-  scarce: { startShare: 0.05, stopShare: 0.1, bytesMin: 16 * mib },
+  ample: { deadShare: 0.25, hiddenShare: 0.05, startShare: 0.25, stopShare: 0.15, bytesMin: 32 * mib },
+  scarce: { deadShare: 0.02, hiddenShare: 0.02, startShare: 0.1, stopShare: 0.1, bytesMin: 8 * mib },
 } as const;
-/** The tombstones of the first attempt to push a table down. Each further attempt has four times as many. */
-const firstTombstones = 16_384;
-/** The most tombstones of one push: some seconds of CPU time, and enough for rows of 200 bytes on average. */
-const pushTombstonesMax = 1_500_000;
-/** The most flushes of one push, which under continuous writes would never find the upper levels empty. */
-const pushFlushesMax = 16;
-/** The tombstones of one write: a few milliseconds of the storage thread. */
-const sliceTombstones = 1_024;
-/** Follows the first key of a table, so that hardly any row lies between the two. */
-const separator = Buffer.from('\0\0\0\0push');
-/** `harper` puts a value of this size into a blob file. */
-const paddingBytes = 2_048;
-
-export type CollectedDatabase = Pick<
-  Database,
-  'compact' | 'compactionState' | 'newBatch' | 'openCursor' | 'prepareFlush'
-> & { listFiles(): FileList };
-
-/** What the collector observes of its storage thread. */
-export interface PlainSurroundings {
-  /** An estimate of the bytes that are dead, although no compaction has found that yet. */
-  hiddenBytes(): number;
-  /** Reports that a push has ended which began with this many hidden bytes. */
-  onPushed(hiddenBytes: number): void;
-  /** Whether the disk has room for a flush, and for the compaction that follows it. */
-  hasRoom(): boolean;
-  /** Reports the tombstone of a key that had no row. */
-  onTombstone(key: Buffer): void;
-}
-
-interface Push {
-  readonly hiddenBytes: number;
-  flushes: number;
-  tombstones: number;
-}
+/** With ample space, work waits until less than this share was released in this time. Until then RocksDB compacts. */
+const quiet = { ms: 4_000, share: 0.05 } as const;
+/** The estimate of the live bytes may be too low by this factor. */
+const liveMargin = 1.25;
+/** A row with the estimate of the hidden bytes, so that it survives a restart. Earlier releases ignore it. */
+const hiddenKey = Buffer.from('\0hidden');
+/** The row is rewritten when the estimate has changed by this much. */
+const savedBytesStep = 16 * mib;
 
 /**
  * Frees the space of dead values without the accelerator. RocksDB compacts a level only when it is large, so a
  * few small rows in an upper level can hide any number of dead values below them, and it collects blob files only
- * during such compactions. Each step forces one compaction, with the means that the binding has:
- *
- * - `harper` has a manual compaction of the upper levels, which also copies the values that it meets in the
- *   oldest quarter of the blob files. Tombstones of absent keys draw in the tables that refer to those files.
- * - `nxtedition` has none. But RocksDB counts each tombstone as twice the average value, so enough tombstones of
- *   absent keys make a table look large, and RocksDB then compacts it by itself.
+ * during such compactions. The collector forces these (forced_compactions.ts), but cannot limit their size or
+ * RocksDB's own. The account therefore reserves the space of the largest one (binding_space.ts).
  */
-export class PlainCollector {
-  readonly #db: CollectedDatabase;
-  readonly #around: PlainSurroundings;
-  #push: Push | null = null;
+export class PlainCollector implements Collector {
+  readonly #db: Database;
+  readonly #around: Surroundings;
+  readonly #compactions: ForcedCompactions;
+  readonly #hidden: HiddenBytes;
+  #push: (Push & { readonly mark: number }) | null = null;
   #isRelocating = false;
-  /** Makes the keys of each slice of tombstones differ from all earlier ones. */
-  #slices = 0;
-  #paddings = 0;
+  /** A full disk gets one push regardless of the estimate, which an earlier release did not keep. */
+  #hasPushed = false;
+  /** The value of the row, and the total of released bytes when it was written. */
+  #saved: { readonly hiddenBytes: number; readonly releasedBytes: number };
+  /** The last time at which much was released, and the total then. */
+  #lastRelease: { readonly atMs: number; readonly bytes: number };
 
-  constructor(db: CollectedDatabase, around: PlainSurroundings) {
+  /** `onTombstone` is told about the tombstones that the collector writes for keys without rows. */
+  constructor(db: Database, around: Surroundings, onTombstone: (key: Buffer) => void) {
     this.#db = db;
     this.#around = around;
+    this.#compactions = new ForcedCompactions(db, onTombstone);
+    this.#saved = { hiddenBytes: readHiddenBytes(db), releasedBytes: 0 };
+    this.#hidden = new HiddenBytes(db.listFiles(), this.#saved.hiddenBytes);
+    this.#lastRelease = { atMs: around.nowMs(), bytes: 0 };
   }
 
-  /** Starts background work. If it returns true, call it again soon. Calls must not overlap. */
+  get allowsFlush(): boolean {
+    const files = this.#observe();
+    const { tableCopyBytes } = this.#db.space();
+    // One flush more may precede the compaction.
+    const blobs = this.#compactions.canRelocate ? selectOldestQuarter(files.blobs, 2) : [];
+    const copiedBytes = tableCopyBytes + sumBytes(blobs) - sumGarbage(blobs);
+    // A compaction writes only what is live. This lets deletes free a disk that another program has filled.
+    const liveBytes = measureKeptBytes(files) - (this.#hasViews ? 0 : this.#hidden.bytes);
+    const { bytes, reservedBytes } = this.#around.room();
+    return Math.min(copiedBytes, liveMargin * liveBytes) <= bytes - (this.#hasViews ? reservedBytes : 0);
+  }
+
+  /** Call it after each write, so that a crash loses little of the estimate. */
+  afterWrite(): void {
+    if (this.#around.releasedBytes() - this.#saved.releasedBytes < savedBytesStep) return;
+    this.#observe();
+    this.#save();
+  }
+
+  measure({ unfinishedBytes }: Room): Promise<CollectorSpace> {
+    this.#observe();
+    const found = { hiddenBytes: this.#hidden.bytes, collectionBytes: 0 };
+    if (!this.#hasViews || this.#compactions.canRelocate || !this.#around.isBusy()) return Promise.resolve(found);
+    // A view of `nxtedition` keeps the inputs of the running compaction, so the next needs space of its own.
+    const { compactionBytes } = this.#db.space();
+    return Promise.resolve({
+      ...found,
+      compactionBytes: compactionBytes + Math.max(0, compactionBytes - unfinishedBytes),
+    });
+  }
+
   async step(isSpaceLow: boolean): Promise<boolean> {
     // The work in progress may be enough, and another flush could stall writes.
-    if (this.#db.compactionState().isBusy) return this.#push !== null || this.#isRelocating || isSpaceLow;
-    const files = this.#db.listFiles();
-    if (this.#push !== null && this.#hasEnded(this.#push, files)) {
-      this.#around.onPushed(this.#push.hiddenBytes);
+    if (this.#around.isBusy()) return isSpaceLow || this.#push !== null || this.#isRelocating;
+    const files = this.#observe();
+    if (this.#push !== null && this.#compactions.hasEnded(this.#push, files)) {
+      // A compaction keeps what a view can see.
+      if (!this.#hasViews) this.#hidden.notePushed(this.#push.mark);
       this.#push = null;
     }
+    if (Math.abs(this.#hidden.bytes - this.#saved.hiddenBytes) >= savedBytesStep) this.#save();
+    if (this.#hasViews) return false;
     this.#plan(files, isSpaceLow);
-    if ((this.#push === null && !this.#isRelocating) || !this.#around.hasRoom()) return false;
-    if (this.#db.compact !== undefined) await this.#compact(files);
-    else if (this.#push !== null) await this.#weighDown(this.#push, files);
+    if ((this.#push === null && !this.#isRelocating) || !this.allowsFlush) return false;
+    await (this.#push === null ? this.#compactions.relocate(files) : this.#compactions.continuePush(this.#push, files));
     return true;
   }
 
+  get #hasViews(): boolean {
+    return this.#around.views().length > 0;
+  }
+
+  #observe(): FileList {
+    const files = this.#db.listFiles();
+    const [atMs, bytes] = [this.#around.nowMs(), this.#around.releasedBytes()];
+    this.#hidden.update(files, bytes);
+    if (bytes - this.#lastRelease.bytes > quiet.share * measureKeptBytes(files)) this.#lastRelease = { atMs, bytes };
+    return files;
+  }
+
+  #save(): void {
+    this.#saved = { hiddenBytes: Math.round(this.#hidden.bytes), releasedBytes: this.#hidden.mark };
+    const batch = this.#db.newBatch();
+    batch.put(hiddenKey, Buffer.from(String(this.#saved.hiddenBytes)));
+    batch.write(false);
+  }
+
   #plan({ tables, blobs }: FileList, isSpaceLow: boolean): void {
-    const { startShare, stopShare, bytesMin } = isSpaceLow ? thresholds.scarce : thresholds.ample;
+    const { deadShare, hiddenShare, startShare, stopShare, bytesMin } = thresholds[isSpaceLow ? 'scarce' : 'ample'];
     const allBytes = sumBytes(tables) + sumBytes(blobs);
     const isMuch = (bytes: number, share: number): boolean => bytes >= Math.max(bytesMin, share * allBytes);
-    // Only `harper` can copy the live values out of a blob file.
-    const collected = this.#db.compact === undefined ? [] : blobs;
-    const garbageBytes = collected.reduce((total, blob) => total + blob.garbageBytes, 0);
-    const hiddenBytes = Math.min(this.#around.hiddenBytes(), allBytes - garbageBytes);
-    this.#isRelocating = isMuch(garbageBytes, this.#isRelocating ? stopShare : Math.max(startShare, stopShare));
-    const isDue = isMuch(hiddenBytes, startShare / 4) && isMuch(hiddenBytes + garbageBytes, startShare);
-    if (isDue) this.#push ??= { hiddenBytes: this.#around.hiddenBytes(), flushes: 0, tombstones: 0 };
-  }
-
-  #hasEnded({ flushes, tombstones }: Push, { tables }: FileList): boolean {
-    if (flushes === 0) return false;
-    if (this.#db.compact !== undefined || flushes >= pushFlushesMax) return true;
-    if (tables.some(({ level }) => level === 0)) return false;
-    return tombstones >= pushTombstonesMax || findSparsestTable(tables) === undefined;
-  }
-
-  async #compact({ tables, blobs }: FileList): Promise<void> {
-    if (this.#isRelocating && blobs.length < collectedBlobFilesMin) {
-      const batch = this.#db.newBatch();
-      const key = Buffer.concat([fillKey, Buffer.from([this.#paddings++ % collectedBlobFilesMin])]);
-      batch.put(key, Buffer.alloc(paddingBytes));
-      batch.write(false);
-      await this.#flush();
-      return;
-    }
-    const lastBlob = this.#isRelocating ? (selectOldestQuarter(blobs, 0).at(-1)?.number ?? 0) : 0;
-    for (const table of tables) {
-      if (table.oldestBlob !== 0 && table.oldestBlob <= lastBlob) await this.#writeTombstones(table, 1);
-    }
-    if (this.#push !== null) this.#push.flushes++;
-    this.#db.compact?.();
-  }
-
-  async #weighDown(push: Push, { tables }: FileList): Promise<void> {
-    // Without such a table, the weight makes RocksDB compact level 0 before that has four files.
-    const table = findSparsestTable(tables) ?? tables[0];
-    const count = Math.min(Math.max(firstTombstones, 3 * push.tombstones), pushTombstonesMax - push.tombstones);
-    const isLevel0Waiting = tables.some(({ level }) => level === 0);
-    const written = isLevel0Waiting ? 0 : count;
-    if (table !== undefined) await this.#writeTombstones(table, written);
-    push.tombstones += written;
-    push.flushes++;
-    await this.#flush();
-  }
-
-  async #flush(): Promise<void> {
-    for (const continueFlush = this.#db.prepareFlush(); continueFlush();) await nextIteration();
-  }
-
-  /** Deletes keys in the range of a table. Each slice first makes sure that they have no rows. */
-  async #writeTombstones(table: ListedTable, count: number): Promise<void> {
-    const prefix = Buffer.concat([Buffer.from(table.firstKeyHex, 'hex'), separator]);
-    const toKey = (slice: number, number: number): Buffer => {
-      const key = Buffer.concat([prefix], prefix.length + 6);
-      key.writeUInt32BE(slice, prefix.length);
-      key.writeUInt16BE(number, prefix.length + 4);
-      return key;
-    };
-    if (toKey(0, 0).length > engineKeyBytesMax) return;
-    const batch = this.#db.newBatch();
-    for (let left = count; left > 0; left -= sliceTombstones) {
-      const [slice, length] = [this.#slices++, Math.min(left, sliceTombstones)];
-      if (this.#hasRows(toKey(slice, 0), toKey(slice, length))) return;
-      const keys = Array.from({ length }, (_, number) => toKey(slice, number));
-      for (const key of keys) batch.delete(key);
-      batch.write(false);
-      for (const key of keys) this.#around.onTombstone(key);
-      await nextIteration();
-    }
-  }
-
-  #hasRows(start: Buffer, end: Buffer): boolean {
-    const cursor = this.#db.openCursor({ start, end, reverse: false, values: false, stepBytes: engineKeyBytesMax });
-    try {
-      return cursor.read(1).rows.length > 0;
-    } finally {
-      cursor.close();
-    }
+    const garbageBytes = this.#compactions.canRelocate ? sumGarbage(blobs) : 0;
+    const nowMs = this.#around.nowMs();
+    const mayWork = isSpaceLow || nowMs - this.#lastRelease.atMs >= quiet.ms;
+    this.#isRelocating = mayWork && isMuch(garbageBytes, this.#isRelocating ? stopShare : startShare);
+    const hidesMuch = isMuch(this.#hidden.bytes, hiddenShare) && isMuch(this.#hidden.bytes + garbageBytes, deadShare);
+    const isDue = (mayWork && hidesMuch) || (isSpaceLow && !this.#hasPushed);
+    if (this.#push !== null || !isDue) return;
+    this.#hasPushed = true;
+    this.#push = { mark: this.#hidden.mark, flushes: 0, tombstones: 0 };
   }
 }
 
-/** Returns the table between level 0 and the last level that covers the most bytes for its own size. */
-function findSparsestTable(tables: readonly ListedTable[]): ListedTable | undefined {
-  const lastLevel = tables.at(-1)?.level ?? 0;
-  const lowest = tables.filter(({ level }) => level === lastLevel);
-  const rate = ({ firstKeyHex, lastKeyHex, bytes }: ListedTable): number =>
-    sumBytes(lowest.filter((other) => other.firstKeyHex <= lastKeyHex && other.lastKeyHex >= firstKeyHex)) / bytes;
-  return tables
-    .filter(({ level }) => level > 0 && level < lastLevel)
-    .map((table) => ({ table, ratio: rate(table) }))
-    .filter(({ ratio }) => ratio > 0)
-    .sort((a, b) => b.ratio - a.ratio)[0]?.table;
+function readHiddenBytes(db: Database): number {
+  try {
+    return Number(db.getMany([hiddenKey])[0]?.toString() ?? 0);
+  } catch (error) {
+    // The estimate is not worth a failed start. The reads of other rows report the corruption.
+    if (toErrorCode(error) === 'corruption') return 0;
+    throw error;
+  }
 }

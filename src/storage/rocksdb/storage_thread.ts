@@ -24,6 +24,7 @@ import { BatchApplier } from './batch_applier.js';
 import { LiveScans } from './live_scans.js';
 import { type BindingName, bindingNames, loadBinding } from './load_binding.js';
 import { OpenLoaders } from './open_loaders.js';
+import { PlainCollector } from './plain_collector.js';
 import { type GetRequest, PointReads } from './point_reads.js';
 import { type PageFormat, toPageReply } from './reader_jobs.js';
 import { BufferCollector } from '../buffer_collector.js';
@@ -87,6 +88,8 @@ class Storage {
   readonly #gets: PointReads;
   readonly #scans: LiveScans;
   readonly #space: SpaceKeeper;
+  /** Only an engine without the accelerator has one. */
+  readonly #plainCollector: PlainCollector | undefined;
   readonly #openBlobs: () => BlobCollector | undefined;
   readonly #views = new Map<number, RocksdbView>();
   readonly #loaders: OpenLoaders;
@@ -121,6 +124,10 @@ class Storage {
     this.#applier = new BatchApplier(db, this.#sizes, this.#emptySpans, clock);
     const activity = { sizes: this.#sizes, applier: this.#applier, views: () => [...this.#views.keys()] };
     this.#space = new SpaceKeeper(db, directory, { ...activity, nowMs: clock.nowMs });
+    const onTombstone = (key: Buffer): void => this.#emptySpans.noteDelete(key);
+    if (db.accelerator === undefined)
+      this.#plainCollector = new PlainCollector(db, this.#space.surroundings, onTombstone);
+    this.#space.collector = this.#plainCollector;
     // RocksDB gives a quarter of its jobs to flushes.
     const slots = Math.max(1, backgroundJobs - Math.max(1, Math.floor(backgroundJobs / 4)));
     this.#openBlobs = () =>
@@ -350,6 +357,7 @@ class Storage {
 
   #flushWrites(): void {
     if (this.#failure === null && this.#applier.dirty) this.#guard(() => this.#applier.flush(false));
+    if (this.#failure === null && this.#writes.length > 0) this.#guard(() => this.#plainCollector?.afterWrite());
     if (this.#mustReleaseWalSpace && this.#writes.length > 0) {
       this.#mustReleaseWalSpace = false;
       this.#guard(() => releaseWalSpace(this.#directory));

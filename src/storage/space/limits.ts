@@ -8,6 +8,8 @@ const MiB = 1024 * 1024;
  * and one step of collection, with the default sizes of the write buffers and of the reserve.
  */
 export const spacePromise = { liveFactor: 1.5, constantBytes: 1_280 * MiB } as const;
+/** The factor without the accelerator, where the largest compaction can copy nearly everything (binding_space.ts). */
+export const plainLiveFactor = 2.25;
 
 /** A written byte is on the disk this many times at once: in the Raft log, in the WAL and in a flushed file. */
 export const writeCopies = 3;

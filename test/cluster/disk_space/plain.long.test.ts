@@ -1,4 +1,5 @@
 import t from 'tap';
+import { plainLiveFactor } from '../../../src/storage/space/limits.js';
 import { loadTestedBinding } from '../../storage/tested_binding.js';
 import { testDiskSpace } from './run.js';
 
@@ -7,5 +8,5 @@ const { name } = await loadTestedBinding();
 testDiskSpace(t, {
   name: `${name} without the accelerator`,
   storeFlags: ['--engine-accelerator', 'false'],
-  factor: 2.5,
+  factor: plainLiveFactor,
 });

@@ -5,6 +5,7 @@ import type { Test } from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { Prng } from '../../../src/base/prng.js';
 import { AdminClient, codecs, connect, type Kv } from '../../../src/client/index.js';
+import { spacePromise } from '../../../src/storage/space/limits.js';
 import type { LocalCluster } from '../../../src/tools/local_cluster/local_cluster.js';
 import type { ServerProcess } from '../../../src/tools/local_cluster/server_process.js';
 import { listSeeds } from '../../support/seeds.js';
@@ -19,7 +20,8 @@ import { shardCount, Workload } from './workload.js';
  * 1. A store never runs out of space through its own work. It must not exit or log ENOSPC, even if clients
  *    fill its disk, and it must start on that disk.
  * 2. A store whose disk holds a factor times its live data, what snapshots pin and a constant rejects no write.
- *    The disks have exactly the size that this requires for the most live data of the run.
+ *    The disks have exactly the size that this requires for the most live data of the run, with nothing
+ *    extra for the Raft log.
  *
  * The first store has nearly all shards, and the second is the other end of the moves. The seed determines the
  * steps, but not the timing of RocksDB's background work. For a longer run:
@@ -29,8 +31,6 @@ import { shardCount, Workload } from './workload.js';
 const mib = 1024 * 1024;
 const steps = readKnob('STEPS', 12, 1);
 const liveBytesMax = readKnob('LIVE_MIB', 400, 100) * mib;
-/** The constant of docs/planning.md. */
-const constantBytes = 768 * mib;
 /** The dead bytes that an idle store may keep regardless of its live data. */
 const idleSlackBytes = 96 * mib;
 const idleFactor = 1.5;
@@ -63,7 +63,7 @@ export function testDiskSpace(t: Test, configuration: Configuration): void {
 
 async function startRun(t: Test, { storeFlags, factor }: Configuration, prng: Prng): Promise<Run> {
   const dataDir = testDirectory(t);
-  const diskBytes = factor * liveBytesMax + constantBytes;
+  const diskBytes = factor * liveBytesMax + spacePromise.constantBytes;
   const disks = [1, 2].map((number) => new SmallDisk(join(dataDir, `store-${number}`), diskBytes));
   t.teardown(() => disks.forEach((disk) => disk.unmount()));
   // With this capacity, placement leaves a full store alone for a minute.
