@@ -48,13 +48,12 @@ export class WaitQueue {
     return this.#all.size > 0 && this.#findBlocker(footprint, Infinity) !== null;
   }
 
-  /** Whether a claim that has been granted conflicts with this footprint. */
-  isHeldAgainst(footprint: Footprint): boolean {
-    const isGranted = ({ state }: Claim): boolean => state === 'granted';
-    for (const key of footprint.reads) if (this.#writers.get(key)?.some(isGranted) === true) return true;
-    for (const key of footprint.writes) if (this.#readers.get(key)?.some(isGranted) === true) return true;
+  /** Whether a claim that is in force conflicts with this footprint. By default, only granted ones are. */
+  isHeldAgainst(footprint: Footprint, isInForce = isGranted): boolean {
+    for (const key of footprint.reads) if (this.#writers.get(key)?.some(isInForce) === true) return true;
+    for (const key of footprint.writes) if (this.#readers.get(key)?.some(isInForce) === true) return true;
     for (const other of footprint.ranges.length > 0 ? this.#all : this.#withRanges) {
-      if (isGranted(other) && conflictInRanges(footprint, other.footprint)) return true;
+      if (isInForce(other) && conflictInRanges(footprint, other.footprint)) return true;
     }
     return false;
   }
@@ -68,13 +67,13 @@ export class WaitQueue {
   add(claim: Claim): boolean {
     assert(claim.state === 'new', 'a claim joins a queue once');
     claim.sequence = ++this.#lastSequence;
-    const isGranted = this.#tryGrant(claim);
+    const isImmediate = this.#tryGrant(claim);
     const { reads, writes, ranges } = claim.footprint;
     for (const key of reads) appendTo(this.#readers, key, claim);
     for (const key of writes) appendTo(this.#writers, key, claim);
     if (ranges.length > 0) this.#withRanges.add(claim);
     this.#all.add(claim);
-    return isGranted;
+    return isImmediate;
   }
 
   /** Removes a claim, whether it is granted or still waiting. The call is idempotent. */
@@ -108,6 +107,10 @@ export class WaitQueue {
     }
     return latest;
   }
+}
+
+function isGranted({ state }: Claim): boolean {
+  return state === 'granted';
 }
 
 function conflictInRanges(one: Footprint, other: Footprint): boolean {

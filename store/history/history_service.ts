@@ -283,7 +283,7 @@ export class HistoryService implements ShardOperation<HistoryRequest> {
     const waitForLocks = (): void => {
       const older = writeLocksIn(machine, op).find(({ lock }) => lock.revision < revision);
       if (older === undefined) this.#respond(call, op);
-      else call.waitForLock(older, waitForLocks, []);
+      else call.waitForLock(older, waitForLocks);
     };
     if (machine.revision >= revision) {
       waitForLocks();

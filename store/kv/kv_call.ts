@@ -8,6 +8,7 @@ import type { MeasuredRequest, RequestMeter } from '../activity/request_meter.js
 import { RequestTimer } from '../activity/request_timer.js';
 import { lockWaitMs, opTimeoutDefaultMs, opTimeoutMaxMs } from '../limits.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
+import type { ShardWrite } from '../shard/shard_write.js';
 import type { ShardGroup } from '../shard/write_outcome.js';
 import type { ConnectionLocks } from '../transactions/connection_locks.js';
 import type { LockConflict } from '../transactions/lock_table.js';
@@ -52,6 +53,16 @@ export type KvCounters = typeof noKvCounts;
 /** Called when a request hits a lock, whose coordinator may have crashed. */
 export type LockListener = (machine: ShardStateMachine, conflict: LockConflict) => void;
 
+/** Everything on which a lock would block a call. */
+export interface LockNeeds {
+  readonly engineKeys: readonly Buffer[];
+  readonly ranges: readonly EncodedRange[];
+  /** The first write of the call. Absent for a read. */
+  readonly write?: ShardWrite;
+}
+
+const noNeeds: LockNeeds = { engineKeys: [], ranges: [] };
+
 /** The state that all calls share. */
 export interface KvCallContext {
   readonly admission: StoreAdmission;
@@ -60,7 +71,9 @@ export interface KvCallContext {
   readonly meter: RequestMeter;
   readonly lockConflict: LockListener;
   readonly reservations: {
-    protect(call: KvCall, engineKeys: readonly Buffer[], ranges: readonly EncodedRange[]): void;
+    protect(call: KvCall, needs: LockNeeds): void;
+    protectRetry(call: KvCall, needs: LockNeeds, conflict: LockConflict): void;
+    readonly barriers: { resume(call: KvCall): void; recordServed(op: WireOp): void };
   };
 }
 
@@ -149,24 +162,18 @@ export class KvCall extends RequestTimer implements DeadlineEntry, MeasuredReque
 
   /**
    * Calls `retry` once a transaction's lock is released, which usually takes a few milliseconds. If the lock
-   * stays, its coordinator may have crashed (lock_resolver.ts). The call then fails with `keyLocked` after
-   * `onGivenUp`, and the client retries.
+   * stays, its coordinator may have crashed (lock_resolver.ts). The call then fails with `keyLocked`, and
+   * the client retries. No new lock is placed on what it `needs` meanwhile (lock_barriers.ts).
    *
-   * A call on many keys could hit a new lock after each wait. From its second wait on, it therefore reserves
-   * `engineKeys` and `range`, which blocks new locks on them.
+   * A call on many keys could also hit a new lock after each short wait. From its second wait on, it therefore
+   * reserves what it needs.
    */
-  waitForLock(
-    conflict: LockConflict,
-    retry: () => void,
-    engineKeys: readonly Buffer[],
-    range?: EncodedRange,
-    onGivenUp?: () => void,
-  ): void {
+  waitForLock(conflict: LockConflict, retry: () => void, needs = noNeeds): void {
     if (this.isDone) return;
     const { machine } = this;
     const context = this.#context;
     this.beginLockWait(conflict.key);
-    if (++this.#lockWaits === 2) context.reservations.protect(this, engineKeys, range === undefined ? [] : [range]);
+    if (++this.#lockWaits === 2) context.reservations.protect(this, needs);
     const recheck = (): void => {
       if (this.isDone) return;
       if (machine.locks.has(conflict)) machine.locks.addWaiter(recheck);
@@ -178,7 +185,7 @@ export class KvCall extends RequestTimer implements DeadlineEntry, MeasuredReque
     const expire = (): void => {
       machine.locks.removeWaiter(recheck);
       context.lockConflict(machine, conflict);
-      onGivenUp?.();
+      if (!this.isDone) context.reservations.protectRetry(this, needs, conflict);
       this.fail(keyLocked());
     };
     const timeout = { ...notInWheel, expire };

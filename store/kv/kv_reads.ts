@@ -89,6 +89,7 @@ export class KvReads {
     if (!this.#context.admission.hasCapacityFor(caller.load)) return false;
     const values = this.cachedRows(op, machine, group, engineKeys);
     if (values === null) return false;
+    this.#context.reservations.barriers.recordServed(op);
     const first = values[0] ?? null;
     if (op.kind === OpKind.get) caller.respond(op, ResultKind.get, encodeValueResult(first));
     else if (op.kind === OpKind.exists)
@@ -224,6 +225,7 @@ export class KvReads {
     response: (found: Rows, filter: ExpiryFilter, retry: (conflict?: LockConflict) => void) => void | Promise<void>,
     range?: ShardRead['range'],
   ): ShardRead {
+    this.#context.reservations.barriers.resume(call);
     let leaderTimeMs = this.#expiryClockFor(call.op, call.machine, call.group);
     const retry = (conflict?: LockConflict): void => {
       if (conflict !== undefined) this.#batcher.waitForLock(read, conflict);

@@ -2,6 +2,7 @@ import { must } from '../../src/base/assert.js';
 import type { Runtime } from '../../src/base/runtime.js';
 import { sessionExpired, type TypedError, undetermined } from '../../src/model/wire_errors.js';
 import type { EntryTiming, ProposalOutcome } from '../../src/consensus/host/host.js';
+import { noKey } from '../../src/model/encoded_key.js';
 import { type Command, createCommand } from '../../src/net/wire/entry_codec.js';
 import {
   encodeErrorResult,
@@ -21,7 +22,7 @@ import { writeWeight } from '../shard/write_effects.js';
 import type { WriteOutcome } from '../shard/write_outcome.js';
 import { findLockOwner } from '../transactions/keyed_step.js';
 import type { Reservations } from '../transactions/reservations.js';
-import type { KvCall, KvCallContext } from './kv_call.js';
+import type { KvCall, KvCallContext, LockNeeds } from './kv_call.js';
 import type { ReadBatcher } from './read_batcher.js';
 import { leadingRevisions, type FinalOutcome, finalOutcomes, isPlainRun } from './write_run.js';
 import { droppedError, epochError } from './wrong_replica.js';
@@ -182,8 +183,7 @@ export class KvWrites {
     } else if (write.step === null) {
       call.proposed = false;
       const retry = (): void => this.#write(call, write, following);
-      const keepPlace = (): void => this.#context.reservations.protectRetry(machine.shardId, write);
-      call.waitForLock(result, retry, [...write.keys, ...write.checkKeys], undefined, keepPlace);
+      call.waitForLock(result, retry, findNeeds(write, following));
     } else {
       // A transaction may hold locks itself, so it fails instead of waiting. This prevents deadlocks.
       this.#context.lockConflict(machine, result);
@@ -206,6 +206,15 @@ export class KvWrites {
     else if (Buffer.isBuffer(response)) call.complete(ResultKind.write, response);
     else call.fail(response);
   }
+}
+
+/** The writes that follow in a run wait for the first one, so their keys count too. */
+function findNeeds(write: ShardWrite, following: readonly Command[]): LockNeeds {
+  const writes = [write, ...following.map(({ content }) => content as ShardWrite)];
+  const ranges = writes
+    .flatMap(({ mutations }) => mutations)
+    .flatMap((one) => (one.kind === 'deleteRange' ? [{ startKey: one.key, endKey: one.end, prefix: noKey }] : []));
+  return { engineKeys: writes.flatMap(({ keys, checkKeys }) => [...keys, ...checkKeys]), ranges, write };
 }
 
 function counterError({ reason, key }: Extract<WriteOutcome, { kind: 'counterFailed' }>): TypedError {

@@ -174,7 +174,8 @@ export class ReadBatcher {
 
   /** Repeats the read when a lock is released. Its read index remains valid. */
   waitForLock(read: ShardRead, conflict: LockConflict): void {
-    read.call.waitForLock(conflict, () => this.run(read), read.engineKeys, read.range);
+    const { call, engineKeys, range } = read;
+    call.waitForLock(conflict, () => this.run(read), { engineKeys, ranges: range === undefined ? [] : [range] });
   }
 
   #fail(reads: Fetch, error: unknown): void {

@@ -7,16 +7,17 @@ import { Claim, WaitQueue } from '../../src/model/wait_queue.js';
 import { keyLocked, serverIsBusy } from '../../src/model/wire_errors.js';
 import { toEncodedKey } from '../../src/storage/keys.js';
 import type { EncodedRange, ReserveStep } from '../../src/gen/skerry/v1/kv.js';
-import { encodeWriteResult, OpKind, ResultKind } from '../../src/net/wire/kv_codec.js';
+import { encodeWriteResult, ResultKind } from '../../src/net/wire/kv_codec.js';
 import { readRevision } from '../../src/net/wire/row_codec.js';
-import type { KvCall } from '../kv/kv_call.js';
+import type { KvCall, LockNeeds } from '../kv/kv_call.js';
 import { type DeadlineWheel, type DeadlineEntry, notInWheel } from '../kv/deadline_wheel.js';
 import { findPriority } from '../kv/write_priority.js';
 import { leaderError } from '../kv/wrong_replica.js';
-import { busyRetryAfterMs, opOverheadBytes, outdatedChecksMax, reservationHoldMsMax } from '../limits.js';
+import { busyRetryAfterMs, lockWaitMs, opOverheadBytes, outdatedChecksMax, reservationHoldMsMax } from '../limits.js';
 import type { ShardWrite } from '../shard/shard_write.js';
-import { BlockedWriters } from './blocked_writers.js';
-import { takesLocks } from './keyed_step.js';
+import { findLockOwner, takesLocks } from './keyed_step.js';
+import { LockBarriers } from './lock_barriers.js';
+import type { LockConflict } from './lock_table.js';
 import { type Attempt, findWriter, RetryHolds, toAttempt, writerName } from './retry_holds.js';
 import { toMapKey } from '../../src/model/encoded_key.js';
 import { asBuffer } from '../../src/net/wire/generated_messages.js';
@@ -62,6 +63,7 @@ type ReadNow = (call: KvCall, encodedKey: Uint8Array) => Buffer | null;
  * conflict, because they keep the revision of their entry or change only a queue's hidden rows.
  */
 export class Reservations {
+  readonly barriers: LockBarriers;
   readonly #runtime: Pick<Runtime, 'nowMs'>;
   readonly #deadlines: DeadlineWheel;
   readonly #readNow: ReadNow;
@@ -69,11 +71,12 @@ export class Reservations {
   readonly #queues = new Map<number, WaitQueue>();
   readonly #reservations = new Map<string, Reservation>();
   readonly #holds: RetryHolds;
-  readonly #blockedWriters: BlockedWriters;
   /** The claims of the granted holds, by writer. */
   readonly #held = new Map<string, Set<Claim>>();
   /** The claims that end with a call. */
   readonly #callClaims = new Map<KvCall, Set<Claim>>();
+  /** When the claims of calls and reservations joined their queue. */
+  readonly #joinedMs = new WeakMap<Claim, number>();
   /** The writes that wait, by writer. */
   readonly #delayed = new Map<string, Set<DelayedWrite>>();
   readonly #memory: MemoryAccount;
@@ -84,12 +87,7 @@ export class Reservations {
     this.#runtime = runtime;
     this.#deadlines = deadlines;
     this.#holds = new RetryHolds(runtime, deadlines, (attempt, onGranted) => this.#claimForHold(attempt, onGranted));
-    this.#blockedWriters = new BlockedWriters(deadlines, memory, (shardId, engineKeys) => {
-      // A claim that reads nothing delays no single-shard write, and so not the retry itself.
-      const claim = new Claim({ reads: emptyKeySet, ranges: [], writes: toMapKeys(engineKeys) }, () => undefined);
-      this.#getQueue(shardId).add(claim);
-      return () => this.#release(shardId, claim);
-    });
+    this.barriers = new LockBarriers(deadlines, memory);
   }
 
   execute(call: KvCall, step: ReserveStep): void {
@@ -119,28 +117,38 @@ export class Reservations {
 
   /** True if no write has to wait, which is the usual case. */
   get isIdle(): boolean {
-    return this.#queues.size === 0;
+    return this.#queues.size === 0 && this.barriers.isEmpty;
   }
 
   /** Calls `propose` when the write is not blocked, or fails the call. */
   admit(call: KvCall, write: ShardWrite, propose: () => void): void {
+    if (write.step === null) this.barriers.resume(call, write);
     if (!this.blocks(call, write)) propose();
     else if (write.step !== null) call.failAsLocked(call.key);
     else this.#delay(call, write, propose);
   }
 
   /**
-   * Whether a granted claim blocks the write. Claims that are still waiting do not stop a write, because it
-   * cannot delay them, and the transaction that they wait for may be waiting for it.
+   * Whether a barrier or a granted claim blocks the write. Claims that are still waiting do not stop a
+   * write, because it cannot delay them, and the transaction that they wait for may be waiting for it. A lock
+   * can delay them, so a claim that has waited for lockWaitMs stops the steps that take locks.
    */
   blocks(call: KvCall, write: ShardWrite): boolean {
-    const queue = this.#queues.get(call.op.shardId);
+    const { shardId } = call.op;
+    const owner = this.barriers.isEmpty ? undefined : findLockOwner(write.step);
+    if (owner !== undefined && this.barriers.stops(shardId, owner, toFootprint(write))) return true;
+    // The retry has had its turn, and the holder of a reservation may be waiting for its barrier.
+    if (this.barriers.isRetry(call)) return false;
+    const queue = this.#queues.get(shardId);
     if (queue === undefined || write.command.reservation !== undefined) return false;
     if (write.step === null && findPriority(write) === 'upkeep') return false;
     const footprint = toFootprint(write);
-    if (!queue.isHeldAgainst(footprint)) return false;
+    const overdueMs = this.#runtime.nowMs() - lockWaitMs;
+    const stopsLocks = (claim: Claim): boolean =>
+      claim.state === 'granted' || (this.#joinedMs.get(claim) ?? Infinity) <= overdueMs;
+    if (!queue.isHeldAgainst(footprint, takesLocks(write.step) ? stopsLocks : undefined)) return false;
     // A hold admits all writes of its writer, because the retry may be queued behind them in the client.
-    const held = this.#held.get(findWriter(call.op.shardId, write)) ?? [];
+    const held = this.#held.get(findWriter(shardId, write)) ?? [];
     return ![...held].some((claim) => usesClaimedKey(footprint, claim)) && !this.#isOutdated(call, write);
   }
 
@@ -155,8 +163,6 @@ export class Reservations {
     addTo(this.#delayed, writer, delayed);
     call.onDone(() => removeFrom(this.#delayed, writer, delayed));
     call.beginLockWait(call.key);
-    // The write would otherwise wait behind the reservations that wait for its own earlier claim.
-    this.#blockedWriters.release(call.op.shardId, write);
     this.#claimFor(call, delayed.footprint, start);
   }
 
@@ -171,7 +177,6 @@ export class Reservations {
 
   /** Ends the hold or the reservation of a write that was applied, without waiting for its client. */
   recordApplied(shardId: number, write: ShardWrite, proposedMs: number): void {
-    this.#blockedWriters.release(shardId, write);
     const { reservation: number, sessionId, writer } = write.command;
     const attempt = this.#holds.isEmpty || writer === 0 ? null : toAttempt(shardId, write);
     if (attempt !== null) this.#holds.recordWin(attempt, proposedMs);
@@ -190,34 +195,41 @@ export class Reservations {
       ? toAttempt(call.op.shardId, write, failedChecks, mayHold)
       : null;
     // The hold would wait behind the claims of its own call.
-    this.#blockedWriters.release(shard.shardId, write);
+    this.barriers.leave(call);
     this.#releaseClaims(call);
     if (attempt === null) respond();
     else this.#holds.recordLoss(call, attempt, respond);
   }
 
-  /** Blocks new locks on the keys of a call that has repeatedly waited for locks, until it is complete. */
-  protect(call: KvCall, engineKeys: readonly Buffer[], ranges: readonly EncodedRange[]): void {
-    const reads = toMapKeys(engineKeys);
-    const writes = call.op.kind === OpKind.write ? reads : emptyKeySet;
-    this.#claimFor(call, { reads, ranges: ranges.map(footprintRange), writes }, null);
+  /**
+   * Gives a call that has repeatedly waited for locks a turn in the queue, until it is complete. A client that
+   * does not read its responses can put that off, so the claim also expires.
+   */
+  protect(call: KvCall, needs: LockNeeds): void {
+    const claim = this.#claimFor(call, toNeededFootprint(needs), null);
+    const timeout = { ...notInWheel, expire: (): void => this.#release(call.op.shardId, claim) };
+    this.#deadlines.add(timeout, reservationMs);
+    call.onDone(() => this.#deadlines.remove(timeout));
   }
 
-  /** Blocks new locks on the keys of a write that has waited for one in vain, until its retry. */
-  protectRetry(shardId: number, write: ShardWrite): void {
-    this.#blockedWriters.add(shardId, write);
+  /** Blocks new locks on the keys of a call that has waited for one in vain, until its retry has an outcome. */
+  protectRetry(call: KvCall, needs: LockNeeds, { lock }: LockConflict): void {
+    if (!call.group.isLeader() || needs.engineKeys.length + needs.ranges.length === 0) return;
+    this.barriers.raise(call, toNeededFootprint(needs), lock.id, needs.write);
   }
 
-  #claimFor(call: KvCall, footprint: Footprint, start: (() => void) | null): void {
+  #claimFor(call: KvCall, footprint: Footprint, start: (() => void) | null): Claim {
     const { shardId } = call.op;
     const claim = new Claim(footprint, () =>
       inMicrotask(() => {
         if (!call.isDone) start?.();
       }),
     );
+    this.#joinedMs.set(claim, this.#runtime.nowMs());
     addTo(this.#callClaims, call, claim);
     call.onDone(() => this.#releaseClaims(call));
     this.#getQueue(shardId).add(claim);
+    return claim;
   }
 
   #releaseClaims(call: KvCall): void {
@@ -269,6 +281,7 @@ export class Reservations {
       call,
       rowKey,
     };
+    this.#joinedMs.set(claim, this.#runtime.nowMs());
     this.#reservations.set(name, reservation);
     this.#memory.add(bytes);
     call.onDone(() => {
@@ -348,6 +361,11 @@ function toFootprint({ step, keys, checkKeys }: ShardWrite): Footprint {
     ranges: step?.content.$case === 'lockRanges' ? step.content.value.ranges.map(footprintRange) : [],
     writes: toMapKeys(keys),
   };
+}
+
+function toNeededFootprint({ engineKeys, ranges, write }: LockNeeds): Footprint {
+  const reads = toMapKeys(engineKeys);
+  return { reads, ranges: ranges.map(footprintRange), writes: write === undefined ? emptyKeySet : reads };
 }
 
 function usesClaimedKey({ reads, writes }: Footprint, claim: Claim): boolean {

@@ -65,4 +65,13 @@ export const commitMutants: readonly SimMutant[] = [
     about: 'a lock on a key that a write of a run only checks does not stop the later ones, which apply twice',
     foundBy: { scenario: 'runMeetsLockedCheck' },
   },
+  {
+    name: 'locks-pass-barriers',
+    area: 'transactions',
+    file: 'store/transactions/lock_barriers.js',
+    find: 'overlaps(needs, locked)',
+    replace: 'false',
+    about: 'a call that waits for a dead client times out, because others lock its other keys and die too',
+    foundBy: { test: 'client/core/transactions/dead_clients.long' },
+  },
 ];

@@ -38,7 +38,11 @@ t.test('reads that are fetched together complete together', async (t) => {
     counters,
     meter: new RequestMeter(runtime, silentLogger, 0),
     lockConflict: () => undefined,
-    reservations: { protect: () => undefined },
+    reservations: {
+      protect: () => undefined,
+      protectRetry: () => undefined,
+      barriers: { resume: () => undefined, recordServed: () => undefined },
+    },
   };
   // A stale read does not use the group.
   const group = {} as unknown as ShardGroup;
