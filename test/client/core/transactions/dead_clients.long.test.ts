@@ -47,7 +47,7 @@ const shardCalls = new Map<string, Call>([
   ['a write', writeAll],
   ['a get', (client, [{ key }]) => client.get(key, options)],
   ['a batchGet', (client, uses) => client.batchGet(toKeys(uses), options)],
-  ['a scan', (client, uses) => client.scanPages({ prefix: toPrefix(uses), ...options }).next()],
+  ['a scan', (client, uses) => client.scan({ prefix: toPrefix(uses), ...options }).next()],
   ['a count', (client, uses) => client.count({ prefix: toPrefix(uses), ...options })],
   ['a range deletion', (client, uses) => client.deleteRange({ prefix: toPrefix(uses) }, options)],
   [
