@@ -178,10 +178,11 @@ async function duringRounds<T>(observe: (key: string) => Promise<T>): Promise<T>
 /** Repeats a write for two seconds, and returns the time that the slowest one took. */
 async function measureSlowest(write: () => Promise<unknown>): Promise<number> {
   let slowestMs = 0;
-  for (const endMs = runtime.nowMs() + 2_000; runtime.nowMs() < endMs; await world.pass(20)) {
+  for (const endMs = runtime.nowMs() + 2_000; runtime.nowMs() < endMs;) {
     const startMs = runtime.nowMs();
     await write();
     slowestMs = Math.max(slowestMs, runtime.nowMs() - startMs);
+    await world.pass(20);
   }
   return slowestMs;
 }
