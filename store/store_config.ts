@@ -92,7 +92,7 @@ export const storeConfigSchema = z.object({
   capacityBytes: amount.default(0).describe('capacity reported to placement, in bytes; 0 uses the size of the disk'),
   diskReserveBytes: amount
     .default(256 * 1024 * 1024)
-    .describe('free disk space below which writes are rejected, in bytes; RocksDB needs free space to reopen'),
+    .describe('least free disk space that writes leave for the work of the store, in bytes; 0 holds back no write'),
   reportIntervalMs: integer.min(50).default(1_000).describe('interval between reports to placement, in milliseconds'),
   slowRequestMs: amount
     .max(3_600_000)

@@ -21,7 +21,7 @@ export interface Disk {
 
 /**
  * The state of the store's disk reserve, or of the Raft log's size limit. At `full` the reserve is in use,
- * and at `critical` less than half of it is left.
+ * and at `critical` only what the store's own work needs is left (src/storage/space/account.ts).
  *
  *   full       Client writes and snapshots are rejected, and leaderships move to stores with free space.
  *              Deletes, reads, membership changes and entries from other leaders are still accepted.

@@ -35,6 +35,8 @@
  *   for moving ranges (packed_rows.ts, uncached_engine.ts), range size estimates (size_map.ts), tombstone
  *   handling (empty_spans.ts, space_reclaimer.ts), and a value cache that can wrap any engine
  *   (cached_engine.ts, value_cache.ts).
+ * - space/ has the account of a store's disk space (account.ts), the engine's part of it (space_keeper.ts), and
+ *   the costs of compactions.
  * - rocksdb/ is the default engine: both sides of the storage thread, their protocol, the rebuild of a
  *   corrupt database (rebuild.ts), and an adapter for each of the two production bindings
  *   (rocksdb_binding.ts, load_binding.ts). It uses nxtedition where that loads, and harper elsewhere. It does

@@ -65,6 +65,39 @@ t.test(
   },
 );
 
+t.test('writes wait while the engine collects, and are rejected only once it rests', async (t) => {
+  const world = await oneShard();
+  const leader = await world.leaderOf(1);
+  let rest = (): void => undefined;
+  const collection = new Promise<void>((resolve) => (rest = resolve));
+  const urgent: boolean[] = [];
+  world.store(leader).store.replicas.engine.reclaimSpace = (isSpaceLow) => {
+    urgent.push(isSpaceLow);
+    return collection;
+  };
+  await leave(world, leader, diskReserveBytes * 0.8);
+  await world.clock.advance(10_000);
+  t.equal(urgent.at(-1), true);
+  t.strictSame(await world.write(leader, [set('b', '1')]), { error: 'serverIsBusy disk_space' });
+  assertMatch(t, await world.write(leader, [del('a')]), { applied: true });
+  rest();
+  await world.clock.until(() => world.store(leader).store.kv.diskFull, 'writes are rejected');
+  await world.clock.advance(2_500);
+  t.not(await world.leaderOf(1), leader, 'only now does the leadership move');
+  await world.close();
+});
+
+t.test('a burst between two measurements cannot use the reserve', async (t) => {
+  const world = await oneShard();
+  const leader = await world.leaderOf(1);
+  await leave(world, leader, diskReserveBytes * 1.5);
+  const value = 'v'.repeat(diskReserveBytes / 16);
+  const results = await Promise.all(Array.from({ length: 32 }, (_, at) => world.write(leader, [set(`k${at}`, value)])));
+  t.equal(results.filter((result) => 'applied' in result).length, 3);
+  t.strictSame(world.store(leader).fatals, []);
+  await world.close();
+});
+
 t.test('writes are accepted again once space is free', async (t) => {
   const world = await oneShard();
   await leave(world, all, diskReserveBytes - 1);

@@ -16,7 +16,8 @@ import type { ReplyBody } from '../rocksdb/rocksdb_protocol.js';
  * - It writes table files and ingests them (table_files.ts). The rows of a snapshot are then written once, as
  *   they arrive (table_stager.ts). They bypass the WAL, the write buffer and most compactions. It also flushes
  *   the write buffer on request, which frees the space of a removed replica.
- * - It keeps large values in blob files, which compactions do not copy (blob_collector.ts).
+ * - It keeps large values in blob files, which compactions do not copy (blob_collector.ts), and keeps
+ *   compactions within the free space (compaction_guard.ts).
  * - It computes the checksums of snapshot chunks faster than zlib does (fast_crc32.ts).
  *
  * Its pages have the same bytes as those of the JavaScript code, and the binding reads all its files, so a

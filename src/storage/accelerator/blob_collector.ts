@@ -1,3 +1,4 @@
+import { HiddenBytes } from '../rocksdb/hidden_bytes.js';
 import type { Collector, CollectorSpace, Room, Surroundings } from '../space/collector.js';
 import {
   countEfficient,
@@ -25,8 +26,8 @@ interface Push {
   levelsLeft: number;
   /** True if RocksDB has not been told about the current level yet. */
   isPending: boolean;
-  /** The garbage that it is expected to leave. */
-  readonly garbageBytes: number;
+  /** releasedBytes() at its start. */
+  readonly mark: number;
 }
 
 /** A relocation ends when `lastFile` is gone. */
@@ -53,8 +54,9 @@ export class BlobCollector implements Collector {
   readonly #around: Surroundings;
   readonly #guard: CompactionGuard;
   #survey: Survey | null = null;
-  /** The counters at the start of the last push. They start below zero, to cover what an earlier run released. */
-  #pushed: { readonly bytes: number; readonly writes: number; readonly atMs: number };
+  readonly #hidden = new HiddenBytes({ tables: [], blobs: [] });
+  /** writes() and the time at the start of the last push. Without a push, an earlier run may have released bytes. */
+  #pushed: { readonly writes: number | null; readonly atMs: number };
   #push: Push | null = null;
   /** True if a push has begun since space became low. */
   #hasPushedUrgently = false;
@@ -79,7 +81,7 @@ export class BlobCollector implements Collector {
     this.#store = store;
     this.#around = around;
     this.#guard = new CompactionGuard(store, around, compactionSlots);
-    this.#pushed = { bytes: -1, writes: -1, atMs: around.nowMs() };
+    this.#pushed = { writes: null, atMs: around.nowMs() };
   }
 
   get allowsFlush(): boolean {
@@ -89,12 +91,11 @@ export class BlobCollector implements Collector {
   async measure(room: Room): Promise<CollectorSpace> {
     if (this.#survey === null || !this.#guard.isAmple(room)) this.#survey = await this.#guard.check();
     const { files, compactionBytes } = this.#survey;
-    const totals = addUp(files);
-    const expectedBytes = Math.max(0, (this.#push?.garbageBytes ?? 0) - totals.garbageBytes);
+    this.#hidden.update(files, this.#around.releasedBytes());
     const largestBlobBytes = files.blobs.reduce((most, { bytes }) => Math.max(most, bytes), 0);
     const stepBytes = Math.max(measureSmallestStep(files), largestBlobBytes + measureTableCopy(files));
     return {
-      hiddenBytes: Math.min(totals.allBytes - totals.garbageBytes, this.#measureHidden(totals) + expectedBytes),
+      hiddenBytes: this.#hidden.bytes,
       compactionBytes,
       collectionBytes: Math.max(stepBytes, this.#copyBytes),
     };
@@ -105,13 +106,14 @@ export class BlobCollector implements Collector {
     const isBusy = this.#around.isBusy();
     let survey = (this.#survey = await this.#guard.check());
     const totals = addUp(survey.files);
+    this.#hidden.update(survey.files, this.#around.releasedBytes());
     this.#noteReleases(totals);
     this.#hasPushedUrgently &&= isSpaceLow;
     this.#updateRelocation(survey.files, totals, isSpaceLow);
     await this.#relocate(survey, isSpaceLow);
     if (survey.room.bytes < 0) return survey.room.unfinishedBytes > 0;
     if (this.#push === null && this.#isPushDue(totals, isSpaceLow)) {
-      this.#startPush(survey.files, totals, isSpaceLow);
+      this.#startPush(survey.files, isSpaceLow);
       survey = this.#survey = await this.#guard.flush();
     }
     if (survey.oversized !== null) {
@@ -119,18 +121,16 @@ export class BlobCollector implements Collector {
       if (this.#push !== null) this.#push = { ...this.#push, levelsLeft: countLevels(survey.files), isPending: true };
       return this.#guard.shrink(survey);
     }
+    const wasPushing = this.#push !== null;
     await this.#continuePush(survey.files, isBusy);
-    return this.#push !== null || this.#share > 0 || (isSpaceLow && isBusy);
-  }
-
-  #measureHidden({ allBytes, garbageBytes }: Totals): number {
-    return Math.max(0, Math.min(this.#around.releasedBytes() - this.#pushed.bytes, allBytes - garbageBytes));
+    // A push that has ended may be followed by another.
+    return wasPushing || this.#share > 0 || (isSpaceLow && isBusy);
   }
 
   #isPushDue(totals: Totals, isSpaceLow: boolean): boolean {
     const { tableBytes, allBytes, garbageBytes, largeBytes } = totals;
     const { hiddenShare, deadShare, bytesMin } = isSpaceLow ? limits.scarce : limits.ample;
-    const [hiddenBytes, nowMs] = [this.#measureHidden(totals), this.#around.nowMs()];
+    const [hiddenBytes, nowMs] = [this.#hidden.bytes, this.#around.nowMs()];
     const hasLargeValues = allBytes > 0 && largeBytes >= deadShare * allBytes;
     if (hiddenBytes >= Math.max(bytesMin, hiddenShare * allBytes, deadShare * allBytes - garbageBytes)) {
       // While small entries are being deleted, RocksDB's own compactions free them at a lower cost.
@@ -138,6 +138,7 @@ export class BlobCollector implements Collector {
     }
     // A flush is all that smaller deletions need (space_reclaimer.ts), but only a push can make room for it.
     if (isSpaceLow && !this.allowsFlush && hiddenBytes >= bytesMin) return true;
+    if (isSpaceLow && this.#pushed.writes === null && allBytes > 0) return true;
     // The estimate misses some of the large values that were written before the engine was opened.
     if (!hasLargeValues || this.#around.writes() === this.#pushed.writes) return false;
     if (isSpaceLow && !this.#hasPushedUrgently && tableBytes <= limits.scarce.gainShare * allBytes) return true;
@@ -145,10 +146,9 @@ export class BlobCollector implements Collector {
     return nowMs - this.#pushed.atMs >= intervalMs;
   }
 
-  #startPush(files: DataFiles, totals: Totals, isSpaceLow: boolean): void {
-    const garbageBytes = totals.garbageBytes + this.#measureHidden(totals);
-    this.#push = { levelsLeft: countLevels(files), isPending: true, garbageBytes };
-    this.#pushed = { bytes: this.#around.releasedBytes(), writes: this.#around.writes(), atMs: this.#around.nowMs() };
+  #startPush(files: DataFiles, isSpaceLow: boolean): void {
+    this.#push = { levelsLeft: countLevels(files), isPending: true, mark: this.#hidden.mark };
+    this.#pushed = { writes: this.#around.writes(), atMs: this.#around.nowMs() };
     this.#hasPushedUrgently = isSpaceLow;
   }
 
@@ -158,6 +158,7 @@ export class BlobCollector implements Collector {
     const lastLevel = tables.at(-1)?.level ?? 0;
     const hasArrived = tables.every(({ level }) => level === 0 || level === lastLevel);
     if (!push.isPending && (hasArrived || --push.levelsLeft === 0)) {
+      this.#hidden.notePushed(push.mark);
       this.#push = null;
       return;
     }

@@ -1,11 +1,17 @@
-import { type FileList, sumBytes } from './file_list.js';
+import { type ListedBlob, type ListedTable, sumBytes } from './file_list.js';
+
+/** What the lists of a binding and of the accelerator have in common. */
+interface Files {
+  readonly tables: readonly Pick<ListedTable, 'number' | 'level' | 'bytes' | 'oldestBlob'>[];
+  readonly blobs: readonly ListedBlob[];
+}
 
 /** The bytes of the files that are not known to be dead. */
-export function measureKeptBytes({ tables, blobs }: FileList): number {
+export function measureKeptBytes({ tables, blobs }: Files): number {
   return sumBytes(tables) + sumBytes(blobs) - sumGarbage(blobs);
 }
 
-export function sumGarbage(blobs: FileList['blobs']): number {
+export function sumGarbage(blobs: Files['blobs']): number {
   return blobs.reduce((total, { garbageBytes }) => total + garbageBytes, 0);
 }
 
@@ -16,15 +22,15 @@ export function sumGarbage(blobs: FileList['blobs']): number {
 export class HiddenBytes {
   bytes: number;
   #releasedBytes = 0;
-  #files: FileList;
+  #files: Files;
 
-  constructor(files: FileList, bytes = 0) {
+  constructor(files: Files, bytes = 0) {
     this.#files = files;
     this.bytes = bytes;
   }
 
   /** `releasedBytes` is the total since the database was opened. */
-  update(files: FileList, releasedBytes: number): void {
+  update(files: Files, releasedBytes: number): void {
     const foundBytes = files === this.#files ? 0 : measureLoss(this.#files, files);
     const bytes = this.bytes + (releasedBytes - this.#releasedBytes) - foundBytes;
     this.bytes = Math.max(0, Math.min(bytes, measureKeptBytes(files)));
@@ -44,7 +50,7 @@ export class HiddenBytes {
 }
 
 /** What compactions have dropped or declared garbage between two lists. A flush that they absorbed lessens it. */
-function measureLoss(before: FileList, after: FileList): number {
+function measureLoss(before: Files, after: Files): number {
   const known = new Set(before.tables.map(({ number }) => number));
   const flushed = after.tables.filter(({ level, number }) => level === 0 && !known.has(number));
   const flushedBlobs = new Set(flushed.map(({ oldestBlob }) => oldestBlob));

@@ -138,6 +138,23 @@ void t.test('space returns after deletes of large values that are in table files
   await db.reclaim(t, 1.5);
 });
 
+void t.test('space returns after a few huge values were replaced among many small ones', { skip }, async (t) => {
+  const db = await new Database(t).open();
+  await db.write(scattered, 1_000);
+  await db.write(scattered.slice(0, 60), 1_000_000);
+  await db.engine.reclaimSpace(false);
+  await db.write(scattered.slice(0, 60), 4);
+  await db.reclaim(t, 1.5);
+});
+
+void t.test('space returns after deletes of small entries', { skip }, async (t) => {
+  const db = await new Database(t).open({ clock: 'real' });
+  await db.write(scattered, 2_000);
+  while (!(await db.engine.approximateSize(toKey(0), toKey(rows), true)).complete);
+  await db.write(scattered.slice(0, 0.75 * rows), 0);
+  await db.reclaim(t, 1.5);
+});
+
 void t.test('a full disk gets back the space of a small deletion', { skip }, async (t) => {
   const db = await new Database(t).open({ compression: false });
   await db.write(scattered);
