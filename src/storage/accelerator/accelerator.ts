@@ -67,7 +67,7 @@ export interface BlobStore {
    * Compacts table files of one level into files of about `fileBytes` in `level`, which is their own unless that
    * is 0. Resolves to false if a compaction of RocksDB has taken one of them.
    */
-  rewrite(tables: readonly ListedTable[], level: number, fileBytes: number): Promise<boolean>;
+  rewrite(tables: readonly RankedTable[], level: number, fileBytes: number): Promise<boolean>;
   limitCompactions(limits: CompactionLimits): Promise<unknown>;
   /** Makes RocksDB copy the live values of this share of the files, again and again until the share is 0. */
   relocateOldest(share: number): Promise<unknown>;
@@ -85,7 +85,7 @@ export interface DataFiles {
   /** Oldest first. */
   readonly blobs: readonly BlobFile[];
   /** By ascending level. Level 0 begins with its newest file, and the others with their first key. */
-  readonly tables: readonly ListedTable[];
+  readonly tables: readonly RankedTable[];
   readonly levels: number;
   /** The level into which level 0 is compacted. */
   readonly baseLevel: number;
@@ -101,7 +101,7 @@ export interface BlobFile {
   readonly garbageBytes: number;
 }
 
-export interface ListedTable {
+export interface RankedTable {
   readonly number: number;
   readonly level: number;
   readonly bytes: number;

@@ -1,5 +1,5 @@
 import { HiddenBytes } from '../rocksdb/hidden_bytes.js';
-import type { Collector, CollectorSpace, Room, Surroundings } from '../space/collector.js';
+import type { SpaceCollector, CollectorSpace, Room, Surroundings } from '../space/collector.js';
 import {
   countEfficient,
   countFitting,
@@ -11,7 +11,7 @@ import {
 } from '../space/costs.js';
 import { collection as limits } from '../space/limits.js';
 import type { BlobStore, DataFiles } from './accelerator.js';
-import { CompactionGuard, type Survey } from './compaction_guard.js';
+import { CompactionGuard, type FileSurvey } from './compaction_guard.js';
 
 interface Totals {
   readonly tableBytes: number;
@@ -49,11 +49,11 @@ interface Relocation {
  *    fit, and must free a share of what it copies. It waits for open views, which would keep the old files, and
  *    for a while for replicas that leave the store, whose values it would copy in vain.
  */
-export class BlobCollector implements Collector {
+export class BlobCollector implements SpaceCollector {
   readonly #store: BlobStore;
   readonly #around: Surroundings;
   readonly #guard: CompactionGuard;
-  #survey: Survey | null = null;
+  #survey: FileSurvey | null = null;
   readonly #hidden = new HiddenBytes({ tables: [], blobs: [] });
   /** writes() and the time at the start of the last push. Without a push, an earlier run may have released bytes. */
   #pushed: { readonly writes: number | null; readonly atMs: number };
@@ -204,7 +204,7 @@ export class BlobCollector implements Collector {
   }
 
   /** Returns the bytes of values that the next compaction may copy. */
-  #reserveCopy({ files, room, oversized }: Survey, isSpaceLow: boolean): number {
+  #reserveCopy({ files, room, oversized }: FileSurvey, isSpaceLow: boolean): number {
     const views = this.#around.views();
     const [oldestView] = views;
     if (this.#relocation === null || oldestView === undefined) this.#awaitedView = null;
@@ -218,7 +218,7 @@ export class BlobCollector implements Collector {
     return (bytes - room.reservedBytes - room.pinnedBytes) / 2;
   }
 
-  async #relocate(survey: Survey, isSpaceLow: boolean): Promise<void> {
+  async #relocate(survey: FileSurvey, isSpaceLow: boolean): Promise<void> {
     const { blobs } = survey.files;
     const lastFile = this.#relocation?.lastFile ?? 0;
     const chosen = blobs.filter(({ number }) => number <= lastFile);

@@ -8,10 +8,10 @@ import {
   sumFiles,
 } from '../space/costs.js';
 import { compactionSizes as sizes } from '../space/limits.js';
-import type { BlobStore, DataFiles, ListedTable } from './accelerator.js';
+import type { BlobStore, DataFiles, RankedTable } from './accelerator.js';
 
 /** The state of the files at one check. */
-export interface Survey {
+export interface FileSurvey {
   readonly files: DataFiles;
   readonly room: Room;
   /** What the largest compactions that may run together have yet to write. */
@@ -57,13 +57,13 @@ export class CompactionGuard {
   }
 
   /** Lists the files, and limits, pauses or resumes compactions. Checks run one after the other. */
-  check(): Promise<Survey> {
-    const check = (): Promise<Survey> => this.#check();
+  check(): Promise<FileSurvey> {
+    const check = (): Promise<FileSurvey> => this.#check();
     return (this.#lastCheck = this.#lastCheck.then(check, check));
   }
 
   /** Flushes the write buffer, and resolves once its file is in level 0. */
-  async flush(): Promise<Survey> {
+  async flush(): Promise<FileSurvey> {
     this.#isFlushing = true;
     try {
       if (this.#isTight) await this.check();
@@ -75,12 +75,12 @@ export class CompactionGuard {
   }
 
   /** Makes the oversized compaction smaller. Returns false if nothing can be done until more space is free. */
-  async shrink({ files, room, oversized }: Survey): Promise<boolean> {
+  async shrink({ files, room, oversized }: FileSurvey): Promise<boolean> {
     const [table] = oversized?.tables ?? [];
     if (oversized === null || table === undefined) return false;
     // A compaction that began before the pause may free its inputs.
     if (files.tables.some(({ isCompacting }) => isCompacting)) return true;
-    const fits = (tables: readonly ListedTable[]): boolean =>
+    const fits = (tables: readonly RankedTable[]): boolean =>
       measureCost(sumFiles(tables), sizes.tightFileBytes) <= room.bytes;
     if (table.level === 0) {
       const tables = oversized.tables.filter((_, at) => fits(oversized.tables.slice(0, at + 1)));
@@ -97,7 +97,7 @@ export class CompactionGuard {
     return true;
   }
 
-  async #split(before: DataFiles, joined: readonly ListedTable[]): Promise<void> {
+  async #split(before: DataFiles, joined: readonly RankedTable[]): Promise<void> {
     const [bytes, level] = [sumFiles(joined), joined[0]?.level ?? 0];
     const isLast = bytes <= sizes.finestBytes;
     const pieceBytes = isLast ? 0 : Math.min(sizes.tightFileBytes, Math.ceil(bytes / sizes.pieces));
@@ -105,13 +105,13 @@ export class CompactionGuard {
     const after = await this.#store.listFiles();
     const old = new Set(before.tables.map(({ number }) => number));
     const pieces = after.tables.filter((table) => table.level === level && !old.has(table.number));
-    const isFinest = (piece: ListedTable): boolean =>
+    const isFinest = (piece: RankedTable): boolean =>
       isLast || pieces.length === 1 || findJoined(after, piece).length > 1;
     const kept = after.tables.filter(({ number }) => this.#finest.has(number));
     this.#finest = new Set([...kept, ...pieces.filter(isFinest)].map(({ number }) => number));
   }
 
-  async #check(): Promise<Survey> {
+  async #check(): Promise<FileSurvey> {
     const listed = await this.#store.listFiles();
     const room = this.#around.room();
     const [tableBytes, blobBytes] = [sumFiles(listed.tables), sumFiles(listed.blobs)];

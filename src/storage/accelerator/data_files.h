@@ -13,11 +13,12 @@ namespace data_files {
 
 /** Returns the numbers that decodeFiles() in native_accelerator.ts reads. */
 inline std::vector<uint64_t> list(rocksdb::DB& db) {
-  rocksdb::ColumnFamilyMetaData files;
-  db.GetColumnFamilyMetaData(&files);
   uint64_t baseLevel = 1, bufferedBytes = 0;
   db.GetIntProperty("rocksdb.base-level", &baseLevel);
   db.GetIntProperty("rocksdb.cur-size-all-mem-tables", &bufferedBytes);
+  // In this order, a flush that ends in between counts twice instead of not at all.
+  rocksdb::ColumnFamilyMetaData files;
+  db.GetColumnFamilyMetaData(&files);
   std::vector<uint64_t> numbers{files.blob_files.size(), files.file_count, files.levels.size(), baseLevel,
                                 db.GetOptions().target_file_size_base, bufferedBytes};
   for (const auto& blob : files.blob_files)

@@ -4,6 +4,8 @@ import { type ListedBlob, type ListedTable, sumBytes } from './file_list.js';
 interface Files {
   readonly tables: readonly Pick<ListedTable, 'number' | 'level' | 'bytes' | 'oldestBlob'>[];
   readonly blobs: readonly ListedBlob[];
+  /** The write buffers, whose flush can write values that have been replaced meanwhile. */
+  readonly bufferedBytes?: number;
 }
 
 /** The bytes of the files that are not known to be dead. */
@@ -33,7 +35,7 @@ export class HiddenBytes {
   update(files: Files, releasedBytes: number): void {
     const foundBytes = files === this.#files ? 0 : measureLoss(this.#files, files);
     const bytes = this.bytes + (releasedBytes - this.#releasedBytes) - foundBytes;
-    this.bytes = Math.max(0, Math.min(bytes, measureKeptBytes(files)));
+    this.bytes = Math.max(0, Math.min(bytes, measureKeptBytes(files) + (files.bufferedBytes ?? 0)));
     this.#releasedBytes = releasedBytes;
     this.#files = files;
   }

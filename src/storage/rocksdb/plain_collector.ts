@@ -1,4 +1,4 @@
-import type { Collector, CollectorSpace, Room, Surroundings } from '../space/collector.js';
+import type { SpaceCollector, CollectorSpace, Room, Surroundings } from '../space/collector.js';
 import { selectOldestQuarter } from './binding_space.js';
 import { type FileList, sumBytes } from './file_list.js';
 import { ForcedCompactions, type Push } from './forced_compactions.js';
@@ -29,7 +29,7 @@ const savedBytesStep = 16 * mib;
  * during such compactions. The collector forces these (forced_compactions.ts), but cannot limit their size or
  * RocksDB's own. The account therefore reserves the space of the largest one (binding_space.ts).
  */
-export class PlainCollector implements Collector {
+export class PlainCollector implements SpaceCollector {
   readonly #db: Database;
   readonly #around: Surroundings;
   readonly #compactions: ForcedCompactions;

@@ -151,7 +151,7 @@ class RocksdbEngine extends UncachedEngine implements Engine, PageEncoder {
   #idle: () => void = noop;
   #hasDied = false;
   #isSpaceLow = false;
-  #isReclaimWanted = false;
+  #reclaimCalls = 0;
   #reclaiming: Promise<void> | null = null;
 
   constructor(worker: Worker, options: RocksdbEngineOptions) {
@@ -273,7 +273,7 @@ class RocksdbEngine extends UncachedEngine implements Engine, PageEncoder {
 
   reclaimSpace(isSpaceLow: boolean): Promise<void> {
     this.#isSpaceLow = isSpaceLow;
-    this.#isReclaimWanted = true;
+    this.#reclaimCalls++;
     return (this.#reclaiming ??= this.#reclaim());
   }
 
@@ -281,14 +281,15 @@ class RocksdbEngine extends UncachedEngine implements Engine, PageEncoder {
   async #reclaim(): Promise<void> {
     const step = (kind: 'reclaim' | 'collect'): Promise<boolean> =>
       this.#request({ kind, isSpaceLow: this.#isSpaceLow }, null, ({ hasMoreWork }) => hasMoreWork);
+    let servedCalls = 0;
     try {
       do {
         // With ample space, the rate of forced flushes depends on the number of calls.
-        const mayFlush = this.#isReclaimWanted || this.#isSpaceLow;
-        this.#isReclaimWanted = false;
+        const mayFlush = servedCalls < this.#reclaimCalls || this.#isSpaceLow;
+        servedCalls = this.#reclaimCalls;
         while (mayFlush && (await step('reclaim')));
         if (await step('collect')) await sleep(collection[this.#isSpaceLow ? 'scarce' : 'ample'].pollMs);
-        else if (!this.#isReclaimWanted) return;
+        else if (servedCalls === this.#reclaimCalls) return;
       } while (this.usable);
     } finally {
       this.#reclaiming = null;

@@ -1,7 +1,7 @@
 import type { EngineSpace } from './account.js';
 
 /** Frees dead bytes that RocksDB would keep. Each configuration of the engine has its own kind. */
-export interface Collector {
+export interface SpaceCollector {
   /** False while a flush could start a compaction that does not fit. */
   readonly allowsFlush: boolean;
   /**

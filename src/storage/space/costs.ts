@@ -1,5 +1,5 @@
 /** What compactions and relocations of a database's files cost, and which of them are worth it. It is all pure. */
-import type { BlobFile, DataFiles, ListedTable } from '../accelerator/accelerator.js';
+import type { BlobFile, DataFiles, RankedTable } from '../accelerator/accelerator.js';
 import { collection, compactionSizes } from './limits.js';
 
 /** RocksDB preallocates this multiple of the expected size of a table file. */
@@ -9,7 +9,7 @@ const preallocationFactor = 1.1;
 export interface Compaction {
   readonly level: number;
   /** The files of the upper level. Those of level 0 are listed oldest first, and may be none. */
-  readonly tables: readonly ListedTable[];
+  readonly tables: readonly RankedTable[];
   readonly costBytes: number;
   /** True if splitting the upper file would not lower the cost. */
   readonly isSmallest: boolean;
@@ -39,7 +39,7 @@ export function measureSmallestStep({ tables }: Pick<DataFiles, 'tables'>): numb
  * overlap much only through range tombstones, and their compactions drop the files that those cover.
  */
 export function listCompactions(files: DataFiles, bufferedBytes: number, finest: ReadonlySet<number>): Compaction[] {
-  const levels: ListedTable[][] = Array.from({ length: files.levels }, () => []);
+  const levels: RankedTable[][] = Array.from({ length: files.levels }, () => []);
   for (const table of files.tables) levels[table.level]?.push(table);
   const [level0 = []] = levels;
   const level0Bytes = sumFiles(level0) + bufferedBytes + sumFiles(levels[files.baseLevel] ?? []);
@@ -63,7 +63,7 @@ export function listCompactions(files: DataFiles, bufferedBytes: number, finest:
 }
 
 /** Returns the table with the neighbours to which range tombstones join it. RocksDB rewrites them only together. */
-export function findJoined({ tables }: Pick<DataFiles, 'tables'>, table: ListedTable): ListedTable[] {
+export function findJoined({ tables }: Pick<DataFiles, 'tables'>, table: RankedTable): RankedTable[] {
   const level = tables.filter((other) => other.level === table.level);
   const touchesNext = (at: number): boolean => (level[at]?.lastKey ?? NaN) === level[at + 1]?.firstKey;
   let first = level.indexOf(table);

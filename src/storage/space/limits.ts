@@ -3,8 +3,8 @@ import { assert } from '../../base/assert.js';
 const MiB = 1024 * 1024;
 
 /**
- * With the accelerator, a store rejects no write while its disk holds `liveFactor` times its live data, its
- * pinned bytes, its Raft log and `constantBytes`. The constant covers the WAL, a flush, a compaction of level 0
+ * With the accelerator, a store rejects no write while its disk holds `liveFactor` times its live bytes, its
+ * pinned bytes and `constantBytes`. The constant covers the WAL, a flush, a compaction of level 0
  * and one step of collection, with the default sizes of the write buffers and of the reserve.
  */
 export const spacePromise = { liveFactor: 1.5, constantBytes: 1_280 * MiB } as const;

@@ -5,10 +5,10 @@ import type { Database } from '../rocksdb/rocksdb_binding.js';
 import type { SizeMap } from '../size_map.js';
 import { SpaceReclaimer } from '../space_reclaimer.js';
 import type { EngineSpace } from './account.js';
-import type { Collector, CollectorSpace, Room, Surroundings } from './collector.js';
+import type { SpaceCollector, CollectorSpace, Room, Surroundings } from './collector.js';
 
 /** What the storage thread counts for its keeper. */
-export interface Activity extends Pick<Surroundings, 'views' | 'nowMs'> {
+export interface EngineActivity extends Pick<Surroundings, 'views' | 'nowMs'> {
   readonly sizes: Pick<SizeMap, 'deletedBytes' | 'replacedBytes' | 'writeCount'>;
   readonly applier: Pick<BatchApplier, 'largeRanges' | 'deletedBytes'>;
 }
@@ -20,14 +20,14 @@ export interface Activity extends Pick<Surroundings, 'views' | 'nowMs'> {
 export class SpaceKeeper {
   readonly surroundings: Surroundings;
   /** There is none until the engine may collect. */
-  collector: Collector | undefined;
+  collector: SpaceCollector | undefined;
   readonly #db: Database;
   readonly #directory: string;
   readonly #reclaimer: SpaceReclaimer;
   /** What the account reserves for the engine beyond a flush's need, as of the last measurement. */
   #reservedBytes = 0;
 
-  constructor(db: Database, directory: string, { sizes, applier, views, nowMs }: Activity) {
+  constructor(db: Database, directory: string, { sizes, applier, views, nowMs }: EngineActivity) {
     this.#db = db;
     this.#directory = directory;
     this.surroundings = {

@@ -148,8 +148,10 @@ void t.test('space returns after a few huge values were replaced among many smal
 });
 
 void t.test('space returns after deletes of small entries', { skip }, async (t) => {
-  const db = await new Database(t).open({ clock: 'real' });
+  const db = await new Database(t).open({ compression: false });
   await db.write(scattered, 2_000);
+  await db.engine.close();
+  await db.open({ compression: false, clock: 'real' });
   while (!(await db.engine.approximateSize(toKey(0), toKey(rows), true)).complete);
   await db.write(scattered.slice(0, 0.75 * rows), 0);
   await db.reclaim(t, 1.5);
