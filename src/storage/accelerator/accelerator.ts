@@ -12,7 +12,8 @@ import type { ReplyBody } from '../rocksdb/rocksdb_protocol.js';
  * - It makes gets cheaper while the disk is fast. The memtables have Bloom filters, which the binding offers
  *   only together with another table format.
  * - It reads a whole page of rows in one call, in the form in which the page is sent. The binding creates two
- *   buffers for each row. A view reads its blobs ahead (blob_read_ahead.h).
+ *   buffers for each row.
+ * - It finds keys without reading their blobs, and fetches the blobs of scans ahead (blob_read_ahead.h).
  * - It writes table files and ingests them (table_files.ts). The rows of a snapshot are then written once, as
  *   they arrive (table_stager.ts). They bypass the WAL, the write buffer and most compactions. It also flushes
  *   the write buffer on request, which frees the space of a removed replica.
