@@ -5,7 +5,7 @@ import { collectedBlobFilesMin, selectOldestQuarter } from './binding_space.js';
 import { type FileList, type ListedTable, sumBytes } from './file_list.js';
 import type { Database } from './rocksdb_binding.js';
 
-/** The tombstones of the first attempt to push a table down. After one without effect, the next has three times as many. */
+/** The tombstones of the first attempt to push a table down. An attempt without effect triples them. */
 const firstTombstones = 16_384;
 /** The most tombstones of one push: some seconds of CPU time, and enough for rows of 200 bytes on average. */
 const pushTombstonesMax = 3_000_000;
@@ -19,7 +19,7 @@ const separator = Buffer.from('\0\0\0\0push');
 const paddingBytes = 2_048;
 
 /** The progress of a push, which joins the upper levels with the last one. */
-export interface Push {
+export interface PushProgress {
   flushes: number;
   tombstones: number;
   /** The latest tombstones, and the size of the last level before them. */
@@ -53,14 +53,14 @@ export class ForcedCompactions {
     return this.#db.compact !== undefined;
   }
 
-  hasEnded({ flushes, tombstones }: Push, { tables }: FileList): boolean {
+  hasEnded({ flushes, tombstones }: PushProgress, { tables }: FileList): boolean {
     if (flushes === 0) return false;
     if (this.#db.compact !== undefined || flushes >= pushFlushesMax) return true;
     if (tables.some(({ level }) => level === 0)) return false;
     return tombstones >= pushTombstonesMax || findSparsestOverlap(tables) === undefined;
   }
 
-  async continuePush(push: Push, { tables }: FileList): Promise<void> {
+  async continuePush(push: PushProgress, { tables }: FileList): Promise<void> {
     push.flushes++;
     if (this.#db.compact !== undefined) {
       this.#db.compact();

@@ -31,6 +31,7 @@ import {
   isMissingBlobFile,
   withDefaults,
 } from './rocksdb_binding.js';
+import { listBlobFiles, removeUnfinishedBlobs } from './unfinished_blobs.js';
 
 /**
  * Implements RocksdbBinding with @harperfast/rocksdb-js. The adapter supplies what that package lacks:
@@ -87,8 +88,11 @@ function openDatabase(harper: HarperModule, settings: StorageSettings): Database
   };
   try {
     harper.RocksDatabase.config({ blockCacheSize: cacheBytes });
-    database = connect(harper, settings);
-    return new Connection(harper, database, settings, release);
+    const blobFiles = listBlobFiles(path);
+    const opened = connect(harper, settings);
+    database = opened;
+    removeUnfinishedBlobs(path, blobFiles, (name) => opened.getDBProperty(name));
+    return new Connection(harper, opened, settings, release);
   } catch (error) {
     release();
     throw error;

@@ -1,7 +1,7 @@
 import type { SpaceCollector, CollectorSpace, Room, Surroundings } from '../space/collector.js';
 import { selectOldestQuarter } from './binding_space.js';
 import { type FileList, sumBytes } from './file_list.js';
-import { ForcedCompactions, type Push } from './forced_compactions.js';
+import { ForcedCompactions, type PushProgress } from './forced_compactions.js';
 import { HiddenBytes, measureKeptBytes, sumGarbage } from './hidden_bytes.js';
 import { type Database, toErrorCode } from './rocksdb_binding.js';
 
@@ -34,7 +34,7 @@ export class PlainCollector implements SpaceCollector {
   readonly #around: Surroundings;
   readonly #compactions: ForcedCompactions;
   readonly #hidden: HiddenBytes;
-  #push: (Push & { readonly mark: number }) | null = null;
+  #push: (PushProgress & { readonly mark: number }) | null = null;
   #isRelocating = false;
   /** A full disk gets one push regardless of the estimate, which an earlier release did not keep. */
   #hasPushed = false;
