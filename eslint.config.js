@@ -214,6 +214,15 @@ export default tseslint.config(
   },
   { files: ['{src,store,placement}/**/*.{ts,tsx}'], rules: { 'skerry/layers': 'error' } },
   { files: ['{src,store,placement,test/sim}/**/*.ts'], rules: { 'skerry/exact-powers': 'error' } },
+  {
+    files: ['src/frontends/**/*.ts'],
+    rules: {
+      'no-restricted-properties': [
+        'error',
+        { object: 'client', property: 'write', message: 'Use writeForFrontend(), which names the caller.' },
+      ],
+    },
+  },
   ...forbiddenPackages,
   {
     files: ['src/tools/dashboard/**/*.{ts,tsx}'],

@@ -1,5 +1,6 @@
 import { uptime } from 'node:os';
 import type { Registry } from 'prom-client';
+import { realWallMs } from '../src/base/real_time.js';
 import { initialClusterVersion } from '../src/model/cluster_version.js';
 import { DirectoryFault } from '../src/model/only_copy.js';
 import { ConfigError } from '../src/base/config/config_schema.js';
@@ -340,7 +341,7 @@ export class StoreServer {
     };
     this.#gateway = new LazyService(gateway, () => this.#loadGateway(store, streams), logger);
     return [
-      kvGrpcService(store.kv),
+      kvGrpcService(store.kv, realWallMs),
       this.#gateway.service,
       placementRecoveryService(recovery),
       debugService(store.access, registry),
@@ -378,7 +379,7 @@ export class StoreServer {
     const tls = this.#tls?.accepting ?? null;
     const admit: Admit = (caller) => store.access.admit(caller);
     const common = { tls, admit, streams: await streams(), runtime: store.clusterRuntime, logger };
-    const { incoming, redis_commands: commands } = store.memory;
+    const { incoming, redis_commands: commands, grpc_requests: requests } = store.memory;
     if (redis !== null && redisAddress !== undefined) {
       this.#redis = await redis.start({
         ...common,
@@ -398,7 +399,7 @@ export class StoreServer {
       const keyspace = config.denoKvKeyspace;
       this.#denoKv = await denoKv.start({
         ...common,
-        incoming,
+        memory: { incoming, requests },
         address: denoKvAddress,
         cluster: { ...cluster, keyspace },
       });

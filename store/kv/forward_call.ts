@@ -1,7 +1,10 @@
+import type { Credentials } from '../../src/access/authenticator.js';
 import { placementCallTimeoutMs } from '../../src/base/limits.js';
-import type { Identity } from '../../src/model/identity.js';
+import { type Identity, identityUri, parseIdentity } from '../../src/model/identity.js';
 import { type TypedError, undetermined } from '../../src/model/wire_errors.js';
 import { ForwardError } from '../../src/consensus/host/turn/forwarding.js';
+import { ForwardedCaller } from '../../src/gen/skerry/v1/raft.js';
+import { asBuffer, decodeUnbounded, encodeGenerated } from '../../src/net/wire/generated_messages.js';
 import {
   decodeErrorResult,
   decodeResult,
@@ -10,13 +13,31 @@ import {
   ResultKind,
   type WireOp,
 } from '../../src/net/wire/kv_codec.js';
+import type { Requester } from '../access/store_access.js';
 import { type KvCall, opTimeoutMs } from './kv_call.js';
 
 /** Sends an encoded operation to another store, and returns its encoded result. */
 export type Forward = (storeId: number, payload: Buffer, timeoutMs: number) => Promise<Buffer>;
 
-/** The identity for forwarded operations. The forwarding store has already authorized the client. */
-export const forwardingStore: Identity = Object.freeze({ kind: 'server', role: 'store' });
+const storeIdentity: Identity = Object.freeze({ kind: 'server', role: 'store' });
+
+function encodeCaller({ identity, tokenHash }: Requester): Buffer {
+  const uri = identity.kind === 'anonymous' ? '' : identityUri(identity);
+  return encodeGenerated(ForwardedCaller, { identity: uri, tokenHash: tokenHash ?? undefined });
+}
+
+/**
+ * Returns the credentials in a payload from another store. Without any, the store acts for itself, or is of
+ * 0.6.0 or earlier and has authorized its client alone. Credentials can thus only take permissions away.
+ * @throws WireError
+ */
+export function decodeCaller(payload: Buffer): Credentials {
+  const { identity, tokenHash } = decodeUnbounded(ForwardedCaller, payload);
+  return {
+    identity: identity === undefined ? storeIdentity : parseIdentity(`URI:${identity}`),
+    tokenHash: tokenHash === undefined ? null : asBuffer(tokenHash),
+  };
+}
 
 /** Completes a call with the result of the leader's store, or with `notLeader` if it is safe to retry. */
 export function forwardCall(forward: Forward, call: KvCall, storeId: number, notLeader: TypedError): void {
@@ -24,7 +45,8 @@ export function forwardCall(forward: Forward, call: KvCall, storeId: number, not
   call.isForwarded = true;
   call.proposed = true;
   const timeoutMs = opTimeoutMs(op);
-  forward(storeId, encodeOp({ ...op, allowForward: false, timeoutMs }), timeoutMs)
+  const payload = Buffer.concat([encodeOp({ ...op, allowForward: false, timeoutMs }), encodeCaller(call.caller)]);
+  forward(storeId, payload, timeoutMs)
     .then(decodeResult)
     .then(
       ({ kind, body }) => call.complete(kind, body),

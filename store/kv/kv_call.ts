@@ -28,6 +28,8 @@ export interface OpenWatch {
 export interface Caller extends Requester {
   /** The load of its stream. Null for a unary call, which counts only against the shard and store limits. */
   readonly load: Load | null;
+  /** True if another store has received the operation and forwarded it here. */
+  readonly isRelayed?: boolean;
   /** Its watches by operation id. Absent if it cannot have watches, and null once its stream is closing. */
   readonly watches?: Map<number, OpenWatch> | null;
   /** The locks that it has taken. Absent if it has no connection of its own. */
@@ -77,7 +79,7 @@ export interface KvCallContext {
   };
 }
 
-export function opTimeoutMs(op: WireOp): number {
+export function opTimeoutMs(op: Pick<WireOp, 'timeoutMs'>): number {
   return op.timeoutMs === 0 ? opTimeoutDefaultMs : Math.min(op.timeoutMs, opTimeoutMaxMs);
 }
 

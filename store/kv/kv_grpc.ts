@@ -1,4 +1,4 @@
-import type { handleUnaryCall, Metadata, ServerDuplexStream } from '@grpc/grpc-js';
+import type { handleUnaryCall, Metadata, ServerDuplexStream, ServerUnaryCall } from '@grpc/grpc-js';
 import { clusterMismatch, shardNotFound, type TypedError } from '../../src/model/wire_errors.js';
 import type { Check, KvServer, Mutation, ScanResponse, SetResponse } from '../../src/gen/skerry/v1/kv.js';
 import {
@@ -25,16 +25,20 @@ import { encodeGenerated, asBuffer } from '../../src/net/wire/generated_messages
 import { decodeRow } from '../../src/net/wire/row_codec.js';
 import type { Requester } from '../access/store_access.js';
 import { BatchStream } from './batch_stream.js';
+import { opTimeoutMs } from './kv_call.js';
 import type { KvService } from './kv_service.js';
 import { errorMessage } from '../../src/base/thrown.js';
 
-/** The gRPC side of the Kv service (kv_service.ts). Frames of the batch stream pass as raw bytes. */
-export function kvGrpcService(service: KvService): GrpcService {
+/**
+ * The gRPC side of the Kv service (kv_service.ts). Frames of the batch stream pass as raw bytes. `wallMs` is
+ * the clock from which the gRPC server derives the deadlines of calls.
+ */
+export function kvGrpcService(service: KvService, wallMs: () => number): GrpcService {
   const raw = (bytes: Buffer): Buffer => bytes;
   const batch = { ...KvServiceDefinition.batch, requestDeserialize: raw, responseSerialize: raw };
   return {
     definition: { ...KvServiceDefinition, batch },
-    implementation: { ...unaryHandlers(service), batch: batchHandler(service) },
+    implementation: { ...unaryHandlers(service, wallMs), batch: batchHandler(service) },
   };
 }
 
@@ -48,11 +52,14 @@ class UnaryCall {
   readonly #service: KvService;
   readonly #requester: Requester;
   readonly #header: RequestHeader;
+  readonly #leftMs: number;
 
-  constructor(service: KvService, requester: Requester, header = RequestHeader.create()) {
+  /** `leftMs` is the time until the gRPC deadline, or Infinity. */
+  constructor(service: KvService, requester: Requester, leftMs: number, header = RequestHeader.create()) {
     this.#service = service;
     this.#requester = requester;
     this.#header = header;
+    this.#leftMs = leftMs;
   }
 
   write(mutations: Mutation[], checks: Check[] = [], report = false): Promise<Outcome<WriteResult>> {
@@ -93,7 +100,9 @@ class UnaryCall {
     const service = this.#service;
     const requester = this.#requester;
     const header = this.#header;
-    const { clusterId, storeId, timeoutMs, consistency, maxStalenessMs, allowForward } = header;
+    const { clusterId, storeId, consistency, maxStalenessMs, allowForward } = header;
+    // A timeout of 0 would select the default.
+    const timeoutMs = Math.max(1, Math.min(opTimeoutMs(header), Math.ceil(this.#leftMs)));
     const rejection =
       clusterId === 0 ? clusterMismatch(0, service.clusterId) : service.checkTarget(clusterId, storeId, requester);
     if (rejection !== null) return { error: rejection };
@@ -111,13 +120,15 @@ class UnaryCall {
   }
 }
 
+type BeginCall = (call: ServerUnaryCall<unknown, unknown>, header: RequestHeader | undefined) => UnaryCall;
+
 /** Creates a unary handler. A rejected promise is a bug, so it becomes INTERNAL instead of a typed error. */
 function unary<Request extends { readonly header: RequestHeader | undefined }, Response>(
-  service: KvService,
+  begin: BeginCall,
   handle: (kv: UnaryCall, request: Request) => Promise<Response>,
 ): handleUnaryCall<Request, Response> {
   return (call, callback) => {
-    handle(new UnaryCall(service, identifyRequester(call), call.request.header), call.request).then(
+    handle(begin(call, call.request.header), call.request).then(
       (response) => callback(null, response),
       // eslint-disable-next-line @typescript-eslint/no-unsafe-enum-assignment -- the enum loads grpc-js
       (error: unknown) => callback({ code: statusCodes.internal, details: errorMessage(error) }),
@@ -131,21 +142,23 @@ type UnaryHandlers = Pick<
   'set' | 'delete' | 'get' | 'exists' | 'scan' | 'batchGet' | 'batchWrite' | 'compareAndSwap'
 >;
 
-function unaryHandlers(service: KvService): UnaryHandlers {
+function unaryHandlers(service: KvService, wallMs: () => number): UnaryHandlers {
+  const begin: BeginCall = (call, header) =>
+    new UnaryCall(service, identifyRequester(call), Number(call.getDeadline()) - wallMs(), header);
   return {
-    set: unary(service, async (kv, { key, value, tag, expireInMs }) => {
+    set: unary(begin, async (kv, { key, value, tag, expireInMs }) => {
       return toSetResponse(await kv.write([{ key, op: { $case: 'set', value }, tag, expireInMs, expiresAtMs: 0 }]));
     }),
-    delete: unary(service, async (kv, { key }) => {
+    delete: unary(begin, async (kv, { key }) => {
       return toSetResponse(await kv.write([{ ...plain, key, op: { $case: 'delete', value: true } }]));
     }),
-    get: unary(service, async (kv, { key }) => {
+    get: unary(begin, async (kv, { key }) => {
       const { error, value } = await kv.execute(OpKind.get, asBuffer(key), () => kv.findShard(key), decodeValueResult);
       if (value === undefined || value === null) return { error, ...noEntry };
       const { revision, expiresAtMs, tag, value: bytes } = decodeRow(value);
       return { error, revision, expiresAtMs, tag, value: bytes };
     }),
-    exists: unary(service, async (kv, { key }) => {
+    exists: unary(begin, async (kv, { key }) => {
       const { error, value } = await kv.execute(
         OpKind.exists,
         asBuffer(key),
@@ -154,14 +167,14 @@ function unaryHandlers(service: KvService): UnaryHandlers {
       );
       return { error, exists: value ?? false };
     }),
-    scan: unary(service, async (kv, request) => {
+    scan: unary(begin, async (kv, request) => {
       const { startKey, endKey, reverse } = request;
       // A reverse scan starts in the shard just below its end key.
       const find = (): number => kv.shardFrom(reverse ? endKey : startKey, reverse);
       const scan = encodeGenerated(ScanOp, ScanOp.create(request));
       return toScanResponse(await kv.execute(OpKind.scan, scan, find, decodeRowsResult));
     }),
-    batchGet: unary(service, async (kv, request) => {
+    batchGet: unary(begin, async (kv, request) => {
       const [first] = request.keys;
       if (first === undefined) return toScanResponse({});
       const find = (): number => kv.findShard(first);
@@ -169,12 +182,12 @@ function unaryHandlers(service: KvService): UnaryHandlers {
         await kv.execute(OpKind.batchGet, encodeGenerated(KeyList, request), find, decodeRowsResult),
       );
     }),
-    batchWrite: unary(service, async (kv, { mutations, checks, report }) => {
+    batchWrite: unary(begin, async (kv, { mutations, checks, report }) => {
       const { error, value } = await kv.write(mutations, checks, report);
       const { applied = false, revision = 0, failedChecks = [], findings = [] } = value ?? {};
       return { error, applied, swapped: applied, revision, failedChecks: [...failedChecks], findings: [...findings] };
     }),
-    compareAndSwap: unary(service, async (kv, { key, expected, value: requested }) => {
+    compareAndSwap: unary(begin, async (kv, { key, expected, value: requested }) => {
       const swap = { $case: 'compareAndSwap', value: { expected, value: requested } } as const;
       const { error, value } = await kv.write([{ ...plain, key, op: swap }]);
       const { applied: swapped = false, current, revision = 0 } = value ?? {};

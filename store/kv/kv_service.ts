@@ -26,7 +26,7 @@ import type { LockSweeper } from '../transactions/lock_sweeper.js';
 import { Reservations } from '../transactions/reservations.js';
 import { Watches } from '../watches/watches.js';
 import { DeadlineWheel } from './deadline_wheel.js';
-import { type Forward, forwardingStore } from './forward_call.js';
+import { decodeCaller, type Forward } from './forward_call.js';
 import { Freshness } from './freshness.js';
 import { type Caller, type LockListener, noKvCounts } from './kv_call.js';
 import { KvReads } from './kv_reads.js';
@@ -210,12 +210,13 @@ export class KvService {
     this.watches.resume();
   }
 
-  /** Executes an operation that another store forwarded. It is never forwarded again. */
+  /** Executes an operation that another store forwarded, as the client's own. It is never forwarded again. */
   forwarded(payload: Buffer): Promise<Buffer> {
     return new Promise((resolve) => {
       const respond = ({ id }: WireOp, kind: ResultKind, body: Buffer, tail: readonly Buffer[] = []): void =>
         resolve(encodeResult({ id, kind, body: tail.length === 0 ? body : Buffer.concat([body, ...tail]) }));
-      this.execute({ ...decodeOp(payload), allowForward: false }, { identity: forwardingStore, load: null, respond });
+      const op = { ...decodeOp(payload), allowForward: false };
+      this.execute(op, { ...decodeCaller(payload), isRelayed: true, load: null, respond });
       this.flush();
     });
   }

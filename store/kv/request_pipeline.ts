@@ -1,6 +1,7 @@
 import { markReached } from '../../src/base/coverage_marks.js';
 import type { Permissions } from '../../src/access/permissions.js';
 import {
+  deadlineExceeded,
   invalidArgument,
   permissionDenied,
   requirements,
@@ -31,7 +32,8 @@ import { getEpoch } from '../shard/descriptor.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 import { ShardWrite } from '../shard/shard_write.js';
 import type { ShardGroup } from '../shard/write_outcome.js';
-import { type Forward, forwardCall, forwardingStore } from './forward_call.js';
+import { notInWheel } from './deadline_wheel.js';
+import { type Forward, forwardCall } from './forward_call.js';
 import { type Caller, KvCall, type KvCallContext, opTimeoutMs } from './kv_call.js';
 import { checkWriteLimits } from './kv_checks.js';
 import type { KeyspaceOperation, ShardOperation } from './shard_operation.js';
@@ -117,14 +119,22 @@ export class RequestPipeline {
     const { context, fatal } = this.#parts;
     const limit = context.admission.admit(caller.load, op.shardId, op.body.length);
     if (limit !== null) return serverIsBusy(limit, busyRetryAfterMs);
-    operation
-      .run(request, caller, permissions)
-      .then((outcome) => {
-        context.admission.release(caller.load, op.shardId, op.body.length);
-        if (Buffer.isBuffer(outcome)) caller.respond(op, operation.resultKind, outcome);
-        else caller.respond(op, ResultKind.error, encodeErrorResult(outcome));
-      })
-      .catch(fatal);
+    let isDone = false;
+    const complete = (outcome: Buffer | TypedError): void => {
+      if (isDone) return;
+      isDone = true;
+      context.deadlines.remove(deadline);
+      context.admission.release(caller.load, op.shardId, op.body.length);
+      if (Buffer.isBuffer(outcome)) caller.respond(op, operation.resultKind, outcome);
+      else caller.respond(op, ResultKind.error, encodeErrorResult(outcome));
+    };
+    const expire = (): void => {
+      context.counters.expired++;
+      complete(deadlineExceeded());
+    };
+    const deadline = { ...notInWheel, expire };
+    context.deadlines.add(deadline, opTimeoutMs(op));
+    operation.run(request, caller, permissions).then(complete).catch(fatal);
     return null;
   }
 
@@ -214,7 +224,7 @@ export class RequestPipeline {
     const notLeader = leaderError(machine, group);
     const isElsewhere = storeId !== 0 && storeId !== this.#parts.replicas.storeId;
     if (!op.allowForward || operation?.forwardedFor === 'nobody' || !isElsewhere) return notLeader;
-    // Authorize here, because the leader does not learn the client's identity.
+    // Authorize here too, because a leader of 0.6.0 or earlier ignores the client's credentials.
     const denied = permissions === null ? null : authorizeForwarding(operation, op, machine, permissions);
     const write = op.kind === OpKind.write ? decodeWriteCommand(op.body) : null;
     const mutations = write?.mutations ?? noMutations;
@@ -340,7 +350,7 @@ function authorizeForwarding(
   return null;
 }
 
-/** A forwarded range delete is recorded by the store that forwarded it, which knows the user. */
-function isAudited({ identity }: Caller, mutations: readonly Mutation[]): boolean {
-  return deletesRange(mutations) && identity !== forwardingStore;
+/** A forwarded range delete is recorded by the store that forwarded it, because its leader may be of 0.6.0. */
+function isAudited(caller: Caller, mutations: readonly Mutation[]): boolean {
+  return deletesRange(mutations) && caller.isRelayed !== true;
 }

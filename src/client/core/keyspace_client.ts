@@ -253,11 +253,15 @@ export class KeyspaceClient {
     return this.#calls.invoke(writes.writeCall, request, options);
   }
 
-  writeForFrontend(request: WriteRequest, options: OperationOptions & SilentShardOptions): Promise<WriteAnswer> {
+  /** Like write(), but the request names the user for which the frontend makes it. */
+  writeForFrontend(
+    request: writes.FrontendWrite,
+    options: OperationOptions & SilentShardOptions,
+  ): Promise<WriteAnswer> {
     return this.#calls.invoke(writes.frontendWriteCall, request, options);
   }
 
-  writeWithTicket(request: WriteRequest & Ticketed, options: OperationOptions): Promise<WriteResult> {
+  writeWithTicket(request: writes.FrontendWrite & Ticketed, options: OperationOptions): Promise<WriteResult> {
     return this.#calls.invoke(ticketWriteCall, request, options);
   }
 

@@ -3,11 +3,10 @@ import { fenceRevision, type WriteResult } from '../../net/wire/kv_codec.js';
 import { invalidArgument } from '../errors.js';
 import { type OperationOptions, writeOptionNames } from './arguments.js';
 import { type Call, toBatchContext } from './call.js';
-import type { WriteRequest } from './raw_types.js';
 import type { BatchContext } from './router/batch.js';
 import { isTicketExpired, type Ticket } from './router/ticket.js';
-import { commitAtomically, type CommitRequest, isLargeCommit } from './transactions/commit.js';
-import { parseWrite } from './write_calls.js';
+import { type CallerWrite, commitAtomically, type CommitRequest, isLargeCommit } from './transactions/commit.js';
+import { type FrontendWrite, parseWrite } from './write_calls.js';
 
 /** The calls that the gateway makes with the ticket of a caller (router/ticket.ts). */
 
@@ -18,15 +17,15 @@ export interface Ticketed {
 }
 
 export const ticketWriteCall: Call<
-  WriteRequest & Ticketed,
+  FrontendWrite & Ticketed,
   OperationOptions,
-  CommitRequest & Ticketed,
+  CallerWrite & Ticketed,
   Promise<WriteResult>
 > = {
   optionNames: writeOptionNames,
   isRefusable: true,
   parse: (request) => {
-    const parsed = { ...parseWrite(request), ticket: request.ticket, writerId: request.writerId };
+    const parsed = { ...parseWrite(request, request.caller), ticket: request.ticket, writerId: request.writerId };
     if (!isLargeCommit(parsed)) return parsed;
     const limit = `${commandOpsMax} mutations and checks, and ${commandBytesMax} bytes`;
     throw invalidArgument('ticket', 'BATCH_TOO_LARGE', `a ticket allows ${limit}: use an idempotency key`);

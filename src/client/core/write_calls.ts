@@ -20,8 +20,9 @@ import type { SwapResult, WriteAnswer, WriteRequest } from './raw_types.js';
 import { batchWrite, toBatchItem } from './router/batch.js';
 import { type Lane, noKeys, WriteOperation } from './router/operation.js';
 import { listKeys, nameWrite, type TracedOperationName } from './tracing.js';
-import { commitAtomically, type CommitRequest } from './transactions/commit.js';
+import { type CallerWrite, commitAtomically } from './transactions/commit.js';
 import { atomicWrite } from './transactions/commit_operation.js';
+import { clientOwner, type WriteCaller } from './write_caller.js';
 import type { RoundOutcome } from './write_rounds.js';
 import { allowSilentShardOption, type Call, toBatchContext, toOperationInit } from './call.js';
 
@@ -65,7 +66,7 @@ function writeKeyInRound(core: ClientCore, mutation: Mutation, options: Operatio
   const mutations = [mutation];
   const checks = mutation.kind === 'swap' ? [{ key, revision: mutation.expected === null ? 0 : undefined }] : [];
   return core.rounds.run(
-    { checks, mutations },
+    { checks, mutations, caller: clientOwner },
     toBatchContext(core, options),
     () =>
       new Promise((resolve, reject) => {
@@ -133,7 +134,7 @@ function toBatchMutation(mutation: ClientMutation, atomic: boolean): Mutation {
   return toWireMutation(mutation);
 }
 
-function declareWrite(lane: Lane): Call<WriteRequest, OperationOptions, CommitRequest, Promise<WriteAnswer>> {
+function declareWrite(lane: Lane): Call<WriteRequest, OperationOptions, CallerWrite, Promise<WriteAnswer>> {
   return {
     optionNames: check.writeOptionNames,
     isRefusable: lane === 'queued',
@@ -141,7 +142,7 @@ function declareWrite(lane: Lane): Call<WriteRequest, OperationOptions, CommitRe
       operation: nameWrite(request?.mutations),
       keys: listKeys(request?.mutations),
     }),
-    parse: parseWrite,
+    parse: (request) => parseWrite(request, clientOwner),
     listMutations: ({ mutations }) => mutations,
     run: async (target, request, options) => {
       const context = toBatchContext(target.core, options, lane);
@@ -163,20 +164,28 @@ function toRoundOutcome({ applied, revision, failedChecks }: WriteResult): Round
   return applied ? { revision } : { failed: failedChecks };
 }
 
-export function parseWrite(request: WriteRequest & Pick<CommitRequest, 'mayHold'>): CommitRequest {
-  const { report = false, mayHold } = request;
+/** A write that a frontend makes for one of its users. */
+export interface FrontendWrite extends WriteRequest {
+  readonly caller: WriteCaller;
+}
+
+export function parseWrite(request: WriteRequest, caller: WriteCaller): CallerWrite {
+  const { report = false } = request;
   const after = check.validateRevision(request.after ?? 0);
   const mutations = (request.mutations ?? []).map(toWireMutation);
   const checks = (request.checks ?? []).map(({ key, revision }) => ({
     key: check.validateKey(key),
     revision: check.validateRevision(revision),
   }));
-  if (mutations.length + checks.length > 0) return { mutations, checks, report, after, mayHold };
+  if (mutations.length + checks.length > 0) return { mutations, checks, report, after, caller };
   throw invalidArgument('mutations', 'BATCH_EMPTY', 'a write needs a mutation or a check');
 }
 
 export const writeCall = declareWrite('queued');
-export const frontendWriteCall = allowSilentShardOption(writeCall);
+export const frontendWriteCall = allowSilentShardOption({
+  ...writeCall,
+  parse: (request: FrontendWrite) => parseWrite(request, request.caller),
+});
 export const releaseCall: typeof writeCall = { ...writeCall, isRefusable: false };
 export const urgentWriteCall = declareWrite('direct');
 

@@ -1,6 +1,7 @@
 import type { Runtime, TimerHandle } from '../../base/runtime.js';
 import { toMapKey } from '../../model/encoded_key.js';
 import { Signals } from './abort_signals.js';
+import type { WriteCaller } from './write_caller.js';
 
 /** The losses to other callers of the client after which a round begins. A single race causes none. */
 const lossesBeforeRound = 3;
@@ -23,8 +24,7 @@ export interface RoundWrite {
   /** A swap has no revision, unless it requires the absence of its key. */
   readonly checks: readonly { readonly key: Buffer; readonly revision?: number | undefined }[];
   readonly mutations: readonly RoundMutation[];
-  /** Whether a frontend's caller may delay the other writers of a key. By default, it may. */
-  readonly mayHold?: ((key: Buffer) => boolean) | undefined;
+  readonly caller: WriteCaller;
 }
 
 interface RoundMutation {
@@ -72,7 +72,7 @@ export class WriteRounds {
 
   /** Calls `attempt` once and synchronously. */
   async run<Result>(
-    { checks, mutations, mayHold = () => true }: RoundWrite,
+    { checks, mutations, caller }: RoundWrite,
     { deadlineMs, signal }: CallLimits,
     attempt: () => Promise<Result>,
     toOutcome: (result: Result) => RoundOutcome,
@@ -83,7 +83,7 @@ export class WriteRounds {
     const outcome = toOutcome(result);
     if ('failed' in outcome) {
       const lost = outcome.failed.flatMap((at) => checks[at] ?? []);
-      this.#recordLosses(lost, mayHold);
+      this.#recordLosses(lost, caller);
     } else if (this.#keys.size > 0) {
       // The caller must be able to use or renew the entries that it has written before they expire.
       const limits = { deadlineMs: Math.min(deadlineMs, sentMs + ttlShare * this.#findTtlMs(mutations)), signal };
@@ -111,11 +111,11 @@ export class WriteRounds {
     return new Set(mutations.flatMap(({ key }) => this.#keys.get(toMapKey(key)) ?? []));
   }
 
-  #recordLosses(lost: RoundWrite['checks'], mayHold: (key: Buffer) => boolean): void {
+  #recordLosses(lost: RoundWrite['checks'], caller: WriteCaller): void {
     // Reading again does not help a write that requires the absence of a key.
     if (lost.some(({ revision }) => revision === 0)) return;
     for (const { key, revision = 0 } of lost) {
-      if (!mayHold(key)) continue;
+      if (!caller.mayHold(key)) continue;
       const name = toMapKey(key);
       const rounds = this.#keys.get(name) ?? new KeyRounds(this.#runtime, this.#signals);
       this.#keys.delete(name);

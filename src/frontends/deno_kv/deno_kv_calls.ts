@@ -1,5 +1,6 @@
 import { createHash } from 'node:crypto';
 import type { BufferMeter } from '../../client/core/raw_types.js';
+import type { WriteCaller } from '../../client/core/write_caller.js';
 import * as wire from '../../gen/skerry/deno/v1/kv_connect.js';
 import { parseJson } from '../../model/text_form/literals.js';
 import type { AccessNeed } from '../shared/index.js';
@@ -13,8 +14,8 @@ import { HttpError } from './http_error.js';
 import { metadataMs } from './limits.js';
 import { decodeRanges, toWireEntry, decodeWrite } from './messages.js';
 
-/** Checks the caller's current grants in the database. Both methods throw if it is not authenticated. */
-export interface DatabaseAccess {
+/** Checks the caller's current grants in the database. Its own methods throw if it is not authenticated. */
+export interface DatabaseAccess extends WriteCaller {
   may(need: AccessNeed): boolean;
   /** @throws SkerryError PERMISSION_DENIED */
   require(need: AccessNeed): void;
@@ -85,7 +86,7 @@ export async function write(database: Source, access: DatabaseAccess, body: Buff
   const request = decodeWrite(decodeBody(wire.AtomicWrite, body));
   checkWrite(request, database.runtime.wallMs());
   authorizeWrite(request, access);
-  const result = await atomicWrite(database, request);
+  const result = await atomicWrite(database, request, access);
   return wire.AtomicWriteOutput.encode({
     status: result.ok ? wire.WriteStatus.SUCCESS : wire.WriteStatus.CHECK_FAILURE,
     versionstamp: result.ok ? encodeVersionstamp(result.revision) : Buffer.alloc(0),

@@ -25,8 +25,8 @@ export interface DenoKvServerOptions {
   readonly cluster: KeyspaceOptions;
   readonly admit: Admit;
   readonly streams: OpenStreams;
-  /** Counts the requests that have arrived in part. */
-  readonly incoming: MemoryAccount;
+  /** The accounts of the requests that have arrived in part, and of the reads and writes in progress. */
+  readonly memory: Readonly<Record<'incoming' | 'requests', MemoryAccount>>;
   readonly runtime: Runtime;
   readonly logger: Logger;
 }
@@ -43,7 +43,6 @@ export class DenoKvServer {
   readonly #abortController = new AbortController();
   /** The requests in progress. */
   readonly #running = new Set<Promise<void>>();
-  /** The buffered bytes of partially received requests. */
 
   private constructor(options: DenoKvServerOptions, server: SocketServer) {
     const { cluster, runtime, logger } = options;
@@ -102,6 +101,7 @@ export class DenoKvServer {
     if (this.#abortController.signal.aborted) throw new HttpError(serviceUnavailable, 'this store is shutting down');
     const access: calls.DatabaseAccess = {
       may: (need) => caller.may(database.client.keyspaceId, need),
+      mayHold: (key) => caller.mayHold(database.client.keyspaceId, key),
       require: (need) => caller.require({ id: database.client.keyspaceId, name: cluster.keyspace }, need),
     };
     access.require({ of: 'anything', grant: 'read' });
@@ -118,9 +118,9 @@ export class DenoKvServer {
     checkHeaders(exchange, this.#databaseIds);
     switch (call) {
       case '/snapshot_read':
-        return this.#reply(exchange, (meter) => calls.snapshotRead(database, access, body, isEventual, meter));
+        return this.#reply(exchange, body, (meter) => calls.snapshotRead(database, access, body, isEventual, meter));
       case '/atomic_write':
-        return this.#reply(exchange, () => calls.write(database, access, body));
+        return this.#reply(exchange, body, () => calls.write(database, access, body));
       case '/watch':
         return this.#watch(exchange, database, access, calls.decodeWatchedKeys(body));
       default:
@@ -143,7 +143,8 @@ export class DenoKvServer {
 
   /** Reads the request body. An oversized body is drained, so that the client receives the error. */
   async #read({ body, cut }: HttpExchange): Promise<Buffer> {
-    const { runtime, incoming } = this.#options;
+    const { runtime } = this.#options;
+    const { incoming } = this.#options.memory;
     const late = runtime.after(requestMsMax, cut);
     const chunks: Buffer[] = [];
     let bytes = 0;
@@ -168,16 +169,21 @@ export class DenoKvServer {
    * Runs a read or write and sends its response. The rows of ranges and a large response are in the account
    * of streams until the client has read them.
    */
-  async #reply(exchange: HttpExchange, run: (meter: BufferMeter) => Promise<Uint8Array>): Promise<void> {
+  async #reply(
+    exchange: HttpExchange,
+    request: Buffer,
+    run: (meter: BufferMeter) => Promise<Uint8Array>,
+  ): Promise<void> {
     let paced: PacedBody | undefined;
     const open = (): PacedBody =>
       (paced ??= new PacedBody(this.#options.streams, exchange, { source: () => null, check: () => undefined }));
-    const message = await run((bytes) => {
+    const meter: BufferMeter = (bytes) => {
       if (bytes === 0) return;
       const body = open();
       if (bytes > 0 && body.isClosed) throw new HttpError(serviceUnavailable, 'the request was ended during its read');
       body.meter(bytes);
-    });
+    };
+    const message = await this.#charge(request, () => run(meter));
     if (paced?.isClosed === true) return;
     const response = exchange.respond(200, 'application/x-protobuf');
     if (message.length <= responseSliceBytes) response.end(message);
@@ -185,6 +191,18 @@ export class DenoKvServer {
       void open()
         .write(response, message)
         .then(() => response.end());
+  }
+
+  /** Keeps a request in its account until it has an outcome. @throws HttpError if the account is too full */
+  async #charge<Result>({ length }: Buffer, run: () => Promise<Result>): Promise<Result> {
+    const { requests } = this.#options.memory;
+    requests.add(length);
+    try {
+      if (requests.isFairShare(length)) return await run();
+      throw new HttpError(serviceUnavailable, 'this store has too many large requests in progress; retry later');
+    } finally {
+      requests.add(-length);
+    }
   }
 
   async #watch(exchange: HttpExchange, database: Source, access: calls.DatabaseAccess, keys: Buffer[]): Promise<void> {

@@ -110,7 +110,7 @@ async function putFirstTime(
   // The shard of the first mutation is the primary, so a repeated put ends at its prepare step.
   const mutations = [put, toRecord(key, header, encodedPutResponse)];
   const options = { timeoutMs: call.timeoutMs() / 2, signal: call.signal };
-  const outcome = await client.write({ checks: [{ key, revision: 0 }], mutations }, options);
+  const outcome = await client.writeForFrontend({ checks: [{ key, revision: 0 }], mutations, caller: call }, options);
   return outcome.ok ? { ...putResponse, revision: outcome.revision } : null;
 }
 
@@ -138,8 +138,8 @@ async function transactOnce(
     ...failedChecks,
     ...lostLocks.map((at) => request.checks.length + at),
   ];
-  const mayHold = (key: Buffer): boolean => call.mayHold(key);
-  const checked = plan.checks.length === 0 ? undefined : { writerId: toWriterId(call), ...plan, listFailed, mayHold };
+  const checked =
+    plan.checks.length === 0 ? undefined : { writerId: toWriterId(call), ...plan, listFailed, caller: call };
   const options = { ...call.operationOptions(), keys: readKeys, isIndependent: true, checked };
   const { value: response, revision } = await client.transaction(body, options);
   return response.applied && response.revision === 0 ? { ...response, revision } : response;

@@ -34,16 +34,15 @@ export async function write(
   call.require({ of: 'keys', grant: 'read', keys: read.map(toKey) });
   // A write of checks alone is safe to repeat, and its caller may lack the grant to store anything.
   if (request.idempotencyKey !== '' && mutations.length > 0) return writeOnce(call, client, request, plan, options);
-  const mayHold = (key: Buffer): boolean => call.mayHold(key);
   // A report makes the store read each entry.
-  const content = { checks, mutations, mayHold, report: reported.some(({ type }) => type !== 'set') };
+  const content = { checks, mutations, caller: call, report: reported.some(({ type }) => type !== 'set') };
   if (ticket !== undefined) {
     const writerId = isTransaction || checks.length === 0 ? 0 : toWriterId(call);
     const ticketed = { ...content, writerId, ticket: acceptTicket(call, client, ticket, mutations.map(toKey)) };
     const result = await client.writeWithTicket(ticketed, call.operationOptions());
     return result.applied ? toApplied(reported, result) : toRejection(request, result.failedChecks);
   }
-  const outcome = await client.write(content, call.operationOptions());
+  const outcome = await client.writeForFrontend(content, call.operationOptions());
   if (outcome.ok) return toApplied(reported, outcome);
   const conflicts = new Set(outcome.conflicts.map(toMapKey));
   const failed = checks.flatMap(({ key }, at) => (conflicts.has(toMapKey(key)) ? at : []));

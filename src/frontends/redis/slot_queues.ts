@@ -6,6 +6,7 @@ import type { TimerHandle } from '../../base/runtime.js';
 import { findUnresponsiveShard, unresponsiveShardError } from '../../client/core/router/unresponsive_shards.js';
 import { mayHaveApplied } from '../../client/core/router/operation_errors.js';
 import { keyspaceRateLimit } from '../../model/wire_errors.js';
+import { clientOwner } from '../../client/core/write_caller.js';
 import type { CheckedWrite } from '../../client/core/transactions/checked_write.js';
 import { type ClientMutation, SkerryError, type SkerryErrorCode } from '../../client/index.js';
 import { type BatchOptions, type BatchTask, knownRows, runBatch } from './batch_run.js';
@@ -333,7 +334,8 @@ export class SlotQueues {
 
   async #writeBlindly(tasks: readonly Task[], mutations: readonly ClientMutation[]): Promise<Reply[]> {
     await this.#options.client.writeForFrontend(
-      { mutations },
+      // The write combines the commands of several users, but it has no check that could fail.
+      { mutations, caller: clientOwner },
       { timeoutMs: requestMsMax, onSilentShard: this.#chooseOnSilentShard(tasks) },
     );
     return tasks.map(() => ok);

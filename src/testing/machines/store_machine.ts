@@ -110,7 +110,7 @@ export class StoreMachine extends Machine {
       description: () => this.#asRegistered(),
       serversAreAuthenticated: false,
     });
-    net.rpc.listen(this.name, runtime, [kvGrpcService(store.kv), recovery]);
+    net.rpc.listen(this.name, runtime, [kvGrpcService(store.kv, () => runtime.wallMs()), recovery]);
     await registration.announce(parts.ancestry);
     await store.start();
     this.raftLog = raftLog;

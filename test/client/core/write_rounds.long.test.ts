@@ -1,6 +1,7 @@
 import { getEventListeners } from 'node:events';
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
+import { clientOwner } from '../../../src/client/core/write_caller.js';
 import { connect } from '../../../src/client/index.js';
 import { createRandom } from '../../support/random.js';
 import { SimWorld } from '../support/sim_world.js';
@@ -42,7 +43,7 @@ const verifying: Attempt = async (name, thinkMs) => {
       tx.add({ type: 'set', key, value: `${++lastValue}` });
       return [];
     },
-    { keys: [key], checked: { checks, mutations: checks, listFailed: (failed) => failed } },
+    { keys: [key], checked: { checks, mutations: checks, caller: clientOwner, listFailed: (failed) => failed } },
   );
   return value.length === 0;
 };
@@ -239,16 +240,16 @@ t.test('the writes of a key return in the order of their calls', async (t) => {
 });
 
 t.test('a caller that may not hold a key delays none of its writers', async (t) => {
-  const mayHold = (): boolean => false;
+  const caller = { mayHold: (): boolean => false };
   const mutations = [{ type: 'set', key: Buffer.from('a-own'), value: '' }] as const;
   const losers = {
     write: (key: Buffer) => {
-      const request = { checks: [{ key, revision: 1 }], mutations, mayHold };
-      return client.write(request);
+      const request = { checks: [{ key, revision: 1 }], mutations, caller };
+      return client.writeForFrontend(request, {});
     },
     transaction: (key: Buffer) =>
       client.transaction(() => Promise.resolve([0]), {
-        checked: { checks: [{ key, revision: 1 }], mutations, mayHold, listFailed: (failed) => failed },
+        checked: { checks: [{ key, revision: 1 }], mutations, caller, listFailed: (failed) => failed },
       }),
   };
   for (const [name, lose] of Object.entries(losers)) {

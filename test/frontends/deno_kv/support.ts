@@ -27,7 +27,7 @@ export async function denoKvFor(t: Test, options: Partial<DenoKvServerOptions> =
     tls: null,
     cluster: { ...connection, keyspace: 'deno' },
     admit: () => unrestricted,
-    incoming: new MemoryAccount(),
+    memory: { incoming: new MemoryAccount(), requests: new MemoryAccount() },
     streams: new OpenStreams(connection.runtime ?? nodeRuntime(), () => true),
     runtime: connection.runtime ?? nodeRuntime(),
     logger: silentLogger,

@@ -70,10 +70,10 @@ t.test('a put and an equal write share their record, as with earlier releases', 
 });
 
 t.test('an unknown outcome is reported unless the record resolves it', async (t) => {
-  const write = Reflect.get(KeyspaceClient.prototype, 'write');
+  const write = Reflect.get(KeyspaceClient.prototype, 'writeForFrontend');
   t.capture(
     KeyspaceClient.prototype,
-    'write',
+    'writeForFrontend',
     async function (this: KeyspaceClient, ...args: Parameters<typeof write>) {
       await write.apply(this, args);
       throw new SkerryError('UNDETERMINED', 'the response was lost');

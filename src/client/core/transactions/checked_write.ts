@@ -4,19 +4,19 @@ import type { Footprint } from '../../../model/footprint.js';
 import type { Check } from '../../../net/wire/kv_codec.js';
 import { SkerryError } from '../../errors.js';
 import type { BatchContext } from '../router/batch.js';
+import type { WriteCaller } from '../write_caller.js';
 import type { ContentionPolicy } from './contention_policy.js';
 import { reportLoss } from './reservation.js';
 import type { TransactionPort } from './steps.js';
 
 /** A write that depends on revisions which its caller has read. The caller retries it, if anything does. */
 export interface CheckedWrite<Result> {
+  readonly caller: WriteCaller;
   /** Identifies a frontend's caller at every store that it may reach. Default: the client itself. */
   readonly writerId?: number;
   readonly checks: readonly Check[];
   /** Returns the indexes of the checks that have failed. */
   readonly listFailed: (result: Result) => readonly number[];
-  /** Whether a frontend's caller may delay the other writers of a key. By default, the leader decides. */
-  readonly mayHold?: ((key: Buffer) => boolean) | undefined;
   /** Called after a failure if the keys are held for the retry. */
   readonly onHeld?: () => void;
 }
@@ -29,7 +29,7 @@ export interface CheckedWrite<Result> {
 export async function runCheckedWrite<Result>(
   { core, deadlineMs, signal, onSilentShard }: BatchContext,
   policy: ContentionPolicy | null,
-  { writerId = core.sessionId, checks, listFailed, mayHold = () => true, onHeld }: CheckedWrite<Result>,
+  { caller, writerId = core.sessionId, checks, listFailed, onHeld }: CheckedWrite<Result>,
   attempt: (writerId: number) => Promise<Result>,
 ): Promise<Result> {
   const result = await attempt(writerId);
@@ -37,7 +37,7 @@ export async function runCheckedWrite<Result>(
   // Reading again does not help a write that requires the absence of a key.
   if (failed.length === 0 || failed.some((at) => checks[at]?.revision === 0)) return result;
 
-  const holdable = new Set(checks.filter(({ key }) => mayHold(key)));
+  const holdable = new Set(checks.filter(({ key }) => caller.mayHold(key)));
   const lost = failed.flatMap((at) => checks[at] ?? []).filter((check) => holdable.has(check));
   if (lost.length === 0) return result;
   // A leader counts the loss under the first key, which must not be one that other writes check successfully.

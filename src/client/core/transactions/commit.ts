@@ -8,6 +8,7 @@ import { transactionKeysMax, validatedRangesMax } from '../../limits.js';
 import { isNotification, mutationBytes } from '../mutations.js';
 import { type BatchContext, toBatchItem } from '../router/batch.js';
 import type { WriteConditions } from '../router/operation.js';
+import type { WriteCaller } from '../write_caller.js';
 import { atomicWrite } from './commit_operation.js';
 import { commandWeight, groupByKey, type RangeLocks } from './commit_plan.js';
 import { commitBeforeNotifying } from './notifications.js';
@@ -23,13 +24,16 @@ export interface CommitRequest extends Pick<WriteConditions, 'reservation' | 'mi
   readonly after?: number | undefined;
   /** The writer whose retry hold the commit may use. By default, it wants none. */
   readonly writerId?: number;
-  /** See CheckedWrite. */
-  readonly mayHold?: ((key: Buffer) => boolean) | undefined;
   /**
    * On a cluster without range locks, validate ranges by reading them again instead of failing. This misses
    * an entry that is created and deleted in between.
    */
   readonly allowUnlockedRanges?: boolean | undefined;
+}
+
+/** A write whose caller sees its failed checks, and may retry it. */
+export interface CallerWrite extends CommitRequest {
+  readonly caller: WriteCaller;
 }
 
 const conflict: WriteResult = { applied: false, current: null, revision: 0, failedChecks: [], findings: [] };

@@ -15,7 +15,7 @@ import type { ClientCore } from '../client_core.js';
 import { SkerryError } from '../../errors.js';
 import * as limits from '../../limits.js';
 import type { BatchContext } from '../router/batch.js';
-import { commitAtomically, type CommitRequest, isLargeCommit } from './commit.js';
+import { type CallerWrite, commitAtomically, type CommitRequest, isLargeCommit } from './commit.js';
 import { ContentionPolicy } from './contention_policy.js';
 import { contentionError, LocalQueue } from './local_queue.js';
 import type { CountedRange } from './range_reads.js';
@@ -104,7 +104,7 @@ export class TransactionRunner {
   }
 
   /** Commits an atomic write whose caller retries it if a check fails. */
-  commitChecked(context: BatchContext, request: CommitRequest, commit = commitAtomically): Promise<WriteResult> {
+  commitChecked(context: BatchContext, request: CallerWrite, commit = commitAtomically): Promise<WriteResult> {
     const write = { ...request, listFailed: ({ failedChecks }: WriteResult) => failedChecks };
     return runCheckedWrite(context, this.#policy, write, (writerId) => commit(context, { ...request, writerId }));
   }

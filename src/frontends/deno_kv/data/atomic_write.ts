@@ -1,5 +1,6 @@
 import { toMapKey } from '../../../model/encoded_key.js';
-import { type ClientMutation, type OperationOptions, type RawTransaction, SkerryError } from '../../../client/index.js';
+import type { WriteCaller } from '../../../client/core/write_caller.js';
+import { type ClientMutation, type RawTransaction, SkerryError } from '../../../client/index.js';
 import type { Enqueue } from '../../../gen/skerry/deno/v1/kv_connect.js';
 import { applyMutation, type DenoMutation, type DenoRow } from './mutations.js';
 import { enqueueMutations, unusedKey } from './queue_rows.js';
@@ -37,7 +38,7 @@ interface Change {
 export async function atomicWrite(
   source: Source,
   { checks, mutations, messages }: DenoWrite,
-  options?: OperationOptions,
+  caller: WriteCaller,
 ): Promise<DenoWriteResult> {
   const cannotSucceed = indexesWhere(checks, ({ revision }) => revision < 0);
   if (cannotSucceed.length > 0) return { ok: false, failedChecks: cannotSucceed };
@@ -45,10 +46,9 @@ export async function atomicWrite(
   const others: ClientMutation[] = messages.flatMap(enqueueMutations);
   // An empty write still needs a versionstamp of its own.
   if (changes.length + others.length + checks.length === 0) others.push({ type: 'delete', key: unusedKey });
-  const write = { checks, changes, others };
+  const write = { checks, changes, others, caller };
   const needsRead = changes.some((change) => readsEntry(change) && atomicAddend(change) === null);
-  const result =
-    (needsRead ? null : await writeWithoutRead(source, write, options)) ?? (await readAndWrite(source, write, options));
+  const result = (needsRead ? null : await writeWithoutRead(source, write)) ?? (await readAndWrite(source, write));
   if (result.ok) observeRevisions(source, [[result]]);
   return result;
 }
@@ -57,17 +57,17 @@ interface PlannedWrite {
   readonly checks: DenoWrite['checks'];
   readonly changes: readonly Change[];
   readonly others: readonly ClientMutation[];
+  readonly caller: WriteCaller;
 }
 
 /** Returns null if the entries must be read, because the store cannot apply a change by itself. */
 async function writeWithoutRead(
   { client, latest }: Source,
-  { checks, changes, others }: PlannedWrite,
-  options?: OperationOptions,
+  { checks, changes, others, caller }: PlannedWrite,
 ): Promise<DenoWriteResult | null> {
   try {
     const mutations = [...changes.map((change) => toClientMutation(change, undefined)), ...others];
-    const response = await client.write({ checks, mutations, after: latest }, options);
+    const response = await client.writeForFrontend({ checks, mutations, after: latest, caller }, {});
     if (response.ok) return { ok: true, revision: response.revision };
     const names = new Set(response.conflicts.map(toMapKey));
     return { ok: false, failedChecks: indexesWhere(checks, ({ key }) => names.has(toMapKey(key))) };
@@ -82,8 +82,7 @@ async function writeWithoutRead(
 
 async function readAndWrite(
   source: Source,
-  { checks, changes, others }: PlannedWrite,
-  options?: OperationOptions,
+  { checks, changes, others, caller }: PlannedWrite,
 ): Promise<DenoWriteResult> {
   const keys = changes.filter(readsEntry).map(({ key }) => key);
   const body = async (tx: RawTransaction): Promise<number[]> => {
@@ -101,11 +100,12 @@ async function readAndWrite(
     }
     return [];
   };
+  // A round needs the expiry of each mutation, to return the result before the entry is gone.
+  const mutations = changes.flatMap((change) => change.mutations);
   const { value: failedChecks, revision } = await source.client.transaction(body, {
-    ...options,
     keys,
     after: source.latest,
-    checked: { checks, mutations: changes, listFailed: (failed) => failed },
+    checked: { checks, mutations, caller, listFailed: (failed) => failed },
   });
   return failedChecks.length > 0 ? { ok: false, failedChecks } : { ok: true, revision };
 }

@@ -3,6 +3,7 @@ import type { Runtime } from '../../../base/runtime.js';
 import type { KeyspaceClient } from '../../../client/core/keyspace_client.js';
 import type { ConnectOptions, KeyEntry } from '../../../client/index.js';
 import { openKeyspace } from '../../../client/core/open_keyspace.js';
+import { clientOwner } from '../../../client/core/write_caller.js';
 import { atomicWrite } from '../data/atomic_write.js';
 import { checkRanges, checkWatchedKeys, checkWrite } from '../data/request_limits.js';
 import { singleKeyRange, readSnapshot, type Source } from '../data/snapshot_read.js';
@@ -89,7 +90,7 @@ export class Kv implements Disposable {
       (write) => {
         this.#checkOpen();
         checkWrite(write, this.#source.runtime.wallMs());
-        return atomicWrite(this.#source, write);
+        return atomicWrite(this.#source, write, clientOwner);
       },
     );
   }

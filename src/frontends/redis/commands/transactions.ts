@@ -139,10 +139,10 @@ async function commit(
   const holdable = new Set(
     watched.flatMap(({ key }, at) => (session.caller.mayHold(client.keyspaceId, key) ? [checks[at]?.key] : [])),
   );
-  const mayHold = (row: Buffer): boolean => holdable.has(row);
+  const caller = { mayHold: (row: Buffer): boolean => holdable.has(row) };
   const writerId = (session.writerId ||= Math.ceil(runtime.random() * Number.MAX_SAFE_INTEGER));
   const onHeld = (): void => void (session.heldUntilMs = runtime.nowMs() + retryHoldMsMax);
-  const checked = checks.length === 0 ? undefined : { writerId, checks, mayHold, onHeld, listFailed: () => changed };
+  const checked = checks.length === 0 ? undefined : { writerId, checks, caller, onHeld, listFailed: () => changed };
   const hasRetryHold = checked !== undefined && session.hasRetryHold;
   session.heldUntilMs = null;
   const { database } = session;

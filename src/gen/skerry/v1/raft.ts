@@ -147,10 +147,24 @@ export interface HeartbeatColumns {
   sleeps: number[];
 }
 
-/** ForwardRequest forwards a client's request to the leader's store. payload is a BatchOp. */
+/**
+ * ForwardRequest forwards a client's request to the leader's store. payload is a BatchOp, followed by a
+ * ForwardedCaller.
+ */
 export interface ForwardRequest {
   id: number;
   payload: Uint8Array;
+}
+
+/**
+ * ForwardedCaller has the credentials of the client whose request is forwarded. It is empty if the store acts
+ * for itself, and stores up to 0.6.0 neither send nor read it. BatchOp must not use its field numbers.
+ */
+export interface ForwardedCaller {
+  /** The URI of the identity in the client's certificate, or empty if it has none. */
+  identity?: string | undefined;
+  /** The SHA-256 hash of the client's token. */
+  tokenHash?: Uint8Array | undefined;
 }
 
 /** ForwardResponse is the response to a ForwardRequest. payload is a BatchResult. */
@@ -1492,6 +1506,73 @@ export const ForwardRequest: MessageFns<ForwardRequest> = {
     const message = createBaseForwardRequest();
     message.id = object.id ?? 0;
     message.payload = object.payload ?? new Uint8Array(0);
+    return message;
+  },
+};
+
+function createBaseForwardedCaller(): ForwardedCaller {
+  return { identity: undefined, tokenHash: undefined };
+}
+
+export const ForwardedCaller: MessageFns<ForwardedCaller> = {
+  encode(message: ForwardedCaller, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.identity !== undefined) {
+      writer.uint32(802).string(message.identity);
+    }
+    if (message.tokenHash !== undefined) {
+      writer.uint32(810).bytes(message.tokenHash);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ForwardedCaller {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseForwardedCaller();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 100: {
+            if (tag !== 802) {
+              break;
+            }
+
+            message.identity = reader.string();
+            continue;
+          }
+          case 101: {
+            if (tag !== 810) {
+              break;
+            }
+
+            message.tokenHash = reader.bytes();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ForwardedCaller>): ForwardedCaller {
+    return ForwardedCaller.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ForwardedCaller>): ForwardedCaller {
+    const message = createBaseForwardedCaller();
+    message.identity = object.identity ?? undefined;
+    message.tokenHash = object.tokenHash ?? undefined;
     return message;
   },
 };

@@ -3,6 +3,7 @@ import { must } from '../../../../src/base/assert.js';
 import { Prng } from '../../../../src/base/prng.js';
 import { ClientCore } from '../../../../src/client/core/client_core.js';
 import { KeyspaceClient } from '../../../../src/client/core/keyspace_client.js';
+import { clientOwner } from '../../../../src/client/core/write_caller.js';
 import { connect, type Kv, SkerryError } from '../../../../src/client/index.js';
 import { memberRevisionVersion } from '../../../../src/model/cluster_version.js';
 import { moveLeader } from '../../../sim/scenarios/stage.js';
@@ -140,7 +141,7 @@ await world.test(t, 'each ticket keeps its own result, whichever gateways repeat
       isRecent: () => true,
     };
     const mutations = keys.map((key) => ({ type: 'fold', key, by: 'sum', operand }) as const);
-    const request = { mutations, report: true, ticket, writerId: 0 };
+    const request = { mutations, report: true, ticket, writerId: 0, caller: clientOwner };
     const { revision, findings } = await must(gateways[gateway], 'a gateway').writeWithTicket(request, {});
     return {
       ok: true,
@@ -191,7 +192,10 @@ await world.test(t, 'writes with tickets get their own results, whatever else th
       { type: 'fold', key, by: 'sum', operand: 1n },
       { type: 'fold', key: 'z-mixed', by: 'sum', operand: 1n },
     ] as const;
-    return must(gateways[gateway], 'a gateway').writeWithTicket({ mutations, report, ticket, writerId: 0 }, {});
+    return must(gateways[gateway], 'a gateway').writeWithTicket(
+      { mutations, report, ticket, writerId: 0, caller: clientOwner },
+      {},
+    );
   };
   const beganMs = clock.nowMs;
   const results = await times(6, (at) => write(0, at, true));

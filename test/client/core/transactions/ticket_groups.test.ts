@@ -2,6 +2,7 @@ import t from 'tap';
 import { must } from '../../../../src/base/assert.js';
 import { Prng } from '../../../../src/base/prng.js';
 import { KeyspaceClient } from '../../../../src/client/core/keyspace_client.js';
+import { clientOwner } from '../../../../src/client/core/write_caller.js';
 import type { Kv } from '../../../../src/client/index.js';
 import type { WriteResult } from '../../../../src/net/wire/kv_codec.js';
 import { moveLeader } from '../../../sim/scenarios/stage.js';
@@ -39,7 +40,10 @@ function send(gateway: KeyspaceClient, { sessionId, sequence, folds, report }: T
   const key = Buffer.from(must(folds[0], 'a counter').key);
   const ticket = { sessionId, sequence, ackedBelow: 1, key, isRecent: () => true };
   const mutations = folds.map((fold) => ({ type: 'fold', ...fold }) as const);
-  return gateway.writeWithTicket({ mutations, report, ticket, writerId: 0 }, { timeoutMs: 60_000 });
+  return gateway.writeWithTicket(
+    { mutations, report, ticket, writerId: 0, caller: clientOwner },
+    { timeoutMs: 60_000 },
+  );
 }
 
 function toResponse({ revision, findings }: WriteResult): string {
