@@ -36,6 +36,7 @@ const lastingTables: readonly string[] = [
   'SlowRequests.#logs',
   'LoadedEntries.#byGroup',
   'StaleReplicas.#dropped',
+  'RepeatFilter.#loggedAtMs',
   // It has the ids of keyspaces, which can equal those of shards if both counters start near 2^31.
   'KeyColumns.all',
   // Its sequence numbers can equal the ids of shards.
