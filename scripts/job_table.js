@@ -169,10 +169,8 @@ export const jobs = {
   },
   'disk-space': {
     subject: 'Both promises about disk space, with new seeds and each binding',
-    // The job `long` runs the first seed with the accelerator.
-    files: below('cluster/disk_space', 'plain harper'),
-    command: `export SEED=$S SEED_COUNT=2 STEPS=24 LIVE_MIB=800 && \
-      ${test} cluster/disk_space/accelerator. && ${test} --job disk-space`,
+    files: ['cluster/disk_space/'],
+    command: `SEED=$S SEED_COUNT=2 STEPS=24 LIVE_MIB=800 ${test} --job disk-space`,
     covers: 'src/storage src/consensus/log store/disk_watch.ts store/snapshots test/cluster/disk_space',
   },
   model: {
