@@ -46,6 +46,13 @@ const allowedImports = {
   'placement/state': [...placementCore, 'placement/planning/rules/placement_rules.js', 'placement/scrub/verdict.js'],
   'placement/planning': [...placementCore, 'placement/view', 'placement/operators', 'placement/paced_work.js'],
   'src/client': network,
+  // Flow control sees requests through its own interface, and knows nothing of the router.
+  'src/client/core/load': [
+    ...contract,
+    'src/client/errors.js',
+    'src/client/limits.js',
+    'src/client/core/power_of_two.js',
+  ],
   'src/client/adapters': ['src/model/text_form', 'src/client'],
   'src/client/adapters/opentelemetry.ts': [...contract, 'src/client'],
   'src/frontends/shared': [...contract, 'src/access', 'src/client'],

@@ -9,7 +9,7 @@ import {
   waitingBytesMax,
   waitingOpBytes,
 } from '../../../src/client/limits.js';
-import { LoadControl } from '../../../src/client/core/load/load_control.js';
+import { FlowControl } from '../../../src/client/core/load/flow_control.js';
 import type { Operation } from '../../../src/client/core/router/operation.js';
 import { noKeys, WriteOperation } from '../../../src/client/core/router/operation.js';
 import { Router } from '../../../src/client/core/router/router.js';
@@ -19,6 +19,7 @@ import { serverIsBusy } from '../../../src/model/wire_errors.js';
 import { Keyspace, Partitioning, ReplicaRole, ShardRoute } from '../../../src/gen/skerry/v1/meta.js';
 import { encodeErrorResult, encodeWriteResult, ResultKind } from '../../../src/net/wire/kv_codec.js';
 import { assertMatch } from '../../support/assertions.js';
+import { idleHost } from '../support/flow_world.js';
 
 interface Sent {
   readonly router: Router;
@@ -494,7 +495,10 @@ t.test('temporarily rejected operations succeed once the store recovers', async 
 
 t.test('a possibly applied write is sent even without retry budget, to learn its outcome', async (t) => {
   const limits = { inFlightOps: 10, inFlightBytes: 1e9, waitingBytes: 1e9 };
-  const load = new LoadControl(new ShardCache(1), limits, { nowMs: () => 0, nextTurn: (fn) => fn() }, () => false);
+  const flow = new FlowControl<Operation>(idleHost, new ShardCache(1), limits, {
+    nowMs: () => 0,
+    nextTurn: (fn) => fn(),
+  });
   const write = (): WriteOperation => {
     const init = { key: Buffer.from('k'), consistency: 0, deadlineMs: 1_000, bytes: 1, reject: () => undefined };
     const operation = new WriteOperation(init, noKeys, [], () => undefined);
@@ -503,13 +507,13 @@ t.test('a possibly applied write is sent even without retry budget, to learn its
     operation.beginAttempt(shard, 1);
     return operation;
   };
-  load.recordRejection(write(), { limit: 'write_delay', retryAfterMs: 1 }, 0);
-  for (let i = 0; i < overloadTriesMax; i++) load.checkOverload(1, write(), 0);
+  flow.finishAttempt(write(), { limit: 'write_delay', retryAfterMs: 1 }, 0);
+  for (let i = 0; i < overloadTriesMax; i++) flow.admitAttempt(write(), 1, 0);
   const [fresh, part] = [write(), write()];
   // This simulates a part of a split batch whose first attempt got no response.
   part.markMaybeApplied();
-  assertMatch(t, load.checkOverload(1, fresh, 0), { limit: 'write_delay' });
-  t.equal(load.checkOverload(1, part, 0), null);
+  assertMatch(t, flow.admitAttempt(fresh, 1, 0), { limit: 'write_delay' });
+  t.equal(flow.admitAttempt(part, 1, 0), null);
 });
 
 t.test('the client waits out a transient state of a store', async (t) => {

@@ -1,46 +1,33 @@
 import t from 'tap';
-import { LoadControl } from '../../../src/client/core/load/load_control.js';
-import type { Operation, OperationQueue } from '../../../src/client/core/router/operation.js';
-import type { RouterLimits } from '../../../src/client/core/router/router_port.js';
-import type { CachedShard, ShardCache } from '../../../src/client/core/router/shard_cache.js';
+import { FlowWorld, type Request } from '../support/flow_world.js';
 
 const timeoutMs = 1_000;
 
 /** Drives the load control of one shard whose writes wait for keys, at three times their service rate. */
 function overloadKeys(turnsPerSweep: number) {
-  const shard = { shardId: 1, leaderStoreId: 1 } as CachedShard;
-  const cache = { shards: [shard], byId: () => shard, leaderUpdates: 0 } as unknown as ShardCache;
-  const limits = { inFlightOps: 4_096, inFlightBytes: Infinity, waitingBytes: Infinity } as RouterLimits;
-  const deferred: (() => void)[] = [];
-  let nowMs = 0;
-  const load = new LoadControl(
-    cache,
-    limits,
-    { nowMs: () => nowMs, nextTurn: (run) => deferred.push(run) },
-    () => false,
-  );
-  load.queues.find(shard, false);
-  const queue = load.queues.findForKeys(shard.shardId);
+  const world = new FlowWorld(1);
+  const { flow } = world;
+  const waiting: Request[] = [];
   const call = (): string => {
-    if (!load.admits(timeoutMs)) return (load.shedder.refuse(() => undefined), 'refused early');
-    const fields = { bytes: 1, lane: 'queued', queue: null, queuedMs: nowMs, deadlineMs: nowMs + timeoutMs };
-    const operation = fields as unknown as Operation;
-    load.admission.wait(operation, queue);
-    const shedder = load.findRefusing(operation, queue, true);
-    if (shedder === null) return 'accepted';
-    load.admission.leave(operation);
-    return (shedder.refuse(() => undefined), 'refused by its queue');
+    if (!world.beginCall(timeoutMs)) return 'refused early';
+    const request = world.createRequest(timeoutMs);
+    if (flow.admit(request, 'key', 1) === 'refuse') return 'refused by its queue';
+    waiting.push(request);
+    return 'accepted';
   };
   /** Returns the outcome of the last call of an iteration of the event loop. */
   const runTurn = (calls: number, durationMs: number): string | undefined => {
-    const outcomes = Array.from({ length: calls }, () => ((nowMs += durationMs / calls), call()));
-    for (const run of deferred.splice(0)) run();
-    for (let turn = 0; turn < turnsPerSweep && queue.first !== null; turn++) {
-      load.recordKeyTurn(queue, nowMs);
-      load.shedder.recordServed(nowMs);
-      load.admission.leave(queue.first);
+    const outcomes = Array.from({ length: calls }, () => ((world.nowMs += durationMs / calls), call()));
+    world.endTurn();
+    for (let served = 0; served < turnsPerSweep && waiting.length > 0;) {
+      world.unblocked.push(...waiting.splice(0, 1));
+      const request = flow.next();
+      if (request === null) continue;
+      flow.admit(request, 'leader', 1);
+      flow.finish(request, 'completed');
+      served++;
     }
-    load.sweep(nowMs);
+    flow.tick(world.nowMs);
     return outcomes.at(-1);
   };
   for (let sweep = 0; sweep < 20; sweep++) runTurn(3 * turnsPerSweep, 101);
@@ -61,44 +48,32 @@ t.test('a backlog at a few keys affects other calls only while its refusals bloc
 
 /** Offers each store 9 calls per millisecond, and observes the last two seconds. */
 function overloadStores(servedPerMs: readonly number[], turnMs: number) {
-  const shards = servedPerMs.map((_, at) => ({ shardId: at + 1, leaderStoreId: at + 1 }) as CachedShard);
-  const cache = { shards, byId: (id: number) => shards[id - 1], leaderUpdates: 0 } as unknown as ShardCache;
-  const limits = { inFlightOps: 4_096, inFlightBytes: Infinity, waitingBytes: Infinity } as RouterLimits;
-  const deferred: (() => void)[] = [];
-  let nowMs = 0;
-  const runtime = { nowMs: () => nowMs, nextTurn: (run: () => void) => deferred.push(run) };
-  const load = new LoadControl(cache, limits, runtime, () => false);
-  const queues = shards.map((shard) => load.queues.find(shard, false));
+  const world = new FlowWorld(servedPerMs.length);
+  const { flow } = world;
+  const inFlight = servedPerMs.map((): Request[] => []);
+  const start = (request: Request | null): unknown => request && inFlight[request.storeId - 1]?.push(request);
   let counts = { served: 0, waitingMax: 0 };
-  const call = (queue: OperationQueue): void => {
-    if (!load.admits(timeoutMs)) {
-      load.shedder.refuse(() => undefined);
-      return;
-    }
-    const fields = { bytes: 1, lane: 'queued', queue: null, queuedMs: nowMs, deadlineMs: nowMs + timeoutMs };
-    const operation = fields as unknown as Operation;
-    load.admission.wait(operation, queue);
-    const shedder = load.findRefusing(operation, queue, true);
-    shedder?.refuse(() => undefined);
-    if (shedder !== null) load.admission.leave(operation);
+  const call = (storeId: number): void => {
+    if (!world.beginCall(timeoutMs)) return;
+    const request = world.createRequest(timeoutMs, { storeId });
+    if (flow.admit(request, 'leader', storeId) === 'start') start(request);
   };
-  for (; nowMs < 5_000; nowMs += turnMs) {
-    if (nowMs === 3_000) counts = { served: 0, waitingMax: 0 };
-    for (let at = 0; at < 9 * turnMs; at++) queues.forEach(call);
-    counts.waitingMax = Math.max(counts.waitingMax, load.admission.waiting);
-    for (const [at, queue] of queues.entries()) {
-      const servedMax = counts.served + (servedPerMs[at] ?? 0) * turnMs;
-      while (counts.served < servedMax && queue.first !== null) {
-        const shedder = load.findDropping(queue.first, queue, nowMs);
-        if (shedder === null) {
-          load.recordCompleted(queue.first);
-          counts.served++;
-        } else shedder.refuse(() => undefined);
-        load.admission.leave(queue.first);
+  for (; world.nowMs < 5_000; world.nowMs += turnMs) {
+    if (world.nowMs === 3_000) counts = { served: 0, waitingMax: 0 };
+    for (let at = 0; at < 9 * turnMs; at++) for (const store of inFlight.keys()) call(store + 1);
+    counts.waitingMax = Math.max(counts.waitingMax, flow.waiting);
+    for (const [at, requests] of inFlight.entries()) {
+      for (let left = (servedPerMs[at] ?? 0) * turnMs; left > 0; left--) {
+        const request = requests.shift();
+        if (request === undefined) break;
+        // Without a latency sample, the windows keep their first size.
+        flow.finish(request, 'completed');
+        counts.served++;
+        start(flow.next());
       }
     }
-    for (const run of deferred.splice(0)) run();
-    if (nowMs % 100 === 0) load.sweep(nowMs);
+    world.endTurn();
+    if (world.nowMs % 100 === 0) flow.tick(world.nowMs);
   }
   return counts;
 }

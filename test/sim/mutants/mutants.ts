@@ -147,9 +147,9 @@ export const simMutants: readonly SimMutant[] = [
   {
     name: 'writes-without-key-queues',
     area: 'sessions',
-    file: 'src/client/core/router/admission_control.js',
-    find: '!this.#keyQueues.enter(operation.queueEntry)',
-    replace: '(this.#keyQueues, false)',
+    file: 'src/client/core/router/write_order.js',
+    find: 'this.#keyQueues.enter(write.queueEntry)',
+    replace: '(this.#keyQueues, true)',
     about:
       'a write overtakes an earlier one of its client to the same key, which is backing off or is in a broken connection',
     foundBy: { focus: 'network', steps: 120, attempts: 100 },

@@ -1,9 +1,8 @@
 import type { Runtime } from '../../../base/runtime.js';
 import { inFlightOpsInitial, waitingOpsMin } from '../../limits.js';
-import type { OperationQueue } from '../router/operation.js';
-import type { CachedShard, ShardCache } from '../router/shard_cache.js';
+import type { ShardLeaders } from './flow_request.js';
 import { LoadShedder } from './load_shedder.js';
-import { ShardQueue } from './shard_queue.js';
+import { type Queued, ShardQueue } from './shard_queue.js';
 import { StoreWindow } from './store_window.js';
 
 /** An idle queue is kept for this many sweeps, so that a shard with occasional calls needs no new ones. */
@@ -11,32 +10,33 @@ const idleSweepsMax = 50;
 
 /**
  * Creates the queues of the active shards, and assigns each to a window. A shard has up to three, because
- * its leader, its other replicas and a key can each hold up operations that the others do not.
+ * its leader, its other replicas and a key can each hold up requests that the others do not.
  */
-export class ShardQueues {
-  readonly unrouted: OperationQueue;
+export class ShardQueues<T extends Queued<T>> {
+  readonly unrouted: ShardQueue<T>;
   /** The writes in two-phase commit. Their steps count for the windows instead. */
-  readonly suspended: OperationQueue;
+  readonly suspended: ShardQueue<T>;
   /** The window of the shards that have no known leader or have stalled. */
-  readonly unavailable: StoreWindow;
+  readonly unavailable: StoreWindow<ShardQueue<T>>;
   /** The window of follower and stale reads. */
-  readonly replicas: StoreWindow;
+  readonly replicas: StoreWindow<ShardQueue<T>>;
   /** Holds the totals of the queues that no window limits. */
-  readonly #unlimited: StoreWindow;
-  readonly #stores = new Map<number, StoreWindow>();
-  readonly #storeList: StoreWindow[] = [];
-  readonly #forLeader = new Map<number, OperationQueue>();
-  readonly #forReplicas = new Map<number, OperationQueue>();
-  readonly #forKeys = new Map<number, OperationQueue>();
+  readonly #unlimited: StoreWindow<ShardQueue<T>>;
+  /** The windows of the leader stores. */
+  readonly stores: StoreWindow<ShardQueue<T>>[] = [];
+  readonly #storesById = new Map<number, StoreWindow<ShardQueue<T>>>();
+  readonly #forLeader = new Map<number, ShardQueue<T>>();
+  readonly #forReplicas = new Map<number, ShardQueue<T>>();
+  readonly #forKeys = new Map<number, ShardQueue<T>>();
   /** As of the last sweep, the queues for keys whose shard does not respond, and their total length. */
-  readonly #stalledForKeys = new Set<OperationQueue>();
+  readonly #stalledForKeys = new Set<ShardQueue<T>>();
   #stalledKeyWaiters = 0;
-  readonly #cache: ShardCache;
+  readonly #leaders: ShardLeaders;
   readonly #runtime: Pick<Runtime, 'nowMs' | 'nextTurn'>;
   readonly #opsMax: number;
 
-  constructor(cache: ShardCache, runtime: Pick<Runtime, 'nowMs' | 'nextTurn'>, opsMax: number) {
-    this.#cache = cache;
+  constructor(leaders: ShardLeaders, runtime: Pick<Runtime, 'nowMs' | 'nextTurn'>, opsMax: number) {
+    this.#leaders = leaders;
     this.#runtime = runtime;
     this.#opsMax = opsMax;
     this.unavailable = new StoreWindow(inFlightOpsInitial, opsMax, this.#createShedder());
@@ -46,12 +46,7 @@ export class ShardQueues {
     this.suspended = new ShardQueue(0, this.#unlimited);
   }
 
-  /** The windows of the leader stores. */
-  get stores(): readonly StoreWindow[] {
-    return this.#storeList;
-  }
-
-  /** The operations that wait for a key of a shard that responds. */
+  /** The requests that wait for a key of a shard that responds. */
   get keyWaiters(): number {
     return Math.max(0, this.#unlimited.waiting - this.#stalledKeyWaiters);
   }
@@ -60,23 +55,23 @@ export class ShardQueues {
     return this.#unlimited.backloggedShards - this.#stalledForKeys.size;
   }
 
-  isStalled(queue: OperationQueue): boolean {
+  isStalled(queue: ShardQueue<T>): boolean {
     const { keyShedder, store } = queue;
     return keyShedder === null ? store.isStalled || store === this.unavailable : this.#stalledForKeys.has(queue);
   }
 
-  find(shard: CachedShard, isReplicaRead: boolean): OperationQueue {
+  find(shardId: number, isReplicaRead: boolean): ShardQueue<T> {
     const queues = isReplicaRead ? this.#forReplicas : this.#forLeader;
-    let queue = queues.get(shard.shardId);
+    let queue = queues.get(shardId);
     if (queue === undefined) {
-      queue = new ShardQueue(shard.shardId, isReplicaRead ? this.replicas : this.#findStore(shard.leaderStoreId));
-      queues.set(shard.shardId, queue);
+      queue = new ShardQueue(shardId, isReplicaRead ? this.replicas : this.#findLeader(shardId));
+      queues.set(shardId, queue);
     }
     return queue;
   }
 
-  /** Returns the queue of the operations that wait for an earlier write or a lock. */
-  findForKeys(shardId: number): OperationQueue {
+  /** Returns the queue of the requests that wait for an earlier write or a lock. */
+  findForKeys(shardId: number): ShardQueue<T> {
     let queue = this.#forKeys.get(shardId);
     if (queue === undefined) {
       queue = new ShardQueue(shardId, this.#unlimited, this.#createShedder());
@@ -86,8 +81,8 @@ export class ShardQueues {
   }
 
   /** Follows changes of leaders, finds stalled shards, drops idle queues, and visits those with waiters. */
-  sweep(visit: (queue: OperationQueue) => void): void {
-    for (const store of this.#storeList) store.sweep();
+  sweep(visit: (queue: ShardQueue<T>) => void): void {
+    for (const store of this.stores) store.sweep();
     for (const queues of [this.#forLeader, this.#forReplicas, this.#forKeys]) {
       for (const queue of queues.values()) {
         queue.sweep();
@@ -109,22 +104,23 @@ export class ShardQueues {
 
   /**
    * A stalled shard leaves the window of a store that serves others. The shards of a silent store stay, or
-   * each would make room for more operations that get no response.
+   * each would make room for more requests that get no response.
    */
-  #assign(queue: OperationQueue): void {
-    const leader = this.#findStore(this.#cache.byId(queue.shardId)?.leaderStoreId ?? 0);
+  #assign(queue: ShardQueue<T>): void {
+    const leader = this.#findLeader(queue.shardId);
     const isStalled = leader.isStall(queue.silentSweeps) && !leader.isStalled;
     const store = isStalled ? this.unavailable : leader;
     if (store !== queue.store) queue.moveTo(store);
   }
 
-  #findStore(storeId: number): StoreWindow {
+  #findLeader(shardId: number): StoreWindow<ShardQueue<T>> {
+    const storeId = this.#leaders.findLeaderStore(shardId);
     if (storeId === 0) return this.unavailable;
-    let store = this.#stores.get(storeId);
+    let store = this.#storesById.get(storeId);
     if (store === undefined) {
       store = new StoreWindow(inFlightOpsInitial, this.#opsMax, this.#createShedder());
-      this.#stores.set(storeId, store);
-      this.#storeList.push(store);
+      this.#storesById.set(storeId, store);
+      this.stores.push(store);
     }
     return store;
   }

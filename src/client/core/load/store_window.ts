@@ -1,18 +1,22 @@
 import { DelayWindow } from '../../../model/delay_window.js';
 import * as limits from '../../limits.js';
 import type { LoadShedder } from './load_shedder.js';
+import { Rotation } from './rotation.js';
 
 /**
  * The adaptive window that the shards with one leader store divide among themselves, and the totals of their
  * queues. Independent windows for thousands of shards would not bound the load on their store.
  */
-export class StoreWindow {
+export class StoreWindow<Queue> {
   readonly window: DelayWindow;
   /** It is null if the operations wait for a route or a key. */
   readonly shedder: LoadShedder | null;
-  #waiting = 0;
-  #activeShards = 0;
-  #backloggedShards = 0;
+  /** The queues that take turns: those with a transaction that has begun, and all that wait. */
+  readonly turns = { continued: new Rotation<Queue>(), all: new Rotation<Queue>() };
+  waiting = 0;
+  /** The shards with any request, and those with one that waits. */
+  activeShards = 0;
+  backloggedShards = 0;
   #silentSweeps = 0;
 
   constructor(opsFirst: number, opsMax: number, shedder: LoadShedder | null) {
@@ -26,20 +30,6 @@ export class StoreWindow {
       opsMax,
       growthOps: limits.inFlightGrowthOps,
     });
-  }
-
-  get waiting(): number {
-    return this.#waiting;
-  }
-
-  /** The shards with any operation. */
-  get activeShards(): number {
-    return this.#activeShards;
-  }
-
-  /** The shards with an operation that waits. */
-  get backloggedShards(): number {
-    return this.#backloggedShards;
   }
 
   get isStalled(): boolean {
@@ -63,8 +53,8 @@ export class StoreWindow {
   count(inFlight: number, waiting: number, activeShards: number, backloggedShards: number): void {
     if (inFlight > 0) this.window.enter(inFlight);
     else if (inFlight < 0) this.window.leave(-inFlight);
-    this.#waiting += waiting;
-    this.#activeShards += activeShards;
-    this.#backloggedShards += backloggedShards;
+    this.waiting += waiting;
+    this.activeShards += activeShards;
+    this.backloggedShards += backloggedShards;
   }
 }

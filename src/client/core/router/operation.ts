@@ -16,6 +16,7 @@ import {
 import { mayBeInRun } from '../../../net/wire/write_run_rules.js';
 import type { SkerryError } from '../../errors.js';
 import { writeFramingBytesMax } from '../../limits.js';
+import type { FlowRequest, Lane } from '../load/flow_request.js';
 import type { ShardQueue } from '../load/shard_queue.js';
 import { KeyQueueEntry } from './key_queues.js';
 import { OperationState } from './operation_state.js';
@@ -25,16 +26,7 @@ import type { CachedShard, ShardCache } from './shard_cache.js';
 import type { Ticket } from './ticket.js';
 import type { WheelEntry } from '../../../base/timing_wheel.js';
 
-/**
- * How an operation passes the queues of its own client.
- *
- *     queued     it waits for an in-flight slot, and a write waits for the earlier writes to its keys
- *     continued  as `queued`, but it gets a slot first and is never shed, because its transaction has begun
- *     direct     it skips both, because it belongs to admitted work or the queued operations may wait for it
- *     noWait     as `direct`, and it fails on a locked key, because its submitter holds locks or skips it
- *     commit     as `noWait`, but it waits if an earlier attempt may have been applied, to learn the outcome
- */
-export type Lane = 'queued' | 'continued' | 'direct' | 'noWait' | 'commit';
+export type { Lane };
 
 /** The failure of the last attempt. It becomes the cause of the final error. */
 export interface LastFailure {
@@ -42,8 +34,6 @@ export interface LastFailure {
   readonly storeId: number;
   readonly message: string;
 }
-
-export type OperationQueue = ShardQueue<Operation>;
 
 export const noKeys: readonly Buffer[] = [];
 export const noStoreIds: readonly number[] = [];
@@ -93,7 +83,7 @@ export interface WriteOwner {
  * An Operation represents one call from submission to completion, across all attempts. To allocate only one
  * object and one promise per read, it also serves as the wire message (BatchOp) and the timing wheel entry.
  */
-export abstract class Operation extends OperationState implements WireOp, WheelEntry {
+export abstract class Operation extends OperationState implements WireOp, WheelEntry, FlowRequest<Operation> {
   abstract readonly kind: OpKind;
 
   // Wire fields, which are set for each attempt.
@@ -113,7 +103,7 @@ export abstract class Operation extends OperationState implements WireOp, WheelE
   dueTick = -1;
 
   // Queue fields, which belong to ShardQueue.
-  queue: OperationQueue | null = null;
+  queue: ShardQueue<Operation> | null = null;
   hasSlot = false;
   queuePrevious: Operation | null = null;
   queueNext: Operation | null = null;
@@ -124,6 +114,8 @@ export abstract class Operation extends OperationState implements WireOp, WheelE
   readonly reject: (error: SkerryError) => void;
 
   lane: Lane = 'queued';
+  /** True if it begins a call, which is refused if the operation's queue is overloaded. */
+  isRefusable = false;
   /** When it was submitted. */
   queuedMs = 0;
   /** True if it continues an operation that had a slot, and so need not wait for one. */
@@ -161,6 +153,19 @@ export abstract class Operation extends OperationState implements WireOp, WheelE
 
   /** Encoded keys besides `key`. The operation is sent whole only if all keys are in one shard. */
   moreKeys: readonly Buffer[] = noKeys;
+
+  /** Whether it changes data. The idempotent steps of a commit count as reads, because they have no session. */
+  get isWrite(): boolean {
+    return this instanceof WriteOperation;
+  }
+
+  get isDivisible(): boolean {
+    return this.divide !== null;
+  }
+
+  get hasBegun(): boolean {
+    return this.attempts > 0 || this.state === 'suspended';
+  }
 
   /** Whether it never waits in the queues of its client. */
   get skipsQueues(): boolean {

@@ -6,15 +6,21 @@ import { decodeErrorResult, ResultKind, WireError } from '../../../net/wire/kv_c
 import { backoffMs } from '../../../base/backoff.js';
 import { consistencyLinearizable } from './consistency.js';
 import { SkerryError, withKeyspaceName } from '../../errors.js';
-import { AdmissionControl } from './admission_control.js';
 import { redirectsMax, replicaStallMs, replicaTimeoutMsMin, retryDelays, serviceIntervalMs } from '../../limits.js';
-import { LoadControl } from '../load/load_control.js';
-import type { LoadShedder } from '../load/load_shedder.js';
+import { FlowControl } from '../load/flow_control.js';
+import type { FlowHost } from '../load/flow_request.js';
 import type { OverloadRejection } from '../load/overload_budget.js';
 import { RouteEviction } from './route_eviction.js';
 import { RouteLookups } from './route_lookups.js';
 import { type Operation, WriteOperation } from './operation.js';
-import { busyError, type CloseCode, finalError, abandonedError, isUncertain } from './operation_errors.js';
+import {
+  busyError,
+  type CloseCode,
+  finalError,
+  abandonedError,
+  isUncertain,
+  tooLateError,
+} from './operation_errors.js';
 import { idempotentPolicy, type OperationPolicy } from './operation_policy.js';
 import { type FailureKind, classifyFailure, retryTable } from './retry_table.js';
 import { learnRoutes, canRetryImmediately, namesUnknownLeader, settleDisputes } from './route_updates.js';
@@ -26,6 +32,7 @@ import { isReplicaRead, StoreChoice } from './store_choice.js';
 import { StrandedOperations } from './stranded_operations.js';
 import type { SuspendableWrite, SuspendingRouter } from './suspendable_write.js';
 import { UnresponsiveShards } from './unresponsive_shards.js';
+import { WriteOrder } from './write_order.js';
 import { WritePolicy } from './write_policy.js';
 import { TimingWheel } from '../../../base/timing_wheel.js';
 
@@ -53,8 +60,8 @@ export class Router implements SuspendingRouter {
   readonly #keyspace: Keyspace;
   readonly #port: RouterPort;
   readonly #runtime: Pick<Runtime, 'nowMs' | 'random'>;
-  readonly #load: LoadControl;
-  readonly #admissionControl: AdmissionControl;
+  readonly #flow: FlowControl<Operation>;
+  readonly #order = new WriteOrder();
   readonly #writes: SessionWrites;
   readonly #wheel: TimingWheel<Operation>;
   readonly #idempotentPolicy: OperationPolicy;
@@ -65,6 +72,7 @@ export class Router implements SuspendingRouter {
   #unresponsive: UnresponsiveShards | null = null;
   /** Creates the error for new operations. It is null while the router is open. */
   #closedError: (() => SkerryError) | null = null;
+  #isStarting = false;
   #retries = 0;
   #nextSweepMs = 0;
   readonly #failures: Partial<Record<FailureKind, number>> = {};
@@ -75,37 +83,25 @@ export class Router implements SuspendingRouter {
     this.#port = port;
     this.#runtime = runtime;
     const clock = { nowMs: () => runtime.nowMs(), nextTurn: (fn: () => void) => port.nextTurn(fn) };
-    this.#load = new LoadControl(this.cache, limits, clock, (operation, shardId) =>
-      this.#writes.lacksSequence(operation, shardId),
-    );
+    this.#flow = new FlowControl(this.#createFlowHost(), this.cache, limits, clock);
     this.stores = new StoreChoice(port);
     this.#stranded = new StrandedOperations(this.cache, this.stores, port);
     this.#wheel = new TimingWheel(runtime.nowMs());
-    const callbacks = {
-      start: (operation: Operation) => this.#dispatch(operation),
-      fail: (operation: Operation, error: SkerryError) => this.#fail(operation, error),
-      reject: (operation: Operation, error: SkerryError) => this.#rejectRetryable(operation, error),
-      shed: (operation: Operation, shedder: LoadShedder) => {
-        shedder.refuse(operation.reject);
-        this.#finish(operation);
-      },
-    };
-    this.#admissionControl = new AdmissionControl(callbacks, runtime, this.#load, this.#wheel, this.cache);
-    const admissionControl = this.#admissionControl;
     this.#writes = new SessionWrites(
       this.cache,
       () => port.openSession(),
       (write) => {
-        admissionControl.leaveWrite(write);
+        this.#order.leave(write);
+        this.#flow.finish(write, 'ended');
         write.owner?.abandonedPartFinished();
       },
     );
-    this.#idempotentPolicy = idempotentPolicy((operation) => admissionControl.leave(operation));
+    this.#idempotentPolicy = idempotentPolicy((operation) => this.#flow.finish(operation, 'ended'));
     this.#writePolicy = new WritePolicy({
       router: this,
-      admissionControl,
+      order: this.#order,
       writes: this.#writes,
-      load: this.#load,
+      flow: this.#flow,
       // Abandoned writes have no slots, so their memory needs a bound of its own.
       abandonedMax: Math.ceil(limits.inFlightOps / 2),
       finish: (write) => this.#finish(write),
@@ -118,13 +114,25 @@ export class Router implements SuspendingRouter {
     this.#eviction = new RouteEviction(this.cache, limits.cachedRoutes ?? Infinity, () => this.#wheel.list());
   }
 
+  #createFlowHost(): FlowHost<Operation> {
+    return {
+      lacksSequence: (operation, shardId) => this.#writes.lacksSequence(operation, shardId),
+      waitsForRange: (operation) => this.#order.waitsForRange(operation),
+      waitsBehindMany: (operation) => this.#order.waitsBehindMany(operation),
+      mayDrop: (operation) => operation.state !== 'suspended' && !operation.skipsQueues && !isUncertain(operation),
+      nextUnblocked: () => this.#order.next(),
+      drop: (operation) => this.#release(operation, false),
+      expire: (operation, leftMs, neededMs) => this.#fail(operation, tooLateError(operation, leftMs, neededMs)),
+    };
+  }
+
   /** The number of unfinished operations. While there are any, advance() must be called on every tick. */
   get pending(): number {
     return this.#wheel.size;
   }
 
   stats(): RouterStats {
-    const { inFlight, waiting } = this.#load.admission;
+    const { inFlight, waiting } = this.#flow;
     return {
       inFlight,
       waiting,
@@ -150,12 +158,12 @@ export class Router implements SuspendingRouter {
 
   /** Whether a new call may submit its operations. If not, it must be refused. */
   admits(timeoutMs: number): boolean {
-    return this.#closedError !== null || this.#load.admits(timeoutMs);
+    return this.#closedError !== null || this.#flow.admitCall(timeoutMs);
   }
 
   /** Fails a call with CLIENT_OVERLOADED on the next tick. */
   refuse(reject: Operation['reject']): void {
-    this.#load.shedder.refuse(reject);
+    this.#flow.refuseCall(reject);
   }
 
   /**
@@ -168,10 +176,48 @@ export class Router implements SuspendingRouter {
       operation.markDone();
       operation.detach?.();
       this.#port.nextTurn(() => operation.reject(error));
-    } else if (operation.skipsQueues) {
-      this.#admissionControl.add(operation);
-      this.#dispatch(operation);
-    } else this.#admissionControl.enter(operation, isRefusable);
+      return;
+    }
+    operation.isRefusable = isRefusable && !mayHaveSiblings(operation);
+    this.#enforceDeadline(operation);
+    const isBlocked = !operation.skipsQueues && operation instanceof WriteOperation && !this.#order.enter(operation);
+    if (isBlocked) this.#awaitKey(operation);
+    else this.#dispatch(operation);
+  }
+
+  #enforceDeadline(operation: Operation): void {
+    operation.queuedMs = this.#runtime.nowMs();
+    this.#wheel.add(operation, operation.deadlineMs);
+  }
+
+  /** Counts an operation as waiting for an earlier write or a lock, which holds up no other key. */
+  #awaitKey(operation: Operation): void {
+    if (this.#flow.admit(operation, 'key', operation.locate(this.cache)?.shardId ?? 0) === 'refuse')
+      this.#startQueued();
+  }
+
+  /** Returns false if the operation must wait for a slot, or was refused. `shard` is null without a route. */
+  #takeSlot(operation: Operation, shard: CachedShard | null): boolean {
+    const shardId = shard?.shardId ?? 0;
+    // A write that a busy store has rejected may need a new sequence number (write_policy.ts).
+    const wasBusy = operation.lastFailure?.kind === 'serverIsBusy';
+    if (wasBusy && this.#writes.lacksSequence(operation, shardId)) this.#flow.finish(operation, 'ended');
+    const moreShardIds = operation.moreKeys.length === 0 ? undefined : this.cache.findIds(operation.moreKeys);
+    const verdict = this.#flow.admit(operation, isReplicaRead(operation) ? 'replica' : 'leader', shardId, moreShardIds);
+    if (verdict === 'refuse') this.#startQueued();
+    else if (verdict === 'wait') {
+      operation.awaitSlot();
+      this.#policyFor(operation).onQueued(operation);
+    }
+    return verdict === 'start';
+  }
+
+  /** Starts the queued operations that can run now. Slots that are freed meanwhile are filled by the same loop. */
+  #startQueued(): void {
+    if (this.#isStarting || this.#closedError !== null) return;
+    this.#isStarting = true;
+    for (let next = this.#flow.next(); next !== null; next = this.#flow.next()) this.#dispatch(next);
+    this.#isStarting = false;
   }
 
   #policyFor(operation: Operation): OperationPolicy {
@@ -179,7 +225,7 @@ export class Router implements SuspendingRouter {
   }
 
   hasWriteOlderThan(ageMs: number): boolean {
-    return this.#admissionControl.hasWriteOlderThan(ageMs);
+    return this.#order.hasWriteBefore(this.#runtime.nowMs() - ageMs);
   }
 
   get session(): Session {
@@ -203,10 +249,7 @@ export class Router implements SuspendingRouter {
   /** Sends the operation to the store that should serve it, or looks up its route first. */
   #dispatch(operation: Operation): void {
     const shard = operation.locate(this.cache);
-    if (!this.#admissionControl.acquire(operation, shard)) {
-      this.#policyFor(operation).onQueued(operation);
-      return;
-    }
+    if (!this.#takeSlot(operation, shard)) return;
     if (this.#policyFor(operation).hold(operation)) return;
     if (shard === null) {
       this.#lookUp(operation);
@@ -226,7 +269,7 @@ export class Router implements SuspendingRouter {
       this.#lookUp(operation);
       return;
     }
-    const rejection = this.#load.checkOverload(storeId, operation, this.#runtime.nowMs());
+    const rejection = this.#flow.admitAttempt(operation, storeId, this.#runtime.nowMs());
     if (rejection !== null) {
       if (isReplicaRead(operation)) this.stores.recordFailure(operation, storeId);
       this.#waitForStore(operation, rejection);
@@ -263,7 +306,7 @@ export class Router implements SuspendingRouter {
     this.#policyFor(operation).onDivided(operation, indexes, parts);
     for (const part of parts) {
       part.isPart = true;
-      this.#admissionControl.add(part);
+      this.#enforceDeadline(part);
       // If one signal aborts several batches, this one can start before its abort is processed. Its parts are
       // then already done.
       if (part.done) this.#finish(part);
@@ -275,11 +318,12 @@ export class Router implements SuspendingRouter {
   }
 
   narrow(write: SuspendableWrite): void {
-    this.#admissionControl.narrowRange(write);
+    this.#order.narrowRange(write);
+    this.#startQueued();
   }
 
   successors(write: SuspendableWrite): Iterable<WriteOperation> {
-    return this.#admissionControl.successors(write);
+    return this.#order.successors(write);
   }
 
   resume(write: SuspendableWrite): void {
@@ -293,11 +337,11 @@ export class Router implements SuspendingRouter {
   finishSuspended(write: SuspendableWrite, error?: SkerryError): void {
     write.endSuspension();
     if (write.done) {
-      this.#admissionControl.leaveKeyQueues(write);
-      this.#admissionControl.admitQueued();
+      this.#order.leave(write);
+      this.#startQueued();
       return;
     }
-    if (error === undefined) this.#load.recordCompleted(write);
+    if (error === undefined) this.#flow.finish(write, 'completed');
     else write.reject(error);
     this.#finish(write);
   }
@@ -314,7 +358,7 @@ export class Router implements SuspendingRouter {
       this.#dispatch(operation);
       return false;
     }
-    if (this.#admissionControl.wouldMissDeadline(operation, nowMs)) return false;
+    if (this.#flow.expireIfLate(operation, nowMs)) return false;
     operation.id = id;
     operation.shardId = shard.shardId;
     operation.confVer = shard.confVer;
@@ -339,7 +383,7 @@ export class Router implements SuspendingRouter {
       }
       if (kind === ResultKind.error) reply = withKeyspaceName(decodeErrorResult(body), this.#keyspace);
       else if (operation.accept(kind, body)) {
-        this.#load.recordServed(operation, this.#runtime.nowMs());
+        this.#flow.finishAttempt(operation, 'served', this.#runtime.nowMs());
         this.#learnFromSuccess(operation);
         const verdict = this.#policyFor(operation).attemptSucceeded(operation);
         if (verdict === 'finish') this.#finish(operation);
@@ -407,7 +451,7 @@ export class Router implements SuspendingRouter {
         if (kind === 'keyLocked' || kind === 'diskFull') this.#backOffWithoutSlot(operation);
         else if (reply?.detail?.$case !== 'serverIsBusy') this.#backOff(operation, 0, false);
         else {
-          this.#load.recordRejection(operation, reply.detail.value, this.#runtime.nowMs());
+          this.#flow.finishAttempt(operation, reply.detail.value, this.#runtime.nowMs());
           this.#waitForStore(operation, reply.detail.value);
         }
     }
@@ -432,8 +476,8 @@ export class Router implements SuspendingRouter {
   /** For a rejection that does not affect the shard's other operations, which must not wait for this one. */
   #backOffWithoutSlot(operation: Operation, atLeastMs = 0): void {
     this.#backOff(operation, atLeastMs, false);
-    if (!operation.isBackground) this.#admissionControl.awaitKey(operation);
-    this.#admissionControl.admitQueued();
+    if (!operation.isBackground) this.#awaitKey(operation);
+    this.#startQueued();
   }
 
   /** Retries after the overloaded store's retry delay, or fails the operation if there is no time for that. */
@@ -476,7 +520,7 @@ export class Router implements SuspendingRouter {
       }
     }
     this.#routeLookups.startNext();
-    this.#admissionControl.admitQueued();
+    this.#startQueued();
   }
 
   /** Completes a lookup by failing its operations. A new keyspace with the same name is a different keyspace. */
@@ -507,7 +551,7 @@ export class Router implements SuspendingRouter {
   advance(nowMs: number): void {
     this.#wheel.advance(nowMs, (operation) => {
       if (nowMs >= operation.deadlineMs) {
-        this.#load.recordTimeout(operation, nowMs);
+        this.#flow.finishAttempt(operation, operation.written ? 'unanswered' : 'unsent', nowMs);
         const hasStalled = operation.written && nowMs - operation.writtenMs >= replicaTimeoutMsMin;
         if (hasStalled && isReplicaRead(operation)) this.stores.avoidReplica(operation, nowMs);
         this.#fail(operation, this.#policyFor(operation).timeoutError(operation));
@@ -521,12 +565,12 @@ export class Router implements SuspendingRouter {
     this.#unresponsive?.advance(nowMs);
     if (nowMs >= this.#nextSweepMs) {
       this.#nextSweepMs = nowMs + serviceIntervalMs;
-      this.#load.sweep(nowMs);
+      this.#flow.tick(nowMs);
     }
     if (this.isOnDemand) this.refreshRoutes(this.#stranded.findStalledShards(nowMs));
     this.#writes.unassign(this.#eviction.evict());
     // New routes may have released an abandoned write, which unblocks the next write to its key.
-    this.#admissionControl.admitQueued();
+    this.#startQueued();
   }
 
   #endBackoff(operation: Operation): void {
@@ -571,7 +615,6 @@ export class Router implements SuspendingRouter {
   /** Fails all unfinished operations and accepts no new ones. */
   close(code: CloseCode = 'CLIENT_CLOSED', message = 'the client was closed'): void {
     this.#closedError = () => new SkerryError(code, message);
-    this.#admissionControl.close();
     for (const operation of this.#wheel.clear()) {
       operation.reject(abandonedError(operation, code, message, undefined));
       operation.markDone();
@@ -587,6 +630,11 @@ export class Router implements SuspendingRouter {
 
   /** `isAbandoned` means that the operation is a write that may still reach a store. */
   #finish(operation: Operation, isAbandoned = false): void {
+    this.#release(operation, isAbandoned);
+    this.#startQueued();
+  }
+
+  #release(operation: Operation, isAbandoned: boolean): void {
     if (operation.written) this.#port.withdraw(operation.storeId, operation);
     operation.markDone();
     operation.detach?.();
@@ -594,8 +642,12 @@ export class Router implements SuspendingRouter {
     this.#routeLookups.forget(operation);
     this.#stranded.backoffEnded(operation);
     this.#policyFor(operation).release(operation, isAbandoned);
-    this.#admissionControl.admitQueued();
   }
+}
+
+/** Whether its call may have other writes, so that refusing this one could leave the call half applied. */
+function mayHaveSiblings(operation: Operation): boolean {
+  return operation instanceof WriteOperation && (operation.divide !== null || !operation.usesKeyQueues);
 }
 
 /** A waiting commit keeps its own locks, but only until their deadline, which ends any deadlock. */

@@ -1,3 +1,4 @@
+import type { FlowLimits } from '../load/flow_request.js';
 import type { Operation } from './operation.js';
 import type { FailureKind } from './retry_table.js';
 
@@ -40,14 +41,7 @@ export interface RouterStats {
   readonly failures: Readonly<Partial<Record<FailureKind, number>>>;
 }
 
-export interface RouterLimits {
-  readonly inFlightOps: number;
-  readonly inFlightBytes: number;
-  readonly waitingBytes: number;
-  /** By default, only `waitingBytes` limits the number of waiting operations. */
-  readonly waitingOps?: number;
-  /** See the option of SkerryClient.connect(). Default: true. */
-  readonly shedLoad?: boolean;
+export interface RouterLimits extends FlowLimits {
   /** The bound of the route cache. By default, there is none. */
   readonly cachedRoutes?: number;
 }

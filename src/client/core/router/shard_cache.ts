@@ -51,6 +51,8 @@ export class ShardCache {
   readonly #byId = new Map<number, CachedShard>();
   /** When a lookup first contradicted a cached shard. */
   readonly #disputedAtMs = new WeakMap<CachedShard, number>();
+  /** The number of stores that lead a cached shard, as of this value of `leaderUpdates`. */
+  #leaderStores = { count: 0, updates: -1 };
 
   constructor(keyspaceId: number) {
     this.#keyspaceId = keyspaceId;
@@ -58,6 +60,27 @@ export class ShardCache {
 
   get shards(): readonly CachedShard[] {
     return this.#shards;
+  }
+
+  /** Returns the ids of the cached shards of these keys. */
+  findIds(keys: readonly Buffer[]): number[] {
+    return keys.map((key) => this.find(key)?.shardId ?? 0).filter((shardId) => shardId !== 0);
+  }
+
+  countShards(): number {
+    return this.shards.length;
+  }
+
+  countLeaderStores(): number {
+    const updates = this.leaderUpdates;
+    if (this.#leaderStores.updates !== updates) {
+      this.#leaderStores = { count: new Set(this.shards.map(({ leaderStoreId }) => leaderStoreId)).size, updates };
+    }
+    return this.#leaderStores.count;
+  }
+
+  findLeaderStore(shardId: number): number {
+    return this.byId(shardId)?.leaderStoreId ?? 0;
   }
 
   byId(shardId: number): CachedShard | null {

@@ -1,10 +1,9 @@
 import type { Error as ErrorReply } from '../../../gen/skerry/v1/error.js';
 import type { WireResult } from '../../../net/wire/kv_codec.js';
 import type { SkerryError } from '../../errors.js';
-import type { LoadControl } from '../load/load_control.js';
-import type { AdmissionControl } from './admission_control.js';
+import type { FlowControl } from '../load/flow_control.js';
 import { findNextInQueue } from './key_queues.js';
-import type { AttemptRun, WriteOperation } from './operation.js';
+import type { AttemptRun, Operation, WriteOperation } from './operation.js';
 import {
   deadlineError,
   finalError,
@@ -14,19 +13,21 @@ import {
   overtakenError,
 } from './operation_errors.js';
 import type { KeyGroups, OperationPolicy, Verdict } from './operation_policy.js';
+import { RangeWrite } from './range_write.js';
 import { classifyFailure, type FailureKind, retryTable } from './retry_table.js';
 import type { SessionWrites } from './session_writes.js';
 import type { CachedShard } from './shard_cache.js';
 import { SuspendableWrite, type SuspendingRouter } from './suspendable_write.js';
 import { ticketExpiredError } from './ticket.js';
+import type { WriteOrder } from './write_order.js';
 import { type ChainTest, WriteRun } from './write_run.js';
 
 /** The parts of the router that the write policy uses. */
 interface WritePolicyContext {
   readonly router: SuspendingRouter;
   readonly writes: SessionWrites;
-  readonly admissionControl: AdmissionControl;
-  readonly load: LoadControl;
+  readonly order: WriteOrder;
+  readonly flow: FlowControl<Operation>;
   /** The limit on abandoned writes, above which new writes to their shards are rejected. */
   readonly abandonedMax: number;
   /** Finishes a write that already has its result. */
@@ -47,12 +48,14 @@ interface WritePolicyContext {
 export class WritePolicy implements OperationPolicy<WriteOperation> {
   readonly #context: WritePolicyContext;
   readonly #writes: SessionWrites;
-  readonly #admissionControl: AdmissionControl;
+  readonly #order: WriteOrder;
+  readonly #flow: FlowControl<Operation>;
 
   constructor(context: WritePolicyContext) {
     this.#context = context;
     this.#writes = context.writes;
-    this.#admissionControl = context.admissionControl;
+    this.#order = context.order;
+    this.#flow = context.flow;
   }
 
   /** The writes ahead of it in the queue could otherwise wait for its sequence, which would deadlock. */
@@ -78,7 +81,8 @@ export class WritePolicy implements OperationPolicy<WriteOperation> {
       // The owner's own operations take sequence numbers and count towards the window instead of the write.
       this.#writes.renumber(write);
       write.suspend();
-      this.#admissionControl.suspend(write);
+      // A range deletion stays in its window, because its requests begin later.
+      if (!(write instanceof RangeWrite)) this.#flow.admit(write, 'steps', 0);
       write.onSuspended(groups, this.#context.router);
       return 'suspended';
     }
@@ -88,7 +92,7 @@ export class WritePolicy implements OperationPolicy<WriteOperation> {
   }
 
   onDivided(original: WriteOperation, groups: KeyGroups, parts: readonly WriteOperation[]): void {
-    this.#admissionControl.divide(original, groups, parts);
+    this.#order.divide(original, groups, parts);
     if (!original.maybeApplied) return;
     // Both halves of a split inherit the deduplication state of the original write, so each can check its
     // part.
@@ -115,7 +119,7 @@ export class WritePolicy implements OperationPolicy<WriteOperation> {
   #beginRun(first: WriteOperation, nowMs: number): WriteRun | null {
     const { shard } = first;
     const mayChain: ChainTest = (write, version) => shard !== null && this.#context.mayChain(write, shard, version);
-    const queued = this.#writes.limitRun(this.#admissionControl.successors(first), first.shardId);
+    const queued = this.#writes.limitRun(this.#order.successors(first), first.shardId);
     return WriteRun.begin(first, queued, mayChain, this.#writes, nowMs);
   }
 
@@ -179,7 +183,7 @@ export class WritePolicy implements OperationPolicy<WriteOperation> {
       batched.leaveRun(false);
       if ('applied' in outcome) batched.resolve(outcome);
       else batched.reject(finalError(batched, retryTable[classifyFailure(outcome)].code, outcome, outcome.message));
-      this.#context.load.recordCompleted(batched);
+      this.#flow.finish(batched, 'completed');
       this.#context.finish(batched);
     }
   }
@@ -189,12 +193,13 @@ export class WritePolicy implements OperationPolicy<WriteOperation> {
     write.takeRun(true)?.end(true);
     this.#writes.forget(write);
     if (isAbandoned) {
-      this.#admissionControl.leave(write);
+      this.#flow.finish(write, 'ended');
       write.owner?.partAbandoned();
       this.#writes.session.abandon(write.sessionEntry);
     } else {
       this.#writes.session.remove(write.sessionEntry);
-      this.#admissionControl.leaveWrite(write);
+      this.#order.leave(write);
+      this.#flow.finish(write, 'ended');
     }
   }
 }
