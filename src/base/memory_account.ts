@@ -69,7 +69,7 @@ export class MemoryAccount {
 
   /** The size above which a request must fail permanently, instead of asking admit(). */
   get requestBytesMax(): number {
-    return this.#limitRequest(this.bytesMax);
+    return Math.min(this.#limitRequest(this.bytesMax), this.#parent?.requestBytesMax ?? Infinity);
   }
 
   /**

@@ -17,3 +17,17 @@ t.test('a command that the store has no memory for fails without effect, and sma
   t.equal((await redis.lrange('list', 0, -1)).length, 2);
   t.equal(commands.bytes, 0, 'nothing stays charged');
 });
+
+t.test('a read that even an idle store has no memory for gets a permanent error', async (t) => {
+  const commands = new MemoryAccount({ bytesMax: 1_000_000 });
+  const redis = (await redisFor(t, { memory: { incoming: new MemoryAccount(), commands } })).connect();
+  for (let count = 0; count < 6; count++) await redis.rpush('list', 'v'.repeat(190_000));
+  const lack = { message: /^ERR the request needs more than .*raise the store's memory_bytes/ };
+  await assertRejects(t, redis.lrange('list', 0, -1), lack);
+  await assertRejects(t, redis.multi().incr('count').lrange('list', 0, -1).exec(), lack);
+  t.equal(await redis.get('count'), null);
+  const replies = await redis.pipeline().lrange('list', 0, -1).llen('list').exec();
+  t.strictSame(replies?.[1], [null, 6], 'the other commands of its batch succeed');
+  t.equal((await redis.lrange('list', 0, 4)).length, 5, 'what fits is still served');
+  t.equal(commands.bytes, 0, 'nothing stays charged');
+});

@@ -1,4 +1,4 @@
-import { MemoryAccount } from '../../../base/memory_account.js';
+import { describeMemoryLack, MemoryAccount } from '../../../base/memory_account.js';
 import { SkerryError } from '../../../client/errors.js';
 import { argumentOverheadBytes, commandMemoryBytesMax, sparedBytesMax } from '../limits.js';
 import { RedisError } from '../protocol/reply.js';
@@ -26,6 +26,7 @@ export class MemoryBudget {
    * @throws RedisError above the limit of a command
    * @throws SkerryError SERVER_BUSY if the store lacks the memory. That fails the whole batch, so that a
    *   passing shortage never leaves a MULTI transaction half applied.
+   * @throws SkerryError INVALID_ARGUMENT instead, if the batch is too large for a retry to help
    */
   add(part: Buffer, more = 0): Buffer {
     const bytes = part.length + argumentOverheadBytes + more;
@@ -38,6 +39,9 @@ export class MemoryBudget {
     }
     this.#batch.add(bytes);
     if (this.#batch.bytes <= sparedBytesMax || this.#batch.freeBytes >= 0) return part;
+    const { requestBytesMax } = this.#batch;
+    if (this.#batch.bytes > requestBytesMax)
+      throw new SkerryError('INVALID_ARGUMENT', describeMemoryLack(requestBytesMax));
     const message = 'the store is short of memory; retry, read in smaller parts, or raise its memory_bytes';
     throw new SkerryError('SERVER_BUSY', message, { details: { limit: commandMemoryLimit } });
   }
