@@ -14,18 +14,20 @@ export function readRequest<Message extends { request?: unknown }>(
   stream: Readable,
 ): Promise<Requested<Message> | null> {
   return new Promise((resolve, reject) => {
-    const poll = (): void => {
+    const poll = (): boolean => {
       const message = signal.aborted ? null : (stream.read() as Message | null);
-      if (message === null && !signal.aborted && !stream.readableEnded) return;
+      if (message === null && !signal.aborted && !stream.readableEnded) return false;
       stream.off('readable', poll).off('end', poll);
       signal.removeEventListener('abort', poll);
       if (signal.aborted) reject(signal.reason as Error);
       else if (message === null || message.request !== undefined) resolve(message as Requested<Message> | null);
       else reject(invalidArgument('request', 'UNKNOWN_VALUE', 'a message of the stream needs a request'));
+      return true;
     };
+    // A new listener would read a further message, and the port would take this one for handled.
+    if (poll()) return;
     stream.on('readable', poll).on('end', poll);
     signal.addEventListener('abort', poll);
-    poll();
   });
 }
 

@@ -8,6 +8,7 @@ import { lockNotHeldError } from '../../client/kv/transaction.js';
 import { timeoutMsDefault, transactionKeysMax } from '../../client/limits.js';
 import { toMapKey } from '../../model/encoded_key.js';
 import type * as wire from '../../gen/skerry/gateway/v1/gateway.js';
+import { markHandled } from '../../net/transport/port/stream_requests.js';
 import { isOutcomeUnknown } from './call_status.js';
 import type { GatewayCall } from './gateway_call.js';
 import { recordCommit, transactionRecordKey } from './idempotency.js';
@@ -132,6 +133,8 @@ class RemoteTransaction {
     }
     if (request.$case === 'rollback') throw rollback;
     this.#buffer(attempt, message);
+    // The account of the streams has the writes now, and they must not count twice.
+    if (request.$case === 'commit' || request.$case === 'flush') markHandled(this.#requests);
     const { reservedKeys } = this.#begin;
     const { isOrdered } = this.#scope.client;
     switch (request.$case) {

@@ -66,9 +66,22 @@ export const gatewayRequestBounds: RequestBounds = {
 export const gatewayDirectMethods: readonly string[] = ['get', 'put', 'delete', 'increment', 'write'];
 /**
  * The memory for the requests of open gRPC calls, and separately for their responses, unless the server has
- * its own accounts. It holds dozens of the largest messages. Streamed messages are not counted.
+ * its own accounts. It holds dozens of the largest messages.
  */
 export const openRequestsBytesDefault: number = 512 * 1024 * 1024;
+/** The constants of stream_requests.ts, which charges the requests of streaming calls to that account. */
+export const streamRequestLimits = Object.freeze({
+  /** Windows become narrow once unread requests have this share. Credit that was granted earlier still arrives. */
+  pressureShare: 1 / 8,
+  /** The default of HTTP/2, with which any new connection begins. */
+  narrowWindowBytes: 65_535,
+  /** The objects of a buffered chunk or message, which may have only a few bytes. */
+  bufferOverheadBytes: 384,
+  /** This much of the objects of a decoded request belongs to the fixed cost of its stream. */
+  unchargedObjectBytes: 16 * 1024,
+  /** A stream that holds no more is never reset, because that would free too little. */
+  sparedBytes: 1024,
+});
 /** A response up to this size is sent even without free memory, because its call already takes more. */
 export const smallResponseBytesMax = 1024;
 

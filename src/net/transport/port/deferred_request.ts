@@ -22,21 +22,36 @@ export class UndecodableRequest {
   }
 }
 
-/** A streamed message that its handler decodes when it has the time. The usual bounds apply. */
+export interface DecodedRequest {
+  readonly request: object;
+  /** The approximate memory of its bytes and its objects. */
+  readonly memoryBytes: number;
+}
+
+/**
+ * A streamed message that stays undecoded while it waits. The port decodes it when its handler reads it, unless
+ * the handler does so itself when it has the time. The usual bounds apply.
+ */
 export class DeferredRequest<Request> {
   readonly byteLength: number;
-  readonly #decode: () => object;
+  readonly isDecodedByHandler: boolean;
+  readonly tryDecode: () => DecodedRequest | UndecodableRequest;
+  /** Releases the memory that is charged for the message. */
+  onDecode: (() => void) | null = null;
 
-  constructor(byteLength: number, decode: () => object) {
+  constructor(byteLength: number, isDecodedByHandler: boolean, tryDecode: () => DecodedRequest | UndecodableRequest) {
     this.byteLength = byteLength;
-    this.#decode = decode;
+    this.isDecodedByHandler = isDecodedByHandler;
+    this.tryDecode = tryDecode;
   }
 
   /** If the message is malformed or too large, this fails the call and returns null. */
   decode(call: { emit(event: 'error', status: StatusObject): unknown }): Request | null {
-    const request = this.#decode();
-    if (!(request instanceof UndecodableRequest)) return request as Request;
-    call.emit('error', request.status);
+    this.onDecode?.();
+    this.onDecode = null;
+    const decoded = this.tryDecode();
+    if (!(decoded instanceof UndecodableRequest)) return decoded.request as Request;
+    call.emit('error', decoded.status);
     return null;
   }
 }

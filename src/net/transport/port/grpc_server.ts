@@ -30,7 +30,7 @@ import { type CallRoute, createResponseHeaders, gateCalls } from './call_gate.js
 import { type CallerRules, checkCaller, clusterIdKey } from './caller_check.js';
 import { ConnectionGuard } from './connection_guard.js';
 import type { DirectMethod } from './direct_calls.js';
-import { addHttp2Options, type CallLabeler, tuneSessions } from './http2_sessions.js';
+import { addHttp2Options, type CallLabeler, disableReadAhead, tuneSessions } from './http2_sessions.js';
 import { boundCalls, rejectTooLarge } from './incoming_messages.js';
 import { type FramesAcceptor, PortListener, type PortListenerOptions } from './port_listener.js';
 import { addReflection } from './reflection.js';
@@ -108,7 +108,7 @@ export async function startGrpcServer(options: GrpcServerOptions): Promise<GrpcS
   if (tls !== null) interceptors.push(denyNonServers(new Set(serverOnlyMethods)));
   const server = new Server({ ...serverOptions, interceptors });
   for (const { definition, implementation, bounds } of services) {
-    server.addService(limitRequests(definition, bounds, memory.requests), implementation);
+    server.addService(limitRequests(definition, bounds, memory.requests), readOnDemand(definition, implementation));
   }
   const health = new HealthImplementation();
   const setServing = (serving: boolean): void => {
@@ -152,6 +152,23 @@ export async function startGrpcServer(options: GrpcServerOptions): Promise<GrpcS
     return (closing ??= shutDown(server, listener, runtime, closeGraceMs));
   };
   return { port: listener.port, server, setServing, close };
+}
+
+/** A request counts as handled when the next one is read (stream_requests.ts), so only the handler may read. */
+function readOnDemand(
+  methods: ServiceDefinition,
+  handlers: UntypedServiceImplementation,
+): UntypedServiceImplementation {
+  const wrapped = { ...handlers };
+  for (const [name, { requestStream }] of Object.entries(methods)) {
+    const handle = handlers[name];
+    if (!requestStream || handle === undefined) continue;
+    wrapped[name] = (call: object, ...others: unknown[]): void => {
+      disableReadAhead(call);
+      Reflect.apply(handle, handlers, [call, ...others]);
+    };
+  }
+  return wrapped;
 }
 
 function listRoutes(services: readonly GrpcService[]): Map<string, CallRoute> {

@@ -96,6 +96,12 @@ export function sliceResponses(call: object, sliceBytes: number, onProgress: () 
   return true;
 }
 
+/** Makes a streaming call read only the request that its handler asks for, instead of 16 further ones. */
+export function disableReadAhead(call: object): void {
+  const state: unknown = Reflect.get(call, '_readableState');
+  if (typeof state === 'object' && state !== null) Reflect.set(state, 'highWaterMark', 0);
+}
+
 /** Returns the private stream of the call that a handler has received. */
 export function findStream(call: object): ServerHttp2Stream | null {
   let inner: unknown = Reflect.get(call, 'call');

@@ -72,10 +72,15 @@ function findExcess(path: string, length: number, { requestBytesMax }: MemoryAcc
 }
 
 /** Tracks the message that a call is currently receiving. */
-class MessageBytes {
+export class MessageBytes {
   /** The bytes of the message that have arrived so far. */
   held = 0;
   readonly #header = Buffer.alloc(headerBytes);
+  readonly #onComplete: ((bytes: number) => void) | undefined;
+
+  constructor(onComplete?: (bytes: number) => void) {
+    this.#onComplete = onComplete;
+  }
 
   /** The size that the message has announced, or 0 until its header has arrived. */
   get length(): number {
@@ -91,7 +96,9 @@ class MessageBytes {
       if (isHead) chunk.copy(this.#header, this.held, at, at + bytes);
       this.held += bytes;
       at += bytes;
-      if (this.held >= headerBytes && this.held === this.#messageBytes()) this.held = 0;
+      if (this.held < headerBytes || this.held < this.#messageBytes()) continue;
+      this.#onComplete?.(this.held);
+      this.held = 0;
     }
     return this.held - before;
   }

@@ -10,6 +10,7 @@ import { type RequestBounds, smallResponseBytesMax, usualRequestBounds } from '.
 import { DeferredRequest, isDeferred, UndecodableRequest } from './deferred_request.js';
 import { toErrorStatus } from './error_status.js';
 import { decodeRequest } from './request_decoder.js';
+import { limitStreamRequests } from './stream_requests.js';
 
 /**
  * Rejects requests that have too many elements or cannot be decoded. The generated decoders impose no limit
@@ -22,16 +23,15 @@ export function limitRequests(
 ): ServiceDefinition {
   const methods = Object.entries(definition).map(([name, method]) => {
     const methodBounds = bounds ?? usualRequestBounds[method.requestStream ? 'streamed' : 'single'];
-    const account = method.requestStream ? undefined : requests;
     const decodeOrReject = (bytes: Buffer): object => {
-      const decoded = decodeRequest(method, bytes, methodBounds, account?.requestBytesMax ?? Infinity);
+      const decoded = decodeRequest(method, bytes, methodBounds, requests?.requestBytesMax ?? Infinity);
       if (decoded instanceof UndecodableRequest) return decoded;
       memoryEstimates.set(decoded.request, decoded.memoryBytes);
       return decoded.request;
     };
-    const requestDeserialize = isDeferred(method)
-      ? (bytes: Buffer): object => new DeferredRequest(bytes.length, () => decodeOrReject(bytes))
-      : decodeOrReject;
+    const defer = (bytes: Buffer): object =>
+      new DeferredRequest(bytes.length, isDeferred(method), () => decodeRequest(method, bytes, methodBounds, Infinity));
+    const requestDeserialize = method.requestStream ? defer : decodeOrReject;
     const responseSerialize = (response: object): Buffer => {
       const bytes = method.responseSerialize(response);
       memoryEstimates.set(response, bytes.length);
@@ -126,13 +126,8 @@ export function limitOpenCalls(requests: MemoryAccount, responses: MemoryAccount
       });
     }
   }
-  return (method, call) => (method.requestStream ? rejectUndecodable(call) : new CountedCall(call, method));
-}
-
-function rejectUndecodable(call: Parameters<ServerInterceptor>[1]): ServerInterceptingCall {
-  const onReceiveMessage = (request: object, next: (request: object) => void): void =>
-    request instanceof UndecodableRequest ? call.sendStatus(request.status) : next(request);
-  return new ServerInterceptingCall(call, { start: (next) => next({ onReceiveMessage }) });
+  const limitStream = limitStreamRequests(requests);
+  return (method, call) => (method.requestStream ? limitStream(call) : new CountedCall(call, method));
 }
 
 /** Limits the memory of the health and reflection services. `services` lists the known health service names. */

@@ -2,14 +2,8 @@ import { type MethodDefinition, status, type StatusObject } from '@grpc/grpc-js'
 import { errorMessage } from '../../../base/thrown.js';
 import { BoundedReader, describeExcess, TooLargeError } from '../bounded_reader.js';
 import type { RequestBounds } from '../limits.js';
-import { UndecodableRequest } from './deferred_request.js';
+import { type DecodedRequest, UndecodableRequest } from './deferred_request.js';
 import { toErrorStatus } from './error_status.js';
-
-export interface DecodedRequest {
-  readonly request: object;
-  /** The approximate memory of its bytes and its objects. */
-  readonly memoryBytes: number;
-}
 
 /** Decodes a request, and stops as soon as it exceeds a bound or needs more than `memoryBytesMax`. */
 export function decodeRequest(
