@@ -6,7 +6,7 @@ import (
 )
 
 // loadShedder is the rule for a queue of waiting calls, which all of Skerry's clients share. See "Load shedding"
-// in docs/internals/mechanisms.md. The mutex of its queue guards it.
+// in docs/internals/mechanisms.md, and the traces in clients/vectors.json. The mutex of its queue guards it.
 //
 // Time is divided into intervals, which end when a call is served. A stall is therefore a single interval, unless
 // many calls fail during it.
@@ -19,6 +19,7 @@ type loadShedder struct {
 	high, earlierHigh                   int
 	lastArrival, intervalStart          time.Time
 	servedInInterval, droppedInInterval int
+	hasArrivalInInterval                bool
 	servedPerSecond                     float64
 	// peakPerSecond is the highest service rate in the period of growth.
 	peakPerSecond float64
@@ -38,10 +39,11 @@ func (s *loadShedder) observeProcess(isFlooded bool) {
 func (s *loadShedder) admits(timeout time.Duration, waiting, running int, now time.Time) bool {
 	if now.Sub(s.lastArrival) > overloadGap {
 		// The high of an earlier load would hide the growth of this one.
-		*s = loadShedder{waitingMin: s.waitingMin, intervalStart: now}
+		s.endIntervalIfDue(now)
+		*s = loadShedder{waitingMin: s.waitingMin, servedPerSecond: s.servedPerSecond, intervalStart: now}
 	}
 	s.lastArrival, s.unserved = now, waiting+running+s.dropped
-	s.high = max(s.high, s.unserved)
+	s.high, s.hasArrivalInInterval = max(s.high, s.unserved), true
 	return !s.isOverloaded(timeout, waiting) || waiting <= s.countAllowed(timeout)
 }
 
@@ -63,8 +65,9 @@ func (s *loadShedder) isOverloaded(timeout time.Duration, waiting int) bool {
 	if s.isFlooded && timeout <= timeoutDefault {
 		return float64(s.unserved) > s.servedPerSecond*sustained.Seconds()
 	}
-	// Until a call has failed, a dip in the rate must not get a spike refused.
-	rate := s.peakPerSecond
+	// Until a call has failed, a dip in the rate must not get a spike refused. The earlier intervals may have had
+	// only a single response, so the current one counts too.
+	rate := max(s.peakPerSecond, float64(s.servedInInterval)/overloadInterval.Seconds())
 	if s.dropped > 0 {
 		rate = s.servedPerSecond
 	}
@@ -101,21 +104,33 @@ func (s *loadShedder) endIntervalIfDue(now time.Time) {
 	if elapsed < overloadInterval {
 		return
 	}
-	kept := math.Pow(0.5, elapsed.Seconds()/serviceRateHalfLife.Seconds())
+	kept := decay(elapsed)
 	s.servedPerSecond = kept*s.servedPerSecond + (1-kept)*float64(s.servedInInterval)/elapsed.Seconds()
 	if !s.isGrowing {
 		s.peakPerSecond = 0
 	}
 	s.peakPerSecond = max(s.peakPerSecond, s.servedPerSecond, float64(s.servedInInterval)/elapsed.Seconds())
+	calm := elapsed
+	if !s.hasArrivalInInterval && s.dropped > 0 {
+		// No call may arrive while the process drops a large backlog, which must not end the overload.
+		calm = overloadInterval
+	}
 	if (s.high-s.earlierHigh)*overloadGrowthDivisor > s.servedInInterval {
 		if s.isGrowing {
 			s.growth += s.calm + min(elapsed, overloadGap)
 		}
 		s.isGrowing, s.calm = true, 0
-	} else if s.calm += elapsed; s.isGrowing && s.calm > overloadGap {
+	} else if s.calm += calm; s.isGrowing && s.calm > overloadGap {
 		s.isGrowing, s.isFlooded, s.growth, s.high, s.dropped = false, false, 0, max(0, s.high-s.dropped), 0
 	}
 	s.earlierHigh, s.intervalStart, s.servedInInterval, s.droppedInInterval = s.high, now, 0, 0
+	s.hasArrivalInInterval = false
+}
+
+// decay returns the weight that the service rate keeps. The series gives the same result in every language.
+func decay(elapsed time.Duration) float64 {
+	x := elapsed.Seconds() / serviceRateHalfLife.Seconds() * math.Ln2
+	return 1 / (1 + x + x*x/2 + x*x*x/6)
 }
 
 // shedLimit is Details["limit"] of a call that an overloaded queue has refused, here or in a gateway.

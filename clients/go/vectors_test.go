@@ -34,7 +34,15 @@ type windowStep struct {
 	Size            float64
 }
 
+type sheddingVerdicts struct{ Refused, Dropped, Expired, Served int }
+
 type vector struct {
+	Name      string
+	TimeoutMs int `json:"timeout_ms"`
+	Phases    []struct {
+		Steps, Arrive, Serve int
+		Verdicts             sheddingVerdicts
+	}
 	Commits []struct {
 		Counters []string
 		Chosen   string
@@ -157,7 +165,8 @@ func TestSharedVectors(t *testing.T) {
 			encodes(t, v)
 			expect(t, hashKey(must(hex.DecodeString(v.Encoded))), v.Hash)
 		},
-		"retries": checkRetryVector,
+		"retries":  checkRetryVector,
+		"shedding": checkSheddingVector,
 	}
 	expect(t, slices.Sorted(maps.Keys(sections)), slices.Sorted(maps.Keys(checks)))
 	for name, checkOne := range checks {
@@ -171,6 +180,47 @@ func TestSharedVectors(t *testing.T) {
 				checkOne(t, v)
 			}
 		})
+	}
+}
+
+func checkSheddingVector(t *testing.T, v vector) {
+	s, now, timeout := loadShedder{waitingMin: waitingCallsMin}, time.UnixMilli(0), time.Duration(v.TimeoutMs)*time.Millisecond
+	var queue []time.Time
+	for at, phase := range v.Phases {
+		var found sheddingVerdicts
+		for range phase.Steps {
+			now = now.Add(7 * time.Millisecond)
+			for range phase.Arrive {
+				if s.admits(timeout, len(queue), 0, now) {
+					queue = append(queue, now)
+				} else {
+					found.Refused++
+					s.recordDropped(now)
+				}
+			}
+			for servedMax := found.Served + phase.Serve; len(queue) > 0; {
+				waited := now.Sub(queue[0])
+				if waited < timeout && found.Served == servedMax {
+					break
+				}
+				queue = queue[1:]
+				switch {
+				case waited >= timeout:
+					found.Expired++
+					s.recordDropped(now)
+				case s.hasWaitedTooLong(timeout, waited, len(queue)):
+					found.Dropped++
+					s.recordDropped(now)
+				default:
+					found.Served++
+					s.recordServed(1, now)
+				}
+			}
+		}
+		if found != phase.Verdicts {
+			t.Errorf("%s, phase %d: got %+v, want %+v", v.Name, at, found, phase.Verdicts)
+			return
+		}
 	}
 }
 

@@ -5,16 +5,20 @@ import { z } from 'zod';
 import { keyBytesMax } from '../../src/base/limits.js';
 import { packageRoot } from '../../src/base/package_root.js';
 import { validateKey } from '../../src/client/core/arguments.js';
+import { LoadShedder } from '../../src/client/core/load/load_shedder.js';
+import { StoreWindow } from '../../src/client/core/load/store_window.js';
 import { classifyFailure, retryTable } from '../../src/client/core/router/retry_table.js';
 import { codecs } from '../../src/client/kv/codecs.js';
 import type { Scope } from '../../src/client/kv/entry.js';
 import { ValueCodec } from '../../src/client/kv/value_codec.js';
+import { inFlightOpsInitial, inFlightOpsMax } from '../../src/client/limits.js';
 import { Queue } from '../../src/client/recipes/queue/queue.js';
 import { type Key, KeyCodec } from '../../src/client/kv/key_codec.js';
 import { computeHashToken } from '../../src/model/slot.js';
 import { Error as ErrorReply } from '../../src/gen/skerry/v1/error.js';
 import { sessionResultsMax, sessionSequencesMax } from '../../store/limits.js';
 import { assertThrows } from '../support/assertions.js';
+import { replayTrace, sheddingTrace } from './shedding_traces.js';
 
 /* Checks the JavaScript client against the vectors that the Go and Python clients also have to pass. */
 
@@ -29,6 +33,13 @@ const keyVector = z.object({
 const encoding = z.object({ key: keyVector, encoded: z.string() });
 const decision = z.object({ retry: z.boolean(), may_be_applied: z.boolean() });
 const text = z.string();
+const windowStep = z.object({
+  calls: z.number(),
+  ms: z.number(),
+  served: z.boolean(),
+  waiters: z.boolean(),
+  store_size: z.number(),
+});
 const vectors = z
   .object({
     keys: z.array(encoding).nonempty(),
@@ -40,6 +51,8 @@ const vectors = z
     hashes: z.array(encoding.extend({ hash: z.number() })).nonempty(),
     names: z.array(z.object({ key: keyVector, rows: z.array(text), ttl: z.number() })).nonempty(),
     spans: z.array(z.object({ results: z.number(), writes: z.number() })).nonempty(),
+    windows: z.array(z.object({ steps: z.array(windowStep).nonempty() })).nonempty(),
+    shedding: z.array(sheddingTrace).nonempty(),
     retries: z.array(
       z.object({ failure: text, error: text, action: text, code: text, read: decision, write: decision }),
     ),
@@ -134,4 +147,34 @@ t.test('the vectors have every row of the retry table', async (t) => {
 t.test('a shard remembers the spans of the clients, and the results of two after a merge', async (t) => {
   for (const { results, writes } of vectors.spans)
     t.ok(writes <= sessionSequencesMax && 2 * writes * results <= sessionResultsMax, `${results} results`);
+});
+
+t.test('a queue sheds the calls of each trace as in the vectors', async (t) => {
+  for (const trace of vectors.shedding) {
+    const expected = trace.phases.map(({ verdicts }) => verdicts);
+    t.strictSame(replayTrace(LoadShedder, trace), expected, trace.name);
+  }
+});
+
+t.test('the window of a store follows the latencies as in the vectors', async (t) => {
+  for (const { steps } of vectors.windows) {
+    const { window } = new StoreWindow(inFlightOpsInitial, inFlightOpsMax, null);
+    let nowMs = 0;
+    const sizes = steps.map(({ calls, ms, served, waiters }) => {
+      for (let call = 0; call < calls; call++) {
+        // While calls wait, the window is full. Otherwise one call runs at a time.
+        const running = waiters ? window.opsMax : 1;
+        window.enter(running);
+        nowMs += ms / running;
+        if (served) window.observe(nowMs - ms, nowMs);
+        else window.observeTimeout(nowMs - ms, nowMs);
+        window.leave(running);
+      }
+      return window.opsMax;
+    });
+    t.strictSame(
+      sizes,
+      steps.map((step) => step.store_size),
+    );
+  }
 });

@@ -2,10 +2,12 @@
 
 import asyncio
 import random
+from collections import deque
 from collections.abc import Callable
+from typing import Any
 
 import pytest
-from clusters import eventually, raises
+from clusters import VECTORS, eventually, raises
 from fake_cluster import FakeCluster
 
 from skerry import _limits as limits
@@ -29,6 +31,39 @@ def simulate(seconds: int, arrivals: Callable[[int, int], int]) -> tuple[int, in
         if queue.admit(time) is not None:
             queue.shedder.record_served(1, time)
     return refused + sum(turn.done() and turn.exception() is not None for turn in turns), len(queue.waiters)
+
+
+def replay(trace: dict[str, Any]) -> list[dict[str, int]]:
+    shedder, ms, timeout_ms, phases = LoadShedder(limits.WAITING_CALLS_MIN), 0, trace["timeout_ms"], []
+    queue: deque[int] = deque()
+    for phase in trace["phases"]:
+        verdicts = {"refused": 0, "dropped": 0, "expired": 0, "served": 0}
+        for _ in range(phase["steps"]):
+            ms += 7
+            for _ in range(phase["arrive"]):
+                if shedder.admits(timeout_ms / 1000, len(queue), 0, ms / 1000):
+                    queue.append(ms)
+                else:
+                    verdicts["refused"] += 1
+            served_max = verdicts["served"] + phase["serve"]
+            while queue and (ms - queue[0] >= timeout_ms or verdicts["served"] < served_max):
+                waited_ms = ms - queue.popleft()
+                if waited_ms >= timeout_ms:
+                    verdicts["expired"] += 1
+                    shedder.record_dropped(ms / 1000)
+                elif shedder.has_waited_too_long(timeout_ms / 1000, waited_ms / 1000, len(queue)):
+                    verdicts["dropped"] += 1
+                    shedder.record_dropped(ms / 1000)
+                else:
+                    verdicts["served"] += 1
+                    shedder.record_served(1, ms / 1000)
+        phases.append(verdicts)
+    return phases
+
+
+@pytest.mark.parametrize("trace", VECTORS["shedding"], ids=lambda trace: trace["name"])
+def test_shedding_matches_the_vectors(trace: dict[str, Any]) -> None:
+    assert replay(trace) == [phase["verdicts"] for phase in trace["phases"]]
 
 
 async def test_only_sustained_overload_is_shed() -> None:

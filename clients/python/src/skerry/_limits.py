@@ -87,7 +87,7 @@ SEQUENCE_RESULTS_MAX = 32
 OVERLOAD_TIMEOUT_SHARE = 1 / 5
 OVERLOAD_GROWTH_SHARE_MIN = 1 / 32
 OVERLOAD_GAP = 1.0
-# One interval adds at most this to the gap, because no call can arrive while the process drops a backlog.
+# An interval with a late tick adds at most this to the gap, because no call can arrive while the loop is busy.
 CALM_INTERVAL_MAX = OVERLOAD_GAP / 4
 # How often the growth and the service rate are sampled, and the half-life of old samples of the rate.
 OVERLOAD_INTERVAL = 0.1

@@ -32,8 +32,14 @@ def _allowed_wait(timeout: float) -> float:
     return min(limits.WAITING_MAX, timeout * limits.WAITING_SHARE_MAX)
 
 
+def _decay(elapsed: float) -> float:
+    """The weight that the service rate keeps. The series gives the same result in every language."""
+    x = elapsed / limits.SERVICE_RATE_HALF_LIFE * math.log(2)
+    return 1 / (1 + x + x * x / 2 + x * x * x / 6)
+
+
 class LoadShedder:
-    """The rule for a queue of waiting calls, which all of Skerry's clients share.
+    """The rule for a queue of waiting calls, which all of Skerry's clients share (clients/vectors.json).
 
     Time is divided into intervals, which end when a call is served. A stall is therefore a single interval,
     unless many calls fail during it.
@@ -48,6 +54,7 @@ class LoadShedder:
         self._dropped = self._unserved = self._high = self._earlier_high = 0
         self._last_arrival = self._interval_start = -math.inf
         self._served_in_interval = self._dropped_in_interval = 0
+        self._has_arrival_in_interval = self._has_late_tick_in_interval = False
         self._served_per_second = 0.0
         # The highest service rate in the period of growth.
         self._peak_per_second = 0.0
@@ -60,6 +67,7 @@ class LoadShedder:
     def admits(self, timeout: float, waiting: int, running: int, time: float) -> bool:
         """Whether a call may join a queue of this length. A refusal is recorded."""
         self.record_pending(waiting + running, time)
+        self._has_arrival_in_interval = True
         if self._is_overloaded(timeout, waiting) and waiting > self._served_per_second * _allowed_wait(timeout):
             self.record_dropped(time)
             return False
@@ -72,7 +80,9 @@ class LoadShedder:
     def record_pending(self, count: int, time: float) -> None:
         if min(time, self.tick_scheduled_at) - self._last_arrival > limits.OVERLOAD_GAP:
             # The high of an earlier load would hide the growth of this one.
+            self._end_interval_if_due(time)
             self._end_growth(0)
+            self._begin_interval(time)
         self._last_arrival, self._unserved = time, count + self._dropped
         self._high = max(self._high, self._unserved)
 
@@ -90,7 +100,7 @@ class LoadShedder:
         if busy <= limits.LATE_TICK:
             self._busy_high = self._high
             return
-        self._last_arrival = min(time, self._last_arrival + busy)
+        self._last_arrival, self._has_late_tick_in_interval = min(time, self._last_arrival + busy), True
         rise, self._busy_high = self._high - self._busy_high, self._high
         if rise <= 0:
             return
@@ -121,8 +131,10 @@ class LoadShedder:
         sustained = timeout * limits.OVERLOAD_TIMEOUT_SHARE
         if self.is_flooded and timeout <= limits.TIMEOUT_DEFAULT:
             return self._unserved > self._served_per_second * sustained
-        # Until a call has failed, a dip in the rate must not get a spike refused.
-        rate = self._served_per_second if self._dropped > 0 else self._peak_per_second
+        # Until a call has failed, a dip in the rate must not get a spike refused. The earlier intervals may
+        # have had only a single response, so the current one counts too.
+        peak = max(self._peak_per_second, self._served_in_interval / limits.OVERLOAD_INTERVAL)
+        rate = self._served_per_second if self._dropped > 0 else peak
         return self._growth > sustained and self._unserved > rate * timeout
 
     def _end_growth(self, high: int) -> None:
@@ -134,7 +146,7 @@ class LoadShedder:
         # Within one long iteration of the loop, calls end in a bunch and none arrives. That is no sample.
         if elapsed < limits.OVERLOAD_INTERVAL or time - self.tick_scheduled_at > limits.LATE_TICK:
             return
-        kept = 0.5 ** (elapsed / limits.SERVICE_RATE_HALF_LIFE)
+        kept = _decay(elapsed)
         self._served_per_second = kept * self._served_per_second + (1 - kept) * self._served_in_interval / elapsed
         if self._growth is None:
             self._peak_per_second = 0.0
@@ -143,11 +155,21 @@ class LoadShedder:
             added = self._calm + min(elapsed, limits.OVERLOAD_GAP)
             self._growth, self._calm = 0 if self._growth is None else self._growth + added, 0
         elif self._growth is not None:
-            self._calm += min(elapsed, limits.CALM_INTERVAL_MAX)
+            self._calm += self._count_calm(elapsed)
             if self._calm > limits.OVERLOAD_GAP:
                 self._end_growth(max(0, self._high - self._dropped))
+        self._begin_interval(time)
+
+    def _count_calm(self, elapsed: float) -> float:
+        """No call may arrive while the process drops a backlog or is flooded, which must not end the overload."""
+        if not self._has_arrival_in_interval and self._dropped > 0:
+            return limits.OVERLOAD_INTERVAL
+        return min(elapsed, limits.CALM_INTERVAL_MAX) if self._has_late_tick_in_interval else elapsed
+
+    def _begin_interval(self, time: float) -> None:
         self._earlier_high, self._interval_start = self._high, time
         self._served_in_interval = self._dropped_in_interval = 0
+        self._has_arrival_in_interval = self._has_late_tick_in_interval = False
 
 
 class Refusals:

@@ -5,10 +5,12 @@ import { approximatePowerOfTwo } from '../power_of_two.js';
 import { overloadedError } from './overloaded_error.js';
 
 type Reject = (error: SkerryError) => void;
+/** Growth by this many calls within one interval is a flood, whose callers may keep the interval from ending. */
+const floodGrowthCalls = 2_048;
 
 /**
  * The rule for every queue of waiting work: the operations of a client, the transactions for one key, and the
- * calls of a gateway. The Go and Python clients implement the same rule.
+ * calls of a gateway. Go and Python differ only in how they detect a flood (clients/vectors.json).
  *
  * A queue normally accepts every call, so that it absorbs bursts and stalls. For a call with a given timeout,
  * it is **overloaded** if both of these hold:
@@ -19,10 +21,9 @@ type Reject = (error: SkerryError) => void;
  * - Serving all those calls would take longer than the whole timeout. Until a call has failed, the estimate
  *   uses the highest rate since the growth began, so that a dip does not get a spike refused.
  *
- * A flood is shed sooner, because accepting its calls would saturate the process.
- *
- * An overloaded queue is kept short, because a longer one adds latency and no throughput. It refuses a call
- * that would wait for longer than waitingMsMax, and drops one that has waited several times as long.
+ * A flood is shed sooner, because accepting its calls would saturate the process. An overloaded queue is kept
+ * short, because a longer one adds latency and no throughput. It refuses a call that would wait for longer than
+ * waitingMsMax, and drops one that has waited several times as long.
  *
  * Time is divided into intervals, which end when a call is served. A stall such as an election is therefore
  * a single interval, unless many calls fail during it.
@@ -37,7 +38,7 @@ export class LoadShedder {
   #unserved = 0;
   #high = 0;
   #earlierHigh = 0;
-  /** When a call last arrived or was refused. */
+  /** When a call last arrived, plus the time that refusals have taken since. */
   #lastActiveMs = -Infinity;
   #intervalStartMs = -Infinity;
   #hasArrivalInInterval = false;
@@ -80,9 +81,11 @@ export class LoadShedder {
     const nowMs = this.#runtime.nowMs();
     if (nowMs - this.#lastActiveMs > limits.overloadGapMs) {
       // The high of an earlier load would hide the growth of this one.
-      this.#dropped = this.#earlierHigh = 0;
+      this.#endIntervalIfDue(nowMs);
+      this.#dropped = this.#earlierHigh = this.#servedInInterval = this.#droppedInInterval = 0;
       this.#high = this.#unserved = waiting + running;
       this.#growthMs = null;
+      this.#intervalStartMs = nowMs;
     }
     this.#lastActiveMs = nowMs;
     this.#hasArrivalInInterval = true;
@@ -105,12 +108,16 @@ export class LoadShedder {
   refuse(reject: Reject): void {
     this.#dropped++;
     if (this.#refused.push(reject) > 1) return;
-    this.#runtime.nextTurn(() => this.#deliverRefusals());
+    const idleMs = this.#runtime.nowMs() - this.#lastActiveMs;
+    this.#runtime.nextTurn(() => this.#deliverRefusals(idleMs));
     // The promise callbacks of the refused callers run between the two.
-    this.#runtime.nextTurn(() => {
-      this.#retriesExpected = 0;
-      this.#lastActiveMs = this.#runtime.nowMs();
-    });
+    this.#runtime.nextTurn(() => this.#resume(idleMs, 0));
+  }
+
+  /** No call can arrive while the process is busy with refusals, so that time does not count as idle. */
+  #resume(idleMs: number, retriesExpected: number): void {
+    this.#retriesExpected = retriesExpected;
+    this.#lastActiveMs = Math.max(this.#lastActiveMs, this.#runtime.nowMs() - idleMs);
   }
 
   recordServed(nowMs = this.#runtime.nowMs()): void {
@@ -134,19 +141,13 @@ export class LoadShedder {
     const sustainedMs = timeoutMs * limits.overloadTimeoutShare;
     if (this.#unserved <= this.#servedPerMs * sustainedMs) return false;
     const floodCalls = limits.flood.calls * Math.max(1, timeoutMs / limits.timeoutMsDefault);
-    // The current interval counts too, because callers that saturate the process keep it from ending.
-    const currentMs = this.#isGrowing() ? this.#countedMs(this.#lastActiveMs) : 0;
+    const currentMs = this.#high - this.#earlierHigh >= floodGrowthCalls ? this.#countedMs(this.#lastActiveMs) : 0;
     const intervals = this.#growthIntervals + (currentMs >= limits.overloadIntervalMs ? 1 : 0);
     if (intervals >= limits.flood.intervals && this.#unserved > floodCalls) return true;
-    // The earlier intervals may have had only a single response, so the current one counts for the rate too.
+    // The earlier intervals may have had only a single response, so the current one counts too.
     const currentPerMs = this.#servedInInterval / Math.max(currentMs, limits.overloadIntervalMs);
     const perMs = this.#dropped > 0 ? this.#servedPerMs : Math.max(this.#peakPerMs, currentPerMs);
-    if (this.#unserved <= perMs * timeoutMs) return false;
-    return this.#growthMs + currentMs > sustainedMs;
-  }
-
-  #isGrowing(): boolean {
-    return this.#high - this.#earlierHigh > this.#servedInInterval * limits.overloadGrowthShareMin;
+    return this.#unserved > perMs * timeoutMs && this.#growthMs + currentMs > sustainedMs;
   }
 
   /** A long interval may be a stall, but also a process whose callers leave it no time to read responses. */
@@ -154,13 +155,12 @@ export class LoadShedder {
     return Math.min(nowMs - this.#intervalStartMs, limits.overloadGapMs);
   }
 
-  #deliverRefusals(): void {
+  #deliverRefusals(idleMs: number): void {
     const refused = this.#refused;
     this.#refused = [];
-    this.#lastActiveMs = this.#runtime.nowMs();
     this.#refusedTimeoutMs = -Infinity;
     this.#countDrops(refused.length);
-    this.#retriesExpected = refused.length;
+    this.#resume(idleMs, refused.length);
     let error: SkerryError | undefined;
     for (const [at, reject] of refused.entries()) {
       if (error === undefined || at < limits.refusalErrorsMax) error = overloadedError('waitingMarginMs');
@@ -176,8 +176,8 @@ export class LoadShedder {
     if (this.#growthMs === null) this.#peakPerMs = 0;
     this.#peakPerMs = Math.max(this.#peakPerMs, this.#servedPerMs, this.#servedInInterval / elapsedMs);
     // No call can arrive while the process drops a large backlog, which must not end the overload.
-    const calmMs = this.#hasArrivalInInterval ? elapsedMs : limits.overloadIntervalMs;
-    if (this.#isGrowing()) {
+    const calmMs = this.#hasArrivalInInterval || this.#dropped === 0 ? elapsedMs : limits.overloadIntervalMs;
+    if (this.#high - this.#earlierHigh > this.#servedInInterval * limits.overloadGrowthShareMin) {
       this.#growthIntervals = this.#growthMs === null ? 1 : this.#growthIntervals + 1;
       this.#growthMs = this.#growthMs === null ? 0 : this.#growthMs + this.#calmMs + this.#countedMs(nowMs);
       this.#calmMs = 0;
