@@ -230,10 +230,6 @@ export const metadataPageMax = 256;
 export const adminWaitMsMax = 10 * 60 * 1000;
 /** The number of shards that one count() reads concurrently. */
 export const countedShardsMax = 8;
-/** The parts of a range deletion that are ordered separately. Every write is compared with each of them. */
-export const deletionPartsMax = 64;
-/** The number of shards that one such part deletes concurrently. */
-export const deletedShardsMax = 4;
 /** The results that a store may send ahead of a watch's consumer. Each has up to 256 KiB, or one change. */
 export const watchWindow = 8;
 /** How many parts of a watch may scan concurrently. Each holds a page until the consumer takes it. */

@@ -78,12 +78,38 @@ t.test('a range deletion beyond the grants deletes nothing, even if its first sh
 
   const earlier = root.set('a1', 'y');
   const late = await guarded.outcome(() => root.deleteRange({ start: 'a', end: 'h' }, { timeoutMs: 700 }));
-  t.equal(late, 'DEADLINE_EXCEEDED', 'the other shards stop waiting if the first part never starts');
+  t.equal(late, 'UNDETERMINED', 'the other shards check the grants themselves if the first part never starts');
   await world.resolve(earlier);
-  t.strictSame(await read(), ['y', 'x']);
+  t.strictSame(await read(), ['y', 'null']);
   await world.resolve(root.deleteRange({ start: 'a', end: 'h' }));
   t.strictSame(await read(), ['null', 'null']);
   for (const one of [client, root, admin]) one.close();
+});
+
+t.test('no shard deletes its part of a range beyond the grants while the first shard is silent', async (t) => {
+  const bytes = (text: string): Buffer => Buffer.from(text, 'latin1');
+  const splitKeys = ['p/g', 'p/\xff'].map(bytes);
+  const guarded = await GuardedWorld.start({ splitKeys });
+  const { world, admin } = guarded;
+  const root = await world.connect({ token: guarded.adminToken });
+  for (const key of splitKeys) await world.resolve(root.set(key, 'x'));
+  const [firstId = 0] = world.shardIds();
+  const { kv } = must(world.leaderOf(firstId).store, 'a running store');
+  const execute = kv.execute.bind(kv);
+  const runtime = world.newProcess();
+  kv.execute = (op, caller) => {
+    if (op.shardId === firstId && op.kind === OpKind.write) runtime.after(800, () => execute(op, caller));
+    else execute(op, caller);
+  };
+  for (const [at, prefix] of splitKeys.entries()) {
+    const client = await world.connect({ token: (await guarded.user(`user${at}`, [WRITE, prefix])).token });
+    for (const range of [{ prefix: 'p/' }, { start: 'p/a', end: 'p/h' }, { start: 'p/h', end: 'p0' }, { start: 'p' }])
+      t.equal(await guarded.outcome(() => client.deleteRange(range)), 'PERMISSION_DENIED');
+    t.equal(String(await world.resolve(root.get(prefix))), 'x');
+    t.equal(await guarded.outcome(() => client.deleteRange({ prefix })), 'ok');
+    client.close();
+  }
+  for (const one of [root, admin]) one.close();
 });
 
 t.test('a permission error names the keyspace, whichever server returns it', async (t) => {

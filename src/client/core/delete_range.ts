@@ -1,5 +1,6 @@
 import { assert, must } from '../../base/assert.js';
-import { scanRowsDefault } from '../../base/limits.js';
+import { divideBySize } from '../../base/chunks.js';
+import { commandBytesMax, scanRowsDefault } from '../../base/limits.js';
 import { within } from '../../base/runtime.js';
 import {
   decodeKey,
@@ -12,9 +13,9 @@ import {
 } from '../../model/encoded_key.js';
 import { fenceRevision, type Mutation } from '../../net/wire/kv_codec.js';
 import type { KeyBounds } from './arguments.js';
-import { forEachBounded } from './bounded.js';
 import {
   type BatchContext,
+  type BatchItem,
   batchWrite,
   makeSplittable,
   toBatchItem,
@@ -22,9 +23,8 @@ import {
   unwrapResults,
 } from './router/batch.js';
 import { SkerryError } from '../errors.js';
-import { deletedKeysMax, deletedShardsMax, deletionPartsMax, shardSilenceMs, timeoutMsMax } from '../limits.js';
-import type { KeyFilter } from './router/key_queues.js';
-import { DeleteRangeOperation, type WriteConditions } from './router/operation.js';
+import { deletedKeysMax, shardSilenceMs, timeoutMsMax } from '../limits.js';
+import { DeleteRangeOperation, type WriteConditions, WriteOperation } from './router/operation.js';
 import { mayHaveApplied } from './router/operation_errors.js';
 import { encodedRange, hasHashTag, scanPages } from './router/range_scan.js';
 import { RangeWrite } from './router/range_write.js';
@@ -34,55 +34,229 @@ import { RangeWrite } from './router/range_write.js';
  * deleted concurrently, so that one that is unavailable delays only the writes to its own keys.
  */
 export async function deleteRange(context: BatchContext, bounds: KeyBounds): Promise<void> {
-  const { core } = context;
-  const { partitioning } = core.keyspace;
-  const range = encodedRange(partitioning, bounds);
-  if (range === null) return;
-  const isScanned = needsScan(context, bounds);
-  const matches = (key: Buffer): boolean => !isScanned || hasPrefix(decodeKey(partitioning, key), bounds.prefix);
-  // Only the first shard sees the whole range, and rejects it if it exceeds the user's grants. The others
-  // wait for its outcome. Those that would be rejected too wait no longer than a healthy shard needs.
-  let settleFirst: (outcome: Promise<unknown>) => void = () => undefined;
-  const first = new Promise<unknown>((resolve) => (settleFirst = resolve));
-  const failures: unknown[] = [];
-  first.catch((error: unknown) => void failures.push(error));
-  let accepted: Promise<unknown> | null = null;
-  let applied = 0;
-  const deleteShard = async (direct: BatchContext, span: KeySpan): Promise<void> => {
-    const isFirst = span.startKey.equals(range.startKey);
-    if (!isFirst) {
-      const needsFirst = !isScanned && fitsNarrowerGrant(range, span.startKey);
-      await (needsFirst ? first : (accepted ??= within(core.runtime, shardSilenceMs, first)));
+  const range = encodedRange(context.core.keyspace.partitioning, bounds);
+  if (range !== null) await new OrderedDeletion(context, range, needsScan(context, bounds) ? bounds : null).run();
+}
+
+/**
+ * A deletion takes one position among the client's writes, and is then split into one part per shard. Each part
+ * waits for the earlier writes to its own keys, takes a slot of its own shard, and holds up only its own keys.
+ * Routes may be missing or stale, so a part is split again whenever it turns out to have several shards.
+ */
+class OrderedDeletion {
+  readonly #context: BatchContext;
+  readonly #range: KeySpan;
+  /** The bounds of the scan that finds the keys, or null if all keys of the range are deleted. */
+  readonly #scanned: KeyBounds | null;
+  /** Every request names this end, so that its shard checks the user's grants for the whole range. */
+  readonly #grantEnd: Buffer;
+  /** Resolves when a part has ended, which shows whether the user has those grants. */
+  readonly #firstEnd = new Latch();
+  #shortWait: Promise<unknown> | null = null;
+  readonly #lastEnd = new Latch();
+  /** The parts that wait for earlier writes, a slot or a route. */
+  readonly #waiting = new Set<RangeWrite>();
+  #unfinished = 0;
+  readonly #applied = new Set<RangeWrite>();
+  readonly #failures: unknown[] = [];
+  /** Whether the part that ended first has failed, so that the others do not begin. */
+  #isRejected = false;
+
+  constructor(context: BatchContext, range: KeySpan, scanned: KeyBounds | null) {
+    this.#context = context;
+    this.#range = range;
+    this.#scanned = scanned;
+    this.#grantEnd = findGrantEnd(range);
+  }
+
+  async run(): Promise<void> {
+    this.#splitByCache(this.#submit(this.#range, null));
+    while (this.#waiting.size > 0) {
+      // The operations that a part waits for may have learned new routes meanwhile.
+      await within(this.#context.core.runtime, shardSilenceMs, this.#lastEnd.opened);
+      for (const part of [...this.#waiting]) this.#splitByCache(part);
     }
-    const conditions = span.endKey.equals(range.endKey) ? undefined : { rangeEnd: range.endKey };
-    const deletion = isScanned
-      ? deleteFound(direct, bounds, span, 'unchecked').then((batches) => batches > 0)
-      : deleteSpan(direct, span, conditions).then(() => true);
-    if (isFirst) settleFirst(deletion);
-    await (isFirst ? first : deletion);
-    // A scan that has found no keys has applied nothing.
-    if (await deletion) applied++;
-  };
-  const parts = divideIntoParts(context, range).map((part, at) => {
-    const contains = (key: Buffer): boolean => inRange(key, part.startKey, part.endKey) && matches(key);
-    const deletion = runInOrder(context, part, contains, async (direct, write) =>
-      forEachBounded(await divideByShard(direct, part), deletedShardsMax, async (span) => {
-        await deleteShard(direct, span).catch((error: unknown) => {
-          // forEachBounded() reports only the first failure, but any of them may have been applied.
-          failures.push(error);
-          throw error;
-        });
-        write.release(span);
-      }),
-    );
-    return deletion.catch((error: unknown) => {
-      failures.push(error);
-      // The part may have failed before it reached the first shard.
-      if (at === 0) settleFirst(deletion);
+    await this.#lastEnd.opened;
+    const failures = this.#failures;
+    if (failures.length > 0) throw failureAfter(this.#applied.size, failures.find(mayHaveApplied) ?? failures[0]);
+  }
+
+  #submit({ startKey, endKey }: KeySpan, origin: RangeWrite | null): RangeWrite {
+    const { core, consistency, deadlineMs } = this.#context;
+    const prefix = this.#scanned?.prefix;
+    const matches = (key: Buffer): boolean =>
+      prefix === undefined || hasPrefix(decodeKey(core.keyspace.partitioning, key), prefix);
+    // Once a part has begun, only its work reports the outcome, because it knows what was applied.
+    const reject = (error: SkerryError): void => {
+      if (this.#waiting.delete(part)) this.#end([error]);
+    };
+    const bytes = startKey.length + endKey.length;
+    const init = { key: startKey, endKey, matches, origin, consistency, deadlineMs, bytes, reject };
+    const part: RangeWrite = new RangeWrite(init, () => {
+      this.#waiting.delete(part);
+      const work = this.#delete(part);
+      work.then(
+        () => this.#end([]),
+        (error: unknown) => this.#end([error]),
+      );
+      return work;
     });
-  });
-  await Promise.all(parts);
-  if (failures.length > 0) throw failureAfter(applied, failures.find(mayHaveApplied) ?? failures[0]);
+    this.#unfinished++;
+    this.#waiting.add(part);
+    core.submit(part, this.#context);
+    return part;
+  }
+
+  #end(failures: readonly unknown[]): void {
+    this.#failures.push(...failures);
+    if (!this.#firstEnd.isOpen) this.#isRejected = failures.length > 0;
+    this.#firstEnd.open();
+    if (--this.#unfinished === 0) this.#lastEnd.open();
+  }
+
+  #splitByCache(part: RangeWrite): void {
+    this.#split(part, this.#context.core.shardStarts(part.span));
+  }
+
+  /** Splits by halves, because each split visits all the writes that the part waits for or holds up. */
+  #split(part: RangeWrite, starts: readonly Buffer[]): void {
+    const middle = starts.length >>> 1;
+    const startKey = starts[middle];
+    if (startKey === undefined || part.done) return;
+    const rest = this.#submit({ startKey, endKey: part.span.endKey }, part);
+    this.#split(part, starts.slice(0, middle));
+    this.#split(rest, starts.slice(middle + 1));
+  }
+
+  async #delete(part: RangeWrite): Promise<void> {
+    const direct: BatchContext = { ...this.#context, lane: 'direct', owner: part };
+    // A part may begin while it is submitted, before it has been split by the cached routes.
+    await Promise.resolve();
+    const starts = (await divideByShard(direct, part.span)).slice(1).map(({ startKey }) => startKey);
+    this.#split(part, starts);
+    if (!part.key.equals(this.#range.startKey) && !(await this.#mayBegin(part.key))) return;
+    if (this.#scanned !== null) {
+      await this.#deleteFound(direct, part, part.span, null);
+      return;
+    }
+    const options = { conditions: { rangeEnd: this.#grantEnd }, onDeleted: (span: KeySpan) => part.release(span) };
+    const { operation, result } = start(direct, part.span, true, options);
+    direct.core.submit(operation, direct);
+    await result;
+    this.#applied.add(part);
+  }
+
+  /**
+   * A deletion that exceeds the user's grants should be denied once, so the later parts wait briefly for an
+   * outcome. A part whose own shard cannot check the whole range must have one.
+   */
+  async #mayBegin(startKey: Buffer): Promise<boolean> {
+    const { opened } = this.#firstEnd;
+    const checked = { startKey: this.#range.startKey, endKey: this.#grantEnd };
+    if (this.#scanned === null && fitsNarrowerGrant(checked, startKey)) await opened;
+    else await (this.#shortWait ??= within(this.#context.core.runtime, shardSilenceMs, opened));
+    return !this.#isRejected;
+  }
+
+  /**
+   * Deletes the keys that a scan finds in a span of a part. If the span turns out to have several shards, each
+   * starts again by itself, once its own keys of the last batch have been deleted.
+   */
+  async #deleteFound(direct: BatchContext, part: RangeWrite, span: KeySpan, last: ScannedBatch | null): Promise<void> {
+    const { core } = direct;
+    const bounds = must(this.#scanned, 'the bounds of a scan');
+    const batches = findDeletions(direct, bounds, span);
+    const findNext = async (): Promise<BatchItem<Mutation>[]> => {
+      const { value: items = [] } = await batches.next();
+      const [first] = items;
+      if (first !== undefined && !this.#applied.has(part)) await checkGrant(direct, bounds.prefix, first.content.key);
+      return items;
+    };
+    const isInSpan = ({ encodedKey }: BatchItem<unknown>): boolean => inRange(encodedKey, span.startKey, span.endKey);
+    let batch = last;
+    let next: Promise<BatchItem<Mutation>[]> | null = null;
+    let starts = core.shardStarts(span);
+    while (starts.length === 0) {
+      if (batch !== null && [...batch.pending].some(isInSpan))
+        await within(core.runtime, shardSilenceMs, batch.written);
+      else {
+        const items: BatchItem<Mutation>[] | null = await within(core.runtime, shardSilenceMs, (next ??= findNext()));
+        if (items?.length === 0) {
+          part.release(span);
+          return;
+        }
+        if (items !== null) [batch, next] = [this.#write(direct, part, items), null];
+      }
+      starts = core.shardStarts(span);
+    }
+    const spans = [span.startKey, ...starts].map((startKey, at) => ({ startKey, endKey: starts[at] ?? span.endKey }));
+    const outcomes = await Promise.allSettled(spans.map((one) => this.#deleteFound(direct, part, one, batch)));
+    const errors = outcomes.flatMap((outcome) => (outcome.status === 'rejected' ? [outcome.reason as unknown] : []));
+    if (errors.length > 0) throw errors.find(mayHaveApplied) ?? errors[0];
+  }
+
+  #write(direct: BatchContext, part: RangeWrite, items: readonly BatchItem<Mutation>[]): ScannedBatch {
+    const pending = new Set(items);
+    const { operation, result } = startBatch(direct, items, (deleted) => {
+      this.#applied.add(part);
+      for (const item of deleted) pending.delete(item);
+    });
+    direct.core.submit(operation, direct);
+    return { pending, written: result };
+  }
+}
+
+/** Unlike batchWrite(), it reports the keys of each shard as soon as they have been deleted. */
+function startBatch(
+  context: BatchContext,
+  items: readonly BatchItem<Mutation>[],
+  onDeleted: (items: readonly BatchItem<Mutation>[]) => void,
+): BatchPart<unknown> {
+  const { deadlineMs, consistency, owner } = context;
+  const select = (group: readonly number[]): BatchItem<Mutation>[] => group.map((at) => must(items[at], 'an item'));
+  return makeSplittable<unknown, WriteOperation>(
+    context,
+    (resolve, reject) => {
+      const [key, ...moreKeys] = items.map(({ encodedKey }) => encodedKey);
+      const bytes = items.reduce((sum, item) => sum + item.bytes, 0);
+      const init = { key: must(key, 'a key'), consistency, deadlineMs, bytes, reject, owner };
+      const mutations = items.map(({ content }) => content);
+      return new WriteOperation(init, moreKeys, mutations, (result) => {
+        onDeleted(items);
+        resolve(result);
+      });
+    },
+    (_whole, groups) => groups.map((group) => startBatch(context, select(group), onDeleted)),
+    unwrapResults,
+  );
+}
+
+interface ScannedBatch {
+  /** The deletions that have not been applied yet. Those that fail stay here. */
+  readonly pending: ReadonlySet<BatchItem<Mutation>>;
+  readonly written: Promise<unknown>;
+}
+
+class Latch {
+  isOpen = false;
+  #resolve: () => void = () => undefined;
+  readonly opened = new Promise<void>((resolve) => (this.#resolve = resolve));
+
+  open(): void {
+    this.isOpen = true;
+    this.#resolve();
+  }
+}
+
+/**
+ * Returns the end of the longest prefix that covers a range. One grant must cover a whole deletion, so the
+ * grants that allow the range are those that reach from its start to this end.
+ */
+function findGrantEnd({ startKey, endKey }: KeySpan): Buffer {
+  if (endKey.length === 0) return endKey;
+  const sharedBytes = endKey.findIndex((byte, at) => byte !== startKey[at]);
+  const isPrefix = endOfPrefix(startKey.subarray(0, sharedBytes + 1)).equals(endKey);
+  return isPrefix ? endKey : endOfPrefix(startKey.subarray(0, sharedBytes));
 }
 
 /** Whether the grant for some prefix would cover a range from a later key on, but not from its start. */
@@ -90,13 +264,6 @@ function fitsNarrowerGrant({ startKey, endKey }: KeySpan, laterKey: Buffer): boo
   const sharedBytes = laterKey.findIndex((byte, at) => byte !== startKey[at]);
   const grantEnd = endOfPrefix(laterKey.subarray(0, sharedBytes + 1));
   return grantEnd.length === 0 || (endKey.length > 0 && endKey.compare(grantEnd) <= 0);
-}
-
-/** Divides a range by the cached routes, because the parts must be queued before the caller's next write. */
-function divideIntoParts({ core }: BatchContext, range: KeySpan): KeySpan[] {
-  const all = [range.startKey, ...core.shardStarts(range)];
-  const starts = all.filter((_key, at) => at % Math.ceil(all.length / deletionPartsMax) === 0);
-  return starts.map((startKey, at) => ({ startKey, endKey: starts[at + 1] ?? range.endKey }));
 }
 
 function divideByShard({ core, deadlineMs, signal }: BatchContext, span: KeySpan): KeySpan[] | Promise<KeySpan[]> {
@@ -111,15 +278,22 @@ export async function deleteRangeByShard(context: BatchContext, bounds: KeyBound
   const { core } = context;
   const range = encodedRange(core.keyspace.partitioning, bounds);
   if (range === null) return;
-  if (needsScan(context, bounds)) {
-    await deleteFound(context, bounds, range, 'checked');
-    return;
-  }
-  const divided = divideByShard(context, range);
-  for (const [parts, span] of (Array.isArray(divided) ? divided : await divided).entries()) {
-    await deleteSpanInOrder(context, span).catch((error: unknown) => {
-      throw failureAfter(parts, error);
-    });
+  let parts = 0;
+  try {
+    if (needsScan(context, bounds)) {
+      for await (const items of findDeletions(context, bounds, range)) {
+        await batchWrite(context, items);
+        parts++;
+      }
+      return;
+    }
+    const divided = divideByShard(context, range);
+    for (const span of Array.isArray(divided) ? divided : await divided) {
+      await new OrderedDeletion(context, span, null).run();
+      parts++;
+    }
+  } catch (error) {
+    throw failureAfter(parts, error);
   }
 }
 
@@ -128,37 +302,12 @@ function needsScan({ core }: BatchContext, { prefix }: KeyBounds): boolean {
   return core.keyspace.partitioning === partitioningHash && !hasHashTag(prefix);
 }
 
-function deleteSpanInOrder(context: BatchContext, span: KeySpan): Promise<void> {
-  const contains = (key: Buffer): boolean => inRange(key, span.startKey, span.endKey);
-  return runInOrder(context, span, contains, (direct) => deleteSpan(direct, span));
-}
-
-/** Runs a deletion after the earlier writes to the keys that it contains, and before the later ones. */
-function runInOrder(
-  context: BatchContext,
-  { startKey, endKey }: KeySpan,
-  contains: KeyFilter,
-  run: (direct: BatchContext, write: RangeWrite) => Promise<void>,
-): Promise<void> {
-  const { core, consistency, deadlineMs } = context;
-  return new Promise<void>((resolve, reject) => {
-    const init = { key: startKey, consistency, deadlineMs, bytes: startKey.length + endKey.length, reject };
-    const write = new RangeWrite(init, contains, (owner) => {
-      const deletion = run({ ...context, lane: 'direct', owner }, owner);
-      // From here on only the deletion settles the call, because it knows whether a part was applied.
-      resolve(deletion);
-      return deletion;
-    });
-    core.submit(write, context);
-  });
-}
-
 /** Deletes encoded keys shard by shard. Each completed part determines where the next one begins. */
 export async function deleteSpan(context: BatchContext, range: KeySpan, conditions?: WriteConditions): Promise<void> {
   const { endKey } = range;
   let { startKey } = range;
   for (let parts = 0; ; parts++) {
-    const part = start(context, startKey, endKey, false, conditions);
+    const part = start(context, { startKey, endKey }, false, { conditions });
     context.core.submit(part.operation, context);
     const end = await part.result.catch((error: unknown) => {
       throw failureAfter(parts, error);
@@ -176,25 +325,38 @@ function failureAfter(parts: number, error: unknown): unknown {
   return new SkerryError('UNDETERMINED', message, { cause: error, details: { partsApplied: parts } });
 }
 
+interface PartOptions {
+  readonly conditions: WriteConditions | undefined;
+  /** Receives each half of a part that was split, as soon as that half has been deleted. */
+  readonly onDeleted?: (span: KeySpan) => void;
+}
+
 /** Deletes one part and resolves with its end key. A part that turns out to span shards is split in two. */
 function start(
   context: BatchContext,
-  startKey: Buffer,
-  endKey: Buffer,
+  { startKey, endKey }: KeySpan,
   whole: boolean,
-  conditions: WriteConditions | undefined,
+  options: PartOptions,
 ): BatchPart<Buffer> {
+  const startHalf = (half: KeySpan): BatchPart<Buffer> => {
+    const { operation, result } = start(context, half, true, options);
+    const reported = result.then((end) => {
+      options.onDeleted?.(half);
+      return end;
+    });
+    return { operation, result: reported };
+  };
   const { deadlineMs, consistency, owner } = context;
   return makeSplittable<Buffer, DeleteRangeOperation>(
     context,
     (resolve, reject) => {
       const init = { key: startKey, consistency, deadlineMs, bytes: startKey.length + endKey.length, reject, owner };
-      return new DeleteRangeOperation(init, endKey, whole, resolve, conditions);
+      return new DeleteRangeOperation(init, endKey, whole, resolve, options.conditions);
     },
     ({ key, end }, _groups, [first]) => {
       const at = must(first, 'the shard of the start').endKey;
       assert(at.length > 0, 'a shard follows');
-      return [start(context, key, at, true, conditions), start(context, at, end, true, conditions)];
+      return [startHalf({ startKey: key, endKey: at }), startHalf({ startKey: at, endKey: end })];
     },
     (outcomes) => must(unwrapResults(outcomes).at(-1), 'the end of the remaining range'),
   );
@@ -214,13 +376,12 @@ function checkGrant(context: BatchContext, prefix: Buffer, key: Buffer): Promise
   );
 }
 
-/** Scans for the keys and deletes them. Returns the number of batches that it has written. */
-async function deleteFound(
+/** Scans a span for the keys within the bounds, and yields their deletions in batches that fit into a command. */
+async function* findDeletions(
   context: BatchContext,
   bounds: KeyBounds,
   span: KeySpan,
-  grant: 'checked' | 'unchecked',
-): Promise<number> {
+): AsyncGenerator<BatchItem<Mutation>[], undefined> {
   const { core, deadlineMs, signal, consistency, lane } = context;
   const pages = scanPages(core, {
     ...bounds,
@@ -234,27 +395,16 @@ async function deleteFound(
     signal,
     lane,
   });
-  let keys: Buffer[] = [];
-  let parts = 0;
-  const flush = async (): Promise<void> => {
-    const items = keys.map((key) => toBatchItem<Mutation>(core, key, { kind: 'delete', key }));
-    keys = [];
-    const [first] = items;
-    if (first === undefined) return;
-    if (parts === 0 && grant === 'unchecked') await checkGrant(context, bounds.prefix, first.content.key);
-    await batchWrite(context, items);
-    parts++;
-  };
-  try {
-    for await (const rows of pages) {
-      for (const { key } of rows) {
-        keys.push(Buffer.from(key));
-        if (keys.length === deletedKeysMax) await flush();
-      }
+  const toCommands = (all: BatchItem<Mutation>[]): Iterable<BatchItem<Mutation>[]> =>
+    divideBySize(all, ({ bytes }) => bytes, commandBytesMax, deletedKeysMax);
+  let items: BatchItem<Mutation>[] = [];
+  for await (const rows of pages) {
+    for (const row of rows) {
+      const key = Buffer.from(row.key);
+      if (items.push(toBatchItem<Mutation>(core, key, { kind: 'delete', key })) < deletedKeysMax) continue;
+      yield* toCommands(items);
+      items = [];
     }
-    await flush();
-    return parts;
-  } catch (error) {
-    throw failureAfter(parts, error);
   }
+  if (items.length > 0) yield* toCommands(items);
 }

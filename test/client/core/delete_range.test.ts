@@ -146,6 +146,42 @@ for (const [kind, shape] of [
   });
 }
 
+for (const [kind, shape, splitKey] of [
+  ['an ordered', range, Buffer.from('p/4')],
+  ['a hash', { shards: 1 }, Buffer.of(0x80, 0)],
+] as const) {
+  for (const silentId of [100, 200]) {
+    t.test(`in ${kind} keyspace, a shard splits under a deletion, and only half ${silentId} is held up`, async (t) => {
+      const { cluster, client } = await setUp(t, shape);
+      const keys = Array.from({ length: 8 }, (_, at) => `p/${at}`);
+      for (const key of keys) await client.set(key, 'old');
+      // The first write of a scanning deletion only checks the grants.
+      let writesLeft = shape === range ? 1 : 2;
+      cluster.fault = ({ op, shardId }) => {
+        if (op?.$case !== 'write' || --writesLeft > 0) return null;
+        if (writesLeft === 0) cluster.split(100, splitKey, 200);
+        return writesLeft < 0 && shardId === silentId ? 'ignore' : null;
+      };
+      const controller = new AbortController();
+      const options = { signal: controller.signal, timeoutMs: 600_000 };
+      const failed = errorOf(client.deleteRange({ prefix: 'p/', fullScan: true }, options));
+      const later = keys.map((key) => client.set(key, 'new', options));
+      const ended = Promise.allSettled(later);
+      await Promise.race(later);
+      const isHealthy = keys.map((key) => cluster.shardOf(key).shard.shardId !== silentId);
+      await Promise.all(later.filter((_, at) => isHealthy[at]));
+      t.ok(isHealthy.includes(false));
+      t.strictSame(
+        (await client.batchGet(keys)).map(String),
+        isHealthy.map((one) => (one ? 'new' : 'old')),
+      );
+      controller.abort();
+      assertMatch(t, await failed, { code: 'UNDETERMINED' });
+      await ended;
+    });
+  }
+}
+
 t.test('writes that wait for a deletion take no slots, and are limited like other queued operations', async (t) => {
   const limits = { inFlightOps: 4, inFlightBytes: 1_024, waitingBytes: 21 * 1_024 };
   const { cluster, client } = await setUp(t, { ...range, splitKeys: ['p/z'] }, limits);

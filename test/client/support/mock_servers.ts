@@ -10,6 +10,7 @@ import { KeyspaceState, Partitioning, ReplicaRole, StoreState } from '../../../s
 import type { WatchRoutesRequest, WatchRoutesResponse } from '../../../src/gen/skerry/v1/placement.js';
 import { PlacementService } from '../../../src/gen/skerry/v1/placement.js';
 import { FakePort, type FakeStream } from './fake_port.js';
+import { fenceRevision } from '../../../src/net/wire/kv_codec.js';
 
 /** Like a store of release 317fdd80, the fake does not stamp missing keys. */
 const noStamps = { stampSource: 0, readStamp: 0, writeStamp: 0 };
@@ -399,6 +400,9 @@ export class MockServers {
       }
     }
     if ([name, ...command.partOf.map(nameOf)].some((one) => this.applied.has(one))) return written;
+    // The mock has no revisions, but no entry has that of a fence.
+    if (command.mutations.length > 0 && command.checks.some(({ revision }) => revision === fenceRevision))
+      return { $case: 'write', value: { ...written.value, applied: false } };
     for (const { key, op: change } of command.mutations) {
       if (change?.$case !== 'compareAndSwap') continue;
       const current = this.#read(key);

@@ -9,7 +9,7 @@ export interface KeyNode {
   /** The encoded key. */
   readonly key: Buffer;
   /** The write that owns this node. */
-  readonly holder: QueuedWrite;
+  holder: QueuedWrite;
   /** True if the write only checks the key. */
   readonly isShared: boolean;
   /** True while it waits for an earlier node. */
@@ -33,6 +33,8 @@ export interface QueuedWrite extends KeyNode {
   readonly isUnordered?: ((key: Buffer, at: number) => boolean) | null;
   /** The index in [key, ...moreKeys] from which the keys are those of checks, or -1. */
   readonly checksFrom: number;
+  /** The queued range whose keys from `key` on this range takes over, together with their positions. */
+  readonly splitFrom?: QueuedWrite | null;
 }
 
 /** Whether an encoded key is in a range. */
@@ -42,12 +44,18 @@ interface QueuedRange<T> {
   readonly contains: KeyFilter;
   /** The later writes to keys of the range. Each counts the range as one blocked queue. */
   readonly blocked: Set<T>;
+  readonly family: RangeFamily;
+}
+
+/** A range and all that were split from it. They do not overlap, so a binary search finds the one of a key. */
+interface RangeFamily {
+  /** In the order of their start keys. Those that have left stay here, because they mark where the others end. */
+  readonly members: QueuedWrite[];
+  queued: number;
 }
 
 /** The queue positions of a write. */
-export class KeyQueueEntry<
-  W extends { readonly key: Buffer; readonly moreKeys: readonly Buffer[] },
-> implements QueuedWrite {
+export class KeyQueueEntry<W extends Pick<QueuedWrite, 'key' | 'moreKeys' | 'splitFrom'>> implements QueuedWrite {
   readonly write: W;
   readonly key: Buffer;
   readonly holder = this;
@@ -68,6 +76,10 @@ export class KeyQueueEntry<
 
   get moreKeys(): readonly Buffer[] {
     return this.write.moreKeys;
+  }
+
+  get splitFrom(): QueuedWrite | null {
+    return this.write.splitFrom ?? null;
   }
 
   get isShared(): boolean {
@@ -91,7 +103,7 @@ export class KeyQueueEntry<
  * writes cannot deadlock.
  *
  * A write to a range cannot list its keys. It joins the queues that exist in the range, and blocks the writes
- * that enter later.
+ * that enter later. It can be split at any time into ranges that keep its position, but wait separately.
  */
 export class KeyQueues<T extends QueuedWrite> {
   /** The head nodes of the queues, by hash slot. There are at least as many slots as queues. */
@@ -100,6 +112,7 @@ export class KeyQueues<T extends QueuedWrite> {
   /** Queued writes that can start now. They do not conflict, so they may start in any order. */
   readonly #ready: T[] = [];
   readonly #ranges = new Map<QueuedWrite, QueuedRange<T>>();
+  readonly #families = new Set<RangeFamily>();
 
   /**
    * Queues a write. Returns false if it must wait for an earlier write, in which case next() returns it
@@ -122,6 +135,18 @@ export class KeyQueues<T extends QueuedWrite> {
 
   /** Like enter(), for a write to a range. Two such writes may run concurrently, so they must commute. */
   enterRange(write: T, contains: KeyFilter): boolean {
+    const origin = write.splitFrom ?? null;
+    const family = origin === null ? { members: [], queued: 0 } : this.#getRange(origin).family;
+    family.members.splice(findMember(family, write.key) + 1, 0, write);
+    family.queued++;
+    this.#families.add(family);
+    this.#ranges.set(write, { contains, blocked: new Set(), family });
+    if (origin === null) this.#joinQueues(write, contains);
+    else this.#takeOver(write, origin as T);
+    return write.blockedQueues === 0;
+  }
+
+  #joinQueues(write: T, contains: KeyFilter): void {
     const nodes: KeyNode[] = [];
     for (const first of this.#heads) {
       for (let head = first; head !== null; head = head.nextKey) {
@@ -130,19 +155,54 @@ export class KeyQueues<T extends QueuedWrite> {
     }
     for (const node of nodes) this.#queue(node);
     write.moreKeyNodes = nodes;
-    this.#ranges.set(write, { contains, blocked: new Set() });
-    return write.blockedQueues === 0;
   }
 
-  /** Releases the keys that the filter of a started range no longer contains. */
+  /** The filter of `origin` must already exclude the keys of `write`. */
+  #takeOver(write: T, origin: T): void {
+    const { contains, blocked } = this.#getRange(write);
+    const nodes = origin.moreKeyNodes ?? [];
+    write.moreKeyNodes = nodes.filter((node) => contains(node.key));
+    for (const node of write.moreKeyNodes) {
+      node.holder = write;
+      if (!node.isBlocked) continue;
+      write.blockedQueues++;
+      if (--origin.blockedQueues === 0) this.#ready.push(origin);
+    }
+    origin.moreKeyNodes = nodes.filter((node) => node.holder === origin);
+    for (const later of this.#getRange(origin).blocked) {
+      if (!hasKeyIn(later, contains)) continue;
+      blocked.add(later);
+      later.blockedQueues++;
+    }
+    this.narrowRange(origin);
+  }
+
+  /** Releases the keys that the filter of a range no longer contains. */
   narrowRange(write: T): void {
-    const { contains, blocked } = must(this.#ranges.get(write), 'the range of a write that has entered');
+    const { contains, blocked } = this.#getRange(write);
     for (const node of write.moreKeyNodes ?? []) if (!contains(node.key)) this.#dequeue(node);
     for (const later of blocked) {
-      if (contains(later.key) || later.moreKeys.some(contains)) continue;
+      if (hasKeyIn(later, contains)) continue;
       blocked.delete(later);
       if (--later.blockedQueues === 0) this.#ready.push(later);
     }
+  }
+
+  #getRange(write: QueuedWrite): QueuedRange<T> {
+    return must(this.#ranges.get(write), 'the range of a write that has entered');
+  }
+
+  /** Returns the ranges that contain a key of the write. */
+  #findRanges(write: T): Set<QueuedRange<T>> {
+    const found = new Set<QueuedRange<T>>();
+    const keys = [write.key, ...write.moreKeys];
+    for (const family of this.#families) {
+      for (const key of keys) {
+        const range = this.#ranges.get(must(family.members[findMember(family, key)], 'a member of a family'));
+        if (range?.contains(key) === true) found.add(range);
+      }
+    }
+    return found;
   }
 
   /** Ranges that joined each other's queues could keep those queues alive indefinitely. */
@@ -153,24 +213,27 @@ export class KeyQueues<T extends QueuedWrite> {
   }
 
   #waitForRanges(write: T): void {
-    for (const { contains, blocked } of this.#ranges.values()) {
-      if (!contains(write.key) && !write.moreKeys.some(contains)) continue;
+    for (const { blocked } of this.#findRanges(write)) {
       blocked.add(write);
       write.blockedQueues++;
     }
   }
 
   waitsForRange(write: T): boolean {
-    for (const { blocked } of this.#ranges.values()) if (blocked.has(write)) return true;
+    if (this.#ranges.size === 0 || write.blockedQueues === 0) return false;
+    for (const { blocked } of this.#findRanges(write)) if (blocked.has(write)) return true;
     return false;
   }
 
   #leaveRanges(write: T): void {
-    for (const later of this.#ranges.get(write)?.blocked ?? []) {
-      if (--later.blockedQueues === 0) this.#ready.push(later);
+    const range = this.#ranges.get(write);
+    if (range === undefined) {
+      if (write.blockedQueues > 0) for (const { blocked } of this.#findRanges(write)) blocked.delete(write);
+      return;
     }
+    for (const later of range.blocked) if (--later.blockedQueues === 0) this.#ready.push(later);
     this.#ranges.delete(write);
-    if (write.blockedQueues > 0) for (const { blocked } of this.#ranges.values()) blocked.delete(write);
+    if (--range.family.queued === 0) this.#families.delete(range.family);
   }
 
   /** Yields the first write of each queue, and the writes to ranges. The oldest write is among them. */
@@ -335,6 +398,21 @@ export function waitsBehind(write: QueuedWrite, count: number): boolean {
     return left === 0;
   };
   return isLong(write) || write.moreKeyNodes?.some(isLong) === true;
+}
+
+function hasKeyIn({ key, moreKeys }: QueuedWrite, contains: KeyFilter): boolean {
+  return contains(key) || moreKeys.some(contains);
+}
+
+/** Returns the index of the last member that starts at or before a key, or 0 if there is none. */
+function findMember({ members }: RangeFamily, key: Buffer): number {
+  let [low, high] = [0, members.length - 1];
+  while (low < high) {
+    const middle = (low + high + 1) >>> 1;
+    if (must(members[middle], 'a member of a family').key.compare(key) <= 0) low = middle;
+    else high = middle - 1;
+  }
+  return low;
 }
 
 function countNodes(head: KeyNode): number {

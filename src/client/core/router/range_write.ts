@@ -1,18 +1,28 @@
 import { must } from '../../../base/assert.js';
 import { inRange, type KeySpan } from '../../../model/encoded_key.js';
-import type { KeyFilter } from './key_queues.js';
+import type { KeyFilter, QueuedWrite } from './key_queues.js';
 import { noKeys, type OperationInit, type WriteOwner } from './operation.js';
 import type { KeyGroups } from './operation_policy.js';
 import { SuspendableWrite, type SuspendingRouter } from './suspendable_write.js';
 
+export interface RangeInit extends OperationInit {
+  readonly endKey: Buffer;
+  /** Selects the keys of the span that are deleted. */
+  readonly matches: KeyFilter;
+  /** A queued write that hands over its keys from `key` on. The new write must be submitted at once. */
+  readonly origin: RangeWrite | null;
+}
+
 /**
- * Holds the position of a range deletion among the writes of its client, and is never sent. It starts `work`
- * when the earlier writes to the range have finished, and the later ones wait until `work` has settled and
+ * Holds the position of a span's deletion among the writes of its client, and is never sent. It starts `work`
+ * when the earlier writes to the span have finished, and the later ones wait until `work` has settled and
  * none of its writes can be applied any longer.
  */
 export class RangeWrite extends SuspendableWrite implements WriteOwner {
   override readonly usesKeyQueues = false;
   readonly contains: KeyFilter;
+  readonly splitFrom: QueuedWrite | null;
+  #span: KeySpan;
   readonly #work: (owner: RangeWrite) => Promise<void>;
   /** The spans that `work` has completed, with neighbours joined. Only the unfinished ones separate them. */
   #released: readonly KeySpan[] = [];
@@ -24,10 +34,19 @@ export class RangeWrite extends SuspendableWrite implements WriteOwner {
    * The operations of `work` must have the given owner. They must use the direct lane, because the queued
    * ones may be waiting for them.
    */
-  constructor(init: OperationInit, contains: KeyFilter, work: (owner: RangeWrite) => Promise<void>) {
+  constructor(init: RangeInit, work: (owner: RangeWrite) => Promise<void>) {
     super(init, noKeys, [], () => undefined);
-    this.contains = (key) => contains(key) && !this.#isReleased(key);
+    const { key: startKey, endKey, matches, origin } = init;
+    this.#span = { startKey, endKey };
+    this.contains = (key) => inRange(key, startKey, this.#span.endKey) && matches(key) && !this.#isReleased(key);
     this.#work = work;
+    this.splitFrom = origin?.queueEntry ?? null;
+    if (origin !== null) origin.#span = { startKey: origin.key, endKey: startKey };
+  }
+
+  /** It is replaced by a shorter one when another write takes over its end. */
+  get span(): KeySpan {
+    return this.#span;
   }
 
   override fitsInto(): boolean {
