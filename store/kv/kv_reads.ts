@@ -3,7 +3,7 @@ import { markReached } from '../../src/base/coverage_marks.js';
 import type { Runtime } from '../../src/base/runtime.js';
 import { Consistency } from '../../src/gen/skerry/v1/kv.js';
 import type { Group } from '../../src/consensus/host/host.js';
-import { noKey } from '../../src/model/encoded_key.js';
+import { endOfPrefix, isBelow, noKey } from '../../src/model/encoded_key.js';
 import type { AbsenceStamps, CopyOp, RowsResult, ScanOp, WireOp } from '../../src/net/wire/kv_codec.js';
 import {
   encodeExistsResult,
@@ -176,7 +176,7 @@ export class KvReads {
       getEpoch(machine.shard).version === getEpoch(shard).version &&
       machine.timeEpoch === timeEpoch;
     const locks = op.consistency === Consistency.STALE ? null : machine.locks;
-    const range = { ...scan, prefix: machine.shardKeys.hashed ? scan.prefix : Buffer.alloc(0) };
+    const range = machine.shardKeys.hashed || scan.prefix.length === 0 ? scan : narrowToPrefix(scan);
     let inOrder = false;
     const read: ShardRead = this.#startRead(
       call,
@@ -314,4 +314,17 @@ function toRowsResult(userKeys: readonly Buffer[], rows: Rows): RowsResult {
     if (row !== null) found.push({ key, row });
   });
   return { rows: found, more: next !== undefined, nextKey: next ?? noKey };
+}
+
+/**
+ * Returns the keys that a scan with a prefix reads in an ordered keyspace. Its bounds alone can include keys
+ * for which its user has no grant, and whose writers it must not delay while it waits for a lock.
+ */
+function narrowToPrefix({ startKey, endKey, prefix }: ScanOp): NonNullable<ShardRead['range']> {
+  const prefixEnd = endOfPrefix(prefix);
+  return {
+    startKey: startKey.compare(prefix) < 0 ? prefix : startKey,
+    endKey: endKey.length > 0 && (prefixEnd.length === 0 || isBelow(endKey, prefixEnd)) ? endKey : prefixEnd,
+    prefix: noKey,
+  };
 }

@@ -159,12 +159,18 @@ function overlaps(one: KeysAndRanges, other: KeysAndRanges): boolean {
   const [fewer, more] = one.reads.size < other.reads.size ? [one.reads, other.reads] : [other.reads, one.reads];
   for (const key of fewer) if (more.has(key)) return true;
   if (hasKeyInRange(one, other) || hasKeyInRange(other, one)) return true;
-  return one.ranges.some((a) => other.ranges.some((b) => beginsBeforeEnd(a, b) && beginsBeforeEnd(b, a)));
+  return one.ranges.some((a) => other.ranges.some((b) => mayShareKey(a, b)));
 }
 
 function hasKeyInRange({ reads }: KeysAndRanges, { ranges }: KeysAndRanges): boolean {
   for (const range of ranges) for (const key of reads) if (rangeContains(range, key)) return true;
   return false;
+}
+
+/** In a hash keyspace, ranges with different prefixes have the same bounds, but may belong to different users. */
+function mayShareKey(one: FootprintRange, other: FootprintRange): boolean {
+  if (!one.prefix.startsWith(other.prefix) && !other.prefix.startsWith(one.prefix)) return false;
+  return beginsBeforeEnd(one, other) && beginsBeforeEnd(other, one);
 }
 
 function beginsBeforeEnd({ start }: FootprintRange, { end }: FootprintRange): boolean {
