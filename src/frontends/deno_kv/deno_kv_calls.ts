@@ -24,9 +24,11 @@ export interface DatabaseAccess extends WriteCaller {
 /** The data path endpoints for all protocol versions. The second one serves eventually consistent reads. */
 export const dataPath = '/data';
 export const eventualPath = '/eventual';
+/** The calls below each endpoint. */
+export const dataCalls = ['/snapshot_read', '/atomic_write', '/watch'] as const;
 
 /** Returns the id of a database in the UUID format that the protocol requires. */
-export function computeDatabaseId({ client }: Source): string {
+export function computeDatabaseId(client: Pick<Source['client'], 'clusterId' | 'keyspaceId'>): string {
   const hex = createHash('sha256').update(`${client.clusterId}/${client.keyspaceId}`).digest('hex');
   return [hex.slice(0, 8), hex.slice(8, 12), hex.slice(12, 16), hex.slice(16, 20), hex.slice(20, 32)].join('-');
 }
@@ -37,7 +39,7 @@ export function describe(database: Source, token: string, body: Buffer): string 
   if (version === undefined) throw new HttpError(400, 'this server supports only versions 2 and 3 of KV Connect');
   return JSON.stringify({
     version,
-    databaseId: computeDatabaseId(database),
+    databaseId: computeDatabaseId(database.client),
     endpoints: [
       { url: dataPath, consistency: 'strong' },
       { url: eventualPath, consistency: 'eventual' },

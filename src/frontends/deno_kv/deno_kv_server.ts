@@ -105,7 +105,7 @@ export class DenoKvServer {
       require: (need) => caller.require({ id: database.client.keyspaceId, name: cluster.keyspace }, need),
     };
     access.require({ of: 'anything', grant: 'read' });
-    this.#databaseIds.add(calls.computeDatabaseId(database));
+    this.#databaseIds.add(calls.computeDatabaseId(database.client));
     const body = await this.#read(exchange);
     const [path = ''] = url.split('?');
     const [, endpoint, call] = /^(\/[a-z]+)(\/[a-z_]+)$/.exec(path) ?? [];
@@ -116,14 +116,14 @@ export class DenoKvServer {
       return;
     }
     checkHeaders(exchange, this.#databaseIds);
-    switch (call) {
+    switch (calls.dataCalls.find((known) => known === call)) {
       case '/snapshot_read':
         return this.#reply(exchange, body, (meter) => calls.snapshotRead(database, access, body, isEventual, meter));
       case '/atomic_write':
         return this.#reply(exchange, body, () => calls.write(database, access, body));
       case '/watch':
         return this.#watch(exchange, database, access, calls.decodeWatchedKeys(body));
-      default:
+      case undefined:
         throw new HttpError(404, 'unknown endpoint; KV Connect has snapshot_read, atomic_write and watch');
     }
   }

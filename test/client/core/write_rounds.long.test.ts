@@ -3,6 +3,8 @@ import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { clientOwner } from '../../../src/client/core/write_caller.js';
 import { connect } from '../../../src/client/index.js';
+import { atomicWrite } from '../../../src/frontends/deno_kv/data/atomic_write.js';
+import { encodeSummand } from '../../../src/frontends/deno_kv/data/values.js';
 import { createRandom } from '../../support/random.js';
 import { SimWorld } from '../support/sim_world.js';
 
@@ -207,6 +209,20 @@ t.test('a write returns long before any of its entries expires', async (t) => {
     const slowestMs = await world.resolve(duringRounds((key) => measureSlowest(() => write(key))));
     t.ok(slowestMs <= 100, `${slowestMs} ms`);
   }
+});
+
+t.test('so does a write of Deno KV that needs a transaction', async (t) => {
+  const value = encodeSummand({ kind: 'u64', n: 1n });
+  const write = (key: string): Promise<unknown> => {
+    const mutations = [
+      { type: 'set', key: Buffer.from(key), value, expiresAtMs: 0 },
+      { type: 'set', key: Buffer.from('a-expiring'), value, expiresAtMs: Math.floor(runtime.wallMs()) + 400 },
+      { type: 'min', key: Buffer.from('a-least'), value },
+    ] as const;
+    return atomicWrite({ client, runtime, latest: 0 }, { checks: [], mutations, messages: [] }, clientOwner);
+  };
+  const slowestMs = await world.resolve(duringRounds((key) => measureSlowest(() => write(key))));
+  t.ok(slowestMs <= 100, `${slowestMs} ms`);
 });
 
 t.test('withheld writes share one listener of their signal, which returns their results', async (t) => {

@@ -1,4 +1,5 @@
 import t from 'tap';
+import { MemoryAccount } from '../../../src/base/memory_account.js';
 import * as wire from '../../../src/gen/skerry/deno/v1/kv_connect.js';
 import { codecs } from '../../../src/client/index.js';
 import { requestBytesMax } from '../../../src/frontends/deno_kv/limits.js';
@@ -6,7 +7,8 @@ import { assertMatch } from '../../support/assertions.js';
 import { denoKvFor } from './support.js';
 
 /** Tests the wire protocol, including requests that no Deno client sends. Each must get a response. */
-const { url } = await denoKvFor(t);
+const requests = new MemoryAccount();
+const { url } = await denoKvFor(t, { memory: { incoming: new MemoryAccount(), requests } });
 
 async function post(path: string, body: Uint8Array | string, headers: Record<string, string> = {}): Promise<Response> {
   return fetch(`${url}${path}`, { method: 'POST', body, headers: { authorization: 'Bearer x', ...headers } });
@@ -35,6 +37,15 @@ t.test('rejects invalid KV Connect requests with a 4xx', async (t) => {
   t.equal(await statusOf('/', '', { origin: 'http://example.com' }), 403);
   t.equal((await fetch(url)).status, 405);
   t.equal(await statusOf('/data/atomic_write', Buffer.alloc(requestBytesMax + 1), headers), 413);
+});
+
+t.test('a request that does not fit into memory gets a status after which its client retries', async (t) => {
+  const mutations = [wire.EntryMutation.create({ key, kind: wire.MutationKind.DELETE })];
+  requests.bytesMax = 1;
+  assertMatch(t, await write({ mutations }), /^503 .*retry later/);
+  requests.bytesMax = Infinity;
+  assertMatch(t, await write({ mutations }), { status: wire.WriteStatus.SUCCESS });
+  t.equal(requests.bytes, 0);
 });
 
 t.test('an impossible versionstamp fails its check', async (t) => {

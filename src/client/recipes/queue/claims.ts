@@ -34,12 +34,12 @@ export class Claims {
   readonly #settings: ConsumerSettings<StoredMessage>;
   readonly #stepMs: number;
   readonly #deadLetters: DeadLetterWriter;
-  readonly #readOptions: () => OperationOptions;
+  readonly #getOptions: () => OperationOptions;
 
-  constructor(settings: ConsumerSettings<StoredMessage>, readOptions: () => OperationOptions = () => ({})) {
+  constructor(settings: ConsumerSettings<StoredMessage>, getOptions: () => OperationOptions = () => ({})) {
     this.#settings = settings;
     this.#stepMs = Math.floor(settings.visibilityTimeoutMs / renewalSteps);
-    this.#readOptions = readOptions;
+    this.#getOptions = getOptions;
     this.#deadLetters = new DeadLetterWriter(settings, (error) => {
       // The call has returned. The consumer that finds the expired lease repeats the move, and reports its errors.
       if (!(error instanceof SkerryError)) throw error;
@@ -109,7 +109,7 @@ export class Claims {
   async #read(known: MessageClaim, dues: readonly number[]): Promise<Found | null> {
     const { client, layout, format } = this.#settings;
     const keys = dues.map((dueMs) => layout.messageKey(known.id, dueMs));
-    const entries = await client.getEntriesUrgently(keys, this.#readOptions());
+    const entries = await client.getEntriesUrgently(keys, this.#getOptions());
     for (const [at, dueMs] of dues.entries()) {
       const entry = entries[at] ?? null;
       if (entry === null) continue;
@@ -123,7 +123,7 @@ export class Claims {
 
   #toRow({ id, dueMs, revision }: MessageClaim): MessageRow {
     const { client, layout } = this.#settings;
-    return new MessageRow(client, layout, layout.messageKey(id, dueMs), revision);
+    return new MessageRow(client, layout, layout.messageKey(id, dueMs), revision, this.#getOptions);
   }
 
   #roundDown({ dueMs }: MessageClaim, timeMs: number): number {

@@ -1,4 +1,5 @@
 import { SkerryError } from '../../errors.js';
+import type { OperationOptions } from '../../core/arguments.js';
 import type { ClientMutation } from '../../core/mutations.js';
 import type { KeyspaceClient } from '../../core/keyspace_client.js';
 import type { QueueLayout } from './queue_layout.js';
@@ -11,14 +12,23 @@ export class MessageRow {
   readonly id: Buffer;
   readonly #client: KeyspaceClient;
   readonly #layout: QueueLayout;
+  readonly #getOptions: () => OperationOptions;
   #current: { readonly key: Buffer; readonly revision: number };
   /** The destinations of moves with an unknown outcome. The row may be at one of these keys. */
   #possibleKeys: Buffer[] = [];
 
-  constructor(client: KeyspaceClient, layout: QueueLayout, key: Buffer, revision: number) {
+  /** `getOptions` returns the time limits of the next request. */
+  constructor(
+    client: KeyspaceClient,
+    layout: QueueLayout,
+    key: Buffer,
+    revision: number,
+    getOptions: () => OperationOptions = () => ({}),
+  ) {
     this.id = layout.readId(key);
     this.#client = client;
     this.#layout = layout;
+    this.#getOptions = getOptions;
     this.#current = { key, revision };
   }
 
@@ -49,17 +59,20 @@ export class MessageRow {
   async #replace(mutations: readonly ClientMutation[]): Promise<number | null> {
     if (this.#possibleKeys.length > 0) await this.#locate();
     const check = this.#current;
-    const response = await this.#client.writeUrgently({
-      checks: [check],
-      mutations: [{ type: 'delete', key: check.key }, ...mutations],
-    });
+    const response = await this.#client.writeUrgently(
+      {
+        checks: [check],
+        mutations: [{ type: 'delete', key: check.key }, ...mutations],
+      },
+      this.#getOptions(),
+    );
     if (!response.ok) return null;
     this.#possibleKeys = [];
     return response.revision;
   }
 
   async #locate(): Promise<void> {
-    const entries = await this.#client.getEntriesUrgently(this.#possibleKeys);
+    const entries = await this.#client.getEntriesUrgently(this.#possibleKeys, this.#getOptions());
     for (const [at, key] of this.#possibleKeys.entries()) {
       const revision = entries[at]?.revision;
       if (revision !== undefined) this.#current = { key, revision };
