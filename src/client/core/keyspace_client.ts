@@ -1,5 +1,6 @@
 import { type KeySpan, partitioningHash } from '../../model/encoded_key.js';
 import type { Runtime } from '../../base/runtime.js';
+import { runSliced } from '../../base/slices.js';
 import type { CopyOp, CopyPage, KeyRow, WriteResult } from '../../net/wire/kv_codec.js';
 import { decodeRow, type DecodedRow } from '../../net/wire/row_codec.js';
 import { Signals } from './abort_signals.js';
@@ -259,6 +260,12 @@ export class KeyspaceClient {
     options: OperationOptions & SilentShardOptions,
   ): Promise<WriteAnswer> {
     return this.#calls.invoke(writes.frontendWriteCall, request, options);
+  }
+
+  /** Like writeForFrontend(), but later calls may overtake the write, so a large one is prepared in slices. */
+  async writeUnordered(request: writes.FrontendWrite, options: OperationOptions): Promise<WriteAnswer> {
+    const parsed = await runSliced(this.runtime, writes.parseUnorderedWrite(request));
+    return this.#calls.invoke(writes.parsedWriteCall, parsed, options);
   }
 
   writeWithTicket(request: writes.FrontendWrite & Ticketed, options: OperationOptions): Promise<WriteResult> {

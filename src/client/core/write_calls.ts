@@ -1,6 +1,7 @@
+import { mapSliced, type Sliced, weighCopy } from '../../base/slices.js';
 import { commandOpsMax } from '../../base/limits.js';
 import { toMapKey } from '../../model/encoded_key.js';
-import type { Mutation, WriteResult } from '../../net/wire/kv_codec.js';
+import type { Check, Mutation, WriteResult } from '../../net/wire/kv_codec.js';
 import type {
   BatchWriteOptions,
   KeyBounds,
@@ -170,15 +171,31 @@ export interface FrontendWrite extends WriteRequest {
 }
 
 export function parseWrite(request: WriteRequest, caller: WriteCaller): CallerWrite {
+  const mutations = (request.mutations ?? []).map(toWireMutation);
+  return completeWrite(request, caller, mutations, (request.checks ?? []).map(parseCheck));
+}
+
+function completeWrite(
+  request: WriteRequest,
+  caller: WriteCaller,
+  mutations: Mutation[],
+  checks: Check[],
+): CallerWrite {
   const { report = false } = request;
   const after = check.validateRevision(request.after ?? 0);
-  const mutations = (request.mutations ?? []).map(toWireMutation);
-  const checks = (request.checks ?? []).map(({ key, revision }) => ({
-    key: check.validateKey(key),
-    revision: check.validateRevision(revision),
-  }));
   if (mutations.length + checks.length > 0) return { mutations, checks, report, after, caller };
   throw invalidArgument('mutations', 'BATCH_EMPTY', 'a write needs a mutation or a check');
+}
+
+function parseCheck({ key, revision }: NonNullable<WriteRequest['checks']>[number]): Check {
+  return { key: check.validateKey(key), revision: check.validateRevision(revision) };
+}
+
+/** Like parseWrite(), for a write that has no place in the order of the client's calls. */
+export function* parseUnorderedWrite(request: FrontendWrite): Sliced<CallerWrite> {
+  const mutations = yield* mapSliced(request.mutations ?? [], toWireMutation, (one) => weighCopy(mutationBytes(one)));
+  const checks = yield* mapSliced(request.checks ?? [], parseCheck);
+  return { ...completeWrite(request, request.caller, mutations, checks), isUnordered: true };
 }
 
 export const writeCall = declareWrite('queued');
@@ -186,6 +203,13 @@ export const frontendWriteCall = allowSilentShardOption({
   ...writeCall,
   parse: (request: FrontendWrite) => parseWrite(request, request.caller),
 });
+export const parsedWriteCall: Call<CallerWrite, OperationOptions, CallerWrite, Promise<WriteAnswer>> = {
+  optionNames: writeCall.optionNames,
+  isRefusable: true,
+  parse: (request) => request,
+  listMutations: ({ mutations }) => mutations,
+  run: writeCall.run,
+};
 export const releaseCall: typeof writeCall = { ...writeCall, isRefusable: false };
 export const urgentWriteCall = declareWrite('direct');
 

@@ -1,3 +1,4 @@
+import type { Permissions } from '../../access/permissions.js';
 import { mayUseSession } from '../../access/session_owner.js';
 import { authorizationKey, hashToken, parseBearerToken } from '../../access/token.js';
 import type { Logger } from '../../base/logger.js';
@@ -58,6 +59,8 @@ export class GatewayCall {
   readonly #startMs: number;
   readonly #abortController = new AbortController();
   readonly #needs: AccessNeed[] = [];
+  /** The number of those that are known to be met, until the caller's permissions change. */
+  #granted: { readonly permissions: Permissions; needs: number } | null = null;
   #keyspace = { id: 0, name: '' };
   #pooled: PooledKeyspace | null = null;
 
@@ -191,8 +194,12 @@ export class GatewayCall {
 
   /** Checks the caller and the required grants against the current rules. @throws SkerryError */
   authorize(): void {
-    if (this.#caller.authenticate() === null) return;
-    for (const need of this.#needs) this.#caller.require(this.#keyspace, need);
+    const permissions = this.#caller.authenticate();
+    if (permissions === null) return;
+    // A watch is authorized for each response, and may have thousands of keys.
+    if (this.#granted?.permissions !== permissions) this.#granted = { permissions, needs: 0 };
+    for (const need of this.#needs.slice(this.#granted.needs)) this.#caller.require(this.#keyspace, need);
+    this.#granted.needs = this.#needs.length;
   }
 
   abort(reason: SkerryError): void {

@@ -1,5 +1,9 @@
 import { createHash } from 'node:crypto';
+import { BinaryWriter } from '@bufbuild/protobuf/wire';
 import { must } from '../../base/assert.js';
+import { divideBySize } from '../../base/chunks.js';
+import type { Runtime } from '../../base/runtime.js';
+import { Pacer, runSliced, type Sliced, sliceWorkMax, weighCopy } from '../../base/slices.js';
 import type { KeyspaceClient } from '../../client/core/keyspace_client.js';
 import type { ClientMutation } from '../../client/core/mutations.js';
 import { mayHaveApplied } from '../../client/core/router/operation_errors.js';
@@ -63,9 +67,7 @@ export async function writeOnce(
   const identity = [call.user, request.idempotencyKey];
   const key = toRecordKey(isPerKey ? [...identity, 'key', first.key.toString('base64')] : identity);
   if (isPerKey) matchHashToken(key, first.key);
-  const encoded = WriteRequest.encode({ ...request, keyspace: '', reservedKeys: false });
-  for (const message of messages) encoded.bytes(NewMessage.encode(message).finish());
-  const record = { key, header: toHeader(encoded.finish()) };
+  const record = { key, header: await runSliced(client.runtime, toWriteHeader(request, messages)) };
   const transact = (): Promise<WriteResponse> => transactOnce(call, client, request, plan, record);
   const isPut = first.type === 'set' && plan.mutations.length === 1 && plan.checks.length + messages.length === 0;
   if (!isPut) return transact();
@@ -124,13 +126,15 @@ async function transactOnce(
   // The results of these mutations depend on the entries, and must be known before the commit.
   const readKeys = plan.mutations.filter(({ type }) => type !== 'set').map((mutation) => mutation.key);
   const body = async (transaction: RawTransaction): Promise<WriteResponse> => {
-    await transaction.prefetch([key, ...plan.checks.map((check) => check.key), ...readKeys]);
+    // The record does not count towards the limit on reads if it is in the step that reaches that limit.
+    const keys = [...plan.checks.map((check) => check.key), ...readKeys, key];
+    for (const some of divideBySize(keys, () => 1, sliceWorkMax)) await transaction.prefetch(some);
     const record = await transaction.getEntry(key);
     if (record !== null) {
       const recorded = WriteResponse.decode(readRecord(record, header));
       return recorded.applied ? { ...recorded, revision: record.revision } : recorded;
     }
-    const response = await apply(transaction, request, plan);
+    const response = await apply(client.runtime, transaction, request, plan);
     transaction.add(toRecord(key, header, WriteResponse.encode(response).finish()));
     return response;
   };
@@ -145,9 +149,19 @@ async function transactOnce(
   return response.applied && response.revision === 0 ? { ...response, revision } : response;
 }
 
-async function apply(transaction: RawTransaction, request: WriteRequest, plan: WritePlan): Promise<WriteResponse> {
-  const checked = await transaction.getEntries(plan.checks.map(({ key }) => key));
-  const failed = plan.checks.flatMap(({ revision }, at) => ((checked[at]?.revision ?? 0) === revision ? [] : at));
+async function apply(
+  runtime: Runtime,
+  transaction: RawTransaction,
+  request: WriteRequest,
+  plan: WritePlan,
+): Promise<WriteResponse> {
+  const pacer = new Pacer(runtime);
+  const failed: number[] = [];
+  for (const [at, { key, revision }] of plan.checks.entries()) {
+    const entry = await transaction.getEntry(key);
+    if ((entry?.revision ?? 0) !== revision) failed.push(at);
+    if (pacer.spend(weighCopy(entry?.value.length ?? 0))) await pacer.turn();
+  }
   if (failed.length > 0) return toRejection(request, failed);
   const results: MutationResult[] = [];
   for (const mutation of plan.mutations) {
@@ -155,6 +169,7 @@ async function apply(transaction: RawTransaction, request: WriteRequest, plan: W
     transaction.add(mutation);
     const counter = mutation.type === 'fold' ? must(await transaction.getEntry(mutation.key), 'a counter') : null;
     results.push({ found, counter: counter === null ? '0' : String(codecs.counter.decode(counter.value)) });
+    if (pacer.spend(weighCopy(mutation.type === 'set' ? mutation.value.length : 0))) await pacer.turn();
   }
   return {
     applied: true,
@@ -243,6 +258,37 @@ function toRecordKey(identity: readonly string[]): Buffer {
 
 function toHeader(request: Uint8Array): Buffer {
   return Buffer.concat([Buffer.of(idempotencyFormatVersion), digest(request)]);
+}
+
+/** Equals toHeader() of the whole encoding, in which the lists precede the other fields. Records store it. */
+export function* toWriteHeader(request: WriteRequest, messages: readonly NewMessage[]): Sliced<Buffer> {
+  const hash = createHash('sha256');
+  const { checks, mutations, holding } = request;
+  const rest = { ...request, keyspace: '', reservedKeys: false, checks: [], mutations: [], holding: [] };
+  const pieces: Partial<WriteRequest>[] = [];
+  for (const some of divideBySize(checks, weighKey, sliceWorkMax)) pieces.push({ checks: some });
+  for (const some of divideBySize(holding, () => 1, sliceWorkMax)) pieces.push({ holding: some });
+  for (const some of divideBySize(mutations, weighMutation, sliceWorkMax)) pieces.push({ mutations: some });
+  const empty = WriteRequest.create();
+  for (const piece of [...pieces, rest]) {
+    const bytes = WriteRequest.encode({ ...empty, ...piece }).finish();
+    hash.update(bytes);
+    yield weighCopy(bytes.length) + (piece.checks ?? piece.mutations ?? piece.holding ?? []).length;
+  }
+  for (const message of messages) {
+    const bytes = new BinaryWriter().bytes(NewMessage.encode(message).finish()).finish();
+    hash.update(bytes);
+    yield weighCopy(bytes.length);
+  }
+  return Buffer.concat([Buffer.of(idempotencyFormatVersion), hash.digest().subarray(0, idempotencyDigestBytes)]);
+}
+
+function weighKey({ key }: { readonly key: Uint8Array }): number {
+  return weighCopy(key.length);
+}
+
+function weighMutation({ key, op }: WriteRequest['mutations'][number]): number {
+  return weighCopy(key.length + (op?.$case === 'put' ? op.value.length : 0));
 }
 
 function toRecord(key: Buffer, header: Buffer, response: Uint8Array): ClientMutation {

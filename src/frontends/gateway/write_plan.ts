@@ -1,3 +1,4 @@
+import { mapSliced, type Sliced } from '../../base/slices.js';
 import { validateKey, validateRevision } from '../../client/core/arguments.js';
 import { asNotification, type ClientMutation } from '../../client/core/mutations.js';
 import { checkTransactionSize } from '../../client/core/transactions/write_buffer.js';
@@ -22,7 +23,7 @@ export interface WritePlan {
 }
 
 /** @throws SkerryError INVALID_ARGUMENT */
-export function planWrite(request: WriteRequest, enqueued: readonly PlannedMutation[]): WritePlan {
+export function* planWrite(request: WriteRequest, enqueued: readonly PlannedMutation[]): Sliced<WritePlan> {
   checkUniqueText('idempotency_key', request.idempotencyKey);
   // Each attempt would give its messages new keys, which the attempts with one ticket must share.
   if (request.ticket !== undefined && (request.idempotencyKey !== '' || enqueued.length > 0)) {
@@ -34,21 +35,29 @@ export function planWrite(request: WriteRequest, enqueued: readonly PlannedMutat
   }
   // An oversized write is rejected before any work is done for each of its keys.
   checkTransactionSize(request.mutations.length + enqueued.length, 0);
-  const checks = request.checks.map(({ key, revision }) => ({
+  const checks = yield* mapSliced(request.checks, ({ key, revision }) => ({
     key: validateKey(key),
     revision: validateRevision(revision),
   }));
-  for (const held of request.holding) checks.push(toHeldCheck(held));
+  yield* mapSliced(request.holding, (held) => checks.push(toHeldCheck(held)));
   const isInTransaction = request.ticket !== undefined && request.isTransaction === true;
-  const mutations = request.mutations.map((one) => markNotification(toClientMutation(one, isInTransaction), request));
+  const mutations = yield* mapSliced(request.mutations, (one) =>
+    markNotification(toClientMutation(one, isInTransaction), request),
+  );
   if (checks.length + mutations.length + enqueued.length === 0) {
     throw invalidArgument('mutations', 'BATCH_EMPTY', 'a write needs a mutation or a check');
   }
   if (!request.reservedKeys && mutations.some(({ key }) => isReserved(key))) throw reservedKeyError('key');
-  if (mutations.length > 1 && new Set(mutations.map(({ key }) => toMapKey(key))).size < mutations.length) {
+  if (mutations.length > 1 && (yield* countKeys(mutations)) < mutations.length) {
     throw invalidArgument('mutations', 'DUPLICATE_KEY', 'a write can change each key once: combine its mutations');
   }
   return { checks, mutations: mutations.concat(enqueued) };
+}
+
+function* countKeys(mutations: readonly PlannedMutation[]): Sliced<number> {
+  const names = new Set<string>();
+  yield* mapSliced(mutations, ({ key }) => names.add(toMapKey(key)));
+  return names.size;
 }
 
 /** Go and Python send the rows of their messages as puts. The key of a ticket must stay in its commit. */

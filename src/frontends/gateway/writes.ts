@@ -1,4 +1,5 @@
 import { must } from '../../base/assert.js';
+import { mapSliced, runSliced, type Sliced } from '../../base/slices.js';
 import { unboundedError, validateKey } from '../../client/core/arguments.js';
 import { invalidArgument } from '../../client/errors.js';
 import { codecs } from '../../client/kv/codecs.js';
@@ -11,7 +12,7 @@ import { isReserved, reservedKeyError, selectRange } from './key_selection.js';
 import { requestWritesMax } from './limits.js';
 import { toEnqueueMutations } from './queues.js';
 import { acceptTicket } from './tickets.js';
-import { checkElementCount, type PlannedMutation, planWrite, toRejection } from './write_plan.js';
+import { checkElementCount, type PlannedMutation, planWrite, toRejection, type WritePlan } from './write_plan.js';
 
 export async function write(
   call: GatewayCall,
@@ -23,7 +24,7 @@ export async function write(
   const { client } = scope;
   checkElementCount('messages', messages.length, requestWritesMax);
   const enqueued = messages.flatMap((message) => toEnqueueMutations(scope, message));
-  const plan = planWrite(request, enqueued);
+  const plan = await runSliced(scope.runtime, planWrite(request, enqueued));
   const { checks, mutations } = plan;
   call.require({ of: 'keys', grant: 'write', keys: mutations.map(toKey) });
   const { ticket } = request;
@@ -42,11 +43,16 @@ export async function write(
     const result = await client.writeWithTicket(ticketed, call.operationOptions());
     return result.applied ? toApplied(reported, result) : toRejection(request, result.failedChecks);
   }
-  const outcome = await client.writeForFrontend(content, call.operationOptions());
+  const outcome = await client.writeUnordered(content, call.operationOptions());
   if (outcome.ok) return toApplied(reported, outcome);
-  const conflicts = new Set(outcome.conflicts.map(toMapKey));
-  const failed = checks.flatMap(({ key }, at) => (conflicts.has(toMapKey(key)) ? at : []));
-  return toRejection(request, failed);
+  return toRejection(request, await runSliced(scope.runtime, findFailed(checks, outcome.conflicts)));
+}
+
+function* findFailed(checks: WritePlan['checks'], conflicts: readonly Buffer[]): Sliced<number[]> {
+  const names = new Set<string>();
+  yield* mapSliced(conflicts, (key) => names.add(toMapKey(key)));
+  const hasFailed = yield* mapSliced(checks, ({ key }) => names.has(toMapKey(key)));
+  return [...checks.keys()].filter((at) => hasFailed[at] === true);
 }
 
 function toApplied(

@@ -211,8 +211,8 @@ export class Caller {
     return pages;
   }
 
-  write(request: wire.DeepPartial<wire.WriteRequest>): Promise<wire.WriteResponse> {
-    return this.#call(service.write, wire.WriteRequest.create(request));
+  write(request: wire.DeepPartial<wire.WriteRequest>, options?: CallOptions): Promise<wire.WriteResponse> {
+    return this.#call(service.write, wire.WriteRequest.create(request), options);
   }
 
   watch(request: wire.DeepPartial<wire.WatchRequest>): Responses<wire.WatchResponse> {

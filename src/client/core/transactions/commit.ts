@@ -1,16 +1,17 @@
 import { interactiveTransactionVersion } from '../../../model/cluster_version.js';
 import { commandBytesMax, commandOpsMax } from '../../../base/limits.js';
+import { mapSliced, runSliced, type Sliced } from '../../../base/slices.js';
 import { isIdempotencyKey } from '../../../net/wire/client_rows.js';
 import type { Check, Mutation, WriteResult } from '../../../net/wire/kv_codec.js';
 import { forEachBounded } from '../bounded.js';
 import { invalidArgument, SkerryError } from '../../errors.js';
 import { transactionKeysMax, validatedRangesMax } from '../../limits.js';
 import { isNotification, mutationBytes } from '../mutations.js';
-import { type BatchContext, toBatchItem } from '../router/batch.js';
+import { type BatchContext, type BatchItem, toBatchItem } from '../router/batch.js';
 import type { WriteConditions } from '../router/operation.js';
 import type { WriteCaller } from '../write_caller.js';
 import { atomicWrite } from './commit_operation.js';
-import { commandWeight, groupByKey, type RangeLocks } from './commit_plan.js';
+import { commandWeight, type RangeLocks } from './commit_plan.js';
 import { commitBeforeNotifying } from './notifications.js';
 import type { RangeRead } from './range_reads.js';
 import { checkTransactionSize } from './write_buffer.js';
@@ -29,6 +30,8 @@ export interface CommitRequest extends Pick<WriteConditions, 'reservation' | 'mi
    * an entry that is created and deleted in between.
    */
   readonly allowUnlockedRanges?: boolean | undefined;
+  /** True if later writes of the client may overtake this one, so that a large one may be prepared in slices. */
+  readonly isUnordered?: boolean | undefined;
 }
 
 /** A write whose caller sees its failed checks, and may retry it. */
@@ -54,10 +57,12 @@ export async function commitAtomically(context: BatchContext, request: CommitReq
       commitAtomically(context, { ...request, mutations: others });
     if (isLarge || ranges.length > 0 || !isOneShard) return commitBeforeNotifying(context, mutations, commit);
   }
-  const items = [
-    ...mutations.map((mutation) => toBatchItem(core, mutation.key, mutation, mutationBytes(mutation))),
-    ...checks.map(({ key }) => toBatchItem(core, key, null)),
-  ];
+  const listed = runSliced(
+    core.runtime,
+    listItems(context, request),
+    request.isUnordered === true ? undefined : Infinity,
+  );
+  const items = listed instanceof Promise ? await listed : listed;
   if (items.length + ranges.length === 0) return { ...conflict, applied: true };
   const writer = checks.length === 0 ? undefined : (request.writerId ?? 0);
   const conditions = { checks, report, after, reservation, writer, mirror: request.mirror, ticket: request.ticket };
@@ -83,6 +88,18 @@ export async function commitAtomically(context: BatchContext, request: CommitReq
   return atomicWrite(context, items, conditions, { isLarge, rangeLocks: [locks] });
 }
 
+function* listItems(
+  { core }: BatchContext,
+  { mutations, checks }: CommitRequest,
+): Sliced<BatchItem<Mutation | null>[]> {
+  const written = yield* mapSliced(mutations, (one) =>
+    toBatchItem<Mutation | null>(core, one.key, one, mutationBytes(one)),
+  );
+  return checks.length === 0
+    ? written
+    : written.concat(yield* mapSliced(checks, ({ key }) => toBatchItem(core, key, null)));
+}
+
 /** Whether the write does not fit into one command. */
 export function isLargeCommit({ mutations, checks }: CommitRequest): boolean {
   return mutations.length + checks.length > commandOpsMax || commandWeight(mutations, checks) > commandBytesMax;
@@ -102,11 +119,6 @@ function checkLimits({ mutations, checks }: CommitRequest): void {
     counted.length,
     counted.reduce((sum, mutation) => sum + mutationBytes(mutation), 0),
   );
-  for (const { indexes, bytes } of groupByKey({ mutations, checks }, [...mutations, ...checks].keys())) {
-    if (indexes.length <= commandOpsMax && bytes <= commandBytesMax) continue;
-    const limit = `${commandOpsMax} mutations and checks, and ${commandBytesMax} bytes`;
-    throw invalidArgument('mutations', 'BATCH_TOO_LARGE', `one key of an atomic write can have at most ${limit}`);
-  }
   if (checks.filter(({ key }) => !isIdempotencyKey(key)).length <= transactionKeysMax) return;
   const message = `a write can check at most ${transactionKeysMax} keys: read a range in a transaction instead`;
   throw invalidArgument('checks', 'BATCH_TOO_LARGE', message);

@@ -11,13 +11,12 @@ import { SkerryError } from '../../errors.js';
 import { largePreparesMax, retryDelays, resolveTimeoutMs, shardSilenceMs } from '../../limits.js';
 import { type OnSilentShard, WriteOperation } from '../router/operation.js';
 import { isCounterError, mayHaveApplied } from '../router/operation_errors.js';
-import type { KeyGroups } from '../router/operation_policy.js';
 import {
   type CommitPart,
   type CommitPlan,
   coveringSpan,
   estimateLifetimeMs,
-  planCommit,
+  joinSpans,
   planRangeLocks,
   type PrefixedSpan,
   type RangeLocks,
@@ -89,6 +88,8 @@ export class CommitAttempt {
   /** The parts and ranges that may be locked, because a step was sent for them. */
   readonly #sentParts: CommitPart[] = [];
   readonly #sentRanges = new Map<RangeLocks, PrefixedSpan[]>();
+  /** In a large write, the span of the written keys of each of those parts. */
+  readonly #sentSpans: PrefixedSpan[] = [];
   readonly #results: PartResult[] = [];
   /** The prepare steps that have no result yet. */
   readonly #preparing = new Map<CommitPart, Promise<WriteResult>>();
@@ -100,11 +101,11 @@ export class CommitAttempt {
   /** The last step that was sent. */
   #lastStep: WriteOperation | null = null;
 
-  constructor(port: AttemptPort, callers: CommitCallers, content: WriteContent, groups: KeyGroups, clock: number) {
+  constructor(port: AttemptPort, callers: CommitCallers, content: WriteContent, plan: CommitPlan, clock: number) {
     this.#port = port;
     this.#callers = callers;
     this.#content = content;
-    this.#plan = planCommit(content, groups);
+    this.#plan = plan;
     this.#clock = clock;
     const lifetimeMs = estimateLifetimeMs(content);
     const head = { id: port.newTransactionId(), primaryKey: this.#plan.primaryKey };
@@ -209,6 +210,9 @@ export class CommitAttempt {
       await this.#forEach(this.#plan.secondaries, async (part) => {
         if (rejected.length > 0 || this.#callers.done) return;
         this.#sentParts.push(part);
+        if (this.#content.isLarge === true && part.writtenKeys.length > 0) {
+          this.#sentSpans.push(coveringSpan(part.writtenKeys.map((key) => this.#port.encodedKey(key))));
+        }
         const sent = this.#sendPart(part, { $case: 'prepare', value: { ...value, writers: this.#listWriters(part) } });
         this.#preparing.set(part, sent);
         const result = await sent;
@@ -327,12 +331,10 @@ export class CommitAttempt {
 
   /** The commit record says where the write locks are. Read locks do not depend on the outcome. */
   #recordedKeys(): Pick<CommitStep, 'keys' | 'span'> {
+    if (this.#sentSpans.length > 0) return { keys: [], span: joinSpans(this.#sentSpans) };
     const keys = this.#sentParts.flatMap(({ writtenKeys }) => writtenKeys);
-    if (this.#content.isLarge !== true || keys.length === 0) {
-      assert(keys.length <= commandOpsMax, 'the keys of a small write fit into its commit record');
-      return { keys };
-    }
-    return { keys: [], span: coveringSpan(keys.map((key) => this.#port.encodedKey(key))) };
+    assert(keys.length <= commandOpsMax, 'the keys of a small write fit into its commit record');
+    return { keys };
   }
 
   /** The locks are resolved in the background. A request that hits one waits briefly at the store. */

@@ -1,4 +1,5 @@
 import { assert, must } from '../../../base/assert.js';
+import { runSliced } from '../../../base/slices.js';
 import { backoffMs } from '../../../base/backoff.js';
 import { markReached } from '../../../base/coverage_marks.js';
 import { sleep } from '../../../base/runtime.js';
@@ -15,7 +16,7 @@ import type { KeyGroups } from '../router/operation_policy.js';
 import type { SuspendableWrite, SuspendingRouter } from '../router/suspendable_write.js';
 import { CombinedWrite, mayBeCombined } from './combined_write.js';
 import { type AttemptOutcome, CommitAttempt, type CommitCallers, type CommitItems } from './commit_attempt.js';
-import { groupByShard, toFootprintRange, type WriteContent } from './commit_plan.js';
+import { type CommitPlan, groupByShard, planCommit, toFootprintRange, type WriteContent } from './commit_plan.js';
 import type { LockReleaser } from './lock_releaser.js';
 import { Reservation } from './reservation.js';
 import type { TransactionPort } from './steps.js';
@@ -160,13 +161,28 @@ export class Commit implements CommitCallers {
     if (bindable.some(({ bindsGroup }) => bindsGroup)) this.#leaveLocking('bound');
     const content = { ...given, reservation: this.#reservation?.number ?? given.reservation };
     const clock = Math.max(this.#clock, content.after);
-    const attempt = new CommitAttempt(this.#port, this, content, groups, clock);
-    const outcome = await this.#port.locks.track(attempt.run());
+    const outcome = await this.#port.locks.track(this.#planAndRun(content, groups, clock));
     // The next group does not bind its members while a shard is silent, because it would not commit anyway.
     const binds = this.hasLostMember && outcome.kind === 'retry' && outcome.silent === undefined;
     for (const member of bindable) member.bindsGroup = binds;
     if (this.#stage === 'bound') this.commitRefused();
     return outcome;
+  }
+
+  /** The write has its place in the key queues by now, so planning it may take several turns. */
+  #planAndRun(content: WriteContent, groups: KeyGroups, clock: number): Promise<AttemptOutcome> {
+    const run = (plan: CommitPlan): Promise<AttemptOutcome> =>
+      new CommitAttempt(this.#port, this, content, plan, clock).run();
+    const fail = (error: unknown): AttemptOutcome => {
+      if (!(error instanceof SkerryError)) throw error;
+      return { kind: 'failed', error };
+    };
+    try {
+      const plan = runSliced(this.#port.runtime, planCommit(content, groups));
+      return plan instanceof Promise ? plan.then(run, fail) : run(plan);
+    } catch (error) {
+      return Promise.resolve(fail(error));
+    }
   }
 
   beginCommit(): void {

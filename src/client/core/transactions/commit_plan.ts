@@ -1,9 +1,12 @@
 import { divideBySize } from '../../../base/chunks.js';
 import { appendTo } from '../../../base/maps.js';
+import type { Sliced } from '../../../base/slices.js';
 import type { CommitMember, KeyWriters } from '../../../gen/skerry/v1/kv.js';
 import { keyAfter, type KeySpan } from '../../../model/encoded_key.js';
 import type { FootprintRange } from '../../../model/footprint.js';
 import {
+  commandBytesMax,
+  commandOpsMax,
   keyBytesMax,
   lockedRangesMax,
   transactionLifetimeMsMax,
@@ -11,6 +14,7 @@ import {
   fullEntryReadBytes,
 } from '../../../base/limits.js';
 import { type Check, type Mutation, needsFullEntry } from '../../../net/wire/kv_codec.js';
+import { invalidArgument } from '../../errors.js';
 import * as limits from '../../limits.js';
 import { mutationBytes } from '../mutations.js';
 import type { BatchContext } from '../router/batch.js';
@@ -83,13 +87,18 @@ export interface CommitPlan {
   readonly secondaries: readonly CommitPart[];
 }
 
-/** Each group holds the indexes of one shard's items. */
-export function planCommit(content: WriteContent, groups: readonly (readonly number[])[]): CommitPlan {
+/**
+ * Each group holds the indexes of one shard's items. Only a large write is planned in several slices.
+ * @throws SkerryError INVALID_ARGUMENT if the items of one key do not fit into a command
+ */
+export function* planCommit(content: WriteContent, groups: readonly (readonly number[])[]): Sliced<CommitPlan> {
   if (content.mutations.length + content.checks.length === 0) {
     return { primary: null, primaryKey: routingKeyFor(content.rangeLocks?.[0]?.spans[0]), secondaries: [] };
   }
-  const chunks = content.isLarge === true ? groups.flatMap((group) => splitGroup(content, group)) : groups;
-  const parts = chunks.map((chunk) => buildPart(content, chunk));
+  const parts =
+    content.isLarge === true
+      ? yield* buildLargeParts(content, groups)
+      : groups.map((group) => buildPart(content, group));
   const { commitKey = content.ticket?.key } = content;
   const written = parts.filter(({ writtenKeys }) => writtenKeys.some((key) => commitKey?.equals(key) ?? true));
   // Other writers probably share a counter, so it should not be locked.
@@ -144,6 +153,15 @@ export function coveringSpan(keys: readonly Buffer[]): PrefixedSpan {
   return { startKey, endKey: keyAfter(lastKey), prefix: Buffer.alloc(0) };
 }
 
+/** Returns the smallest span that contains these spans. */
+export function joinSpans(spans: readonly PrefixedSpan[]): PrefixedSpan {
+  return spans.reduce((all, { startKey, endKey }) => ({
+    startKey: startKey.compare(all.startKey) < 0 ? startKey : all.startKey,
+    endKey: endKey.compare(all.endKey) > 0 ? endKey : all.endKey,
+    prefix: all.prefix,
+  }));
+}
+
 /** The size that counts toward the limit of one command. */
 export function commandWeight(mutations: readonly Mutation[], checks: readonly Check[]): number {
   let bytes = 0;
@@ -169,10 +187,10 @@ function mutationWeight(mutation: Mutation): number {
 }
 
 /** Groups items by key, with their weight. All items of a key are sent in one command. */
-export function groupByKey(
-  { mutations, checks }: Pick<WriteContent, 'mutations' | 'checks'>,
-  indexes: Iterable<number>,
-): { readonly indexes: number[]; bytes: number }[] {
+function* groupByKey(
+  { mutations, checks }: WriteContent,
+  indexes: readonly number[],
+): Sliced<Iterable<{ readonly indexes: number[]; bytes: number }>> {
   const byKey = new Map<string, { readonly indexes: number[]; bytes: number }>();
   for (const at of indexes) {
     const mutation = mutations[at];
@@ -181,15 +199,31 @@ export function groupByKey(
     item.indexes.push(at);
     item.bytes += mutation === undefined ? name.length : mutationWeight(mutation);
     byKey.set(name, item);
+    yield 1;
   }
-  return [...byKey.values()];
+  return byKey.values();
+}
+
+function* buildLargeParts(content: WriteContent, groups: readonly (readonly number[])[]): Sliced<CommitPart[]> {
+  const parts: CommitPart[] = [];
+  for (const group of groups) {
+    for (const chunk of yield* splitGroup(content, group)) {
+      parts.push(buildPart(content, chunk));
+      yield chunk.length;
+    }
+  }
+  return parts;
 }
 
 /** Splits a shard's items into commands that apply quickly. */
-function splitGroup(content: WriteContent, group: readonly number[]): number[][] {
+function* splitGroup(content: WriteContent, group: readonly number[]): Sliced<number[][]> {
   const chunks: number[][] = [];
   let bytes = 0;
-  for (const item of groupByKey(content, group)) {
+  for (const item of yield* groupByKey(content, group)) {
+    if (item.indexes.length > commandOpsMax || item.bytes > commandBytesMax) {
+      const limit = `${commandOpsMax} mutations and checks, and ${commandBytesMax} bytes`;
+      throw invalidArgument('mutations', 'BATCH_TOO_LARGE', `one key of an atomic write can have at most ${limit}`);
+    }
     const last = chunks.at(-1);
     bytes += item.bytes;
     if (

@@ -201,7 +201,7 @@ export class TransactionRunner {
     const { reads, requirements } = transaction;
     const { writerId } = progress;
     const reservation = progress.reservation?.number ?? 0;
-    const conditions = { ranges: reads.ranges, reservation, writerId, allowUnlockedRanges };
+    const conditions = { ranges: reads.ranges, reservation, writerId, allowUnlockedRanges, isUnordered: true };
     const commit = (write: CommitRequest): Promise<WriteResult> => {
       context.lane = reads.lane;
       return commitAtomically(isLargeCommit(write) ? context : withRequestTimeout(context, requestTimeoutMs), write);

@@ -1,5 +1,6 @@
 import { inMicrotask } from '../../../base/microtask.js';
 import type { TimerHandle } from '../../../base/runtime.js';
+import { mapSliced, runSliced, type Sliced } from '../../../base/slices.js';
 import { keyAfter, type KeySpan, toMapKey } from '../../../model/encoded_key.js';
 import { parseBounds, checkRange, type KeyLike, validateKey, type UserKeyRange } from '../arguments.js';
 import type { ClientCore } from '../client_core.js';
@@ -199,11 +200,22 @@ export class Watch implements AsyncIterableIterator<readonly KeyChange[], undefi
       else spans.then((fetched) => this.#watchSpans(fetched)).catch((error: unknown) => this.fail(error));
       return;
     }
-    for (const key of subject.keys) {
+    const started = runSliced(
+      this.core.runtime,
+      this.#watchKeys(subject.keys, subject.sinceRevision),
+      watchOpensPerIterationMax - 1,
+    );
+    if (started instanceof Promise) started.catch((error: unknown) => this.fail(error));
+  }
+
+  *#watchKeys(keys: readonly Buffer[], sinceRevision: number | null): Sliced<void> {
+    for (const key of keys) {
+      if (this.#isClosed) return;
       const startKey = this.core.encodedKey(key);
       const span = { startKey, endKey: keyAfter(startKey) };
       // Treat the key as if an entry had already been reported, so that a missing key produces an event too.
-      this.divide(new WatchPart(this, span, key, new Map([[toMapKey(key), 0]]), subject.sinceRevision ?? 0));
+      this.divide(new WatchPart(this, span, key, new Map([[toMapKey(key), 0]]), sinceRevision ?? 0));
+      yield 1;
     }
   }
 
@@ -218,7 +230,12 @@ export class Watch implements AsyncIterableIterator<readonly KeyChange[], undefi
     this.detach?.();
     this.#changes = [];
     this.#abortController.abort();
-    for (const part of this.#parts) part.stop();
+    // Each part sends a message to its store. Whatever the others deliver meanwhile is dropped.
+    void runSliced(
+      this.core.runtime,
+      mapSliced([...this.#parts], (part) => void part.stop()),
+      watchOpensPerIterationMax - 1,
+    );
     this.#parts.clear();
     this.#resumeProducers();
     this.#serve();

@@ -1,4 +1,5 @@
 import t from 'tap';
+import { runSliced } from '../../../../src/base/slices.js';
 import { must } from '../../../../src/base/assert.js';
 import { connect, type Kv } from '../../../../src/client/index.js';
 import { Claims } from '../../../../src/client/recipes/queue/claims.js';
@@ -149,7 +150,8 @@ for (const way of ['atomic', 'transaction', 'gateway'] as const) {
       const mutations = keys.map(
         (key) => ({ key, op: { $case: 'put', value: Buffer.alloc(0) }, ttlMs: 60_000 }) as const,
       );
-      return client.write(planWrite(WriteRequest.create({ mutations, reservedKeys: true }), []), options);
+      const planning = planWrite(WriteRequest.create({ mutations, reservedKeys: true }), []);
+      return client.write(await runSliced(client.runtime, planning), options);
     };
     const rows = values.flatMap((value) => queue.toMutations(value));
     let isWaiting = true;
