@@ -262,10 +262,13 @@ export class KeyspaceClient {
     return this.#calls.invoke(writes.frontendWriteCall, request, options);
   }
 
-  /** Like writeForFrontend(), but later calls may overtake the write, so a large one is prepared in slices. */
-  async writeUnordered(request: writes.FrontendWrite, options: OperationOptions): Promise<WriteAnswer> {
+  /**
+   * Like writeForFrontend(), but later calls may overtake the write, so a large one is prepared in slices. That
+   * takes a part of the caller's time, so the options are computed afterwards.
+   */
+  async writeUnordered(request: writes.FrontendWrite, findOptions: () => OperationOptions): Promise<WriteAnswer> {
     const parsed = await runSliced(this.runtime, writes.parseUnorderedWrite(request));
-    return this.#calls.invoke(writes.parsedWriteCall, parsed, options);
+    return this.#calls.invoke(writes.parsedWriteCall, parsed, findOptions());
   }
 
   writeWithTicket(request: writes.FrontendWrite & Ticketed, options: OperationOptions): Promise<WriteResult> {

@@ -43,7 +43,7 @@ export async function write(
     const result = await client.writeWithTicket(ticketed, call.operationOptions());
     return result.applied ? toApplied(reported, result) : toRejection(request, result.failedChecks);
   }
-  const outcome = await client.writeUnordered(content, call.operationOptions());
+  const outcome = await client.writeUnordered(content, () => call.operationOptions());
   if (outcome.ok) return toApplied(reported, outcome);
   return toRejection(request, await runSliced(scope.runtime, findFailed(checks, outcome.conflicts)));
 }
