@@ -29,6 +29,7 @@ import type { ReplyBody } from '../rocksdb/rocksdb_protocol.js';
 export interface Accelerator {
   /** The threads that getMany() has started. They last until the database closes. */
   readonly getThreads: number;
+  readonly blobStore: BlobStore;
   /**
    * Reads the keys concurrently, as they are at the time of the call, and starts no more once the values exceed
    * `bytesMax`. `window` is the first size of its ReadWindow. Returns undefined if no thread can start.
@@ -54,7 +55,7 @@ export interface Accelerator {
   /** Starts a flush of the write buffer unless it is empty, and does not wait for it. */
   startFlush(): void;
   /** From now on, values of at least `bytesMin` go to blob files. With 0, none do. */
-  useBlobFiles(bytesMin: number, compression: boolean): BlobStore;
+  useBlobFiles(bytesMin: number, compression: boolean): void;
 }
 
 /** Controls compactions and the garbage collection of blob files. */
@@ -94,6 +95,8 @@ export interface DataFiles {
   readonly fileBytes: number;
   /** The size of the write buffers. */
   readonly bufferedBytes: number;
+  /** True if RocksDB starts no compaction by itself. */
+  readonly isPaused: boolean;
 }
 
 export interface BlobFile {
@@ -106,6 +109,8 @@ export interface RankedTable {
   readonly number: number;
   readonly level: number;
   readonly bytes: number;
+  /** Its rows and point tombstones. */
+  readonly rows: number;
   /** The number of the oldest blob file to which it refers, or 0. */
   readonly oldestBlob: number;
   /** True if it contains mostly large values, as after a snapshot, a rebuild or an upgrade. */
@@ -114,6 +119,8 @@ export interface RankedTable {
   readonly firstKey: number;
   readonly lastKey: number;
   readonly isCompacting: boolean;
+  /** The files of the next level that its range tombstones delete entirely. It is 0 in level 0. */
+  readonly coveredBytes: number;
 }
 
 export interface AcceleratedPage extends EncodedPage {

@@ -701,6 +701,24 @@ napi_value pushDown(const Call& call) {
   return startJob(call, nullptr, [db = call.attachment().db](Output&) { check(data_files::pushDown(*db)); });
 }
 
+/** Returns the function that ends the hold. So does the end of this thread. */
+napi_value holdCompactions(const Call& call) {
+  using data_files::CompactionHold;
+  auto hold = std::make_unique<CompactionHold>(call.count(0));
+  auto end = [](napi_env env, napi_callback_info info) -> napi_value {
+    void* pointer = nullptr;
+    if (napi_get_cb_info(env, info, nullptr, nullptr, nullptr, &pointer) == napi_ok)
+      static_cast<CompactionHold*>(pointer)->release();
+    return nullptr;
+  };
+  auto finalize = [](napi_env, void* pointer, void*) { delete static_cast<CompactionHold*>(pointer); };
+  napi_value function;
+  check(napi_create_function(call.env, "release", NAPI_AUTO_LENGTH, end, hold.get(), &function));
+  check(napi_add_finalizer(call.env, function, hold.get(), finalize, nullptr, nullptr));
+  hold.release();
+  return function;
+}
+
 napi_value rewriteTables(const Call& call) {
   std::vector<string> names;
   for (Slice name : call.buffers(1)) names.push_back(name.ToString());
@@ -752,6 +770,7 @@ NAPI_MODULE_INIT() {
       {"flush", exported<flush>},
       {"listFiles", exported<listFiles>},
       {"pushDown", exported<pushDown>},
+      {"holdCompactions", exported<holdCompactions>},
       {"rewriteTables", exported<rewriteTables>},
       {"startGet", exported<startGet>},
       {"encodePage", exported<encodePage>},

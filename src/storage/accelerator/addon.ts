@@ -19,6 +19,8 @@ export interface Addon {
   /** Changes mutable options of RocksDB, given as `name=value;name=value`. It syncs several files. */
   setOptions(db: Attachment, options: Buffer): void;
   setOptionsLater(db: Attachment, options: Buffer): Promise<unknown>;
+  /** No database of the process starts a compaction until the result is called. See data_files.h. */
+  holdCompactions(backgroundJobs: number): () => void;
   /** See Accelerator. */
   startFlush(db: Attachment): void;
   /** The list has the fields of DataFiles as 64-bit numbers (data_files.h). */

@@ -40,6 +40,8 @@ class DBImpl {
  public:
   ArenaWrappedDBIter* NewIteratorImpl(const ReadOptions&, ColumnFamilyHandleImpl*, SuperVersion*, SequenceNumber,
                                       ReadCallback*, bool exposesBlobIndex, bool allowsRefresh);
+  /** For data_files.h, because the public headers cannot read range tombstones either. */
+  Status TablesRangeTombstoneSummary(ColumnFamilyHandle*, int entriesMax, std::string* text);
 };
 }  // namespace rocksdb
 

@@ -5,6 +5,7 @@ import {
   listCompactions,
   measureCost,
   measureSmallestStep,
+  sum,
   sumFiles,
 } from '../space/costs.js';
 import { compactionSizes as sizes } from '../space/limits.js';
@@ -27,6 +28,8 @@ export interface FileSurvey {
  * once. With little room, RocksDB therefore cuts new files at the borders of the files below them. If an older
  * file is still too wide, the guard pauses compactions and splits that file within its level. Level 0 cannot be
  * split, so its files move to an empty level first.
+ *
+ * The engine opens its database with compactions paused, and the first check resumes them.
  */
 export class CompactionGuard {
   /** False if a file in level 0 would start a compaction that does not fit. */
@@ -38,7 +41,6 @@ export class CompactionGuard {
   /** The size of new table files with which the database was opened. */
   #ampleFileBytes: number | undefined;
   #isTight = false;
-  #isPaused = false;
   /** True while a flush must not start a compaction. */
   #isFlushing = false;
   /** The files that cannot be split further. */
@@ -99,14 +101,18 @@ export class CompactionGuard {
 
   async #split(before: DataFiles, joined: readonly RankedTable[]): Promise<void> {
     const [bytes, level] = [sumFiles(joined), joined[0]?.level ?? 0];
-    const isLast = bytes <= sizes.finestBytes;
+    const hasFewRows = (tables: readonly RankedTable[]): boolean => sum(tables, ({ rows }) => rows) <= sizes.finestRows;
+    // A cut by size cannot separate joined files, or a range tombstone from the distant rows beside it.
+    const isLast = bytes <= sizes.finestBytes || (joined.length > 1 && hasFewRows(joined));
     const pieceBytes = isLast ? 0 : Math.min(sizes.tightFileBytes, Math.ceil(bytes / sizes.pieces));
     if (!(await this.#store.rewrite(joined, level, pieceBytes))) return;
     const after = await this.#store.listFiles();
     const old = new Set(before.tables.map(({ number }) => number));
     const pieces = after.tables.filter((table) => table.level === level && !old.has(table.number));
-    const isFinest = (piece: RankedTable): boolean =>
-      isLast || pieces.length === 1 || findJoined(after, piece).length > 1;
+    const isFinest = (piece: RankedTable): boolean => {
+      const group = findJoined(after, piece);
+      return isLast || (group.length > 1 ? !hasFewRows(group) : pieces.length === 1);
+    };
     const kept = after.tables.filter(({ number }) => this.#finest.has(number));
     this.#finest = new Set([...kept, ...pieces.filter(isFinest)].map(({ number }) => number));
   }
@@ -130,9 +136,9 @@ export class CompactionGuard {
     this.allowsFlush = compactions.slice(0, 1).every(fits);
     const oversized = compactions.find((compaction) => compaction.tables.length > 0 && !fits(compaction)) ?? null;
     const isPaused = oversized !== null || (this.#isFlushing && isTight);
-    if (isTight !== this.#isTight || isPaused !== this.#isPaused) {
+    if (isTight !== this.#isTight || isPaused !== listed.isPaused) {
       await this.#store.limitCompactions({ bytes: isTight ? sizes.tightBytes : sizes.ampleBytes, fileBytes, isPaused });
-      [this.#isTight, this.#isPaused] = [isTight, isPaused];
+      this.#isTight = isTight;
     }
     // RocksDB cuts its files so that a larger overlap comes only from range tombstones.
     const bytesMax = measureCost(sizes.ampleBytes, fileBytes);

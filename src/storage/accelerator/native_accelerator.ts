@@ -23,17 +23,24 @@ import type { Addon, Attachment } from './addon.js';
 /** Implements Accelerator with addon.cc. */
 export class NativeAccelerator implements Accelerator {
   getThreads = 0;
+  readonly blobStore: BlobStore;
   readonly #addon: Addon;
   readonly #db: Attachment;
   readonly #readsAhead = new Set<Promise<unknown>>();
+  #blobBytesMin = 0;
 
-  constructor(addon: Addon, db: NativeDatabase) {
+  constructor(addon: Addon, db: NativeDatabase, pausesCompactions = false) {
     this.#addon = addon;
     this.#db = addon.attach(db, acceleratedGetThreadsMax);
     // With a Bloom filter, a get of a flushed key does not search the memtable. 1% of a memtable is about 25
     // bits for a row of 300 bytes, and 5 for the smallest rows.
-    const options = encodeOptions({ memtable_prefix_bloom_size_ratio: 0.01, memtable_whole_key_filtering: true });
+    const options = encodeOptions({
+      memtable_prefix_bloom_size_ratio: 0.01,
+      memtable_whole_key_filtering: true,
+      disable_auto_compactions: pausesCompactions,
+    });
     translateErrors(() => addon.setOptions(this.#db, options));
+    this.blobStore = this.#createBlobStore();
   }
 
   getMany(keys: readonly Buffer[], bytesMax: number, window: number): Promise<(Buffer | null)[]> | undefined {
@@ -119,8 +126,7 @@ export class NativeAccelerator implements Accelerator {
     translateErrors(() => this.#addon.startFlush(this.#db));
   }
 
-  useBlobFiles(bytesMin: number, compression: boolean): BlobStore {
-    const [addon, db] = [this.#addon, this.#db];
+  useBlobFiles(bytesMin: number, compression: boolean): void {
     const options = encodeOptions({
       enable_blob_files: bytesMin > 0,
       min_blob_size: bytesMin,
@@ -129,9 +135,14 @@ export class NativeAccelerator implements Accelerator {
       blob_compaction_readahead_size: acceleratedReadAheadBytes,
       blob_garbage_collection_force_threshold: 0,
     });
-    translateErrors(() => addon.setOptions(db, options));
+    translateErrors(() => this.#addon.setOptions(this.#db, options));
+    this.#blobBytesMin = bytesMin;
+  }
+
+  #createBlobStore(): BlobStore {
+    const [addon, db] = [this.#addon, this.#db];
     return {
-      listFiles: () => inSharedPool(() => addon.listFiles(db)).then((list) => decodeFiles(list, bytesMin)),
+      listFiles: () => inSharedPool(() => addon.listFiles(db)).then((list) => decodeFiles(list, this.#blobBytesMin)),
       flush: () => inSharedPool(() => addon.flush(db)).catch(rethrow),
       pushDown: () => inSharedPool(() => addon.pushDown(db)).catch(rethrow),
       rewrite: (tables, level, fileBytes) => {
@@ -175,6 +186,7 @@ function decodeFiles([list]: [Buffer], bytesMin: number): DataFiles {
     baseLevel: next(),
     fileBytes: next(),
     bufferedBytes: next(),
+    isPaused: next() === 1,
     blobs: Array.from({ length: blobs }, () => ({ number: next(), bytes: next(), garbageBytes: next() })),
     tables: Array.from({ length: tables }, () => {
       const [number, level, bytes, oldestBlob, rows] = [next(), next(), next(), next(), next()];
@@ -183,11 +195,13 @@ function decodeFiles([list]: [Buffer], bytesMin: number): DataFiles {
         number,
         level,
         bytes,
+        rows,
         oldestBlob,
         hasLargeValues,
         firstKey: next(),
         lastKey: next(),
         isCompacting: next() === 1,
+        coveredBytes: next(),
       };
     }),
   };

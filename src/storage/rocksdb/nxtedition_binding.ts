@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs';
 import { setImmediate as nextIteration } from 'node:timers/promises';
 import { assert, must } from '../../base/assert.js';
-import { loadAddon } from '../accelerator/addon.js';
+import { type Addon, loadAddon } from '../accelerator/addon.js';
 import { NativeAccelerator } from '../accelerator/native_accelerator.js';
 import { callAsync } from '../call_async.js';
 import { directoryBytes } from '../directory_space.js';
@@ -54,10 +54,15 @@ export function nxteditionBinding(native: NxteditionModule): RocksdbBinding {
         ...(compression ? ({ compaction: 'level', memtableMemoryBudget } as const) : {}),
       };
       const trimLogs = (): void => trimInfoLogs(path, readFileClockMs());
+      const addon = settings.accelerator === true ? requireAddon() : undefined;
+      const { pausesCompactions = false } = settings;
+      const release = pausesCompactions ? addon?.holdCompactions(backgroundJobs) : undefined;
       // An attempt that fails starts a new log too.
-      await callAsync((done) => native.db_open(db, options, done))
+      const accelerator = await callAsync((done) => native.db_open(db, options, done))
         .catch(rethrow)
-        .finally(trimLogs);
+        .finally(trimLogs)
+        .then(() => addon && new NativeAccelerator(addon, db, pausesCompactions))
+        .finally(release);
       const fileSizes = compression
         ? { writeBufferBytes: memtableMemoryBudget / 4, tableBytes: memtableMemoryBudget / 8 }
         : { writeBufferBytes: fileBytesDefault, tableBytes: fileBytesDefault };
@@ -65,7 +70,7 @@ export function nxteditionBinding(native: NxteditionModule): RocksdbBinding {
         logTimer: setInterval(trimLogs, infoLogCheckMs).unref(),
         compaction: { backgroundJobs, collectsBlobs: false, ...fileSizes },
       };
-      return new NxteditionDatabase(native, db, opener, settings.accelerator === true);
+      return new NxteditionDatabase(native, db, opener, accelerator);
     },
     attach: (handle) => {
       assert(typeof handle === 'bigint', 'the handle is from this binding');
@@ -73,6 +78,12 @@ export function nxteditionBinding(native: NxteditionModule): RocksdbBinding {
       return { getMany: db.getMany.bind(db), openCursor: db.openCursor.bind(db), detach: () => undefined };
     },
   };
+}
+
+function requireAddon(): Addon {
+  const addon = loadAddon();
+  if (typeof addon === 'string') throw new EngineError('unsupported', `cannot use the accelerator: ${addon}`);
+  return addon;
 }
 
 /** What only the thread that opened the database has. */
@@ -88,14 +99,16 @@ class NxteditionDatabase implements Database {
   readonly #db: NativeDatabase;
   readonly #opener: Opener | undefined;
 
-  constructor(native: NxteditionModule, db: NativeDatabase, opener: Opener | undefined, isAccelerated = false) {
+  constructor(
+    native: NxteditionModule,
+    db: NativeDatabase,
+    opener: Opener | undefined,
+    accelerator?: NativeAccelerator,
+  ) {
     this.#opener = opener;
     this.#native = native;
     this.#db = db;
-    if (!isAccelerated) return;
-    const addon = loadAddon();
-    if (typeof addon === 'string') throw new EngineError('unsupported', `cannot use the accelerator: ${addon}`);
-    this.accelerator = new NativeAccelerator(addon, db);
+    this.accelerator = accelerator;
   }
 
   get handle(): bigint {

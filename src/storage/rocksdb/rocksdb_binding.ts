@@ -114,6 +114,8 @@ export interface StorageSettings {
   readonly backgroundJobs?: number;
   /** Uses the accelerator, which must be available (selectAccelerator). Default false. */
   readonly accelerator?: boolean | undefined;
+  /** With the accelerator, no compaction starts until its BlobStore resumes them. Default false. */
+  readonly pausesCompactions?: boolean;
   /** Syncs and reads views on the storage thread, instead of in libuv's pool. Default false. */
   readonly avoidsPool?: boolean | undefined;
   /** Frees the space that RocksDB reserves for its first WAL file. Default false. */

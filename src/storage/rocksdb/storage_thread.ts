@@ -90,7 +90,7 @@ class Storage {
   readonly #space: SpaceKeeper;
   /** Only an engine without the accelerator has one. */
   readonly #plainCollector: PlainCollector | undefined;
-  readonly #openBlobs: () => BlobCollector | undefined;
+  readonly #useBlobFiles: () => void;
   readonly #views = new Map<number, RocksdbView>();
   readonly #loaders: OpenLoaders;
   #replies: StorageReply[] = [];
@@ -127,12 +127,12 @@ class Storage {
     const onTombstone = (key: Buffer): void => this.#emptySpans.noteDelete(key);
     if (db.accelerator === undefined)
       this.#plainCollector = new PlainCollector(db, this.#space.surroundings, onTombstone);
-    this.#space.collector = this.#plainCollector;
     // RocksDB gives a quarter of its jobs to flushes.
     const slots = Math.max(1, backgroundJobs - Math.max(1, Math.floor(backgroundJobs / 4)));
-    this.#openBlobs = () =>
-      db.accelerator &&
-      new BlobCollector(db.accelerator.useBlobFiles(blobBytesMin, compression), this.#space.surroundings, slots);
+    this.#space.collector = db.accelerator
+      ? new BlobCollector(db.accelerator.blobStore, this.#space.surroundings, slots)
+      : this.#plainCollector;
+    this.#useBlobFiles = () => db.accelerator?.useBlobFiles(blobBytesMin, compression);
     const tables =
       db.accelerator &&
       new TableFiles(db.accelerator, {
@@ -149,6 +149,12 @@ class Storage {
       this.#recordCorruption(error);
       throw error;
     }
+  }
+
+  /** Resumes the compactions that the opening has paused, as far as they fit (compaction_guard.ts). */
+  async start(): Promise<this> {
+    if (this.#db.accelerator !== undefined) await this.#space.measure();
+    return this;
   }
 
   handleMessage(requests: readonly StorageRequest[]): void {
@@ -222,7 +228,7 @@ class Storage {
         return;
       case 'allowBlobFiles':
         this.#read(id, () => {
-          this.#space.collector ??= this.#openBlobs();
+          this.#useBlobFiles();
           return done;
         });
         return;
@@ -566,7 +572,7 @@ async function open(): Promise<Storage> {
   await rebuildIfCorrupt(settings.path, (path) => binding.open({ ...settings, path }));
   mkdirSync(settings.path, { recursive: true });
   const isNew = !existsSync(`${settings.path}/CURRENT`);
-  const db = await binding.open(settings);
+  const db = await binding.open({ ...settings, pausesCompactions: !isNew });
   const clock = createClock(settings.clock);
   const readers = new ReaderPool(
     { binding: name, handle: db.handle, clock: settings.clock, threadsMax: settings.readerThreadsMax },
@@ -576,7 +582,7 @@ async function open(): Promise<Storage> {
   if (settings.alwaysUsesReaders === true) await readers.start();
   const openDatabase = (path: string): Promise<Database> =>
     binding.open({ ...settings, path, cacheBytes: tableReaderCacheBytes, accelerator: false });
-  return new Storage({ db, isNew, openDatabase }, readers, clock, settings);
+  return new Storage({ db, isNew, openDatabase }, readers, clock, settings).start();
 }
 
 open().then(

@@ -36,7 +36,7 @@ export function measureSmallestStep({ tables }: Pick<DataFiles, 'tables'>): numb
 
 /**
  * Lists the compactions by ascending level. `bufferedBytes` are about to reach level 0. The files in `finest`
- * overlap much only through range tombstones, and their compactions drop the files that those cover.
+ * cannot be split further. A compaction does not copy the files that its range tombstones cover.
  */
 export function listCompactions(files: DataFiles, bufferedBytes: number, finest: ReadonlySet<number>): Compaction[] {
   const levels: RankedTable[][] = Array.from({ length: files.levels }, () => []);
@@ -53,10 +53,9 @@ export function listCompactions(files: DataFiles, bufferedBytes: number, finest:
       while ((below[first]?.lastKey ?? Infinity) < table.firstKey) first++;
       let end = first;
       while ((below[end]?.firstKey ?? Infinity) <= table.lastKey) end++;
-      const isFinest = finest.has(table.number);
-      const copied = below.slice(first, end).filter((_, at) => !isFinest || at === 0 || at === end - first - 1);
-      const costBytes = measureCost(table.bytes + sumFiles(copied), files.fileBytes);
-      compactions.push({ level, tables: [table], costBytes, isSmallest: isFinest || copied.length <= 1 });
+      const copiedBytes = sumFiles(below.slice(first, end)) - table.coveredBytes;
+      const costBytes = measureCost(table.bytes + copiedBytes, files.fileBytes);
+      compactions.push({ level, tables: [table], costBytes, isSmallest: finest.has(table.number) || end - first <= 1 });
     }
   }
   return compactions;

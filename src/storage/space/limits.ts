@@ -19,6 +19,13 @@ export const followerReserveShare = 1 / 4;
 export const hysteresisShare = 0.1;
 /** While collection lags, writers leave it up to this share of the disk, so that its steps stay efficient. */
 export const lagDiskShare = 0.1;
+/** They still get this share of that room at each measurement, because collection can lag for many minutes. */
+export const lagPaceShare = 1 / 256;
+/**
+ * Writes of up to `bytesMax` go on without a margin, so that bulk writers do not cost others their leases. In one
+ * shortage they may write this share of the configured reserve, which is small beside a step of collection.
+ */
+export const smallWrites = { bytesMax: 1_024, reserveShare: 1 / 256 } as const;
 /**
  * Writers are slowed for at least `msMin` before they are rejected, because files are deleted in the background.
  * After `msMax`, they wait only for a collection that is known to free enough.
@@ -91,6 +98,8 @@ export const compactionSizes = {
   pieces: 16,
   /** RocksDB cuts files only between its blocks of 4 KiB, or else after every key, which a file this small allows. */
   finestBytes: 8 * 1024,
+  /** Files that range tombstones join are cut after every key too, if that makes no more files than this. */
+  finestRows: 1_024,
   /** While a view is open, compactions free nothing, and this many may follow each other between two checks. */
   pinnedCompactions: 4,
 } as const;

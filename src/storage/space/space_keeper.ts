@@ -19,7 +19,7 @@ export interface EngineActivity extends Pick<Surroundings, 'views' | 'nowMs'> {
  */
 export class SpaceKeeper {
   readonly surroundings: Surroundings;
-  /** There is none until the engine may collect. */
+  /** The storage thread sets it, because a collector needs `surroundings`. */
   collector: SpaceCollector | undefined;
   readonly #db: Database;
   readonly #directory: string;

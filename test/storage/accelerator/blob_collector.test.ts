@@ -68,14 +68,30 @@ class Model implements BlobStore {
   }
 
   async listFiles(): Promise<DataFiles> {
-    const table = { oldestBlob: 0, hasLargeValues: false, firstKey: 0, lastKey: 0, isCompacting: false };
+    const table = {
+      oldestBlob: 0,
+      hasLargeValues: false,
+      firstKey: 0,
+      lastKey: 0,
+      isCompacting: false,
+      rows: 0,
+      coveredBytes: 0,
+    };
     const upper = Array.from({ length: this.depth }, (_, at) => ({ ...table, level: 6 - this.depth + at, bytes: 0 }));
     const oldestBlob = this.blobs[0]?.number ?? 0;
     const last = { ...table, level: 6, bytes: tableFileBytes, oldestBlob };
     // The other table files have no references, and overlap nothing.
     const others = { ...table, level: 6, bytes: this.tableBytes - tableFileBytes, firstKey: 1, lastKey: 1 };
     const tables = [...upper, last, others].map((one, number) => ({ ...one, number }));
-    return { blobs: this.blobs, tables, levels: 7, baseLevel: 1, fileBytes: blobFileBytes, bufferedBytes: 0 };
+    return {
+      blobs: this.blobs,
+      tables,
+      levels: 7,
+      baseLevel: 1,
+      fileBytes: blobFileBytes,
+      bufferedBytes: 0,
+      isPaused: false,
+    };
   }
 
   async pushDown(): Promise<void> {

@@ -42,7 +42,7 @@ class FullDatabase {
     const compression = writeBufferBytes !== undefined;
     this.#db = await binding.open({ path: this.#path, accelerator: true, compression, writeBufferBytes });
     const accelerator = must(this.#db.accelerator, 'the accelerator');
-    const store = accelerator.useBlobFiles(0, false);
+    const store = (this.#store = accelerator.blobStore);
     const [batch, prng] = [this.#db.newBatch(), new Prng(1)];
     for (let row = 0; row < count; row++) {
       batch.put(toKey(row), pool.subarray(prng.int(0, MiB / 2)).subarray(0, this.#valueBytes));
@@ -52,7 +52,7 @@ class FullDatabase {
     batch.write(false);
     await store.flush();
     for (let level = 0; level < 4; level++) await store.pushDown().then(() => this.#rest());
-    this.#store = accelerator.useBlobFiles(2_048, false);
+    accelerator.useBlobFiles(2_048, false);
     return this;
   }
 
