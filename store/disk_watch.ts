@@ -40,6 +40,7 @@ export class DiskWatch {
   #pausedUntilMs = 0;
   #allowsBlobFiles = false;
   #isMeasuring = false;
+  #engineBytes = 0;
   /** The end of the Raft log at the last measurement. */
   #measuredAddress = 0;
   /** The calls of Engine.reclaimSpace() that have not resolved. */
@@ -111,7 +112,7 @@ export class DiskWatch {
     const { freeBytes, reservedBytes } = this.space;
     const continues =
       this.#collections > 0 && this.#isCollectionUrgent && freeBytes < recoveredReserves * reservedBytes;
-    this.#isCollectionUrgent = continues || !this.acceptsReplicas;
+    this.#isCollectionUrgent = continues || this.#account.isLagging || !this.acceptsReplicas;
     this.#collections++;
     void engine
       .reclaimSpace(this.#isCollectionUrgent)
@@ -139,11 +140,11 @@ export class DiskWatch {
     const before = { writtenBytes: account.writtenBytes, isCollecting: this.#collections > 0 };
     this.#measuredAddress = raftLog.endAddress;
     // The engine replies after its earlier writes, so the free space includes them.
-    const engineBytes = await engine.diskBytes();
+    await this.#measureEngine();
     const { freeBytes, totalBytes } = await disk.space(dataDirectory);
     this.totalBytes = totalBytes;
     this.freeBytes = freeBytes;
-    this.usedBytes = engineBytes + raftLog.stats().diskBytes;
+    this.usedBytes = this.#engineBytes + raftLog.stats().diskBytes;
     account.update({
       ...before,
       nowMs: runtime.nowMs(),
@@ -156,8 +157,19 @@ export class DiskWatch {
     });
     this.#announce();
     if (!this.#isRunning) return;
-    if (account.state === 'slowed' && (this.#collections === 0 || !this.#isCollectionUrgent)) this.#collect();
+    const isShort = account.state === 'slowed' || account.isLagging;
+    if (isShort && (this.#collections === 0 || !this.#isCollectionUrgent)) this.#collect();
     this.#watchClosely(freeBytes < nearReserves * account.figures.reservedBytes);
+  }
+
+  /** After a failure the last figures remain, because the writers' margin must still follow the disk. */
+  async #measureEngine(): Promise<void> {
+    try {
+      this.#engineBytes = await this.#parts.engine.diskBytes();
+    } catch (error) {
+      if (!this.#isRunning) throw error;
+      this.#parts.logger.warn({ err: error }, 'cannot measure the files of the engine');
+    }
   }
 
   #watchClosely(isNear: boolean): void {
@@ -170,7 +182,7 @@ export class DiskWatch {
     this.#nearTimer ??= runtime.every(nearDiskWatchMs, () => {
       const { state, figures } = this.#account;
       const hasGrown = raftLog.endAddress - this.#measuredAddress > nearGrowthShare * figures.reservedBytes;
-      if (hasGrown || (state !== 'full' && !this.#account.reserveWrite(0))) this.#measureLater();
+      if (hasGrown || (state !== 'full' && !this.#account.hasMargin)) this.#measureLater();
     });
   }
 

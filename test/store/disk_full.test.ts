@@ -78,7 +78,8 @@ t.test('writes wait while the engine collects, and are rejected only once it res
   await leave(world, leader, diskReserveBytes * 0.8);
   await world.clock.advance(10_000);
   t.equal(urgent.at(-1), true);
-  t.strictSame(await world.write(leader, [set('b', '1')]), { error: 'serverIsBusy disk_space' });
+  t.strictSame(await world.write(leader, [set('b', 'v'.repeat(2_000))]), { error: 'serverIsBusy disk_space' });
+  assertMatch(t, await world.write(leader, [set('lease', '1')]), { applied: true }, 'a small write passes');
   assertMatch(t, await world.write(leader, [del('a')]), { applied: true });
   rest();
   await world.clock.until(() => world.store(leader).store.kv.diskFull, 'writes are rejected');
@@ -95,6 +96,19 @@ t.test('a burst between two measurements cannot use the reserve', async (t) => {
   const results = await Promise.all(Array.from({ length: 32 }, (_, at) => world.write(leader, [set(`k${at}`, value)])));
   t.equal(results.filter((result) => 'applied' in result).length, 3);
   t.strictSame(world.store(leader).fatals, []);
+  await world.close();
+});
+
+t.test('the account follows the disk while the engine cannot measure its files', async (t) => {
+  const world = await oneShard();
+  const leader = await world.leaderOf(1);
+  await leave(world, leader, diskReserveBytes * 1.5);
+  world.store(leader).store.replicas.engine.diskBytes = () => Promise.reject(new Error('too many open files'));
+  await leave(world, leader, plenty);
+  const value = 'v'.repeat(diskReserveBytes / 4);
+  for (const key of ['b', 'c']) assertMatch(t, await world.write(leader, [set(key, value)]), { applied: true });
+  await leave(world, leader, diskReserveBytes * 0.8);
+  t.ok(world.store(leader).store.kv.diskFull);
   await world.close();
 });
 

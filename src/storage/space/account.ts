@@ -8,7 +8,8 @@
  *   log. The engine reports its part (space_keeper.ts), and starts no collection that would use a flush's space.
  * - The reserve adds the room for one step of collection, so that a full disk can recover. It is at least the
  *   configured size. An incoming replica adds what it has staged, because its installation writes that again.
- * - Writes use the margin, which each measurement renews.
+ * - Writes use the margin, which each measurement renews. It is small while collection lags. Without one, only a
+ *   limited amount of small writes is accepted.
  *
  * The account has these states:
  *
@@ -21,7 +22,16 @@
  * This file has no clock and does no I/O. store/disk_watch.ts measures the disk and acts on the state.
  */
 import type { DiskSpaceLevel } from '../../base/disk.js';
-import { followerReserveShare, hysteresisShare, lagDiskShare, slowing, spacePromise, writeCopies } from './limits.js';
+import {
+  followerReserveShare,
+  hysteresisShare,
+  lagDiskShare,
+  lagPaceShare,
+  slowing,
+  smallWrites,
+  spacePromise,
+  writeCopies,
+} from './limits.js';
 
 /** Where the space of a store's disk is. Live, dead and pinned bytes add up to the bytes that the store uses. */
 export interface SpaceFigures {
@@ -80,12 +90,16 @@ export class SpaceAccount {
     reservedBytes: 0,
   };
   state: SpaceState = 'enough';
+  /** True while writers get only a share of the room, so that collection can catch up. */
+  isLagging = false;
   /** The bytes of all writes that were reserved. */
   writtenBytes = 0;
   /** The configured minimum of the reserve. With 0, no write is slowed or rejected. */
   readonly #reserveBytesMin: number;
   /** The value of writtenBytes at which the margin is used up. */
   #writtenBytesMax = Infinity;
+  /** What small writes may still use until the next measurement that finds a margin. */
+  #smallBytesLeft = 0;
   /** The free space beyond the reserve, without regard to incoming replicas. */
   #spareBytes = 0;
   #isCritical = false;
@@ -94,6 +108,7 @@ export class SpaceAccount {
 
   constructor(reserveBytesMin: number) {
     this.#reserveBytesMin = reserveBytesMin;
+    this.#renewSmallWrites();
   }
 
   /** What the Raft host may accept. At `critical`, entries from other stores would use the need. */
@@ -102,9 +117,16 @@ export class SpaceAccount {
     return this.state === 'full' ? 'full' : 'enough';
   }
 
+  get hasMargin(): boolean {
+    return this.state === 'enough' && this.writtenBytes <= this.#writtenBytesMax;
+  }
+
   /** Reserves the space of a write. The last one may exceed the margin, so that a large one cannot starve. */
   reserveWrite(bytes: number): boolean {
-    if (this.state !== 'enough' || this.writtenBytes > this.#writtenBytesMax) return false;
+    if (!this.hasMargin) {
+      if (this.level !== 'enough' || bytes > Math.min(smallWrites.bytesMax, this.#smallBytesLeft)) return false;
+      this.#smallBytesLeft -= bytes;
+    }
     this.writtenBytes += bytes;
     return true;
   }
@@ -137,13 +159,21 @@ export class SpaceAccount {
     const excessBytes = Math.max(0, deadBytes - (spacePromise.liveFactor - 1) * liveBytes);
     const lagBytes = isCollecting ? Math.min(excessBytes, lagDiskShare * totalBytes) : 0;
     const hysteresisBytes = this.#shortage?.wasFull === true ? hysteresisShare * reservedBytes : 0;
-    return freeBytes - reservedBytes - Math.max(lagBytes, hysteresisBytes);
+    const roomBytes = freeBytes - reservedBytes;
+    this.isLagging = lagBytes > 0 && roomBytes < lagBytes;
+    const pacedBytes = roomBytes > 0 ? Math.max(roomBytes - lagBytes, lagPaceShare * roomBytes) : roomBytes;
+    return Math.min(pacedBytes, roomBytes - hysteresisBytes);
+  }
+
+  #renewSmallWrites(): void {
+    this.#smallBytesLeft = smallWrites.reserveShare * this.#reserveBytesMin;
   }
 
   #changeState(marginBytes: number, { nowMs, isCollecting }: Measurement): void {
     if (marginBytes >= 0) {
       this.#shortage = null;
       this.state = 'enough';
+      this.#renewSmallWrites();
       return;
     }
     const { sinceMs, wasFull } = this.#shortage ?? { sinceMs: nowMs, wasFull: false };

@@ -1,7 +1,7 @@
 import t from 'tap';
 import { Prng } from '../../../src/base/prng.js';
 import { type Measurement, noEngineSpace, SpaceAccount } from '../../../src/storage/space/account.js';
-import { collection, slowing, spacePromise } from '../../../src/storage/space/limits.js';
+import { collection, slowing, smallWrites, spacePromise } from '../../../src/storage/space/limits.js';
 
 const MiB = 2 ** 20;
 const reserveBytes = 256 * MiB;
@@ -144,6 +144,42 @@ t.test('the reserve grows with the need of the engine and with incoming replicas
   t.equal(account.figures.reservedBytes, (500 + 64 + 100 + 50) * MiB);
   t.strictSame([account.fitsReplicas(168 * MiB), account.fitsReplicas(169 * MiB)], [true, false]);
   t.equal(measure(account, { engine, freeBytes: 563 * MiB }), 'slowed critical');
+  t.end();
+});
+
+t.test('a large deletion on a disk with room does not stop the writers', (t) => {
+  const account = new SpaceAccount(reserveBytes);
+  const GiB = 1_024 * MiB;
+  const sizes = { totalBytes: 1_000 * GiB, freeBytes: 50 * GiB, usedBytes: 300 * GiB, isCollecting: true };
+  t.equal(measure(account, { ...sizes, engine: { ...noEngineSpace, deadBytes: 200 * GiB } }), 'enough enough');
+  t.ok(account.isLagging);
+  while (account.reserveWrite(MiB));
+  t.ok(account.writtenBytes > 32 * MiB && account.writtenBytes < GiB, 'they get a small share of the room');
+  t.end();
+});
+
+t.test('small writes pass the waiting large ones, up to a limit for each shortage', (t) => {
+  const account = new SpaceAccount(reserveBytes);
+  const short = { freeBytes: reserveBytes - MiB, isCollecting: true };
+  const countAccepted = (changes: Partial<Measurement>): number => {
+    measure(account, { ...changes, writtenBytes: account.writtenBytes });
+    let count = 0;
+    while (account.reserveWrite(smallWrites.bytesMax)) count++;
+    return count;
+  };
+  measure(account, short);
+  t.notOk(account.reserveWrite(smallWrites.bytesMax + 1));
+  t.strictSame([countAccepted(short), countAccepted(short)], [MiB / smallWrites.bytesMax, 0]);
+  for (const changes of [
+    { ...short, freeBytes: MiB },
+    { ...short, nowMs: slowing.msMax },
+  ]) {
+    measure(account, { freeBytes: 2 * reserveBytes });
+    measure(account, short);
+    t.equal(countAccepted(changes), 0, `none at the level ${account.level}`);
+  }
+  measure(account, { freeBytes: 2 * reserveBytes });
+  t.equal(countAccepted(short), MiB / smallWrites.bytesMax);
   t.end();
 });
 
