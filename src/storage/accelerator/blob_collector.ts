@@ -2,10 +2,11 @@ import { HiddenBytes } from '../rocksdb/hidden_bytes.js';
 import type { SpaceCollector, CollectorSpace, Room, Surroundings } from '../space/collector.js';
 import {
   countEfficient,
-  countFitting,
+  countRelocatable,
   countWorthwhile,
   measureCost,
   measureSmallestStep,
+  relocationRounds,
   sum,
   sumFiles,
 } from '../space/costs.js';
@@ -65,7 +66,7 @@ export class BlobCollector implements SpaceCollector {
   #relocation: Relocation | null = null;
   /** The share of the files that RocksDB relocates, or NaN if a change of it has failed. */
   #share = 0;
-  /** The bytes that one compaction of that share copies. */
+  /** The bytes that RocksDB may copy with that share before it frees any. */
   #copyBytes = 0;
   /** The newest view that was open when the relocation began to wait for views. */
   #awaitedView: number | null = null;
@@ -93,7 +94,10 @@ export class BlobCollector implements SpaceCollector {
     const { files, compactionBytes } = this.#survey;
     this.#hidden.update(files, this.#around.releasedBytes());
     const largestBlobBytes = files.blobs.reduce((most, { bytes }) => Math.max(most, bytes), 0);
-    const stepBytes = Math.max(measureSmallestStep(files), largestBlobBytes + measureTableCopy(files));
+    const stepBytes = Math.max(
+      measureSmallestStep(files),
+      relocationRounds * largestBlobBytes + measureTableCopy(files),
+    );
     return {
       hiddenBytes: this.#hidden.bytes,
       compactionBytes,
@@ -110,7 +114,7 @@ export class BlobCollector implements SpaceCollector {
     this.#noteReleases(totals);
     this.#hasPushedUrgently &&= isSpaceLow;
     this.#updateRelocation(survey.files, totals, isSpaceLow);
-    await this.#relocate(survey, isSpaceLow);
+    await this.#relocate(survey);
     if (survey.room.bytes < 0) return survey.room.unfinishedBytes > 0;
     if (this.#push === null && this.#isPushDue(totals, isSpaceLow)) {
       this.#startPush(survey.files, isSpaceLow);
@@ -203,31 +207,31 @@ export class BlobCollector implements SpaceCollector {
     return areRemovalsOngoing && nowMs - sinceMs < waitMsMax && allBytes <= (1 + growthShare) * bytes;
   }
 
-  /** Returns the bytes of values that the next compaction may copy. */
-  #reserveCopy({ files, room, oversized }: FileSurvey, isSpaceLow: boolean): number {
+  /** Returns the bytes of values that may be copied. The account then keeps them from the writers. */
+  #reserveCopy({ files, room, oversized }: FileSurvey): number {
     const views = this.#around.views();
     const [oldestView] = views;
     if (this.#relocation === null || oldestView === undefined) this.#awaitedView = null;
     else this.#awaitedView ??= views.at(-1) ?? null;
     if (oversized !== null) return -1;
     const bytes = room.bytes + room.unfinishedBytes - measureTableCopy(files);
-    // Unless space is low, the other half is for the writes that continue.
-    if (oldestView === undefined) return isSpaceLow ? bytes : bytes / 2;
+    if (oldestView === undefined) return bytes;
     if (oldestView <= (this.#awaitedView ?? Infinity)) return -1;
     // Views that overlap without a gap must not stop collection forever. They get half of the margin to pin.
     return (bytes - room.reservedBytes - room.pinnedBytes) / 2;
   }
 
-  async #relocate(survey: FileSurvey, isSpaceLow: boolean): Promise<void> {
+  async #relocate(survey: FileSurvey): Promise<void> {
     const { blobs } = survey.files;
     const lastFile = this.#relocation?.lastFile ?? 0;
     const chosen = blobs.filter(({ number }) => number <= lastFile);
-    const fitting = countFitting(chosen, this.#reserveCopy(survey, isSpaceLow));
+    const fitting = Math.min(chosen.length, countRelocatable(blobs, this.#reserveCopy(survey)));
     const wanted = Math.min(fitting, countEfficient(survey.files));
     const current = Math.floor(this.#share * blobs.length);
     // Each change syncs RocksDB's options, so a similar share is kept.
     const isKept = wanted === 0 ? this.#share === 0 : 2 * current >= wanted && current <= Math.min(fitting, 2 * wanted);
-    this.#copyBytes = sum(blobs.slice(0, isKept ? current : wanted), (blob) => blob.bytes - blob.garbageBytes);
+    const reached = blobs.slice(0, relocationRounds * (isKept ? current : wanted));
+    this.#copyBytes = sum(reached, (blob) => blob.bytes - blob.garbageBytes);
     if (isKept) return;
     const share = wanted === 0 ? 0 : Math.min(1, (wanted + 0.5) / blobs.length);
     this.#share = NaN;

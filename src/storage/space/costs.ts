@@ -4,6 +4,11 @@ import { collection, compactionSizes } from './limits.js';
 
 /** RocksDB preallocates this multiple of the expected size of a table file. */
 const preallocationFactor = 1.1;
+/**
+ * RocksDB relocates a share of the blob files. When that round ends, it starts another with the following files,
+ * before it has deleted the first ones and before the collector can stop it. Both rounds must therefore fit.
+ */
+export const relocationRounds = 2;
 
 /** A compaction that RocksDB may start: all of level 0, or one other file, with their overlap in the next level. */
 export interface Compaction {
@@ -88,11 +93,11 @@ export function countWorthwhile(blobs: readonly BlobFile[], gainShare: number, w
   return best.count;
 }
 
-/** Returns how many of the oldest blob files can be copied. They are deleted only afterwards. */
-export function countFitting(blobs: readonly BlobFile[], roomBytes: number): number {
+/** Returns how many of the oldest blob files RocksDB may relocate in each round. */
+export function countRelocatable(blobs: readonly BlobFile[], roomBytes: number): number {
   let liveBytes = 0;
   const count = blobs.findIndex(({ bytes, garbageBytes }) => (liveBytes += bytes - garbageBytes) > roomBytes);
-  return count === -1 ? blobs.length : count;
+  return count === -1 ? blobs.length : Math.floor(count / relocationRounds);
 }
 
 /** Returns how many of the oldest blob files outweigh the table files that a relocation must rewrite for them. */

@@ -104,16 +104,26 @@ class Model implements BlobStore {
     this.share = share;
   }
 
+  #relocate(): { peakBytes: number; lastFile: number } {
+    const [count, lastFile] = [Math.floor(this.share * this.blobs.length), this.#lastFile];
+    const liveBytes = sum(this.blobs.slice(0, count).map((blob) => blob.bytes - blob.garbageBytes));
+    for (let left = liveBytes; left > 0; left -= blobFileBytes) this.add(Math.min(left, blobFileBytes));
+    const peakBytes = count === 0 ? 0 : this.bytes + this.pinnedBytes;
+    const copied = this.blobs.splice(0, count);
+    if (this.views.length > 0) this.pinnedBytes += sum(copied.map(({ bytes }) => bytes));
+    this.copiedBytes += liveBytes;
+    return { peakBytes, lastFile };
+  }
+
   async runUntilRest(isSpaceLow = false): Promise<void> {
     for (let steps = 0; await this.#collector.step(isSpaceLow); steps++) {
       if (steps > 2_000) throw new Error('the collector does not rest');
-      const count = Math.floor(this.share * this.blobs.length);
-      const liveBytes = sum(this.blobs.slice(0, count).map((blob) => blob.bytes - blob.garbageBytes));
-      for (let left = liveBytes; left > 0; left -= blobFileBytes) this.add(Math.min(left, blobFileBytes));
-      if (this.bytes + this.pinnedBytes > this.capacityBytes) throw new Error('a relocation has filled the disk');
-      const copied = this.blobs.splice(0, count);
-      if (this.views.length > 0) this.pinnedBytes += sum(copied.map(({ bytes }) => bytes));
-      this.copiedBytes += liveBytes;
+      const first = this.#relocate();
+      // The next round is written before the files of this one are deleted, and before the next step.
+      const next = this.blobs.slice(0, Math.floor(this.share * this.blobs.length));
+      const unplanned = next.filter(({ number }) => number <= first.lastFile);
+      const peakBytes = first.peakBytes + sum(unplanned.map((blob) => blob.bytes - blob.garbageBytes));
+      if (peakBytes > this.capacityBytes - flushBytes) throw new Error('a relocation has filled the disk');
     }
     if (this.share !== 0) throw new Error('RocksDB keeps relocating');
   }
@@ -198,14 +208,14 @@ t.test('many small files are merged once', async (t) => {
   t.equal(model.copiedBytes, 0);
 });
 
-t.test('nothing is copied while not even one file fits', async (t) => {
+t.test('nothing is copied while not even two rounds of one file fit', async (t) => {
   const model = new Model();
   for (let at = 0; at < 10; at++) model.add(blobFileBytes, 0.5);
   model.releasedBytes = model.bytes / 2;
   model.capacityBytes = model.bytes + flushBytes + MiB;
   await model.runUntilRest(true);
   t.equal(model.copiedBytes, 0);
-  model.capacityBytes += blobFileBytes;
+  model.capacityBytes += blobFileBytes + 2 * tableFileBytes;
   await model.runUntilRest(true);
   t.equal(model.bytes, model.liveBytes);
 });
