@@ -87,11 +87,14 @@ for (const role of ['leader', 'follower']) {
     const { kv } = must(machine?.store, 'a store');
     const mutations = [{ kind: 'delete', key: bytes('a-own') }] as const;
     const head = { sessionId: sessionIdFor(7, 2), ackedBelow: 0, retry: false, partOf: [], mutations };
-    const credentials = { identity: anonymous, tokenHash: hashToken(token) };
-    await checkLosses(t, (keys) => {
-      const body = encodeWriteCommand({ ...head, sequence: ++sequence, checks: toChecks(keys) });
-      const op = { ...emptyOp, shardId, kind: OpKind.write, body };
-      return world.resolve(new Promise((respond) => kv.execute(op, { ...credentials, load: null, respond })));
-    });
+    const byToken = { identity: anonymous, tokenHash: hashToken(token) };
+    const byCertificate = { identity: { kind: 'user', name: 'app' }, tokenHash: null } as const;
+    for (const credentials of [byToken, byCertificate]) {
+      await checkLosses(t, (keys) => {
+        const body = encodeWriteCommand({ ...head, sequence: ++sequence, checks: toChecks(keys) });
+        const op = { ...emptyOp, shardId, kind: OpKind.write, body };
+        return world.resolve(new Promise((respond) => kv.execute(op, { ...credentials, load: null, respond })));
+      });
+    }
   });
 }
