@@ -28,6 +28,9 @@ const savedBytesStep = 16 * mib;
  * few small rows in an upper level can hide any number of dead values below them, and it collects blob files only
  * during such compactions. The collector forces these (forced_compactions.ts), but cannot limit their size or
  * RocksDB's own. The account therefore reserves the space of the largest one (binding_space.ts).
+ *
+ * It waits for open views, which keep dead values. If views overlap without a gap, it waits only for the first
+ * ones, and then frees what was released before the remaining ones were opened.
  */
 export class PlainCollector implements SpaceCollector {
   readonly #db: Database;
@@ -42,6 +45,10 @@ export class PlainCollector implements SpaceCollector {
   #saved: { readonly hiddenBytes: number; readonly releasedBytes: number };
   /** The last time at which much was released, and the total then. */
   #lastRelease: { readonly atMs: number; readonly bytes: number };
+  /** The total of released bytes up to which no open view can see the values. */
+  #unseenMark = 0;
+  /** While views are open: the newest at some time, the total then, and whether all earlier such views are gone. */
+  #awaited: { readonly view: number; readonly mark: number; readonly isFirst: boolean } | null = null;
 
   /** `onTombstone` is told about the tombstones that the collector writes for keys without rows. */
   constructor(db: Database, around: Surroundings, onTombstone: (key: Buffer) => void) {
@@ -60,9 +67,12 @@ export class PlainCollector implements SpaceCollector {
     const blobs = this.#compactions.canRelocate ? selectOldestQuarter(files.blobs, 2) : [];
     const copiedBytes = tableCopyBytes + sumBytes(blobs) - sumGarbage(blobs);
     // A compaction writes only what is live. This lets deletes free a disk that another program has filled.
-    const liveBytes = measureKeptBytes(files) - (this.#hasViews ? 0 : this.#hidden.bytes);
-    const { bytes, reservedBytes } = this.#around.room();
-    return Math.min(copiedBytes, liveMargin * liveBytes) <= bytes - (this.#hasViews ? reservedBytes : 0);
+    const liveBytes = measureKeptBytes(files) - this.#unseenBytes;
+    const { bytes, reservedBytes, pinnedBytes } = this.#around.room();
+    // A view of `nxtedition` keeps the inputs, so the writers get the other half of the margin.
+    const keepsInputs = this.#hasViews && !this.#compactions.canRelocate;
+    const roomBytes = keepsInputs ? (bytes - reservedBytes - pinnedBytes) / 2 : bytes;
+    return Math.min(copiedBytes, liveMargin * liveBytes) <= roomBytes;
   }
 
   /** Call it after each write, so that a crash loses little of the estimate. */
@@ -89,12 +99,11 @@ export class PlainCollector implements SpaceCollector {
     if (this.#around.isBusy()) return isSpaceLow || this.#push !== null || this.#isRelocating;
     const files = this.#observe();
     if (this.#push !== null && this.#compactions.hasEnded(this.#push, files)) {
-      // A compaction keeps what a view can see.
-      if (!this.#hasViews) this.#hidden.notePushed(this.#push.mark);
+      this.#hidden.notePushed(this.#push.mark);
       this.#push = null;
     }
     if (Math.abs(this.#hidden.bytes - this.#saved.hiddenBytes) >= savedBytesStep) this.#save();
-    if (this.#hasViews) return false;
+    if (this.#awaited?.isFirst === true) return false;
     this.#plan(files, isSpaceLow);
     if ((this.#push === null && !this.#isRelocating) || !this.allowsFlush) return false;
     await (this.#push === null ? this.#compactions.relocate(files) : this.#compactions.continuePush(this.#push, files));
@@ -105,10 +114,28 @@ export class PlainCollector implements SpaceCollector {
     return this.#around.views().length > 0;
   }
 
+  /** The hidden bytes that a compaction would drop. */
+  get #unseenBytes(): number {
+    return Math.max(0, this.#hidden.bytes - (this.#hidden.mark - this.#unseenMark));
+  }
+
+  #observeViews(): void {
+    const [views, mark, awaited] = [this.#around.views(), this.#hidden.mark, this.#awaited];
+    const [oldest, newest] = [views.at(0), views.at(-1)];
+    if (oldest === undefined || newest === undefined) {
+      this.#unseenMark = mark;
+      this.#awaited = null;
+    } else if (awaited === null || oldest > awaited.view) {
+      this.#unseenMark = awaited?.mark ?? this.#unseenMark;
+      this.#awaited = { view: newest, mark, isFirst: awaited === null };
+    }
+  }
+
   #observe(): FileList {
     const files = this.#db.listFiles();
     const [atMs, bytes] = [this.#around.nowMs(), this.#around.releasedBytes()];
     this.#hidden.update(files, bytes);
+    this.#observeViews();
     if (bytes - this.#lastRelease.bytes > quiet.share * measureKeptBytes(files)) this.#lastRelease = { atMs, bytes };
     return files;
   }
@@ -128,11 +155,11 @@ export class PlainCollector implements SpaceCollector {
     const nowMs = this.#around.nowMs();
     const mayWork = isSpaceLow || nowMs - this.#lastRelease.atMs >= quiet.ms;
     this.#isRelocating = mayWork && isMuch(garbageBytes, this.#isRelocating ? stopShare : startShare);
-    const hidesMuch = isMuch(this.#hidden.bytes, hiddenShare) && isMuch(this.#hidden.bytes + garbageBytes, deadShare);
+    const hidesMuch = isMuch(this.#unseenBytes, hiddenShare) && isMuch(this.#unseenBytes + garbageBytes, deadShare);
     const isDue = (mayWork && hidesMuch) || (isSpaceLow && !this.#hasPushed);
     if (this.#push !== null || !isDue) return;
     this.#hasPushed = true;
-    this.#push = { mark: this.#hidden.mark, flushes: 0, tombstones: 0 };
+    this.#push = { mark: this.#unseenMark, flushes: 0, tombstones: 0 };
   }
 }
 
