@@ -88,7 +88,12 @@ void t.test(
 
 void t.test('an engine with room compacts after its start without a further call', { skip }, async (t) => {
   const path = await createOverdue(t);
-  const engine = await openRocksdbEngine({ binding: 'nxtedition', path, accelerator: true, onFatal: t.threw });
+  const engine = await openRocksdbEngine({
+    binding: 'nxtedition',
+    path,
+    accelerator: true,
+    onFatal: (error) => t.error(error),
+  });
   // A measurement would resume the compactions by itself, so the test watches the files.
   const countTables = (): number => readdirSync(path).filter((name) => name.endsWith('.sst')).length;
   while (countTables() > 1) await sleep(5);
