@@ -22,12 +22,9 @@ export function runSliced<T>(
 ): T | Promise<T> {
   const first = runSlice(work, workMax);
   if (first.done === true) return first.value;
-  return (async (): Promise<T> => {
-    for (let step: IteratorResult<number, T> = first; ; step = runSlice(work, workMax)) {
-      await waitForTurn(runtime);
-      if (step.done === true) return step.value;
-    }
-  })();
+  const proceed = (last: IteratorResult<number, T>): Promise<T> =>
+    waitForTurn(runtime).then(() => (last.done === true ? last.value : proceed(runSlice(work, workMax))));
+  return proceed(first);
 }
 
 function runSlice<T>(work: Sliced<T>, workMax: number): IteratorResult<number, T> {

@@ -260,20 +260,13 @@ function toHeader(request: Uint8Array): Buffer {
   return Buffer.concat([Buffer.of(idempotencyFormatVersion), digest(request)]);
 }
 
-/** Equals toHeader() of the whole encoding, in which the lists precede the other fields. Records store it. */
+/** Equals toHeader() of the whole encoding. Records store the result, so it must not change. */
 export function* toWriteHeader(request: WriteRequest, messages: readonly NewMessage[]): Sliced<Buffer> {
   const hash = createHash('sha256');
-  const { checks, mutations, holding } = request;
-  const rest = { ...request, keyspace: '', reservedKeys: false, checks: [], mutations: [], holding: [] };
-  const pieces: Partial<WriteRequest>[] = [];
-  for (const some of divideBySize(checks, weighKey, sliceWorkMax)) pieces.push({ checks: some });
-  for (const some of divideBySize(holding, () => 1, sliceWorkMax)) pieces.push({ holding: some });
-  for (const some of divideBySize(mutations, weighMutation, sliceWorkMax)) pieces.push({ mutations: some });
-  const empty = WriteRequest.create();
-  for (const piece of [...pieces, rest]) {
-    const bytes = WriteRequest.encode({ ...empty, ...piece }).finish();
+  for (const piece of divideRequest({ ...request, keyspace: '', reservedKeys: false })) {
+    const bytes = WriteRequest.encode(piece).finish();
     hash.update(bytes);
-    yield weighCopy(bytes.length) + (piece.checks ?? piece.mutations ?? piece.holding ?? []).length;
+    yield weighCopy(bytes.length) + countElements(piece);
   }
   for (const message of messages) {
     const bytes = new BinaryWriter().bytes(NewMessage.encode(message).finish()).finish();
@@ -281,6 +274,26 @@ export function* toWriteHeader(request: WriteRequest, messages: readonly NewMess
     yield weighCopy(bytes.length);
   }
   return Buffer.concat([Buffer.of(idempotencyFormatVersion), hash.digest().subarray(0, idempotencyDigestBytes)]);
+}
+
+/** Returns requests whose encodings add up to that of the given one, in which the lists precede the other fields. */
+function divideRequest(request: WriteRequest): WriteRequest[] {
+  if (countElements(request) <= 1) return [request];
+  const { checks, holding, mutations } = request;
+  const empty = WriteRequest.create();
+  return [
+    ...Array.from(divideBySize(checks, weighKey, sliceWorkMax), (some) => ({ ...empty, checks: some })),
+    ...Array.from(
+      divideBySize(holding, () => 1, sliceWorkMax),
+      (some) => ({ ...empty, holding: some }),
+    ),
+    ...Array.from(divideBySize(mutations, weighMutation, sliceWorkMax), (some) => ({ ...empty, mutations: some })),
+    { ...request, checks: [], holding: [], mutations: [] },
+  ];
+}
+
+function countElements({ checks, holding, mutations }: WriteRequest): number {
+  return checks.length + holding.length + mutations.length;
 }
 
 function weighKey({ key }: { readonly key: Uint8Array }): number {

@@ -60,7 +60,7 @@ for (const [kind, request] of Object.entries(writes)) {
     const options = { deadline: Date.now() + 120_000 };
     const write = async (): Promise<void> => void t.ok((await caller.write(request, options)).applied);
     // Each pass that validates, groups or plans the keys makes a string of every key.
-    const most = await countPerTurn(Buffer.prototype, 'latin1Slice', write);
+    const most = await countPerTurn(Buffer.prototype as Buffer, 'latin1Slice', write);
     t.ok(most > 0 && most < keys.length, `${most} strings in one turn, for ${keys.length} keys`);
   });
 }

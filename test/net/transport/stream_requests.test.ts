@@ -70,9 +70,10 @@ function send({ client }: Call, bytes: number, fill = 0): void {
 
 /** Returns null if the call has been cancelled. */
 async function read({ server }: Call): Promise<Message | null> {
-  for (; !server.cancelled; await setImmediate()) {
+  while (!server.cancelled) {
     const message = server.read() as Message | null;
     if (message !== null) return message;
+    await setImmediate();
   }
   return null;
 }

@@ -233,7 +233,7 @@ export class Watch implements AsyncIterableIterator<readonly KeyChange[], undefi
     // Each part sends a message to its store. Whatever the others deliver meanwhile is dropped.
     void runSliced(
       this.core.runtime,
-      mapSliced([...this.#parts], (part) => void part.stop()),
+      mapSliced([...this.#parts], (part) => part.stop()),
       watchOpensPerIterationMax - 1,
     );
     this.#parts.clear();
