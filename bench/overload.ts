@@ -15,7 +15,7 @@ interface EntryPoint {
   readonly request?: Partial<LoadRequest>;
 }
 
-const loadNames = ['get', 'put', 'counter', 'atomic', 'transaction', 'hot-key'] as const;
+const loadNames = ['get', 'put', 'counter', 'atomic', 'transaction', 'collection', 'hot-key'] as const;
 type LoadName = (typeof loadNames)[number];
 
 const javaScript = {
@@ -26,6 +26,7 @@ const javaScript = {
     counter: ['counter', 2_048],
     atomic: ['atomic', 1_024],
     transaction: ['transfer', 1_024],
+    collection: ['set document', 512],
     'hot-key': ['update', 16],
   },
 } as const;

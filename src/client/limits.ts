@@ -113,9 +113,9 @@ export const redirectsMax = 3;
  * transfer the old leader responds sooner, and its response is better than a retry, because it is certain.
  */
 export const strandedOperationMs = 250;
-/** The interval of the search for unresponsive shards. An operation that two searches find is overdue. */
+/** How often a group commit that waits for its locks asks whether their shards are silent. */
 export const shardCheckMs = 100;
-/** A shard that is silent for this long is unresponsive. It is above a round trip between continents. */
+/** A shard that has not responded for this long, plus twice its latency, is silent. It is above a round trip between continents. */
 export const shardSilenceMs = 500;
 /** The rows that one ordered read of several keys retains. Its caller reads the remaining keys later. */
 export const orderedReadBytesMax: number = 4 * 1024 * 1024;

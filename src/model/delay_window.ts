@@ -5,6 +5,8 @@ export interface DelayWindowLimits {
   readonly targetMs: number;
   /** If given, the target is at least this multiple of the latency without load. */
   readonly baseFactor?: number;
+  /** If given, steps may take only this much longer than without load, because their queueing times add up. */
+  readonly stepQueueMs?: number;
   /** How often the window is adjusted, in milliseconds. */
   readonly intervalMs: number;
   /** The minimum window. This many operations in flight are never treated as a queue. */
@@ -40,6 +42,8 @@ export class DelayWindow {
   #delayMs = 0;
   /** The latency without load. Only a lightly loaded interval raises it, because a queue would too. */
   #baseMs: number | null = null;
+  /** The lowest mean latency of steps, since the window last was too small to cause a queue. */
+  #stepBaseMs = Infinity;
   #hasTimeout = false;
   /** Operations that started before this time are not measured. */
   #countedFromMs = -Infinity;
@@ -117,11 +121,14 @@ export class DelayWindow {
   }
 
   #decide(nowMs: number): void {
-    const { targetMs, baseFactor = 0, opsMin, opsMax, growthOps } = this.#limits;
+    const { targetMs, baseFactor = 0, stepQueueMs = Infinity, opsMin, opsMax, growthOps } = this.#limits;
     this.#delayMs = this.#steps > 0 ? this.#stepsMs / this.#steps : this.#fastestMs;
     const isBase = this.#opsPeak < opsMin || this.#fastestMs < (this.#baseMs ?? Infinity);
     if (isBase && !this.#hasTimeout) this.#baseMs = this.#fastestMs;
-    if (this.#delayMs > Math.max(targetMs, baseFactor * (this.#baseMs ?? 0))) {
+    const isSmall = Math.min(this.#opsMax, this.#opsPeak) <= opsMin;
+    if (this.#steps > 0 && (isSmall || this.#delayMs < this.#stepBaseMs)) this.#stepBaseMs = this.#delayMs;
+    const ownTargetMs = this.#steps > 0 ? Math.min(targetMs, this.#stepBaseMs + stepQueueMs) : targetMs;
+    if (this.#delayMs > Math.max(ownTargetMs, baseFactor * (this.#baseMs ?? 0))) {
       this.#shrink(nowMs);
       return;
     }

@@ -17,6 +17,14 @@ interface Transactional {
   ): Promise<void>;
 }
 
+interface User {
+  readonly id: number;
+  readonly email: string;
+  readonly team: number;
+}
+
+const userIndexes = { byEmail: { on: ['email'], unique: true }, byTeam: { on: ['team'] } } as const;
+
 /** The number of rows that one `list` operation reads. */
 export const listedRows = 2_000;
 
@@ -25,6 +33,7 @@ export class Operations {
   readonly #kv: Kv;
   /** The number of records that YCSB has inserted in addition to the preloaded ones. */
   #inserted = 0;
+  #users: Promise<{ set(document: User): Promise<unknown> }> | null = null;
 
   constructor(kv: Kv) {
     this.#kv = kv;
@@ -73,6 +82,11 @@ export class Operations {
           });
       case 'shared total':
         return (key) => kv.atomic().set(['row', key], record).sum(['total'], 1).commit();
+      case 'set document':
+        return async (id) => {
+          const users = await (this.#users ??= kv.collection<User>('users', { key: 'id', indexes: userIndexes }));
+          return users.set({ id, email: `${id}@example.com`, team: id % 100, ...record });
+        };
       case 'transfer':
         return (from) => this.#transferInTransaction(chooseAccounts(from, request.keys));
       case 'transfer with atomic':

@@ -83,6 +83,7 @@ export function toBatchContext(
   core: ClientCore,
   options: ReadOptions & WaitOptions,
   lane: Lane = 'queued',
+  onLockedKey?: WaitOptions['onLockedKey'],
 ): BatchContext {
   return {
     core,
@@ -91,6 +92,8 @@ export function toBatchContext(
     deadlineMs: computeDeadlineMs(toTimeLimits(core, options), core.runtime),
     signal: options.signal,
     onSilentShard: options.onSilentShard,
+    onLockedKey,
     lane,
+    call: undefined,
   };
 }

@@ -16,6 +16,7 @@ import { PlacementClient, type PlacementOptions, type Routes } from './connectio
 import { Router } from './router/router.js';
 import type { RouterLimits, RouterPort, RouterStats } from './router/router_port.js';
 import type { CachedShard } from './router/shard_cache.js';
+import type { Health } from './router/shard_health.js';
 import { divideByCache, divideByFetching, hasAllRoutes, type SpanPart } from './router/span_parts.js';
 import { computeDeadlineMs, type OperationOptions, type WaitLimits } from './arguments.js';
 import { Signals, unlessAborted } from './abort_signals.js';
@@ -270,6 +271,11 @@ export class ClientCore implements RouterPort, TransactionPort {
     return this.#router.unresponsiveShards();
   }
 
+  /** Returns the health of the cached shard of a key. */
+  judgeShard(userKey: Buffer): Health {
+    return this.#router.health.judgeShard(this.findShard(userKey)?.shardId ?? 0);
+  }
+
   /** See OwnStore. */
   getNow(userKey: Buffer): Buffer | null | undefined {
     return this.#ownStore?.getNow(this.keyspace.keyspaceId, userKey);
@@ -293,6 +299,7 @@ export class ClientCore implements RouterPort, TransactionPort {
     this.followCaller(operation, options);
     if (operation.done) return;
     operation.lane = options.lane ?? 'queued';
+    operation.call = options.call ?? operation;
     this.#router.submit(operation, this.isStartingRefusableCall);
     this.#armTimer();
   }
@@ -319,7 +326,8 @@ export class ClientCore implements RouterPort, TransactionPort {
   }
 
   /** Makes the operation wait as its caller wants, and aborts it when the signal fires. */
-  followCaller(operation: Operation, { signal, onSilentShard = 'wait' }: WaitOptions): void {
+  followCaller(operation: Operation, { signal, onSilentShard = 'wait', onLockedKey = 'wait' }: WaitOptions): void {
+    operation.onLockedKey = onLockedKey;
     operation.onSilentShard = onSilentShard;
     if (signal === undefined) return;
     if (signal.aborted) {

@@ -64,14 +64,17 @@ function parseKeys(keys: readonly KeyLike[], max: number): Buffer[] {
   return keys.map((key) => check.validateKey(key));
 }
 
-function declareGetEntries(lane: Lane): Call<readonly KeyLike[], ReadOptions, readonly Buffer[], Promise<Entries>> {
+function declareGetEntries(
+  lane: Lane,
+  onLockedKey: 'wait' | 'fail' = 'wait',
+): Call<readonly KeyLike[], ReadOptions, readonly Buffer[], Promise<Entries>> {
   return {
     optionNames: check.readOptionNames,
     isRefusable: lane !== 'direct',
     describe: (keys) => ({ operation: 'getMany', keys }),
     parse: (keys) => parseKeys(keys, batchKeysMax),
     run: async ({ core }, keys, options) => {
-      const context = toBatchContext(core, options, lane);
+      const context = toBatchContext(core, options, lane, onLockedKey);
       const distinct = new Map(keys.map((key) => [toMapKey(key), key]));
       const items = [...distinct.values()].map((key) => toBatchItem(core, key, key));
       const found = new Map<string, DecodedRow>();
@@ -83,7 +86,7 @@ function declareGetEntries(lane: Lane): Call<readonly KeyLike[], ReadOptions, re
 
 export const getEntriesCall = declareGetEntries('queued');
 export const urgentGetEntriesCall = declareGetEntries('direct');
-export const getEntriesUnlessLockedCall = declareGetEntries('noWait');
+export const getEntriesUnlessLockedCall = declareGetEntries('queued', 'fail');
 
 /** The caller must not change the keys meanwhile, because they are not copied. */
 export const getInOrderCall: Call<readonly Buffer[], OperationOptions, readonly Buffer[], Promise<Entries>> = {
@@ -153,7 +156,7 @@ function declareScan(locks: LockHandling): Call<ScanOptions, ScanOptions, KeyBou
         pageSize: check.validatePositiveInteger(options.pageSize ?? scanRowsDefault, 'pageSize', scanRowsMax),
         consistency: locks === 'ignore' ? consistencyStale : check.parseConsistency(options),
         prefersLeader: locks === 'ignore',
-        lane: locks === 'fail' ? 'noWait' : 'queued',
+        onLockedKey: locks === 'fail' ? 'fail' : 'wait',
         maxStalenessMs: check.parseMaxStaleness(options),
         time: toTimeLimits(core, options),
         signal: options.signal,

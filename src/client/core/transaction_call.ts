@@ -40,6 +40,7 @@ export const transactionCall: Call<Body, TransactionCallOptions, Parsed, Promise
   run: async ({ core, transactions }, { body, keys, after }, options) => {
     const { checked } = options;
     const context = toBatchContext(core, options);
+    context.call = { isAdmitted: false };
     const run = (): Promise<Committed<unknown>> =>
       transactions.run({
         body,

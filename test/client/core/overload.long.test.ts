@@ -14,6 +14,7 @@ import type { Operation } from '../../../src/client/core/router/operation.js';
 import { noKeys, WriteOperation } from '../../../src/client/core/router/operation.js';
 import { Router } from '../../../src/client/core/router/router.js';
 import { ShardCache } from '../../../src/client/core/router/shard_cache.js';
+import { ShardHealth } from '../../../src/client/core/router/shard_health.js';
 import { must } from '../../../src/base/assert.js';
 import { serverIsBusy } from '../../../src/model/wire_errors.js';
 import { Keyspace, Partitioning, ReplicaRole, ShardRoute } from '../../../src/gen/skerry/v1/meta.js';
@@ -495,7 +496,7 @@ t.test('temporarily rejected operations succeed once the store recovers', async 
 
 t.test('a possibly applied write is sent even without retry budget, to learn its outcome', async (t) => {
   const limits = { inFlightOps: 10, inFlightBytes: 1e9, waitingBytes: 1e9 };
-  const flow = new FlowControl<Operation>(idleHost, new ShardCache(1), limits, {
+  const flow = new FlowControl<Operation>(idleHost, new ShardCache(1), new ShardHealth(), limits, {
     nowMs: () => 0,
     nextTurn: (fn) => fn(),
   });

@@ -1,5 +1,7 @@
 import { FlowControl } from '../../../src/client/core/load/flow_control.js';
-import type { FlowLimits, FlowRequest } from '../../../src/client/core/load/flow_request.js';
+import type { FlowLimits } from '../../../src/client/core/load/flow_host.js';
+import type { FlowRequest } from '../../../src/client/core/load/shard_queue.js';
+import { ShardHealth } from '../../../src/client/core/router/shard_health.js';
 
 export interface Request extends FlowRequest<Request> {
   hasBegun: boolean;
@@ -39,6 +41,7 @@ export class FlowWorld {
         expire: (request) => end(request, 'expired'),
       },
       { countShards: () => shards, countLeaderStores: () => shards, findLeaderStore: (shardId) => shardId },
+      new ShardHealth(),
       { inFlightOps: 4_096, inFlightBytes: Infinity, waitingBytes: Infinity, ...limits },
       { nowMs: () => this.nowMs, nextTurn: (run) => this.#deferred.push(run) },
     );
@@ -46,6 +49,7 @@ export class FlowWorld {
 
   createRequest(timeoutMs: number, fields: Partial<Request> = {}): Request {
     return {
+      call: { isAdmitted: false },
       bytes: 1,
       lane: 'queued',
       isWrite: true,
@@ -60,6 +64,7 @@ export class FlowWorld {
       storeId: 0,
       writtenMs: this.nowMs,
       reject: () => undefined,
+      spansShards: false,
       queue: null,
       hasSlot: false,
       queuePrevious: null,

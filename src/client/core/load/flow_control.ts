@@ -1,22 +1,20 @@
 import { must } from '../../../base/assert.js';
-import type { Runtime } from '../../../base/runtime.js';
 import { isOverloadLimit } from '../../../model/overload_limits.js';
-import { heldPerFreeMax, inFlightOpsMin, sendTimeMsMin, serviceTargetMs } from '../../limits.js';
-import { waitingOpBytes, waitingOpsMin } from '../../limits.js';
-import type { FlowHost, FlowLimits, FlowRequest, ShardLeaders } from './flow_request.js';
+import * as limits from '../../limits.js';
+import type { Clock, FlowHost, FlowLimits, HealthRecord, ShardLeaders } from './flow_host.js';
 import { LoadShedder } from './load_shedder.js';
 import { OverloadBudgets, type OverloadRejection } from './overload_budget.js';
 import { overloadedError } from './overloaded_error.js';
 import { Rotation } from './rotation.js';
 import { Saturation } from './saturation.js';
 import { ServiceTime } from './service_time.js';
-import type { ShardQueue } from './shard_queue.js';
-import { ShardQueues } from './shard_queues.js';
+import type { FlowRequest, ShardQueue } from './shard_queue.js';
+import { type QueueKind, ShardQueues } from './shard_queues.js';
 import type { StoreWindow } from './store_window.js';
 
-/** A request needs a slot at a shard's leader or replicas, its turn at a key, or a slot for its own steps. */
-type Need = 'leader' | 'replica' | 'key' | 'steps';
 type Verdict = 'start' | 'wait' | 'refuse';
+/** A `divided` request is replaced by its parts. One that times out is `unanswered` or `unsent`. */
+type AttemptOutcome = 'served' | 'divided' | 'unanswered' | 'unsent' | OverloadRejection;
 
 /**
  * Owns the slots, queues and retry budgets of a client, and keeps it doing useful work under overload.
@@ -25,6 +23,8 @@ type Verdict = 'start' | 'wait' | 'refuse';
  *          │           ├─ wait ─▶ next() ──────────▶
  *          └───────────┴─ refuse
  *
+ * - A call is admitted when its first request starts. Its requests are never refused after that. It holds no
+ *   slot between them, so a callback can await other calls.
  * - A request keeps its slot between attempts, so retries go first. It has none while it waits for a key.
  * - The shards of a store take turns while its window has capacity. A shard below an equal share of that window
  *   need not wait for it, because others may never free it.
@@ -43,39 +43,34 @@ export class FlowControl<T extends FlowRequest<T>> {
   /** The requests in flight of transactions that have had their first response, or are committing. */
   #continued = 0;
   readonly #host: FlowHost<T>;
-  readonly #limits: FlowLimits;
-  readonly #runtime: Pick<Runtime, 'nowMs' | 'nextTurn'>;
+  readonly #options: FlowLimits;
+  readonly #runtime: Clock;
   readonly #queues: ShardQueues<T>;
   readonly #saturation: Saturation<T>;
   /** Sheds for all stores together. */
   readonly #shedder: LoadShedder;
-  readonly #reads = new ServiceTime();
-  readonly #writes = new ServiceTime();
-  readonly #budgets = new OverloadBudgets();
+  /** Stores limit and serve reads and writes separately. */
+  readonly #reads = { time: new ServiceTime(), budgets: new OverloadBudgets() };
+  readonly #writes = { time: new ServiceTime(), budgets: new OverloadBudgets() };
   readonly #backlogged = new Rotation<StoreWindow<ShardQueue<T>>>();
   /** The queues that may have fallen below their share. */
   readonly #changed: ShardQueue<T>[] = [];
   #longest: ShardQueue<T>;
 
-  constructor(
-    host: FlowHost<T>,
-    leaders: ShardLeaders,
-    limits: FlowLimits,
-    runtime: Pick<Runtime, 'nowMs' | 'nextTurn'>,
-  ) {
+  constructor(host: FlowHost<T>, leaders: ShardLeaders, health: HealthRecord, options: FlowLimits, runtime: Clock) {
     this.#host = host;
-    this.#limits = limits;
+    this.#options = options;
     this.#runtime = runtime;
-    this.#freeSlots = limits.inFlightOps;
-    this.#queues = new ShardQueues(leaders, runtime, limits.inFlightOps);
+    this.#freeSlots = options.inFlightOps;
+    this.#queues = new ShardQueues(leaders, health, runtime, options.inFlightOps);
     this.#saturation = new Saturation(this.#queues, leaders);
-    this.#shedder = new LoadShedder(runtime, waitingOpsMin);
+    this.#shedder = new LoadShedder(runtime, limits.waitingOpsMin);
     this.#longest = this.#queues.unrouted;
   }
 
   /** Whether a new call may begin, whatever its keys are. If not, refuseCall() must follow. */
   admitCall(timeoutMs: number): boolean {
-    if (this.#limits.shedLoad === false || this.waiting === 0) return true;
+    if (this.#options.shedLoad === false || this.waiting === 0) return true;
     const saturation = this.#saturation;
     if (saturation.hasExcessiveRefusals) return false;
     saturation.recordArrival(this.#isExhausted, this.#runtime);
@@ -88,25 +83,33 @@ export class FlowControl<T extends FlowRequest<T>> {
     this.#shedder.refuse(reject);
   }
 
-  /** Gives the request what it needs, queues it for next(), or drops it. `shardId` is 0 without a route. */
-  admit(request: T, need: Need, shardId: number, moreShardIds?: readonly number[]): Verdict {
+  /**
+   * Gives the request what it needs, queues it for next(), or drops it. `steps` is a slot outside the windows, for
+   * a commit that sends requests of its own. `shardId` is 0 without a route.
+   */
+  admit(request: T, need: QueueKind | 'steps', shardId: number, otherShardIds?: readonly number[]): Verdict {
     const queues = this.#queues;
     const isNew = request.queue === null && !request.hasBegun;
-    if (need === 'key') return this.#wait(request, queues.findForKeys(shardId), isNew);
+    if (isNew) request.spansShards = otherShardIds !== undefined && otherShardIds.length > 0;
+    if (need === 'key') return this.#wait(request, queues.find(shardId, need), isNew);
     if (need === 'steps') {
       if (request.lane === 'queued') request.queue?.store.shedder?.recordServed();
       return this.#occupy(request, queues.suspended);
     }
     if (request.isBackground || (shardId === 0 && request.hasSlot)) return 'start';
-    let queue = shardId === 0 ? queues.unrouted : queues.find(shardId, need === 'replica');
-    if (shardId !== 0 && moreShardIds !== undefined && !request.skipsQueues) {
-      queue = this.#chooseQueue(request, queue, moreShardIds, need === 'replica');
+    let queue = shardId === 0 ? queues.unrouted : queues.find(shardId, need);
+    if (shardId !== 0 && otherShardIds !== undefined && !request.skipsQueues) {
+      queue = this.#chooseQueue(request, queue, otherShardIds, need);
     }
-    if (request.hasSlot && request.queue === queue) return 'start';
-    const isRetry = request.maybeApplied || (request.hasSlot && request.hasBegun);
-    this.#leave(request);
-    const mayStart = isRetry || request.skipsQueues || (queue.waiting === 0 && this.#hasCapacity(queue, request));
-    return mayStart ? this.#occupy(request, queue) : this.#wait(request, queue, isNew);
+    if (!request.hasSlot || request.queue !== queue) {
+      const isRetry = request.maybeApplied || (request.hasSlot && request.hasBegun);
+      this.#leave(request);
+      const mayStart = isRetry || request.skipsQueues || (queue.waiting === 0 && this.#hasCapacity(queue, request));
+      if (!mayStart) return this.#wait(request, queue, isNew);
+      this.#occupy(request, queue);
+    }
+    if (shardId !== 0) request.call.isAdmitted = true;
+    return 'start';
   }
 
   /** Frees the request's slot or position. `completed` means that it has a result without an attempt of its own. */
@@ -147,55 +150,53 @@ export class FlowControl<T extends FlowRequest<T>> {
    * write that may have been applied is always sent, because only a response can resolve its outcome.
    */
   admitAttempt(request: T, storeId: number, nowMs: number): OverloadRejection | null {
-    const budget = this.#budgets.find(storeId, request.isWrite, nowMs);
-    if (budget === undefined) return null;
-    if (!request.maybeApplied && !budget.mayTry(nowMs)) return budget.last;
-    budget.recordAttempt();
-    return null;
+    return (request.isWrite ? this.#writes : this.#reads).budgets.tryAttempt(storeId, request.maybeApplied, nowMs);
   }
 
   /** Fails the request and returns true if it has less time left than a response takes. */
   expireIfLate(request: T, nowMs: number): boolean {
     const leftMs = request.deadlineMs - nowMs;
-    const neededMs = Math.max(sendTimeMsMin, (request.isWrite ? this.#writes : this.#reads).fastestMs(nowMs));
+    const { time } = request.isWrite ? this.#writes : this.#reads;
+    const neededMs = Math.max(limits.sendTimeMsMin, time.fastestMs(nowMs));
     if (leftMs >= neededMs) return false;
     this.#findShedder(request.queue)?.recordDropped();
     this.#host.expire(request, leftMs, neededMs);
     return true;
   }
 
-  /** A request that times out is `unanswered` or `unsent`. The former counts as a latency sample. */
-  finishAttempt(request: T, outcome: 'served' | 'unanswered' | 'unsent' | OverloadRejection, nowMs: number): void {
+  /** The request keeps its slot. A missing response counts as a latency sample. */
+  finishAttempt(request: T, outcome: AttemptOutcome, nowMs: number): void {
     const { queue, storeId, isWrite, writtenMs } = request;
+    const { time, budgets } = isWrite ? this.#writes : this.#reads;
     if (typeof outcome === 'object') {
-      if (isOverloadLimit(outcome.limit)) this.#budgets.recordRejection(storeId, isWrite, outcome, nowMs);
+      if (isOverloadLimit(outcome.limit)) budgets.recordRejection(storeId, outcome, nowMs);
       return;
     }
     if (queue === null) return;
     const { window } = queue.store;
+    if (outcome === 'served' || outcome === 'divided') this.#recordCompleted(request, nowMs);
+    if (outcome === 'divided') return;
     if (outcome !== 'served') {
       this.#findShedder(queue)?.recordDropped();
-      if (outcome === 'unanswered' && nowMs - writtenMs > serviceTargetMs) window.observeTimeout(writtenMs, nowMs);
+      if (outcome === 'unanswered' && nowMs - writtenMs > limits.serviceTargetMs)
+        window.observeTimeout(writtenMs, nowMs);
       return;
     }
-    queue.recordResponse();
-    queue.store.recordResponse();
-    this.#recordCompleted(request, nowMs);
-    const hasTransactions = this.#continued > inFlightOpsMin;
+    const hasTransactions = this.#continued > limits.inFlightOpsMin;
     // The quick reads with which transactions begin would hide the queue of their commits at the stores.
     const hidesCommits = hasTransactions && request.lane === 'queued' && !isWrite;
     if (!hidesCommits) window.observe(writtenMs, nowMs, hasTransactions);
-    (isWrite ? this.#writes : this.#reads).observe(nowMs - writtenMs, nowMs);
-    this.#budgets.find(storeId, isWrite, nowMs)?.recordServed();
+    time.observe(nowMs - writtenMs, nowMs);
+    budgets.recordServed(storeId);
   }
 
   /**
    * A request for several shards waits for the busiest one that is full, because its parts or steps will not
    * wait. Once it has had its turn, it waits again only for a much busier one.
    */
-  #chooseQueue(request: T, own: ShardQueue<T>, moreShardIds: readonly number[], usesReplica: boolean): ShardQueue<T> {
+  #chooseQueue(request: T, own: ShardQueue<T>, otherShardIds: readonly number[], kind: QueueKind): ShardQueue<T> {
     const all = new Set([own]);
-    for (const shardId of moreShardIds) all.add(this.#queues.find(shardId, usesReplica));
+    for (const shardId of otherShardIds) all.add(this.#queues.find(shardId, kind));
     const held = request.hasSlot && request.queue !== null && all.has(request.queue) ? request.queue : null;
     let chosen = held ?? own;
     let inFlightMin = held === null ? 0 : 2 * held.inFlight;
@@ -208,22 +209,22 @@ export class FlowControl<T extends FlowRequest<T>> {
   }
 
   get #isExhausted(): boolean {
-    return this.#freeSlots <= 0 || this.#inFlightBytes >= this.#limits.inFlightBytes;
+    return this.#freeSlots <= 0 || this.#inFlightBytes >= this.#options.inFlightBytes;
   }
 
   /** Whether the request could take a slot of this queue, if it were the first to wait there. */
   #hasCapacity(queue: ShardQueue<T>, request: T): boolean {
     if (this.#isExhausted) return false;
     const { store } = queue;
-    const heldOpsMax = heldPerFreeMax * this.#freeSlots;
+    const heldOpsMax = limits.heldPerFreeMax * this.#freeSlots;
     const opsMax = Math.min(store.window.opsMax, heldOpsMax);
     const shards = store.activeShards + (queue.isActive ? 0 : 1);
     // Only an attempt can tell whether a shard without a known leader is available.
     const isProbe = store === this.#queues.unavailable && queue.inFlight === 0 && store.window.ops < heldOpsMax;
     if (store.window.ops >= opsMax && (queue.inFlight + 1) * shards > opsMax && !isProbe) return false;
     // The first request of a shard may exceed the free bytes, or a large one would wait for other shards.
-    const leftBytes = this.#limits.inFlightBytes - this.#inFlightBytes - request.bytes;
-    const hasBytes = queue.inFlight === 0 || queue.inFlightBytes + request.bytes <= heldPerFreeMax * leftBytes;
+    const leftBytes = this.#options.inFlightBytes - this.#inFlightBytes - request.bytes;
+    const hasBytes = queue.inFlight === 0 || queue.inFlightBytes + request.bytes <= limits.heldPerFreeMax * leftBytes;
     return hasBytes && !this.#host.lacksSequence(request, queue.shardId);
   }
 
@@ -258,7 +259,7 @@ export class FlowControl<T extends FlowRequest<T>> {
   #count({ lane, bytes, hasSlot }: T, change: 1 | -1): void {
     if (!hasSlot) {
       this.waiting += change;
-      this.#waitingBytes += change * (bytes + waitingOpBytes);
+      this.#waitingBytes += change * (bytes + limits.waitingOpBytes);
       return;
     }
     this.inFlight += change;
@@ -292,7 +293,7 @@ export class FlowControl<T extends FlowRequest<T>> {
 
   /** A queue that cannot use its turn is scheduled again when it changes, or by the next tick. */
   #nextOfStore(store: StoreWindow<ShardQueue<T>>, kind: 'continued' | 'all'): T | null {
-    if (!store.window.hasCapacity || store.window.ops >= heldPerFreeMax * this.#freeSlots) return null;
+    if (!store.window.hasCapacity || store.window.ops >= limits.heldPerFreeMax * this.#freeSlots) return null;
     const queues = kind === 'all' ? store.turns.all : store.turns.continued;
     for (let queue = queues.current; queue !== undefined; queue = queues.current) {
       const { first } = queue;
@@ -318,15 +319,19 @@ export class FlowControl<T extends FlowRequest<T>> {
     if (queue.waiting > 0 && queue.keyShedder === null && this.#changed.at(-1) !== queue) this.#changed.push(queue);
   }
 
-  /** Drops the newest requests of the longest queue if that is much longer than this one, or else `newest`. */
+  /** Drops the newest requests of a backlog that is much larger than that of `newest`, or else `newest`. */
   #boundMemory(newest: T, queue: ShardQueue<T>): Verdict {
     for (;;) {
       const limit = this.#findExceededLimit(!this.#host.waitsForRange(newest));
       if (limit === null) return 'wait';
-      const other = this.#longest.waitingBytes > 2 * queue.waitingBytes ? this.#longest.last : null;
-      const victim = other !== null && this.#host.mayDrop(other) ? other : newest;
+      // Requests for several shards may be waiting here only because another of their shards looks idle.
+      const ownBytes = queue.waitingBytes - (newest.spansShards ? 0 : queue.spanningBytes);
+      const other = this.#longest.waitingBytes > 2 * ownBytes ? this.#longest : null;
+      const last = other === queue ? queue.findLastSpanning() : (other?.last ?? null);
+      const victim = last !== null && isUnadmitted(last) && this.#host.mayDrop(last) ? last : newest;
+      if (!isUnadmitted(victim)) return 'wait';
       this.#findShedder(victim.queue)?.recordDropped();
-      this.#runtime.nextTurn(() => victim.reject(overloadedError(limit)));
+      this.#runtime.nextTurn(victim.reject.bind(null, overloadedError(limit)));
       this.#host.drop(victim);
       if (victim === newest) return 'refuse';
     }
@@ -337,9 +342,9 @@ export class FlowControl<T extends FlowRequest<T>> {
    * slots. Programs count on the sum of the limits, although a single shard or key cannot use all slots.
    */
   #findExceededLimit(mayBorrow: boolean): 'waitingOpsMax' | 'waitingBytesMax' | null {
-    const { waitingOps = Infinity, waitingBytes, inFlightBytes } = this.#limits;
+    const { waitingOps = Infinity, waitingBytes, inFlightBytes } = this.#options;
     const meanBytes = this.#waitingBytes / this.waiting;
-    const fitting = Math.floor((inFlightBytes - this.#inFlightBytes) / Math.max(1, meanBytes - waitingOpBytes));
+    const fitting = Math.floor((inFlightBytes - this.#inFlightBytes) / Math.max(1, meanBytes - limits.waitingOpBytes));
     const waiting = this.waiting - (mayBorrow ? Math.max(0, Math.min(this.#freeSlots, fitting)) : 0);
     if (waiting > waitingOps) return 'waitingOpsMax';
     return waiting > 1 && Math.round(waiting * meanBytes) > waitingBytes ? 'waitingBytesMax' : null;
@@ -347,7 +352,7 @@ export class FlowControl<T extends FlowRequest<T>> {
 
   /** Records that a new request has joined this queue. Returns the shedder that refuses it, or null. */
   #findRefusing(request: T, queue: ShardQueue<T>): LoadShedder | null {
-    const mayRefuse = request.isRefusable && request.lane === 'queued' && this.#joinsBacklog(request, queue);
+    const mayRefuse = request.isRefusable && isUnadmitted(request) && this.#joinsBacklog(request, queue);
     const shedder = this.#findShedder(queue);
     if (shedder === null) return null;
     const { store, keyShedder, waiting } = queue;
@@ -369,14 +374,14 @@ export class FlowControl<T extends FlowRequest<T>> {
 
   /** The keys of a shard share a shedder, but the backlog of one key does not delay the writes of another. */
   #joinsBacklog(request: T, { keyShedder, shardId }: ShardQueue<T>): boolean {
-    if (keyShedder === null || shardId === 0 || this.#queues.find(shardId, false).waiting > 0) return true;
+    if (keyShedder === null || shardId === 0 || this.#queues.find(shardId, 'leader').waiting > 0) return true;
     return this.#host.waitsForRange(request) || this.#host.waitsBehindMany(request);
   }
 
   /** Returns true if an overloaded queue has dropped the request, because it has waited for too long. */
   #dropIfStale(request: T, queue: ShardQueue<T>, nowMs: number): boolean {
-    const { lane, queuedMs, deadlineMs } = request;
-    const shedder = lane === 'queued' ? this.#findShedder(queue) : null;
+    const { queuedMs, deadlineMs } = request;
+    const shedder = isUnadmitted(request) ? this.#findShedder(queue) : null;
     if (shedder === null || (shedder === queue.store.shedder && isShort(queue))) return false;
     const own = queue.keyShedder === null ? queue.store : queue;
     const waiting = shedder === this.#shedder ? this.#saturation.countWaiting() : own.waiting;
@@ -389,17 +394,21 @@ export class FlowControl<T extends FlowRequest<T>> {
   }
 
   #findShedder(queue: ShardQueue<T> | null): LoadShedder | null {
-    if (queue === null || this.#limits.shedLoad === false) return null;
+    if (queue === null || this.#options.shedLoad === false) return null;
     const own = queue.keyShedder ?? queue.store.shedder;
     return own !== null && this.#saturation.covers(queue) ? this.#shedder : own;
   }
 
-  /** The later requests of a call that has begun do not count. */
-  #recordCompleted({ lane, isBackground, queue }: T, nowMs: number): void {
-    if (lane !== 'queued' || isBackground) return;
+  /** The shedders measure how fast calls can begin, so parts and the later steps of a call do not count. */
+  #recordCompleted({ lane, isBackground, skipsQueues, queue }: T, nowMs: number): void {
+    if (lane !== 'queued' || isBackground || skipsQueues) return;
     this.#shedder.recordServed(nowMs);
     (queue?.keyShedder ?? queue?.store.shedder)?.recordServed(nowMs);
   }
+}
+
+function isUnadmitted<T extends FlowRequest<T>>({ lane, call }: T): boolean {
+  return lane === 'queued' && !call.isAdmitted;
 }
 
 /** Shards take turns, so a queue below half the average length does not wait for its store's backlog. */

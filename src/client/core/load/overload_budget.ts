@@ -8,67 +8,36 @@ export interface OverloadRejection {
 }
 
 /**
- * A token bucket that limits the attempts at an overloaded store in proportion to its successes, so that
+ * Token buckets that limit the attempts at each overloaded store in proportion to its successes, so that
  * rejecting requests remains a bounded share of its work.
  *
- * Each attempt takes one token, and each success returns two. The bucket also refills slowly over time, for a
+ * Each attempt takes one token, and each success returns two. A bucket also refills slowly over time, for a
  * store that serves nothing. Without a token, an operation backs off as if the store had rejected it.
  */
-export class OverloadBudget {
-  #tries: number = overloadTriesMax;
-  #refilledMs: number;
-  last: OverloadRejection;
-  #rejectedAtMs: number;
-
-  constructor(first: OverloadRejection, nowMs: number) {
-    this.last = first;
-    this.#refilledMs = nowMs;
-    this.#rejectedAtMs = nowMs;
-  }
-
-  recordAttempt(): void {
-    this.#tries = Math.max(0, this.#tries - 1);
-  }
-
-  recordServed(): void {
-    this.#tries = Math.min(overloadTriesMax, this.#tries + 2);
-  }
-
-  recordRejection(rejection: OverloadRejection, nowMs: number): void {
-    this.last = rejection;
-    this.#rejectedAtMs = nowMs;
-  }
-
-  /** Whether the last rejection is so old that the store counts as healthy again. */
-  hasExpired(nowMs: number): boolean {
-    return nowMs - this.#rejectedAtMs >= overloadMemoryMs;
-  }
-
-  mayTry(nowMs: number): boolean {
-    assert(nowMs >= this.#refilledMs, 'time does not go back');
-    const added = ((nowMs - this.#refilledMs) * overloadTriesPerSecond) / 1000;
-    this.#tries = Math.min(overloadTriesMax, this.#tries + added);
-    this.#refilledMs = nowMs;
-    return this.#tries >= 1;
-  }
-}
-
-/** The budgets of recently overloaded stores. Stores limit reads and writes separately, so each has its own. */
 export class OverloadBudgets {
-  readonly #reads = new Map<number, OverloadBudget>();
-  readonly #writes = new Map<number, OverloadBudget>();
+  readonly #buckets = new Map<number, { tries: number; refilledMs: number; last: OverloadRejection; lastMs: number }>();
 
-  find(storeId: number, isWrite: boolean, nowMs: number): OverloadBudget | undefined {
-    const budgets = isWrite ? this.#writes : this.#reads;
-    const budget = budgets.get(storeId);
-    if (budget === undefined || !budget.hasExpired(nowMs)) return budget;
-    budgets.delete(storeId);
-    return undefined;
+  /** Takes a token and returns null, or else returns the store's last rejection. A required attempt needs none. */
+  tryAttempt(storeId: number, isRequired: boolean, nowMs: number): OverloadRejection | null {
+    const bucket = this.#buckets.get(storeId);
+    if (bucket === undefined) return null;
+    assert(nowMs >= bucket.refilledMs, 'time does not go back');
+    const added = ((nowMs - bucket.refilledMs) * overloadTriesPerSecond) / 1000;
+    bucket.tries = Math.min(overloadTriesMax, bucket.tries + added);
+    bucket.refilledMs = nowMs;
+    if (nowMs - bucket.lastMs >= overloadMemoryMs) this.#buckets.delete(storeId);
+    else if (bucket.tries < 1 && !isRequired) return bucket.last;
+    bucket.tries = Math.max(0, bucket.tries - 1);
+    return null;
   }
 
-  recordRejection(storeId: number, isWrite: boolean, rejection: OverloadRejection, nowMs: number): void {
-    const budget = this.find(storeId, isWrite, nowMs);
-    if (budget !== undefined) budget.recordRejection(rejection, nowMs);
-    else (isWrite ? this.#writes : this.#reads).set(storeId, new OverloadBudget(rejection, nowMs));
+  recordServed(storeId: number): void {
+    const bucket = this.#buckets.get(storeId);
+    if (bucket !== undefined) bucket.tries = Math.min(overloadTriesMax, bucket.tries + 2);
+  }
+
+  recordRejection(storeId: number, last: OverloadRejection, nowMs: number): void {
+    const { tries = overloadTriesMax, refilledMs = nowMs } = this.#buckets.get(storeId) ?? {};
+    this.#buckets.set(storeId, { tries, refilledMs, last, lastMs: nowMs });
   }
 }

@@ -1,6 +1,6 @@
 import { inFlightOpsMin, overloadGapMs } from '../../limits.js';
-import type { ShardLeaders } from './flow_request.js';
-import type { Queued, ShardQueue } from './shard_queue.js';
+import type { Clock, ShardLeaders } from './flow_host.js';
+import type { FlowRequest, ShardQueue } from './shard_queue.js';
 import type { ShardQueues } from './shard_queues.js';
 
 /** The client is saturated only if this share of the shards, or more than a window holds, have a backlog. */
@@ -16,7 +16,7 @@ const refusalsPerTurn = { count: 2_048, durationMs: 250 } as const;
  * Tells when the process or the whole cluster is saturated, so that the backlogs of all stores count as one.
  * Stalled shards and a few hot keys count only if refusing their calls saturates the process.
  */
-export class Saturation<T extends Queued<T>> {
+export class Saturation<T extends FlowRequest<T>> {
   readonly #queues: ShardQueues<T>;
   readonly #leaders: ShardLeaders;
   /** When the client was last found saturated, or null if that was more than overloadGapMs ago. */
@@ -43,13 +43,14 @@ export class Saturation<T extends Queued<T>> {
   }
 
   countWaiting(): number {
-    let waiting = this.#queues.replicas.waiting + (this.#keysAtMs === null ? 0 : this.#queues.keyWaiters);
-    for (const store of this.#queues.stores) if (!store.isStalled) waiting += store.waiting;
+    const { replicas, unlimited, stalledKeyWaiters, stores } = this.#queues;
+    let waiting = replicas.waiting + (this.#keysAtMs === null ? 0 : Math.max(0, unlimited.waiting - stalledKeyWaiters));
+    for (const store of stores.values()) if (!store.isStalled) waiting += store.waiting;
     return waiting;
   }
 
   /** A busy process empties its queues whenever it reads responses, so a sweep may never see the backlog. */
-  recordArrival(isExhausted: boolean, clock: { nowMs(): number }): void {
+  recordArrival(isExhausted: boolean, clock: Clock): void {
     if (++this.#arrivals % arrivalsPerCheck === 0 && this.#wouldAllWait(isExhausted)) this.atMs = clock.nowMs();
   }
 
@@ -79,7 +80,7 @@ export class Saturation<T extends Queued<T>> {
 
   /** Whether any call would wait, because no slot is free or most stores have a backlog. */
   #wouldAllWait(isExhausted: boolean): boolean {
-    const backlogged = this.#queues.stores.filter((store) => store.waiting > 0 && !store.isStalled);
+    const backlogged = [...this.#queues.stores.values()].filter((store) => store.waiting > 0 && !store.isStalled);
     if (backlogged.length === 0) return false;
     // A few hot shards leave the others their shares of the windows.
     const busyShards = backlogged.reduce((sum, store) => sum + store.backloggedShards, 0);

@@ -1,18 +1,20 @@
-import type { Runtime } from '../../../base/runtime.js';
 import { inFlightOpsInitial, waitingOpsMin } from '../../limits.js';
-import type { ShardLeaders } from './flow_request.js';
+import type { Clock, HealthRecord, ShardLeaders } from './flow_host.js';
 import { LoadShedder } from './load_shedder.js';
-import { type Queued, ShardQueue } from './shard_queue.js';
+import { type FlowRequest, ShardQueue } from './shard_queue.js';
 import { StoreWindow } from './store_window.js';
 
 /** An idle queue is kept for this many sweeps, so that a shard with occasional calls needs no new ones. */
 const idleSweepsMax = 50;
 
+/** Requests wait for a slot at a shard's leader or at its replicas, or for an earlier write or lock of a key. */
+export type QueueKind = 'leader' | 'replica' | 'key';
+
 /**
  * Creates the queues of the active shards, and assigns each to a window. A shard has up to three, because
  * its leader, its other replicas and a key can each hold up requests that the others do not.
  */
-export class ShardQueues<T extends Queued<T>> {
+export class ShardQueues<T extends FlowRequest<T>> {
   readonly unrouted: ShardQueue<T>;
   /** The writes in two-phase commit. Their steps count for the windows instead. */
   readonly suspended: ShardQueue<T>;
@@ -21,85 +23,66 @@ export class ShardQueues<T extends Queued<T>> {
   /** The window of follower and stale reads. */
   readonly replicas: StoreWindow<ShardQueue<T>>;
   /** Holds the totals of the queues that no window limits. */
-  readonly #unlimited: StoreWindow<ShardQueue<T>>;
+  readonly unlimited: StoreWindow<ShardQueue<T>>;
   /** The windows of the leader stores. */
-  readonly stores: StoreWindow<ShardQueue<T>>[] = [];
-  readonly #storesById = new Map<number, StoreWindow<ShardQueue<T>>>();
+  readonly stores = new Map<number, StoreWindow<ShardQueue<T>>>();
   readonly #forLeader = new Map<number, ShardQueue<T>>();
   readonly #forReplicas = new Map<number, ShardQueue<T>>();
   readonly #forKeys = new Map<number, ShardQueue<T>>();
-  /** As of the last sweep, the queues for keys whose shard does not respond, and their total length. */
-  readonly #stalledForKeys = new Set<ShardQueue<T>>();
-  #stalledKeyWaiters = 0;
+  /** As of the last sweep, the requests that wait for a key of a stalled shard, and the other shards with any. */
+  stalledKeyWaiters = 0;
+  shardsWithKeyWaiters = 0;
   readonly #leaders: ShardLeaders;
-  readonly #runtime: Pick<Runtime, 'nowMs' | 'nextTurn'>;
+  readonly #health: HealthRecord;
+  readonly #runtime: Clock;
   readonly #opsMax: number;
 
-  constructor(leaders: ShardLeaders, runtime: Pick<Runtime, 'nowMs' | 'nextTurn'>, opsMax: number) {
+  constructor(leaders: ShardLeaders, health: HealthRecord, runtime: Clock, opsMax: number) {
     this.#leaders = leaders;
+    this.#health = health;
     this.#runtime = runtime;
     this.#opsMax = opsMax;
     this.unavailable = new StoreWindow(inFlightOpsInitial, opsMax, this.#createShedder());
     this.replicas = new StoreWindow(inFlightOpsInitial, opsMax, this.#createShedder());
-    this.#unlimited = new StoreWindow(opsMax, opsMax, null);
+    this.unlimited = new StoreWindow(opsMax, opsMax, null);
     this.unrouted = new ShardQueue(0, new StoreWindow(opsMax, opsMax, null));
-    this.suspended = new ShardQueue(0, this.#unlimited);
+    this.suspended = new ShardQueue(0, this.unlimited);
   }
 
-  /** The requests that wait for a key of a shard that responds. */
-  get keyWaiters(): number {
-    return Math.max(0, this.#unlimited.waiting - this.#stalledKeyWaiters);
+  /** Whether the requests of a queue, or the writes that they wait for, get no responses. */
+  isStalled({ shardId, keyShedder, store: own }: ShardQueue<T>): boolean {
+    const store = keyShedder === null ? own : this.#forLeader.get(shardId)?.store;
+    return store === undefined || store.isStalled || store === this.unavailable;
   }
 
-  get shardsWithKeyWaiters(): number {
-    return this.#unlimited.backloggedShards - this.#stalledForKeys.size;
-  }
-
-  isStalled(queue: ShardQueue<T>): boolean {
-    const { keyShedder, store } = queue;
-    return keyShedder === null ? store.isStalled || store === this.unavailable : this.#stalledForKeys.has(queue);
-  }
-
-  find(shardId: number, isReplicaRead: boolean): ShardQueue<T> {
-    const queues = isReplicaRead ? this.#forReplicas : this.#forLeader;
+  find(shardId: number, kind: QueueKind): ShardQueue<T> {
+    const queues = kind === 'leader' ? this.#forLeader : kind === 'key' ? this.#forKeys : this.#forReplicas;
     let queue = queues.get(shardId);
     if (queue === undefined) {
-      queue = new ShardQueue(shardId, isReplicaRead ? this.replicas : this.#findLeader(shardId));
+      if (kind === 'key') queue = new ShardQueue(shardId, this.unlimited, this.#createShedder());
+      else queue = new ShardQueue(shardId, kind === 'replica' ? this.replicas : this.#findLeader(shardId));
       queues.set(shardId, queue);
     }
     return queue;
   }
 
-  /** Returns the queue of the requests that wait for an earlier write or a lock. */
-  findForKeys(shardId: number): ShardQueue<T> {
-    let queue = this.#forKeys.get(shardId);
-    if (queue === undefined) {
-      queue = new ShardQueue(shardId, this.#unlimited, this.#createShedder());
-      this.#forKeys.set(shardId, queue);
-    }
-    return queue;
-  }
-
-  /** Follows changes of leaders, finds stalled shards, drops idle queues, and visits those with waiters. */
+  /** Follows changes of leaders and of health, drops idle queues, and visits those with waiters. */
   sweep(visit: (queue: ShardQueue<T>) => void): void {
-    for (const store of this.stores) store.sweep();
+    for (const [storeId, store] of this.stores) {
+      if (store.window.ops > 0) this.#health.recordStoreWait(storeId, store.window.delayMs);
+      store.isStalled = this.#health.judgeStore(storeId) === 'silent';
+    }
     for (const queues of [this.#forLeader, this.#forReplicas, this.#forKeys]) {
       for (const queue of queues.values()) {
-        queue.sweep();
-        if (queue.idleSweeps > idleSweepsMax) queues.delete(queue.shardId);
+        if (!queue.isActive && ++queue.idleSweeps > idleSweepsMax) queues.delete(queue.shardId);
         else if (queues === this.#forLeader && queue.idleSweeps <= 1) this.#assign(queue);
         if (queue.waiting > 0) visit(queue);
       }
     }
     if (this.unrouted.waiting > 0) visit(this.unrouted);
-    this.#stalledForKeys.clear();
-    this.#stalledKeyWaiters = 0;
-    for (const queue of this.#forKeys.values()) {
-      const leader = this.#forLeader.get(queue.shardId);
-      if (queue.waiting === 0 || (leader !== undefined && !this.isStalled(leader))) continue;
-      this.#stalledForKeys.add(queue);
-      this.#stalledKeyWaiters += queue.waiting;
-    }
+    const stalled = [...this.#forKeys.values()].filter((queue) => queue.waiting > 0 && this.isStalled(queue));
+    this.stalledKeyWaiters = stalled.reduce((sum, { waiting }) => sum + waiting, 0);
+    this.shardsWithKeyWaiters = this.unlimited.backloggedShards - stalled.length;
   }
 
   /**
@@ -108,19 +91,18 @@ export class ShardQueues<T extends Queued<T>> {
    */
   #assign(queue: ShardQueue<T>): void {
     const leader = this.#findLeader(queue.shardId);
-    const isStalled = leader.isStall(queue.silentSweeps) && !leader.isStalled;
-    const store = isStalled ? this.unavailable : leader;
+    if (queue.inFlight > 0) this.#health.recordShardWait(queue.shardId, leader.window.delayMs);
+    const store = this.#health.judgeShard(queue.shardId) === 'silent' && !leader.isStalled ? this.unavailable : leader;
     if (store !== queue.store) queue.moveTo(store);
   }
 
   #findLeader(shardId: number): StoreWindow<ShardQueue<T>> {
     const storeId = this.#leaders.findLeaderStore(shardId);
     if (storeId === 0) return this.unavailable;
-    let store = this.#storesById.get(storeId);
+    let store = this.stores.get(storeId);
     if (store === undefined) {
       store = new StoreWindow(inFlightOpsInitial, this.#opsMax, this.#createShedder());
-      this.#storesById.set(storeId, store);
-      this.stores.push(store);
+      this.stores.set(storeId, store);
     }
     return store;
   }

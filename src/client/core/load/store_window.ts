@@ -17,13 +17,16 @@ export class StoreWindow<Queue> {
   /** The shards with any request, and those with one that waits. */
   activeShards = 0;
   backloggedShards = 0;
-  #silentSweeps = 0;
+  /** Whether the store was silent at the last sweep. */
+  isStalled = false;
 
   constructor(opsFirst: number, opsMax: number, shedder: LoadShedder | null) {
     this.shedder = shedder;
     this.window = new DelayWindow({
       targetMs: limits.serviceTargetMs,
       baseFactor: limits.serviceBaseFactor,
+      // A transaction across shards reads, prepares and commits.
+      stepQueueMs: limits.serviceTargetMs / 3,
       intervalMs: limits.serviceIntervalMs,
       opsMin: Math.min(limits.inFlightOpsMin, opsMax),
       opsFirst: Math.min(opsFirst, opsMax),
@@ -32,29 +35,12 @@ export class StoreWindow<Queue> {
     });
   }
 
-  get isStalled(): boolean {
-    return this.isStall(this.#silentSweeps);
-  }
-
-  /** Whether such a silence is too long for this store. Sweeps do not count a pause of this process. */
-  isStall(silentSweeps: number): boolean {
-    return silentSweeps * limits.serviceIntervalMs > limits.shardSilenceMs + 2 * this.window.delayMs;
-  }
-
-  recordResponse(): void {
-    this.#silentSweeps = 0;
-  }
-
-  sweep(): void {
-    if (this.window.ops > 0) this.#silentSweeps++;
-  }
-
-  /** Adds the changes of one shard's queue to the totals. */
-  count(inFlight: number, waiting: number, activeShards: number, backloggedShards: number): void {
-    if (inFlight > 0) this.window.enter(inFlight);
-    else if (inFlight < 0) this.window.leave(-inFlight);
-    this.waiting += waiting;
-    this.activeShards += activeShards;
-    this.backloggedShards += backloggedShards;
+  /** Adds one shard's queue to the totals, or takes it out. */
+  count({ inFlight, waiting }: { readonly inFlight: number; readonly waiting: number }, sign: 1 | -1): void {
+    if (sign > 0) this.window.enter(inFlight);
+    else this.window.leave(inFlight);
+    this.waiting += sign * waiting;
+    if (inFlight + waiting > 0) this.activeShards += sign;
+    if (waiting > 0) this.backloggedShards += sign;
   }
 }

@@ -15,13 +15,16 @@ import {
   type OnSilentShard,
   type Operation,
   type OperationInit,
+  type SubmitOptions,
   WriteOperation,
   type WriteOwner,
 } from './operation.js';
 import { batchGetOperation } from './repeatable_operations.js';
 
 /** The context of a multi-key operation, which is split by shard and whose results are then combined. */
-export interface BatchContext {
+export interface BatchContext extends Pick<SubmitOptions, 'onLockedKey'> {
+  /** Set for a call whose operations follow each other. */
+  call?: SubmitOptions['call'];
   readonly core: ClientCore;
   readonly consistency: number;
   readonly maxStalenessMs?: number | undefined;

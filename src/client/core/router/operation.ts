@@ -16,8 +16,7 @@ import {
 import { mayBeInRun } from '../../../net/wire/write_run_rules.js';
 import type { SkerryError } from '../../errors.js';
 import { writeFramingBytesMax } from '../../limits.js';
-import type { FlowRequest, Lane } from '../load/flow_request.js';
-import type { ShardQueue } from '../load/shard_queue.js';
+import type { FlowRequest, Lane, ShardQueue } from '../load/shard_queue.js';
 import { KeyQueueEntry } from './key_queues.js';
 import { OperationState } from './operation_state.js';
 import type { FailureKind } from './retry_table.js';
@@ -41,7 +40,7 @@ const noBody: Buffer = Buffer.alloc(0);
 
 /**
  * What a call does about a shard that does not respond. It waits until its deadline, or fails once the router has
- * found the shard unresponsive (unresponsive_shards.ts). A group commit can instead shrink to a group that does not
+ * found the shard silent (shard_health.ts). A group commit can instead shrink to a group that does not
  * need the shard, and the router lets its steps wait.
  */
 export type OnSilentShard = 'wait' | 'fail' | 'shrink';
@@ -51,11 +50,20 @@ export interface WaitOptions {
   readonly signal?: AbortSignal | undefined;
   /** Default: `wait`. */
   readonly onSilentShard?: OnSilentShard | undefined;
+  /** With `fail`, a read fails with KEY_LOCKED once the store has waited briefly. Default: `wait`. */
+  readonly onLockedKey?: 'wait' | 'fail' | undefined;
+}
+
+/** What the operations of one call share, so that flow control admits or refuses them together. */
+export interface CallAdmission {
+  isAdmitted: boolean;
 }
 
 export interface SubmitOptions extends WaitOptions {
   /** Default: `queued`. */
   readonly lane?: Lane | undefined;
+  /** By default, the operation is a call by itself. */
+  readonly call?: CallAdmission | undefined;
 }
 
 export interface OperationInit {
@@ -105,6 +113,7 @@ export abstract class Operation extends OperationState implements WireOp, WheelE
   // Queue fields, which belong to ShardQueue.
   queue: ShardQueue<Operation> | null = null;
   hasSlot = false;
+  spansShards = false;
   queuePrevious: Operation | null = null;
   queueNext: Operation | null = null;
 
@@ -114,6 +123,10 @@ export abstract class Operation extends OperationState implements WireOp, WheelE
   readonly reject: (error: SkerryError) => void;
 
   lane: Lane = 'queued';
+  /** An operation that is a whole call holds its own admission, which saves an object. */
+  call: CallAdmission = this;
+  isAdmitted = false;
+  onLockedKey: 'wait' | 'fail' = 'wait';
   /** True if it begins a call, which is refused if the operation's queue is overloaded. */
   isRefusable = false;
   /** When it was submitted. */

@@ -5,7 +5,7 @@ import { countRowsBelow } from '../../../net/wire/kv_codec.js';
 import type { KeyBounds, TimeLimits } from '../arguments.js';
 import type { ClientCore } from '../client_core.js';
 import { countedShardsMax } from '../../limits.js';
-import type { Lane, OnSilentShard } from './operation.js';
+import type { CallAdmission, Lane, OnSilentShard } from './operation.js';
 import { encodedRange, fetchPage, rangeAfter } from './range_scan.js';
 import { stepThroughSpan } from './span_steps.js';
 
@@ -19,6 +19,7 @@ interface CountRequest extends KeyBounds {
   readonly signal: AbortSignal | undefined;
   readonly onSilentShard?: OnSilentShard | undefined;
   readonly lane?: Lane;
+  readonly call?: CallAdmission | undefined;
 }
 
 /**

@@ -5,7 +5,7 @@ import { computeDeadlineMs, type KeyBounds, type TimeLimits } from '../arguments
 import type { ClientCore } from '../client_core.js';
 import { invalidArgument } from '../../errors.js';
 import { isTracing, trace } from '../tracing.js';
-import type { Lane, OnSilentShard } from './operation.js';
+import type { CallAdmission, Lane, OnSilentShard } from './operation.js';
 import { ScanOperation, type ScanPage } from './repeatable_operations.js';
 
 interface ScanRequest extends KeyBounds {
@@ -25,6 +25,8 @@ interface ScanRequest extends KeyBounds {
   readonly signal: AbortSignal | undefined;
   readonly onSilentShard?: OnSilentShard | undefined;
   readonly lane?: Lane;
+  readonly call?: CallAdmission | undefined;
+  readonly onLockedKey?: 'wait' | 'fail';
   readonly prefersLeader?: boolean;
 }
 

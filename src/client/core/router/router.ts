@@ -8,7 +8,7 @@ import { consistencyLinearizable } from './consistency.js';
 import { SkerryError, withKeyspaceName } from '../../errors.js';
 import { redirectsMax, replicaStallMs, replicaTimeoutMsMin, retryDelays, serviceIntervalMs } from '../../limits.js';
 import { FlowControl } from '../load/flow_control.js';
-import type { FlowHost } from '../load/flow_request.js';
+import type { FlowHost } from '../load/flow_host.js';
 import type { OverloadRejection } from '../load/overload_budget.js';
 import { RouteEviction } from './route_eviction.js';
 import { RouteLookups } from './route_lookups.js';
@@ -28,6 +28,7 @@ import type { RouterLimits, RouterPort, RouterStats } from './router_port.js';
 import type { Session } from './session.js';
 import { SessionWrites } from './session_writes.js';
 import { type CachedShard, ShardCache } from './shard_cache.js';
+import { ShardHealth } from './shard_health.js';
 import { isReplicaRead, StoreChoice } from './store_choice.js';
 import { StrandedOperations } from './stranded_operations.js';
 import type { SuspendableWrite, SuspendingRouter } from './suspendable_write.js';
@@ -55,6 +56,7 @@ export class Router implements SuspendingRouter {
   readonly cache: ShardCache;
   /** Connections report here whether their store is reachable. */
   readonly stores: StoreChoice;
+  readonly health = new ShardHealth();
   /** True while placement does not push the changes of routes. */
   isOnDemand = false;
   readonly #keyspace: Keyspace;
@@ -83,7 +85,7 @@ export class Router implements SuspendingRouter {
     this.#port = port;
     this.#runtime = runtime;
     const clock = { nowMs: () => runtime.nowMs(), nextTurn: (fn: () => void) => port.nextTurn(fn) };
-    this.#flow = new FlowControl(this.#createFlowHost(), this.cache, limits, clock);
+    this.#flow = new FlowControl(this.#createFlowHost(), this.cache, this.health, limits, clock);
     this.stores = new StoreChoice(port);
     this.#stranded = new StrandedOperations(this.cache, this.stores, port);
     this.#wheel = new TimingWheel(runtime.nowMs());
@@ -143,17 +145,20 @@ export class Router implements SuspendingRouter {
   }
 
   /**
-   * Returns the ids of the shards that do not respond, and since when. The router begins to look for them at
+   * Returns the ids of the shards that do not respond, and since when. The router begins to probe them at
    * the first call, because most clients have no use for this.
    */
   unresponsiveShards(): ReadonlyMap<number, number> {
-    this.#unresponsive ??= new UnresponsiveShards({
-      listOperations: () => this.#wheel.list(),
-      findShard: (shardId) => this.cache.byId(shardId),
-      submit: (operation) => this.submit(operation),
-      fail: (operation, error) => this.#fail(operation, error),
-    });
-    return this.#unresponsive.sinceMs;
+    this.#unresponsive ??= new UnresponsiveShards(
+      {
+        listOperations: () => this.#wheel.list(),
+        findShard: (shardId) => this.cache.byId(shardId),
+        submit: (operation) => this.submit(operation),
+        fail: (operation, error) => this.#fail(operation, error),
+      },
+      this.health,
+    );
+    return this.health.silentSinceMs;
   }
 
   /** Whether a new call may submit its operations. If not, it must be refused. */
@@ -178,7 +183,7 @@ export class Router implements SuspendingRouter {
       this.#port.nextTurn(() => operation.reject(error));
       return;
     }
-    operation.isRefusable = isRefusable && !mayHaveSiblings(operation);
+    operation.isRefusable = (isRefusable || operation.call !== operation) && !mayHaveSiblings(operation);
     this.#enforceDeadline(operation);
     const isBlocked = !operation.skipsQueues && operation instanceof WriteOperation && !this.#order.enter(operation);
     if (isBlocked) this.#awaitKey(operation);
@@ -202,8 +207,8 @@ export class Router implements SuspendingRouter {
     // A write that a busy store has rejected may need a new sequence number (write_policy.ts).
     const wasBusy = operation.lastFailure?.kind === 'serverIsBusy';
     if (wasBusy && this.#writes.lacksSequence(operation, shardId)) this.#flow.finish(operation, 'ended');
-    const moreShardIds = operation.moreKeys.length === 0 ? undefined : this.cache.findIds(operation.moreKeys);
-    const verdict = this.#flow.admit(operation, isReplicaRead(operation) ? 'replica' : 'leader', shardId, moreShardIds);
+    const otherIds = operation.moreKeys.length === 0 ? undefined : this.cache.findOtherIds(operation.moreKeys, shardId);
+    const verdict = this.#flow.admit(operation, isReplicaRead(operation) ? 'replica' : 'leader', shardId, otherIds);
     if (verdict === 'refuse') this.#startQueued();
     else if (verdict === 'wait') {
       operation.awaitSlot();
@@ -303,6 +308,7 @@ export class Router implements SuspendingRouter {
       return;
     }
     const parts = operation.divide(indexes, [...groups.keys()]);
+    this.#flow.finishAttempt(operation, 'divided', this.#runtime.nowMs());
     this.#policyFor(operation).onDivided(operation, indexes, parts);
     for (const part of parts) {
       part.isPart = true;
@@ -406,8 +412,12 @@ export class Router implements SuspendingRouter {
     this.#handle(operation, kind, null, message);
   }
 
+  #recordResponse({ shardId, storeId, consistency }: Operation): void {
+    if (consistency <= consistencyLinearizable) this.health.recordResponse(shardId, storeId);
+  }
+
   #learnFromSuccess(operation: Operation): void {
-    this.#unresponsive?.recordResponse(operation);
+    this.#recordResponse(operation);
     const shard = operation.shard;
     if (shard !== null && operation.consistency <= consistencyLinearizable && shard.leaderStoreId === 0) {
       this.cache.applyLeader(shard.shardId, operation.storeId, shard.term);
@@ -418,7 +428,7 @@ export class Router implements SuspendingRouter {
     const { action, certain, code } = retryTable[kind];
     this.#failures[kind] = (this.#failures[kind] ?? 0) + 1;
     operation.lastFailure = { kind, storeId: operation.storeId, message };
-    if (kind === 'serverIsBusy' || kind === 'keyLocked') this.#unresponsive?.recordResponse(operation);
+    if (kind === 'serverIsBusy' || kind === 'keyLocked') this.#recordResponse(operation);
     const verdict = this.#policyFor(operation).attemptFailed(operation, kind, reply);
     if (verdict !== 'useRetryTable') {
       if (verdict === 'resend') this.#backOff(operation, 0, false);
@@ -562,10 +572,11 @@ export class Router implements SuspendingRouter {
       else if (operation.state === 'backoff') this.#endBackoff(operation);
     });
     for (const operation of this.#stranded.find(nowMs)) this.#retryAtNewLeader(operation);
-    this.#unresponsive?.advance(nowMs);
     if (nowMs >= this.#nextSweepMs) {
       this.#nextSweepMs = nowMs + serviceIntervalMs;
+      this.health.beginSweep(nowMs);
       this.#flow.tick(nowMs);
+      this.#unresponsive?.sweep(nowMs);
     }
     if (this.isOnDemand) this.refreshRoutes(this.#stranded.findStalledShards(nowMs));
     this.#writes.unassign(this.#eviction.evict());
@@ -651,6 +662,6 @@ function mayHaveSiblings(operation: Operation): boolean {
 }
 
 /** A waiting commit keeps its own locks, but only until their deadline, which ends any deadlock. */
-function waitsForLocks({ lane, maybeApplied }: Operation): boolean {
-  return lane === 'commit' ? maybeApplied : lane !== 'noWait';
+function waitsForLocks({ lane, maybeApplied, onLockedKey }: Operation): boolean {
+  return lane === 'commit' ? maybeApplied : lane !== 'noWait' && onLockedKey === 'wait';
 }

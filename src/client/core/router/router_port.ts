@@ -1,4 +1,4 @@
-import type { FlowLimits } from '../load/flow_request.js';
+import type { FlowLimits } from '../load/flow_host.js';
 import type { Operation } from './operation.js';
 import type { FailureKind } from './retry_table.js';
 

@@ -62,9 +62,9 @@ export class ShardCache {
     return this.#shards;
   }
 
-  /** Returns the ids of the cached shards of these keys. */
-  findIds(keys: readonly Buffer[]): number[] {
-    return keys.map((key) => this.find(key)?.shardId ?? 0).filter((shardId) => shardId !== 0);
+  /** Returns the ids of the cached shards of these keys, except `ownId`. */
+  findOtherIds(keys: readonly Buffer[], ownId: number): number[] {
+    return keys.map((key) => this.find(key)?.shardId ?? 0).filter((shardId) => shardId !== 0 && shardId !== ownId);
   }
 
   countShards(): number {

@@ -1,11 +1,12 @@
 import { keyAfter, noKey } from '../../../model/encoded_key.js';
 import { SkerryError } from '../../errors.js';
-import { shardCheckMs, shardSilenceMs, timeoutMsMax } from '../../limits.js';
+import { timeoutMsMax } from '../../limits.js';
 import { consistencyLinearizable } from './consistency.js';
 import type { Operation } from './operation.js';
 import { isUncertain } from './operation_errors.js';
 import { ScanOperation } from './repeatable_operations.js';
 import type { CachedShard } from './shard_cache.js';
+import type { ShardHealth } from './shard_health.js';
 
 const unresponsiveReason = 'SHARD_UNRESPONSIVE';
 
@@ -18,56 +19,52 @@ interface RouterAccess {
 }
 
 /**
- * Finds the shards that do not respond. An operation that is overdue does not prove that, because it may be
- * waiting for a lock. Its shard therefore gets one read, which is retried until the shard serves it.
+ * Serves the calls that do not wait for a silent shard (shard_health.ts), and fails their operations.
  *
- *     responsive ── an operation is overdue ─▶ suspected ── silent for shardSilenceMs ─▶ unresponsive
- *
- * Any response of its leader ends a shard's silence. Shards whose operations finish in time cost nothing.
+ * A missing response may be a wait for a lock, and these calls stop sending to a silent shard. A doubtful shard
+ * therefore gets one read, which is retried until it responds. Shards whose operations finish in time cost nothing.
  */
 export class UnresponsiveShards {
-  /** By shard id, the time at which each unresponsive shard fell silent. */
-  readonly sinceMs = new Map<number, number>();
-  /** By shard id, the time since which each shard with an outstanding read has been silent. */
-  readonly #suspectedSinceMs = new Map<number, number>();
+  readonly #probed = new Set<number>();
   readonly #router: RouterAccess;
-  #nextCheckMs = 0;
+  readonly #health: ShardHealth;
 
-  constructor(router: RouterAccess) {
+  constructor(router: RouterAccess, health: ShardHealth) {
     this.#router = router;
+    this.#health = health;
+    // No probe would end a silence that was found before.
+    for (const shardId of health.listDoubtful()) health.recordResponse(shardId, 0);
   }
 
-  recordResponse({ shardId, consistency }: Operation): void {
-    if (consistency > consistencyLinearizable || !this.#suspectedSinceMs.has(shardId)) return;
-    this.#suspectedSinceMs.set(shardId, this.#nextCheckMs);
-    this.sinceMs.delete(shardId);
-  }
-
-  advance(nowMs: number): void {
-    if (nowMs < this.#nextCheckMs) return;
-    this.#nextCheckMs = nowMs + shardCheckMs;
-    for (const [shardId, sinceMs] of this.#suspectedSinceMs) {
-      if (nowMs - sinceMs >= shardSilenceMs) this.sinceMs.set(shardId, sinceMs);
-    }
+  /** Must be called in each sweep of ShardHealth. */
+  sweep(nowMs: number): void {
+    for (const shardId of this.#health.listDoubtful()) this.#probe(shardId, nowMs);
+    for (const shardId of this.#probed) this.#health.recordShardWait(shardId);
     for (const operation of this.#router.listOperations()) {
       const { state, queue } = operation;
       // An operation may wait for a slot of the shard before its first attempt.
-      const shard = operation.shard ?? (queue?.keyShedder === null ? this.#router.findShard(queue.shardId) : null);
-      if (shard === null || state === 'done' || state === 'suspended' || operation.isBackground) continue;
-      if (this.sinceMs.has(shard.shardId) && mayFailEarly(operation)) {
-        this.#router.fail(operation, unresponsiveShardError(shard.shardId));
-      } else if (operation.isOverdue && !this.#suspectedSinceMs.has(shard.shardId)) this.#suspect(shard, nowMs);
+      const shardId = operation.shard?.shardId ?? (queue?.keyShedder === null ? queue.shardId : 0);
+      if (shardId === 0 || state === 'done' || state === 'suspended' || operation.isBackground) continue;
+      if (this.#health.judgeShard(shardId) === 'silent' && mayFailEarly(operation)) {
+        this.#router.fail(operation, unresponsiveShardError(shardId));
+      } else if (operation.isOverdue) this.#probe(shardId, nowMs, operation.shard);
       operation.isOverdue = true;
     }
   }
 
-  #suspect({ shardId, startKey: firstKey }: CachedShard, nowMs: number): void {
-    this.#suspectedSinceMs.set(shardId, nowMs);
+  #probe(shardId: number, nowMs: number, route: CachedShard | null = null): void {
+    if (this.#probed.has(shardId)) return;
     // A rejection is a response too. The operations of the callers report it if they get one.
     const clear = (): void => {
-      this.#suspectedSinceMs.delete(shardId);
-      this.sinceMs.delete(shardId);
+      this.#probed.delete(shardId);
+      this.#health.recordResponse(shardId, 0);
     };
+    const firstKey = (route ?? this.#router.findShard(shardId))?.startKey;
+    if (firstKey === undefined) {
+      clear();
+      return;
+    }
+    this.#probed.add(shardId);
     // The first key of a shard often has an entry, which may be locked.
     const key = keyAfter(firstKey);
     const read = new ScanOperation(

@@ -8,7 +8,7 @@ import { fenceRevision, type MutationResult, type WriteResult } from '../../../n
 import { commitFromResult, statusFromResult, type TransactionStatus } from '../../../net/wire/transaction_status.js';
 import { forEachBounded } from '../bounded.js';
 import { SkerryError } from '../../errors.js';
-import { largePreparesMax, retryDelays, resolveTimeoutMs, shardSilenceMs } from '../../limits.js';
+import { largePreparesMax, retryDelays, resolveTimeoutMs, shardCheckMs, shardSilenceMs } from '../../limits.js';
 import { type OnSilentShard, WriteOperation } from '../router/operation.js';
 import { isCounterError, mayHaveApplied } from '../router/operation_errors.js';
 import {
@@ -48,9 +48,10 @@ export interface CommitCallers {
   readonly done: boolean;
   /** True if a write has failed, and must therefore not be committed. */
   readonly hasLostMember: boolean;
-  /** With `shrink`, the attempt asks keepsWaiting() at this interval until it has all its locks. */
+  /** With `shrink`, how long the callers can wait for a shard that is slow, but not known to be silent. */
   readonly patienceMs: number;
-  keepsWaiting(silent: CommitItems, waitedMs: number): boolean;
+  /** The attempt then asks this until it has all its locks. */
+  keepsWaiting(pending: CommitItems, waitedMs: number): boolean;
   beginCommit(): void;
   responseLost(): void;
   commitRefused(): void;
@@ -230,8 +231,9 @@ export class CommitAttempt {
   async #awaitLocks<T>(locked: Promise<T[]>): Promise<T[] | null> {
     const { onSilentShard, patienceMs } = this.#callers;
     if (onSilentShard !== 'shrink') return locked;
-    for (let waitedMs = patienceMs; ; waitedMs += patienceMs) {
-      const failed = await within(this.#port.runtime, patienceMs, locked);
+    const intervalMs = Math.ceil(patienceMs / Math.ceil(patienceMs / shardCheckMs));
+    for (let waitedMs = intervalMs; ; waitedMs += intervalMs) {
+      const failed = await within(this.#port.runtime, intervalMs, locked);
       if (failed !== null || !this.#callers.keepsWaiting(this.#listSilent(), waitedMs)) return failed;
     }
   }

@@ -29,10 +29,10 @@ export async function* readPages(
   span: PrefixedSpan,
   options: Pick<ScanPageRequest, 'reverse' | 'keysOnly' | 'pageSize'>,
 ): AsyncGenerator<ScanPage, void, undefined> {
-  const { core, consistency, signal, onSilentShard, lane } = context;
+  const { core, consistency, signal, onSilentShard, lane, call } = context;
   for (let rest: KeySpan | null = span; rest !== null;) {
     const time = { timeoutMs: Infinity, endMs: context.deadlineMs };
-    const request = { ...options, prefix: span.prefix, consistency, time, signal, onSilentShard, lane };
+    const request = { ...options, prefix: span.prefix, consistency, time, signal, onSilentShard, lane, call };
     const page = await fetchPage(core, request, rest, Infinity);
     rest = rangeAfter(page, rest, options.reverse);
     yield page;
@@ -110,11 +110,11 @@ export class CountedRange implements RangeRead {
   }
 
   static async read(context: BatchContext, span: PrefixedSpan, below: Buffer): Promise<CountedRange> {
-    const { core, consistency, deadlineMs, signal, onSilentShard, lane } = context;
+    const { core, consistency, deadlineMs, signal, onSilentShard, lane, call } = context;
     const time = { timeoutMs: Infinity, endMs: deadlineMs };
     const entries = await countSpan(
       core,
-      { prefix: span.prefix, below, consistency, time, signal, onSilentShard, lane },
+      { prefix: span.prefix, below, consistency, time, signal, onSilentShard, lane, call },
       span,
     );
     return new CountedRange(span, below, entries);

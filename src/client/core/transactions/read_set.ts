@@ -204,7 +204,7 @@ function readOwnStore(core: BatchContext['core'], keys: readonly Buffer[]): Fetc
 }
 
 async function fetchRows(context: BatchContext, keys: readonly Buffer[]): Promise<FetchedRows> {
-  const { core, consistency, maxStalenessMs, deadlineMs, signal, onSilentShard, lane } = context;
+  const { core, consistency, maxStalenessMs, deadlineMs, signal, onSilentShard, lane, call } = context;
   const [first] = keys;
   if (first !== undefined && keys.length === 1) {
     return new Promise((resolve, reject) => {
@@ -221,7 +221,7 @@ async function fetchRows(context: BatchContext, keys: readonly Buffer[]): Promis
     for (const key of covered) stamped.set(key.toString('latin1'), stamps);
   };
   // Spreading `context` into an object with another property would take a slow path of V8.
-  const stamping = { core, consistency, maxStalenessMs, deadlineMs, signal, onSilentShard, lane, onStamps };
+  const stamping = { core, consistency, maxStalenessMs, deadlineMs, signal, onSilentShard, lane, call, onStamps };
   for (const { key, row } of await batchGet(stamping, [...distinct.values()])) {
     found.set(key.toString('latin1'), decodeRow(Buffer.from(row)));
   }

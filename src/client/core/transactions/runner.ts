@@ -319,13 +319,14 @@ export class TransactionRunner {
 /** Returns a context whose deadline is `timeoutMs` after the start of each request, at the latest. */
 function withRequestTimeout(context: BatchContext, timeoutMs: number | undefined): BatchContext {
   if (timeoutMs === undefined) return context;
-  const { core, consistency, signal, onSilentShard, lane } = context;
+  const { core, consistency, signal, onSilentShard, lane, call } = context;
   return {
     core,
     consistency,
     signal,
     onSilentShard,
     lane,
+    call,
     get deadlineMs() {
       return Math.min(context.deadlineMs, core.runtime.nowMs() + timeoutMs);
     },

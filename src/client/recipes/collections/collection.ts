@@ -82,7 +82,11 @@ export class Collection<T, Id extends KeyPart = KeyPart, Indexes extends AnyInde
   }
 
   /** Creates or replaces a document. @throws SkerryError ALREADY_EXISTS if a unique value is taken */
-  async set(document: T, options: OperationOptions & CounterExpiry = noOptions): Promise<Revision> {
+  set(document: T, options: OperationOptions & CounterExpiry = noOptions): Promise<Revision> {
+    return this.#scope.client.refuseIfOverloaded(options) ?? this.#set(document, options);
+  }
+
+  async #set(document: T, options: OperationOptions & CounterExpiry): Promise<Revision> {
     checkOptionNames(options, documentOptionNames);
     return revisionText((await this.#commit(encodeDocument(this.#catalog, document), options)).revision);
   }

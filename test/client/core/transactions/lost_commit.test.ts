@@ -42,6 +42,7 @@ t.test('a commit with a lost response is not retried after a lock resolver has r
     const core = {
       ...port,
       hasClusterVersion: () => true,
+      judgeShard: () => 'responsive' as const,
       locks: new LockReleaser(port),
     };
     const write = new CommitOperation(core, init, [Buffer.from('b')], [set('a'), set('b')], () => undefined, {});
