@@ -1,6 +1,13 @@
 import { type Kv, SkerryError } from '../index.js';
 import { writePlain } from './plain_write.js';
 
+/** A Keyv instance that uses the store. */
+interface Instance {
+  namespace: string | undefined;
+  /** The number of renames of an unknown instance before this one was created. */
+  readonly earlierRenames: number;
+}
+
 /**
  * A store for Keyv, and therefore for cache-manager and other libraries that accept a Keyv.
  *
@@ -16,7 +23,8 @@ import { writePlain } from './plain_write.js';
  * - There are no revisions, so concurrent writers of a key overwrite each other.
  * - `clear()` deletes shard by shard, not atomically.
  * - Keyv does not tell the store which instance is calling. If instances with different namespaces share a
- *   KeyvSkerry, `clear()` therefore fails, and `iterator()` lists the last namespace. Give each its own.
+ *   KeyvSkerry, `clear()` therefore fails, and so does `iterator()` once one of them has changed its
+ *   namespace. Give each its own.
  * - `useKeyPrefix: false` is not supported. Only this prefix separates namespaces. Without it they share
  *   their keys, and `clear()` and `iterator()` find nothing.
  *
@@ -29,19 +37,28 @@ export class KeyvSkerry {
   readonly #kv: Kv;
   #namespace: string | undefined;
   #instances = 0;
+  #newest: Instance = { namespace: undefined, earlierRenames: 0 };
+  #isNewestNamed = true;
+  #unknownRenames = 0;
   #hasSeveralNamespaces = false;
 
   constructor(kv: Kv) {
     this.#kv = kv;
   }
 
-  /** Set by Keyv, which also prefixes each key with it. */
+  /**
+   * Set by Keyv, which also prefixes each key with it. It is undefined if instances with different namespaces
+   * share the store, because Keyv drops the listed keys that do not contain it.
+   */
   get namespace(): string | undefined {
-    return this.#namespace;
+    return this.#hasSeveralNamespaces ? undefined : this.#namespace;
   }
 
   set namespace(namespace: string | undefined) {
     if (this.#instances > 1 && namespace !== this.#namespace) this.#hasSeveralNamespaces = true;
+    if (!this.#isNewestNamed || !this.#hasSeveralNamespaces) this.#newest.namespace = namespace;
+    else this.#unknownRenames++;
+    this.#isNewestNamed = true;
     this.#namespace = namespace;
   }
 
@@ -50,7 +67,10 @@ export class KeyvSkerry {
    * second instance from one that changes its namespace.
    */
   on(event: string): this {
-    if (event === 'error') this.#instances++;
+    if (event !== 'error') return this;
+    this.#instances++;
+    this.#newest = { namespace: undefined, earlierRenames: this.#unknownRenames };
+    this.#isNewestNamed = false;
     return this;
   }
 
@@ -71,21 +91,34 @@ export class KeyvSkerry {
   }
 
   async clear(): Promise<void> {
-    if (this.#hasSeveralNamespaces) {
-      const message =
-        'Keyv instances with different namespaces share this KeyvSkerry, so it cannot tell whose entries to ' +
-        'clear: create one KeyvSkerry for each instance';
-      throw new SkerryError('FAILED_PRECONDITION', message, { details: { reason: 'ADAPTER_SHARED' } });
-    }
+    if (this.#hasSeveralNamespaces) throw sharedError('clear');
     await this.#kv.deleteRange(this.#range(this.namespace));
   }
 
-  /** Yields the keys, including their namespace prefix, and their values. */
-  async *iterator(namespace?: string): AsyncGenerator<[string, unknown], void, undefined> {
-    for await (const { key, value } of this.#kv.list(this.#range(namespace))) yield [String(key), value];
+  /**
+   * Yields the keys, including their namespace prefix, and their values. Each Keyv reads this property once, right
+   * after it has set its namespace, and so gets a function that knows its caller.
+   */
+  get iterator(): (namespace?: string) => AsyncGenerator<[string, unknown], void, undefined> {
+    const caller = this.#newest;
+    return (namespace) => this.#list(caller, namespace);
+  }
+
+  async *#list(caller: Instance, namespace?: string): AsyncGenerator<[string, unknown], void, undefined> {
+    const needsCaller = namespace === undefined && this.#hasSeveralNamespaces;
+    if (needsCaller && caller.earlierRenames < this.#unknownRenames) throw sharedError('list');
+    const range = this.#range(needsCaller ? caller.namespace : namespace);
+    for await (const { key, value } of this.#kv.list(range)) yield [String(key), value];
   }
 
   #range(namespace?: string): { readonly prefix?: string } {
     return namespace === undefined ? {} : { prefix: `${namespace}:` };
   }
+}
+
+function sharedError(action: 'clear' | 'list'): SkerryError {
+  const message =
+    'Keyv instances with different namespaces share this KeyvSkerry, so it cannot tell whose entries to ' +
+    `${action}: create one KeyvSkerry for each instance`;
+  return new SkerryError('FAILED_PRECONDITION', message, { details: { reason: 'ADAPTER_SHARED' } });
 }
