@@ -15,8 +15,13 @@ import { tokenBytes } from '../src/model/encoded_key.js';
 
 /** Limits of the store server. The tests of each part show what happens when its limits are exceeded. */
 
-/** Client sessions per shard, about 200 bytes each. Above this, the least recently used one is evicted. */
+/**
+ * Active client sessions per shard, about 200 bytes each. Above this, the least recently used ones are archived,
+ * or evicted below cluster version 13.
+ */
 export const shardSessionsMax = 4_096;
+/** An archive of sessions is one row, and is closed at this size. A short-lived client takes about 40 bytes. */
+export const sessionArchiveBytesMax = 64 * 1024;
 /**
  * A session expires after one to two times this many milliseconds without a write to the shard. The margin
  * above recentRetryMsMax is for delays of a retry in the network.
@@ -36,7 +41,7 @@ export const sessionExpiriesPerSweepMax = 256;
 export const sessionSequencesMax = 4_096;
 /**
  * Low watermarks by key range that a session keeps through merges until its client's next write. Each has a
- * key. Above this, the highest one applies to all keys.
+ * key. Above this, the session is archived. Below cluster version 13, the highest one applies to all keys.
  */
 export const sessionKeyWatermarksMax = 16;
 /**

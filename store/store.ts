@@ -295,7 +295,10 @@ export class Store {
           this.session.queryReplicas(this.#staleReplicas.takeQueries(), this.replicas.remnants.takeQueries());
       }),
       runtime.every(mergeCheckMs, () => this.#merges.advance()),
-      runtime.every(sessionSweepMs, () => sessionSweeper.sweep()),
+      runtime.every(sessionSweepMs, () => {
+        sessionSweeper.sweep();
+        this.kv.sessionQuota.recount();
+      }),
       runtime.every(sizeRefreshMs, () => void sizeRefresher.refresh()),
       runtime.every(sizeRefreshMs, () => void quotaMeter.measure()),
     ];

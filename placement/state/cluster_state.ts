@@ -12,7 +12,7 @@ import {
   sessionOwnerVersion,
   uniqueIdsVersion,
 } from '../../src/model/cluster_version.js';
-import { findOwnId, sessionIdFor, sessionKindFor } from '../../src/access/session_owner.js';
+import { findOwnId, sessionIdFor, sessionKindFor, toHashedSession } from '../../src/access/session_owner.js';
 import type { AccessRules } from '../../src/gen/skerry/v1/access.js';
 import { membersMax, reportedIdMax, inconsistenciesMax } from '../limits.js';
 import type { ScrubVerdict } from '../scrub/verdict.js';
@@ -620,7 +620,8 @@ export class ClusterState {
 
   #allocateUserSession({ user, wallMs }: StateCommand<'allocateUserSession'>): number {
     const nextReservedId = this.#meta.nextSessionIds?.reserved ?? this.#meta.nextId;
-    this.#separateUsers(expectUser(this.access.rules, user, nextReservedId), this.access.rules.lastUserNumber, wallMs);
+    const expected = expectUser(this.access.rules, user, nextReservedId, this.clusterVersion.active);
+    this.#separateUsers(expected, this.access.rules.lastUserNumber, wallMs);
     const { rules } = this.access;
     const number = findUserNumber(rules, user);
     if (this.clusterVersion.active < uniqueIdsVersion) return sessionIdFor(this.#allocate(1), number, user);
@@ -629,7 +630,8 @@ export class ClusterState {
       number === 0
         ? lowestSessionId(sessionKind, wallMs)
         : findOwnId(this.#findFreeSessionId(wallMs), number, findStride(rules));
-    return sessionIdFor(this.#allocateSession({ kind: 'allocateSession', sessionKind, atLeast }), number, user);
+    const id = sessionIdFor(this.#allocateSession({ kind: 'allocateSession', sessionKind, atLeast }), number, user);
+    return number === 0 && rules.sessions?.hasHashedIds === true ? toHashedSession(id, user) : id;
   }
 
   /** Adopts rules that may have new users, with the era that they need, if the cluster version allows it. */

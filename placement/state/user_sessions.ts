@@ -1,5 +1,6 @@
 import { assignHashes, chooseStride, sessionIdCounts, type SessionKind } from '../../src/access/session_owner.js';
 import type { AccessRules, SessionOwnership, User } from '../../src/gen/skerry/v1/access.js';
+import { hashedSessionVersion } from '../../src/model/cluster_version.js';
 import { recoveryCounterIncrements, sessionClockOriginMs, sessionClockStepMs } from '../limits.js';
 
 /* The part of the access rules that gives each session id one user (src/access/session_owner.ts). */
@@ -24,11 +25,18 @@ export function findStride({ sessions }: AccessRules): number {
   return sessions?.eras.at(-1)?.stride ?? 1;
 }
 
-/** Gives a number to a name that has none. If too many users are expected, the hashes get owners instead. */
-export function expectUser(rules: AccessRules, name: string, nextReservedId: number): AccessRules {
+/** Gives a number to a name that has none. If too many users are expected, its hash stands for it instead. */
+export function expectUser(
+  rules: AccessRules,
+  name: string,
+  nextReservedId: number,
+  clusterVersion: number,
+): AccessRules {
   if (findUserNumber(rules, name) !== 0) return rules;
   const { sessions = noOwnership } = rules;
   if (sessions.expectedUsers.length >= expectedUsersMax) {
+    if (clusterVersion >= hashedSessionVersion)
+      return sessions.hasHashedIds === true ? rules : { ...rules, sessions: { ...sessions, hasHashedIds: true } };
     if (sessions.hashOwners !== undefined) return rules;
     const hashOwners = assignHashes({ firstId: nextReservedId, userNumbers: [] }, rules.users);
     return { ...rules, sessions: { ...sessions, hashOwners } };
@@ -39,9 +47,10 @@ export function expectUser(rules: AccessRules, name: string, nextReservedId: num
 }
 
 /** Returns the ownership once a user exists. */
-export function admitUser({ eras, expectedUsers, hashOwners }: SessionOwnership, user: User): SessionOwnership {
+export function admitUser(sessions: SessionOwnership, user: User): SessionOwnership {
+  const { expectedUsers, hashOwners } = sessions;
   return {
-    eras,
+    ...sessions,
     expectedUsers: expectedUsers.filter(({ name }) => name !== user.name),
     hashOwners: hashOwners && assignHashes(hashOwners, [user]),
   };

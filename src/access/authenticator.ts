@@ -88,7 +88,7 @@ export class Authenticator {
     const user = users.find((one) => one.name === name) ?? { name, roles: [], number: 0 };
     const names = user.roles;
     const userRoles = roles.filter((role) => names.includes(role.name));
-    const ownSessions = [sessions?.eras ?? [], findReservedIdEnd(user, sessions?.hashOwners)];
+    const ownSessions = [sessions?.eras ?? [], findReservedIdEnd(user, sessions?.hashOwners), sessions?.hasHashedIds];
     const fingerprint = JSON.stringify([user.number, names.includes(adminRole), userRoles, ownSessions]);
     const isSame = cached?.fingerprint === fingerprint;
     const grants = userRoles.flatMap((role) => role.grants);

@@ -15,6 +15,7 @@ export class Permissions {
   readonly userNumber: number;
   readonly sessionEras: readonly SessionEra[];
   readonly reservedIdEnd: number;
+  readonly hasHashedIds: boolean;
   /** True if the user has the `admin` role, which allows everything. */
   readonly isAdmin: boolean;
   readonly #clusterPermissions = new Set<Permission>();
@@ -31,6 +32,7 @@ export class Permissions {
     this.userNumber = number;
     this.sessionEras = sessions?.eras ?? [];
     this.reservedIdEnd = findReservedIdEnd({ name, number }, sessions?.hashOwners);
+    this.hasHashedIds = sessions?.hasHashedIds === true;
     this.isAdmin = isAdmin;
     for (const { permission } of grants) {
       this.#clusterPermissions.add(permission);

@@ -36,6 +36,10 @@ export const serverNumber = -1;
  * reconnects, because the first user could have its writes dropped as duplicates.
  *
  * Stores of earlier releases see an ordinary session without an owner.
+ *
+ * From cluster version 13, the tag of a reserved session holds ten more bits of the hash. Such a **hashed**
+ * session belongs to every user with that hash, so no client is rejected and placement keeps nothing per name.
+ * Two given names share a hash with a probability of one in a million.
  */
 const reservedFrom = 2 ** 52;
 const nameHashes = 1_024;
@@ -62,6 +66,26 @@ export function sessionIdFor(id: number, userNumber: number, userName = ''): num
   return id * ownerTags + tagForUser(userNumber);
 }
 
+/** Turns the id of a reserved session into that of a hashed one. */
+export function toHashedSession(sessionId: number, userName: string): number {
+  return sessionId < reservedFrom ? sessionId : sessionId + tagForName(userName);
+}
+
+/** Whether an id has the form of a hashed session. Placement has allocated no other id of that form. */
+export function isHashedSession(sessionId: number): boolean {
+  return sessionId >= reservedFrom && ownerTag(sessionId) !== unownedTag && ownerTag(sessionId) !== serverTag;
+}
+
+/** Returns a number that all sessions of one user have in common. The sessions without an owner have 0. */
+export function findSessionOwner(sessionId: number, eras: readonly SessionEra[]): number {
+  const tag = ownerTag(sessionId);
+  if (tag === serverTag) return tag;
+  if (sessionId >= reservedFrom) return -1 - (sessionId % (nameHashes * ownerTags));
+  if (tag === unownedTag) return tag;
+  const id = Math.floor(sessionId / ownerTags);
+  return (id % (eras.findLast(({ firstId }) => id >= firstId)?.stride ?? 1)) * ownerTags + tag;
+}
+
 /**
  * Returns a stride with space for twice as many users. Otherwise a user could write in future sessions just
  * before they become those of a new user.
@@ -83,6 +107,7 @@ interface SessionUser {
   readonly userNumber: number;
   readonly sessionEras: readonly SessionEra[];
   readonly reservedIdEnd: number;
+  readonly hasHashedIds: boolean;
 }
 
 /** Gives each hash that has no owner to the first of these users whose name has it. */
@@ -109,8 +134,17 @@ function hashName(name: string): number {
   return crc32(name) % nameHashes;
 }
 
+function tagForName(name: string): number {
+  return 1 + (Math.floor(crc32(name) / nameHashes) % userTags);
+}
+
 /** Returns whether the user owns the session. It is false for unowned sessions and unknown or deleted users. */
-export function isSessionOwner(sessionId: number, { userNumber, sessionEras }: SessionUser): boolean {
+export function isSessionOwner(
+  sessionId: number,
+  { user, userNumber, sessionEras, hasHashedIds }: SessionUser,
+): boolean {
+  if (hasHashedIds && isHashedSession(sessionId))
+    return userNumber !== 0 && sessionId % (nameHashes * ownerTags) === hashName(user) * ownerTags + tagForName(user);
   if (userNumber === 0 || ownerTag(sessionId) !== tagForUser(userNumber)) return false;
   if (sessionEras.length === 0) return true;
   const id = Math.floor(sessionId / ownerTags);

@@ -200,6 +200,15 @@ export const idempotencyPerKeyVersion = 13;
 /** The first version in which a watch can have a list of keys. Earlier stores would ignore the list. */
 export const watchedKeysVersion = 13;
 
+/** The first version in which a shard archives sessions instead of evicting them. */
+export const sessionArchiveVersion = 13;
+
+/** The first version in which a session keeps the reasons of its rejections. */
+export const keptRejectionVersion = 13;
+
+/** The first version in which a session id can end in the hash of a name (src/access/session_owner.ts). */
+export const hashedSessionVersion = 13;
+
 /** The version of a cluster that has never been raised. */
 export const initialClusterVersion: ClusterVersion = Object.freeze({ active: 1, required: 1 });
 

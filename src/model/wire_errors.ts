@@ -164,6 +164,12 @@ export function quotaExceeded(keyspace: string, quotaBytes: number): TypedError 
   return failedPrecondition(quotaExceededReason, `${problem}, so the write was rejected: ${remedy}`);
 }
 
+export function sessionQuotaExceeded(): TypedError {
+  const problem = 'the recent clients of this user have used up its share of the memory that a store has for sessions';
+  const remedy = "try again in a minute, reuse clients, or raise the store's memory_bytes";
+  return failedPrecondition(quotaExceededReason, `${problem}, so the write was rejected: ${remedy}`);
+}
+
 export function rateLimited(keyspace: string, requestsPerSecond: number, retryAfterMs: number): TypedError {
   const problem = `keyspace ${keyspace} has reached its limit of ${requestsPerSecond} requests per second`;
   return { ...serverIsBusy(keyspaceRateLimit, retryAfterMs), message: `${problem}; try again in ${retryAfterMs} ms` };

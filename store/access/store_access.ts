@@ -4,7 +4,7 @@ import type { Runtime, TimerHandle } from '../../src/base/runtime.js';
 import type { Engine } from '../../src/storage/engine.js';
 import { storeKey } from '../../src/storage/keys.js';
 import { serverIsBusy } from '../../src/model/wire_errors.js';
-import { AccessRules } from '../../src/gen/skerry/v1/access.js';
+import { AccessRules, type SessionEra } from '../../src/gen/skerry/v1/access.js';
 import { busyRetryAfterMs, tokenCheckMs } from '../limits.js';
 
 export const accessRulesKey = storeKey('access_rules');
@@ -43,6 +43,11 @@ export class StoreAccess {
     this.#engine = engine;
     this.#runtime = runtime;
     this.#changed = changed;
+  }
+
+  /** They tell which user a session id names (src/access/session_owner.ts). */
+  get sessionEras(): readonly SessionEra[] {
+    return this.#authenticator.rules.sessions?.eras ?? [];
   }
 
   /**

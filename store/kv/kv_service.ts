@@ -34,6 +34,7 @@ import { KvWrites } from './kv_writes.js';
 import { buildOperationTable } from './operations/operation_table.js';
 import { ReadBatcher } from './read_batcher.js';
 import { RequestPipeline } from './request_pipeline.js';
+import { SessionQuota } from './session_quota.js';
 import { type Load, StoreAdmission } from './store_admission.js';
 
 const linearizableGet = { consistency: Consistency.LINEARIZABLE };
@@ -74,6 +75,7 @@ export class KvService {
   readonly history: HistoryService;
   readonly readSnapshots: ReadSnapshots;
   readonly reservations: Reservations;
+  readonly sessionQuota: SessionQuota;
   readonly abandonLocks: AbandonLocks;
   /** True while only the disk reserve is left. Writes that need space are rejected. */
   diskFull = false;
@@ -132,6 +134,7 @@ export class KvService {
       revisionBounds,
     });
     this.readSnapshots = new ReadSnapshots({ runtime, clusterVersion, memory, replicas, admission, deadlines, fatal });
+    this.sessionQuota = new SessionQuota({ runtime, account: memory.sessions, replicas, access });
     const operations = buildOperationTable({
       clock,
       clusterVersion,
@@ -142,6 +145,7 @@ export class KvService {
       reservations,
       watches,
       batcher,
+      sessionQuota: this.sessionQuota,
       history: this.history,
       readSnapshots: this.readSnapshots,
       reads: this.#reads,

@@ -234,8 +234,13 @@ function encodeApplied({ revision, findings }: Extract<WriteOutcome, { kind: 'wr
   return encodeWriteResult({ applied: true, current: null, revision, failedChecks: [], findings });
 }
 
-function encodeConflict({ current, failedChecks, wasUnseen }: Extract<WriteOutcome, { kind: 'conflict' }>): Buffer {
-  return encodeWriteResult({ applied: false, current, revision: 0, failedChecks, findings: [], wasUnseen });
+function encodeConflict({
+  current,
+  failedChecks,
+  wasUnseen,
+  isReason,
+}: Extract<WriteOutcome, { kind: 'conflict' }>): Buffer {
+  return encodeWriteResult({ applied: false, current, revision: 0, failedChecks, findings: [], wasUnseen, isReason });
 }
 
 /** Returns the encoded WriteResult or error, or null for an outcome that a client write cannot have. */

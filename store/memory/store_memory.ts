@@ -4,13 +4,14 @@
  *     total
  *      ├─ runtime                                              code, heaps, threads, copies and garbage
  *      ├─ block_cache, write_buffers, log_cache, value_cache   charged in full from the start, like runtime
+ *      ├─ sessions                                             archived sessions, reserved from runtime's part
  *      └─ requests
  *          └─ incoming, operations, responses, streams, ...    counted as they come and go
  *
  * The caches come first, because a configured size is never reduced. Requests get a share of what is left,
  * and their accounts (limits.ts) compete for it.
  *
- * Known limitations: the replicated state of shards, such as locks and sessions, has the same limits on
+ * Known limitations: the replicated state of shards, such as locks and active sessions, has the same limits on
  * every store, and is covered only by the allowance of `runtime`. So are the messages for other stores, Redis
  * scripts, and the rows that a Redis transaction has prefetched.
  */
@@ -24,6 +25,7 @@ import {
   requestShare,
   responseSizes,
   runtimeBytes,
+  sessionMemory,
 } from './limits.js';
 import { storeOpsMax } from '../limits.js';
 
@@ -42,7 +44,9 @@ type FixedAccount = 'runtime' | 'block_cache' | 'write_buffers' | 'log_cache' | 
 type RequestAccount = 'responses' | keyof typeof requestAccountLimits;
 
 /** The accounts by the names that they have in the metrics. */
-export type StoreMemory = Readonly<Record<'total' | 'requests' | FixedAccount | RequestAccount, MemoryAccount>>;
+export type StoreMemory = Readonly<
+  Record<'total' | 'sessions' | 'requests' | FixedAccount | RequestAccount, MemoryAccount>
+>;
 
 /** Divides a budget. The limit of `total` exceeds it if the caches leave too little for requests. */
 export function createStoreMemory(memoryBytes: number, { raft, engine }: CacheSettings = {}): StoreMemory {
@@ -61,7 +65,12 @@ export function createStoreMemory(memoryBytes: number, { raft, engine }: CacheSe
   const overheadBytes = runtimeBytes + Math.max(0, leftBytes - requestBytes);
 
   const total = new MemoryAccount({ bytesMax: cacheBytes + overheadBytes + requestBytes });
-  const fixed = mapValues({ runtime: overheadBytes, ...caches }, (bytesMax) => {
+  const sessionBytes = Math.max(
+    sessionMemory.bytesMin,
+    Math.floor(Math.min(memoryBytes * sessionMemory.share, overheadBytes / 2)),
+  );
+  const sessions = new MemoryAccount({ reservedBytes: sessionBytes, bytesMax: sessionBytes }, total);
+  const fixed = mapValues({ runtime: overheadBytes - sessionBytes, ...caches }, (bytesMax) => {
     const account = new MemoryAccount({ bytesMax }, total);
     account.add(bytesMax);
     return account;
@@ -75,7 +84,7 @@ export function createStoreMemory(memoryBytes: number, { raft, engine }: CacheSe
     const countMax = name === 'operations' ? storeOpsMax : Infinity;
     return new MemoryAccount({ reservedBytes, bytesMax: Math.min(bytesMax, allowedBytes), countMax }, requests);
   });
-  return { total, ...fixed, requests, responses, ...counted };
+  return { total, ...fixed, sessions, requests, responses, ...counted };
 }
 
 function mapValues<Name extends string, From, To>(

@@ -1,11 +1,16 @@
 import { must } from '../../src/base/assert.js';
-import { chainedRunVersion, mergedSessionsVersion, ticketVersion } from '../../src/model/cluster_version.js';
+import {
+  chainedRunVersion,
+  keptRejectionVersion,
+  mergedSessionsVersion,
+  ticketVersion,
+} from '../../src/model/cluster_version.js';
 import type { PreparedVersions } from '../../src/gen/skerry/v1/kv.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import { noKey } from '../../src/model/encoded_key.js';
 import { lockKey, type RowRange } from '../../src/storage/keys.js';
 import type { ApplyContext } from '../../src/consensus/host/host.js';
-import { fenceRevision, type MutationResult } from '../../src/net/wire/kv_codec.js';
+import type { MutationResult } from '../../src/net/wire/kv_codec.js';
 import { clockLeadUsMax, revisionLeadUsMax } from '../limits.js';
 import { findMirrorRejection, recordProgress } from '../mirror/shard_mirror.js';
 import { applyIdempotentStep, lockRanges, prepare, recordCommit, type StepTarget } from '../transactions/apply_step.js';
@@ -14,6 +19,7 @@ import { highestStepRevision, isIdempotent, takesLocks } from '../transactions/k
 import { findWriteBlocker } from '../transactions/lock_conflicts.js';
 import { planVersions, VersionWriter } from '../transactions/member_revisions.js';
 import type { AppliedChanges } from './applied_changes.js';
+import { isFence, repeatRejection, toKeptRejection } from './kept_rejections.js';
 import { isRoutedBeforeMerge } from './merge_rules.js';
 import type { ShardInstant } from './shard_clock.js';
 import type { ShardKeys } from './shard_keys.js';
@@ -54,6 +60,9 @@ export function applyWrite(shard: WriteTarget, index: number, write: ShardWrite,
   const verdict = sessions.deduplicate(command, write);
   if (verdict === 'duplicate') return { kind: 'written', ...sessions.toAppliedWrite(command) };
   if (verdict === 'expired') return { kind: 'sessionExpired', sessionId: command.sessionId };
+  const kept = verdict === 'refused' ? sessions.findRejection(command) : undefined;
+  const repeated = kept === undefined ? null : repeatRejection(write, kept);
+  if (repeated !== null) return repeated;
   if (command.follows !== undefined && ctx.stamp.clusterVersion >= chainedRunVersion) {
     // The client sends this write again, after the one that it would overtake.
     const { sessionId, follows } = command;
@@ -76,8 +85,12 @@ export function applyWrite(shard: WriteTarget, index: number, write: ShardWrite,
   const rejection = checkConditions(write, clock.timeUs, ctx);
   if (rejection !== null) {
     sessions.record(command, index, null, ctx.stamp.clusterVersion);
-    const isFence = rejection.kind === 'conflict' && command.checks?.[0]?.revision === fenceRevision;
-    return isFence ? { ...rejection, wasUnseen: verdict === 'apply' } : rejection;
+    const isKept = verdict === 'apply' && ctx.stamp.clusterVersion >= keptRejectionVersion;
+    const toKeep = isKept ? toKeptRejection(write, rejection) : null;
+    if (toKeep !== null) sessions.keepRejection(command.sessionId, toKeep);
+    return rejection.kind === 'conflict' && isFence(write)
+      ? { ...rejection, wasUnseen: verdict === 'apply' }
+      : rejection;
   }
   // The client may already have been told that this write failed.
   if (verdict === 'refused') {

@@ -1,5 +1,6 @@
 import type { KeySpan } from '../../src/model/encoded_key.js';
 import type { KeyWatermark, SessionRecord } from '../../src/gen/skerry/v1/kv.js';
+import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 
 /**
  * The low watermarks of one session in a merged shard, by key range (session_merge.ts). The list is sorted by
@@ -11,11 +12,16 @@ export interface WriteKeys {
   encodedSpans(): readonly KeySpan[];
 }
 
+/** The encoded keys of a shard. */
+export type ShardSpan = Pick<Shard, 'startKey' | 'endKey'>;
+
 /** The place where two neighbouring shards meet. */
 export interface MergeBoundary {
   /** The encoded start key of the right-hand shard. */
   readonly key: Buffer;
   readonly isSourceLeft: boolean;
+  /** The encoded keys of both shards. The default is the whole keyspace. */
+  readonly span?: ShardSpan;
 }
 
 type Watermarked = Pick<SessionRecord, 'ackedBelow' | 'keyWatermarks'>;
@@ -35,6 +41,11 @@ export function findWatermark({ ackedBelow, keyWatermarks }: Watermarked, keys?:
     if (spans.length === 0 || spans.some(overlaps)) highest = Math.max(highest, watermark.ackedBelow);
   }
   return highest;
+}
+
+/** Returns the sequence from which a session has neither an outcome nor a watermark. */
+export function findSequenceEnd(session: Watermarked & Pick<SessionRecord, 'applied' | 'refused'>): number {
+  return Math.max(findWatermark(session), (session.applied.at(-1) ?? -1) + 1, (session.refused.at(-1) ?? -1) + 1);
 }
 
 /** Joins the watermarks of a session in two shards that meet at `key`. Equal neighbours become one. */

@@ -144,7 +144,8 @@ export function commitMerge(
 
 export function findBoundary(source: Shard, target: Shard): MergeBoundary {
   const isSourceLeft = isLeftNeighbour(source, target);
-  return { key: Buffer.from((isSourceLeft ? target : source).startKey), isSourceLeft };
+  const [left, right] = isSourceLeft ? [source, target] : [target, source];
+  return { key: Buffer.from(right.startKey), isSourceLeft, span: { startKey: left.startKey, endKey: right.endKey } };
 }
 
 /**

@@ -3,13 +3,15 @@ import { keyedRanges, replicaKey, sessionKey, sessionRange } from '../../src/sto
 import { ReplicaRecord, ReplicaState, SessionRecord } from '../../src/gen/skerry/v1/kv.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import { numberFieldSize, numbersFieldSize, Writer } from '../../src/net/wire/writer.js';
-import type { ShardStateRow } from './session_table.js';
 
 /**
  * The store's own engine rows: one record per replica and one per session. Both are written with every batch,
  * so they have hand-written encoders.
  */
 const recordFormatVersion = 1;
+
+/** A row of a shard's state. The id of a session's row is the session id. */
+export type ShardStateRow = readonly [rowId: number, record: SessionRecord];
 
 /** The log position at which every initial replica of a shard starts. Lower positions are reserved. */
 export const initialPosition = Object.freeze({ index: 5, term: 5 });
@@ -71,7 +73,9 @@ export function encodeSessionRecord(record: SessionRecord): Buffer {
     record.droppedIndex !== undefined ||
     record.droppedBound !== undefined ||
     record.idleRank !== undefined ||
-    record.keyWatermarks.length + record.rollbacks.length + record.timelines.length > 0
+    record.expiredHashedUpTo !== undefined ||
+    record.archive !== undefined ||
+    record.rejections.length + record.keyWatermarks.length + record.rollbacks.length + record.timelines.length > 0
   )
     return Buffer.from(SessionRecord.encode(record).finish());
   const writer = new Writer(

@@ -1,15 +1,18 @@
 import { assert } from '../../src/base/assert.js';
+import { markReached } from '../../src/base/coverage_marks.js';
 import type { EvictionBound, SessionRecord } from '../../src/gen/skerry/v1/kv.js';
-import { boundedEvictionVersion } from '../../src/model/cluster_version.js';
+import { boundedEvictionVersion, sessionArchiveVersion } from '../../src/model/cluster_version.js';
+import { noKey } from '../../src/model/encoded_key.js';
 import { sessionKeyWatermarksMax, sessionResultsMax, sessionSequencesMax } from '../limits.js';
 import { joinBounds, nothingEvicted } from './eviction_bounds.js';
 import { findWatermark, joinWatermarks, type MergeBoundary } from './key_watermarks.js';
+import { addArchives, mergeArchives, type SessionArchive } from './session_archive.js';
 import { SessionOwners } from './session_owners.js';
-import { countKeptWindows, emptyRecord, SessionTable } from './session_table.js';
+import { countKeptWindows, emptyRecord, SessionTable, type ShardStateRow } from './session_table.js';
 
 /**
  * Merges the sessions of a source into those of its target, at a log index of the target. The result may
- * exceed the session limit, in which case later writes evict some.
+ * exceed the session limit, in which case later writes archive or evict some.
  *
  * A sequence that either shard has recorded stays recorded (INV-44), and each former shard's keys keep their
  * low watermark. For example, write 50 to the source has an unknown outcome, and later writes have raised the
@@ -18,6 +21,10 @@ import { countKeptWindows, emptyRecord, SessionTable } from './session_table.js'
  *
  * The client's next writes raise the watermark of all keys. That is correct only if the client knows of the
  * merge, so the shard rejects the writes that were routed before it (merge_rules.ts, isRoutedBeforeMerge).
+ *
+ * If the two records of a session do not fit into one, both are archived, each with the keys of its shard
+ * (session_archive.ts). No number of merges thus loses anything. Below cluster version 13, the highest
+ * watermark applies to all keys instead.
  *
  * A session may be known to only one shard. If its id shows that the other may have evicted it
  * (session_table.ts), its unrecorded retries are in doubt. From cluster version 12, that affects only the
@@ -38,11 +45,11 @@ export function mergeSessions(
   const theirs = new Map(source.exportRows(clusterVersion));
   const [ourIds, theirIds] = [target.forgottenIds(), source.forgottenIds()];
   const [dropped, theirDropped] = [new SessionOwners(ourIds.droppedUpTo), new SessionOwners(theirIds.droppedUpTo)];
-  const [expired, theirExpired] = [new SessionOwners(ourIds.expiredUpTo), new SessionOwners(theirIds.expiredUpTo)];
   const isBounded = boundary !== null && clusterVersion >= boundedEvictionVersion;
   const ourBound = dropped.hasDropped ? ourIds.droppedBound : nothingEvicted;
   const theirBound = theirDropped.hasDropped ? theirIds.droppedBound : nothingEvicted;
   const merged = new Map<number, SessionRecord>();
+  const oversized: Oversized = { target: [], source: [] };
   const lost = [...ourIds.droppedUpTo, ...theirIds.droppedUpTo];
   for (const sessionId of new Set([...ours.keys(), ...theirs.keys()])) {
     const existing = ours.get(sessionId);
@@ -52,12 +59,18 @@ export function mergeSessions(
       (existing === undefined && dropped.mayHaveDropped(sessionId)) ||
       (other === undefined && theirDropped.mayHaveDropped(sessionId));
     const expiredBefore =
-      mayHaveExpired(sessionId, existing, expired) || mayHaveExpired(sessionId, other, theirExpired) || undefined;
+      mayHaveExpired(sessionId, existing, target) || mayHaveExpired(sessionId, other, source) || undefined;
     if (isLost && boundary === null) {
       lost.push(sessionId);
       continue;
     }
     const session = mergeSession(existing ?? emptyRecord, other ?? emptyRecord, boundary, clusterVersion);
+    if (session === null) {
+      markReached('merge-archives-session');
+      if (existing !== undefined) oversized.target.push([sessionId, existing]);
+      if (other !== undefined) oversized.source.push([sessionId, other]);
+      continue;
+    }
     // The source's log indexes mean nothing in this log.
     const lastIndex = other === undefined && !isBounded ? session.lastIndex : index;
     const idleRank = isBounded ? Math.min(existing?.idleRank ?? Infinity, other?.idleRank ?? Infinity) : undefined;
@@ -83,7 +96,26 @@ export function mergeSessions(
   }
   const expiredUpTo = new SessionOwners([...ourIds.expiredUpTo, ...theirIds.expiredUpTo]).droppedIds();
   const droppedBound = isBounded && lost.length > 0 ? joinBounds(ourBound, theirBound, boundary) : undefined;
-  return SessionTable.load(merged, { droppedUpTo: new SessionOwners(lost).droppedIds(), droppedBound, expiredUpTo });
+  const expiredHashedUpTo = Math.max(ourIds.expiredHashedUpTo ?? 0, theirIds.expiredHashedUpTo ?? 0) || undefined;
+  const forgotten = { droppedUpTo: new SessionOwners(lost).droppedIds(), droppedBound, expiredUpTo, expiredHashedUpTo };
+  const archives = mergeArchives(target.archives, source.archives, index);
+  const all = boundary === null ? archives : archiveOversized(archives, oversized, boundary, index);
+  return SessionTable.load(merged, forgotten, undefined, all);
+}
+
+/** Each shard's records of the sessions whose merged record would be too large. */
+type Oversized = Readonly<Record<'target' | 'source', ShardStateRow[]>>;
+
+function archiveOversized(
+  archives: readonly SessionArchive[],
+  { target, source }: Oversized,
+  { key, isSourceLeft, span = { startKey: noKey, endKey: noKey } }: MergeBoundary,
+  index: number,
+): readonly SessionArchive[] {
+  const [left, right] = isSourceLeft ? [source, target] : [target, source];
+  const place = { lastIndex: index, predatesMerge: true };
+  const withLeft = addArchives(archives, left, { startKey: span.startKey, endKey: key }, place);
+  return addArchives(withLeft, right, { startKey: key, endKey: span.endKey }, place);
 }
 
 /** Returns what one shard may have lost of a session. */
@@ -97,32 +129,41 @@ function findBound(
   return record.droppedBefore ? record.droppedBound : nothingEvicted;
 }
 
-function mayHaveExpired(sessionId: number, record: SessionRecord | undefined, expired: SessionOwners): boolean {
-  return record === undefined ? expired.mayHaveDropped(sessionId) : record.expiredBefore === true;
+function mayHaveExpired(sessionId: number, record: SessionRecord | undefined, table: SessionTable): boolean {
+  return record === undefined ? table.mayHaveExpired(sessionId) : record.expiredBefore === true;
 }
 
+/** Returns null if the records must be archived instead. */
 function mergeSession(
   target: SessionRecord,
   source: SessionRecord,
   boundary: MergeBoundary | null,
   clusterVersion: number,
-): SessionRecord {
+): SessionRecord | null {
   if (boundary !== null) {
     const [left, right] = boundary.isSourceLeft ? [source, target] : [target, source];
     const keyWatermarks = joinWatermarks(left, right, boundary.key);
     const lowest = Math.min(...keyWatermarks.map(({ ackedBelow }) => ackedBelow));
     const session = { ...mergeAbove(lowest, target, source), keyWatermarks };
+    if (clusterVersion >= sessionArchiveVersion && !hasRoomForRetries(session)) return null;
     if (keyWatermarks.length === 1) return { ...session, keyWatermarks: [] };
-    if (isWithinLimits(session, clusterVersion)) return session;
+    if (isWithinLimits(session, sessionSequencesMax * countKeptWindows(clusterVersion), sessionResultsMax))
+      return session;
   }
   return mergeAbove(Math.max(findWatermark(target), findWatermark(source)), target, source);
 }
 
-function isWithinLimits({ keyWatermarks, applied, refused, reports }: SessionRecord, clusterVersion: number): boolean {
+/** Whether another full window of the client's writes can be recorded without raising the watermark. */
+function hasRoomForRetries(session: SessionRecord): boolean {
+  return isWithinLimits(session, sessionSequencesMax, sessionResultsMax / 2);
+}
+
+function isWithinLimits(session: SessionRecord, sequencesMax: number, resultsMax: number): boolean {
+  const { keyWatermarks, applied, refused, reports } = session;
   return (
     keyWatermarks.length <= sessionKeyWatermarksMax &&
-    Math.max(applied.length, refused.length) <= sessionSequencesMax * countKeptWindows(clusterVersion) &&
-    reports.reduce((sum, { findings }) => sum + findings.length, 0) <= sessionResultsMax
+    Math.max(applied.length, refused.length) <= sequencesMax &&
+    reports.reduce((sum, { findings }) => sum + findings.length, 0) <= resultsMax
   );
 }
 
@@ -134,8 +175,10 @@ function mergeAbove(ackedBelow: number, target: SessionRecord, source: SessionRe
   const applied = ascending(revisions.keys());
   const reported = new Set(target.reports.map(({ sequence }) => sequence));
   const reports = [...target.reports, ...source.reports.filter(({ sequence }) => !reported.has(sequence))];
+  const rejections = new Map([...source.rejections, ...target.rejections].map((one) => [one.sequence, one]));
   return {
     ...target,
+    rejections: [...rejections.values()].filter(({ sequence }) => sequence >= ackedBelow),
     ackedBelow,
     keyWatermarks: [],
     applied,

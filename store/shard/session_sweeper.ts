@@ -18,6 +18,9 @@ interface Checkpoint {
   readonly atMs: number;
 }
 
+/** While archives grow, a shard has this many checkpoints, so that they stay hardly longer than they must. */
+const archiveCheckpoints = 10;
+
 type SweepCommand = Extract<Parameters<typeof proposeAdmin>[1], { $case: 'expireSessions' | 'ageEvictions' }>;
 
 /**
@@ -32,7 +35,7 @@ type SweepCommand = Extract<Parameters<typeof proposeAdmin>[1], { $case: 'expire
  */
 export class SessionSweeper {
   readonly #options: SessionSweeperOptions;
-  readonly #useCheckpoints = new WeakMap<ShardStateMachine, Checkpoint>();
+  readonly #useCheckpoints = new WeakMap<ShardStateMachine, Checkpoint[]>();
   readonly #evictionCheckpoints = new WeakMap<ShardStateMachine, Checkpoint>();
 
   constructor(options: SessionSweeperOptions) {
@@ -58,13 +61,24 @@ export class SessionSweeper {
   }
 
   #planExpiry(machine: ShardStateMachine, nowMs: number): SweepCommand | null {
-    const checkpoint = this.#useCheckpoints.get(machine);
-    if (checkpoint !== undefined && nowMs - checkpoint.atMs < sessionIdleMs) return null;
-    const { oldestUse } = machine.state.sessions;
+    const { sessions } = machine.state;
+    const checkpoints = this.#useCheckpoints.get(machine) ?? [];
+    const latest = checkpoints.at(-1);
+    const hasNewArchive = latest !== undefined && (sessions.archives.at(-1)?.lastIndex ?? 0) > latest.index;
+    if (hasNewArchive && nowMs - latest.atMs >= sessionIdleMs / archiveCheckpoints)
+      checkpoints.push({ index: machine.applied.index, atMs: nowMs });
+    const dueAt = checkpoints.findLastIndex(({ atMs }) => nowMs - atMs >= sessionIdleMs);
+    if (latest !== undefined && dueAt === -1) return null;
+    const { oldestUse } = sessions;
+    const due = checkpoints[dueAt];
+    if (oldestUse !== null && due !== undefined && due.index >= oldestUse) {
+      checkpoints.splice(0, dueAt);
+      return { $case: 'expireSessions', value: { lastIndex: due.index } };
+    }
+    checkpoints.splice(0, dueAt + 1);
     if (oldestUse === null) this.#useCheckpoints.delete(machine);
-    else if (checkpoint === undefined || checkpoint.index < oldestUse) {
-      this.#useCheckpoints.set(machine, { index: machine.applied.index, atMs: nowMs });
-    } else return { $case: 'expireSessions', value: { lastIndex: checkpoint.index } };
+    else if (checkpoints.length === 0)
+      this.#useCheckpoints.set(machine, [{ index: machine.applied.index, atMs: nowMs }]);
     return null;
   }
 

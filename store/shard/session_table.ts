@@ -1,21 +1,29 @@
+import { isHashedSession } from '../../src/access/session_owner.js';
 import { assert, must } from '../../src/base/assert.js';
 import { markReached } from '../../src/base/coverage_marks.js';
 import { countLeading } from '../../src/base/first_index.js';
 import { appendCompact } from '../../src/base/short_list.js';
-import { type EvictionBound, type Finding as StoredFinding, SessionRecord } from '../../src/gen/skerry/v1/kv.js';
-import { boundedEvictionVersion } from '../../src/model/cluster_version.js';
+import type { EvictionBound, Finding as StoredFinding, KeptRejection } from '../../src/gen/skerry/v1/kv.js';
+import { SessionRecord } from '../../src/gen/skerry/v1/kv.js';
+import {
+  boundedEvictionVersion,
+  hashedSessionVersion,
+  sessionArchiveVersion,
+} from '../../src/model/cluster_version.js';
 import type { MutationResult, WriteCommand } from '../../src/net/wire/kv_codec.js';
 import { sessionResultsMax, sessionSequencesMax, shardSessionsMax } from '../limits.js';
 import { copyBound, isWithinBound, nothingEvicted, raiseBound } from './eviction_bounds.js';
-import { findWatermark, type WriteKeys } from './key_watermarks.js';
+import { findSequenceEnd, findWatermark, type ShardSpan, type WriteKeys } from './key_watermarks.js';
+import type { ShardStateRow } from './replica_records.js';
+import { addArchives, compactArchives, findCopies, findCopyWatermark, noArchives } from './session_archive.js';
+import { noCopies, SessionArchive, type SessionCopy, supersedes } from './session_archive.js';
 import { SessionOwners } from './session_owners.js';
 import type { ClockRecord } from './shard_clock.js';
 
 /**
  * Request deduplication for one shard. The table records which writes of each client session were applied, so
  * that a retried write is applied only once (INV-44; Raft thesis §6.3). It is part of the replicated state
- * (shard_state.ts). Eviction therefore uses no clock, and the age of a session is the log
- * index of its last use.
+ * (shard_state.ts). It therefore uses no clock, and the age of a session is the log index of its last use.
  *
  *   ackedBelow   the low watermark: every sequence below it has been acknowledged or forgotten
  *                (after a merge, some keys may have a higher one: session_merge.ts)
@@ -33,9 +41,12 @@ import type { ClockRecord } from './shard_clock.js';
  * original as refused. A merge thus does not need to know which shard a sequence came from
  * (session_merge.ts).
  *
- * The table is bounded. It evicts the least recently used session of the user who has the most sessions, and
- * remembers the highest evicted id of each user (session_owners.ts). An unknown session whose id is not above
- * that id may have been evicted:
+ * A session ends only by age. The table has a bounded number of active sessions, and archives the least
+ * recently used ones (session_archive.ts). Leaders keep the archives within a quota (../kv/session_quota.ts).
+ *
+ * Below cluster version 13, it instead evicts the least recently used session of the user who has the most,
+ * and remembers the highest evicted id of each user (session_owners.ts). An unknown session whose id is not
+ * above that id may have been evicted:
  *
  * - A retry in such a session is `expired`, because the first attempt may have been applied.
  * - A first attempt is applied and recreates the session. The earlier history is lost, so any later retry
@@ -56,7 +67,7 @@ import type { ClockRecord } from './shard_clock.js';
  * Clients need not change their session, which also orders their writes and names their transactions.
  *
  * A retry gets the response of the first attempt. The table therefore keeps the revision of each applied
- * write, and its mutation results if the client requested them.
+ * write, its mutation results if the client requested them, and the reason of a rejection (kept_rejections.ts).
  *
  * The table assumes that an attempt without `retry` is the first to arrive. To violate this, the network
  * would have to delay a first attempt until its retry has been applied and the session has been evicted or
@@ -65,7 +76,10 @@ import type { ClockRecord } from './shard_clock.js';
 type WriteVerdict = 'apply' | 'duplicate' | 'refused' | 'expired';
 
 /** The highest id of each user's evicted sessions, and of each user's expired ones. */
-export type ForgottenIds = Pick<SessionRecord, 'droppedUpTo' | 'droppedIndex' | 'droppedBound' | 'expiredUpTo'>;
+export type ForgottenIds = Pick<
+  SessionRecord,
+  'droppedUpTo' | 'droppedIndex' | 'droppedBound' | 'expiredUpTo' | 'expiredHashedUpTo'
+>;
 
 /** The evictions that still affect recent retries. */
 export interface EvictionDates {
@@ -80,13 +94,19 @@ interface Session extends Omit<
   keyof ClockRecord | 'droppedUpTo' | 'expiredUpTo' | 'mayExpire' | 'history' | 'rollbacks' | 'timelines'
 > {
   reports: { readonly sequence: number; readonly findings: MutationResult[] }[];
+  /** No archived copy affects a sequence from this one on. It is not stored, and Infinity until it is needed. */
+  archivedBelow: number;
 }
+
+type SessionUse = readonly [sessionId: number, use: Pick<SessionRecord, 'lastIndex' | 'idleRank'>];
+
+/** What an active session and an archived copy have in common. */
+type Outcomes = Pick<SessionRecord, 'applied' | 'revisions' | 'refused' | 'reports' | 'rejections'>;
 
 /** The fields of a write that deduplication uses. */
 export type SessionWrite = Omit<WriteCommand, 'mutations' | 'checks'>;
 
-/** A row of a shard's state. The id of a session's row is the session id. */
-export type ShardStateRow = readonly [rowId: number, record: SessionRecord];
+export type { ShardStateRow };
 
 /** A row to write, or to delete if the record is null. */
 export type RowChange = readonly [rowId: number, record: SessionRecord | null];
@@ -107,6 +127,7 @@ const defaultLimits: SessionLimits = { sessions: shardSessionsMax, sequences: se
 /** Shared by all shards without sessions: ten thousand empty maps would waste heap. Never written to. */
 const noSessions = new Map<number, Session>();
 const noMutationResults: readonly MutationResult[] = [];
+const noSequences: readonly number[] = [];
 const undated = { droppedIndex: undefined } as const;
 /** The default record. Its empty lists are shared too. */
 export const emptyRecord = { ...SessionRecord.create(), reports: [] } satisfies SessionRecord;
@@ -131,19 +152,36 @@ export class SessionTable {
   /** A log index after the latest eviction, or undefined until ageEvictions() has dated it. */
   #droppedIndex: number | undefined;
   #droppedBound: EvictionBound | undefined;
+  /** The highest expired id that ends in a hash. Such ids are above all others, and have no owner tag. */
+  #expiredHashedUpTo: number | undefined;
+  /** In the order of their rows. The list is replaced whenever it changes. */
+  #archives = noArchives;
+  /** The list as of the last takeChanges(). */
+  #storedArchives = noArchives;
 
   constructor(limits: SessionLimits = defaultLimits) {
     this.#limits = limits;
   }
 
-  /** A table from the rows of its sessions, in any order. */
-  static load(rows: Iterable<ShardStateRow>, forgotten: ForgottenIds, limits?: SessionLimits): SessionTable {
+  /** A table from the rows of its sessions and archives, in any order, and from archives that are in memory. */
+  static load(
+    rows: Iterable<ShardStateRow>,
+    forgotten: ForgottenIds,
+    limits?: SessionLimits,
+    archives = noArchives,
+  ): SessionTable {
     const table = new SessionTable(limits);
     if (forgotten.droppedUpTo.length > 0) table.#owners = new SessionOwners(forgotten.droppedUpTo);
     if (forgotten.expiredUpTo.length > 0) table.#expired = new SessionOwners(forgotten.expiredUpTo);
     table.#droppedIndex = forgotten.droppedIndex;
     table.#droppedBound = copyBound(forgotten.droppedBound);
-    for (const [sessionId, record] of [...rows].sort(compareUse)) table.#begin(sessionId, record);
+    table.#expiredHashedUpTo = forgotten.expiredHashedUpTo;
+    const all = [...archives];
+    for (const [rowId, record] of [...rows].sort(compareUse)) {
+      if (record.archive === undefined) table.#begin(rowId, record);
+      else all.push(SessionArchive.load(rowId, record.lastIndex, record.archive));
+    }
+    if (all.length > 0) table.#archives = table.#storedArchives = all.sort((a, b) => a.rowId - b.rowId);
     return table;
   }
 
@@ -155,12 +193,21 @@ export class SessionTable {
     const rows = this.exportRows(clusterVersion).map(
       ([id, row]) => [id, { ...row, ...undated, lastIndex: firstIndex }] as const,
     );
-    return SessionTable.load(rows, { ...this.forgottenIds(), ...undated }, this.#limits);
+    const archives = this.#archives.map((archive) => archive.move({ lastIndex: firstIndex }));
+    return SessionTable.load(rows, { ...this.forgottenIds(), ...undated }, this.#limits, archives);
   }
 
-  /** Returns the rows for another log, in which their ranks keep the order of use. */
+  get archives(): readonly SessionArchive[] {
+    return this.#archives;
+  }
+
+  isActive(sessionId: number): boolean {
+    return this.#sessions.has(sessionId);
+  }
+
+  /** Returns the active sessions for another log, in which their ranks keep the order of use. */
   exportRows(clusterVersion: number): ShardStateRow[] {
-    const rows = [...this.rows()];
+    const rows = this.#listActiveRows();
     if (clusterVersion < boundedEvictionVersion) return rows;
     return rows.sort(compareUse).map(([id, row], at) => [id, { ...row, idleRank: rows.length - at }]);
   }
@@ -169,37 +216,95 @@ export class SessionTable {
   deduplicate({ sessionId, sequence, retry, isRecent = false, partOf }: SessionWrite, keys?: WriteKeys): WriteVerdict {
     if (sessionId === 0) return 'apply';
     const session = this.#sessions.get(sessionId);
-    if (session === undefined) {
-      const mayBeDropped =
-        this.#mayHaveDropped(sessionId) &&
-        [sequence, ...partOf].some((one) => isWithinBound(this.#droppedBound, one, keys));
-      const mayBeForgotten = retry && (mayBeDropped || (!isRecent && this.#mayHaveExpired(sessionId)));
-      return mayBeForgotten ? 'expired' : 'apply';
+    const copies = this.#findCopies(sessionId, session, sequence, partOf);
+    if (session === undefined && copies.length === 0) {
+      const isInDoubt = (one: number): boolean => this.#mayHaveLost(sessionId, one, isRecent, keys);
+      return retry && [sequence, ...partOf].some(isInDoubt) ? 'expired' : 'apply';
     }
-    const watermark = findWatermark(session, keys);
-    for (const whole of partOf) {
-      const verdict = deduplicateIn(session, watermark, whole, mayHaveForgotten(session, whole, isRecent, keys));
-      if (verdict === 'duplicate' || verdict === 'expired') return verdict;
+    let watermark = session === undefined ? 0 : findWatermark(session, keys);
+    for (const copy of copies) watermark = Math.max(watermark, findCopyWatermark(copy, keys));
+    // The wholes of a part come first. Their refusal only says that another part has been applied.
+    for (let at = 0; at <= partOf.length; at++) {
+      const one = partOf[at] ?? sequence;
+      const isWhole = at < partOf.length;
+      if (one < watermark) return 'expired';
+      if (findOutcome(session, copies, 'applied', one) !== undefined) {
+        markReached('write-deduplicated');
+        return 'duplicate';
+      }
+      if (findOutcome(session, copies, 'refused', one) !== undefined) {
+        if (isWhole) continue;
+        return 'refused';
+      }
+      if (!isWhole && !retry) continue;
+      const isInDoubt =
+        session === undefined
+          ? this.#mayHaveLost(sessionId, one, isRecent || isComplete(copies), keys)
+          : mayHaveForgotten(session, one, isRecent, keys);
+      if (isInDoubt) return 'expired';
     }
-    return deduplicateIn(session, watermark, sequence, retry && mayHaveForgotten(session, sequence, isRecent, keys));
+    return 'apply';
+  }
+
+  /** Returns the archived copies of a session, or none if they cannot affect these sequences. */
+  #findCopies(
+    sessionId: number,
+    session: Session | undefined,
+    sequence: number,
+    partOf = noSequences,
+  ): readonly SessionCopy[] {
+    if (this.#archives.length === 0) return noCopies;
+    if (session !== undefined && partOf.length === 0 && sequence >= session.archivedBelow) return noCopies;
+    const copies = findCopies(this.#archives, sessionId);
+    if (session !== undefined)
+      session.archivedBelow = copies.reduce((end, { record }) => Math.max(end, findSequenceEnd(record)), 0);
+    return copies;
+  }
+
+  /** Whether the outcome of a write may have been lost with a session that is not active. */
+  #mayHaveLost(sessionId: number, sequence: number, isSafeFromExpiry: boolean, keys?: WriteKeys): boolean {
+    if (!isSafeFromExpiry && this.mayHaveExpired(sessionId)) return true;
+    return this.#mayHaveDropped(sessionId) && isWithinBound(this.#droppedBound, sequence, keys);
+  }
+
+  #findOutcome(list: 'applied' | 'refused', sessionId: number, sequence: number): Outcomes | undefined {
+    const session = this.#sessions.get(sessionId);
+    return findOutcome(session, this.#findCopies(sessionId, session, sequence), list, sequence);
   }
 
   /** Whether the table has recorded that a write was applied or refused. */
   hasOutcome(sessionId: number, sequence: number): boolean {
-    const session = this.#sessions.get(sessionId);
-    return session !== undefined && (has(session.applied, sequence) || has(session.refused, sequence));
+    return (
+      (this.#findOutcome('applied', sessionId, sequence) ?? this.#findOutcome('refused', sessionId, sequence)) !==
+      undefined
+    );
   }
 
   /** Returns the result of the first attempt of a write that deduplicate() found to be a duplicate. */
   toAppliedWrite({ sessionId, sequence, partOf }: SessionWrite): AppliedWrite {
-    const session = must(this.#sessions.get(sessionId), 'the session of a duplicate');
     for (const one of [sequence, ...partOf]) {
-      const at = findIndex(session.applied, one);
-      if (session.applied[at] !== one) continue;
-      const findings = session.reports.find((report) => report.sequence === one)?.findings ?? noMutationResults;
-      return { revision: session.revisions[at] ?? 0, findings };
+      const outcomes = this.#findOutcome('applied', sessionId, one);
+      if (outcomes === undefined) continue;
+      const findings = outcomes.reports.find((report) => report.sequence === one)?.findings;
+      const revision = outcomes.revisions[findIndex(outcomes.applied, one)] ?? 0;
+      return { revision, findings: findings === undefined ? noMutationResults : copyResults(findings) };
     }
     throw new Error('the session table has no result for a duplicate write');
+  }
+
+  /** Returns the reason for which a write was refused, if that was kept. */
+  findRejection({ sessionId, sequence }: SessionWrite): KeptRejection | undefined {
+    const session = this.#sessions.get(sessionId);
+    const copies = this.#findCopies(sessionId, session, sequence);
+    const isOwn = (rejection: KeptRejection): boolean => rejection.sequence === sequence;
+    return session?.rejections.find(isOwn) ?? copies.flatMap(({ record }) => record.rejections).find(isOwn);
+  }
+
+  /** Adds the reason of the refusal that record() has just recorded. */
+  keepRejection(sessionId: number, rejection: KeptRejection): void {
+    const session = this.#sessions.get(sessionId);
+    if (session === undefined || rejection.sequence < session.ackedBelow) return;
+    session.rejections = appendCompact(session.rejections, rejection);
   }
 
   /** Records the result of a write at a log index. `outcome` is null if one of its conditions failed. */
@@ -209,7 +314,8 @@ export class SessionTable {
     let session = this.#sessions.get(sessionId);
     if (session === undefined) {
       const droppedBefore = this.#mayHaveDropped(sessionId);
-      const expiredBefore = this.#mayHaveExpired(sessionId) || undefined;
+      const expiredBefore =
+        (this.mayHaveExpired(sessionId) && !isComplete(findCopies(this.#archives, sessionId))) || undefined;
       session = this.#begin(sessionId, { ...emptyRecord, lastIndex: index, droppedBefore, expiredBefore });
       if (droppedBefore) session.droppedBound = this.#droppedBound;
     } else {
@@ -227,26 +333,72 @@ export class SessionTable {
     if (outcome === null) this.#note(session, session.refused, write.sequence, sequencesMax);
     else this.#noteApplied(session, write.sequence, outcome, sequencesMax);
     this.#changed(sessionId);
-    if (this.#sessions.size > this.#limits.sessions) this.#evict(clusterVersion);
+    if (this.#sessions.size > this.#limits.sessions && clusterVersion < sessionArchiveVersion)
+      this.#evict(clusterVersion);
+  }
+
+  /** If there are too many active sessions, archives enough to free a quarter of the table. `span` is the shard's. */
+  archiveSurplus(span: ShardSpan, index: number): void {
+    const { sessions: sessionsMax } = this.#limits;
+    if (this.#sessions.size <= sessionsMax) return;
+    markReached('sessions-archived');
+    const count = this.#sessions.size - sessionsMax + Math.floor(sessionsMax / 4);
+    const oldest = [...this.#sessions].sort(compareUse).slice(0, count);
+    const rows = oldest.map(([sessionId, session]): ShardStateRow => {
+      const record = toRecord(session);
+      // The new copy may outlive one that it does not supersede.
+      const copies = this.#findCopies(sessionId, session, session.ackedBelow);
+      if (copies.some((copy) => !supersedes(session, copy.record))) record.expiredBefore = true;
+      this.#remove(sessionId);
+      return [sessionId, record];
+    });
+    const { lastIndex } = must(oldest.at(-1), 'a surplus session')[1];
+    const archives = addArchives(this.#archives, rows, span, { lastIndex, predatesMerge: false });
+    this.#archives = compactArchives(archives, count, index);
   }
 
   /** The log index at which the least recently used session was last used, or null if there is none. */
   get oldestUse(): number | null {
     const [oldest] = this.#sessions.values();
-    return oldest?.lastIndex ?? null;
+    const index = this.#archives.reduce((low, one) => Math.min(low, one.lastIndex), oldest?.lastIndex ?? Infinity);
+    return index === Infinity ? null : index;
   }
 
-  /** Drops the sessions that have not been used after a log index. */
-  expire(lastIndex: number): void {
+  /** Drops the sessions and archives that have not been used after a log index. */
+  expire(lastIndex: number, clusterVersion = 0): void {
+    for (const archive of this.#archives) if (archive.lastIndex <= lastIndex) this.#expireArchive(archive);
+    if (this.#archives.length > 0) this.#archives = this.#archives.filter((one) => one.lastIndex > lastIndex);
     for (const [sessionId, session] of this.#sessions) {
       if (session.lastIndex > lastIndex) return;
-      this.#sessions.delete(sessionId);
-      if (sessionId === this.#newest) this.#newest = 0;
-      this.#owners?.remove(sessionId);
-      (this.#expired ??= new SessionOwners()).noteDropped(sessionId);
-      this.#changed(sessionId);
+      this.#remove(sessionId);
+      this.#noteExpired(sessionId, clusterVersion);
     }
     this.#sessions = noSessions;
+  }
+
+  #expireArchive(archive: SessionArchive): void {
+    markReached('session-archive-expired');
+    for (let at = 0; at < archive.count; at++) {
+      const sessionId = archive.idAt(at);
+      this.#noteExpired(sessionId, sessionArchiveVersion);
+      const session = this.#sessions.get(sessionId);
+      if (session === undefined || supersedes(session, archive.recordAt(at))) continue;
+      session.expiredBefore = true;
+      this.#changed(sessionId);
+    }
+  }
+
+  #noteExpired(sessionId: number, clusterVersion: number): void {
+    if (clusterVersion >= hashedSessionVersion && isHashedSession(sessionId))
+      this.#expiredHashedUpTo = Math.max(this.#expiredHashedUpTo ?? 0, sessionId);
+    else (this.#expired ??= new SessionOwners()).noteDropped(sessionId);
+  }
+
+  #remove(sessionId: number): void {
+    this.#sessions.delete(sessionId);
+    if (sessionId === this.#newest) this.#newest = 0;
+    this.#owners?.remove(sessionId);
+    this.#changed(sessionId);
   }
 
   /** Returns null if no eviction affects recent retries. */
@@ -287,7 +439,8 @@ export class SessionTable {
       (this.#expired ??= new SessionOwners()).noteDropped(sessionId);
   }
 
-  #mayHaveExpired(sessionId: number): boolean {
+  mayHaveExpired(sessionId: number): boolean {
+    if (sessionId <= (this.#expiredHashedUpTo ?? 0) && isHashedSession(sessionId)) return true;
     return this.#expired?.mayHaveDropped(sessionId) ?? false;
   }
 
@@ -323,6 +476,11 @@ export class SessionTable {
       droppedIndex: record.droppedIndex,
       droppedBound: copyBound(record.droppedBound),
       idleRank: record.idleRank,
+      rejections:
+        record.rejections.length === 0
+          ? emptyRecord.rejections
+          : record.rejections.map((one) => ({ ...one, failedChecks: Uint8Array.from(one.failedChecks) })),
+      archivedBelow: Infinity,
       expiredBefore: record.expiredBefore,
       // The keys are copied, because they may be views of a row.
       keyWatermarks:
@@ -354,11 +512,24 @@ export class SessionTable {
       changes.push([sessionId, session === undefined ? null : toRecord(session)]);
     }
     this.#dirty = null;
+    if (this.#archives === this.#storedArchives) return changes;
+    const stored = new Map(this.#storedArchives.map((archive) => [archive.rowId, archive]));
+    for (const archive of this.#archives) {
+      if (stored.get(archive.rowId) !== archive) changes.push(toArchiveRow(archive));
+      stored.delete(archive.rowId);
+    }
+    for (const rowId of stored.keys()) changes.push([rowId, null]);
+    this.#storedArchives = this.#archives;
     return changes;
   }
 
   *rows(): IterableIterator<ShardStateRow> {
-    for (const [sessionId, session] of this.#sessions) yield [sessionId, toRecord(session)];
+    yield* this.#listActiveRows();
+    yield* this.#archives.map(toArchiveRow);
+  }
+
+  #listActiveRows(): ShardStateRow[] {
+    return Array.from(this.#sessions, ([sessionId, session]) => [sessionId, toRecord(session)]);
   }
 
   forgottenIds(): ForgottenIds {
@@ -367,6 +538,7 @@ export class SessionTable {
       droppedIndex: this.#droppedIndex,
       droppedBound: this.#droppedBound,
       expiredUpTo: this.#expired?.droppedIds() ?? emptyRecord.expiredUpTo,
+      expiredHashedUpTo: this.#expiredHashedUpTo,
     };
   }
 
@@ -391,12 +563,9 @@ export class SessionTable {
     const evicted = must(this.#sessions.get(oldest), 'the evicted session');
     const bound = owners.hasDropped ? this.#droppedBound : nothingEvicted;
     this.#droppedBound = clusterVersion >= boundedEvictionVersion ? raiseBound(bound, evicted) : undefined;
-    this.#sessions.delete(oldest);
-    if (oldest === this.#newest) this.#newest = 0;
-    owners.remove(oldest);
+    this.#remove(oldest);
     owners.noteDropped(oldest);
     this.#droppedIndex = undefined;
-    this.#changed(oldest);
   }
 }
 
@@ -415,6 +584,7 @@ function toRecord(session: Session): SessionRecord {
     droppedIndex: session.droppedIndex,
     droppedBound: session.droppedBound,
     idleRank: session.idleRank,
+    rejections: session.rejections,
     expiredBefore: session.expiredBefore,
     expiredUpTo: emptyRecord.expiredUpTo,
     clock,
@@ -438,7 +608,7 @@ function copyResults(findings: readonly StoredFinding[]): MutationResult[] {
 }
 
 /** Sorts the least recently used session first. */
-function compareUse([aId, a]: ShardStateRow, [bId, b]: ShardStateRow): number {
+function compareUse([aId, a]: SessionUse, [bId, b]: SessionUse): number {
   return a.lastIndex - b.lastIndex || (b.idleRank ?? 0) - (a.idleRank ?? 0) || aId - bId;
 }
 
@@ -447,14 +617,25 @@ function mayHaveForgotten(session: Session, sequence: number, isRecent: boolean,
   return session.droppedBefore && isWithinBound(session.droppedBound, sequence, keys);
 }
 
-function deduplicateIn(session: Session, watermark: number, sequence: number, mayBeForgotten: boolean): WriteVerdict {
-  if (sequence < watermark) return 'expired';
-  if (has(session.applied, sequence)) {
-    markReached('write-deduplicated');
-    return 'duplicate';
-  }
-  if (has(session.refused, sequence)) return 'refused';
-  return mayBeForgotten ? 'expired' : 'apply';
+/** Whether the copies of a session have lost nothing to an expiry. Later copies outlive such a copy. */
+function isComplete(copies: readonly SessionCopy[]): boolean {
+  return copies.some(({ record, archive }) => !archive.predatesMerge && record.expiredBefore !== true);
+}
+
+/** Returns the record of a session that lists a sequence. */
+function findOutcome(
+  session: Session | undefined,
+  copies: readonly SessionCopy[],
+  list: 'applied' | 'refused',
+  sequence: number,
+): Outcomes | undefined {
+  if (session !== undefined && has(list === 'applied' ? session.applied : session.refused, sequence)) return session;
+  for (const { record } of copies) if (has(record[list], sequence)) return record;
+  return undefined;
+}
+
+function toArchiveRow(archive: SessionArchive): ShardStateRow {
+  return [archive.rowId, { ...emptyRecord, lastIndex: archive.lastIndex, archive: archive.toStored() }];
 }
 
 function raiseWatermark(session: Session, watermark: number): void {
@@ -467,7 +648,11 @@ function raiseWatermark(session: Session, watermark: number): void {
     dropFirst(session.revisions, forgotten);
     if (session.reports.length > 0) session.reports = session.reports.filter(({ sequence }) => sequence >= watermark);
   }
-  dropFirst(session.refused, findIndex(session.refused, watermark));
+  const passed = findIndex(session.refused, watermark);
+  if (passed === 0) return;
+  dropFirst(session.refused, passed);
+  if (session.rejections.length > 0)
+    session.rejections = session.rejections.filter(({ sequence }) => sequence >= watermark);
 }
 
 /** Enforces the limit on stored results by raising the low watermark past the oldest ones. */

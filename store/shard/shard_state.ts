@@ -28,8 +28,8 @@ export const historyRowId = 2 ** 63;
  * snapshot or a split. Only the code that applies commands may change it.
  *
  * Locks are stored by key, and their rows are written as they change (lock_table.ts). Everything else is
- * stored by shard, in rows of one format (SessionRecord): the header, one row per session, and the history.
- * takeChanges() returns those once per engine batch.
+ * stored by shard, in rows of one format (SessionRecord): the header, one row per active session or
+ * archive of sessions, and the history. takeChanges() returns those once per engine batch.
  */
 export class ShardState {
   readonly locks: LockTable;
@@ -131,7 +131,7 @@ export class ShardState {
     const changes = this.#sessions.takeChanges();
     const { revision } = this.#clock;
     assert(revision >= this.#storedRevision, 'the revision of a shard does not go back');
-    // A deleted session is added to the forgotten ids in the header.
+    // A deleted session or archive is added to the forgotten ids in the header.
     if (revision > this.#storedRevision || this.#isHeaderChanged || changes.some(isDeletion)) {
       changes.push([headerRowId, this.#header()]);
     }
@@ -202,7 +202,7 @@ export class ShardState {
 
   #header(): SessionRecord {
     const { clock, timeMs, timeEpoch } = this.#clock.toRecord();
-    const { droppedUpTo, droppedIndex, droppedBound, expiredUpTo } = this.#sessions.forgottenIds();
+    const { droppedUpTo, droppedIndex, droppedBound, expiredUpTo, expiredHashedUpTo } = this.#sessions.forgottenIds();
     const rollbacks = [...this.rollbacks.list(clock)];
     return {
       ...emptyRecord,
@@ -210,6 +210,7 @@ export class ShardState {
       droppedIndex,
       droppedBound,
       expiredUpTo,
+      expiredHashedUpTo,
       clock,
       timeMs,
       timeEpoch,

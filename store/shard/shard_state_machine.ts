@@ -2,6 +2,7 @@ import { assert } from '../../src/base/assert.js';
 import {
   describeVersionRange,
   mergedSessionsVersion,
+  sessionArchiveVersion,
   stagedTablesVersion,
   supportedVersions,
 } from '../../src/model/cluster_version.js';
@@ -291,7 +292,7 @@ export class ShardStateMachine implements StateMachine<WriteOutcome>, Required<S
     // The repair goes first, because the rows were prepared for the state before this entry.
     const repair = findRepair(this, commands);
     if (repair !== null) applyRepair(this, repair.timeMs, this.#host.repairs.takeRows(this), ctx);
-    return commands.map((command) => {
+    const outcomes = commands.map((command): WriteOutcome => {
       const write = ShardWrite.fromCommand(command, this.shardKeys);
       if (write === null) return this.#applyAdmin(command.bytes, ctx);
       if (index <= this.#rejectedUpTo && write.mutations.length + write.checkKeys.length > 0)
@@ -299,6 +300,10 @@ export class ShardStateMachine implements StateMachine<WriteOutcome>, Required<S
       this.writeCount++;
       return applyWrite(this, index, write, ctx);
     });
+    // The sessions of a merging shard must not change, because stores absorb it at different positions.
+    if (clusterVersion >= sessionArchiveVersion && !this.isMerging)
+      this.#state.sessions.archiveSurplus(this.#current, index);
+    return outcomes;
   }
 
   acceptConfChange(change: ConfChange): boolean {
@@ -465,7 +470,8 @@ export class ShardStateMachine implements StateMachine<WriteOutcome>, Required<S
       case 'ageEvictions':
         // The sessions of a merging shard must not change, because stores absorb it at different positions.
         if (this.isMerging) return { kind: 'refused', reason: 'merging' };
-        if (command.$case === 'expireSessions') this.#state.sessions.expire(command.value.lastIndex);
+        if (command.$case === 'expireSessions')
+          this.#state.sessions.expire(command.value.lastIndex, ctx.stamp.clusterVersion);
         else this.#state.ageEvictions(command.value.lastIndex, this.#appliedIndex);
         return { kind: 'changed', shard: this.#current };
       case 'repairTime':

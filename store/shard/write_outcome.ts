@@ -21,9 +21,14 @@ export type WriteOutcome =
       readonly failedChecks: readonly number[];
       readonly current: Buffer | null;
       readonly wasUnseen?: boolean;
+      readonly isReason?: boolean;
     }
-  /** A counter operation found a value that is not a counter, or overflowed. */
-  | { readonly kind: 'counterFailed'; readonly key: Buffer; readonly reason: 'NOT_A_COUNTER' | 'COUNTER_OVERFLOW' }
+  /** A counter operation found a value that is not a counter, or overflowed. A fence does not get the key. */
+  | {
+      readonly kind: 'counterFailed';
+      readonly key: Buffer | undefined;
+      readonly reason: 'NOT_A_COUNTER' | 'COUNTER_OVERFLOW';
+    }
   /** The shard's range no longer holds the key: a split came first. */
   | { readonly kind: 'keyNotInShard'; readonly key: Buffer }
   | { readonly kind: 'sessionExpired'; readonly sessionId: number }

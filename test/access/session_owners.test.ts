@@ -150,3 +150,21 @@ t.test('beyond that limit, no two users ever write in one session', async (t) =>
   t.strictSame(cluster.listAllowed(await cluster.connect('second')), ['second']);
   t.strictSame(cluster.listAllowed(released), ['second']);
 });
+
+t.test('from version 13, no number of names denies a client, and the rules stop growing', async (t) => {
+  const cluster = new Cluster(13);
+  for (let n = 0; n < 1_024; n++) await cluster.connect(`app${n}`);
+  const names = ['first', findLookalike('first'), 'second'];
+  cluster.addUser(findLookalike('second'));
+  const ids: number[] = [];
+  for (const name of names) ids.push(await cluster.connect(name));
+  const { rules } = cluster.state.access;
+  await cluster.connect('third');
+  t.equal(cluster.state.access.rules, rules);
+  for (const name of names) cluster.addUser(name);
+  cluster.addUser('same-tag', (must(ids[0], 'an id') % 1_024) - 1 + 2 * userTags);
+  t.strictSame(
+    ids.map((id) => cluster.listAllowed(id)),
+    names.map((name) => [name]),
+  );
+});

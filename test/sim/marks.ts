@@ -35,6 +35,10 @@ export const scenarioOfMark = {
   'split-inherits-locks': 'splitMeetsLocks',
   'stale-replica-destroyed': 'memberIsDestroyed',
   // Sessions
+  'merge-archives-session': 'crowdMeetsRetries',
+  'session-archive-expired': 'crowdMeetsRetries',
+  'session-quota-reached': 'crowdMeetsRetries',
+  'sessions-archived': 'crowdMeetsRetries',
   'values-read-ahead': 'valuesAreCold',
   'write-deduplicated': 'writesBehindSplit',
   'write-outside-shard': 'writesBehindSplit',

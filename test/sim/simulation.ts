@@ -8,7 +8,7 @@ import { checkHistory } from '../linearizability/check_history.js';
 import type { Store } from '../../store/store.js';
 import { BoundedReaders } from './bounded_readers.js';
 import { ClockFaults } from './clock_faults.js';
-import { chooseScenario, runScenario, type ScenarioName } from './scenarios/scenarios.js';
+import { chooseScenario, findScenarioLimits, runScenario, type ScenarioName } from './scenarios/scenarios.js';
 import { describeShard, SimCluster } from './cluster.js';
 import { type FocusedChange, focusedPlanOf } from './focus.js';
 import { Ageing } from './ageing/ageing.js';
@@ -141,7 +141,11 @@ const shardCheckSteps = 10;
 
 export async function simulate(seed: number, options: SimulationOptions = {}): Promise<Outcome> {
   if (options.focus === 'loss' || options.focus === 'restore') return simulateWithProofs(options.focus, seed);
-  const restoreProduct = applyInstruments(focusedPlanOf(seed, options).age);
+  const { age } = focusedPlanOf(seed, options);
+  const restoreProduct = applyInstruments({
+    ...age,
+    limits: { ...age.limits, ...findScenarioLimits(options.scenario) },
+  });
   const simulation = new Simulation(seed, options);
   let failure: Outcome['failure'] = null;
   observeMarks((name) => simulation.noteMark(name));

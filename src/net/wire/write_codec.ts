@@ -60,6 +60,8 @@ export interface WriteCommand {
   readonly follows?: number;
   /** Selects a retry hold. Absent and 0 differ (WriteCommand in kv.proto). */
   readonly writer?: number | undefined;
+  /** For a fence: the response is the rejection of the write, if the shard has kept that. */
+  readonly wantsReason?: boolean;
 }
 
 /** Empty lists that all writes share. */
@@ -84,6 +86,7 @@ const shardVersionTag = (13 << 3) | 0;
 const mirrorTag = (14 << 3) | 2;
 const followsTag = (16 << 3) | 0;
 const writerTag = (17 << 3) | 0;
+const wantsReasonTag = (18 << 3) | 0;
 
 /** Encodes a WriteCommand as it is stored in a Raft entry. */
 export function encodeWriteCommand(command: WriteCommand): Buffer {
@@ -106,6 +109,7 @@ export function encodeWriteCommand(command: WriteCommand): Buffer {
   // These tags have two bytes.
   if (follows !== 0) size += 1 + numberFieldSize(follows);
   if (command.writer !== undefined) size += 2 + varintSize(command.writer);
+  if (command.wantsReason === true) size += 3;
   for (const mutation of command.mutations) size += bytesFieldSize(mutationSize(mutation));
   for (const check of checks) size += bytesFieldSize(checkSize(check));
   const writer = new Writer(size);
@@ -139,6 +143,10 @@ export function encodeWriteCommand(command: WriteCommand): Buffer {
     writer.varint(writerTag);
     writer.varint(command.writer);
   }
+  if (command.wantsReason === true) {
+    writer.varint(wantsReasonTag);
+    writer.varint(1);
+  }
   return writer.finish();
 }
 
@@ -161,6 +169,7 @@ export function decodeWriteCommand(body: Buffer): WriteCommand {
   let shardVersion = 0;
   let follows = 0;
   let writer: number | undefined;
+  let wantsReason = false;
   let mirror: Buffer | undefined;
   while (reader.more()) {
     const tag = reader.tag();
@@ -180,8 +189,9 @@ export function decodeWriteCommand(body: Buffer): WriteCommand {
     else if (tag === shardVersionTag) shardVersion = reader.varint();
     else if (tag === mirrorTag) mirror = reader.bytes();
     else if (tag === followsTag) follows = reader.varint();
-    // A leader of an earlier release logs this field without checking it, so no value may stop a replica.
+    // A leader of an earlier release logs these fields without checking them, so no value may stop a replica.
     else if (tag === writerTag) writer = reader.varintOrZero();
+    else if (tag === wantsReasonTag) wantsReason = reader.varintOrZero() !== 0;
     else reader.skip(tag);
   }
   // A spread would be slow here, because V8 copies one in the middle of an object property by property.
@@ -205,6 +215,7 @@ export function decodeWriteCommand(body: Buffer): WriteCommand {
   if (mirror !== undefined) command.mirror = mirror;
   if (follows !== 0) command.follows = follows;
   if (writer !== undefined) command.writer = writer;
+  if (wantsReason) command.wantsReason = true;
   return command;
 }
 

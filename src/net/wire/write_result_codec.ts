@@ -36,6 +36,8 @@ export interface WriteResult {
   readonly resumeKey?: Buffer | undefined;
   /** For a fence, whether the shard had no outcome for its sequence. Older stores do not say. */
   readonly wasUnseen?: boolean | undefined;
+  /** For a fence that wants the reason, whether `failedChecks` are those of the write. */
+  readonly isReason?: boolean | undefined;
 }
 
 /** Empty lists that all results share. */
@@ -54,6 +56,7 @@ const writeFollowingTag = (7 << 3) | 2;
 const writeFollowingUnpackedTag = (7 << 3) | 0;
 const writeResumeKeyTag = (8 << 3) | 2;
 const writeUnseenTag = (9 << 3) | 0;
+const writeReasonTag = (10 << 3) | 0;
 const resultFoundTag = (1 << 3) | 0;
 const resultCounterTag = (2 << 3) | 2;
 const resultExpiryTag = (3 << 3) | 0;
@@ -67,6 +70,7 @@ export function encodeWriteResult(result: WriteResult): Buffer {
   let size =
     (result.applied ? 2 : 0) +
     (result.wasUnseen === true ? 2 : 0) +
+    (result.isReason === true ? 2 : 0) +
     optionalBytesFieldSize(result.current) +
     numberFieldSize(result.revision) +
     numbersFieldSize(result.failedChecks) +
@@ -89,6 +93,7 @@ export function encodeWriteResult(result: WriteResult): Buffer {
   writer.numbersField(writeFollowingTag, followingRevisions);
   writer.optionalBytesField(writeResumeKeyTag, resumeKey);
   writer.boolField(writeUnseenTag, result.wasUnseen === true);
+  writer.boolField(writeReasonTag, result.isReason === true);
   return writer.finish();
 }
 
@@ -105,6 +110,7 @@ export function decodeWriteResult(body: Buffer): WriteResult {
   const reader = new Reader(body);
   let applied = false;
   let wasUnseen = false;
+  let isReason = false;
   let current: Buffer | null = null;
   let revision = 0;
   let failedChecks: number[] | null = null;
@@ -116,6 +122,7 @@ export function decodeWriteResult(body: Buffer): WriteResult {
     const tag = reader.tag();
     if (tag === writeAppliedTag) applied = reader.bool();
     else if (tag === writeUnseenTag) wasUnseen = reader.bool();
+    else if (tag === writeReasonTag) isReason = reader.bool();
     else if (tag === writeCurrentTag) current = reader.bytes();
     else if (tag === writeRevisionTag) revision = reader.varint();
     else if (tag === writeFailedChecksUnpackedTag || tag === writeFailedChecksTag)
@@ -139,6 +146,7 @@ export function decodeWriteResult(body: Buffer): WriteResult {
   };
   // A spread would give each such result a shape of its own, and deoptimize the code that reads results.
   if (wasUnseen) Object.assign(result, { wasUnseen });
+  if (isReason) Object.assign(result, { isReason });
   if (resumeKey !== null) return Object.assign(result, { resumeKey });
   if (lockedKeys !== null) Object.assign(result, { lockedKeys });
   return followingRevisions === null ? result : Object.assign(result, { followingRevisions });

@@ -18,6 +18,7 @@ import type { StoreParts } from '../../store_parts.js';
 import type { Reservations } from '../../transactions/reservations.js';
 import { checkVersion, checkWrite, writeTooLarge } from '../kv_checks.js';
 import type { KvWrites } from '../kv_writes.js';
+import type { SessionQuota } from '../session_quota.js';
 import type { ShardOperation } from '../shard_operation.js';
 import { checkTime } from '../time_checks.js';
 
@@ -27,6 +28,7 @@ export interface WriteParts extends Pick<StoreParts, 'clusterVersion' | 'memory'
   readonly replicas: Replicas;
   readonly revisionBounds: RevisionBounds;
   readonly reservations: Reservations;
+  readonly sessionQuota: SessionQuota;
   readonly writes: KvWrites;
   readonly isDiskFull: () => boolean;
   readonly reserveSpace: (bytes: number) => boolean;
@@ -34,7 +36,7 @@ export interface WriteParts extends Pick<StoreParts, 'clusterVersion' | 'memory'
 
 /** A write to one shard, or a step of a transaction. */
 export function writeOperation(parts: WriteParts): ShardOperation<ShardWrite> {
-  const { clock, clusterVersion, revisionBounds, reservations, writes } = parts;
+  const { clock, clusterVersion, revisionBounds, reservations, sessionQuota, writes } = parts;
   return {
     isLeaderOnly: true,
     forwardedFor: 'everyone',
@@ -47,6 +49,7 @@ export function writeOperation(parts: WriteParts): ShardOperation<ShardWrite> {
       checkDamage(parts, machine, write) ??
       checkTime(clock, machine, write) ??
       checkRestore(parts, machine, write) ??
+      sessionQuota.check(machine.state.sessions, write) ??
       checkSpace(parts, machine, write),
     cost: (write) => (isUnthrottledStep(write) ? write.mutations.length : Math.max(1, write.mutations.length)),
     bypassesRateLimit: isUnthrottledStep,

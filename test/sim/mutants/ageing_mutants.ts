@@ -3,12 +3,12 @@ import type { SimMutant } from './mutant.js';
 /** The bugs that appear only with age. Random seeds find each of them, without a scenario. */
 export const ageingMutants: readonly SimMutant[] = [
   {
-    name: 'evictions-never-age',
+    name: 'archives-never-expire',
     area: 'sessions',
-    file: 'store/shard/session_sweeper.js',
-    find: 'active >= evictionAgingVersion',
-    replace: 'false',
-    about: 'after one burst of short-lived clients, older clients never have safe retries again',
+    file: 'store/shard/session_table.js',
+    find: 'one.lastIndex > lastIndex',
+    replace: 'true',
+    about: 'the archived sessions of short-lived clients stay forever',
     foundBy: { focus: 'age', steps: 150, attempts: 100 },
   },
   {

@@ -44,6 +44,7 @@ import {
   writesBehindSplit,
 } from './shard_scenarios.js';
 import { soleVoterGrows, soleVoterMoves } from './sole_voter_scenarios.js';
+import { crowdLimits, crowdMeetsRetries, rejectionsAreLost } from './session_scenarios.js';
 import { createStage } from './stage.js';
 import { leaderClockLags, repairAfterWrongTime, restartDuringRepair, revisionRunsAhead } from './time_scenarios.js';
 import {
@@ -66,6 +67,8 @@ import {
  */
 
 const scenarios = {
+  crowdMeetsRetries,
+  rejectionsAreLost,
   groupKeepsLease,
   groupMembersCheck,
   groupMembersCount,
@@ -125,6 +128,11 @@ const scenarios = {
 
 export type ScenarioName = keyof typeof scenarios;
 export const scenarioNames = Object.keys(scenarios) as ScenarioName[];
+
+/** Returns the small limits that a scenario needs. They hold for the whole run, so that all replicas agree. */
+export function findScenarioLimits(name: ScenarioName | undefined): Readonly<Record<string, number>> {
+  return name === 'crowdMeetsRetries' ? crowdLimits : {};
+}
 
 /** Half of the seeds end with one of these. The other scenarios run only on request. */
 const rotation: readonly ScenarioName[] = ['writesBehindSplit', 'repairAfterWrongTime', 'moveToHungStore'];

@@ -1,7 +1,14 @@
 import { isDeepStrictEqual } from 'node:util';
 import fc from 'fast-check';
 import t from 'tap';
-import { EvictionBound, ReplicaRecord, ReplicaState, SessionRecord } from '../../../src/gen/skerry/v1/kv.js';
+import {
+  EvictionBound,
+  KeptRejection,
+  ReplicaRecord,
+  ReplicaState,
+  SessionArchive,
+  SessionRecord,
+} from '../../../src/gen/skerry/v1/kv.js';
 import {
   decodeReplicaRecord,
   encodeReplicaRecord,
@@ -41,6 +48,12 @@ t.test('the session encoder writes every field exactly as the generated code doe
     expiredUpTo: fc.array(number, { maxLength: 5 }),
     droppedUpTo: fc.array(number, { maxLength: 5 }),
     history: fc.constant(undefined),
+    expiredHashedUpTo: fc.constantFrom(undefined, 3),
+    rejections: fc.array(fc.constant(KeptRejection.decode(Buffer.of(0x12, 1, 5))), { maxLength: 1 }),
+    archive: fc.constantFrom(
+      undefined,
+      SessionArchive.decode(Buffer.of(0x0a, 1, 1, 0x12, 1, 2, 0x1a, 1, 3, 0x22, 1, 4)),
+    ),
     timelines: fc.array(fc.constant(TimelineSpan.decode(Buffer.of(0x18, 1))), { maxLength: 1 }),
     mirror: fc.constantFrom(undefined, ShardMirror.decode(Buffer.of(0x18, 1))),
     rollbacks: fc.array(fc.record({ id: fc.constant({ sessionId: 1, number: 2 }), deadline: number }, plain), {

@@ -99,3 +99,27 @@ for (const clusterVersion of [9, 10]) {
     await world.close();
   });
 }
+
+t.test('from cluster version 13, a burst evicts nothing, and its archive ends by age on all replicas', async (t) => {
+  const world = await StoreWorld.withShard(3, 1, { clusterVersion: 13 });
+  const write = async (session: object) => world.write(await world.leaderOf(1), [set('a', '1')], session);
+  const listCharged = (): boolean[] => [1, 2, 3].map((store) => world.store(store).store.memory.sessions.bytes > 0);
+  const applied = await write(first(id(1), 1));
+  await idle(world, sessionIdleMs / 5);
+  await write(first(id(1), 2));
+  const leader = await world.leaderOf(1);
+  for (let from = 0; from < shardSessionsMax; from += 256) {
+    const bodies = Array.from(
+      { length: 256 },
+      (_, at) => encodeWrite([set('b', '1')], first(id(2 + from + at), 1)).bytes,
+    );
+    await world.clock.resolve(Promise.all(bodies.map((body) => world.submit(leader, OpKind.write, body))));
+  }
+  // The stores take a checkpoint before the long pause.
+  await idle(world, 0.1 * sessionIdleMs);
+  await idle(world, 0.8 * sessionIdleMs);
+  t.strictSame([await write(retry(id(1), 1)), listCharged()], [applied, [true, true, true]]);
+  await idle(world, 0.3 * sessionIdleMs);
+  t.strictSame([await write(retry(id(1), 1)), listCharged()], [{ error: 'sessionExpired' }, [false, false, false]]);
+  await world.close();
+});

@@ -451,7 +451,7 @@ export class WriteOperation extends Operation {
     }
     if (this.#fence === 'none') return command;
     const checks = [{ key: must(this.fenceKey, 'the key of a fence'), revision: fenceRevision }];
-    const fence = { ...command, mutations: [], checks };
+    const fence = { ...command, mutations: [], checks, wantsReason: command.transaction === undefined };
     delete fence.transaction;
     return fence;
   }
@@ -459,7 +459,7 @@ export class WriteOperation extends Operation {
   override accept(kind: ResultKind, body: Buffer): boolean {
     if (kind !== ResultKind.write) return false;
     const result = decodeWriteResult(body);
-    if (this.#fence === 'sending' && !result.applied) {
+    if (this.#fence === 'sending' && !result.applied && result.isReason !== true) {
       this.#fence = 'refused';
       // No later write of a run is applied before this one has an outcome.
       if (result.wasUnseen === true) this.#wasInLostRun = false;

@@ -109,6 +109,8 @@ export interface SessionOwnership {
   expectedUsers: User[];
   /** Set once a name has found no space in expected_users. */
   hashOwners?: HashOwners | undefined;
+  /** Set instead from cluster version 13. The session ids of such names then end in a hash of the name. */
+  hasHashedIds?: boolean | undefined;
 }
 
 /** HashOwners gives the sessions that are reserved for the hash of a name to the first user with that hash. */
@@ -664,7 +666,7 @@ export const AccessRules: MessageFns<AccessRules> = {
 };
 
 function createBaseSessionOwnership(): SessionOwnership {
-  return { eras: [], expectedUsers: [], hashOwners: undefined };
+  return { eras: [], expectedUsers: [], hashOwners: undefined, hasHashedIds: undefined };
 }
 
 export const SessionOwnership: MessageFns<SessionOwnership> = {
@@ -677,6 +679,9 @@ export const SessionOwnership: MessageFns<SessionOwnership> = {
     }
     if (message.hashOwners !== undefined) {
       HashOwners.encode(message.hashOwners, writer.uint32(26).fork()).join();
+    }
+    if (message.hasHashedIds !== undefined) {
+      writer.uint32(32).bool(message.hasHashedIds);
     }
     return writer;
   },
@@ -718,6 +723,14 @@ export const SessionOwnership: MessageFns<SessionOwnership> = {
             message.hashOwners = HashOwners.decode(reader, reader.uint32());
             continue;
           }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.hasHashedIds = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -741,6 +754,7 @@ export const SessionOwnership: MessageFns<SessionOwnership> = {
       object.hashOwners !== undefined && object.hashOwners !== null
         ? HashOwners.fromPartial(object.hashOwners)
         : undefined;
+    message.hasHashedIds = object.hasHashedIds ?? undefined;
     return message;
   },
 };

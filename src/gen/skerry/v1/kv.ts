@@ -351,6 +351,11 @@ export interface WriteCommand {
    * the response to a failed check until it holds the keys. It has no effect on how the write is applied.
    */
   writer?: number | undefined;
+  /**
+   * For a fence: if the shard has kept the reason for which it rejected the write, it responds with that
+   * (cluster version 13).
+   */
+  wantsReason?: boolean | undefined;
 }
 
 /** TransactionStep is one step of the two-phase commit of a cross-shard write. See docs/internals/protocol.md. */
@@ -874,6 +879,40 @@ export interface SessionRecord {
    * most recent. It orders the sessions that have the same last_index (cluster version 12).
    */
   idleRank?: number | undefined;
+  /** Why the refused sequences were rejected, if a check or a counter was the reason (cluster version 13). */
+  rejections: KeptRejection[];
+  /** Only in the rows from 2^62 on, whose last_index is the latest use of these sessions (cluster version 13). */
+  archive?: SessionArchive | undefined;
+  /** Session 0: like expired_up_to, for the ids that end in the hash of a name (cluster version 13). */
+  expiredHashedUpTo?: number | undefined;
+}
+
+/** SessionArchive holds the sessions that have made room for more recently used ones. */
+export interface SessionArchive {
+  /** The encoded keys of the shard at that time. The low watermarks apply only to them. */
+  startKey: Uint8Array;
+  endKey: Uint8Array;
+  /**
+   * For each session in ascending order: its id as a double, and the end of its record as a 32-bit offset. Both
+   * are little-endian.
+   */
+  index: Uint8Array;
+  /** One SessionRecord after another. */
+  records: Uint8Array;
+  /** True if a merge has added keys to the shard since then. */
+  predatesMerge: boolean;
+}
+
+/** KeptRejection is the reason for which a write was not applied. */
+export interface KeptRejection {
+  sequence: number;
+  /** Bit i % 8 of byte i / 8 is set if check i has failed. It is empty if a counter operation has failed. */
+  failedChecks: Uint8Array;
+  /** The index of that operation, and whether it has overflowed or found another kind of value. */
+  mutation: number;
+  isOverflow: boolean;
+  /** True if a fence has barred the write before it arrived. The other fields are then unused. */
+  isFence: boolean;
 }
 
 /** EvictionBound has, for each range of keys, a sequence above all those of the evicted sessions. */
@@ -1137,6 +1176,8 @@ export interface WriteResult {
   resumeKey?: Uint8Array | undefined;
   /** For a fence: true if the shard had no outcome for its sequence, so that no check of the write has failed. */
   wasUnseen?: boolean | undefined;
+  /** For a fence with wants_reason: true if failed_checks are those of the write. */
+  isReason?: boolean | undefined;
 }
 
 /**
@@ -2955,6 +2996,7 @@ function createBaseWriteCommand(): WriteCommand {
     mirror: undefined,
     follows: undefined,
     writer: undefined,
+    wantsReason: undefined,
   };
 }
 
@@ -3014,6 +3056,9 @@ export const WriteCommand: MessageFns<WriteCommand> = {
     }
     if (message.writer !== undefined) {
       writer.uint32(136).uint64(message.writer);
+    }
+    if (message.wantsReason !== undefined) {
+      writer.uint32(144).bool(message.wantsReason);
     }
     return writer;
   },
@@ -3177,6 +3222,14 @@ export const WriteCommand: MessageFns<WriteCommand> = {
             message.writer = longToNumber(reader.uint64());
             continue;
           }
+          case 18: {
+            if (tag !== 144) {
+              break;
+            }
+
+            message.wantsReason = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3214,6 +3267,7 @@ export const WriteCommand: MessageFns<WriteCommand> = {
     message.mirror = object.mirror ?? undefined;
     message.follows = object.follows ?? undefined;
     message.writer = object.writer ?? undefined;
+    message.wantsReason = object.wantsReason ?? undefined;
     return message;
   },
 };
@@ -6876,6 +6930,9 @@ function createBaseSessionRecord(): SessionRecord {
     droppedIndex: undefined,
     droppedBound: undefined,
     idleRank: undefined,
+    rejections: [],
+    archive: undefined,
+    expiredHashedUpTo: undefined,
   };
 }
 
@@ -6966,6 +7023,15 @@ export const SessionRecord: MessageFns<SessionRecord> = {
     }
     if (message.idleRank !== undefined) {
       writer.uint32(176).uint32(message.idleRank);
+    }
+    for (const v of message.rejections) {
+      KeptRejection.encode(v!, writer.uint32(186).fork()).join();
+    }
+    if (message.archive !== undefined) {
+      SessionArchive.encode(message.archive, writer.uint32(194).fork()).join();
+    }
+    if (message.expiredHashedUpTo !== undefined) {
+      writer.uint32(200).uint64(message.expiredHashedUpTo);
     }
     return writer;
   },
@@ -7209,6 +7275,30 @@ export const SessionRecord: MessageFns<SessionRecord> = {
             message.idleRank = reader.uint32();
             continue;
           }
+          case 23: {
+            if (tag !== 186) {
+              break;
+            }
+
+            message.rejections.push(KeptRejection.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 24: {
+            if (tag !== 194) {
+              break;
+            }
+
+            message.archive = SessionArchive.decode(reader, reader.uint32());
+            continue;
+          }
+          case 25: {
+            if (tag !== 200) {
+              break;
+            }
+
+            message.expiredHashedUpTo = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -7253,6 +7343,222 @@ export const SessionRecord: MessageFns<SessionRecord> = {
         ? EvictionBound.fromPartial(object.droppedBound)
         : undefined;
     message.idleRank = object.idleRank ?? undefined;
+    message.rejections = object.rejections?.map((e) => KeptRejection.fromPartial(e)) || [];
+    message.archive =
+      object.archive !== undefined && object.archive !== null ? SessionArchive.fromPartial(object.archive) : undefined;
+    message.expiredHashedUpTo = object.expiredHashedUpTo ?? undefined;
+    return message;
+  },
+};
+
+function createBaseSessionArchive(): SessionArchive {
+  return {
+    startKey: new Uint8Array(0),
+    endKey: new Uint8Array(0),
+    index: new Uint8Array(0),
+    records: new Uint8Array(0),
+    predatesMerge: false,
+  };
+}
+
+export const SessionArchive: MessageFns<SessionArchive> = {
+  encode(message: SessionArchive, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.startKey.length !== 0) {
+      writer.uint32(10).bytes(message.startKey);
+    }
+    if (message.endKey.length !== 0) {
+      writer.uint32(18).bytes(message.endKey);
+    }
+    if (message.index.length !== 0) {
+      writer.uint32(26).bytes(message.index);
+    }
+    if (message.records.length !== 0) {
+      writer.uint32(34).bytes(message.records);
+    }
+    if (message.predatesMerge !== false) {
+      writer.uint32(40).bool(message.predatesMerge);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): SessionArchive {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseSessionArchive();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.startKey = reader.bytes();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.endKey = reader.bytes();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.index = reader.bytes();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.records = reader.bytes();
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.predatesMerge = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<SessionArchive>): SessionArchive {
+    return SessionArchive.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<SessionArchive>): SessionArchive {
+    const message = createBaseSessionArchive();
+    message.startKey = object.startKey ?? new Uint8Array(0);
+    message.endKey = object.endKey ?? new Uint8Array(0);
+    message.index = object.index ?? new Uint8Array(0);
+    message.records = object.records ?? new Uint8Array(0);
+    message.predatesMerge = object.predatesMerge ?? false;
+    return message;
+  },
+};
+
+function createBaseKeptRejection(): KeptRejection {
+  return { sequence: 0, failedChecks: new Uint8Array(0), mutation: 0, isOverflow: false, isFence: false };
+}
+
+export const KeptRejection: MessageFns<KeptRejection> = {
+  encode(message: KeptRejection, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.sequence !== 0) {
+      writer.uint32(8).uint64(message.sequence);
+    }
+    if (message.failedChecks.length !== 0) {
+      writer.uint32(18).bytes(message.failedChecks);
+    }
+    if (message.mutation !== 0) {
+      writer.uint32(24).uint32(message.mutation);
+    }
+    if (message.isOverflow !== false) {
+      writer.uint32(32).bool(message.isOverflow);
+    }
+    if (message.isFence !== false) {
+      writer.uint32(40).bool(message.isFence);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): KeptRejection {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseKeptRejection();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.sequence = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.failedChecks = reader.bytes();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.mutation = reader.uint32();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.isOverflow = reader.bool();
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.isFence = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<KeptRejection>): KeptRejection {
+    return KeptRejection.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<KeptRejection>): KeptRejection {
+    const message = createBaseKeptRejection();
+    message.sequence = object.sequence ?? 0;
+    message.failedChecks = object.failedChecks ?? new Uint8Array(0);
+    message.mutation = object.mutation ?? 0;
+    message.isOverflow = object.isOverflow ?? false;
+    message.isFence = object.isFence ?? false;
     return message;
   },
 };
@@ -9294,6 +9600,7 @@ function createBaseWriteResult(): WriteResult {
     followingRevisions: [],
     resumeKey: undefined,
     wasUnseen: undefined,
+    isReason: undefined,
   };
 }
 
@@ -9333,6 +9640,9 @@ export const WriteResult: MessageFns<WriteResult> = {
     }
     if (message.wasUnseen !== undefined) {
       writer.uint32(72).bool(message.wasUnseen);
+    }
+    if (message.isReason !== undefined) {
+      writer.uint32(80).bool(message.isReason);
     }
     return writer;
   },
@@ -9442,6 +9752,14 @@ export const WriteResult: MessageFns<WriteResult> = {
             message.wasUnseen = reader.bool();
             continue;
           }
+          case 10: {
+            if (tag !== 80) {
+              break;
+            }
+
+            message.isReason = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -9468,6 +9786,7 @@ export const WriteResult: MessageFns<WriteResult> = {
     message.followingRevisions = object.followingRevisions?.map((e) => e) || [];
     message.resumeKey = object.resumeKey ?? undefined;
     message.wasUnseen = object.wasUnseen ?? undefined;
+    message.isReason = object.isReason ?? undefined;
     return message;
   },
 };

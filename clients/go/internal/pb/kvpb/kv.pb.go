@@ -441,6 +441,7 @@ type WriteCommand struct {
 	Mirror        []byte                 `protobuf:"bytes,14,opt,name=mirror,proto3,oneof" json:"mirror,omitempty"`
 	Follows       *uint64                `protobuf:"varint,16,opt,name=follows,proto3,oneof" json:"follows,omitempty"`
 	Writer        *uint64                `protobuf:"varint,17,opt,name=writer,proto3,oneof" json:"writer,omitempty"`
+	WantsReason   *bool                  `protobuf:"varint,18,opt,name=wants_reason,json=wantsReason,proto3,oneof" json:"wants_reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -585,6 +586,13 @@ func (x *WriteCommand) GetWriter() uint64 {
 		return *x.Writer
 	}
 	return 0
+}
+
+func (x *WriteCommand) GetWantsReason() bool {
+	if x != nil && x.WantsReason != nil {
+		return *x.WantsReason
+	}
+	return false
 }
 
 type Finding struct {
@@ -1078,6 +1086,7 @@ type WriteResult struct {
 	FollowingRevisions []uint64               `protobuf:"varint,7,rep,packed,name=following_revisions,json=followingRevisions,proto3" json:"following_revisions,omitempty"`
 	ResumeKey          []byte                 `protobuf:"bytes,8,opt,name=resume_key,json=resumeKey,proto3,oneof" json:"resume_key,omitempty"`
 	WasUnseen          *bool                  `protobuf:"varint,9,opt,name=was_unseen,json=wasUnseen,proto3,oneof" json:"was_unseen,omitempty"`
+	IsReason           *bool                  `protobuf:"varint,10,opt,name=is_reason,json=isReason,proto3,oneof" json:"is_reason,omitempty"`
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -1175,6 +1184,13 @@ func (x *WriteResult) GetWasUnseen() bool {
 	return false
 }
 
+func (x *WriteResult) GetIsReason() bool {
+	if x != nil && x.IsReason != nil {
+		return *x.IsReason
+	}
+	return false
+}
+
 type ValueResult struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Row           []byte                 `protobuf:"bytes,1,opt,name=row,proto3,oneof" json:"row,omitempty"`
@@ -1244,7 +1260,7 @@ const file_skerry_go_v1_kv_proto_rawDesc = "" +
 	"\aoperand\x18\x02 \x01(\fR\aoperand\"5\n" +
 	"\x05Check\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x1a\n" +
-	"\brevision\x18\x02 \x01(\x04R\brevision\"\xf8\x04\n" +
+	"\brevision\x18\x02 \x01(\x04R\brevision\"\xb1\x05\n" +
 	"\fWriteCommand\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\x04R\tsessionId\x12\x1a\n" +
@@ -1264,7 +1280,8 @@ const file_skerry_go_v1_kv_proto_rawDesc = "" +
 	"\rshard_version\x18\r \x01(\x04H\x03R\fshardVersion\x88\x01\x01\x12\x1b\n" +
 	"\x06mirror\x18\x0e \x01(\fH\x04R\x06mirror\x88\x01\x01\x12\x1d\n" +
 	"\afollows\x18\x10 \x01(\x04H\x05R\afollows\x88\x01\x01\x12\x1b\n" +
-	"\x06writer\x18\x11 \x01(\x04H\x06R\x06writer\x88\x01\x01B\f\n" +
+	"\x06writer\x18\x11 \x01(\x04H\x06R\x06writer\x88\x01\x01\x12&\n" +
+	"\fwants_reason\x18\x12 \x01(\bH\aR\vwantsReason\x88\x01\x01B\f\n" +
 	"\n" +
 	"_is_recentB\f\n" +
 	"\n" +
@@ -1274,7 +1291,8 @@ const file_skerry_go_v1_kv_proto_rawDesc = "" +
 	"\a_mirrorB\n" +
 	"\n" +
 	"\b_followsB\t\n" +
-	"\a_writer\"t\n" +
+	"\a_writerB\x0f\n" +
+	"\r_wants_reason\"t\n" +
 	"\aFinding\x12\x14\n" +
 	"\x05found\x18\x01 \x01(\bR\x05found\x12\x18\n" +
 	"\acounter\x18\x02 \x01(\fR\acounter\x12'\n" +
@@ -1314,7 +1332,7 @@ const file_skerry_go_v1_kv_proto_rawDesc = "" +
 	"\x05write\x18\x03 \x01(\v2\x19.skerry_go.v1.WriteResultH\x00R\x05write\x12-\n" +
 	"\x03get\x18\x04 \x01(\v2\x19.skerry_go.v1.ValueResultH\x00R\x03get\x12\x18\n" +
 	"\x06exists\x18\x05 \x01(\bH\x00R\x06existsB\b\n" +
-	"\x06result\"\xfe\x02\n" +
+	"\x06result\"\xae\x03\n" +
 	"\vWriteResult\x12\x18\n" +
 	"\aapplied\x18\x01 \x01(\bR\aapplied\x12\x1d\n" +
 	"\acurrent\x18\x02 \x01(\fH\x00R\acurrent\x88\x01\x01\x12\x1a\n" +
@@ -1327,11 +1345,15 @@ const file_skerry_go_v1_kv_proto_rawDesc = "" +
 	"\n" +
 	"resume_key\x18\b \x01(\fH\x01R\tresumeKey\x88\x01\x01\x12\"\n" +
 	"\n" +
-	"was_unseen\x18\t \x01(\bH\x02R\twasUnseen\x88\x01\x01B\n" +
+	"was_unseen\x18\t \x01(\bH\x02R\twasUnseen\x88\x01\x01\x12 \n" +
+	"\tis_reason\x18\n" +
+	" \x01(\bH\x03R\bisReason\x88\x01\x01B\n" +
 	"\n" +
 	"\b_currentB\r\n" +
 	"\v_resume_keyB\r\n" +
-	"\v_was_unseen\",\n" +
+	"\v_was_unseenB\f\n" +
+	"\n" +
+	"_is_reason\",\n" +
 	"\vValueResult\x12\x15\n" +
 	"\x03row\x18\x01 \x01(\fH\x00R\x03row\x88\x01\x01B\x06\n" +
 	"\x04_row*y\n" +

@@ -1436,7 +1436,7 @@ class WatchResult(_message.Message):
     def __init__(self, changes: _Optional[_Iterable[_Union[KeyRow, _Mapping]]] = ..., since_revision: _Optional[int] = ...) -> None: ...
 
 class WriteCommand(_message.Message):
-    __slots__ = ("session_id", "sequence", "acked_below", "retry", "is_recent", "mutations", "part_of", "checks", "report", "transaction", "range_end", "after", "reservation", "shard_version", "mirror", "follows", "writer")
+    __slots__ = ("session_id", "sequence", "acked_below", "retry", "is_recent", "mutations", "part_of", "checks", "report", "transaction", "range_end", "after", "reservation", "shard_version", "mirror", "follows", "writer", "wants_reason")
     SESSION_ID_FIELD_NUMBER: _ClassVar[int]
     SEQUENCE_FIELD_NUMBER: _ClassVar[int]
     ACKED_BELOW_FIELD_NUMBER: _ClassVar[int]
@@ -1454,6 +1454,7 @@ class WriteCommand(_message.Message):
     MIRROR_FIELD_NUMBER: _ClassVar[int]
     FOLLOWS_FIELD_NUMBER: _ClassVar[int]
     WRITER_FIELD_NUMBER: _ClassVar[int]
+    WANTS_REASON_FIELD_NUMBER: _ClassVar[int]
     session_id: int
     sequence: int
     acked_below: int
@@ -1471,10 +1472,11 @@ class WriteCommand(_message.Message):
     mirror: bytes
     follows: int
     writer: int
-    def __init__(self, session_id: _Optional[int] = ..., sequence: _Optional[int] = ..., acked_below: _Optional[int] = ..., retry: _Optional[bool] = ..., is_recent: _Optional[bool] = ..., mutations: _Optional[_Iterable[_Union[Mutation, _Mapping]]] = ..., part_of: _Optional[_Iterable[int]] = ..., checks: _Optional[_Iterable[_Union[Check, _Mapping]]] = ..., report: _Optional[bool] = ..., transaction: _Optional[_Union[TransactionStep, _Mapping]] = ..., range_end: _Optional[bytes] = ..., after: _Optional[int] = ..., reservation: _Optional[int] = ..., shard_version: _Optional[int] = ..., mirror: _Optional[bytes] = ..., follows: _Optional[int] = ..., writer: _Optional[int] = ...) -> None: ...
+    wants_reason: bool
+    def __init__(self, session_id: _Optional[int] = ..., sequence: _Optional[int] = ..., acked_below: _Optional[int] = ..., retry: _Optional[bool] = ..., is_recent: _Optional[bool] = ..., mutations: _Optional[_Iterable[_Union[Mutation, _Mapping]]] = ..., part_of: _Optional[_Iterable[int]] = ..., checks: _Optional[_Iterable[_Union[Check, _Mapping]]] = ..., report: _Optional[bool] = ..., transaction: _Optional[_Union[TransactionStep, _Mapping]] = ..., range_end: _Optional[bytes] = ..., after: _Optional[int] = ..., reservation: _Optional[int] = ..., shard_version: _Optional[int] = ..., mirror: _Optional[bytes] = ..., follows: _Optional[int] = ..., writer: _Optional[int] = ..., wants_reason: _Optional[bool] = ...) -> None: ...
 
 class WriteResult(_message.Message):
-    __slots__ = ("applied", "current", "revision", "failed_checks", "findings", "locked_keys", "following_revisions", "resume_key", "was_unseen")
+    __slots__ = ("applied", "current", "revision", "failed_checks", "findings", "locked_keys", "following_revisions", "resume_key", "was_unseen", "is_reason")
     APPLIED_FIELD_NUMBER: _ClassVar[int]
     CURRENT_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
@@ -1484,6 +1486,7 @@ class WriteResult(_message.Message):
     FOLLOWING_REVISIONS_FIELD_NUMBER: _ClassVar[int]
     RESUME_KEY_FIELD_NUMBER: _ClassVar[int]
     WAS_UNSEEN_FIELD_NUMBER: _ClassVar[int]
+    IS_REASON_FIELD_NUMBER: _ClassVar[int]
     applied: bool
     current: bytes
     revision: int
@@ -1493,4 +1496,5 @@ class WriteResult(_message.Message):
     following_revisions: _containers.RepeatedScalarFieldContainer[int]
     resume_key: bytes
     was_unseen: bool
-    def __init__(self, applied: _Optional[bool] = ..., current: _Optional[bytes] = ..., revision: _Optional[int] = ..., failed_checks: _Optional[_Iterable[int]] = ..., findings: _Optional[_Iterable[_Union[Finding, _Mapping]]] = ..., locked_keys: _Optional[_Iterable[bytes]] = ..., following_revisions: _Optional[_Iterable[int]] = ..., resume_key: _Optional[bytes] = ..., was_unseen: _Optional[bool] = ...) -> None: ...
+    is_reason: bool
+    def __init__(self, applied: _Optional[bool] = ..., current: _Optional[bytes] = ..., revision: _Optional[int] = ..., failed_checks: _Optional[_Iterable[int]] = ..., findings: _Optional[_Iterable[_Union[Finding, _Mapping]]] = ..., locked_keys: _Optional[_Iterable[bytes]] = ..., following_revisions: _Optional[_Iterable[int]] = ..., resume_key: _Optional[bytes] = ..., was_unseen: _Optional[bool] = ..., is_reason: _Optional[bool] = ...) -> None: ...
