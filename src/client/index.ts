@@ -128,6 +128,7 @@ export type { Schema } from './kv/value_codec.js';
 export type { Change, Changes, KeyList, KvWatchOptions } from './kv/watch.js';
 export type { ClientTls } from './core/connections/dialling.js';
 export type { Collection, CollectionTransaction } from './recipes/collections/collection.js';
+export type { DocumentId, WatchedDocuments } from './recipes/collections/ids.js';
 export type { CollectionIndex } from './recipes/collections/index_reader.js';
 export type {
   BuildOptions,

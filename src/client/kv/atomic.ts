@@ -16,8 +16,9 @@ import type { ClientMutation } from '../core/mutations.js';
 import { enqueueMutations, type Queue } from '../recipes/queue/queue.js';
 import type { EnqueueOptions } from '../recipes/queue/types.js';
 import type { WriteAnswer } from '../core/raw_types.js';
+import { findCheckedTargets, type NamedKey } from './checked_keys.js';
 import { explainCounterError } from './counter_errors.js';
-import { encodeFullKey, revisionNumber, type Revision, type Scope } from './entry.js';
+import { findOrigin, revisionNumber, type Revision, type Scope } from './entry.js';
 import { KeyCodec, type Key } from './key_codec.js';
 
 /** The expiry options of a write. */
@@ -64,11 +65,14 @@ export type CommitResult =
  */
 export class Atomic<V = unknown> {
   readonly #scope: Scope;
-  readonly #checks: { key: Buffer; revision: number; named: Key }[];
+  readonly #checks: { key: Buffer; revision: number; named: Key; isEntry?: boolean }[];
   readonly #mutations: (ClientMutation & { readonly key: Buffer })[];
   readonly #leased: Map<Lease, Buffer[]>;
+  readonly #written: NamedKey[];
   /** True if several views add to the write, so that its keys may be outside this view's subspace. */
   #isShared: boolean;
+  /** True if this builder has checked an entry of another view. */
+  #checksOtherView = false;
 
   /** With `joined`, this builder adds to the write of that one. */
   constructor(scope: Scope, joined?: Atomic<V>) {
@@ -76,6 +80,7 @@ export class Atomic<V = unknown> {
     this.#checks = joined === undefined ? [] : joined.#checks;
     this.#mutations = joined === undefined ? [] : joined.#mutations;
     this.#leased = joined === undefined ? new Map<Lease, Buffer[]>() : joined.#leased;
+    this.#written = joined === undefined ? [] : joined.#written;
     this.#isShared = joined !== undefined;
   }
 
@@ -90,17 +95,21 @@ export class Atomic<V = unknown> {
 
   /**
    * Commits only if these keys still have these revisions. A null revision requires that the key does not
-   * exist. An entry that a read has returned guards its own key, whichever view it came from. The key of any
-   * other object, including a copy of an entry, is relative to this builder's view.
+   * exist. An entry that a read has returned guards its own key, whichever view it came from, and that key
+   * names the entry in this write's mutations too, if their view contains it. The key of any other object,
+   * including a copy of an entry, is relative to this builder's view.
    */
   check(...seen: readonly { readonly key: Key; readonly revision: Revision | null }[]): this {
     for (const entry of seen) {
       checkIsObject(entry, 'an entry that get() returned');
       const { key, revision } = entry;
+      const origin = findOrigin(entry);
+      if (origin !== null && origin !== this.#scope.keys) this.#checksOtherView = true;
       this.#checks.push({
-        key: encodeFullKey(entry, this.#scope.keys),
+        key: (origin ?? this.#scope.keys).encode(key),
         revision: revisionNumber(revision),
         named: key,
+        isEntry: origin !== null,
       });
     }
     return this;
@@ -116,20 +125,20 @@ export class Atomic<V = unknown> {
   }
 
   set(key: Key, value: V, expiry?: CounterExpiry): this {
-    const encoded = this.#scope.keys.encode(key);
+    const encoded = this.#encode(key);
     const { tag, value: bytes } = this.#scope.values.encode(value);
     const mutation = { type: 'set', key: encoded, tag, value: bytes } as const;
     return this.#add(expiry === undefined ? mutation : { ...mutation, ...this.#resolveTtl(encoded, expiry) });
   }
 
   delete(key: Key): this {
-    return this.#add({ type: 'delete', key: this.#scope.keys.encode(key) });
+    return this.#add({ type: 'delete', key: this.#encode(key) });
   }
 
   /** Sets the TTL of an existing entry without changing its revision. Null removes the expiry. */
   touch(key: Key, expireIn: number | null): this {
     const { expireInMs = null } = toExpiryOptions(expireIn ?? undefined);
-    return this.#add({ type: 'touch', key: this.#scope.keys.encode(key), expireInMs });
+    return this.#add({ type: 'touch', key: this.#encode(key), expireInMs });
   }
 
   /**
@@ -165,22 +174,26 @@ export class Atomic<V = unknown> {
     if (typeof operand === 'number' && !Number.isSafeInteger(operand)) {
       throw invalidArgument('operand', 'OUT_OF_RANGE', 'the operand must be a whole number; use a bigint beyond 2^53');
     }
-    const encoded = this.#scope.keys.encode(key);
+    const encoded = this.#encode(key);
     const ttl = this.#resolveTtl(encoded, expiry);
     return this.#add({ type: 'fold', key: encoded, by, operand: BigInt(operand), ...ttl });
+  }
+
+  #encode(named: Key): Buffer {
+    const { keys } = this.#scope;
+    const key = keys.encode(named);
+    this.#written.push({ named, keys, key });
+    return key;
   }
 
   #resolveTtl(
     key: Buffer,
     expiry: CounterExpiry = noOptions,
   ): { readonly expireInMs?: number; readonly keepExpiry?: boolean } {
-    checkOptionNames(expiry, counterExpiryNames);
+    checkExpiry(expiry);
     const { expireIn, lease, keepExpiry = false } = expiry;
     if (lease === undefined)
       return keepExpiry ? { ...toExpiryOptions(expireIn), keepExpiry } : toExpiryOptions(expireIn);
-    if (keepExpiry) throw invalidArgument('keepExpiry', 'WITH_LEASE', 'lease and keepExpiry cannot be used together');
-    if (expireIn !== undefined)
-      throw invalidArgument('expireIn', 'WITH_LEASE', 'lease and expireIn cannot be used together');
     appendTo(this.#leased, lease, key);
     return { expireInMs: lease.ttl };
   }
@@ -198,6 +211,19 @@ export class Atomic<V = unknown> {
     return { mutations: this.#mutations, leased: this.#leased };
   }
 
+  /** It runs at the commit, so that the order of the builder's calls does not matter. */
+  #resolveCheckedKeys(): Atomic['content'] {
+    const entries = this.#checks.filter(({ isEntry }) => isEntry === true);
+    if (entries.length === 0) return this.content;
+    const targets = findCheckedTargets(this.#checks, entries, this.#written);
+    if (targets.size === 0) return this.content;
+    const resolve = (key: Buffer): Buffer => targets.get(key) ?? key;
+    return {
+      mutations: this.#mutations.map((mutation) => ({ ...mutation, key: resolve(mutation.key) })),
+      leased: new Map([...this.#leased].map(([lease, keys]) => [lease, keys.map(resolve)])),
+    };
+  }
+
   /** Sends the write. A failed check resolves with `ok: false` instead of throwing. */
   async commit(options?: OperationOptions): Promise<CommitResult> {
     const refusal = this.#scope.client.refuseIfOverloaded(options);
@@ -211,22 +237,20 @@ export class Atomic<V = unknown> {
 
   /** Like commit(), but returns the byte-level result. With `report`, it includes each mutation's result. */
   async write(report: boolean, options?: OperationOptions): Promise<WriteAnswer> {
+    const { mutations, leased } = this.#isShared || this.#checksOtherView ? this.#resolveCheckedKeys() : this.content;
     const started: EndLeaseWrite[] = [];
     let revision: number | null = null;
     let unconfirmed: Fingerprints | undefined;
     try {
-      for (const [lease, keys] of this.#leased) started.push(lease.begin(keys));
-      const response = await this.#scope.client.write(
-        { checks: this.#checks, mutations: this.#mutations, report },
-        options,
-      );
+      for (const [lease, keys] of leased) started.push(lease.begin(keys));
+      const response = await this.#scope.client.write({ checks: this.#checks, mutations, report }, options);
       if (!response.ok) return response;
       ({ revision } = response);
-      for (const { type, key } of this.#mutations) if (type !== 'touch') this.#scope.leases.replaced(key, revision);
+      for (const { type, key } of mutations) if (type !== 'touch') this.#scope.leases.replaced(key, revision);
       return response;
     } catch (error) {
-      if (started.length > 0) unconfirmed = findUnconfirmed(this.#mutations);
-      throw explainCounterError(error, this.#isShared ? KeyCodec.whole : this.#scope.keys, this.#mutations);
+      if (started.length > 0) unconfirmed = findUnconfirmed(mutations);
+      throw explainCounterError(error, this.#isShared ? KeyCodec.whole : this.#scope.keys, mutations);
     } finally {
       for (const end of started) end(revision, unconfirmed);
     }
@@ -236,6 +260,17 @@ export class Atomic<V = unknown> {
 /** Returns a check for the byte-level client that passes as long as the lock is held. */
 export function toLockCheck({ name, token }: Held): { readonly key: Buffer; readonly revision: number } {
   return { key: KeyCodec.whole.locks.encode(name), revision: revisionNumber(token) };
+}
+
+/** @throws SkerryError INVALID_ARGUMENT */
+export function checkExpiry(expiry: CounterExpiry): void {
+  checkOptionNames(expiry, counterExpiryNames);
+  const { expireIn, lease, keepExpiry = false } = expiry;
+  if (lease === undefined) toExpiryOptions(expireIn);
+  else if (keepExpiry)
+    throw invalidArgument('keepExpiry', 'WITH_LEASE', 'lease and keepExpiry cannot be used together');
+  else if (expireIn !== undefined)
+    throw invalidArgument('expireIn', 'WITH_LEASE', 'lease and expireIn cannot be used together');
 }
 
 export function toExpiryOptions(expireIn: number | undefined): { readonly expireInMs?: number } {

@@ -74,9 +74,9 @@ export function withOrigin<const T extends { readonly key: Key }>(keys: KeyCodec
   return entry;
 }
 
-/** Returns the full key of an entry. The key of an object that no read has returned is relative to `keys`. */
-export function encodeFullKey(entry: { readonly key: Key }, keys: KeyCodec): Buffer {
-  return (Origin.find(entry) ?? keys).encode(entry.key);
+/** Returns the subspace to which the key of an entry is relative, or null if no read has returned the object. */
+export function findOrigin(entry: object): Pick<KeyCodec, 'encode'> | null {
+  return Origin.find(entry);
 }
 
 /** Decodes an entry. The cast to T is unchecked unless there is a schema. See ValueCodec for `isBorrowed`. */

@@ -1,7 +1,7 @@
 import { keyBytesMax } from '../../base/limits.js';
 import { lockTag, queueTag, waiterTag } from '../../net/wire/client_rows.js';
 import { checkRange } from '../core/arguments.js';
-import { invalidArgument, SkerryError } from '../errors.js';
+import { invalidArgument, nullOn, SkerryError } from '../errors.js';
 
 /** A part of a tuple key. A number may be fractional or infinite, but not NaN. A bigint has at most 127 bytes. */
 export type KeyPart = string | number | bigint | boolean | Uint8Array;
@@ -72,11 +72,20 @@ export class KeyCodec {
   /** Empty for a whole keyspace. For a subspace, its encoded tuple prefix with a trailing separator. */
   readonly #root: Buffer;
 
-  private constructor(root: Buffer) {
+  /** See `flat`. */
+  readonly isFlat: boolean;
+
+  private constructor(root: Buffer, isFlat = false) {
     this.#root = root;
+    this.isFlat = isFlat;
   }
 
   static readonly whole: KeyCodec = new KeyCodec(noBytes);
+
+  /** This subspace without its nested ones: has() is true only for keys of one part. */
+  get flat(): KeyCodec {
+    return new KeyCodec(this.#root, true);
+  }
 
   /** The codec for the names of this subspace's locks. */
   get locks(): KeyCodec {
@@ -132,7 +141,24 @@ export class KeyCodec {
 
   /** Whether a key found in one of this codec's ranges belongs to it, and is not the key of a lock or queue. */
   has(encoded: Buffer): boolean {
+    if (this.isFlat) return this.#findFirstPartEnd(encoded) === encoded.length;
     return this.#root.length > 0 || (encoded[0] ?? 0) < lockTag;
+  }
+
+  /** Returns a position from which an ordered scan that has reached this key finds no more of its nested subspace. */
+  skipNested(encoded: Buffer, reverse: boolean): Buffer {
+    const end = this.#findFirstPartEnd(encoded);
+    if (end === null || encoded[end] !== separator) return encoded;
+    return Buffer.concat([encoded.subarray(0, end), Buffer.of(reverse ? separator : separator + 1)]);
+  }
+
+  /** Returns null if another program has written the key in its own encoding. */
+  #findFirstPartEnd(encoded: Buffer): number | null {
+    try {
+      return new PartReader(encoded, this.#root.length).skipPart();
+    } catch (error) {
+      return nullOn('UNREADABLE')(error);
+    }
   }
 
   /** The bound below which has() is true, or undefined if all keys in this codec's ranges belong to it. */
@@ -321,6 +347,12 @@ class PartReader {
       parts.push(this.#part());
     }
     return parts;
+  }
+
+  /** Returns the end offset of the part. */
+  skipPart(): number {
+    this.#part();
+    return this.#at;
   }
 
   #part(): KeyPart {

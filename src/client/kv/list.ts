@@ -11,6 +11,7 @@ import {
 import { hasErrorCode, invalidArgument } from '../errors.js';
 import type { KeyEntry } from '../core/raw_types.js';
 import { decodeEntry, type Entry, type Scope } from './entry.js';
+import { scanFlat } from './flat_scan.js';
 import { flattenPages } from './flatten_pages.js';
 import type { Key, KeyRange } from './key_codec.js';
 import { checkOnUnreadable, explainHowToSkip, type UnreadableOptions } from './unreadable.js';
@@ -105,7 +106,7 @@ export class List<T> implements AsyncIterable<Entry<T>> {
     const progress = { left, onUnreadable };
     this.#hasMore = true;
     try {
-      for await (const found of this.#scan(scan)) {
+      for await (const found of keys.isFlat ? scanFlat<ListedRow>(this.#scope, this.#scan, scan) : this.#scan(scan)) {
         yield this.#decodePage('key' in found ? [found] : found, decode, progress);
         if (progress.left < 0) return;
       }
@@ -146,6 +147,14 @@ export async function countRange({ client, keys }: Scope, range: KeyRange, optio
   checkOptionNames(options, readOptionNames);
   const encoded = keys.encodeRange(range);
   return client.count({ ...options, ...encoded, fullScan: encoded.fullScan ?? false, below: keys.ownKeysEnd });
+}
+
+/** Counts the entries of a flat subspace, which the stores cannot tell from longer keys. */
+export async function countKeys(list: List<unknown>): Promise<number> {
+  const keys = list.keys();
+  let count = 0;
+  while ((await keys.next()).done !== true) count++;
+  return count;
 }
 
 /** A URL without a cursor yields null or an empty string, so both mean the first page. */

@@ -46,6 +46,55 @@ for (const [name, read] of Object.entries(readers)) {
   });
 }
 
+t.test('the key of a checked entry names that entry in every view that contains it', async (t) => {
+  const [outer, inner] = [kv.at('outer'), kv.at('outer', 'inner')];
+  await using lease = await kv.lease({ ttl: 60_000 });
+  const sources = [
+    () => inner.get(['x']),
+    () => inner.get('x'),
+    () => outer.get(['inner', 'x']),
+    () => kv.get(['outer', 'inner', 'x']),
+  ];
+  for (const read of sources) {
+    for (const view of [kv, outer, inner]) {
+      const before = await kv.count({});
+      let entry = await read();
+      await view.atomic().check(entry).set(entry.key, 1, { lease }).commit();
+      t.equal((await inner.get('x')).value, 1);
+      entry = await read();
+      await view.atomic().touch(entry.key, null).check(entry).commit();
+      t.equal((await inner.get('x')).expiresAt, null);
+      await inner.delete('x');
+      entry = await read();
+      const write = kv.at('sibling').atomic().check(entry);
+      await view.in(write).sum(entry.key, 2).commit();
+      t.equal((await inner.get('x')).value, 2n);
+      entry = await read();
+      await view.atomic().check(entry).delete(entry.key).commit();
+      t.equal(await kv.count({}), before);
+    }
+  }
+});
+
+t.test('a checked entry can be copied and moved under its key', async (t) => {
+  const drafts = kv.at('drafts');
+  for (const id of ['copied', 'created', 'moved']) await drafts.set([id], id);
+  const [copied, created, moved] = [
+    await drafts.get(['copied']),
+    await drafts.get(['created']),
+    await drafts.get(['moved']),
+  ];
+  await kv.at('archive').atomic().check(copied).set(copied.key, 1).commit();
+  await kv.atomic().check(created, { key: created.key, revision: null }).set(created.key, 2).commit();
+  await drafts.in(kv.atomic().check(moved).set(moved.key, 3)).delete(moved.key).commit();
+  const found = [...(await kv.getMany([['archive', 'copied'], ['created'], ['moved']]))];
+  found.push(...(await drafts.getMany(['copied', 'created', 'moved'])));
+  t.strictSame(
+    found.map(({ value }) => value),
+    [1, 2, 3, 'copied', 'created', null],
+  );
+});
+
 t.test('the key of a copy is relative to the view that checks it', async (t) => {
   const source = kv.at('source');
   await source.set([1], 'a');

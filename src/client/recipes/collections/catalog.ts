@@ -1,9 +1,11 @@
 import type { DecodedRow } from '../../../net/wire/row_codec.js';
-import { checkIsObject, checkOptionNames, type OperationOptions } from '../../core/arguments.js';
+import { checkIsObject, checkOptionNames, type OperationOptions, type ReadOptions } from '../../core/arguments.js';
+import type { KeyEntry } from '../../core/raw_types.js';
 import type { RawTransaction } from '../../core/transactions/raw_transaction.js';
 import type { Committed } from '../../core/transactions/runner.js';
 import { invalidArgument, SkerryError } from '../../errors.js';
 import { codecs } from '../../kv/codecs.js';
+import { scanFlat } from '../../kv/flat_scan.js';
 import type { CollectionLayout, StoredIndex } from './layout.js';
 import { rethrowWithoutCallback } from './timeouts.js';
 import type { IndexDefinition } from './types.js';
@@ -64,13 +66,40 @@ export class CollectionCatalog {
   }
 
   async read(transaction: RawTransaction): Promise<Definition> {
-    return this.decode(await transaction.getEntry(this.key));
+    return this.resolve(await transaction.getEntry(this.key), transaction);
   }
 
-  decode(row: DecodedRow | null): Definition {
-    if (row?.revision === this.#lastRevision) return this.#last;
+  /**
+   * Decodes the definition. If it was deleted together with all documents, as between two tests, the last one still
+   * holds, and its empty indexes are complete. A caller that writes a document must then store it again.
+   */
+  async resolve(
+    row: DecodedRow | null,
+    transaction: RawTransaction | null,
+    options?: ReadOptions,
+  ): Promise<Definition> {
+    if (row !== null) return this.#decode(row);
+    const { documents } = this.layout;
+    const source = transaction ?? documents.client;
+    const request = { ...options, prefix: documents.keys.encodePrefix([]), keysOnly: true, fullScan: true, limit: 1 };
+    const pages = scanFlat<KeyEntry>(documents, (scan) => source.scan(scan), request);
+    const { done } = await pages.next();
+    await pages.return();
+    const indexes = this.#last.indexes.map((one): StoredIndex => ({ ...one, state: 'ready' }));
+    if (done === true) return { ...this.#last, indexes, dropped: [] };
+    // Another writer may have stored the definition and a document since the first read.
+    const stored = await source.getEntry(this.key, {
+      ...options,
+      ...(transaction === null ? {} : { validate: false }),
+    });
+    if (stored !== null) return this.#decode(stored);
+    const message = `the collection ${JSON.stringify(this.layout.name)} was deleted: call collection() again`;
+    throw stateError('COLLECTION_DELETED', message);
+  }
+
+  #decode(row: DecodedRow): Definition {
+    if (row.revision === this.#lastRevision) return this.#last;
     const subject = `the collection ${JSON.stringify(this.layout.name)}`;
-    if (row === null) throw stateError('COLLECTION_DELETED', `${subject} was deleted: call collection() again`);
     const definition = row.tag === codecs.json.tag ? (codecs.json.decode(row.value) as Definition) : null;
     if (definition?.version !== layoutVersion) {
       throw stateError('UNKNOWN_LAYOUT', `${subject} has a layout that this client does not know: upgrade the client`);
@@ -79,13 +108,22 @@ export class CollectionCatalog {
       const message = `${subject} has the key ${JSON.stringify(definition.key)}: use that, or another collection`;
       throw stateError('KEY_CHANGED', message);
     }
+    // The transaction that has written this row may never commit.
+    if (row.revision === 0) return definition;
     this.#last = definition;
     this.#lastRevision = row.revision;
     return definition;
   }
 
+  /** Like resolve(), for a caller that cannot store a deleted definition again. */
+  decode(row: DecodedRow | null): Definition {
+    if (row !== null) return this.#decode(row);
+    const message = `the collection ${JSON.stringify(this.layout.name)} was deleted: call collection() again`;
+    throw stateError('COLLECTION_DELETED', message);
+  }
+
   /** Returns a stored index. @throws SkerryError FAILED_PRECONDITION unless it is as this program expects */
-  find({ indexes }: Definition, name: string, id?: number): StoredIndex {
+  find({ indexes }: Pick<Definition, 'indexes'>, name: string, id?: number): StoredIndex {
     const index = indexes.find((one) => one.name === name && one.id === (id ?? one.id));
     if (index === undefined) {
       const causes = 'it was not declared, was dropped, or its build failed; declare it in collection()';
@@ -108,9 +146,9 @@ export class CollectionCatalog {
   /** Stores the declared indexes. It writes nothing if they exist, so that a read grant suffices. */
   async register(options: OperationOptions): Promise<void> {
     const empty = this.#last;
-    await this.#transact(async (transaction) => {
+    const { value } = await this.#transact(async (transaction) => {
       const row = await transaction.getEntry(this.key);
-      const old = row === null ? empty : this.decode(row);
+      const old = row === null ? empty : this.#decode(row);
       const indexes = [...old.indexes];
       let { nextId } = old;
       for (const [name, index] of this.declared) {
@@ -121,7 +159,10 @@ export class CollectionCatalog {
         throw invalidArgument('indexes', 'TOO_MANY', `a collection has at most ${indexesMax} indexes: drop some`);
       }
       if (row === null || nextId !== old.nextId) this.write(transaction, { ...old, indexes, nextId });
+      return { ...old, indexes, nextId };
     }, options);
+    this.#last = value;
+    this.#lastRevision = -1;
   }
 
   /** Drops the selected indexes, finishes interrupted drops, and returns whether any was selected. */

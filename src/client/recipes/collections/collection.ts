@@ -4,14 +4,15 @@ import {
   noOptions,
   type OperationOptions,
   type ReadOptions,
+  readOptionNames,
   writeOptionNames,
 } from '../../core/arguments.js';
 import type { Committed } from '../../core/transactions/runner.js';
 import { invalidArgument } from '../../errors.js';
-import { type CounterExpiry, counterExpiryNames } from '../../kv/atomic.js';
+import { checkExpiry, type CounterExpiry, counterExpiryNames, type Expiry, expiryNames } from '../../kv/atomic.js';
 import { decodeMaybeEntry, type MaybeEntry, type Revision, type Scope } from '../../kv/entry.js';
-import { copyKey, type Key, type KeyPart, type KeyRange } from '../../kv/key_codec.js';
-import { countRange, List, type ListOptions } from '../../kv/list.js';
+import type { Key, KeyPart, KeyRange } from '../../kv/key_codec.js';
+import { countKeys, List, type ListOptions } from '../../kv/list.js';
 import {
   type ReadOnlyTransaction,
   runTransaction,
@@ -19,12 +20,16 @@ import {
   type TransactionListOptions,
   update,
 } from '../../kv/transaction.js';
+import { type Changes, type KvWatchOptions, watch } from '../../kv/watch.js';
 import { CollectionCatalog } from './catalog.js';
+import { clearDocuments } from './clear.js';
 import { type DocumentWrite, encodeDocument, writeDocument } from './document_writes.js';
+import { type DocumentId, toDocumentKey, toDocumentKeys, toWatchedKeys, type WatchedDocuments } from './ids.js';
 import { CollectionIndex } from './index_reader.js';
 import { encodeReference, CollectionLayout, layoutSuffix, readField, type StoredIndex } from './layout.js';
-import { buildIndex, verifyIndexes } from './maintenance.js';
+import { buildIndexes, verifyIndexes } from './maintenance.js';
 import { rethrowWithoutCallback } from './timeouts.js';
+import { touchDocument } from './touch.js';
 import type {
   BuildOptions,
   CollectionOptions,
@@ -39,6 +44,7 @@ type AnyIndexes = Readonly<Record<string, IndexDefinition>>;
 type Change<T> = (old: T | null) => T | null | Promise<T | null>;
 
 const documentOptionNames: ReadonlySet<string> = new Set([...counterExpiryNames, ...writeOptionNames]);
+const createOptionNames: ReadonlySet<string> = new Set([...expiryNames, ...writeOptionNames]);
 const buildOptionNames: ReadonlySet<string> = new Set(['onProgress', ...writeOptionNames]);
 const verifyOptionNames: ReadonlySet<string> = new Set(['repair', ...buildOptionNames]);
 const openOptionNames: ReadonlySet<string> = new Set(['key', 'schema', 'indexes', 'build', ...buildOptionNames]);
@@ -76,9 +82,19 @@ export class Collection<T, Id extends KeyPart = KeyPart, Indexes extends AnyInde
   }
 
   /** Reads a document. The key of its entry is `[id]`. */
-  async get(id: Id, options?: ReadOptions): Promise<MaybeEntry<T>> {
+  async get(id: DocumentId<Id>, options?: ReadOptions): Promise<MaybeEntry<T>> {
     const { client, keys } = this.#scope;
-    return decodeMaybeEntry(this.#scope, [id], await client.getEntry(keys.encode([id]), options));
+    const key = toDocumentKey(id);
+    return decodeMaybeEntry(this.#scope, key, await client.getEntry(keys.encode(key), options));
+  }
+
+  /** Reads several documents, and returns them in the order of `ids`. See Kv.getMany(). */
+  async getMany(ids: readonly DocumentId<Id>[], options?: ReadOptions): Promise<MaybeEntry<T>[]> {
+    const { client, keys } = this.#scope;
+    const keyList = toDocumentKeys(ids);
+    const encoded = keyList.map((key) => keys.encode(key));
+    const found = await client.getEntries(encoded, options);
+    return keyList.map((key, at) => decodeMaybeEntry(this.#scope, key, found[at] ?? null));
   }
 
   /** Creates or replaces a document. @throws SkerryError ALREADY_EXISTS if a unique value is taken */
@@ -88,37 +104,81 @@ export class Collection<T, Id extends KeyPart = KeyPart, Indexes extends AnyInde
 
   async #set(document: T, options: OperationOptions & CounterExpiry): Promise<Revision> {
     checkOptionNames(options, documentOptionNames);
-    return revisionText((await this.#commit(encodeDocument(this.#catalog, document), options)).revision);
+    return revisionText((await this.#write(encodeDocument(this.#catalog, document), options)).revision);
+  }
+
+  /**
+   * Writes a document only if its id is free. Resolves with the revision, or with null if it exists.
+   * @throws SkerryError ALREADY_EXISTS if the id is free, but a unique value is taken
+   */
+  async create(document: T, options: OperationOptions & Expiry = noOptions): Promise<Revision | null> {
+    checkOptionNames(options, createOptionNames);
+    const { expireIn, lease, ...call } = options;
+    const write = encodeDocument(this.#catalog, document);
+    // Invalid options fail whether or not the document exists.
+    checkExpiry({ expireIn, lease });
+    const { value: isNew, revision } = await this.#commit(write.key, call, async (transaction) => {
+      const { raw } = transaction.state;
+      const encoded = this.#scope.keys.encode(write.key);
+      await raw.prefetch([this.#catalog.key, encoded]);
+      if ((await raw.getEntry(encoded)) !== null) return false;
+      await writeDocument(this.#catalog, transaction, write, { expireIn, lease });
+      return true;
+    });
+    return isNew ? revisionText(revision) : null;
   }
 
   /** Like Kv.update(). The new document must have the same key. */
   async update(
-    id: Id,
+    id: DocumentId<Id>,
     change: Change<T>,
     options: OperationOptions & CounterExpiry = noOptions,
   ): Promise<MaybeEntry<T>> {
     checkOptionNames(options, documentOptionNames);
-    const key = copyKey([id]);
+    const key = toDocumentKey(id);
     return update(this.#scope, key, change, options, (transaction, document, expiry) =>
       writeDocument(this.#catalog, transaction, toReplacement(this.#catalog, key, document), expiry),
     );
   }
 
   /** Resolves with false if the document did not exist. */
-  async delete(id: Id, options: OperationOptions = noOptions): Promise<boolean> {
+  async delete(id: DocumentId<Id>, options: OperationOptions = noOptions): Promise<boolean> {
     checkOptionNames(options, writeOptionNames);
-    return (await this.#commit({ key: copyKey([id]), row: null }, options)).value;
+    return (await this.#write({ key: toDocumentKey(id), row: null }, options)).value;
   }
 
-  #commit(
+  /** Like Kv.touch(). The index entries follow the new expiry. */
+  async touch(id: DocumentId<Id>, expireIn: number | null, options: OperationOptions = noOptions): Promise<boolean> {
+    checkOptionNames(options, writeOptionNames);
+    const key = toDocumentKey(id);
+    return (await this.#commit(key, options, ({ state }) => touchDocument(this.#catalog, state.raw, key, expireIn)))
+      .value;
+  }
+
+  /**
+   * Deletes all documents in batches, and keeps the definitions of the indexes. Documents that are written meanwhile
+   * may remain. `timeoutMs` applies to each of three attempts of a batch, and `deadline` and `signal` to the call.
+   */
+  async clear(options: OperationOptions = noOptions): Promise<void> {
+    checkOptionNames(options, writeOptionNames);
+    await clearDocuments(this.#catalog, options);
+  }
+
+  #write(
     write: DocumentWrite,
     { expireIn, lease, keepExpiry, ...call }: OperationOptions & CounterExpiry,
   ): Promise<Committed<boolean>> {
-    return runTransaction(
-      this.#scope,
-      (transaction) => writeDocument(this.#catalog, transaction, write, { expireIn, lease, keepExpiry }),
-      { ...call, keys: [this.#scope.keys.encode(write.key)] },
-    ).catch(rethrowWithoutCallback);
+    const expiry = { expireIn, lease, keepExpiry };
+    return this.#commit(write.key, call, (transaction) => writeDocument(this.#catalog, transaction, write, expiry));
+  }
+
+  #commit(
+    key: Key,
+    options: OperationOptions,
+    body: (transaction: Transaction) => Promise<boolean>,
+  ): Promise<Committed<boolean>> {
+    const keys = [this.#scope.keys.encode(key)];
+    return runTransaction(this.#scope, body, { ...options, keys }).catch(rethrowWithoutCallback);
   }
 
   /** Lists the documents in the order of their keys. Bounds have the form `[id]`. */
@@ -126,8 +186,15 @@ export class Collection<T, Id extends KeyPart = KeyPart, Indexes extends AnyInde
     return new List(this.#scope, range, options);
   }
 
-  count(range: KeyRange = {}, options: ReadOptions = noOptions): Promise<number> {
-    return countRange(this.#scope, range, options);
+  /** Counts the documents that list() would return. It has to read their keys. */
+  async count(range: KeyRange = {}, options: ReadOptions = noOptions): Promise<number> {
+    checkOptionNames(options, readOptionNames);
+    return countKeys(this.list(range, options));
+  }
+
+  /** Watches a document, a list of documents (`{ keys }`) or a range, by default all. See Kv.watch(). */
+  watch(what: WatchedDocuments<Id> = {}, options?: KvWatchOptions): Changes<T> {
+    return watch(this.#scope, toWatchedKeys(what), options);
   }
 
   index<Name extends keyof Indexes & string>(name: Name): CollectionIndex<T, IndexValues<T, Indexes[Name]['on']>> {
@@ -136,7 +203,9 @@ export class Collection<T, Id extends KeyPart = KeyPart, Indexes extends AnyInde
 
   /** Returns this collection as a part of a transaction. Its writes must be awaited, because they read. */
   in<Other>(tx: Transaction<Other>): CollectionTransaction<T, Id, Indexes>;
-  in<Other>(tx: ReadOnlyTransaction<Other>): Omit<CollectionTransaction<T, Id, Indexes>, 'set' | 'update' | 'delete'>;
+  in<Other>(
+    tx: ReadOnlyTransaction<Other>,
+  ): Omit<CollectionTransaction<T, Id, Indexes>, 'set' | 'update' | 'delete' | 'touch'>;
   in(tx: ReadOnlyTransaction): CollectionTransaction<T, Id, Indexes> {
     if (!('state' in Object(tx))) {
       throw invalidArgument(
@@ -164,12 +233,7 @@ export class Collection<T, Id extends KeyPart = KeyPart, Indexes extends AnyInde
    */
   async build(options: BuildOptions = noOptions): Promise<void> {
     checkOptions(options, buildOptionNames);
-    const catalog = this.#catalog;
-    await this.#readIndexes(options);
-    for (const name of catalog.declared.keys()) {
-      const index = catalog.find(catalog.last, name);
-      if (index.state === 'building') await buildIndex(catalog, index, options);
-    }
+    await buildIndexes(this.#catalog, { indexes: await this.#readIndexes(options) }, options);
   }
 
   /** Deletes an index, and resolves with false if it did not exist. No program may declare it any more. */
@@ -187,7 +251,8 @@ export class Collection<T, Id extends KeyPart = KeyPart, Indexes extends AnyInde
 
   async #readIndexes({ timeoutMs, deadline, signal }: OperationOptions): Promise<readonly StoredIndex[]> {
     const options = { timeoutMs, deadline, signal, consistency: 'linearizable' } as const;
-    return this.#catalog.decode(await this.#scope.client.getEntry(this.#catalog.key, options)).indexes;
+    const row = await this.#scope.client.getEntry(this.#catalog.key, options);
+    return (await this.#catalog.resolve(row, null, options)).indexes;
   }
 }
 
@@ -202,8 +267,12 @@ export class CollectionTransaction<T, Id extends KeyPart = KeyPart, Indexes exte
     this.#view = view;
   }
 
-  get(id: Id): Promise<MaybeEntry<T>> {
-    return this.#view.get([id]);
+  get(id: DocumentId<Id>): Promise<MaybeEntry<T>> {
+    return this.#view.get(toDocumentKey(id));
+  }
+
+  async getMany(ids: readonly DocumentId<Id>[]): Promise<MaybeEntry<T>[]> {
+    return this.#view.getMany(toDocumentKeys(ids));
   }
 
   async set(document: T, expiry: CounterExpiry = noOptions): Promise<void> {
@@ -211,18 +280,27 @@ export class CollectionTransaction<T, Id extends KeyPart = KeyPart, Indexes exte
   }
 
   /** Resolves with what `change` has returned. */
-  async update(id: Id, change: Change<T>, expiry: CounterExpiry = noOptions): Promise<T | null> {
+  async update(id: DocumentId<Id>, change: Change<T>, expiry: CounterExpiry = noOptions): Promise<T | null> {
     const document = await change((await this.get(id)).value);
-    await this.#write(toReplacement(this.#catalog, [id], document), expiry);
+    await this.#write(toReplacement(this.#catalog, toDocumentKey(id), document), expiry);
     return document;
   }
 
-  async delete(id: Id): Promise<boolean> {
-    return this.#write({ key: copyKey([id]), row: null }, noOptions);
+  async delete(id: DocumentId<Id>): Promise<boolean> {
+    return this.#write({ key: toDocumentKey(id), row: null }, noOptions);
+  }
+
+  /** Resolves with false if the document does not exist. */
+  async touch(id: DocumentId<Id>, expireIn: number | null): Promise<boolean> {
+    return touchDocument(this.#catalog, this.#writable.state.raw, toDocumentKey(id), expireIn);
   }
 
   #write(write: DocumentWrite, expiry: CounterExpiry): Promise<boolean> {
-    if (this.#view instanceof Transaction) return writeDocument(this.#catalog, this.#view, write, expiry);
+    return writeDocument(this.#catalog, this.#writable, write, expiry);
+  }
+
+  get #writable(): Transaction {
+    if (this.#view instanceof Transaction) return this.#view;
     throw invalidArgument('transaction', 'READ_ONLY', 'a transaction with readOnly cannot write: remove that option');
   }
 
@@ -230,8 +308,9 @@ export class CollectionTransaction<T, Id extends KeyPart = KeyPart, Indexes exte
     return this.#view.list(range, options);
   }
 
-  count(range: KeyRange = {}): Promise<number> {
-    return this.#view.count(range);
+  /** Like list(), it conflicts with any write to the range. */
+  async count(range: KeyRange = {}): Promise<number> {
+    return countKeys(this.list(range));
   }
 
   index<Name extends keyof Indexes & string>(name: Name): CollectionIndex<T, IndexValues<T, Indexes[Name]['on']>> {

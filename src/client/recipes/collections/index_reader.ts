@@ -9,9 +9,9 @@ import {
 } from '../../core/arguments.js';
 import type { KeyEntry } from '../../core/raw_types.js';
 import type { RawTransaction } from '../../core/transactions/raw_transaction.js';
-import { hasErrorCode, invalidArgument } from '../../errors.js';
+import { hasErrorCode, invalidArgument, type SkerryError } from '../../errors.js';
 import { decodeMaybeEntry, type MaybeEntry, noEntry } from '../../kv/entry.js';
-import type { KeyPart } from '../../kv/key_codec.js';
+import { isInRange, type KeyPart } from '../../kv/key_codec.js';
 import { List, type ListOptions, type ReferencedRow } from '../../kv/list.js';
 import { type CollectionCatalog, stateError } from './catalog.js';
 import { decodeReference, type StoredIndex, toKeyPart } from './layout.js';
@@ -78,7 +78,7 @@ export class CollectionIndex<T, Values extends readonly unknown[] = readonly Ind
     const { timeoutMs, deadline, signal, consistency, maxStaleness, after, reverse, limit = Infinity } = scan;
     const options = { timeoutMs, deadline, signal, consistency, maxStaleness };
     const { keys, documents } = this.#catalog.layout;
-    const index = await this.#open(options);
+    const index = await this.#openAt(after, options);
     const [prefix = [index.id], start, end] = (['prefix', 'start', 'end'] as const).map((bound) =>
       range[bound] === undefined ? undefined : [index.id, ...toValues(range[bound], bound)],
     );
@@ -89,8 +89,7 @@ export class CollectionIndex<T, Values extends readonly unknown[] = readonly Ind
       const rows = await this.#fetch(index, entries, options);
       if (rows === null) {
         if (!hasPosition) return yield* this.#scan(range, scan);
-        const message = `${this.#catalog.layout.describe(index.name)} was dropped and built again: restart the list`;
-        throw stateError('INDEX_NOT_FOUND', message, index.name);
+        throw this.#restartError('was dropped and built again');
       }
       hasPosition = true;
       yield rows;
@@ -101,11 +100,31 @@ export class CollectionIndex<T, Values extends readonly unknown[] = readonly Ind
   async #open(options: ReadOptions): Promise<StoredIndex> {
     const catalog = this.#catalog;
     const isReady = catalog.last.indexes.some(({ name, state }) => name === this.#name && state === 'ready');
-    const definition = isReady ? catalog.last : catalog.decode((await this.#read([catalog.key], options))[0] ?? null);
-    return this.#requireReady(catalog.find(definition, this.#name));
+    return isReady ? catalog.find(catalog.last, this.#name) : this.#reopen(options);
   }
 
-  #requireReady(index: StoredIndex): StoredIndex {
+  async #reopen(options: ReadOptions): Promise<StoredIndex> {
+    return this.#findReady((await this.#read([this.#catalog.key], options))[0] ?? null, options);
+  }
+
+  /** A cursor contains the id of its index, and would lie before or after all entries of another one. */
+  async #openAt(after: ScanOptions['after'], options: ReadOptions): Promise<StoredIndex> {
+    const hasCursor = ({ id }: StoredIndex): boolean =>
+      !Buffer.isBuffer(after) || isInRange(after, { prefix: this.#catalog.layout.keys.encodePrefix([id]) });
+    const known = await this.#open(options);
+    const index = hasCursor(known) ? known : await this.#reopen(options);
+    if (hasCursor(index)) return index;
+    throw this.#restartError('was dropped and built again, or the cursor is that of another list');
+  }
+
+  #restartError(cause: string): SkerryError {
+    const message = `${this.#catalog.layout.describe(this.#name)} ${cause}: restart the list`;
+    return stateError('INDEX_NOT_FOUND', message, this.#name);
+  }
+
+  async #findReady(definition: DecodedRow | null, options: ReadOptions): Promise<StoredIndex> {
+    const catalog = this.#catalog;
+    const index = catalog.find(await catalog.resolve(definition, this.#transaction, options), this.#name);
     if (index.state === 'ready') return index;
     const message = `${this.#catalog.layout.describe(index.name)} is not complete: await build()`;
     throw stateError('INDEX_BUILDING', message, index.name);
@@ -123,7 +142,7 @@ export class CollectionIndex<T, Values extends readonly unknown[] = readonly Ind
       key: catalog.layout.documents.keys.encode(decodeReference(entry)),
     }));
     const [definition = null, ...rows] = await this.#read([catalog.key, ...targets.map(({ key }) => key)], options);
-    if (this.#requireReady(catalog.find(catalog.decode(definition), index.name)).id !== index.id) return null;
+    if ((await this.#findReady(definition, options)).id !== index.id) return null;
     return targets.flatMap(({ entry, key }, at) => {
       const row = rows[at] ?? null;
       return row !== null && this.#mayMatch(index, entry, row) ? [{ ...row, key, position: entry.key }] : [];

@@ -27,7 +27,7 @@ export class CollectionLayout {
 
   constructor(parent: Scope, name: string) {
     this.name = name;
-    this.documents = { ...parent, keys: parent.keys.at([name]) };
+    this.documents = { ...parent, keys: parent.keys.at([name]).flat };
     this.keys = parent.keys.at([name + layoutSuffix]);
     this.#stored = { ...this.documents, values: parent.values.withoutSchema };
   }
@@ -57,6 +57,8 @@ export class CollectionLayout {
 
   /** Like encodeEntryKey(), for a row that may have bypassed the indexes. @throws SkerryError UNREADABLE */
   findEntryKey(index: StoredIndex, key: Key, row: DecodedRow | null): Buffer | null {
+    // Release 0.6.0 also indexed the longer keys under the prefix.
+    if (toParts(key).length !== 1) return null;
     try {
       return row === null ? null : this.encodeEntryKey(index, key, this.decode(key, row));
     } catch (error) {
@@ -91,6 +93,11 @@ export function decodeReference({ value }: DecodedRow): Key {
 /** The key that marks a leased document, whose expiry does not say how long it will live. */
 export function leaseMarker(key: Key): KeyPart[] {
   return ['leased', ...toParts(key)];
+}
+
+/** The key that marks a recent touch(), which changes no revision and so conflicts with no read of the document. */
+export function touchMarker(key: Key): KeyPart[] {
+  return ['touched', ...toParts(key)];
 }
 
 /** Returns an upper bound on the time left, which does not depend on the client's clock. */

@@ -8,7 +8,8 @@ import type { RawTransaction } from '../../core/transactions/raw_transaction.js'
 import { hasErrorCode, SkerryError } from '../../errors.js';
 import { toExpiryOptions } from '../../kv/atomic.js';
 import { codecs } from '../../kv/codecs.js';
-import type { Key } from '../../kv/key_codec.js';
+import type { Key, KeyCodec } from '../../kv/key_codec.js';
+import { type Extent, findExtent, listBatch, type Position, retryBatch, start } from './batches.js';
 import type { CollectionCatalog } from './catalog.js';
 import { findOtherOwner } from './document_writes.js';
 import {
@@ -20,7 +21,6 @@ import {
   type StoredIndex,
   toEntryTtlMs,
 } from './layout.js';
-import { rethrowWithoutCallback } from './timeouts.js';
 import type { BuildOptions, IndexViolation, VerifyOptions, VerifyResult } from './types.js';
 
 /*
@@ -29,24 +29,10 @@ import type { BuildOptions, IndexViolation, VerifyOptions, VerifyResult } from '
  * documents that call for a change.
  */
 
-const batchKeysMax = 200;
-const batchBytesTarget = 4 * 1024 * 1024;
-/** A long pass should outlast a failover, or the locks of a few dead clients. */
-const batchAttemptsMax = 3;
 const violationsMax = 100;
 const violationsInMessageMax = 3;
-
-/** `after` is the last key that has been processed, in base64, or is empty at the start. */
-interface Position {
-  readonly after: string;
-  readonly documents: number;
-}
-
-/** The keys of one pass. `last` is null in a hash keyspace, where new keys do not gather at the end. */
-interface Extent {
-  readonly prefix: Buffer;
-  readonly last: Buffer | null;
-}
+/** An index is not found if its build has failed in another process. */
+const reasonsOfOneIndex: ReadonlySet<unknown> = new Set(['INDEX_BUILD_FAILED', 'INDEX_NOT_FOUND']);
 
 interface Batch {
   readonly layout: CollectionLayout;
@@ -62,16 +48,33 @@ interface Findings {
   readonly violations: readonly IndexViolation[];
 }
 
-const start: Position = { after: '', documents: 0 };
+/** Completes the declared indexes. An impossible one does not hold up the others, whose writers it would restrict. */
+export async function buildIndexes(
+  catalog: CollectionCatalog,
+  definition: Parameters<CollectionCatalog['find']>[0],
+  options: BuildOptions,
+): Promise<void> {
+  let failure: SkerryError | undefined;
+  for (const name of catalog.declared.keys()) {
+    try {
+      const index = catalog.find(definition, name);
+      if (index.state === 'building') await buildIndex(catalog, index, options);
+    } catch (error) {
+      if (!(error instanceof SkerryError) || !reasonsOfOneIndex.has(error.details['reason'])) throw error;
+      failure ??= error;
+    }
+  }
+  if (failure !== undefined) throw failure;
+}
 
 /** Completes an index. Any number of processes may do so at once. It drops an impossible index. */
-export async function buildIndex(
+async function buildIndex(
   catalog: CollectionCatalog,
   index: StoredIndex,
   { onProgress, ...options }: BuildOptions,
 ): Promise<void> {
   const violations: IndexViolation[] = [];
-  const extent = await findExtent(catalog.layout, catalog.layout.documents.keys.encodePrefix([]), options);
+  const extent = await findExtent(catalog.layout, catalog.layout.documents.keys, options);
   // The stored position never passes a violation, but this build goes on to name the others.
   let own: Position | null = null;
   while (violations.length < violationsMax) {
@@ -100,19 +103,20 @@ async function buildBatch(
   const { layout } = catalog;
   const key = catalog.progressKey(index.id);
   const [row = null, stored = null] = await transaction.getEntries([catalog.key, key]);
-  const definition = catalog.decode(row);
+  const definition = await catalog.resolve(row, transaction);
   if (own !== null && !definition.indexes.some(({ id }) => id === index.id)) return null;
   if (catalog.find(definition, index.name, index.id).state === 'ready') return null;
   const from = own ?? (stored === null ? start : (codecs.json.decode(stored.value) as Position));
-  const { rows, position } = await listBatch(transaction, extent, from);
-  if (rows.length === 0 && own === null) {
+  const batch = await listBatch(transaction, extent, from);
+  if (batch === null && own === null) {
     const indexes = definition.indexes.map((one): StoredIndex =>
       one.id === index.id ? { ...one, state: 'ready' } : one,
     );
     catalog.write(transaction, { ...definition, indexes });
     transaction.add({ type: 'delete', key });
   }
-  if (rows.length === 0) return null;
+  if (batch === null) return null;
+  const { rows, position } = batch;
   const findings = await addMissing({ layout, transaction, index, rows, repair: true });
   if (own === null && findings.violations.length === 0) {
     transaction.add({ type: 'set', key, tag: codecs.json.tag, value: codecs.json.encode(position) });
@@ -127,18 +131,18 @@ export async function verifyIndexes(
 ): Promise<VerifyResult> {
   const { layout } = catalog;
   const result = { missing: 0, stale: 0, violations: [] as IndexViolation[] };
-  const pass = async (index: StoredIndex, kind: 'missing' | 'stale', prefix: Buffer): Promise<void> => {
-    const extent = await findExtent(layout, prefix, options);
+  const pass = async (index: StoredIndex, kind: 'missing' | 'stale', keys: KeyCodec): Promise<void> => {
+    const extent = await findExtent(layout, keys, options);
     for (let from = start; ;) {
       const value = await runBatch(
         layout,
         async (transaction) => {
           catalog.find(await catalog.read(transaction), index.name, index.id);
-          const { rows, position } = await listBatch(transaction, extent, from);
+          const batch = await listBatch(transaction, extent, from);
+          if (batch === null) return null;
+          const { rows, position } = batch;
           const visit = kind === 'stale' ? removeStale : addMissing;
-          return rows.length === 0
-            ? null
-            : { position, ...(await visit({ layout, transaction, index, rows, repair })) };
+          return { position, ...(await visit({ layout, transaction, index, rows, repair })) };
         },
         options,
       );
@@ -150,56 +154,19 @@ export async function verifyIndexes(
     }
   };
   for (const index of indexes) {
-    await pass(index, 'stale', layout.keys.encodePrefix([index.id]));
-    await pass(index, 'missing', layout.documents.keys.encodePrefix([]));
+    await pass(index, 'stale', layout.keys.at([index.id]));
+    await pass(index, 'missing', layout.documents.keys);
   }
   if (repair) await catalog.drop(() => false, options);
   return result;
 }
 
-async function runBatch<T>(
+function runBatch<T>(
   { documents: { client } }: CollectionLayout,
   body: (transaction: RawTransaction) => Promise<T>,
   options: OperationOptions & { readonly keys?: readonly Buffer[] },
 ): Promise<T> {
-  for (let attempt = 1; ; attempt++) {
-    try {
-      return (await client.transaction(body, options).catch(rethrowWithoutCallback)).value;
-    } catch (error) {
-      if (attempt === batchAttemptsMax || !hasErrorCode(error, 'DEADLINE_EXCEEDED')) throw error;
-    }
-  }
-}
-
-/** A pass ends at the key that was last at its start, or it would never catch up with ascending ids. */
-async function findExtent(
-  { documents: { client } }: CollectionLayout,
-  prefix: Buffer,
-  options: OperationOptions,
-): Promise<Extent> {
-  if (!client.isOrdered) return { prefix, last: null };
-  const request = { ...options, prefix, reverse: true, limit: 1, keysOnly: true, consistency: 'linearizable' } as const;
-  for await (const { key } of client.scan(request)) return { prefix, last: key };
-  return { prefix, last: prefix };
-}
-
-async function listBatch(
-  transaction: RawTransaction,
-  { prefix, last }: Extent,
-  from: Position,
-): Promise<{ readonly rows: KeyEntry[]; readonly position: Position }> {
-  const after = from.after === '' ? undefined : Buffer.from(from.after, 'base64');
-  const rows: KeyEntry[] = [];
-  let bytes = 0;
-  for await (const row of transaction.scan({ prefix, after, limit: batchKeysMax, validate: false })) {
-    if (last !== null && row.key.compare(last) > 0) break;
-    rows.push(row);
-    if ((bytes += row.value.length) >= batchBytesTarget) break;
-  }
-  return {
-    rows,
-    position: { after: rows.at(-1)?.key.toString('base64') ?? '', documents: from.documents + rows.length },
-  };
+  return retryBatch(() => client.transaction(body, options));
 }
 
 async function addMissing(batch: Batch): Promise<Findings> {
@@ -219,7 +186,8 @@ async function addMissing(batch: Batch): Promise<Findings> {
     // At worst, a build adds an entry like those that expired documents leave behind.
     if ('duplicateOf' in plan || index.state === 'ready' || !expiresSoon(layout, row)) {
       const current = await transaction.getEntry(row.key);
-      if (current?.revision !== row.revision) plan = current && (await planMissing(batch, key, current));
+      const isSame = current?.revision === row.revision && current.expiresAtMs === row.expiresAtMs;
+      if (!isSame) plan = current && (await planMissing(batch, key, current));
     }
     if (plan === null) continue;
     if ('duplicateOf' in plan) violations.push(plan);

@@ -1,0 +1,36 @@
+import { checkOptionNames } from '../../core/arguments.js';
+import { invalidArgument } from '../../errors.js';
+import { copyKey, type Key, type KeyPart, type KeyRange } from '../../kv/key_codec.js';
+import type { KeyList } from '../../kv/watch.js';
+
+/** Converts the ids that a collection takes to the keys that the client takes. */
+
+/** The id of a document, or the `key` of its entry, which is `[id]`. */
+export type DocumentId<Id extends KeyPart> = Id | readonly KeyPart[];
+
+/** The documents to watch: one, a list, or a range whose bounds have the form `[id]`. */
+export type WatchedDocuments<Id extends KeyPart> =
+  DocumentId<Id> | { readonly keys: readonly DocumentId<Id>[] } | KeyRange;
+
+const keyListNames: ReadonlySet<string> = new Set(['keys']);
+
+/** The key codec rejects what is not an id. */
+export function toDocumentKey(id: DocumentId<KeyPart>): Key {
+  const isKey = Array.isArray(id) && id.length === 1;
+  return copyKey((isKey ? id : [id]) as readonly KeyPart[]);
+}
+
+export function toDocumentKeys(ids: readonly DocumentId<KeyPart>[]): Key[] {
+  const isList: boolean = Array.isArray(ids);
+  if (isList) return ids.map(toDocumentKey);
+  throw invalidArgument('keys', 'WRONG_TYPE', 'the documents must be given as an array of ids');
+}
+
+export function toWatchedKeys(what: WatchedDocuments<KeyPart>): Key | KeyList | KeyRange {
+  const isObject = Object(what) === what && !Array.isArray(what) && !(what instanceof Uint8Array);
+  if (!isObject) return toDocumentKey(what as DocumentId<KeyPart>);
+  if (!Object.hasOwn(what as object, 'keys')) return what as KeyRange;
+  const list = what as { readonly keys: readonly DocumentId<KeyPart>[] };
+  checkOptionNames(list, keyListNames);
+  return { keys: toDocumentKeys(list.keys) };
+}

@@ -1,0 +1,58 @@
+import type { DecodedRow } from '../../../net/wire/row_codec.js';
+import type { RawTransaction } from '../../core/transactions/raw_transaction.js';
+import { nullOn } from '../../errors.js';
+import { toExpiryOptions } from '../../kv/atomic.js';
+import type { Key } from '../../kv/key_codec.js';
+import type { CollectionCatalog } from './catalog.js';
+import {
+  encodeReference,
+  type CollectionLayout,
+  leaseMarker,
+  type StoredIndex,
+  toEntryTtlMs,
+  touchMarker,
+} from './layout.js';
+
+/** Changes the expiry of a document and of its index entries. Resolves with whether the document exists. */
+export async function touchDocument(
+  catalog: CollectionCatalog,
+  raw: RawTransaction,
+  key: Key,
+  expireIn: number | null,
+): Promise<boolean> {
+  const { layout } = catalog;
+  const { expireInMs } = toExpiryOptions(expireIn ?? undefined);
+  const [encoded, marker] = [layout.documents.keys.encode(key), layout.keys.encode(leaseMarker(key))];
+  const [definition = null, row = null, leased = null] = await raw.getEntries([catalog.key, encoded, marker]);
+  if (row === null) return false;
+  const { indexes } = await catalog.resolve(definition, raw);
+  const entryKeys = indexes.flatMap((index) => findEntryKeys(layout, index, key, row));
+  const entries = await raw.getEntries(entryKeys);
+
+  const value = encodeReference(key);
+  const entryTtlMs = toEntryTtlMs(expireInMs);
+  raw.add({ type: 'touch', key: encoded, expireInMs: expireInMs ?? null });
+  raw.add({ type: 'set', key: layout.keys.encode(touchMarker(key)), value, ...toExpiryOptions(toEntryTtlMs(0)) });
+  if (leased !== null) raw.add({ type: 'touch', key: marker, expireInMs: expireInMs ?? null });
+  for (const [at, entryKey] of entryKeys.entries()) {
+    const entry = entries[at] ?? null;
+    // During a build, or after a plain write, the entry can belong to a duplicate.
+    if (entry !== null && !entry.value.equals(value)) continue;
+    // A new revision makes a concurrent build read the expiry again, but would detach the entry from its lease.
+    if (leased === null) raw.add({ type: 'set', key: entryKey, value, ...toExpiryOptions(entryTtlMs) });
+    else if (entry !== null && entry.expiresAtMs !== 0) {
+      raw.add({ type: 'touch', key: entryKey, expireInMs: entryTtlMs ?? null });
+    }
+  }
+  return true;
+}
+
+/** Like the client, a collection can touch a document that it cannot read. */
+function findEntryKeys(layout: CollectionLayout, index: StoredIndex, key: Key, row: DecodedRow): Buffer[] {
+  try {
+    const entryKey = layout.findEntryKey(index, key, row);
+    return entryKey === null ? [] : [entryKey];
+  } catch (error) {
+    return nullOn('UNREADABLE')(error) ?? [];
+  }
+}
