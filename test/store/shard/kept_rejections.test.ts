@@ -7,7 +7,7 @@ import { first, recent } from '../support/session_writes.js';
 
 const isAbsent = (key: string): Check => ({ key: Buffer.from(key), revision: 0 });
 const add = (key: string): Mutation => ({ kind: 'fold', key: Buffer.from(key), by: 'sum', operand: Buffer.alloc(8) });
-const checks = [...'abcdefghijk'].map(isAbsent);
+const checks = 'a b c d e f g h i j k'.split(' ').map(isAbsent);
 const conflict = { kind: 'conflict', failedChecks: [1, 9], current: null };
 const notCounter = { kind: 'counterFailed', key: Buffer.from('j'), reason: 'NOT_A_COUNTER' };
 
