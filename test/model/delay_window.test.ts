@@ -42,6 +42,16 @@ t.test('one fast step of a transaction does not hide the slow ones', async (t) =
   t.equal(window.opsMax, 100);
 });
 
+t.test('steps may queue only briefly, however long they take without load', async (t) => {
+  const window = new DelayWindow({ ...limits, stepQueueMs: 100 });
+  window.enter(200);
+  window.observe(0, 200, true);
+  window.observe(200, 500, true);
+  t.equal(window.opsMax, 1_024);
+  window.observe(500, 801, true);
+  t.equal(window.opsMax, 100);
+});
+
 t.test('after a decrease, only newer operations are measured', async (t) => {
   const window = windowOf(200);
   window.observe(0, 600);

@@ -1,6 +1,10 @@
 import t from 'tap';
+import { must } from '../../../src/base/assert.js';
 import { ShardHealth } from '../../../src/client/core/router/shard_health.js';
+import { connect } from '../../../src/client/index.js';
 import { serviceIntervalMs } from '../../../src/client/limits.js';
+import { moveLeader } from '../../sim/scenarios/stage.js';
+import { SimWorld } from '../support/sim_world.js';
 
 /** Returns the first letter of the verdict on shard 1 after each sweep that finds it awaited. */
 function waitFor(health: ShardHealth, sweeps: number, latencyMs = 0): string {
@@ -35,4 +39,24 @@ t.test('a silence does not grow while nothing is awaited, and is forgotten after
   t.equal(health.judgeShard(1), 'suspected');
   for (let sweep = 0; sweep < 40; sweep++) health.beginSweep(0);
   t.strictSame(health.listDoubtful(), []);
+});
+
+const world = await SimWorld.start({ splitKeys: ['g', 'm'] });
+const { clock, cluster } = world;
+for (const [at, shard] of cluster.shards().entries())
+  await moveLeader(cluster, shard, must(cluster.stores[at], 'a store'));
+
+await world.test(t, 'a group commit does not wait for a shard that other calls have found silent', async (t) => {
+  await using kv = await connect(world.options(undefined, 'cut-off'));
+  const add = (row: string): Promise<unknown> => kv.atomic().set(row, 1).sum('z-total', 1).commit({ timeoutMs: 3_000 });
+  await add('a-warm');
+  cluster.net.cut('cut-off', world.leaderOf(must(world.shardIds()[1], 'a shard')).name);
+  const read = kv.get('h-read', { timeoutMs: 3_000 });
+  await world.pass(800);
+  const beganMs = clock.nowMs;
+  const writes = [add('a-row1'), add('a-row2')];
+  const ended = Promise.allSettled([read, add('h-row')]);
+  await Promise.all(writes);
+  t.ok(clock.nowMs - beganMs < 400, `the earlier members took ${clock.nowMs - beganMs} ms`);
+  t.ok((await ended).every(({ status }) => status === 'rejected'));
 });

@@ -78,3 +78,21 @@ for (const [name, prepare] of Object.entries(loads)) {
     t.ok(percentile(refusedMs, 0.9) < 20, `90% of the refusals take ${percentile(refusedMs, 0.9)} ms`);
   });
 }
+
+for (const [name, prepare] of Object.entries(loads)) {
+  const run = async (): Promise<PromiseSettledResult<unknown>[]> => {
+    await using kv = await connect({ ...withSlowStores(world, 1), timeoutMs });
+    const call = await prepare(kv);
+    const perStep = 3 * 20 * (await measurePeak(call));
+    const outcomes = [];
+    // Serving it takes 1.5 of the 2 seconds of the timeout.
+    for (let step = 0; step < 25; step++, await world.pass(20)) {
+      outcomes.push(Promise.allSettled(Array.from({ length: perStep }, () => call(++lastId))));
+    }
+    return (await Promise.all(outcomes)).flat();
+  };
+  t.test(`a short spike of ${name} is served`, async (t) => {
+    const failures = (await world.resolve(run())).filter((outcome) => outcome.status === 'rejected');
+    t.strictSame(failures.slice(0, 1), [], `${failures.length} calls failed`);
+  });
+}
