@@ -8,6 +8,7 @@ import { readyWaitMs, retryDelays, timeoutMsDefault } from '../limits.js';
 import { wheelTickMs, placementCallTimeoutMs } from '../../base/limits.js';
 import type { Operation, SubmitOptions, WaitOptions } from './router/operation.js';
 import { LockReleaser } from './transactions/lock_releaser.js';
+import { SharedReads } from './transactions/shared_reads.js';
 import type { TransactionPort } from './transactions/steps.js';
 import type { TransactionId } from '../../gen/skerry/v1/kv.js';
 import type { StreamDial } from '../../net/rpc/channel.js';
@@ -75,6 +76,7 @@ export class ClientCore implements RouterPort, TransactionPort {
   readonly #ownStore: OwnStore | undefined;
   readonly locks = new LockReleaser(this);
   readonly rounds: WriteRounds;
+  readonly sharedReads: SharedReads;
   #lastTransactionNumber = 0;
   readonly #signals = new Signals<Operation>((operation, reason) => this.#router.abort(operation, reason));
   #timer: TimerHandle | null = null;
@@ -105,6 +107,7 @@ export class ClientCore implements RouterPort, TransactionPort {
     this.shedsLoad = options.limits.shedLoad ?? true;
     this.runtime = options.runtime;
     this.rounds = new WriteRounds(this.runtime);
+    this.sharedReads = new SharedReads(this.runtime);
     this.#placement = placement;
     this.#ownStore = options.ownStore;
     this.#router = new Router(keyspace, options.runtime, this, options.limits);

@@ -29,7 +29,7 @@ async function overload(call: Call, perMs: number) {
   const onsetEndMs = world.clock.nowMs + 2 * timeoutMs;
   const seen = { doneMs: [] as number[], refusedMs: [] as number[], otherErrors: new Set<unknown>() };
   const calls: Promise<unknown>[] = [];
-  for (let due = 0; world.clock.nowMs < onsetEndMs + measuredMs; await world.pass(20)) {
+  for (let due = 0; world.clock.nowMs < onsetEndMs + measuredMs;) {
     const beganMs = world.clock.nowMs;
     const record = (durations: number[]): unknown =>
       beganMs >= onsetEndMs && durations.push(world.clock.nowMs - beganMs);
@@ -40,6 +40,7 @@ async function overload(call: Call, perMs: number) {
         : beganMs >= onsetEndMs && seen.otherErrors.add(code);
     };
     for (due += 20 * perMs; calls.length < due;) calls.push(call(++lastId).then(() => record(seen.doneMs), fail));
+    await world.pass(20);
   }
   await Promise.all(calls);
   return seen;
@@ -86,8 +87,9 @@ for (const [name, prepare] of Object.entries(loads)) {
     const perStep = 3 * 20 * (await measurePeak(call));
     const outcomes = [];
     // Serving it takes 1.5 of the 2 seconds of the timeout.
-    for (let step = 0; step < 25; step++, await world.pass(20)) {
+    for (let step = 0; step < 25; step++) {
       outcomes.push(Promise.allSettled(Array.from({ length: perStep }, () => call(++lastId))));
+      await world.pass(20);
     }
     return (await Promise.all(outcomes)).flat();
   };
@@ -96,3 +98,20 @@ for (const [name, prepare] of Object.entries(loads)) {
     t.strictSame(failures.slice(0, 1), [], `${failures.length} calls failed`);
   });
 }
+
+t.test('transactions that queue up to check one key are refused before they read it', async (t) => {
+  // The stores are fast, but a commit takes so long that the limit on the checks of a key sets the pace.
+  world.cluster.net.setConditions(0, 0, 80);
+  const run = async () => {
+    await using kv = await connect({ ...world.options(), timeoutMs });
+    const call: Call = (id) =>
+      kv.transaction(async (tx) => void tx.set(`row ${id}`, [(await tx.get('settings')).value]));
+    const peak = await measurePeak(call);
+    return { peak, ...(await overload(call, 3 * peak)) };
+  };
+  const { peak, doneMs, refusedMs, otherErrors } = await world.resolve(run());
+  t.strictSame([...otherErrors], []);
+  t.ok(doneMs.length >= 0.8 * peak * measuredMs, `${doneMs.length} of ${Math.round(peak * measuredMs)} are served`);
+  t.ok(percentile(doneMs, 0.5) < 1_000, `half take ${percentile(doneMs, 0.5)} ms`);
+  t.ok(percentile(refusedMs, 0.9) < 20, `90% of the refusals take ${percentile(refusedMs, 0.9)} ms`);
+});

@@ -57,7 +57,10 @@ test('callbacks that make nested calls do not hold the slots that those need', {
 test('the polls of queue consumers wait for a slot like other calls', { inFlightOps: 2 }, async (t, kv) => {
   const consumers = Array.from({ length: 20 }, (_, at) => kv.queue(`queue ${at}`).consume(() => undefined));
   let inFlightMax = 0;
-  for (let ms = 0; ms < 500; ms++, await world.pass(1)) inFlightMax = Math.max(inFlightMax, kv.raw.stats().inFlight);
+  for (let ms = 0; ms < 500; ms++) {
+    inFlightMax = Math.max(inFlightMax, kv.raw.stats().inFlight);
+    await world.pass(1);
+  }
   await Promise.all(consumers.map((consumer) => consumer.stop()));
   t.equal(inFlightMax, 2);
 });

@@ -93,7 +93,7 @@ export class ReadSet {
   /** Reads rows from the stores without remembering them. */
   async fetch(keys: readonly Buffer[]): Promise<FetchedRows> {
     this.roundTrips++;
-    const fetched = await this.#fetchRows(keys);
+    const fetched = await (this.#refuseIfOverloaded(keys) ?? this.#fetchRows(keys));
     this.responses += fetched.isSnapshot ? 1 : Infinity;
     return fetched;
   }
@@ -167,6 +167,13 @@ export class ReadSet {
     const { rows, stamps, isSnapshot } = await this.#fetchRows(keys);
     if (earlier.some(({ row }, at) => rows[at]?.revision !== row?.revision)) return false;
     return isSnapshot || earlier.every((one, at) => one.row !== null || isUnwritten(one.stamps, stamps?.[at])) || null;
+  }
+
+  #refuseIfOverloaded(keys: readonly Buffer[]): Promise<never> | null {
+    const { core, call, lane, deadlineMs } = this.#context;
+    if (call?.isAdmitted !== false || lane !== 'queued' || !core.shedsLoad) return null;
+    const names = keys.map((key) => this.toMapKey(key));
+    return core.sharedReads.refuseIfOverloaded(names, Math.round(deadlineMs - core.runtime.nowMs()));
   }
 
   /** `isSnapshot` is true if the rows certainly came in one response. A split or merge changes the route. */

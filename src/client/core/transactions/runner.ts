@@ -233,7 +233,10 @@ export class TransactionRunner {
     if (!hasWaited && !this.#mayCommitFirstAttempt(transaction, progress)) return null;
     const checks = [...requirements, ...reads.checks()];
     const write = { mutations, checks, report, after, ticket: transaction.ticket, ...conditions };
-    const { applied, revision, findings, failedChecks } = await commit(write);
+    const { applied, revision, findings, failedChecks } = await this.core.sharedReads.track(
+      [...reads.keys.keys()],
+      () => commit(write),
+    );
     const unmet = failedChecks.map((at) => requirements[at]).find((one) => one !== undefined);
     if (unmet !== undefined) throw unmet.error();
     if (!applied) return null;
