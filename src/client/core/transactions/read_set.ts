@@ -93,7 +93,9 @@ export class ReadSet {
   /** Reads rows from the stores without remembering them. */
   async fetch(keys: readonly Buffer[]): Promise<FetchedRows> {
     this.roundTrips++;
-    const fetched = await (this.#refuseIfOverloaded(keys) ?? this.#fetchRows(keys));
+    const turn = this.#waitForTurn(keys);
+    if (turn !== null) await turn;
+    const fetched = await this.#fetchRows(keys);
     this.responses += fetched.isSnapshot ? 1 : Infinity;
     return fetched;
   }
@@ -169,11 +171,11 @@ export class ReadSet {
     return isSnapshot || earlier.every((one, at) => one.row !== null || isUnwritten(one.stamps, stamps?.[at])) || null;
   }
 
-  #refuseIfOverloaded(keys: readonly Buffer[]): Promise<never> | null {
+  #waitForTurn(keys: readonly Buffer[]): Promise<void> | null {
     const { core, call, lane, deadlineMs } = this.#context;
     if (call?.isAdmitted !== false || lane !== 'queued' || !core.shedsLoad) return null;
     const names = keys.map((key) => this.toMapKey(key));
-    return core.sharedReads.refuseIfOverloaded(names, Math.round(deadlineMs - core.runtime.nowMs()));
+    return core.sharedReads.wait(names, deadlineMs);
   }
 
   /** `isSnapshot` is true if the rows certainly came in one response. A split or merge changes the route. */
