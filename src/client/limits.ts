@@ -115,7 +115,7 @@ export const redirectsMax = 3;
 export const strandedOperationMs = 250;
 /** How often a group commit that waits for its locks asks whether their shards are silent. */
 export const shardCheckMs = 100;
-/** A shard that has not responded for this long, plus twice its latency, is silent. It is above a round trip between continents. */
+/** A shard is silent after this time, plus twice its latency. It is above a round trip between continents. */
 export const shardSilenceMs = 500;
 /** The rows that one ordered read of several keys retains. Its caller reads the remaining keys later. */
 export const orderedReadBytesMax: number = 4 * 1024 * 1024;

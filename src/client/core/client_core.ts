@@ -17,7 +17,7 @@ import { PlacementClient, type PlacementOptions, type Routes } from './connectio
 import { Router } from './router/router.js';
 import type { RouterLimits, RouterPort, RouterStats } from './router/router_port.js';
 import type { CachedShard } from './router/shard_cache.js';
-import type { Health } from './router/shard_health.js';
+import type { Responsiveness } from './router/shard_health.js';
 import { divideByCache, divideByFetching, hasAllRoutes, type SpanPart } from './router/span_parts.js';
 import { computeDeadlineMs, type OperationOptions, type WaitLimits } from './arguments.js';
 import { Signals, unlessAborted } from './abort_signals.js';
@@ -275,7 +275,7 @@ export class ClientCore implements RouterPort, TransactionPort {
   }
 
   /** Returns the health of the cached shard of a key. */
-  judgeShard(userKey: Buffer): Health {
+  judgeShard(userKey: Buffer): Responsiveness {
     return this.#router.health.judgeShard(this.findShard(userKey)?.shardId ?? 0);
   }
 

@@ -10,7 +10,7 @@ import { serviceIntervalMs, shardSilenceMs } from '../../limits.js';
  *
  * Time is counted in sweeps, which excludes a pause of this process, and the time in which nothing was awaited.
  */
-export type Health = 'responsive' | 'suspected' | 'silent';
+export type Responsiveness = 'responsive' | 'suspected' | 'silent';
 
 /** A silence is forgotten after this many sweeps in which no response was awaited. */
 const idleSweepsMax = 50;
@@ -55,11 +55,11 @@ export class ShardHealth {
     this.#stores.delete(storeId);
   }
 
-  judgeShard(shardId: number): Health {
+  judgeShard(shardId: number): Responsiveness {
     return judge(this.#shards.get(shardId));
   }
 
-  judgeStore(storeId: number): Health {
+  judgeStore(storeId: number): Responsiveness {
     return judge(this.#stores.get(storeId));
   }
 
@@ -78,7 +78,7 @@ export class ShardHealth {
   }
 }
 
-function judge(silence: Silence | undefined): Health {
+function judge(silence: Silence | undefined): Responsiveness {
   if (silence === undefined || silence.sweeps < 2) return 'responsive';
   return silence.sweeps * serviceIntervalMs > shardSilenceMs + 2 * silence.latencyMs ? 'silent' : 'suspected';
 }

@@ -13,7 +13,7 @@ import { conflictsBeforeReserving, lockDelays, shardSilenceMs } from '../../limi
 import type { OnSilentShard, WriteOperation } from '../router/operation.js';
 import { isUncertain } from '../router/operation_errors.js';
 import type { KeyGroups } from '../router/operation_policy.js';
-import type { Health } from '../router/shard_health.js';
+import type { Responsiveness } from '../router/shard_health.js';
 import type { SuspendableWrite, SuspendingRouter } from '../router/suspendable_write.js';
 import { CombinedWrite, mayBeCombined } from './combined_write.js';
 import { type AttemptOutcome, CommitAttempt, type CommitCallers, type CommitItems } from './commit_attempt.js';
@@ -22,7 +22,7 @@ import type { LockReleaser } from './lock_releaser.js';
 import { Reservation } from './reservation.js';
 import type { TransactionPort } from './steps.js';
 
-/** A group waits this long for its locks at a shard that responds, but may be unable to commit. It exceeds a Raft round between continents. */
+/** A group waits this long for a shard that is not silent. It exceeds a Raft round between continents. */
 const patienceMsMax = 2 * shardSilenceMs;
 /** A member that is about to time out must not make healthy shards look silent. */
 const patienceMsMin = 20;
@@ -31,7 +31,7 @@ export interface CommitPort extends TransactionPort {
   readonly locks: LockReleaser;
   /** Whether the cluster is known to have this version. If not, the client finds out in the background. */
   hasClusterVersion(version: number): boolean;
-  judgeShard(userKey: Buffer): Health;
+  judgeShard(userKey: Buffer): Responsiveness;
 }
 
 /** A write, with what it remembers from one group to the next. */
