@@ -63,7 +63,7 @@ export const requestAccountLimits = {
   read_snapshots: { reservedBytes: 2 * MiB, share: 0.5, bytesMax: 128 * MiB },
   /** The keys for which transactions queue. */
   reservations: { reservedBytes: 2 * MiB, share: 0.25, bytesMax: 64 * MiB },
-  /** The decoded requests of open gRPC calls, and their unread responses. Streamed ones are not counted. */
+  /** The decoded requests of gRPC calls and streams and of Deno KV, and the unread responses of gRPC. */
   grpc_requests: { reservedBytes: 4 * MiB, share: 1, bytesMax: 512 * MiB },
   grpc_responses: { reservedBytes: 8 * MiB, share: 0.5, bytesMax: 512 * MiB },
   /** What the streams of the frontends hold for their callers: up to three of the largest Redis replies. */
