@@ -63,7 +63,7 @@ export type CommitResult =
  * Builds an atomic write: either all of its mutations are applied or none. Checks make it an optimistic
  * transaction. Nothing is sent before commit().
  */
-export class Atomic<V = unknown> {
+export class Atomic<V = unknown, In = never> {
   readonly #scope: Scope;
   readonly #checks: { key: Buffer; revision: number; named: Key; isEntry?: boolean }[];
   readonly #mutations: (ClientMutation & { readonly key: Buffer })[];
@@ -75,7 +75,7 @@ export class Atomic<V = unknown> {
   #checksOtherView = false;
 
   /** With `joined`, this builder adds to the write of that one. */
-  constructor(scope: Scope, joined?: Atomic<V>) {
+  constructor(scope: Scope, joined?: Atomic<V, In>) {
     this.#scope = scope;
     this.#checks = joined === undefined ? [] : joined.#checks;
     this.#mutations = joined === undefined ? [] : joined.#mutations;
@@ -85,7 +85,7 @@ export class Atomic<V = unknown> {
   }
 
   /** @internal Returns the same write with other keys and values. */
-  view(scope: Scope): Atomic<V> {
+  view(scope: Scope): Atomic<V, In> {
     if (scope.client !== this.#scope.client) {
       throw invalidArgument('write', 'OTHER_CLIENT', 'an atomic write can use only views of its own connection');
     }
@@ -124,7 +124,7 @@ export class Atomic<V = unknown> {
     return this;
   }
 
-  set(key: Key, value: V, expiry?: CounterExpiry): this {
+  set(key: Key, value: V | In, expiry?: CounterExpiry): this {
     const encoded = this.#encode(key);
     const { tag, value: bytes } = this.#scope.values.encode(value);
     const mutation = { type: 'set', key: encoded, tag, value: bytes } as const;
@@ -163,8 +163,8 @@ export class Atomic<V = unknown> {
    * Adds a message to a queue if the write commits. Pass a Queue instead of a name if its subspace or its
    * type of values differs from that of this write.
    */
-  enqueue(name: Key, message: V, options?: EnqueueOptions): this;
-  enqueue<T>(queue: Queue<T>, message: T, options?: EnqueueOptions): this;
+  enqueue(name: Key, message: V | In, options?: EnqueueOptions): this;
+  enqueue<T, Input = never>(queue: Queue<T, Input>, message: T | NoInfer<Input>, options?: EnqueueOptions): this;
   enqueue(queue: Key | Queue, message: unknown, options?: EnqueueOptions): this {
     this.#mutations.push(...enqueueMutations(this.#scope, queue, message, options));
     return this;

@@ -38,15 +38,10 @@ import { decodeMaybeEntry, noEntry, type MaybeEntry, type Revision, type Scope }
 import { isInRange, KeyCodec, type Key, type KeyPart, type KeyRange } from './key_codec.js';
 import { countRange, List, type ListOptions } from './list.js';
 import { type Snapshot, type SnapshotOptions, takeSnapshot } from './snapshot.js';
-import { ValueCodec, type Schema } from './value_codec.js';
+import { ValueCodec, type SchemaWithInput } from './value_codec.js';
 import { watch, type Changes, type KeyList, type KvWatchOptions } from './watch.js';
-import {
-  type ReadOnlyTransaction,
-  runTransaction,
-  type Transaction,
-  type TransactionOptions,
-  update,
-} from './transaction.js';
+import { type ReadOnlyTransaction, runTransaction, type Transaction, type TransactionOptions } from './transaction.js';
+import { type Change, update } from './update.js';
 
 /** Options for `connect()`. Only `placement` is required. */
 export interface KvOptions<T> extends ConnectOptions {
@@ -105,12 +100,12 @@ export function createScope(client: KeyspaceClient, values = new ValueCodec(code
 /**
  * A typed view of a keyspace or a subspace. Values have the type V. If V is `unknown`, a call can state the
  * type that it expects, as in `kv.get<User>(['user', 7])`. This is an unchecked cast unless typed() has set a
- * schema.
+ * schema. Writes also accept `In`, the input type of that schema.
  *
  * Every read and write accepts `timeoutMs` and `signal`. Methods throw or reject only with SkerryError. The
  * guarantees in the module overview (../index.ts) apply.
  */
-export class Kv<V = unknown> implements AsyncDisposable {
+export class Kv<V = unknown, In = never> implements AsyncDisposable {
   readonly #scope: Scope;
 
   constructor(scope: Scope) {
@@ -156,11 +151,11 @@ export class Kv<V = unknown> implements AsyncDisposable {
    * Writes a value, and resolves with its revision once it is durable on a majority of the replicas. Without
    * `expireIn` or `lease`, the entry never expires.
    */
-  set(key: Key, value: V, options: WriteOptions = noOptions): Promise<Revision> {
+  set(key: Key, value: V | In, options: WriteOptions = noOptions): Promise<Revision> {
     return this.#scope.client.refuseIfOverloaded(options) ?? this.#set(key, value, options);
   }
 
-  async #set(key: Key, value: V, options: WriteOptions): Promise<Revision> {
+  async #set(key: Key, value: V | In, options: WriteOptions): Promise<Revision> {
     const { expireIn, lease, timeoutMs, deadline, signal } = entryOptions(options);
     const { client, keys, values } = this.#scope;
     if (lease !== undefined) {
@@ -177,7 +172,7 @@ export class Kv<V = unknown> implements AsyncDisposable {
   }
 
   /** Writes a value only if the key does not exist. Resolves with the revision, or with null if it exists. */
-  async create(key: Key, value: V, options: WriteOptions = noOptions): Promise<Revision | null> {
+  async create(key: Key, value: V | In, options: WriteOptions = noOptions): Promise<Revision | null> {
     const refusal = this.#scope.client.refuseIfOverloaded(options);
     if (refusal !== null) return refusal;
     const { expireIn, lease, ...call } = entryOptions(options);
@@ -189,11 +184,12 @@ export class Kv<V = unknown> implements AsyncDisposable {
    * Performs a read-modify-write as a transaction on one key. `change` receives the current value, or null if
    * there is none, and returns the new value, or null to delete the entry. Concurrent updates of a key are
    * queued, and `change` is called again after a conflict. A counter stays a counter if the new value is a
-   * whole number. Without `expireIn`, `lease` or `keepExpiry`, the new entry never expires.
+   * whole number. With a schema, what `change` has not changed stays as it is stored. The call resolves with
+   * what get() would return. Without `expireIn`, `lease` or `keepExpiry`, the new entry never expires.
    */
   async update<T extends V = V>(
     key: Key,
-    change: (old: T | null) => T | null | Promise<T | null>,
+    change: Change<T, In>,
     options: IncrementOptions = noOptions,
   ): Promise<MaybeEntry<T>> {
     const refusal = this.#scope.client.refuseIfOverloaded(options);
@@ -208,13 +204,13 @@ export class Kv<V = unknown> implements AsyncDisposable {
    * written. `timeoutMs` covers all attempts. See docs/transactions.md.
    */
   transaction<T>(
-    body: (tx: Transaction<V>) => T | Promise<T>,
+    body: (tx: Transaction<V, In>) => T | Promise<T>,
     options?: TransactionOptions & { readonly readOnly?: false | undefined },
   ): Promise<T>;
   /** With `readOnly: true`, the transaction has no write methods. */
   transaction<T>(body: (tx: ReadOnlyTransaction<V>) => T | Promise<T>, options: TransactionOptions): Promise<T>;
   async transaction<T>(
-    body: (tx: Transaction<V>) => T | Promise<T>,
+    body: (tx: Transaction<V, In>) => T | Promise<T>,
     options: TransactionOptions = noOptions,
   ): Promise<T> {
     const refusal = this.#scope.client.refuseIfOverloaded(options);
@@ -227,11 +223,11 @@ export class Kv<V = unknown> implements AsyncDisposable {
   }
 
   /** Returns a builder that adds to an atomic write with the subspace, schema and codec of this view. */
-  in<Other>(write: Atomic<Other>): Atomic<V>;
+  in<Other>(write: Atomic<Other>): Atomic<V, In>;
   /** Returns a transaction with the subspace, schema and codec of this view, as in `users.in(tx).get(7)`. */
-  in<Other>(tx: Transaction<Other>): Transaction<V>;
+  in<Other>(tx: Transaction<Other>): Transaction<V, In>;
   in<Other>(tx: ReadOnlyTransaction<Other>): ReadOnlyTransaction<V>;
-  in(joined: ReadOnlyTransaction | Atomic): ReadOnlyTransaction<V> | Atomic<V> {
+  in(joined: ReadOnlyTransaction | Atomic): ReadOnlyTransaction<V> | Atomic<V, In> {
     if (!('view' in Object(joined))) {
       throw invalidArgument('transaction', 'WRONG_TYPE', 'in() takes a transaction, or the result of atomic()');
     }
@@ -269,11 +265,11 @@ export class Kv<V = unknown> implements AsyncDisposable {
     return this.#writeAndCheckFound(this.atomic().delete(key), options);
   }
 
-  async #writeAndCheckFound(write: Atomic<V>, options?: OperationOptions): Promise<boolean> {
+  async #writeAndCheckFound(write: Atomic<V, In>, options?: OperationOptions): Promise<boolean> {
     return must((await this.#write(write, options)).findings[0], 'the result of the mutation').found;
   }
 
-  async #write(write: Atomic<V>, options?: OperationOptions): Promise<Extract<WriteAnswer, { ok: true }>> {
+  async #write(write: Atomic<V, In>, options?: OperationOptions): Promise<Extract<WriteAnswer, { ok: true }>> {
     const response = await write.write(true, options);
     assert(response.ok, 'a write without checks takes effect');
     return response;
@@ -343,7 +339,7 @@ export class Kv<V = unknown> implements AsyncDisposable {
   }
 
   /** Starts an atomic write, which can span several keys and shards. */
-  atomic(): Atomic<V> {
+  atomic(): Atomic<V, In> {
     return new Atomic(this.#scope);
   }
 
@@ -356,20 +352,21 @@ export class Kv<V = unknown> implements AsyncDisposable {
     T = unknown extends V ? Record<string, unknown> : V,
     KeyField extends FieldsOfType<T, KeyPart> = FieldsOfType<T, KeyPart>,
     const Indexes extends IndexDefinitions<T> = IndexDefinitions<T>,
+    Input = In,
   >(
     name: string,
-    options: CollectionOptions<T, KeyField, Indexes>,
-  ): Promise<Collection<T, FieldValue<T, KeyField, KeyPart> & KeyPart, Indexes>> {
+    options: CollectionOptions<T, KeyField, Indexes, Input>,
+  ): Promise<Collection<T, FieldValue<T, KeyField, KeyPart> & KeyPart, Indexes, Input>> {
     return openCollection(this.#scope, name, options);
   }
 
   /** Returns the durable queue with this name. Queues have their own namespace, separate from keys. */
-  queue<T extends V = V>(name: Key): Queue<T> {
+  queue<T extends V = V>(name: Key): Queue<T, In> {
     return new Queue(this.#scope, name);
   }
 
   /** Adds a message to a queue, and resolves with its id. It is short for `queue(name).enqueue()`. */
-  async enqueue(name: Key, message: V, options?: EnqueueOptions & OperationOptions): Promise<string> {
+  async enqueue(name: Key, message: V | In, options?: EnqueueOptions & OperationOptions): Promise<string> {
     return this.queue(name).enqueue(message, options);
   }
 
@@ -378,12 +375,12 @@ export class Kv<V = unknown> implements AsyncDisposable {
    * `kv.at('user').get([7])` equals `kv.get(['user', 7])`. All keys in a subspace are tuples. A string or
    * bytes key is treated as a one-part tuple, and is returned as a tuple.
    */
-  at(...prefix: KeyPart[]): Kv<V> {
+  at(...prefix: KeyPart[]): Kv<V, In> {
     return new Kv({ ...this.#scope, keys: this.#scope.keys.at(prefix) });
   }
 
   /** Returns a typed view of the same entries. A Standard Schema validates the values; a codec encodes them. */
-  typed<T>(by: Schema<T> | Codec<T>): Kv<T> {
+  typed<T, Input = never>(by: SchemaWithInput<T, Input> | Codec<T>): Kv<T, Input> {
     return new Kv({ ...this.#scope, values: this.#scope.values.typed(by) });
   }
 

@@ -1,4 +1,4 @@
-import { revisionText } from '../../net/wire/row_codec.js';
+import type { DecodedRow } from '../../net/wire/row_codec.js';
 import { checkOptionNames, noOptions, type OperationOptions, rejectMaxStaleness } from '../core/arguments.js';
 import { invalidArgument, SkerryError } from '../errors.js';
 import type { EndLeaseWrite, Lease } from '../recipes/locks/lease.js';
@@ -7,13 +7,15 @@ import type { ClientMutation } from '../core/mutations.js';
 import type { BaseTransactionOptions } from '../core/raw_types.js';
 import type { RawTransaction } from '../core/transactions/raw_transaction.js';
 import type { Committed } from '../core/transactions/runner.js';
+import { missingAwaitError } from '../core/transactions/running_callbacks.js';
 import { Atomic, toLockCheck, type CounterExpiry, type Held } from './atomic.js';
+import { CallOrder, type Span, toKeySpan, toPrefixSpan } from './call_order.js';
 import { type Codec, codecs } from './codecs.js';
 import { explainCounterError } from './counter_errors.js';
-import { decodeMaybeEntry, type MaybeEntry, type Scope, withOrigin } from './entry.js';
-import { copyKey, type Key, KeyCodec, type KeyPart, type KeyRange } from './key_codec.js';
+import { decodeMaybeEntry, type MaybeEntry, type Scope } from './entry.js';
+import { type Key, KeyCodec, type KeyPart, type KeyRange } from './key_codec.js';
 import { List, type ListOptions } from './list.js';
-import type { Schema } from './value_codec.js';
+import type { Schema, SchemaWithInput } from './value_codec.js';
 import type { Queue } from '../recipes/queue/queue.js';
 import type { EnqueueOptions } from '../recipes/queue/types.js';
 
@@ -28,9 +30,10 @@ export type TransactionListOptions = Pick<ListOptions, 'limit' | 'reverse' | 'af
 const listOptionNames: ReadonlySet<string> = new Set(['limit', 'reverse', 'after', 'onUnreadable']);
 
 /** The state of one attempt, which all views of the transaction share. */
-interface AttemptState {
+export interface AttemptState {
   readonly client: Scope['client'];
   readonly raw: RawTransaction;
+  readonly order: CallOrder;
   readonly mutations: (ClientMutation & { readonly key: Buffer })[];
   /** The keys whose last write attaches them to a lease, by their bytes as a latin1 string. */
   readonly leased: Map<string, Lease>;
@@ -54,7 +57,8 @@ export class ReadOnlyTransaction<V = unknown> {
 
   async get<T extends V = V>(key: Key, options?: never): Promise<MaybeEntry<T>> {
     rejectMaxStaleness(options);
-    return decodeMaybeEntry(this.scope, key, await this.state.raw.getEntry(this.scope.keys.encode(key)));
+    const [found = null] = await readInOrder(this.state, [this.scope.keys.encode(key)]);
+    return decodeMaybeEntry(this.scope, key, found);
   }
 
   /** Reads several entries in one round trip, and returns them in the order of `keyList`. */
@@ -62,7 +66,10 @@ export class ReadOnlyTransaction<V = unknown> {
     rejectMaxStaleness(options);
     const isList: boolean = Array.isArray(keyList);
     if (!isList) throw invalidArgument('keys', 'WRONG_TYPE', 'getMany() takes an array of keys');
-    const found = await this.state.raw.getEntries(keyList.map((key) => this.scope.keys.encode(key)));
+    const found = await readInOrder(
+      this.state,
+      keyList.map((key) => this.scope.keys.encode(key)),
+    );
     return keyList.map((key, at) => decodeMaybeEntry(this.scope, key, found[at] ?? null));
   }
 
@@ -70,7 +77,16 @@ export class ReadOnlyTransaction<V = unknown> {
   list<T extends V = V>(range: KeyRange, options: TransactionListOptions = {}): List<T> {
     rejectMaxStaleness(options);
     checkOptionNames(options, listOptionNames);
-    return new List(this.scope, range, options, (scan) => this.state.raw.scan(scan));
+    const { raw, order } = this.state;
+    const listSpans = (): Span[] => [toPrefixSpan(this.scope.keys.encodeRange(range).prefix)];
+    return new List(this.scope, range, options, async function* (scan) {
+      // A scan sees the writes that are buffered at its first step.
+      const rows = raw.scan(scan);
+      const first = await order.read(listSpans, () => rows.next());
+      if (first.done === true) return;
+      yield first.value;
+      yield* rows;
+    });
   }
 
   /** Counts the entries of a range. The transaction conflicts only with writes that change the count. */
@@ -78,7 +94,10 @@ export class ReadOnlyTransaction<V = unknown> {
     rejectMaxStaleness(options);
     const { keys } = this.scope;
     const encoded = keys.encodeRange(range);
-    return this.state.raw.count({ ...encoded, fullScan: encoded.fullScan ?? false, below: keys.ownKeysEnd });
+    return this.state.order.read(
+      () => [toPrefixSpan(encoded.prefix)],
+      () => this.state.raw.count({ ...encoded, fullScan: encoded.fullScan ?? false, below: keys.ownKeysEnd }),
+    );
   }
 
   /** Returns this transaction in a subspace. See Kv.at(). */
@@ -91,11 +110,6 @@ export class ReadOnlyTransaction<V = unknown> {
     return new ReadOnlyTransaction({ ...this.scope, values: this.scope.values.typed(by) }, this.state);
   }
 
-  /** @internal Reads an entry without decoding it. */
-  storedEntry(key: Buffer): ReturnType<RawTransaction['getEntry']> {
-    return this.state.raw.getEntry(key);
-  }
-
   /** @internal Returns the same transaction with other keys and values. */
   view(scope: Scope): this {
     if (scope.client !== this.state.client) {
@@ -106,13 +120,13 @@ export class ReadOnlyTransaction<V = unknown> {
 }
 
 /** A transaction that can also write. Its writes are buffered, and are applied together at the commit. */
-export class Transaction<V = unknown> extends ReadOnlyTransaction<V> {
-  override typed<T>(by: Schema<T> | Codec<T>): Transaction<T> {
+export class Transaction<V = unknown, In = never> extends ReadOnlyTransaction<V> {
+  override typed<T, Input = never>(by: SchemaWithInput<T, Input> | Codec<T>): Transaction<T, Input> {
     return new Transaction({ ...this.scope, values: this.scope.values.typed(by) }, this.state);
   }
 
   /** Without `expireIn`, `lease` or `keepExpiry`, the entry never expires. */
-  set(key: Key, value: V, expiry?: CounterExpiry): this {
+  set(key: Key, value: V | In, expiry?: CounterExpiry): this {
     return this.#add((write) => write.set(key, value, expiry));
   }
 
@@ -145,10 +159,10 @@ export class Transaction<V = unknown> extends ReadOnlyTransaction<V> {
   }
 
   /** Adds a message to a queue if the transaction commits. See docs/queues.md. */
-  enqueue(name: Key, message: V, options?: EnqueueOptions): this;
-  enqueue<T>(queue: Queue<T>, message: T, options?: EnqueueOptions): this;
-  enqueue(queue: Key | Queue<V>, message: V, options?: EnqueueOptions): this {
-    return this.#add((write) => write.enqueue(queue as Queue<V>, message, options));
+  enqueue(name: Key, message: V | In, options?: EnqueueOptions): this;
+  enqueue<T, Input = never>(queue: Queue<T, Input>, message: T | NoInfer<Input>, options?: EnqueueOptions): this;
+  enqueue(queue: Key | Queue, message: unknown, options?: EnqueueOptions): this {
+    return this.#add((write) => write.enqueue(queue as Queue, message, options));
   }
 
   /**
@@ -162,17 +176,41 @@ export class Transaction<V = unknown> extends ReadOnlyTransaction<V> {
   }
 
   /** An atomic write validates and encodes the mutations, so that both kinds of writes accept the same input. */
-  #add(build: (write: Atomic<V>) => Atomic<V>): this {
-    const { mutations, leased } = build(new Atomic(this.scope)).content;
-    const { state } = this;
-    for (const mutation of mutations) {
-      state.raw.add(mutation);
-      state.mutations.push(mutation);
-      if (state.leased.size > 0 && mutation.type !== 'touch') state.leased.delete(mutation.key.toString('latin1'));
-    }
-    for (const [lease, keys] of leased) for (const key of keys) state.leased.set(key.toString('latin1'), lease);
+  #add(build: (write: Atomic) => Atomic): this {
+    const write = build(new Atomic(this.scope));
+    this.state.order.write(
+      () => write.content.mutations.map(({ key }) => toKeySpan(key)),
+      () => bufferWrite(this.state, write),
+    );
     return this;
   }
+}
+
+/** Reads entries after the earlier calls that write them. */
+export function readInOrder({ raw, order }: AttemptState, keys: readonly Buffer[]): Promise<(DecodedRow | null)[]> {
+  return order.read(
+    () => keys.map(toKeySpan),
+    () => raw.getEntries(keys),
+  );
+}
+
+/** Buffers all mutations of a write, or none if they exceed a limit. The caller must have its turn. */
+export function bufferWrite(state: AttemptState, { content: { mutations, leased } }: Atomic): void {
+  const { raw } = state;
+  const savepoint = raw.savepoint();
+  try {
+    for (const mutation of mutations) raw.add(mutation);
+  } catch (error) {
+    raw.rollBackTo(savepoint);
+    throw error;
+  } finally {
+    raw.releaseSavepoints();
+  }
+  for (const mutation of mutations) {
+    state.mutations.push(mutation);
+    if (state.leased.size > 0 && mutation.type !== 'touch') state.leased.delete(mutation.key.toString('latin1'));
+  }
+  for (const [lease, keys] of leased) for (const key of keys) state.leased.set(key.toString('latin1'), lease);
 }
 
 export function lockNotHeldError(name: Key): SkerryError {
@@ -192,10 +230,15 @@ export async function runTransaction<V, T>(
   let hasFailed = false;
   const attempt = async (raw: RawTransaction): Promise<T> => {
     endLeaseWrites(null);
-    const state: AttemptState = { client: scope.client, raw, mutations: (mutations = []), leased: new Map() };
+    const order = new CallOrder();
+    const state: AttemptState = { client: scope.client, raw, order, mutations: (mutations = []), leased: new Map() };
     const View = readOnly ? ReadOnlyTransaction : Transaction;
     // eslint-disable-next-line @typescript-eslint/no-unsafe-class-instance-assignment -- see Kv.transaction()
     const value = await body(new View<V>(scope, state) as Transaction<V>);
+    if (!order.isIdle && !(await order.finish())) {
+      raw.abandon();
+      throw missingAwaitError();
+    }
     // A callback can return after its transaction has timed out.
     if (hasFailed) return value;
     for (const [name, lease] of state.leased) leaseWrites.push(lease.begin([Buffer.from(name, 'latin1')]));
@@ -211,39 +254,4 @@ export async function runTransaction<V, T>(
     if (leaseWrites.length > 0) endLeaseWrites(null, findUnconfirmed(mutations));
     throw explainCounterError(error, KeyCodec.whole, mutations);
   }
-}
-
-/** Implements Kv.update(). `write` replaces the plain write, and must begin with the same key. */
-export async function update<T>(
-  scope: Scope,
-  callersKey: Key,
-  change: (old: T | null) => T | null | Promise<T | null>,
-  { expireIn, lease, keepExpiry, ...call }: OperationOptions & CounterExpiry,
-  write?: (transaction: Transaction, value: T | null, expiry: CounterExpiry) => Promise<unknown>,
-): Promise<MaybeEntry<T>> {
-  const isFunction: boolean = typeof change === 'function';
-  if (!isFunction) throw invalidArgument('change', 'WRONG_TYPE', 'update() takes a function');
-  const key = copyKey(callersKey);
-  const encoded = scope.keys.encode(key);
-  const ttlMs = expireIn ?? lease?.ttl;
-  const expiry = { expireIn, lease, keepExpiry };
-  const body = async (transaction: Transaction): Promise<T | null> => {
-    const stored = await transaction.storedEntry(encoded);
-    const value = await change(decodeMaybeEntry<T>(scope, key, stored).value);
-    const staysCounter =
-      stored?.tag === codecs.counter.tag && (typeof value === 'bigint' || Number.isSafeInteger(value));
-    if (staysCounter) scope.values.validate(BigInt(value as bigint | number));
-    if (write !== undefined) await write(transaction, value, expiry);
-    else if (staysCounter) transaction.typed(codecs.counter).set(key, BigInt(value as bigint | number), expiry);
-    else if (value !== null) transaction.set(key, value, expiry);
-    else if (stored !== null) transaction.delete(key);
-    return staysCounter ? (BigInt(value as bigint | number) as T) : value;
-  };
-  const report = ttlMs !== undefined || keepExpiry === true;
-  const { value, revision, findings } = await runTransaction(scope, body, { ...call, keys: [encoded], report });
-  if (value === null) return decodeMaybeEntry(scope, callersKey, null);
-  // Stores at cluster version 1 do not report the expiry, so it is derived from the revision.
-  const derived = ttlMs === undefined || keepExpiry === true ? null : Math.floor(revision / 1000) + ttlMs;
-  const expiresAt = findings[0]?.expiresAtMs ?? derived;
-  return withOrigin(scope.keys, { key: callersKey, value, revision: revisionText(revision), expiresAt });
 }

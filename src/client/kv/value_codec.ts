@@ -1,8 +1,10 @@
 import { errorMessage } from '../../base/thrown.js';
+import { isPlainObject } from '../core/arguments.js';
 import { hasErrorCode, invalidArgument, SkerryError } from '../errors.js';
 import { codecs, type Codec, decodeJson } from './codecs.js';
 import { createSchemaError, type SchemaIssue } from './schema_error.js';
 import { isReadBack, isSameJson, undoTransforms } from './stored_form.js';
+import { applyChange, findChange, recordPositions, type ValueChange } from './value_changes.js';
 
 /** A synchronous Standard Schema (standardschema.dev), such as one from Zod, Valibot or ArkType. */
 export interface Schema<T> {
@@ -12,10 +14,18 @@ export interface Schema<T> {
   };
 }
 
+/**
+ * A schema from which the compiler infers the input type too. The second alternative accepts any input type,
+ * because a caller who names only T leaves `In` at its default.
+ */
+export type SchemaWithInput<T, In> = Schema<T> & {
+  readonly '~standard': { readonly types?: { readonly input: In } | { readonly input: unknown } | undefined };
+};
+
 type SchemaResult<T> = { readonly value: T; readonly issues?: undefined } | { readonly issues: readonly SchemaIssue[] };
 
 /** A value in its stored form. */
-interface StoredValue {
+export interface StoredValue {
   readonly tag: number;
   readonly value: Buffer;
   /** The number of bytes at the start of `value` that are not part of it. */
@@ -56,6 +66,10 @@ export class ValueCodec {
     return typeof by !== 'string' && '~standard' in by ? new ValueCodec(this.#codec, by) : new ValueCodec(by, null);
   }
 
+  get schema(): Schema<unknown> | null {
+    return this.#schema;
+  }
+
   get withoutSchema(): ValueCodec {
     return new ValueCodec(this.#codec, null);
   }
@@ -67,15 +81,62 @@ export class ValueCodec {
       throw invalidArgument('value', 'VALUE_MISSING', message);
     }
     if (this.#schema === null) return this.#toStored(value);
-    const output = this.validate(value);
+    const output = this.#check(value, 'INVALID_ARGUMENT');
     // A read would give the schema the same input again.
     if (this.#codec === codecs.json && isSameJson(value, output)) return this.#toStored(output);
     return this.#findReadableForm(value, output);
   }
 
-  /** Returns the schema's output for a value that is to be written. @throws SkerryError INVALID_ARGUMENT */
-  validate(value: unknown): unknown {
-    return this.#check(value, 'INVALID_ARGUMENT');
+  /**
+   * Returns the function that encodes the result of an update's callback. `old` is the read of `stored` that
+   * the callback is about to get. The function throws SkerryError INVALID_ARGUMENT.
+   */
+  beginUpdate(stored: StoredValue | null, old: unknown): (value: unknown) => StoredValue {
+    if (stored === null) return (value) => this.encode(value);
+    const positions = this.#schema === null ? null : recordPositions(old);
+    return (value) => {
+      if (stored.tag === codecs.counter.tag && (typeof value === 'bigint' || Number.isSafeInteger(value))) {
+        if (value === old) return stored;
+        const counter = BigInt(value as bigint | number);
+        this.#check(counter, 'INVALID_ARGUMENT');
+        return new ValueCodec(codecs.counter, null).encode(counter);
+      }
+      if (positions === null || value === undefined) return this.encode(value);
+      // The callback may have modified `old`, so the stored value is read again.
+      const before = this.decode(stored, true);
+      return this.#encodeChange(findChange(this.withoutSchema.decode(stored, true), before, value, positions), {
+        before,
+        value,
+      });
+    };
+  }
+
+  #encodeChange(change: ValueChange, { before, value }: { before: unknown; value: unknown }): StoredValue {
+    if (change.kind === 'replaced') return this.encode(value);
+    const input = applyChange(change, value);
+    let whole: StoredValue;
+    try {
+      whole = this.encode(input);
+    } catch (error) {
+      // The kept parts may not fit any more, as when the callback selects another member of a union.
+      if (!hasErrorCode(error, 'INVALID_ARGUMENT') || !this.#isStoredAsItIs(value)) throw error;
+      return this.encode(value);
+    }
+    const output = this.decode(whole, true);
+    // A change of a field that only the output has would be lost silently, unless the schema accepts it.
+    if (changesOutputField(change, before, output)) this.#check(value, 'INVALID_ARGUMENT');
+    const normalized = this.withoutSchema.decode(whole, true);
+    const merged = this.#try(output, () => applyChange(change, normalized));
+    if (merged.isExact) return merged.stored;
+    const original = this.#try(output, () => input);
+    return (original.isExact ? original.stored : merged.stored) ?? original.stored ?? whole;
+  }
+
+  /** Whether the schema accepts a value, and transforms none of its fields. */
+  #isStoredAsItIs(value: unknown): boolean {
+    const trial = this.#try(value, () => value);
+    if (trial.stored === null || !isPlainObject(value) || !isPlainObject(trial.read)) return trial.isExact;
+    return Object.entries(trial.read).every(([name, item]) => !(name in value) || isReadBack(value[name], item));
   }
 
   /**
@@ -165,6 +226,15 @@ export class ValueCodec {
     if (result.issues === undefined) return result.value;
     throw createSchemaError(code, result.issues);
   }
+}
+
+/** Whether a field that is not stored was changed without any effect on the output. */
+function changesOutputField(change: ValueChange, before: unknown, output: unknown): boolean {
+  if (change.kind !== 'object' || !isPlainObject(before) || !isPlainObject(output)) return false;
+  return [...change.changed].some(
+    ([name, field]) =>
+      field !== null && name in before && !(name in change.stored) && isReadBack(before[name], output[name]),
+  );
 }
 
 function copyView({ buffer, byteOffset, byteLength }: ArrayBufferView): Buffer {

@@ -159,7 +159,8 @@ await world.test(t, 'the compiler and the client reject mistakes', async (t, kv)
   );
   await kv.set(['bad#indexes', 0], { version: 2 });
   await rejects('UNKNOWN_LAYOUT', users.set({ id: 1 }));
+  await kv.set(['bad', 2], { id: 2 });
   await kv.deleteRange({ prefix: ['bad#indexes'] });
   await rejects('COLLECTION_DELETED', users.set({ id: 1 }));
-  t.equal(await users.count(), 0);
+  t.strictSame(await listIds(users.list()), [2]);
 });

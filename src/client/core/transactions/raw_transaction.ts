@@ -61,6 +61,7 @@ export type RawTransaction = Pick<
   | 'declareConsistent'
   | 'requireValidation'
   | 'dependOn'
+  | 'abandon'
   | 'roundTrips'
   | 'bufferedBytes'
   | 'ticket'

@@ -179,9 +179,9 @@ export class RunningCallbacks {
   }
 }
 
-function missingAwaitError(): SkerryError {
+export function missingAwaitError(): SkerryError {
   const message =
-    'the callback returned while a read of its transaction was in flight, so nothing was written: ' +
+    'the callback returned while a call of its transaction was in flight, so nothing was written: ' +
     'await every call, and use for...of or Promise.all() instead of forEach(async ...)';
   return invalidArgument('body', 'MISSING_AWAIT', message);
 }

@@ -10,23 +10,26 @@ import {
 import type { Committed } from '../../core/transactions/runner.js';
 import { invalidArgument } from '../../errors.js';
 import { checkExpiry, type CounterExpiry, counterExpiryNames, type Expiry, expiryNames } from '../../kv/atomic.js';
-import { decodeMaybeEntry, type MaybeEntry, type Revision, type Scope } from '../../kv/entry.js';
+import { toPrefixSpan } from '../../kv/call_order.js';
+import type { MaybeEntry, Revision, Scope } from '../../kv/entry.js';
 import type { Key, KeyPart, KeyRange } from '../../kv/key_codec.js';
 import { countKeys, List, type ListOptions } from '../../kv/list.js';
 import {
   type ReadOnlyTransaction,
+  readInOrder,
   runTransaction,
   Transaction,
   type TransactionListOptions,
-  update,
 } from '../../kv/transaction.js';
+import { type Change, checkChange, commitUpdate } from '../../kv/update.js';
 import { type Changes, type KvWatchOptions, watch } from '../../kv/watch.js';
 import { CollectionCatalog } from './catalog.js';
 import { clearDocuments } from './clear.js';
-import { type DocumentWrite, encodeDocument, writeDocument } from './document_writes.js';
+import { type DocumentWrite, encodeDocument, runInTurn, updateDocument, writeDocument } from './document_writes.js';
 import { type DocumentId, toDocumentKey, toDocumentKeys, toWatchedKeys, type WatchedDocuments } from './ids.js';
 import { CollectionIndex } from './index_reader.js';
-import { encodeReference, CollectionLayout, layoutSuffix, readField, type StoredIndex } from './layout.js';
+import { CollectionLayout, layoutSuffix, readField, type StoredIndex } from './layout.js';
+import { getDocument, getDocuments } from './lookups.js';
 import { buildIndexes, verifyIndexes } from './maintenance.js';
 import { rethrowWithoutCallback } from './timeouts.js';
 import { touchDocument } from './touch.js';
@@ -41,7 +44,6 @@ import type {
 } from './types.js';
 
 type AnyIndexes = Readonly<Record<string, IndexDefinition>>;
-type Change<T> = (old: T | null) => T | null | Promise<T | null>;
 
 const documentOptionNames: ReadonlySet<string> = new Set([...counterExpiryNames, ...writeOptionNames]);
 const createOptionNames: ReadonlySet<string> = new Set([...expiryNames, ...writeOptionNames]);
@@ -50,11 +52,11 @@ const verifyOptionNames: ReadonlySet<string> = new Set(['repair', ...buildOption
 const openOptionNames: ReadonlySet<string> = new Set(['key', 'schema', 'indexes', 'build', ...buildOptionNames]);
 
 /** Implements Kv.collection(). */
-export async function openCollection<T, Id extends KeyPart, Indexes extends AnyIndexes>(
+export async function openCollection<T, Id extends KeyPart, Indexes extends AnyIndexes, In>(
   scope: Scope,
   name: string,
-  options: CollectionOptions<T, string, Indexes>,
-): Promise<Collection<T, Id, Indexes>> {
+  options: CollectionOptions<T, string, Indexes, In>,
+): Promise<Collection<T, Id, Indexes, In>> {
   const isText: boolean = typeof name === 'string';
   if (!isText || name === '' || name.endsWith(layoutSuffix)) {
     const message = `the name of a collection must be a string that is not empty and does not end in ${layoutSuffix}`;
@@ -65,13 +67,13 @@ export async function openCollection<T, Id extends KeyPart, Indexes extends AnyI
   const values = schema === undefined ? scope.values : scope.values.typed(schema);
   const catalog = new CollectionCatalog(new CollectionLayout({ ...scope, values }, name), key, indexes);
   await catalog.register(call);
-  const collection = new Collection<T, Id, Indexes>(catalog);
+  const collection = new Collection<T, Id, Indexes, In>(catalog);
   if (build) await collection.build({ ...call, onProgress });
   return collection;
 }
 
 /** Documents with indexes, which each write updates in the same transaction. See docs/collections.md. */
-export class Collection<T, Id extends KeyPart = KeyPart, Indexes extends AnyIndexes = AnyIndexes> {
+export class Collection<T, Id extends KeyPart = KeyPart, Indexes extends AnyIndexes = AnyIndexes, In = never> {
   readonly #catalog: CollectionCatalog;
   readonly #scope: Scope;
 
@@ -83,26 +85,23 @@ export class Collection<T, Id extends KeyPart = KeyPart, Indexes extends AnyInde
 
   /** Reads a document. The key of its entry is `[id]`. */
   async get(id: DocumentId<Id>, options?: ReadOptions): Promise<MaybeEntry<T>> {
-    const { client, keys } = this.#scope;
-    const key = toDocumentKey(id);
-    return decodeMaybeEntry(this.#scope, key, await client.getEntry(keys.encode(key), options));
+    const { client } = this.#scope;
+    return getDocument(this.#catalog, toDocumentKey(id), (keys) =>
+      Promise.all(keys.map((key) => client.getEntry(key, options))),
+    );
   }
 
   /** Reads several documents, and returns them in the order of `ids`. See Kv.getMany(). */
   async getMany(ids: readonly DocumentId<Id>[], options?: ReadOptions): Promise<MaybeEntry<T>[]> {
-    const { client, keys } = this.#scope;
-    const keyList = toDocumentKeys(ids);
-    const encoded = keyList.map((key) => keys.encode(key));
-    const found = await client.getEntries(encoded, options);
-    return keyList.map((key, at) => decodeMaybeEntry(this.#scope, key, found[at] ?? null));
+    return getDocuments(this.#catalog, toDocumentKeys(ids), (keys) => this.#scope.client.getEntries(keys, options));
   }
 
   /** Creates or replaces a document. @throws SkerryError ALREADY_EXISTS if a unique value is taken */
-  set(document: T, options: OperationOptions & CounterExpiry = noOptions): Promise<Revision> {
+  set(document: T | In, options: OperationOptions & CounterExpiry = noOptions): Promise<Revision> {
     return this.#scope.client.refuseIfOverloaded(options) ?? this.#set(document, options);
   }
 
-  async #set(document: T, options: OperationOptions & CounterExpiry): Promise<Revision> {
+  async #set(document: T | In, options: OperationOptions & CounterExpiry): Promise<Revision> {
     checkOptionNames(options, documentOptionNames);
     return revisionText((await this.#write(encodeDocument(this.#catalog, document), options)).revision);
   }
@@ -111,7 +110,7 @@ export class Collection<T, Id extends KeyPart = KeyPart, Indexes extends AnyInde
    * Writes a document only if its id is free. Resolves with the revision, or with null if it exists.
    * @throws SkerryError ALREADY_EXISTS if the id is free, but a unique value is taken
    */
-  async create(document: T, options: OperationOptions & Expiry = noOptions): Promise<Revision | null> {
+  async create(document: T | In, options: OperationOptions & Expiry = noOptions): Promise<Revision | null> {
     checkOptionNames(options, createOptionNames);
     const { expireIn, lease, ...call } = options;
     const write = encodeDocument(this.#catalog, document);
@@ -131,13 +130,13 @@ export class Collection<T, Id extends KeyPart = KeyPart, Indexes extends AnyInde
   /** Like Kv.update(). The new document must have the same key. */
   async update(
     id: DocumentId<Id>,
-    change: Change<T>,
+    change: Change<T, In>,
     options: OperationOptions & CounterExpiry = noOptions,
   ): Promise<MaybeEntry<T>> {
     checkOptionNames(options, documentOptionNames);
-    const key = toDocumentKey(id);
-    return update(this.#scope, key, change, options, (transaction, document, expiry) =>
-      writeDocument(this.#catalog, transaction, toReplacement(this.#catalog, key, document), expiry),
+    checkChange(change);
+    return commitUpdate(this.#scope, toDocumentKey(id), options, (transaction, key, expiry) =>
+      updateDocument<T>(this.#catalog, transaction, { key, change }, expiry),
     );
   }
 
@@ -151,7 +150,7 @@ export class Collection<T, Id extends KeyPart = KeyPart, Indexes extends AnyInde
   async touch(id: DocumentId<Id>, expireIn: number | null, options: OperationOptions = noOptions): Promise<boolean> {
     checkOptionNames(options, writeOptionNames);
     const key = toDocumentKey(id);
-    return (await this.#commit(key, options, ({ state }) => touchDocument(this.#catalog, state.raw, key, expireIn)))
+    return (await this.#commit(key, options, (transaction) => touchInTurn(this.#catalog, transaction, key, expireIn)))
       .value;
   }
 
@@ -194,7 +193,7 @@ export class Collection<T, Id extends KeyPart = KeyPart, Indexes extends AnyInde
 
   /** Watches a document, a list of documents (`{ keys }`) or a range, by default all. See Kv.watch(). */
   watch(what: WatchedDocuments<Id> = {}, options?: KvWatchOptions): Changes<T> {
-    return watch(this.#scope, toWatchedKeys(what), options);
+    return watch(this.#scope, toWatchedKeys(this.#catalog, what), options);
   }
 
   index<Name extends keyof Indexes & string>(name: Name): CollectionIndex<T, IndexValues<T, Indexes[Name]['on']>> {
@@ -202,11 +201,11 @@ export class Collection<T, Id extends KeyPart = KeyPart, Indexes extends AnyInde
   }
 
   /** Returns this collection as a part of a transaction. Its writes must be awaited, because they read. */
-  in<Other>(tx: Transaction<Other>): CollectionTransaction<T, Id, Indexes>;
+  in<Other>(tx: Transaction<Other>): CollectionTransaction<T, Id, Indexes, In>;
   in<Other>(
     tx: ReadOnlyTransaction<Other>,
-  ): Omit<CollectionTransaction<T, Id, Indexes>, 'set' | 'update' | 'delete' | 'touch'>;
-  in(tx: ReadOnlyTransaction): CollectionTransaction<T, Id, Indexes> {
+  ): Omit<CollectionTransaction<T, Id, Indexes, In>, 'set' | 'update' | 'delete' | 'touch'>;
+  in(tx: ReadOnlyTransaction): CollectionTransaction<T, Id, Indexes, In> {
     if (!('state' in Object(tx))) {
       throw invalidArgument(
         'transaction',
@@ -256,8 +255,13 @@ export class Collection<T, Id extends KeyPart = KeyPart, Indexes extends AnyInde
   }
 }
 
-/** A collection within a transaction. A write that fails leaves nothing in the transaction. */
-export class CollectionTransaction<T, Id extends KeyPart = KeyPart, Indexes extends AnyIndexes = AnyIndexes> {
+/** A collection within a transaction. Its calls take effect in call order, and a write that fails leaves nothing. */
+export class CollectionTransaction<
+  T,
+  Id extends KeyPart = KeyPart,
+  Indexes extends AnyIndexes = AnyIndexes,
+  In = never,
+> {
   readonly #catalog: CollectionCatalog;
   readonly #view: ReadOnlyTransaction;
 
@@ -267,23 +271,21 @@ export class CollectionTransaction<T, Id extends KeyPart = KeyPart, Indexes exte
     this.#view = view;
   }
 
-  get(id: DocumentId<Id>): Promise<MaybeEntry<T>> {
-    return this.#view.get(toDocumentKey(id));
+  async get(id: DocumentId<Id>): Promise<MaybeEntry<T>> {
+    return getDocument(this.#catalog, toDocumentKey(id), (keys) => readInOrder(this.#view.state, keys));
   }
 
   async getMany(ids: readonly DocumentId<Id>[]): Promise<MaybeEntry<T>[]> {
-    return this.#view.getMany(toDocumentKeys(ids));
+    return getDocuments(this.#catalog, toDocumentKeys(ids), (keys) => readInOrder(this.#view.state, keys));
   }
 
-  async set(document: T, expiry: CounterExpiry = noOptions): Promise<void> {
+  async set(document: T | In, expiry: CounterExpiry = noOptions): Promise<void> {
     await this.#write(encodeDocument(this.#catalog, document), expiry);
   }
 
-  /** Resolves with what `change` has returned. */
-  async update(id: DocumentId<Id>, change: Change<T>, expiry: CounterExpiry = noOptions): Promise<T | null> {
-    const document = await change((await this.get(id)).value);
-    await this.#write(toReplacement(this.#catalog, toDocumentKey(id), document), expiry);
-    return document;
+  /** Resolves with the value that get() would now return. */
+  async update(id: DocumentId<Id>, change: Change<T, In>, expiry: CounterExpiry = noOptions): Promise<T | null> {
+    return (await updateDocument<T>(this.#catalog, this.#writable, { key: toDocumentKey(id), change }, expiry)).value;
   }
 
   async delete(id: DocumentId<Id>): Promise<boolean> {
@@ -292,7 +294,7 @@ export class CollectionTransaction<T, Id extends KeyPart = KeyPart, Indexes exte
 
   /** Resolves with false if the document does not exist. */
   async touch(id: DocumentId<Id>, expireIn: number | null): Promise<boolean> {
-    return touchDocument(this.#catalog, this.#writable.state.raw, toDocumentKey(id), expireIn);
+    return touchInTurn(this.#catalog, this.#writable, toDocumentKey(id), expireIn);
   }
 
   #write(write: DocumentWrite, expiry: CounterExpiry): Promise<boolean> {
@@ -310,11 +312,14 @@ export class CollectionTransaction<T, Id extends KeyPart = KeyPart, Indexes exte
 
   /** Like list(), it conflicts with any write to the range. */
   async count(range: KeyRange = {}): Promise<number> {
-    return countKeys(this.list(range));
+    const { scope, state } = this.#view;
+    // A flat list can take several scans, and later writes must wait for all of them.
+    const list = new List(scope, range, {}, (scan) => state.raw.scan(scan));
+    return state.order.run({ reads: [toPrefixSpan(scope.keys.encodePrefix([]))] }, () => countKeys(list));
   }
 
   index<Name extends keyof Indexes & string>(name: Name): CollectionIndex<T, IndexValues<T, Indexes[Name]['on']>> {
-    return new CollectionIndex(this.#catalog, name, this.#view.state.raw);
+    return new CollectionIndex(this.#catalog, name, this.#view.state.raw, this.#view.state.order);
   }
 }
 
@@ -327,11 +332,13 @@ function checkOptions(options: object, names: ReadonlySet<string>): void {
   }
 }
 
-function toReplacement(catalog: CollectionCatalog, key: Key, document: unknown): DocumentWrite {
-  if (document === null) return { key, row: null };
-  const encoded = encodeDocument(catalog, document);
-  if (encodeReference(encoded.key).equals(encodeReference(key))) return encoded;
-  const field = JSON.stringify(catalog.keyField);
-  const message = `update() cannot change ${field}: call delete() and set() in a transaction`;
-  throw invalidArgument('value', 'BAD_DOCUMENT_KEY', message);
+function touchInTurn(
+  catalog: CollectionCatalog,
+  transaction: Transaction,
+  key: Key,
+  expireIn: number | null,
+): Promise<boolean> {
+  return runInTurn(catalog, transaction, { key }, (found) =>
+    touchDocument(catalog, transaction.state.raw, found, expireIn),
+  );
 }

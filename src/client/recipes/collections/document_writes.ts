@@ -1,13 +1,24 @@
 import type { DecodedRow } from '../../../net/wire/row_codec.js';
 import type { RawTransaction } from '../../core/transactions/raw_transaction.js';
 import { hasErrorCode, invalidArgument, nullOn, SkerryError } from '../../errors.js';
-import type { CounterExpiry } from '../../kv/atomic.js';
+import { Atomic, type CounterExpiry } from '../../kv/atomic.js';
+import { type RunCallback, toKeySpan, toPrefixSpan } from '../../kv/call_order.js';
 import { codecs } from '../../kv/codecs.js';
-import type { Key, KeyPart } from '../../kv/key_codec.js';
-import type { Transaction } from '../../kv/transaction.js';
+import type { Key, KeyCodec, KeyPart } from '../../kv/key_codec.js';
+import { bufferWrite, type Transaction } from '../../kv/transaction.js';
+import { checkChange, encodeUpdate, type UpdateResult } from '../../kv/update.js';
+import type { StoredValue } from '../../kv/value_codec.js';
 import type { CollectionCatalog } from './catalog.js';
 import {
-  decodeReference,
+  encodeEntryKeys,
+  type EntryKeys,
+  findEntryKeys,
+  findEntryOwner,
+  hasEntryKey,
+  listEntryKeys,
+  toEntryTag,
+} from './entry_keys.js';
+import {
   encodeReference,
   findTtlMs,
   type CollectionLayout,
@@ -16,6 +27,7 @@ import {
   type StoredIndex,
   toEntryTtlMs,
 } from './layout.js';
+import { findDocuments, listCandidateKeys } from './lookups.js';
 
 /** A document as it was at the call, whatever its caller changes afterwards. */
 export interface EncodedDocument {
@@ -31,17 +43,18 @@ export interface DocumentWrite {
 
 interface EntryChange {
   readonly index: StoredIndex;
-  readonly removed: Buffer | null;
-  readonly added: Buffer | null;
+  readonly removed: readonly Buffer[];
+  readonly added: readonly { readonly key: Buffer; readonly tag: number }[];
 }
 
-/** The last write of each attempt. Concurrent writes would not see each other's unique values. */
-const lastWrites = new WeakMap<RawTransaction, Promise<boolean>>();
-
 /** @throws SkerryError INVALID_ARGUMENT */
-export function encodeDocument({ layout, keyField }: CollectionCatalog, document: unknown): EncodedDocument {
+export function encodeDocument(catalog: CollectionCatalog, document: unknown): EncodedDocument {
+  return toDocument(catalog, catalog.layout.documents.values.encode(document));
+}
+
+function toDocument({ layout, keyField }: CollectionCatalog, stored: StoredValue): EncodedDocument {
   const { values, keys } = layout.documents;
-  const row = { ...values.encode(document), revision: 0, expiresAtMs: 0 };
+  const row = { ...stored, revision: 0, expiresAtMs: 0 };
   const key = [readField(values.decode(row), keyField) as KeyPart] as const;
   try {
     keys.encode(key);
@@ -53,34 +66,93 @@ export function encodeDocument({ layout, keyField }: CollectionCatalog, document
   return { key, row };
 }
 
+/**
+ * Runs the steps of a write to a document after the earlier calls that use its collection. The steps must use
+ * the raw transaction, because a call of `transaction` would wait for them. Without a new row, `key` is that of
+ * a lookup, and the steps get the key that it means.
+ */
+export async function runInTurn<T>(
+  catalog: CollectionCatalog,
+  { state: { raw, order } }: Transaction,
+  { key, row = null, hasCallback = false }: { key: Key; row?: DecodedRow | null; hasCallback?: boolean },
+  steps: (key: Key, runCallback: RunCallback) => Promise<T>,
+): Promise<T> {
+  const { layout } = catalog;
+  const candidates = row === null ? listCandidateKeys(catalog, key) : [key];
+  const encoded = candidates.map((one) => layout.documents.keys.encode(one));
+  const claims = catalog.last.indexes.flatMap((index) =>
+    index.unique ? listEntryKeys(findEntryKeys(layout, index, key, row)) : [],
+  );
+  const access = {
+    writes: [...encoded.map(toKeySpan), toPrefixSpan(layout.keys.encodePrefix([]))],
+    reads: [toPrefixSpan(layout.documents.keys.encodePrefix([]))],
+    hasCallback,
+  };
+  // The writes take turns, but their reads share a round trip. Each error is thrown in its turn.
+  const fetched = raw.prefetch([catalog.key, ...encoded, ...claims]);
+  fetched.catch(() => undefined);
+  return order.run(access, async (runCallback) => {
+    await fetched;
+    const [found] = candidates.length === 1 ? [] : await findDocuments(catalog, [key], (keys) => raw.getEntries(keys));
+    return steps(found?.key ?? key, runCallback);
+  });
+}
+
 /** Buffers a document with its index entries, or nothing if it fails. Resolves with whether it existed. */
-export async function writeDocument(
+export function writeDocument(
   catalog: CollectionCatalog,
   transaction: Transaction,
   write: DocumentWrite,
   expiry: CounterExpiry,
 ): Promise<boolean> {
-  const { layout } = catalog;
-  const { raw } = transaction.state;
-  const encoded = layout.documents.keys.encode(write.key);
-  const claims = catalog.last.indexes.flatMap(
-    (one) => (one.unique && layout.findEntryKey(one, write.key, write.row)) || [],
+  return runInTurn(catalog, transaction, write, (key) =>
+    replaceDocument(catalog, transaction, { ...write, key }, expiry),
   );
-  const fetched = raw.prefetch([catalog.key, encoded, ...claims]);
-  const run = async (earlier: Promise<boolean> | undefined): Promise<boolean> => {
-    // The failure of an earlier write goes to its own caller.
-    if (earlier !== undefined) await Promise.allSettled([earlier, fetched]);
-    await fetched;
-    const [definition = null, old = null] = await raw.getEntries([catalog.key, encoded]);
-    const changes: EntryChange[] = [];
-    for (const index of catalog.decode(definition).indexes)
-      changes.push(await planEntry(layout, raw, index, write, old));
-    buffer(layout, transaction, { ...write, old, changes }, expiry);
-    return old !== null;
-  };
-  const result = run(lastWrites.get(raw));
-  lastWrites.set(raw, result);
-  return result;
+}
+
+/** Like writeDocument() with the result of `change`. Resolves with a read of the new document. */
+export function updateDocument<T>(
+  catalog: CollectionCatalog,
+  transaction: Transaction,
+  { key: callersKey, change }: { readonly key: Key; readonly change: (old: never) => unknown },
+  expiry: CounterExpiry,
+): Promise<UpdateResult<T>> {
+  checkChange(change);
+  const { documents } = catalog.layout;
+  return runInTurn(catalog, transaction, { key: callersKey, hasCallback: true }, async (key, runCallback) => {
+    const old = await transaction.state.raw.getEntry(documents.keys.encode(key));
+    const next = await encodeUpdate(documents, key, old, (value) => runCallback(() => change(value)));
+    const document = next && toDocument(catalog, next);
+    if (document !== null) checkKeyIsKept(catalog, document, key, old);
+    await replaceDocument(catalog, transaction, { key, row: document?.row ?? null }, expiry);
+    return { key, value: next && (documents.values.decode(next, true) as T) };
+  });
+}
+
+/** A newer schema can read the key field of a document differently from the key under which it is stored. */
+function checkKeyIsKept(catalog: CollectionCatalog, next: EncodedDocument, key: Key, old: DecodedRow | null): void {
+  if (encodeReference(next.key).equals(encodeReference(key))) return;
+  const oldId = old === null ? undefined : readField(catalog.layout.documents.values.decode(old), catalog.keyField);
+  if (oldId === next.key[0]) return;
+  const message = `update() cannot change ${JSON.stringify(catalog.keyField)}: call delete() and set() in a transaction`;
+  throw invalidArgument('value', 'BAD_DOCUMENT_KEY', message);
+}
+
+async function replaceDocument(
+  catalog: CollectionCatalog,
+  { state }: Transaction,
+  write: DocumentWrite,
+  expiry: CounterExpiry,
+): Promise<boolean> {
+  const { layout } = catalog;
+  const { raw } = state;
+  const [stored = null, old = null] = await raw.getEntries([catalog.key, layout.documents.keys.encode(write.key)]);
+  const definition = await catalog.resolve(stored, raw);
+  const changes: EntryChange[] = [];
+  for (const index of definition.indexes) changes.push(await planEntry(layout, raw, index, write, old));
+  bufferWrite(state, toAtomicWrite(layout, { ...write, old, changes }, expiry));
+  if (stored === null && write.row !== null) catalog.write(raw, definition);
+  return old !== null;
 }
 
 async function planEntry(
@@ -90,64 +162,61 @@ async function planEntry(
   { key, row }: DocumentWrite,
   old: DecodedRow | null,
 ): Promise<EntryChange> {
-  const added = row === null ? null : layout.encodeEntryKey(index, key, layout.decode(key, row));
-  let removed: Buffer | null;
+  const next = encodeEntryKeys(layout, index, key, row);
+  let before: EntryKeys;
   try {
-    removed = layout.findEntryKey(index, key, old);
+    before = findEntryKeys(layout, index, key, old);
   } catch (error) {
     // An unreadable document can still be replaced. Lookups skip any entry that it leaves behind.
-    removed = nullOn('UNREADABLE')(error);
+    before = nullOn('UNREADABLE')(error) ?? { read: null, stored: null };
   }
-  const isUnchanged = added !== null && removed?.equals(added) === true;
-  if (isUnchanged) removed = null;
-  if (!index.unique) return { index, removed, added };
-  // During a build, or after a plain write, the entry can belong to a duplicate.
-  if (removed !== null && (await raw.getEntry(removed))?.value.equals(encodeReference(key)) !== true) removed = null;
-  const owner = added === null ? null : await findOtherOwner(layout, raw, index, added, key);
-  if (owner === null) return { index, removed, added };
-  // The build has yet to reach this document, and will fail there. Its writers need not, unless it
-  // expires: the build may then not notice this write, and give the entry the old expiry.
-  if (isUnchanged && index.state === 'building' && old?.expiresAtMs === 0) return { index, removed, added: null };
-  const fields = index.on.join(' and ');
-  const message = `${layout.describe(index.name)} is unique, and another document (details.key) has this ${fields}`;
-  throw new SkerryError('ALREADY_EXISTS', message, { details: { reason: 'DUPLICATE', index: index.name, key: owner } });
+  const removed: Buffer[] = [];
+  for (const entryKey of listEntryKeys(before)) {
+    if (hasEntryKey(next, entryKey)) continue;
+    // During a build, or after a plain write, the entry can belong to a duplicate.
+    if (!index.unique || (await raw.getEntry(entryKey))?.value.equals(encodeReference(key)) === true) {
+      removed.push(entryKey);
+    }
+  }
+  const added: { key: Buffer; tag: number }[] = [];
+  for (const entryKey of listEntryKeys(next)) {
+    const owner = index.unique ? await findEntryOwner(layout, raw, index, { key, keys: next, entryKey }) : null;
+    if (owner === null) added.push({ key: entryKey, tag: toEntryTag(next, entryKey) });
+    if (owner?.isDuplicate !== true) continue;
+    // The build has yet to reach this document, and will fail there. Its writers need not, unless it
+    // expires: the build may then not notice this write, and give the entry the old expiry.
+    if (hasEntryKey(before, entryKey) && index.state === 'building' && old?.expiresAtMs === 0) continue;
+    const fields = index.on.join(' and ');
+    const message = `${layout.describe(index.name)} is unique, and another document (details.key) has this ${fields}`;
+    const details = { reason: 'DUPLICATE', index: index.name, key: owner.key };
+    throw new SkerryError('ALREADY_EXISTS', message, { details });
+  }
+  return { index, removed, added };
 }
 
-/** Returns the other document that has a unique value. An entry can outlive its document's claim. */
-export async function findOtherOwner(
+function toAtomicWrite(
   layout: CollectionLayout,
-  raw: RawTransaction,
-  index: StoredIndex,
-  entryKey: Buffer,
-  key: Key,
-): Promise<Key | null> {
-  const entry = await raw.getEntry(entryKey);
-  if (entry === null || entry.value.equals(encodeReference(key))) return null;
-  const owner = decodeReference(entry);
-  const row = await raw.getEntry(layout.documents.keys.encode(owner));
-  return layout.findEntryKey(index, owner, row)?.equals(entryKey) === true ? owner : null;
-}
-
-function buffer(
-  layout: CollectionLayout,
-  transaction: Transaction,
   { key, row, old, changes }: DocumentWrite & { old: DecodedRow | null; changes: readonly EntryChange[] },
   expiry: CounterExpiry,
-): void {
-  const documents = transaction.view(layout.documents);
-  // The document goes first, because it is the only mutation that can be rejected.
-  if (row !== null) documents.typed({ ...codecs.bytes, tag: row.tag }).set(key, row.value, expiry);
-  else if (old !== null) documents.delete(key);
-  const entries = transaction.view({ ...layout.documents, keys: layout.keys }).typed(codecs.bytes);
+): Atomic {
+  const { documents } = layout;
+  const write = new Atomic(documents);
+  const view = (keys: KeyCodec, tag: number): Atomic =>
+    write.view({ ...documents, keys, values: documents.values.typed({ ...codecs.bytes, tag }) });
+  // The document goes first, because update() reports the expiry of the first mutation.
+  if (row !== null) view(documents.keys, row.tag).set(key, row.value, expiry);
+  else if (old !== null) write.delete(key);
+  const entries = view(layout.keys, codecs.bytes.tag);
   const { lease, keepExpiry } = expiry;
   const reference = encodeReference(key);
   if (row !== null && lease !== undefined) entries.set(leaseMarker(key), reference, { lease });
   else if (old !== null && old.expiresAtMs !== 0) entries.delete(leaseMarker(key));
   const expireIn = toEntryTtlMs(keepExpiry === true && old !== null ? findTtlMs(old) : expiry.expireIn);
   for (const { index, removed, added } of changes) {
-    if (removed !== null) entries.delete(layout.keys.decode(removed));
+    for (const entryKey of removed) entries.delete(layout.keys.decode(entryKey));
     // The entries of a lease end one by one, so a unique value could become free before its document is gone.
-    if (added !== null)
-      entries.set(layout.keys.decode(added), reference, { expireIn, lease: index.unique ? undefined : lease });
+    const entryExpiry = { expireIn, lease: index.unique ? undefined : lease };
+    for (const entry of added) view(layout.keys, entry.tag).set(layout.keys.decode(entry.key), reference, entryExpiry);
   }
+  return write;
 }

@@ -2,6 +2,8 @@ import { checkOptionNames } from '../../core/arguments.js';
 import { invalidArgument } from '../../errors.js';
 import { copyKey, type Key, type KeyPart, type KeyRange } from '../../kv/key_codec.js';
 import type { KeyList } from '../../kv/watch.js';
+import type { CollectionCatalog } from './catalog.js';
+import { normalizeValue } from './lookups.js';
 
 /** Converts the ids that a collection takes to the keys that the client takes. */
 
@@ -26,11 +28,17 @@ export function toDocumentKeys(ids: readonly DocumentId<KeyPart>[]): Key[] {
   throw invalidArgument('keys', 'WRONG_TYPE', 'the documents must be given as an array of ids');
 }
 
-export function toWatchedKeys(what: WatchedDocuments<KeyPart>): Key | KeyList | KeyRange {
+/** A watch cannot try two keys like get(), so it normalizes every id, and takes the key of an entry as it is. */
+export function toWatchedKeys(
+  { layout, keyField }: CollectionCatalog,
+  what: WatchedDocuments<KeyPart>,
+): Key | KeyList | KeyRange {
+  const normalize = (id: DocumentId<KeyPart>): DocumentId<KeyPart> => normalizeValue(layout, keyField, id);
   const isObject = Object(what) === what && !Array.isArray(what) && !(what instanceof Uint8Array);
-  if (!isObject) return toDocumentKey(what as DocumentId<KeyPart>);
+  if (!isObject) return toDocumentKey(normalize(what as DocumentId<KeyPart>));
   if (!Object.hasOwn(what as object, 'keys')) return what as KeyRange;
   const list = what as { readonly keys: readonly DocumentId<KeyPart>[] };
   checkOptionNames(list, keyListNames);
-  return { keys: toDocumentKeys(list.keys) };
+  const isList: boolean = Array.isArray(list.keys);
+  return { keys: toDocumentKeys(isList ? list.keys.map(normalize) : list.keys) };
 }

@@ -10,11 +10,14 @@ import {
 import type { KeyEntry } from '../../core/raw_types.js';
 import type { RawTransaction } from '../../core/transactions/raw_transaction.js';
 import { hasErrorCode, invalidArgument, type SkerryError } from '../../errors.js';
+import { type Access, type CallOrder, toPrefixSpan } from '../../kv/call_order.js';
 import { decodeMaybeEntry, type MaybeEntry, noEntry } from '../../kv/entry.js';
 import { isInRange, type KeyPart } from '../../kv/key_codec.js';
 import { List, type ListOptions, type ReferencedRow } from '../../kv/list.js';
 import { type CollectionCatalog, stateError } from './catalog.js';
+import { findEntryKeys } from './entry_keys.js';
 import { decodeReference, type StoredIndex, toKeyPart } from './layout.js';
+import { normalizeValue } from './lookups.js';
 import { rethrowWithoutCallback } from './timeouts.js';
 import type { IndexRange, IndexValue } from './types.js';
 
@@ -26,29 +29,41 @@ export class CollectionIndex<T, Values extends readonly unknown[] = readonly Ind
   readonly #catalog: CollectionCatalog;
   readonly #name: string;
   readonly #transaction: RawTransaction | null;
+  /** Orders the lookups among the other calls of an application's transaction. */
+  readonly #order: CallOrder | undefined;
 
   /** @internal */
-  constructor(catalog: CollectionCatalog, name: string, transaction: RawTransaction | null) {
+  constructor(catalog: CollectionCatalog, name: string, transaction: RawTransaction | null, order?: CallOrder) {
     this.#catalog = catalog;
     this.#name = name;
     this.#transaction = transaction;
+    this.#order = order;
+  }
+
+  get #access(): Access {
+    const { keys, documents } = this.#catalog.layout;
+    return { reads: [keys, documents.keys].map((one) => toPrefixSpan(one.encodePrefix([]))) };
   }
 
   /** Reads the document with these values of a unique index. If there is none, the entry has an empty key. */
   async get(values: Values, options: ReadOptions = noOptions): Promise<MaybeEntry<T>> {
     checkOptionNames(options, readOptionNames);
-    const { layout } = this.#catalog;
     const parts = toValues(values, 'values');
+    return this.#order?.run(this.#access, () => this.#get(parts, options)) ?? this.#get(parts, options);
+  }
+
+  async #get(parts: readonly KeyPart[], options: ReadOptions): Promise<MaybeEntry<T>> {
+    const { layout } = this.#catalog;
     const index = await this.#open(options);
     if (!index.unique || parts.length !== index.on.length) {
       const remedy = `call list({ prefix }) on ${layout.describe(index.name)}`;
       const message = `get() needs a unique index and all of its values: ${remedy}`;
       throw invalidArgument('values', 'NOT_UNIQUE', message);
     }
-    const key = layout.encodeValues(index, parts);
+    const key = layout.encodeValues(index, this.#normalize(index, parts));
     const [entry = null] = await this.#read([key], options);
     const rows = await this.#fetch(index, entry === null ? [] : [{ ...entry, key }], options);
-    if (rows === null) return this.get(values, options);
+    if (rows === null) return this.#get(parts, options);
     const [row] = rows;
     if (row !== undefined) return decodeMaybeEntry(layout.documents, layout.documents.keys.decode(row.key), row);
     if (entry === null || this.#transaction !== null) return noEntry([]);
@@ -62,12 +77,19 @@ export class CollectionIndex<T, Values extends readonly unknown[] = readonly Ind
 
   /** Lists documents in the order of the index. Outside a transaction, the list is not a snapshot. */
   list(range: IndexRange<Values> = {}, options: ListOptions = {}): List<T> {
-    return new List(this.#catalog.layout.documents, {}, options, (scan) => this.#scan(range, scan));
+    return new List(this.#catalog.layout.documents, {}, options, (scan) => {
+      const pages = this.#scan(range, scan);
+      return this.#order?.iterate(this.#access, pages) ?? pages;
+    });
   }
 
   /** Counts the documents that list() would return. It has to read them. */
   async count(range: IndexRange<Values> = {}, options: ReadOptions = noOptions): Promise<number> {
     checkOptionNames(options, readOptionNames);
+    return this.#order?.run(this.#access, () => this.#count(range, options)) ?? this.#count(range, options);
+  }
+
+  async #count(range: IndexRange<Values>, options: ReadOptions): Promise<number> {
     let count = 0;
     for await (const rows of this.#scan(range, options)) count += rows.length;
     return count;
@@ -79,9 +101,12 @@ export class CollectionIndex<T, Values extends readonly unknown[] = readonly Ind
     const options = { timeoutMs, deadline, signal, consistency, maxStaleness };
     const { keys, documents } = this.#catalog.layout;
     const index = await this.#openAt(after, options);
-    const [prefix = [index.id], start, end] = (['prefix', 'start', 'end'] as const).map((bound) =>
-      range[bound] === undefined ? undefined : [index.id, ...toValues(range[bound], bound)],
-    );
+    const [prefix = [index.id], start, end] = (['prefix', 'start', 'end'] as const).map((bound) => {
+      if (range[bound] === undefined) return undefined;
+      const values = toValues(range[bound], bound);
+      // A bound is a position, and need not be a value that a document could have.
+      return [index.id, ...(bound === 'prefix' ? this.#normalize(index, values) : values)];
+    });
     const bounds = keys.encodeRange({ prefix, start, end, fullScan: range.fullScan ?? false });
     const request = { ...options, ...bounds, after, reverse, pageSize: fetchedDocumentsMax };
     let hasPosition = after !== undefined;
@@ -149,9 +174,13 @@ export class CollectionIndex<T, Values extends readonly unknown[] = readonly Ind
     });
   }
 
+  #normalize({ on }: StoredIndex, values: readonly KeyPart[]): KeyPart[] {
+    return values.map((value, at) => normalizeValue(this.#catalog.layout, on[at], value));
+  }
+
   #mayMatch(index: StoredIndex, entry: KeyEntry, row: DecodedRow): boolean {
     try {
-      return this.#catalog.layout.findEntryKey(index, decodeReference(entry), row)?.equals(entry.key) === true;
+      return findEntryKeys(this.#catalog.layout, index, decodeReference(entry), row).read?.equals(entry.key) === true;
     } catch (error) {
       // The caller gets this error when the row is decoded again, and can then skip it.
       if (hasErrorCode(error, 'UNREADABLE')) return true;

@@ -1,7 +1,7 @@
 import { types } from 'node:util';
 import { expireInMsMax, transactionLifetimeMsMax } from '../../../base/limits.js';
 import type { DecodedRow } from '../../../net/wire/row_codec.js';
-import { invalidArgument, nullOn, SkerryError } from '../../errors.js';
+import { invalidArgument, SkerryError } from '../../errors.js';
 import { decodeEntry, type Scope } from '../../kv/entry.js';
 import { type Key, KeyCodec, type KeyPart, toParts } from '../../kv/key_codec.js';
 import type { IndexStatus } from './types.js';
@@ -52,17 +52,6 @@ export class CollectionLayout {
       if (!(error instanceof SkerryError)) throw error;
       const message = `${this.describe(index.name)} cannot hold this value of ${index.on.join(', ')}: ${error.message}`;
       throw invalidArgument('value', 'NOT_INDEXABLE', message);
-    }
-  }
-
-  /** Like encodeEntryKey(), for a row that may have bypassed the indexes. @throws SkerryError UNREADABLE */
-  findEntryKey(index: StoredIndex, key: Key, row: DecodedRow | null): Buffer | null {
-    // Release 0.6.0 also indexed the longer keys under the prefix.
-    if (toParts(key).length !== 1) return null;
-    try {
-      return row === null ? null : this.encodeEntryKey(index, key, this.decode(key, row));
-    } catch (error) {
-      return nullOn('INVALID_ARGUMENT')(error);
     }
   }
 

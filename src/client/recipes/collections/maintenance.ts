@@ -11,7 +11,15 @@ import { codecs } from '../../kv/codecs.js';
 import type { Key, KeyCodec } from '../../kv/key_codec.js';
 import { type Extent, findExtent, listBatch, type Position, retryBatch, start } from './batches.js';
 import type { CollectionCatalog } from './catalog.js';
-import { findOtherOwner } from './document_writes.js';
+import {
+  encodeEntryKeys,
+  type EntryKeys,
+  findEntryKeys,
+  findEntryOwner,
+  isEntryOf,
+  listEntryKeys,
+  toEntryTag,
+} from './entry_keys.js';
 import {
   decodeReference,
   encodeReference,
@@ -175,7 +183,7 @@ async function addMissing(batch: Batch): Promise<Findings> {
   await transaction.prefetch(
     documents.flatMap(({ key, row }) => {
       const marker = row.expiresAtMs === 0 ? null : layout.keys.encode(leaseMarker(key));
-      return [row.key, layout.findEntryKey(index, key, row), marker].filter((one) => one !== null);
+      return [row.key, ...listEntryKeys(findEntryKeys(layout, index, key, row)), marker].filter((one) => one !== null);
     }),
   );
   const violations: IndexViolation[] = [];
@@ -193,7 +201,7 @@ async function addMissing(batch: Batch): Promise<Findings> {
     if ('duplicateOf' in plan) violations.push(plan);
     else {
       count++;
-      if (repair) transaction.add(plan);
+      if (repair) for (const mutation of plan) transaction.add(mutation);
     }
   }
   return { count, violations };
@@ -204,27 +212,34 @@ async function planMissing(
   { layout, transaction, index }: Batch,
   key: Key,
   row: DecodedRow,
-): Promise<ClientMutation | IndexViolation | null> {
-  let entryKey: Buffer | null;
+): Promise<readonly ClientMutation[] | IndexViolation | null> {
+  let keys: EntryKeys;
   try {
-    entryKey = layout.encodeEntryKey(index, key, layout.decode(key, row));
+    keys = encodeEntryKeys(layout, index, key, row);
   } catch (error) {
     if (!hasErrorCode(error, 'INVALID_ARGUMENT')) throw error;
     return { index: index.name, key, duplicateOf: null };
   }
-  if (entryKey === null) return null;
+  if (keys.read === null && keys.stored === null) return null;
   const isLeased = row.expiresAtMs !== 0 && (await transaction.getEntry(layout.keys.encode(leaseMarker(key)))) !== null;
-  const [entry, value] = [await transaction.getEntry(entryKey), encodeReference(key)];
-  if (entry?.value.equals(value) === true && (isLeased || findEndMs(entry) >= findEndMs(row))) return null;
-  const duplicateOf = entry === null ? null : await findOtherOwner(layout, transaction, index, entryKey, key);
-  if (duplicateOf !== null) return { index: index.name, key, duplicateOf };
-  return { type: 'set', key: entryKey, value, ...toExpiryOptions(isLeased ? undefined : toEntryTtlMs(findTtlMs(row))) };
+  const value = encodeReference(key);
+  const expiry = toExpiryOptions(isLeased ? undefined : toEntryTtlMs(findTtlMs(row)));
+  const mutations: ClientMutation[] = [];
+  for (const entryKey of listEntryKeys(keys)) {
+    const entry = await transaction.getEntry(entryKey);
+    if (entry?.value.equals(value) === true && (isLeased || findEndMs(entry) >= findEndMs(row))) continue;
+    const owner = entry === null ? null : await findEntryOwner(layout, transaction, index, { key, keys, entryKey });
+    if (owner?.isDuplicate === true) return { index: index.name, key, duplicateOf: owner.key };
+    if (owner === null)
+      mutations.push({ type: 'set', key: entryKey, tag: toEntryTag(keys, entryKey), value, ...expiry });
+  }
+  return mutations.length === 0 ? null : mutations;
 }
 
 async function removeStale({ layout, transaction, index, rows, repair }: Batch): Promise<Findings> {
   const toDocumentKey = (entry: DecodedRow): Buffer => layout.documents.keys.encode(decodeReference(entry));
   const matches = (key: Buffer, entry: DecodedRow, row: DecodedRow | null): boolean =>
-    layout.findEntryKey(index, decodeReference(entry), row)?.equals(key) === true;
+    isEntryOf(findEntryKeys(layout, index, decodeReference(entry), row), key, entry);
   const documents = await transaction.getEntries(rows.map(toDocumentKey), { validate: false });
   const suspects = rows.filter(
     (entry, at) => !expiresSoon(layout, entry) && !matches(entry.key, entry, documents[at] ?? null),

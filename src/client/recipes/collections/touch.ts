@@ -4,6 +4,7 @@ import { nullOn } from '../../errors.js';
 import { toExpiryOptions } from '../../kv/atomic.js';
 import type { Key } from '../../kv/key_codec.js';
 import type { CollectionCatalog } from './catalog.js';
+import { findEntryKeys, listEntryKeys, toEntryTag } from './entry_keys.js';
 import {
   encodeReference,
   type CollectionLayout,
@@ -26,20 +27,20 @@ export async function touchDocument(
   const [definition = null, row = null, leased = null] = await raw.getEntries([catalog.key, encoded, marker]);
   if (row === null) return false;
   const { indexes } = await catalog.resolve(definition, raw);
-  const entryKeys = indexes.flatMap((index) => findEntryKeys(layout, index, key, row));
-  const entries = await raw.getEntries(entryKeys);
+  const wanted = indexes.flatMap((index) => listEntries(layout, index, key, row));
+  const entries = await raw.getEntries(wanted.map(({ entryKey }) => entryKey));
 
   const value = encodeReference(key);
   const entryTtlMs = toEntryTtlMs(expireInMs);
   raw.add({ type: 'touch', key: encoded, expireInMs: expireInMs ?? null });
   raw.add({ type: 'set', key: layout.keys.encode(touchMarker(key)), value, ...toExpiryOptions(toEntryTtlMs(0)) });
   if (leased !== null) raw.add({ type: 'touch', key: marker, expireInMs: expireInMs ?? null });
-  for (const [at, entryKey] of entryKeys.entries()) {
+  for (const [at, { entryKey, tag }] of wanted.entries()) {
     const entry = entries[at] ?? null;
     // During a build, or after a plain write, the entry can belong to a duplicate.
     if (entry !== null && !entry.value.equals(value)) continue;
     // A new revision makes a concurrent build read the expiry again, but would detach the entry from its lease.
-    if (leased === null) raw.add({ type: 'set', key: entryKey, value, ...toExpiryOptions(entryTtlMs) });
+    if (leased === null) raw.add({ type: 'set', key: entryKey, tag, value, ...toExpiryOptions(entryTtlMs) });
     else if (entry !== null && entry.expiresAtMs !== 0) {
       raw.add({ type: 'touch', key: entryKey, expireInMs: entryTtlMs ?? null });
     }
@@ -48,10 +49,15 @@ export async function touchDocument(
 }
 
 /** Like the client, a collection can touch a document that it cannot read. */
-function findEntryKeys(layout: CollectionLayout, index: StoredIndex, key: Key, row: DecodedRow): Buffer[] {
+function listEntries(
+  layout: CollectionLayout,
+  index: StoredIndex,
+  key: Key,
+  row: DecodedRow,
+): { readonly entryKey: Buffer; readonly tag: number }[] {
   try {
-    const entryKey = layout.findEntryKey(index, key, row);
-    return entryKey === null ? [] : [entryKey];
+    const keys = findEntryKeys(layout, index, key, row);
+    return listEntryKeys(keys).map((entryKey) => ({ entryKey, tag: toEntryTag(keys, entryKey) }));
   } catch (error) {
     return nullOn('UNREADABLE')(error) ?? [];
   }

@@ -1,6 +1,6 @@
 import type { OperationOptions } from '../../core/arguments.js';
 import type { Key, KeyPart } from '../../kv/key_codec.js';
-import type { Schema } from '../../kv/value_codec.js';
+import type { SchemaWithInput } from '../../kv/value_codec.js';
 
 /** A value that can be indexed. A date is indexed as its ISO string. */
 export type IndexValue = KeyPart | Date;
@@ -54,8 +54,8 @@ export interface BuildOptions extends OperationOptions {
   readonly onProgress?: ((progress: IndexProgress) => void) | undefined;
 }
 
-export interface CollectionOptions<T, KeyField, Indexes> extends BuildOptions {
-  readonly schema?: Schema<T> | undefined;
+export interface CollectionOptions<T, KeyField, Indexes, In = never> extends BuildOptions {
+  readonly schema?: SchemaWithInput<T, In> | undefined;
   /** The field that identifies a document. */
   readonly key: KeyField;
   /** New indexes are added to the stored ones. Omitting an index does not drop it. */

@@ -45,7 +45,7 @@ const notificationsTag = Buffer.from('n');
  * entries. Messages are encoded and validated like the values of the Kv that returned the queue. See
  * docs/queues.md.
  */
-export class Queue<T = unknown> {
+export class Queue<T = unknown, In = never> {
   /** The name, relative to the subspace of the queue. */
   readonly name: readonly KeyPart[];
   readonly #scope: Scope;
@@ -71,7 +71,7 @@ export class Queue<T = unknown> {
   }
 
   /** Adds a message, and resolves with its id once it is durable on a majority of the replicas. */
-  async enqueue(value: T, options: EnqueueOptions & OperationOptions = noOptions): Promise<string> {
+  async enqueue(value: T | In, options: EnqueueOptions & OperationOptions = noOptions): Promise<string> {
     checkOptionNames(options, enqueueOptionNames);
     const { delay, ...call } = options;
     const id = newMessageId();
@@ -80,7 +80,7 @@ export class Queue<T = unknown> {
   }
 
   /** @internal Returns the mutations that enqueue a message, without sending anything. */
-  toMutations(value: T, options: EnqueueOptions = noOptions, id = newMessageId()): QueueMutation[] {
+  toMutations(value: T | In, options: EnqueueOptions = noOptions, id = newMessageId()): QueueMutation[] {
     checkOptionNames(options, delayOptionNames);
     const delayMs = validateDelay(options.delay ?? 0, 'delay');
     if (value === null || value === undefined) {
