@@ -143,8 +143,11 @@ export function isSessionOwner(
   sessionId: number,
   { user, userNumber, sessionEras, hasHashedIds }: SessionUser,
 ): boolean {
-  if (hasHashedIds && isHashedSession(sessionId))
-    return userNumber !== 0 && sessionId % (nameHashes * ownerTags) === hashName(user) * ownerTags + tagForName(user);
+  if (isHashedSession(sessionId)) {
+    // The tag of such an id never stands for a user number, because placement may begin to allocate them later.
+    const hasOwnHash = sessionId % (nameHashes * ownerTags) === hashName(user) * ownerTags + tagForName(user);
+    return hasHashedIds && userNumber !== 0 && hasOwnHash;
+  }
   if (userNumber === 0 || ownerTag(sessionId) !== tagForUser(userNumber)) return false;
   if (sessionEras.length === 0) return true;
   const id = Math.floor(sessionId / ownerTags);

@@ -6,7 +6,7 @@ import { allocateSession } from '../../placement/services/session_ids.js';
 import { ClusterState } from '../../placement/state/cluster_state.js';
 import type { PlacementCommand } from '../../placement/state/commands.js';
 import { Authenticator } from '../../src/access/authenticator.js';
-import { mayUseSession } from '../../src/access/session_owner.js';
+import { findSessionOwner, mayUseSession } from '../../src/access/session_owner.js';
 import { must } from '../../src/base/assert.js';
 import { AccessRules } from '../../src/gen/skerry/v1/access.js';
 
@@ -167,4 +167,15 @@ t.test('from version 13, no number of names denies a client, and the rules stop 
     ids.map((id) => cluster.listAllowed(id)),
     names.map((name) => [name]),
   );
+});
+
+t.test('a user cannot write in the future sessions of other names, or pose as many owners', async (t) => {
+  const cluster = new Cluster(13);
+  cluster.addUser('user');
+  const own = await cluster.connect('user');
+  const firstReserved = 2 ** 52;
+  const invented = Array.from({ length: 1_024 }, (_, hash) => firstReserved + hash * 1_024 + (own % 1_024));
+  const eras = cluster.state.access.rules.sessions?.eras ?? [];
+  const usable = [own, ...invented].filter((id) => cluster.listAllowed(id).length > 0);
+  t.equal(new Set(usable.map((id) => findSessionOwner(id, eras))).size, 1);
 });
