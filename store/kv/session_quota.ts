@@ -4,7 +4,7 @@ import type { MemoryAccount } from '../../src/base/memory_account.js';
 import type { Runtime } from '../../src/base/runtime.js';
 import type { SessionEra } from '../../src/gen/skerry/v1/access.js';
 import { sessionQuotaExceeded, type TypedError } from '../../src/model/wire_errors.js';
-import type { PackedSessions, SessionArchive } from '../shard/session_archive.js';
+import { DistinctArchives, type PackedSessions, type SessionArchive } from '../shard/session_archive.js';
 import type { SessionTable } from '../shard/session_table.js';
 import type { ShardWrite } from '../shard/shard_write.js';
 
@@ -24,16 +24,17 @@ interface SessionQuotaOptions {
  * Bounds the memory of archived sessions (../shard/session_archive.ts), which no shard may forget early.
  *
  * The store charges the archives of all its replicas to one account. While that is full, its leaders reject
- * the writes that would begin an active session, but only for the users who hold at least an equal share. A
- * single user can thus have the whole account, and no user loses its share to the others. The writes are not
- * proposed, so the replicas need not agree on any of this.
+ * the writes that would begin a session in a crowded table, but only for the users who have reached their fair
+ * share: the account would be full even if nobody held more than they do (max-min fairness). A single user can
+ * thus have the whole account, and no user loses its share to the others. The writes are not proposed, so the
+ * replicas need not agree on any of this.
  *
  * The id of a session names its user, also if a gateway sends the write on that user's behalf.
  */
 export class SessionQuota {
   readonly #options: SessionQuotaOptions;
   readonly #archiveUsage = new WeakMap<PackedSessions, ReadonlyMap<number, number>>();
-  /** The bytes of each owner. It is empty unless the account is full. */
+  /** For each owner, the bytes of the account if nobody held more. It is empty unless the account is full. */
   readonly #usage = new Map<number, number>();
   #countedAtMs = -Infinity;
 
@@ -53,14 +54,13 @@ export class SessionQuota {
   }
 
   #checkSession(sessions: SessionTable, sessionId: number, sequence: number, isRetry: boolean): TypedError | null {
-    if (sessionId === 0 || sessions.isActive(sessionId)) return null;
+    if (sessionId === 0 || sessions.hasRoom || sessions.isActive(sessionId)) return null;
     const { runtime, account, access } = this.#options;
     if (runtime.nowMs() - this.#countedAtMs >= recountMs) this.recount();
     if (this.#usage.size === 0) return null;
-    const heldBytes = this.#usage.get(findSessionOwner(sessionId, access.sessionEras)) ?? 0;
+    const cappedBytes = this.#usage.get(findSessionOwner(sessionId, access.sessionEras)) ?? 0;
     const bytesMax = account.bytesMax * (isRetry ? retryFactor : 1);
-    const shareBytes = bytesMax / this.#usage.size;
-    if (account.bytes < bytesMax || heldBytes < shareBytes || sessions.hasOutcome(sessionId, sequence)) return null;
+    if (account.bytes < bytesMax || cappedBytes < bytesMax || sessions.hasOutcome(sessionId, sequence)) return null;
     markReached('session-quota-reached');
     account.refusals++;
     return sessionQuotaExceeded();
@@ -70,17 +70,20 @@ export class SessionQuota {
   recount(): void {
     const { runtime, account, replicas } = this.#options;
     this.#countedAtMs = runtime.nowMs();
-    // The halves of a split share their archives.
-    const archives = new Map<PackedSessions, SessionArchive>();
-    for (const { state } of replicas.machines())
-      for (const one of state.sessions.archives) archives.set(one.packed, one);
+    const archives = shareArchives(replicas);
     let bytes = 0;
-    for (const archive of archives.values()) bytes += archive.bytes;
+    for (const archive of archives) bytes += archive.bytes;
     account.add(bytes - account.bytes);
     this.#usage.clear();
     if (bytes < account.bytesMax) return;
-    for (const archive of archives.values()) {
-      for (const [owner, own] of this.#measure(archive)) this.#usage.set(owner, (this.#usage.get(owner) ?? 0) + own);
+    const held = new Map<number, number>();
+    for (const archive of archives) {
+      for (const [owner, own] of this.#measure(archive)) held.set(owner, (held.get(owner) ?? 0) + own);
+    }
+    let smallerBytes = 0;
+    for (const [at, [owner, own]] of [...held].sort(([, a], [, b]) => a - b).entries()) {
+      this.#usage.set(owner, smallerBytes + own * (held.size - at));
+      smallerBytes += own;
     }
   }
 
@@ -97,4 +100,21 @@ export class SessionQuota {
     this.#archiveUsage.set(archive.packed, usage);
     return usage;
   }
+}
+
+/**
+ * Returns the distinct archives of a store, and makes the equal ones share their buffers. The parts of a split
+ * begin that way, but each loads its own rows after a restart or from a snapshot.
+ */
+function shareArchives(replicas: SessionQuotaOptions['replicas']): ReadonlySet<SessionArchive> {
+  const distinct = new DistinctArchives();
+  const members = new Set<SessionArchive>();
+  for (const { state } of replicas.machines()) {
+    for (const archive of state.sessions.archives) {
+      const member = distinct.add(archive);
+      archive.shareWith(member);
+      members.add(member);
+    }
+  }
+  return members;
 }

@@ -1,3 +1,4 @@
+import { crc32 } from 'node:zlib';
 import { type SessionArchive as StoredArchive, SessionRecord } from '../../src/gen/skerry/v1/kv.js';
 import { type KeySpan, rangesOverlap } from '../../src/model/encoded_key.js';
 import { asBuffer } from '../../src/net/wire/generated_messages.js';
@@ -43,22 +44,44 @@ type Place = Pick<SessionArchive, 'rowId' | 'lastIndex' | 'predatesMerge'>;
 export interface PackedSessions extends KeySpan {
   readonly index: Buffer;
   readonly records: Buffer;
+  /** Tells most archives apart without comparing them. */
+  readonly checksum: number;
+  /**
+   * The two neighbouring ids that are farthest apart. One reserved id (src/access/session_owner.ts) would
+   * otherwise put all future ids within the archive's bounds, and each new session would have to search it.
+   */
+  readonly gapStart: number;
+  readonly gapEnd: number;
+}
+
+/** A set of archives with different contents. */
+export class DistinctArchives {
+  readonly #byChecksum = new Map<number, SessionArchive[]>();
+
+  /** Returns the member that has the content of an archive. If there is none, that archive becomes it. */
+  add(archive: SessionArchive): SessionArchive {
+    const { checksum } = archive.packed;
+    const candidates = this.#byChecksum.get(checksum) ?? [];
+    const member = candidates.find((one) => one.hasSameContent(archive));
+    if (member === undefined) this.#byChecksum.set(checksum, [...candidates, archive]);
+    return member ?? archive;
+  }
 }
 
 export class SessionArchive {
-  readonly packed: PackedSessions;
+  #packed: PackedSessions;
   readonly rowId: number;
   /** No copy was used after this log index. */
   readonly lastIndex: number;
   /** True if the shard may have keys for which the copies say nothing. */
   readonly predatesMerge: boolean;
   readonly count: number;
-  readonly #index: DataView;
+  #index: DataView;
   readonly #lowestId: number;
   readonly #highestId: number;
 
   constructor(packed: PackedSessions, { rowId, lastIndex, predatesMerge }: Place) {
-    this.packed = packed;
+    this.#packed = packed;
     this.rowId = rowId;
     this.lastIndex = lastIndex;
     this.predatesMerge = predatesMerge;
@@ -70,9 +93,18 @@ export class SessionArchive {
 
   /** Copies the buffers, because they may be views of a page of rows. */
   static load(rowId: number, lastIndex: number, stored: StoredArchive): SessionArchive {
-    const [startKey, endKey] = [Buffer.from(stored.startKey), Buffer.from(stored.endKey)];
-    const packed = { startKey, endKey, index: join([stored.index]), records: join([stored.records]) };
+    const packed = toPacked(join([stored.index]), join([stored.records]), stored);
     return new SessionArchive(packed, { rowId, lastIndex, predatesMerge: stored.predatesMerge });
+  }
+
+  get packed(): PackedSessions {
+    return this.#packed;
+  }
+
+  /** Gives up its buffers for those of an archive with the same content. Nothing that is stored changes. */
+  shareWith(twin: SessionArchive): void {
+    this.#packed = twin.#packed;
+    this.#index = twin.#index;
   }
 
   get bytes(): number {
@@ -80,7 +112,8 @@ export class SessionArchive {
   }
 
   toStored(): StoredArchive {
-    return { ...this.packed, predatesMerge: this.predatesMerge };
+    const { startKey, endKey, index, records } = this.packed;
+    return { startKey, endKey, index, records, predatesMerge: this.predatesMerge };
   }
 
   move({ rowId = this.rowId, lastIndex = this.lastIndex, predatesMerge = this.predatesMerge }): SessionArchive {
@@ -103,12 +136,13 @@ export class SessionArchive {
   /** Returns the position of a session, or -1. */
   find(sessionId: number): number {
     if (sessionId < this.#lowestId || sessionId > this.#highestId) return -1;
+    if (sessionId > this.#packed.gapStart && sessionId < this.#packed.gapEnd) return -1;
     const at = this.#search(sessionId, 0, this.count);
     return this.idAt(at) === sessionId ? at : -1;
   }
 
-  hasSameContent({ packed: other, count }: SessionArchive): boolean {
-    if (count !== this.count || other.records.length !== this.packed.records.length) return false;
+  hasSameContent({ packed: other }: SessionArchive): boolean {
+    if (other === this.packed) return true;
     return (['index', 'records', 'startKey', 'endKey'] as const).every((name) => other[name].equals(this.packed[name]));
   }
 
@@ -238,8 +272,10 @@ export function mergeArchives(
   index: number,
 ): readonly SessionArchive[] {
   const all = target.map((archive) => archive.move({ predatesMerge: true }));
+  const distinct = new DistinctArchives();
+  for (const archive of target) distinct.add(archive);
   for (const archive of source) {
-    if (target.some((ours) => ours.hasSameContent(archive))) continue;
+    if (distinct.add(archive) !== archive) continue;
     all.push(archive.move({ rowId: findNextRowId(all), lastIndex: index, predatesMerge: true }));
   }
   return all;
@@ -257,7 +293,7 @@ function toCopy(record: SessionRecord): SessionRecord {
   return { ...record, ...unused, lastIndex: 0, droppedBefore: false, expiredBefore };
 }
 
-function pack(sessions: readonly PackedSession[], { startKey, endKey }: ShardSpan): PackedSessions {
+function pack(sessions: readonly PackedSession[], span: ShardSpan): PackedSessions {
   const index = Buffer.alloc(sessions.length * entryBytes);
   let end = 0;
   for (const [at, [sessionId, record]] of sessions.entries()) {
@@ -265,8 +301,19 @@ function pack(sessions: readonly PackedSession[], { startKey, endKey }: ShardSpa
     index.writeDoubleLE(sessionId, at * entryBytes);
     index.writeUInt32LE(end, at * entryBytes + idBytes);
   }
-  const records = join(sessions.map(([, record]) => record));
-  return { startKey: Buffer.from(startKey), endKey: Buffer.from(endKey), index, records };
+  return toPacked(index, join(sessions.map(([, record]) => record)), span);
+}
+
+function toPacked(index: Buffer, records: Buffer, { startKey, endKey }: ShardSpan): PackedSessions {
+  let gapStart = 0;
+  let gapEnd = 0;
+  for (let at = entryBytes; at < index.length; at += entryBytes) {
+    const below = index.readDoubleLE(at - entryBytes);
+    const above = index.readDoubleLE(at);
+    if (above - below > gapEnd - gapStart) [gapStart, gapEnd] = [below, above];
+  }
+  const checksum = crc32(records, crc32(index));
+  return { startKey: Buffer.from(startKey), endKey: Buffer.from(endKey), index, records, checksum, gapStart, gapEnd };
 }
 
 /** Unlike Buffer.concat(), it keeps no shared pool in memory for minutes. */

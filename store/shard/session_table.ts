@@ -205,6 +205,16 @@ export class SessionTable {
     return this.#sessions.has(sessionId);
   }
 
+  /** Whether the table is so small that new sessions, including those being proposed, displace no others. */
+  get hasRoom(): boolean {
+    return this.#sessions.size < this.#keptCount;
+  }
+
+  /** The sessions that stay active when others are archived. */
+  get #keptCount(): number {
+    return this.#limits.sessions - Math.floor(this.#limits.sessions / 4);
+  }
+
   /** Returns the active sessions for another log, in which their ranks keep the order of use. */
   exportRows(clusterVersion: number): ShardStateRow[] {
     const rows = this.#listActiveRows();
@@ -339,10 +349,9 @@ export class SessionTable {
 
   /** If there are too many active sessions, archives enough to free a quarter of the table. `span` is the shard's. */
   archiveSurplus(span: ShardSpan, index: number): void {
-    const { sessions: sessionsMax } = this.#limits;
-    if (this.#sessions.size <= sessionsMax) return;
+    if (this.#sessions.size <= this.#limits.sessions) return;
     markReached('sessions-archived');
-    const count = this.#sessions.size - sessionsMax + Math.floor(sessionsMax / 4);
+    const count = this.#sessions.size - this.#keptCount;
     const oldest = [...this.#sessions].sort(compareUse).slice(0, count);
     const rows = oldest.map(([sessionId, session]): ShardStateRow => {
       const record = toRecord(session);

@@ -328,3 +328,65 @@ t.test('at the quota, only the new sessions of the user above its share are reje
   quota.recount();
   t.strictSame([account.bytes, isAdmitted(first(greedy(id), 1))], [0, true]);
 });
+
+/** The quota of a store that has these tables. Its account is full at the bytes that it has counted first. */
+function fillQuota(tables: SessionTable[]): {
+  readonly account: MemoryAccount;
+  readonly quota: SessionQuota;
+  readonly isAdmitted: (table: SessionTable, sessionId: number) => boolean;
+} {
+  const account = new MemoryAccount({ bytesMax: 1 });
+  const replicas = { machines: () => tables.map((sessions) => ({ state: { sessions } })) };
+  const quota = new SessionQuota({ runtime: { nowMs: () => 0 }, account, replicas, access: { sessionEras: [] } });
+  quota.recount();
+  account.bytesMax = account.bytes;
+  quota.recount();
+  const isAdmitted = (table: SessionTable, sessionId: number): boolean =>
+    quota.check(table, new ShardWrite({ ...first(sessionId, 1), mutations: [] }, new ShardKeys(testShard()))) === null;
+  return { account, quota, isAdmitted };
+}
+
+t.test('many users with few sessions do not get a modest user rejected beside a greedy one', async (t) => {
+  const shard = new BusyShard();
+  const [greedy, modest] = [1, 2];
+  for (let user = 3; user < 500; user++) shard.write(first(sessionIdFor(1, user), 1));
+  for (let id = 1; id <= 100; id++) shard.write(first(sessionIdFor(id, modest), 1));
+  for (let id = 1; id <= 3 * shardSessionsMax; id++) shard.write(first(sessionIdFor(id, greedy), 1));
+  const { isAdmitted } = fillQuota([shard.table]);
+  t.strictSame(
+    [greedy, modest].map((user) => isAdmitted(shard.table, sessionIdFor(1e6, user))),
+    [false, true],
+  );
+});
+
+t.test('at the quota, a shard with few sessions accepts new ones, but archives no more', async (t) => {
+  const [busy, quiet] = [new BusyShard(), new BusyShard()];
+  for (let id = 1; id <= 2 * shardSessionsMax; id++) busy.write(first(sessionIdFor(id, 0), 1));
+  const { isAdmitted } = fillQuota([busy.table, quiet.table]);
+  const counts = [busy, quiet].map((shard) => {
+    let count = 0;
+    while (count < 2 * shardSessionsMax && isAdmitted(shard.table, sessionIdFor(1e6 + count, 0)))
+      shard.write(first(sessionIdFor(1e6 + count++, 0), 1));
+    return count;
+  });
+  t.strictSame([counts, quiet.table.archives], [[0, 0.75 * shardSessionsMax], []]);
+});
+
+t.test('the parts of a split share their archives after a restart too', async (t) => {
+  const shard = new BusyShard();
+  for (let id = 1; id <= 2 * shardSessionsMax; id++) shard.write(first(sessionIdFor(id, 1), 1));
+  const tables = [shard.table, shard.table.copyFor(5, version), shard.table.copyFor(5, version)];
+  const { account, quota } = fillQuota(tables);
+  const rows = tables.map(encodeRows);
+  for (const [at, table] of tables.entries()) {
+    const stored = [...encodeRows(table)].map(([rowId, row]) => [rowId, SessionRecord.decode(row)] as const);
+    tables[at] = SessionTable.load(stored, table.forgottenIds());
+  }
+  quota.recount();
+  t.equal(account.bytes, account.bytesMax);
+  const buffers = new Set(tables.flatMap(({ archives }) => archives.map(({ packed }) => packed.records)));
+  t.equal(buffers.size, shard.table.archives.length);
+  t.doesNotThrow(() => assert.deepEqual(tables.map(encodeRows), rows));
+  for (const table of tables)
+    t.strictSame([table.takeChanges(), table.deduplicate(recent(sessionIdFor(1, 1), 1))], [[], 'duplicate']);
+});
