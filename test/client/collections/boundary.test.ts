@@ -54,6 +54,66 @@ await world.test(t, 'an index entry that 0.6.0 wrote for a longer key is stale',
   await users.set({ id: 1, name: 'a' });
 });
 
+await world.test(t, 'an open collection survives the deletion of all its keys', async (t, kv) => {
+  const view = kv.at('wiped');
+  const users = await view.collection('users', { key: 'id', indexes });
+  const calls = [
+    () => users.index('byName').get(['a']),
+    () => users.indexes(),
+    () => users.build(),
+    () => users.verify(),
+    () => users.update(1, () => ({ id: 1 }), { expireIn: 60_000 }),
+    () => Promise.all([1, 2, 3].map((id) => users.set({ id }))),
+    () => kv.transaction((tx) => Promise.all([1, 2].map((id) => users.in(tx).set({ id })))),
+  ];
+  for (const call of calls) {
+    await view.deleteRange({});
+    await call();
+    await users.set({ id: 8, name: 'a' });
+    await assertRejects(t, users.set({ id: 9, name: 'a' }), { code: 'ALREADY_EXISTS' });
+    t.strictSame(await users.verify(), clean);
+  }
+  await view.deleteRange({});
+  t.strictSame([await users.index('byTeam').count(), await view.count({})], [0, 0], 'a read writes nothing');
+});
+
+await world.test(t, 'dates outside the years 0 to 9999 are sorted by time', async (t, kv) => {
+  const times = [-8.64e15, -7e13 - 4e10, -7e13, -7e13 + 1, -6e13, 0, 2.5e14, 2.6e14, 8.64e15];
+  const dates = times.map((time) => new Date(time));
+  const ids = [...dates.keys()];
+  const byTime = { at: { on: ['at'], unique: true }, byTeam: { on: ['team', 'at'] } } as const;
+  for (const [name, view] of [
+    ['json', kv],
+    ['v8', kv.typed(codecs.v8)],
+  ] as const) {
+    // The build indexes some documents, and the writers the others.
+    for (const id of ids.filter((one) => one % 2 === 0)) await view.set([name, id], { id, team: 'a', at: dates[id] });
+    const events = await view.collection(name, { key: 'id', indexes: byTime });
+    for (const id of ids.filter((one) => one % 2 === 1)) await events.set({ id, team: 'a', at: dates[id] });
+    t.strictSame(await listIds(events.index('at').list({}, { reverse: true })), ids.toReversed());
+    for (const [id, at] of dates.entries()) {
+      t.strictSame(await listIds(events.index('at').list({ start: [at] })), ids.slice(id));
+      t.strictSame(await listIds(events.index('byTeam').list({ prefix: ['a'], end: ['a', at] })), ids.slice(0, id));
+      t.strictSame(await listIds(events.index('byTeam').list({ prefix: ['a', at] })), [id]);
+      t.strictSame((await events.index('at').get([at])).key, [id]);
+      await assertRejects(t, events.set({ id: 99, at }), { code: 'ALREADY_EXISTS' });
+    }
+    t.strictSame(await events.verify(), clean);
+
+    // Release 0.6.0 wrote no sortable entries.
+    for (const number of [1, 2]) {
+      for await (const key of kv.list({ prefix: [`${name}#indexes`, number] }).keys()) {
+        if (/"[:/]\d/.test(JSON.stringify(key))) await kv.delete(key);
+      }
+    }
+    t.strictSame([await events.index('at').count(), (await events.index('at').get([new Date(8.64e15)])).key], [9, [8]]);
+    t.strictSame(await events.verify(), { ...clean, missing: 12 });
+    t.strictSame(await listIds(events.index('byTeam').list()), ids);
+    await events.clear();
+    t.equal(await kv.count({ prefix: [`${name}#indexes`] }), 1);
+  }
+});
+
 await world.test(t, 'a cursor of a dropped index is rejected, and one of the new index is not', async (t, kv) => {
   const open = () => kv.collection('cursor', { key: 'id', indexes });
   const [users, outdated] = [await open(), await open()];

@@ -1,4 +1,5 @@
 import t, { type Test } from 'tap';
+import { z } from 'zod';
 import { type Changes, connect } from '../../../src/client/index.js';
 import { assertRejects, assertThrows } from '../../support/assertions.js';
 import { SimWorld } from '../support/sim_world.js';
@@ -34,6 +35,19 @@ await world.test(t, 'getMany() keeps the order, and every call takes the key of 
   t.strictSame([await users.touch(key, null), await users.delete(key), await users.count()], [true, true, 1]);
   await assertRejects(t, users.getMany(1 as never), { details: { reason: 'WRONG_TYPE' } });
   await assertRejects(t, users.get([2, 1]), { details: { reason: 'WRONG_TYPE' } });
+});
+
+await world.test(t, 'the compiler takes the key of an entry for an id of any type', async (t, kv) => {
+  const numbered = await kv.collection('numbered', { schema: z.object({ id: z.number() }), key: 'id' });
+  const named = await kv.collection('named', { schema: z.object({ id: z.string() }), key: 'id' });
+  await Promise.all([numbered.set({ id: 1 }), named.set({ id: 'a' })]);
+  const [one, other] = [await numbered.get(1), await named.get('a')];
+  t.strictSame([await numbered.getMany([one.key]), await named.get(other.key)], [[one], other]);
+  await numbered.watch({ keys: [one.key] }).return?.();
+  await named.watch(other.key).return?.();
+  // @ts-expect-error An id is a number.
+  t.equal(await numbered.delete('1'), false);
+  t.equal(await kv.transaction((tx) => numbered.in(tx).delete(one.key)), true);
 });
 
 await world.test(t, 'watch() delivers only documents', async (t, kv) => {
@@ -82,6 +96,39 @@ async function checkTouch(t: Test): Promise<void> {
 await t.test('touch() keeps the revision, the lease and the index entries', (t) =>
   world.clock.resolve(checkTouch(t), 5 * minuteMs),
 );
+
+async function checkTouchDuringUpdate(t: Test): Promise<void> {
+  await using kv = await connect(world.options());
+  await using other = await connect(world.options());
+  const open = (from: typeof kv) => from.collection('kept', { key: 'id', indexes });
+  const [users, others] = [await open(kv), await open(other)];
+  // The touch comes before the write has read its marker, or between that and the commit.
+  for (const id of [1, 2]) {
+    await users.set({ id }, { expireIn: 5_000 });
+    let touching: Promise<boolean> | undefined;
+    await kv.transaction(async (tx) => {
+      await users.in(tx).get(id);
+      if (id === 1) await (touching ??= others.touch(id, 10 * minuteMs));
+      await users.in(tx).set({ id, team: 'a' }, { keepExpiry: true });
+      await (touching ??= others.touch(id, 10 * minuteMs));
+    });
+  }
+  await world.pass(3 * minuteMs);
+  t.equal(await users.index('byTeam').count(), 2);
+}
+
+await t.test('a write that keeps the expiry notices a concurrent touch()', (t) =>
+  world.clock.resolve(checkTouchDuringUpdate(t), 4 * minuteMs),
+);
+
+await world.test(t, 'touch() works for a leased document with many indexes', async (t, kv) => {
+  const many = Object.fromEntries(Array.from({ length: 20 }, (_, at) => [`by${at}`, { on: ['team'] }]));
+  const users = await kv.collection('wide', { key: 'id', indexes: many });
+  await using lease = await kv.lease({ ttl: 30_000 });
+  await users.set({ id: 1, team: 'a' }, { lease });
+  t.equal(await users.touch(1, minuteMs), true);
+  t.strictSame(await users.verify(), clean);
+});
 
 await world.test(t, 'clear() keeps the indexes right when it is interrupted, and beside writers', async (t, kv) => {
   const write = kv.atomic().set(['clear', 5, 'post'], 1);

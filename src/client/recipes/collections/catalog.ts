@@ -115,13 +115,6 @@ export class CollectionCatalog {
     return definition;
   }
 
-  /** Like resolve(), for a caller that cannot store a deleted definition again. */
-  decode(row: DecodedRow | null): Definition {
-    if (row !== null) return this.#decode(row);
-    const message = `the collection ${JSON.stringify(this.layout.name)} was deleted: call collection() again`;
-    throw stateError('COLLECTION_DELETED', message);
-  }
-
   /** Returns a stored index. @throws SkerryError FAILED_PRECONDITION unless it is as this program expects */
   find({ indexes }: Pick<Definition, 'indexes'>, name: string, id?: number): StoredIndex {
     const index = indexes.find((one) => one.name === name && one.id === (id ?? one.id));

@@ -22,11 +22,18 @@ import {
   type TransactionListOptions,
 } from '../../kv/transaction.js';
 import { type Change, checkChange, commitUpdate } from '../../kv/update.js';
-import { type Changes, type KvWatchOptions, watch } from '../../kv/watch.js';
+import { type Changes, type KeyList, type KvWatchOptions, watch } from '../../kv/watch.js';
 import { CollectionCatalog } from './catalog.js';
 import { clearDocuments } from './clear.js';
 import { type DocumentWrite, encodeDocument, runInTurn, updateDocument, writeDocument } from './document_writes.js';
-import { type DocumentId, toDocumentKey, toDocumentKeys, toWatchedKeys, type WatchedDocuments } from './ids.js';
+import {
+  type DocumentId,
+  type EntryKey,
+  toDocumentKey,
+  toDocumentKeys,
+  toWatchedKeys,
+  type WatchedDocuments,
+} from './ids.js';
 import { CollectionIndex } from './index_reader.js';
 import { CollectionLayout, layoutSuffix, readField, type StoredIndex } from './layout.js';
 import { getDocument, getDocuments } from './lookups.js';
@@ -84,6 +91,8 @@ export class Collection<T, Id extends KeyPart = KeyPart, Indexes extends AnyInde
   }
 
   /** Reads a document. The key of its entry is `[id]`. */
+  get(id: DocumentId<Id>, options?: ReadOptions): Promise<MaybeEntry<T>>;
+  get<Given extends Key>(key: EntryKey<Given>, options?: ReadOptions): Promise<MaybeEntry<T>>;
   async get(id: DocumentId<Id>, options?: ReadOptions): Promise<MaybeEntry<T>> {
     const { client } = this.#scope;
     return getDocument(this.#catalog, toDocumentKey(id), (keys) =>
@@ -92,6 +101,8 @@ export class Collection<T, Id extends KeyPart = KeyPart, Indexes extends AnyInde
   }
 
   /** Reads several documents, and returns them in the order of `ids`. See Kv.getMany(). */
+  getMany(ids: readonly DocumentId<Id>[], options?: ReadOptions): Promise<MaybeEntry<T>[]>;
+  getMany<Given extends Key>(keys: readonly EntryKey<Given>[], options?: ReadOptions): Promise<MaybeEntry<T>[]>;
   async getMany(ids: readonly DocumentId<Id>[], options?: ReadOptions): Promise<MaybeEntry<T>[]> {
     return getDocuments(this.#catalog, toDocumentKeys(ids), (keys) => this.#scope.client.getEntries(keys, options));
   }
@@ -128,6 +139,12 @@ export class Collection<T, Id extends KeyPart = KeyPart, Indexes extends AnyInde
   }
 
   /** Like Kv.update(). The new document must have the same key. */
+  update(id: DocumentId<Id>, change: Change<T, In>, options?: OperationOptions & CounterExpiry): Promise<MaybeEntry<T>>;
+  update<Given extends Key>(
+    key: EntryKey<Given>,
+    change: Change<T, In>,
+    options?: OperationOptions & CounterExpiry,
+  ): Promise<MaybeEntry<T>>;
   async update(
     id: DocumentId<Id>,
     change: Change<T, In>,
@@ -141,12 +158,16 @@ export class Collection<T, Id extends KeyPart = KeyPart, Indexes extends AnyInde
   }
 
   /** Resolves with false if the document did not exist. */
+  delete(id: DocumentId<Id>, options?: OperationOptions): Promise<boolean>;
+  delete<Given extends Key>(key: EntryKey<Given>, options?: OperationOptions): Promise<boolean>;
   async delete(id: DocumentId<Id>, options: OperationOptions = noOptions): Promise<boolean> {
     checkOptionNames(options, writeOptionNames);
     return (await this.#write({ key: toDocumentKey(id), row: null }, options)).value;
   }
 
   /** Like Kv.touch(). The index entries follow the new expiry. */
+  touch(id: DocumentId<Id>, expireIn: number | null, options?: OperationOptions): Promise<boolean>;
+  touch<Given extends Key>(key: EntryKey<Given>, expireIn: number | null, options?: OperationOptions): Promise<boolean>;
   async touch(id: DocumentId<Id>, expireIn: number | null, options: OperationOptions = noOptions): Promise<boolean> {
     checkOptionNames(options, writeOptionNames);
     const key = toDocumentKey(id);
@@ -192,7 +213,10 @@ export class Collection<T, Id extends KeyPart = KeyPart, Indexes extends AnyInde
   }
 
   /** Watches a document, a list of documents (`{ keys }`) or a range, by default all. See Kv.watch(). */
-  watch(what: WatchedDocuments<Id> = {}, options?: KvWatchOptions): Changes<T> {
+  watch(what?: WatchedDocuments<Id>, options?: KvWatchOptions): Changes<T>;
+  watch(what: KeyList, options?: KvWatchOptions): Changes<T>;
+  watch<Given extends Key>(what: EntryKey<Given>, options?: KvWatchOptions): Changes<T>;
+  watch(what: WatchedDocuments<KeyPart> = {}, options?: KvWatchOptions): Changes<T> {
     return watch(this.#scope, toWatchedKeys(this.#catalog, what), options);
   }
 
@@ -271,10 +295,14 @@ export class CollectionTransaction<
     this.#view = view;
   }
 
+  get(id: DocumentId<Id>): Promise<MaybeEntry<T>>;
+  get<Given extends Key>(key: EntryKey<Given>): Promise<MaybeEntry<T>>;
   async get(id: DocumentId<Id>): Promise<MaybeEntry<T>> {
     return getDocument(this.#catalog, toDocumentKey(id), (keys) => readInOrder(this.#view.state, keys));
   }
 
+  getMany(ids: readonly DocumentId<Id>[]): Promise<MaybeEntry<T>[]>;
+  getMany<Given extends Key>(keys: readonly EntryKey<Given>[]): Promise<MaybeEntry<T>[]>;
   async getMany(ids: readonly DocumentId<Id>[]): Promise<MaybeEntry<T>[]> {
     return getDocuments(this.#catalog, toDocumentKeys(ids), (keys) => readInOrder(this.#view.state, keys));
   }
@@ -284,15 +312,21 @@ export class CollectionTransaction<
   }
 
   /** Resolves with the value that get() would now return. */
+  update(id: DocumentId<Id>, change: Change<T, In>, expiry?: CounterExpiry): Promise<T | null>;
+  update<Given extends Key>(key: EntryKey<Given>, change: Change<T, In>, expiry?: CounterExpiry): Promise<T | null>;
   async update(id: DocumentId<Id>, change: Change<T, In>, expiry: CounterExpiry = noOptions): Promise<T | null> {
     return (await updateDocument<T>(this.#catalog, this.#writable, { key: toDocumentKey(id), change }, expiry)).value;
   }
 
+  delete(id: DocumentId<Id>): Promise<boolean>;
+  delete<Given extends Key>(key: EntryKey<Given>): Promise<boolean>;
   async delete(id: DocumentId<Id>): Promise<boolean> {
     return this.#write({ key: toDocumentKey(id), row: null }, noOptions);
   }
 
   /** Resolves with false if the document does not exist. */
+  touch(id: DocumentId<Id>, expireIn: number | null): Promise<boolean>;
+  touch<Given extends Key>(key: EntryKey<Given>, expireIn: number | null): Promise<boolean>;
   async touch(id: DocumentId<Id>, expireIn: number | null): Promise<boolean> {
     return touchInTurn(this.#catalog, this.#writable, toDocumentKey(id), expireIn);
   }

@@ -26,6 +26,7 @@ import {
   readField,
   type StoredIndex,
   toEntryTtlMs,
+  touchMarker,
 } from './layout.js';
 import { findDocuments, listCandidateKeys } from './lookups.js';
 
@@ -150,9 +151,22 @@ async function replaceDocument(
   const definition = await catalog.resolve(stored, raw);
   const changes: EntryChange[] = [];
   for (const index of definition.indexes) changes.push(await planEntry(layout, raw, index, write, old));
-  bufferWrite(state, toAtomicWrite(layout, { ...write, old, changes }, expiry));
+  const current = expiry.keepExpiry === true ? await confirmExpiry(layout, raw, write.key, old) : old;
+  bufferWrite(state, toAtomicWrite(layout, { ...write, old: current, changes }, expiry));
   if (stored === null && write.row !== null) catalog.write(raw, definition);
   return old !== null;
+}
+
+/** Returns the document with an expiry that no touch() can extend without making this transaction conflict. */
+async function confirmExpiry(
+  layout: CollectionLayout,
+  raw: RawTransaction,
+  key: Key,
+  row: DecodedRow | null,
+): Promise<DecodedRow | null> {
+  if (row === null || row.expiresAtMs === 0) return row;
+  if ((await raw.getEntry(layout.keys.encode(touchMarker(key)))) === null) return row;
+  return (await raw.getEntry(layout.documents.keys.encode(key), { validate: false })) ?? row;
 }
 
 async function planEntry(

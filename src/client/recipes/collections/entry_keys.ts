@@ -3,6 +3,7 @@ import type { RawTransaction } from '../../core/transactions/raw_transaction.js'
 import { nullOn } from '../../errors.js';
 import { codecs } from '../../kv/codecs.js';
 import { type Key, toParts } from '../../kv/key_codec.js';
+import { findSortableKey } from './far_dates.js';
 import { type CollectionLayout, decodeReference, encodeReference, readField, type StoredIndex } from './layout.js';
 
 /*
@@ -16,6 +17,8 @@ export interface EntryKeys {
   readonly read: Buffer | null;
   /** The entry of the stored values. It is the same object as `read` unless the two differ. */
   readonly stored: Buffer | null;
+  /** The sortable forms of both, if one has a date that needs it (far_dates.ts). */
+  readonly sortable?: EntryKeys;
 }
 
 /** Marks a derived entry, which a program with another schema cannot verify. Other entries have the tag 0. */
@@ -45,10 +48,16 @@ export function encodeEntryKeys(
   const read = isSame ? undefined : tryToEncode(layout, index, key, Object.fromEntries(values));
   if (read === undefined) {
     const stored = layout.encodeEntryKey(index, key, forms.stored);
-    return { read: stored, stored };
+    return withSortable(layout, key, { read: stored, stored });
   }
   const stored = tryToEncode(layout, index, key, forms.stored) ?? null;
-  return { read, stored: read !== null && stored?.equals(read) === true ? read : stored };
+  return withSortable(layout, key, { read, stored: read !== null && stored?.equals(read) === true ? read : stored });
+}
+
+function withSortable({ keys }: CollectionLayout, key: Key, plain: EntryKeys): EntryKeys {
+  const read = findSortableKey(keys, plain.read, key);
+  const stored = plain.stored === plain.read ? read : findSortableKey(keys, plain.stored, key);
+  return read === null && stored === null ? plain : { ...plain, sortable: { read, stored } };
 }
 
 /** Like encodeEntryKeys(), for a row that may have bypassed the indexes. @throws SkerryError UNREADABLE */
@@ -65,8 +74,9 @@ export function findEntryKeys(
   }
 }
 
-export function listEntryKeys({ read, stored }: EntryKeys): Buffer[] {
-  return (read === stored ? [read] : [read, stored]).filter((one) => one !== null);
+export function listEntryKeys({ read, stored, sortable }: EntryKeys): Buffer[] {
+  const plain = (read === stored ? [read] : [read, stored]).filter((one) => one !== null);
+  return sortable === undefined ? plain : [...plain, ...listEntryKeys(sortable)];
 }
 
 export function hasEntryKey(keys: EntryKeys, entryKey: Buffer): boolean {
@@ -78,8 +88,8 @@ export function isEntryOf(keys: EntryKeys, entryKey: Buffer, { tag }: DecodedRow
   return hasEntryKey(keys, entryKey) || (tag === derivedEntryTag && keys !== noEntries && keys.read === keys.stored);
 }
 
-export function toEntryTag({ stored }: EntryKeys, entryKey: Buffer): number {
-  return entryKey === stored ? codecs.bytes.tag : derivedEntryTag;
+export function toEntryTag({ stored, sortable }: EntryKeys, entryKey: Buffer): number {
+  return entryKey === stored || entryKey === sortable?.stored ? codecs.bytes.tag : derivedEntryTag;
 }
 
 /**

@@ -10,6 +10,12 @@ import { normalizeValue } from './lookups.js';
 /** The id of a document, or the `key` of its entry, which is `[id]`. */
 export type DocumentId<Id extends KeyPart> = Id | readonly KeyPart[];
 
+/**
+ * Accepts the declared type of `entry.key`, but none of its members alone, so that a string is still rejected where
+ * an id is a number. It needs an overload of its own, because the compiler would infer each member from a union.
+ */
+export type EntryKey<Given> = Key extends Given ? Given : never;
+
 /** The documents to watch: one, a list, or a range whose bounds have the form `[id]`. */
 export type WatchedDocuments<Id extends KeyPart> =
   DocumentId<Id> | { readonly keys: readonly DocumentId<Id>[] } | KeyRange;

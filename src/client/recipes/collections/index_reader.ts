@@ -12,10 +12,11 @@ import type { RawTransaction } from '../../core/transactions/raw_transaction.js'
 import { hasErrorCode, invalidArgument, type SkerryError } from '../../errors.js';
 import { type Access, type CallOrder, toPrefixSpan } from '../../kv/call_order.js';
 import { decodeMaybeEntry, type MaybeEntry, noEntry } from '../../kv/entry.js';
-import { isInRange, type KeyPart } from '../../kv/key_codec.js';
+import { type EncodedRange, isInRange, type KeyPart } from '../../kv/key_codec.js';
 import { List, type ListOptions, type ReferencedRow } from '../../kv/list.js';
 import { type CollectionCatalog, stateError } from './catalog.js';
 import { findEntryKeys } from './entry_keys.js';
+import { isFarDate, toSortable } from './far_dates.js';
 import { decodeReference, type StoredIndex, toKeyPart } from './layout.js';
 import { normalizeValue } from './lookups.js';
 import { rethrowWithoutCallback } from './timeouts.js';
@@ -62,7 +63,7 @@ export class CollectionIndex<T, Values extends readonly unknown[] = readonly Ind
     }
     const key = layout.encodeValues(index, this.#normalize(index, parts));
     const [entry = null] = await this.#read([key], options);
-    const rows = await this.#fetch(index, entry === null ? [] : [{ ...entry, key }], options);
+    const rows = await this.#fetch(index, entry === null ? [] : [{ ...entry, key }], null, options);
     if (rows === null) return this.#get(parts, options);
     const [row] = rows;
     if (row !== undefined) return decodeMaybeEntry(layout.documents, layout.documents.keys.decode(row.key), row);
@@ -107,11 +108,14 @@ export class CollectionIndex<T, Values extends readonly unknown[] = readonly Ind
       // A bound is a position, and need not be a value that a document could have.
       return [index.id, ...(bound === 'prefix' ? this.#normalize(index, values) : values)];
     });
-    const bounds = keys.encodeRange({ prefix, start, end, fullScan: range.fullScan ?? false });
+    // A prefix selects exact values, for which the entries of every release serve.
+    const isExact = prefix.some(isFarDate);
+    const [from, to] = [start, end].map((bound) => (isExact ? bound : bound?.map(toSortable)));
+    const bounds = keys.encodeRange({ prefix, start: from, end: to, fullScan: range.fullScan ?? false });
     const request = { ...options, ...bounds, after, reverse, pageSize: fetchedDocumentsMax };
     let hasPosition = after !== undefined;
     for await (const entries of toBatches((this.#transaction ?? documents.client).scan(request), limit)) {
-      const rows = await this.#fetch(index, entries, options);
+      const rows = await this.#fetch(index, entries, isExact ? null : bounds, options);
       if (rows === null) {
         if (!hasPosition) return yield* this.#scan(range, scan);
         throw this.#restartError('was dropped and built again');
@@ -155,10 +159,14 @@ export class CollectionIndex<T, Values extends readonly unknown[] = readonly Ind
     throw stateError('INDEX_BUILDING', message, index.name);
   }
 
-  /** Returns the matching documents, or null if the index has been dropped and built again. */
+  /**
+   * Returns the matching documents, or null if the index has been dropped and built again. `sortedRange` is the range
+   * of a list that uses the sortable entries of far dates.
+   */
   async #fetch(
     index: StoredIndex,
     entries: readonly KeyEntry[],
+    sortedRange: EncodedRange | null,
     options: ReadOptions,
   ): Promise<ReferencedRow[] | null> {
     const catalog = this.#catalog;
@@ -168,22 +176,42 @@ export class CollectionIndex<T, Values extends readonly unknown[] = readonly Ind
     }));
     const [definition = null, ...rows] = await this.#read([catalog.key, ...targets.map(({ key }) => key)], options);
     if ((await this.#findReady(definition, options)).id !== index.id) return null;
-    return targets.flatMap(({ entry, key }, at) => {
+    const found = targets.flatMap(({ entry, key }, at) => {
       const row = rows[at] ?? null;
-      return row !== null && this.#mayMatch(index, entry, row) ? [{ ...row, key, position: entry.key }] : [];
+      const match = row && this.#match(index, entry, row, sortedRange);
+      return row === null || match === null ? [] : [{ ...match, row: { ...row, key, position: entry.key } }];
     });
+    const replaced = found.flatMap(({ replacement }) => replacement ?? []);
+    const replacements = replaced.length === 0 ? [] : await this.#read(replaced, options);
+    const isListed = (replacement: Buffer | null): boolean =>
+      replacement === null || replacements[replaced.indexOf(replacement)] === null;
+    return found.filter(({ replacement }) => isListed(replacement)).map(({ row }) => row);
   }
 
   #normalize({ on }: StoredIndex, values: readonly KeyPart[]): KeyPart[] {
     return values.map((value, at) => normalizeValue(this.#catalog.layout, on[at], value));
   }
 
-  #mayMatch(index: StoredIndex, entry: KeyEntry, row: DecodedRow): boolean {
+  /**
+   * Returns null if the entry is not that of the document. If `replacement` exists, the document is listed there
+   * instead. Release 0.6.0 does not write that entry, and its documents must not be lost.
+   */
+  #match(
+    index: StoredIndex,
+    entry: KeyEntry,
+    row: DecodedRow,
+    sortedRange: EncodedRange | null,
+  ): { readonly replacement: Buffer | null } | null {
     try {
-      return findEntryKeys(this.#catalog.layout, index, decodeReference(entry), row).read?.equals(entry.key) === true;
+      const { read, sortable } = findEntryKeys(this.#catalog.layout, index, decodeReference(entry), row);
+      const replacement = sortable?.read ?? null;
+      const isPlain = read?.equals(entry.key) === true;
+      if (sortedRange === null || replacement === null) return isPlain ? { replacement: null } : null;
+      if (replacement.equals(entry.key)) return { replacement: null };
+      return isPlain && isInRange(replacement, sortedRange) ? { replacement } : null;
     } catch (error) {
       // The caller gets this error when the row is decoded again, and can then skip it.
-      if (hasErrorCode(error, 'UNREADABLE')) return true;
+      if (hasErrorCode(error, 'UNREADABLE')) return { replacement: null };
       throw error;
     }
   }
