@@ -97,8 +97,8 @@ export const jobs = {
     subject: 'The clients and servers of the older releases',
     files: below(
       'compat',
-      `ancestries bounded_staleness client_histories cluster_version consumers mirror older_clients
-       older_upgrades rejections settled_layout wire_version1`,
+      `ancestries bounded_staleness client_histories cluster_version collections consumers mirror
+       older_clients older_upgrades rejections settled_layout wire_version1`,
     ),
     covers: formats,
   },
@@ -189,7 +189,8 @@ export const jobs = {
     command: `SEED=$S HISTORY_STEPS=7 ${test} storage/rocksdb_metamorphic. raft/random_group. \
       consensus/host/chaos. consensus/log/ancestry/histories. consensus/log/model. cluster/network_partitions. \
       redis/extremes. redis/random_pipelines. redis/rank_index. sim/recovery/disasters. mirror/random_commands. && \
-      SEED=$S SEED_COUNT=30 ${test} placement/fickle_operator. ancestry/long_histories.`,
+      SEED=$S SEED_COUNT=30 ${test} placement/fickle_operator. ancestry/long_histories. && \
+      SEED=$S SEED_COUNT=10 ${test} collections/model.`,
   },
   'admin-limits': {
     subject: 'Every field of every admin request, and the catalog, at and beyond their limits',

@@ -18,6 +18,7 @@ export interface SimMutant {
     | 'merge'
     | 'watches'
     | 'transactions'
+    | 'collections'
     | 'history'
     | 'expiry'
     | 'locks'

@@ -1,4 +1,5 @@
 import { ageingMutants } from './ageing_mutants.js';
+import { collectionMutants } from './collection_mutants.js';
 import { commitMutants } from './commit_mutants.js';
 import { lifecycleMutants } from './lifecycle_mutants.js';
 import type { SimMutant } from './mutant.js';
@@ -552,6 +553,7 @@ export const simMutants: readonly SimMutant[] = [
     foundBy: { focus: 'history', steps: 120, attempts: 100 },
   },
   ...ageingMutants,
+  ...collectionMutants,
   ...commitMutants,
   ...placementMutants,
   ...lifecycleMutants,

@@ -1,0 +1,97 @@
+import type { SimMutant } from './mutant.js';
+
+const collections = 'src/client/recipes/collections';
+/** Each seed draws other schemas, and some faults need a feature that a quarter of them lack. */
+const byModel = { area: 'collections', foundBy: { test: 'client/collections/model.long', seeds: 10 } } as const;
+
+/** The ways in which collections and typed views have differed from a Map. */
+export const collectionMutants: readonly SimMutant[] = [
+  {
+    ...byModel,
+    name: 'view-update-returns-unparsed-value',
+    file: 'src/client/kv/update.js',
+    find: 'next && scope.values.decode(next, true)',
+    replace: 'next && scope.values.withoutSchema.decode(next, true)',
+    about: 'update() of a typed view returns another value than the next get()',
+  },
+  {
+    ...byModel,
+    name: 'document-update-returns-unparsed-value',
+    file: `${collections}/document_writes.js`,
+    find: 'next && documents.values.decode(next, true)',
+    replace: 'next && documents.values.withoutSchema.decode(next, true)',
+    about: 'update() of a collection returns another value than the next get()',
+  },
+  {
+    ...byModel,
+    name: 'update-erases-unknown-fields',
+    file: 'src/client/kv/value_codec.js',
+    find: 'findChange(this.withoutSchema.decode(stored, true),',
+    replace: 'findChange(this.withoutSchema.decode(this.encode(this.withoutSchema.decode(stored, true)), true),',
+    about: 'an update by an older schema erases the fields of a newer one',
+  },
+  {
+    ...byModel,
+    name: 'update-takes-output-as-input',
+    file: 'src/client/kv/value_codec.js',
+    find: 'positions === null || value === undefined',
+    replace: 'true',
+    about: 'update() applies the schema again to the fields that its callback has not changed',
+  },
+  {
+    ...byModel,
+    name: 'index-ignores-schema',
+    file: `${collections}/entry_keys.js`,
+    find: 'values.schema === null ? stored : values.decode(row)',
+    replace: 'stored',
+    about: 'an index misses the documents whose value is a default or the result of a transform',
+  },
+  {
+    ...byModel,
+    name: 'parallel-updates-overlap',
+    file: 'src/client/kv/call_order.js',
+    find: 'function conflicts(one, other) {',
+    replace: 'function conflicts(one, other) { if (one.hasCallback && other.hasCallback) return false;',
+    about: 'two updates in a transaction read the same old document, and one of them is lost',
+  },
+  {
+    ...byModel,
+    name: 'checked-key-stays-relative',
+    file: 'src/client/kv/checked_keys.js',
+    find: 'targets.set(key, full);',
+    replace: ';',
+    about: 'a checked write with the key of an entry from a view goes to another key',
+  },
+  {
+    ...byModel,
+    name: 'nested-keys-are-documents',
+    file: `${collections}/layout.js`,
+    find: 'parent.keys.at([name]).flat',
+    replace: 'parent.keys.at([name])',
+    about: 'a collection lists and counts the keys of a nested collection',
+  },
+  {
+    ...byModel,
+    name: 'touch-leaves-index-entries',
+    file: `${collections}/touch.js`,
+    find: 'of wanted.entries()',
+    replace: 'of []',
+    about: 'the index entries of a touched document keep their old expiry',
+  },
+  {
+    ...byModel,
+    name: 'restored-document-stays-unindexed',
+    file: `${collections}/maintenance.js`,
+    find: "await pass(index, 'missing', layout.documents.keys);",
+    replace: '',
+    about: 'verify() does not index a document that a restore has brought back',
+  },
+  {
+    ...byModel,
+    name: 'cleared-collection-stays-deleted',
+    file: `${collections}/catalog.js`,
+    find: 'if (done === true)',
+    replace: 'if (false)',
+    about: 'an open collection fails after its test cluster was cleared',
+  },
+];
