@@ -1,5 +1,6 @@
 import { drainMicrotasks } from '../../base/real_time.js';
 import { findCallerFrames, nameFrame } from '../core/caller_frames.js';
+import { overlaps, type Span, SpanSet } from './key_spans.js';
 
 /*
  * Makes the calls of one attempt of a transaction take effect whole and in call order, even if they are not
@@ -11,11 +12,7 @@ import { findCallerFrames, nameFrame } from '../core/caller_frames.js';
  * them could wait for each other.
  */
 
-/** The keys from `start` up to but excluding `end`, as latin1 strings. */
-export interface Span {
-  readonly start: string;
-  readonly end: string;
-}
+export { toKeySpan, toPrefixSpan } from './key_spans.js';
 
 export interface Access {
   readonly reads?: readonly Span[];
@@ -32,31 +29,23 @@ interface Call extends Access {
   readonly parent: Call | undefined;
   readonly finished: Promise<void>;
   hasStarted: boolean;
-}
-
-/** It sorts after every latin1 character. */
-const afterAllBytes = '\u0100';
-
-export function toKeySpan(key: Buffer): Span {
-  const start = key.toString('latin1');
-  return { start, end: `${start}\0` };
-}
-
-export function toPrefixSpan(prefix: Buffer): Span {
-  const start = prefix.toString('latin1');
-  return { start, end: start + afterAllBytes };
+  /** Its neighbors among the pending calls. A transaction can have too many of them for an array. */
+  earlier: Call | undefined;
+  later: Call | undefined;
 }
 
 export class CallOrder {
-  /** The unfinished calls, in the order in which they take effect. */
-  readonly #pending: Call[] = [];
+  /** The last of the pending calls, which are linked in the order in which they take effect. */
+  #last: Call | undefined;
+  /** The keys of all calls since the last moment without a pending one, or null at such a moment. */
+  #used: { readonly reads: SpanSet; readonly writes: SpanSet } | null = null;
   /** The calls whose callbacks are running, by the name of their stack frame. The innermost is the last. */
   readonly #callbacks = new Map<string, Call>();
   /** The first error of a write whose caller had already returned. */
   #failure: { readonly error: unknown } | null = null;
 
   get isIdle(): boolean {
-    return this.#pending.length === 0 && this.#failure === null;
+    return this.#last === undefined && this.#failure === null;
   }
 
   /** Runs a call of several steps in its turn. It starts synchronously if nothing is in its way. */
@@ -73,19 +62,20 @@ export class CallOrder {
 
   /** Runs a read that looks at the buffered writes only when it starts, and so need not keep others waiting. */
   read<T>(listSpans: () => readonly Span[], read: () => Promise<T>): Promise<T> {
-    if (this.#pending.length === 0) return read();
-    const access = { reads: listSpans() };
-    return this.#hasConflict(access) ? this.run(access, read) : read();
+    if (this.#used === null) return read();
+    const reads = listSpans();
+    return this.#used.writes.overlaps(reads) ? this.run({ reads }, read) : read();
   }
 
   /** Buffers a write now or in its turn. If it fails after this method has returned, finish() throws. */
   write(listSpans: () => readonly Span[], write: () => void): void {
-    const access = this.#pending.length === 0 ? null : { writes: listSpans() };
-    if (access === null || !this.#hasConflict(access)) {
+    const used = this.#used;
+    const writes = used === null ? [] : listSpans();
+    if (used === null || !(used.writes.overlaps(writes) || used.reads.overlaps(writes))) {
       write();
       return;
     }
-    void this.run(access, () => {
+    void this.run({ writes }, () => {
       try {
         write();
       } catch (error) {
@@ -109,26 +99,34 @@ export class CallOrder {
 
   /** Resolves with false if a call is unfinished, although the callback of the transaction has returned. */
   async finish(): Promise<boolean> {
-    if (this.#pending.length > 0) await drainMicrotasks();
+    if (this.#last !== undefined) await drainMicrotasks();
     if (this.#failure !== null) throw this.#failure.error;
-    return this.#pending.length === 0;
-  }
-
-  #hasConflict(access: Access): boolean {
-    return this.#pending.findLast((other) => conflicts(access, other)) !== undefined;
+    return this.#last === undefined;
   }
 
   #enter(access: Access): { readonly call: Call; readonly finish: () => void } {
     let resolve: () => void;
     const finished = new Promise<void>((done) => (resolve = done));
-    const call: Call = { ...access, parent: this.#findParent(access), finished, hasStarted: false };
-    if (call.parent === undefined) this.#pending.push(call);
-    else this.#pending.splice(this.#pending.indexOf(call.parent), 0, call);
+    const parent = this.#findParent(access);
+    const earlier = parent === undefined ? this.#last : parent.earlier;
+    const call: Call = { ...access, parent, finished, hasStarted: false, earlier, later: parent };
+    this.#link(earlier, call);
+    this.#link(call, parent);
+    this.#used ??= { reads: new SpanSet(), writes: new SpanSet() };
+    this.#used.reads.add(access.reads);
+    this.#used.writes.add(access.writes);
     const finish = (): void => {
-      this.#pending.splice(this.#pending.indexOf(call), 1);
+      this.#link(call.earlier, call.later);
+      if (this.#last === undefined) this.#used = null;
       resolve();
     };
     return { call, finish };
+  }
+
+  #link(earlier: Call | undefined, later: Call | undefined): void {
+    if (earlier !== undefined) earlier.later = later;
+    if (later === undefined) this.#last = earlier;
+    else later.earlier = earlier;
   }
 
   #findParent({ writes: [target] = [] }: Access): Call | undefined {
@@ -146,16 +144,15 @@ export class CallOrder {
   }
 
   #findBlocker(call: Call): Call | undefined {
-    const at = this.#pending.indexOf(call);
-    for (let before = at - 1; before >= 0; before--) {
-      const other = this.#pending[before];
-      if (other !== undefined && conflicts(call, other)) return other;
+    for (let other = call.earlier; other !== undefined; other = other.earlier) {
+      if (conflicts(call, other)) return other;
     }
     if (call.parent === undefined) return undefined;
     // The call was inserted before calls that may be running already.
-    return this.#pending.find(
-      (other, index) => index > at && other.hasStarted && !isWithin(call, other) && conflicts(call, other),
-    );
+    for (let other = call.later; other !== undefined; other = other.later) {
+      if (other.hasStarted && !isWithin(call, other) && conflicts(call, other)) return other;
+    }
+    return undefined;
   }
 
   async #waitForTurn(call: Call): Promise<void> {
@@ -193,8 +190,4 @@ function conflicts(one: Access, other: Access): boolean {
     overlaps(one.writes, other.reads) ||
     overlaps(one.reads, other.writes)
   );
-}
-
-function overlaps(some: readonly Span[] = [], others: readonly Span[] = []): boolean {
-  return some.some(({ start, end }) => others.some((other) => start < other.end && other.start < end));
 }

@@ -350,13 +350,27 @@ export class Kv<V = unknown, In = never> implements AsyncDisposable {
    */
   collection<
     T = unknown extends V ? Record<string, unknown> : V,
+    KeyField extends FieldsOfType<T, KeyPart> = FieldsOfType<T, KeyPart> & 'id',
+    const Indexes extends IndexDefinitions<T> = IndexDefinitions<T>,
+    Input = In,
+  >(
+    name: string,
+    options: CollectionOptions<T, KeyField, Indexes, Input>,
+  ): Promise<Collection<T, FieldValue<T, KeyField, KeyPart> & KeyPart, Indexes, Input>>;
+  /** A call that names T infers nothing else. The overload above then still knows the type of a key called `id`. */
+  collection<
+    T = unknown extends V ? Record<string, unknown> : V,
     KeyField extends FieldsOfType<T, KeyPart> = FieldsOfType<T, KeyPart>,
     const Indexes extends IndexDefinitions<T> = IndexDefinitions<T>,
     Input = In,
   >(
     name: string,
     options: CollectionOptions<T, KeyField, Indexes, Input>,
-  ): Promise<Collection<T, FieldValue<T, KeyField, KeyPart> & KeyPart, Indexes, Input>> {
+  ): Promise<Collection<T, FieldValue<T, KeyField, KeyPart> & KeyPart, Indexes, Input>>;
+  collection(
+    name: string,
+    options: CollectionOptions<unknown, string, IndexDefinitions<Record<string, unknown>>>,
+  ): Promise<unknown> {
     return openCollection(this.#scope, name, options);
   }
 

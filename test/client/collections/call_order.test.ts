@@ -1,6 +1,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import t from 'tap';
 import type { Kv, Transaction } from '../../../src/client/index.js';
+import { transactionKeysMax } from '../../../src/client/limits.js';
 import { assertRejects } from '../../support/assertions.js';
 import { SimWorld } from '../support/sim_world.js';
 
@@ -118,4 +119,21 @@ await world.test(t, 'a transaction fails if it returns before the callback of an
     tx.set(['early', 'vase'], { id: 'vase', left: 0 });
   });
   await assertRejects(t, early, { details: { reason: 'MISSING_AWAIT' } });
+});
+
+await world.test(t, 'a write that exceeds the size of its transaction leaves nothing, or fails it', async (t, kv) => {
+  const stock = await open(kv, 'full');
+  const fill = (tx: Transaction, count: number): void => {
+    for (let id = 0; id < count; id++) tx.delete(['filler', id]);
+  };
+  const refused = kv.transaction(async (tx) => {
+    fill(tx, transactionKeysMax - 1);
+    await assertRejects(t, stock.in(tx).set({ id: 'new', left: 1 }), { details: { reason: 'BATCH_TOO_LARGE' } });
+    t.equal((await stock.in(tx).get('new')).value, null);
+    const earlier = stock.in(tx).delete('absent');
+    for (const id of ['a', 'b']) tx.set(['full', id], { id });
+    await earlier;
+    t.equal((await tx.get(['full', 'b'])).value, null);
+  });
+  await assertRejects(t, refused, { details: { reason: 'BATCH_TOO_LARGE' } });
 });
