@@ -12,8 +12,6 @@ import { overlaps, type Span, SpanSet } from './key_spans.js';
  * them could wait for each other.
  */
 
-export { toKeySpan, toPrefixSpan } from './key_spans.js';
-
 export interface Access {
   readonly reads?: readonly Span[];
   readonly writes?: readonly Span[];

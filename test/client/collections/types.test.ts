@@ -37,11 +37,8 @@ await world.test(t, 'every write takes the input type of its schema', async (t, 
   // @ts-expect-error Neither the input nor the output has such a role.
   await assertRejects(t, files.set({ ...input, role: 1 }), schemaError);
   // @ts-expect-error The input needs this field.
-  await assertRejects(
-    t,
-    view.update([7], () => ({ id: 1 })),
-    schemaError,
-  );
+  const incomplete = view.update([7], () => ({ id: 1 }));
+  await assertRejects(t, incomplete, schemaError);
   const sizes = kv.typed(v.object({ unit: v.optional(v.string(), 'kB') }));
   t.strictSame((await sizes.update('size', () => ({}))).value, { unit: 'kB' });
   // @ts-expect-error A unit is a string.

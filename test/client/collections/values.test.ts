@@ -74,7 +74,7 @@ await world.test(t, 'the items of an array keep their stored form wherever they 
     changeAll: (lines) => lines.map((line) => ({ ...line, count: line.count + 1 })),
     modify: (lines) => lines.map((line, at) => (at === 0 ? Object.assign(line, { count: 9 }) : line)),
     // Two items, because one that takes the place of another counts as a change of it.
-    prepend: (lines) => [...['x', 'y'].map((sku) => ({ sku: sku + lines.length, count: 1, cents: 7 })), ...lines],
+    prepend: (lines) => [...['x', 'y'].map((sku) => ({ sku: `${sku}${lines.length}`, count: 1, cents: 7 })), ...lines],
   };
   for (const [firstName, first] of Object.entries(steps)) {
     for (const [secondName, second] of Object.entries(steps)) {

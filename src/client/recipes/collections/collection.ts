@@ -10,9 +10,9 @@ import {
 import type { Committed } from '../../core/transactions/runner.js';
 import { invalidArgument } from '../../errors.js';
 import { checkExpiry, type CounterExpiry, counterExpiryNames, type Expiry, expiryNames } from '../../kv/atomic.js';
-import { toPrefixSpan } from '../../kv/call_order.js';
 import type { MaybeEntry, Revision, Scope } from '../../kv/entry.js';
 import type { Key, KeyPart, KeyRange } from '../../kv/key_codec.js';
+import { toPrefixSpan } from '../../kv/key_spans.js';
 import { countKeys, List, type ListOptions } from '../../kv/list.js';
 import {
   type ReadOnlyTransaction,

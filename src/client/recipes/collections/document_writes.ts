@@ -1,10 +1,11 @@
 import type { DecodedRow } from '../../../net/wire/row_codec.js';
 import type { RawTransaction } from '../../core/transactions/raw_transaction.js';
-import { hasErrorCode, invalidArgument, nullOn, SkerryError } from '../../errors.js';
+import { hasErrorCode, invalidArgument, SkerryError } from '../../errors.js';
 import { Atomic, type CounterExpiry } from '../../kv/atomic.js';
-import { type RunCallback, toKeySpan, toPrefixSpan } from '../../kv/call_order.js';
+import type { RunCallback } from '../../kv/call_order.js';
 import { codecs } from '../../kv/codecs.js';
 import type { Key, KeyCodec, KeyPart } from '../../kv/key_codec.js';
+import { toKeySpan, toPrefixSpan } from '../../kv/key_spans.js';
 import { bufferWrite, type Transaction } from '../../kv/transaction.js';
 import { checkChange, encodeUpdate, type UpdateResult } from '../../kv/update.js';
 import type { StoredValue } from '../../kv/value_codec.js';
@@ -182,7 +183,8 @@ async function planEntry(
     before = findEntryKeys(layout, index, key, old);
   } catch (error) {
     // An unreadable document can still be replaced. Lookups skip any entry that it leaves behind.
-    before = nullOn('UNREADABLE')(error) ?? { read: null, stored: null };
+    if (!hasErrorCode(error, 'UNREADABLE')) throw error;
+    before = { read: null, stored: null };
   }
   const removed: Buffer[] = [];
   for (const entryKey of listEntryKeys(before)) {

@@ -1,6 +1,6 @@
 import type { DecodedRow } from '../../../net/wire/row_codec.js';
 import type { RawTransaction } from '../../core/transactions/raw_transaction.js';
-import { nullOn } from '../../errors.js';
+import { hasErrorCode, nullOn } from '../../errors.js';
 import { codecs } from '../../kv/codecs.js';
 import { type Key, toParts } from '../../kv/key_codec.js';
 import { findSortableKey } from './far_dates.js';
@@ -70,7 +70,8 @@ export function findEntryKeys(
   try {
     return encodeEntryKeys(layout, index, key, row);
   } catch (error) {
-    return nullOn('INVALID_ARGUMENT')(error) ?? noEntries;
+    if (!hasErrorCode(error, 'INVALID_ARGUMENT')) throw error;
+    return noEntries;
   }
 }
 
@@ -137,6 +138,7 @@ function tryToEncode(
   try {
     return layout.encodeEntryKey(index, key, document);
   } catch (error) {
-    return nullOn('INVALID_ARGUMENT')(error) ?? undefined;
+    if (!hasErrorCode(error, 'INVALID_ARGUMENT')) throw error;
+    return undefined;
   }
 }

@@ -10,9 +10,10 @@ import {
 import type { KeyEntry } from '../../core/raw_types.js';
 import type { RawTransaction } from '../../core/transactions/raw_transaction.js';
 import { hasErrorCode, invalidArgument, type SkerryError } from '../../errors.js';
-import { type Access, type CallOrder, toPrefixSpan } from '../../kv/call_order.js';
+import type { Access, CallOrder } from '../../kv/call_order.js';
 import { decodeMaybeEntry, type MaybeEntry, noEntry } from '../../kv/entry.js';
 import { type EncodedRange, isInRange, type KeyPart } from '../../kv/key_codec.js';
+import { toPrefixSpan } from '../../kv/key_spans.js';
 import { List, type ListOptions, type ReferencedRow } from '../../kv/list.js';
 import { type CollectionCatalog, stateError } from './catalog.js';
 import { findEntryKeys } from './entry_keys.js';

@@ -1,6 +1,6 @@
 import type { DecodedRow } from '../../../net/wire/row_codec.js';
 import type { RawTransaction } from '../../core/transactions/raw_transaction.js';
-import { nullOn } from '../../errors.js';
+import { hasErrorCode } from '../../errors.js';
 import { toExpiryOptions } from '../../kv/atomic.js';
 import type { Key } from '../../kv/key_codec.js';
 import type { CollectionCatalog } from './catalog.js';
@@ -59,6 +59,7 @@ function listEntries(
     const keys = findEntryKeys(layout, index, key, row);
     return listEntryKeys(keys).map((entryKey) => ({ entryKey, tag: toEntryTag(keys, entryKey) }));
   } catch (error) {
-    return nullOn('UNREADABLE')(error) ?? [];
+    if (!hasErrorCode(error, 'UNREADABLE')) throw error;
+    return [];
   }
 }
