@@ -55,7 +55,7 @@ await world.test(t, 'watch() delivers only documents', async (t, kv) => {
   const next = async (changes: Changes<unknown>): Promise<unknown> =>
     (await changes.next()).value?.map((change) => [
       change.type,
-      ...(change.type === 'set' ? change.entry : change).key,
+      (change.type === 'set' ? change.entry : change).key[0],
     ]);
   await users.set({ id: 1 });
   await kv.set(['watch', 1, 'post'], 1);
