@@ -15,7 +15,7 @@ const batchBytesTarget = 4 * 1024 * 1024;
 const batchAttemptsMax = 3;
 
 /** `after` is the last key that has been processed, in base64, or is empty at the start. */
-export interface Position {
+export interface PassPosition {
   readonly after: string;
   readonly documents: number;
 }
@@ -26,7 +26,7 @@ export interface Extent {
   readonly last: Buffer | null;
 }
 
-export const start: Position = { after: '', documents: 0 };
+export const start: PassPosition = { after: '', documents: 0 };
 
 export async function retryBatch<T>(transact: () => Promise<Committed<T>>): Promise<T> {
   for (let attempt = 1; ; attempt++) {
@@ -55,8 +55,8 @@ export async function findExtent(
 export async function listBatch(
   transaction: RawTransaction,
   { keys, last }: Extent,
-  from: Position,
-): Promise<{ readonly rows: KeyEntry[]; readonly position: Position } | null> {
+  from: PassPosition,
+): Promise<{ readonly rows: KeyEntry[]; readonly position: PassPosition } | null> {
   const prefix = keys.encodePrefix([]);
   const after = from.after === '' ? undefined : Buffer.from(from.after, 'base64');
   const rows: KeyEntry[] = [];

@@ -1,6 +1,6 @@
 import { noOptions, type OperationOptions } from '../../core/arguments.js';
 import { runTransaction, type Transaction } from '../../kv/transaction.js';
-import { findExtent, listBatch, type Position, retryBatch, start } from './batches.js';
+import { findExtent, listBatch, type PassPosition, retryBatch, start } from './batches.js';
 import type { CollectionCatalog } from './catalog.js';
 import { writeDocument } from './document_writes.js';
 
@@ -11,16 +11,16 @@ import { writeDocument } from './document_writes.js';
 export async function clearDocuments(catalog: CollectionCatalog, options: OperationOptions): Promise<void> {
   const { documents } = catalog.layout;
   const extent = await findExtent(catalog.layout, documents.keys, options);
-  const deleteBatch = async (transaction: Transaction, from: Position): Promise<Position | null> => {
+  const deleteBatch = async (transaction: Transaction, from: PassPosition): Promise<PassPosition | null> => {
     const batch = await listBatch(transaction.state.raw, extent, from);
     if (batch === null) return null;
     const keys = batch.rows.map(({ key }) => documents.keys.decode(key));
     await Promise.all(keys.map((key) => writeDocument(catalog, transaction, { key, row: null }, noOptions)));
     return batch.position;
   };
-  let position: Position | null = start;
+  let position: PassPosition | null = start;
   while (position !== null) {
-    const from: Position = position;
+    const from: PassPosition = position;
     position = await retryBatch(() => runTransaction(documents, (tx) => deleteBatch(tx, from), options));
   }
 }

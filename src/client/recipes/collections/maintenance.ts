@@ -9,7 +9,7 @@ import { hasErrorCode, SkerryError } from '../../errors.js';
 import { toExpiryOptions } from '../../kv/atomic.js';
 import { codecs } from '../../kv/codecs.js';
 import type { Key, KeyCodec } from '../../kv/key_codec.js';
-import { type Extent, findExtent, listBatch, type Position, retryBatch, start } from './batches.js';
+import { type Extent, findExtent, listBatch, type PassPosition, retryBatch, start } from './batches.js';
 import type { CollectionCatalog } from './catalog.js';
 import {
   encodeEntryKeys,
@@ -84,7 +84,7 @@ async function buildIndex(
   const violations: IndexViolation[] = [];
   const extent = await findExtent(catalog.layout, catalog.layout.documents.keys, options);
   // The stored position never passes a violation, but this build goes on to name the others.
-  let own: Position | null = null;
+  let own: PassPosition | null = null;
   while (violations.length < violationsMax) {
     const value = await runBatch(
       catalog.layout,
@@ -106,15 +106,15 @@ async function buildBatch(
   transaction: RawTransaction,
   index: StoredIndex,
   extent: Extent,
-  own: Position | null,
-): Promise<(Findings & { readonly position: Position }) | null> {
+  own: PassPosition | null,
+): Promise<(Findings & { readonly position: PassPosition }) | null> {
   const { layout } = catalog;
   const key = catalog.progressKey(index.id);
   const [row = null, stored = null] = await transaction.getEntries([catalog.key, key]);
   const definition = await catalog.resolve(row, transaction);
   if (own !== null && !definition.indexes.some(({ id }) => id === index.id)) return null;
   if (catalog.find(definition, index.name, index.id).state === 'ready') return null;
-  const from = own ?? (stored === null ? start : (codecs.json.decode(stored.value) as Position));
+  const from = own ?? (stored === null ? start : (codecs.json.decode(stored.value) as PassPosition));
   const batch = await listBatch(transaction, extent, from);
   if (batch === null && own === null) {
     const indexes = definition.indexes.map((one): StoredIndex =>
