@@ -41,7 +41,7 @@ import { type Snapshot, type SnapshotOptions, takeSnapshot } from './snapshot.js
 import { ValueCodec, type SchemaWithInput } from './value_codec.js';
 import { watch, type Changes, type KeyList, type KvWatchOptions } from './watch.js';
 import { type ReadOnlyTransaction, runTransaction, type Transaction, type TransactionOptions } from './transaction.js';
-import { type Change, update } from './update.js';
+import { update, type Updater } from './update.js';
 
 /** Options for `connect()`. Only `placement` is required. */
 export interface KvOptions<T> extends ConnectOptions {
@@ -189,7 +189,7 @@ export class Kv<V = unknown, In = never> implements AsyncDisposable {
    */
   async update<T extends V = V>(
     key: Key,
-    change: Change<T, In>,
+    change: Updater<T, In>,
     options: IncrementOptions = noOptions,
   ): Promise<MaybeEntry<T>> {
     const refusal = this.#scope.client.refuseIfOverloaded(options);

@@ -6,7 +6,7 @@ import { codecs } from './codecs.js';
 import { decodeEntry, decodeMaybeEntry, type MaybeEntry, type Scope, withOrigin } from './entry.js';
 import { copyKey, type Key } from './key_codec.js';
 import { runTransaction, type Transaction } from './transaction.js';
-import type { StoredValue } from './value_codec.js';
+import type { EncodedValue } from './value_codec.js';
 
 /** The output of a schema, in which any part can be an input instead. */
 export type Updated<T, In> =
@@ -17,7 +17,7 @@ export type Updated<T, In> =
     };
 
 /** The callback of update(). It gets null if the entry does not exist, and returns null to delete it. */
-export type Change<T, In = never> = (old: T | null) => Updated<T, In> | null | Promise<Updated<T, In> | null>;
+export type Updater<T, In = never> = (old: T | null) => Updated<T, In> | null | Promise<Updated<T, In> | null>;
 
 /** The key that an update has written, and a read of its value. */
 export interface UpdateResult<T> {
@@ -37,7 +37,7 @@ export async function encodeUpdate(
   key: Key,
   stored: DecodedRow | null,
   change: AnyChange,
-): Promise<StoredValue | null> {
+): Promise<EncodedValue | null> {
   const { values } = scope;
   // The callback may modify its argument, which must not share memory with `stored`.
   const old = stored === null ? null : decodeEntry(scope, key, stored, true).value;

@@ -25,7 +25,7 @@ export type SchemaWithInput<T, In> = Schema<T> & {
 type SchemaResult<T> = { readonly value: T; readonly issues?: undefined } | { readonly issues: readonly SchemaIssue[] };
 
 /** A value in its stored form. */
-export interface StoredValue {
+export interface EncodedValue {
   readonly tag: number;
   readonly value: Buffer;
   /** The number of bytes at the start of `value` that are not part of it. */
@@ -34,7 +34,7 @@ export interface StoredValue {
 
 /** What a read would return if one form of a value were stored. */
 type Trial =
-  | { readonly stored: StoredValue; readonly read: unknown; readonly isExact: boolean }
+  | { readonly stored: EncodedValue; readonly read: unknown; readonly isExact: boolean }
   | { readonly stored: null; readonly error: unknown; readonly isExact: false };
 
 const builtIn: ReadonlyMap<number, Codec<unknown>> = new Map(Object.values(codecs).map((codec) => [codec.tag, codec]));
@@ -75,7 +75,7 @@ export class ValueCodec {
   }
 
   /** @throws SkerryError INVALID_ARGUMENT */
-  encode(value: unknown): StoredValue {
+  encode(value: unknown): EncodedValue {
     if (value === null || value === undefined) {
       const message = `${String(value)} cannot be stored: to remove an entry, call delete() or return null from update()`;
       throw invalidArgument('value', 'VALUE_MISSING', message);
@@ -91,7 +91,7 @@ export class ValueCodec {
    * Returns the function that encodes the result of an update's callback. `old` is the read of `stored` that
    * the callback is about to get. The function throws SkerryError INVALID_ARGUMENT.
    */
-  beginUpdate(stored: StoredValue | null, old: unknown): (value: unknown) => StoredValue {
+  beginUpdate(stored: EncodedValue | null, old: unknown): (value: unknown) => EncodedValue {
     if (stored === null) return (value) => this.encode(value);
     const positions = this.#schema === null ? null : recordPositions(old);
     return (value) => {
@@ -111,10 +111,10 @@ export class ValueCodec {
     };
   }
 
-  #encodeChange(change: ValueChange, { before, value }: { before: unknown; value: unknown }): StoredValue {
+  #encodeChange(change: ValueChange, { before, value }: { before: unknown; value: unknown }): EncodedValue {
     if (change.kind === 'replaced') return this.encode(value);
     const input = applyChange(change, value);
-    let whole: StoredValue;
+    let whole: EncodedValue;
     try {
       whole = this.encode(input);
     } catch (error) {
@@ -143,7 +143,7 @@ export class ValueCodec {
    * A read applies the schema again, and should return `output`. This finds a form for which it does, and
    * keeps as much of the output as it can, because indexes and other readers see the stored form.
    */
-  #findReadableForm(input: unknown, output: unknown): StoredValue {
+  #findReadableForm(input: unknown, output: unknown): EncodedValue {
     const whole = this.#try(output, () => output);
     if (whole.isExact) return whole.stored;
     const retyped = whole.stored === null ? this.#try(output, () => undoTransforms(input, output, output)) : whole;
@@ -175,7 +175,7 @@ export class ValueCodec {
     }
   }
 
-  #toStored(value: unknown): StoredValue {
+  #toStored(value: unknown): EncodedValue {
     try {
       const bytes = this.#codec.encode(value);
       // The bytes may be the caller's, or a buffer that the codec reuses.
@@ -192,7 +192,7 @@ export class ValueCodec {
    * keep in memory.
    * @throws SkerryError UNREADABLE
    */
-  decode({ tag, value, valueAt = 0 }: StoredValue, isBorrowed = false): unknown {
+  decode({ tag, value, valueAt = 0 }: EncodedValue, isBorrowed = false): unknown {
     const codec = tag === this.#codec.tag ? this.#codec : builtIn.get(tag);
     const details = { tag };
     if (codec === undefined) {

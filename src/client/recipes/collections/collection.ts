@@ -21,7 +21,7 @@ import {
   Transaction,
   type TransactionListOptions,
 } from '../../kv/transaction.js';
-import { type Change, checkChange, commitUpdate } from '../../kv/update.js';
+import { checkChange, commitUpdate, type Updater } from '../../kv/update.js';
 import { type Changes, type KeyList, type KvWatchOptions, watch } from '../../kv/watch.js';
 import { CollectionCatalog } from './catalog.js';
 import { clearDocuments } from './clear.js';
@@ -139,15 +139,19 @@ export class Collection<T, Id extends KeyPart = KeyPart, Indexes extends AnyInde
   }
 
   /** Like Kv.update(). The new document must have the same key. */
-  update(id: DocumentId<Id>, change: Change<T, In>, options?: OperationOptions & CounterExpiry): Promise<MaybeEntry<T>>;
+  update(
+    id: DocumentId<Id>,
+    change: Updater<T, In>,
+    options?: OperationOptions & CounterExpiry,
+  ): Promise<MaybeEntry<T>>;
   update<Given extends Key>(
     key: EntryKey<Given>,
-    change: Change<T, In>,
+    change: Updater<T, In>,
     options?: OperationOptions & CounterExpiry,
   ): Promise<MaybeEntry<T>>;
   async update(
     id: DocumentId<Id>,
-    change: Change<T, In>,
+    change: Updater<T, In>,
     options: OperationOptions & CounterExpiry = noOptions,
   ): Promise<MaybeEntry<T>> {
     checkOptionNames(options, documentOptionNames);
@@ -312,9 +316,9 @@ export class CollectionTransaction<
   }
 
   /** Resolves with the value that get() would now return. */
-  update(id: DocumentId<Id>, change: Change<T, In>, expiry?: CounterExpiry): Promise<T | null>;
-  update<Given extends Key>(key: EntryKey<Given>, change: Change<T, In>, expiry?: CounterExpiry): Promise<T | null>;
-  async update(id: DocumentId<Id>, change: Change<T, In>, expiry: CounterExpiry = noOptions): Promise<T | null> {
+  update(id: DocumentId<Id>, change: Updater<T, In>, expiry?: CounterExpiry): Promise<T | null>;
+  update<Given extends Key>(key: EntryKey<Given>, change: Updater<T, In>, expiry?: CounterExpiry): Promise<T | null>;
+  async update(id: DocumentId<Id>, change: Updater<T, In>, expiry: CounterExpiry = noOptions): Promise<T | null> {
     return (await updateDocument<T>(this.#catalog, this.#writable, { key: toDocumentKey(id), change }, expiry)).value;
   }
 

@@ -8,7 +8,7 @@ import type { Key, KeyCodec, KeyPart } from '../../kv/key_codec.js';
 import { toKeySpan, toPrefixSpan } from '../../kv/key_spans.js';
 import { bufferWrite, type Transaction } from '../../kv/transaction.js';
 import { checkChange, encodeUpdate, type UpdateResult } from '../../kv/update.js';
-import type { StoredValue } from '../../kv/value_codec.js';
+import type { EncodedValue } from '../../kv/value_codec.js';
 import type { CollectionCatalog } from './catalog.js';
 import {
   encodeEntryKeys,
@@ -54,7 +54,7 @@ export function encodeDocument(catalog: CollectionCatalog, document: unknown): E
   return toDocument(catalog, catalog.layout.documents.values.encode(document));
 }
 
-function toDocument({ layout, keyField }: CollectionCatalog, stored: StoredValue): EncodedDocument {
+function toDocument({ layout, keyField }: CollectionCatalog, stored: EncodedValue): EncodedDocument {
   const { values, keys } = layout.documents;
   const row = { ...stored, revision: 0, expiresAtMs: 0 };
   const key = [readField(values.decode(row), keyField) as KeyPart] as const;
