@@ -27,7 +27,8 @@ export function runSliced<T>(
   return proceed(first);
 }
 
-function runSlice<T>(work: Sliced<T>, workMax: number): IteratorResult<number, T> {
+/** Continues a computation until it ends or has done more than `workMax`. */
+export function runSlice<T>(work: Sliced<T>, workMax: number): IteratorResult<number, T> {
   for (let done = 0; ;) {
     const step = work.next();
     if (step.done === true) return step;

@@ -1,5 +1,6 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { isDeepStrictEqual } from 'node:util';
 import { createFileRegistry, type DescField, type DescMessage, fromBinary, ScalarType } from '@bufbuild/protobuf';
 import { BinaryWriter, WireType } from '@bufbuild/protobuf/wire';
 import { FileDescriptorSetSchema } from '@bufbuild/protobuf/wkt';
@@ -7,12 +8,14 @@ import type { ServiceDefinition } from '@grpc/grpc-js';
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { packageRoot } from '../../../src/base/package_root.js';
+import { Prng } from '../../../src/base/prng.js';
 import { transactionKeysMax } from '../../../src/client/limits.js';
 import { requestWritesMax } from '../../../src/frontends/gateway/limits.js';
 import { GatewayService, WriteAndEnqueueRequest, WriteRequest } from '../../../src/gen/skerry/gateway/v1/gateway.js';
 import { elementSize, gatewayRequestBounds } from '../../../src/net/transport/limits.js';
 import { UndecodableRequest } from '../../../src/net/transport/port/deferred_request.js';
-import { decodeRequest } from '../../../src/net/transport/port/request_decoder.js';
+import { decodeRequest, LargeRequest } from '../../../src/net/transport/port/request_decoder.js';
+import { slicedLayouts } from '../../../src/net/transport/port/sliced_decoder.js';
 import { furtherTest } from '../../support/rounds.js';
 
 const descriptors = readFileSync(join(packageRoot, 'proto/descriptors.binpb'));
@@ -97,3 +100,47 @@ furtherTest(t, 'the largest write of the gateway passes, and is charged one elem
   const elements = 2 * transactionKeysMax + requestWritesMax + 2;
   t.equal(measure(writeAndEnqueue, bytes, gatewayRequestBounds, Infinity), bytes.length + elements * elementSize.bytes);
 });
+
+/** Encodes random fields in any order, with repetitions and with unknown ones. */
+function encodeRandom(prng: Prng, message: DescMessage): Buffer {
+  const parts = Array.from({ length: prng.int(0, 6) }, () => {
+    const field = message.fields[prng.int(0, message.fields.length)];
+    if (field?.message !== undefined) return wrap(field.number, encodeRandom(prng, field.message));
+    if (field === undefined || field.scalar === ScalarType.BYTES || field.scalar === ScalarType.STRING) {
+      return wrap(field?.number ?? 99, Buffer.alloc(prng.int(0, 3), prng.int(97, 122)));
+    }
+    return new BinaryWriter().tag(field.number, WireType.Varint).uint32(prng.int(0, 2)).finish();
+  });
+  return Buffer.concat(parts);
+}
+
+for (const [path, layout] of slicedLayouts) {
+  t.test(`${path} gives the same request or error if it is decoded in slices`, async (t) => {
+    const method = must(
+      Object.values(GatewayService as ServiceDefinition).find((one) => one.path === path),
+      'a method',
+    );
+    const input = must(registry.getMessage(`skerry.gateway.v1.${path.split('/')[2]}Request`), 'its request');
+    const prng = new Prng(1);
+    const different: string[] = [];
+    const compare = (bytes: Buffer, bounds = unbounded): void => {
+      const large = new LargeRequest(layout, bytes, bounds, Infinity);
+      let sliced = large.decodeSlice();
+      while (sliced === null) sliced = large.decodeSlice();
+      const [one, other] = [sliced, decodeRequest(method, bytes, bounds, Infinity)].map((decoded) =>
+        decoded instanceof UndecodableRequest ? decoded.status.code : decoded.request,
+      );
+      if (!isDeepStrictEqual(one, other)) different.push(bytes.toString('hex', 0, 200));
+    };
+    for (let round = 0; round < 500; round++) {
+      const bytes = encodeRandom(prng, input);
+      compare(bytes);
+      compare(bytes.subarray(0, prng.int(0, bytes.length)));
+    }
+    for (const { bytes } of fillEachList(input)) {
+      for (const limit of [{}, { elementsMax: count / 20 }, { bytesMax: count }])
+        compare(bytes, { ...unbounded, ...limit });
+    }
+    t.strictSame(different, []);
+  });
+}

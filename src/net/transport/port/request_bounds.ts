@@ -6,11 +6,16 @@ import {
   type StatusObject,
 } from '@grpc/grpc-js';
 import type { MemoryAccount } from '../../../base/memory_account.js';
+import { realTimers } from '../../../base/real_time.js';
 import { type RequestBounds, smallResponseBytesMax, usualRequestBounds } from '../limits.js';
 import { DeferredRequest, isDeferred, UndecodableRequest } from './deferred_request.js';
 import { toErrorStatus } from './error_status.js';
-import { decodeRequest } from './request_decoder.js';
+import { decodeRequest, LargeRequest } from './request_decoder.js';
+import { slicedLayouts } from './sliced_decoder.js';
 import { limitStreamRequests } from './stream_requests.js';
+
+/** A request of this size has at most about one slice of mutations. */
+const unslicedBytesMax = 64 * 1024;
 
 /**
  * Rejects requests that have too many elements or cannot be decoded. The generated decoders impose no limit
@@ -23,8 +28,13 @@ export function limitRequests(
 ): ServiceDefinition {
   const methods = Object.entries(definition).map(([name, method]) => {
     const methodBounds = bounds ?? usualRequestBounds[method.requestStream ? 'streamed' : 'single'];
+    const layout = slicedLayouts.get(method.path);
     const decodeOrReject = (bytes: Buffer): object => {
-      const decoded = decodeRequest(method, bytes, methodBounds, requests?.requestBytesMax ?? Infinity);
+      const memoryBytesMax = requests?.requestBytesMax ?? Infinity;
+      if (layout !== undefined && bytes.length > unslicedBytesMax) {
+        return new LargeRequest(layout, bytes, methodBounds, memoryBytesMax);
+      }
+      const decoded = decodeRequest(method, bytes, methodBounds, memoryBytesMax);
       if (decoded instanceof UndecodableRequest) return decoded;
       memoryEstimates.set(decoded.request, decoded.memoryBytes);
       return decoded.request;
@@ -100,19 +110,29 @@ export function limitOpenCalls(requests: MemoryAccount, responses: MemoryAccount
       // The listener retains the request, so it is released on cancellation. A client may leave its stream
       // open after the call has finished.
       let handler: typeof listener | null = listener;
+      const charge = (bytes: number): boolean => {
+        own += bytes;
+        requests.add(bytes);
+        const isAdmitted = requests.admit(this, own);
+        if (!isAdmitted) this.sendStatus(busyStatus());
+        return isAdmitted;
+      };
+      // The call is not read meanwhile, so the end of its input cannot overtake the request.
+      const decodeSlice = (large: LargeRequest, chargedBytes: number): void => {
+        if (handler === null) return;
+        const decoded = large.decodeSlice();
+        const { memoryBytes } = large;
+        if (decoded instanceof UndecodableRequest) this.sendStatus(decoded.status);
+        else if (!charge(memoryBytes - chargedBytes)) return;
+        else if (decoded === null) realTimers.immediate(() => decodeSlice(large, memoryBytes));
+        else handler.onReceiveMessage(decoded.request);
+      };
       super.start({
         onReceiveMetadata: (metadata) => handler?.onReceiveMetadata(metadata),
         onReceiveMessage: (request: object) => {
-          if (request instanceof UndecodableRequest) {
-            this.sendStatus(request.status);
-            return;
-          }
-          if (handler === null) return;
-          const bytes = memoryEstimates.get(request) ?? 0;
-          own += bytes;
-          requests.add(bytes);
-          if (requests.admit(this, own)) handler.onReceiveMessage(request);
-          else this.sendStatus(busyStatus());
+          if (request instanceof UndecodableRequest) this.sendStatus(request.status);
+          else if (request instanceof LargeRequest) decodeSlice(request, 0);
+          else if (handler !== null && charge(memoryEstimates.get(request) ?? 0)) handler.onReceiveMessage(request);
         },
         onReceiveHalfClose: () => handler?.onReceiveHalfClose(),
         onCancel: () => {
