@@ -5,6 +5,8 @@ export interface AccountLimits {
   readonly countMax?: number;
   /** The bytes that stay available to this account, however much its siblings hold. Default: 0. */
   readonly reservedBytes?: number;
+  /** Lowers `requestBytesMax`, for the account of a request that also holds memory elsewhere. */
+  readonly requestBytesMax?: number;
 }
 
 /** The share of an account that one request may need. It must also fit beside the usual small ones. */
@@ -34,6 +36,7 @@ export class MemoryAccount {
   bytesMax: number;
   readonly #countMax: number;
   readonly #reservedBytes: number;
+  readonly #requestBytesMax: number;
   #parent: MemoryAccount | null;
   #largeRequest: object | null = null;
 
@@ -41,6 +44,7 @@ export class MemoryAccount {
     this.bytesMax = limits.bytesMax ?? Infinity;
     this.#countMax = limits.countMax ?? Infinity;
     this.#reservedBytes = limits.reservedBytes ?? 0;
+    this.#requestBytesMax = limits.requestBytesMax ?? Infinity;
     this.#parent = parent;
     parent?.add(this.#reservedBytes);
   }
@@ -69,7 +73,18 @@ export class MemoryAccount {
 
   /** The size above which a request must fail permanently, instead of asking admit(). */
   get requestBytesMax(): number {
-    return Math.min(this.#limitRequest(this.bytesMax), this.#parent?.requestBytesMax ?? Infinity);
+    return this.limitRequestBeside(0, this);
+  }
+
+  /** Like `requestBytesMax`, for a request that also holds `heldBytes` in the account `holder`. */
+  limitRequestBeside(heldBytes: number, holder: MemoryAccount): number {
+    const own = Math.min(this.#limitRequest(this.bytesMax), this.#requestBytesMax);
+    const left = holder.#isWithin(this) ? Math.max(0, own - heldBytes) : own;
+    return Math.min(left, this.#parent?.limitRequestBeside(heldBytes, holder) ?? Infinity);
+  }
+
+  #isWithin(account: MemoryAccount): boolean {
+    return this === account || (this.#parent !== null && this.#parent.#isWithin(account));
   }
 
   /**

@@ -384,6 +384,7 @@ export class Connection extends RedisSession {
       isReadOnly: command.access === 'read',
       run: (found) => command.run(found, args, this),
       scriptArgs: command.isScript === true ? args : undefined,
+      argumentBytes: pending.bytes,
       single: isSingle ? { command, args } : undefined,
       settle: (reply) => this.#settle(pending, reply),
     };

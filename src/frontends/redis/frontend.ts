@@ -265,7 +265,7 @@ export abstract class RedisSession implements RedisCaller {
   onKeys(
     keys: readonly Buffer[],
     run: (found: Keys) => Reply | Promise<Reply>,
-    extras: Pick<Task, 'checked' | 'hasRetryHold'> = {},
+    extras: Pick<Task, 'checked' | 'hasRetryHold' | 'argumentBytes' | 'argumentAccount'> = {},
   ): Promise<Reply> {
     return new Promise((settle) => {
       this.frontend.queues.submit({

@@ -73,6 +73,10 @@ export interface Task extends BatchTask, ParkableTask {
   readonly checked?: CheckedWrite<unknown> | undefined;
   /** True if the task skips the queues, whose tasks may be waiting for its connection's retry hold. */
   readonly hasRetryHold?: boolean;
+  /** The memory of its arguments, which a retry would need again. */
+  readonly argumentBytes?: number;
+  /** The account that has those bytes. Default: that of the commands. */
+  readonly argumentAccount?: MemoryAccount;
   /** Called once. */
   readonly settle: (reply: Reply) => void;
 }
@@ -453,7 +457,7 @@ export class SlotQueues {
       (transaction) => {
         // The client may have read the keys before the new tasks arrived.
         if (!isReadOnly && extend?.() === true) transaction.requireValidation();
-        const memory = new MemoryAccount({}, this.#options.memory);
+        const memory = this.#openAccount(tasks);
         return runBatch(transaction, tasks, { ...this.#options, memory }, writesAhead).finally(() => memory.close());
       },
       {
@@ -470,6 +474,14 @@ export class SlotQueues {
     for (const [task, rows] of value.changedRows) this.#sharedRows.record(task, [...rows]);
     for (const tx of value.views) tx.runEffects();
     return value.replies;
+  }
+
+  /** Returns the account for the reads of a batch. A task that has an account for its arguments runs alone. */
+  #openAccount(tasks: readonly Task[]): MemoryAccount {
+    const { memory = null } = this.#options;
+    const bytes = tasks.reduce((sum, { argumentBytes = 0 }) => sum + argumentBytes, 0);
+    const requestBytesMax = memory?.limitRequestBeside(bytes, tasks[0]?.argumentAccount ?? memory) ?? Infinity;
+    return new MemoryAccount({ requestBytesMax }, memory);
   }
 }
 

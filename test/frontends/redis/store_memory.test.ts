@@ -31,3 +31,28 @@ t.test('a read that even an idle store has no memory for gets a permanent error'
   t.equal((await redis.lrange('list', 0, 4)).length, 5, 'what fits is still served');
   t.equal(commands.bytes, 0, 'nothing stays charged');
 });
+
+t.test('arguments and reads that never fit together get a permanent error', async (t) => {
+  const pool = new MemoryAccount({ bytesMax: 1_000_000 });
+  const memory = {
+    incoming: new MemoryAccount({ bytesMax: 1_000_000 }, pool),
+    commands: new MemoryAccount({ bytesMax: 800_000 }, pool),
+  };
+  const redis = (await redisFor(t, { memory })).connect();
+  const value = 'v'.repeat(190_000);
+  for (let count = 0; count < 3; count++) await redis.rpush('list', value);
+  const writeAndRead = (keys: readonly string[]): Promise<unknown> =>
+    keys
+      .reduce((multi, key) => multi.set(key, value), redis.multi())
+      .lrange('list', 0, -1)
+      .exec();
+  const lack = { message: /^ERR the request needs more than .*raise the store's memory_bytes/ };
+  await assertRejects(t, writeAndRead(['a', 'b', 'c']), lack);
+  t.equal(await redis.exists('a'), 0);
+  await assertRejects(t, redis.eval("return redis.call('lpop', 'list', 3)", 0, value, value), lack);
+  pool.add(500_000);
+  await assertRejects(t, writeAndRead(['a']), { message: /^TRYAGAIN the store is short of memory/ });
+  pool.add(-500_000);
+  await writeAndRead(['a']);
+  t.equal(await redis.exists('a'), 1, 'what fits into an idle store is worth a retry');
+});

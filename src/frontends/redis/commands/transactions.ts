@@ -146,7 +146,8 @@ async function commit(
   const hasRetryHold = checked !== undefined && session.hasRetryHold;
   session.heldUntilMs = null;
   const { database } = session;
-  const executed = session.onKeys(all, run, { checked, hasRetryHold });
+  const held = { argumentBytes: transaction.bytes, argumentAccount: session.frontend.memory.incoming };
+  const executed = session.onKeys(all, run, { checked, hasRetryHold, ...held });
   // Blocked clients are served by tasks that follow this one in the queues, unless it has skipped them.
   if (hasRetryHold) await executed;
   for (const { command, args } of transaction.commands) {
