@@ -133,6 +133,21 @@ t.test('flow control stops a caller that sends ahead, and everything arrives lat
   t.equal(account.refusals, 0);
 });
 
+t.test('a stream that has used more than a narrow window gets new credit when its window shrinks', async (t) => {
+  const { account, dial, open } = await serve(t, 32 * MiB);
+  const session = await dial();
+  const [reading, ...unread] = [await open(session), await open(session), await open(session)];
+  // HTTP/2 returns credit only once half of a window is used, so the caller's window becomes negative.
+  send(reading, MiB);
+  await read(reading);
+  reading.server.read();
+  for (const call of unread) for (let at = 0; at < 3; at++) send(call, MiB);
+  await until(() => session.remoteSettings.initialWindowSize === streamRequestLimits.narrowWindowBytes);
+  await settle(session, account);
+  send(reading, 10);
+  t.equal((await readBytes(reading))?.length, 10);
+});
+
 t.test('the caller that holds the most loses streams, although those of another are larger', async (t) => {
   const { account, dial, open } = await serve(t, 2 * MiB);
   const [greedy, modest] = [await dial(), await dial()];
