@@ -1,5 +1,6 @@
 import { encodeKey, type KeySpan } from '../../model/encoded_key.js';
 import { type Runtime, sleep, type TimerHandle, within } from '../../base/runtime.js';
+import { runSliced } from '../../base/slices.js';
 import { errorMessage } from '../../base/thrown.js';
 import type { Keyspace, Label, ShardRoute } from '../../gen/skerry/v1/meta.js';
 import { abortedError, SkerryError } from '../errors.js';
@@ -19,6 +20,7 @@ import type { RouterLimits, RouterPort, RouterStats } from './router/router_port
 import type { CachedShard } from './router/shard_cache.js';
 import type { Responsiveness } from './router/shard_health.js';
 import { divideByCache, divideByFetching, hasAllRoutes, type SpanPart } from './router/span_parts.js';
+import type { SuspendableWrite } from './router/suspendable_write.js';
 import { computeDeadlineMs, type OperationOptions, type WaitLimits } from './arguments.js';
 import { Signals, unlessAborted } from './abort_signals.js';
 import { StorePool, type StoreTraffic } from './connections/store_pool.js';
@@ -305,6 +307,12 @@ export class ClientCore implements RouterPort, TransactionPort {
     operation.call = options.call ?? operation;
     this.#router.submit(operation, this.isStartingRefusableCall);
     this.#armTimer();
+  }
+
+  /** Like submit(), but it takes several turns, in which later writes may overtake this one. */
+  async submitLarge(write: SuspendableWrite, options: SubmitOptions): Promise<void> {
+    await runSliced(this.runtime, write.prepare(this.#router.cache));
+    this.submit(write, options);
   }
 
   hasWriteOlderThan(ageMs: number): boolean {

@@ -1,5 +1,5 @@
 import { must } from '../../base/assert.js';
-import { mapSliced, runSliced, type Sliced } from '../../base/slices.js';
+import { mapSliced, Pacer, runSliced, type Sliced, sliceWorkMax } from '../../base/slices.js';
 import { unboundedError, validateKey } from '../../client/core/arguments.js';
 import { invalidArgument } from '../../client/errors.js';
 import { codecs } from '../../client/kv/codecs.js';
@@ -44,6 +44,8 @@ export async function write(
     return result.applied ? toApplied(reported, result) : toRejection(request, result.failedChecks);
   }
   const outcome = await client.writeUnordered(content, () => call.operationOptions());
+  // The write has just left the queues of all its keys, and its response has a result for each.
+  if (reported.length > sliceWorkMax) await new Pacer(scope.runtime).turn();
   if (outcome.ok) return toApplied(reported, outcome);
   return toRejection(request, await runSliced(scope.runtime, findFailed(checks, outcome.conflicts)));
 }

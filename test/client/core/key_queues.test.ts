@@ -1,9 +1,10 @@
 import fc from 'fast-check';
 import t from 'tap';
 import type { KeyNode, QueuedWrite } from '../../../src/client/core/router/key_queues.js';
-import { KeyQueueEntry, KeyQueues, sharedChecksMax } from '../../../src/client/core/router/key_queues.js';
+import { KeyQueueEntry, KeyQueues, prepareNodes, sharedChecksMax } from '../../../src/client/core/router/key_queues.js';
 import { keyQueueSlots } from '../../../src/client/limits.js';
 import { must } from '../../../src/base/assert.js';
+import { runSlice } from '../../../src/base/slices.js';
 
 class Write implements QueuedWrite {
   readonly key: Buffer;
@@ -112,6 +113,7 @@ t.test('a write runs exactly when no earlier one conflicts with it, and checks d
     keys: fc.array(fc.nat(3), { minLength: 1, maxLength: 3 }),
     changed: fc.nat(2),
     leaves: fc.nat(12),
+    isPrepared: fc.boolean(),
   });
   const property = fc.property(fc.array(step, { minLength: 20, maxLength: 60 }), (steps) => {
     const queues = new KeyQueues<QueuedWrite>();
@@ -119,10 +121,12 @@ t.test('a write runs exactly when no earlier one conflicts with it, and checks d
     const started = new Set<QueuedWrite>();
     const changesKeyOf = (one: (typeof live)[number], other: typeof one): boolean =>
       one.keys.slice(0, one.changed).some((key) => other.keys.includes(key));
-    return steps.every(({ keys, changed, leaves }) => {
+    return steps.every(({ keys, changed, leaves, isPrepared }) => {
       const [key, ...moreKeys] = keys.map((one) => Buffer.of(one));
       const entry = new KeyQueueEntry({ key: must(key, 'a key'), moreKeys });
       entry.checksFrom = changed;
+      const prepared = runSlice(prepareNodes(entry), Infinity);
+      if (isPrepared && prepared.done === true) entry.prepared = prepared.value;
       live.push({ entry, keys, changed });
       if (queues.enter(entry)) started.add(entry);
       for (const left of live.splice(leaves, 1)) queues.leave(left.entry);

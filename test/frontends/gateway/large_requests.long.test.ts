@@ -3,10 +3,12 @@ import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { nodeRuntime } from '../../../src/base/node_runtime.js';
 import { runSliced, sliceWorkMax } from '../../../src/base/slices.js';
+import { KeyQueues, type QueuedWrite } from '../../../src/client/core/router/key_queues.js';
+import { ShardCache } from '../../../src/client/core/router/shard_cache.js';
 import { WatchPart } from '../../../src/client/core/watch/watch_part.js';
 import { watchOpensPerIterationMax } from '../../../src/client/limits.js';
 import { toWriteHeader } from '../../../src/frontends/gateway/idempotency.js';
-import { NewMessage, WriteRequest } from '../../../src/gen/skerry/gateway/v1/gateway.js';
+import { Mutation, NewMessage, WriteRequest } from '../../../src/gen/skerry/gateway/v1/gateway.js';
 import { startCluster } from '../../../src/testing/index.js';
 import { eventually } from '../../cluster/support.js';
 import { bytes, Caller, gatewayFor, messageOf, putOf } from './support.js';
@@ -25,11 +27,13 @@ async function countPerTurn(
   owner: object,
   name: string,
   run: (total: () => number) => Promise<unknown>,
+  weigh: (first: unknown) => number = () => 1,
 ): Promise<number> {
   const method = Reflect.get(owner, name) as (...args: unknown[]) => unknown;
   const counts = { total: 0, beforeTurn: 0, most: 0 };
   Reflect.set(owner, name, function (this: unknown, ...args: unknown[]) {
-    counts.most = Math.max(counts.most, ++counts.total - counts.beforeTurn);
+    counts.total += weigh(args[0]);
+    counts.most = Math.max(counts.most, counts.total - counts.beforeTurn);
     return Reflect.apply(method, this, args);
   });
   const beginTurn = (): void => {
@@ -55,13 +59,35 @@ const writes = {
   idempotent: { mutations, checks, idempotencyKey: 'once' },
 };
 
+const countHashed = ({ moreKeys, prepared }: QueuedWrite): number =>
+  1 + moreKeys.length - (prepared?.nodes.length ?? 0);
+
+/** The methods that some pass calls for each key. */
+const passes: readonly { work: string; owner: object; name: string; weigh?: (first: unknown) => number }[] = [
+  { work: 'decoded mutations', owner: Mutation, name: 'decode' },
+  // Each pass that validates, groups or plans the keys makes a string of every key.
+  { work: 'strings', owner: Buffer.prototype as Buffer, name: 'latin1Slice' },
+  { work: 'routed keys', owner: ShardCache.prototype, name: 'find' },
+  {
+    work: 'hashed keys',
+    owner: KeyQueues.prototype,
+    name: 'enter',
+    weigh: (write) => countHashed(write as QueuedWrite),
+  },
+];
+
 for (const [kind, request] of Object.entries(writes)) {
-  t.test(`a large ${kind} write indexes only a part of its keys in one turn`, async (t) => {
+  t.test(`a large ${kind} write decodes, indexes and queues only a part of its keys in one turn`, async (t) => {
     const options = { deadline: Date.now() + 120_000 };
-    const write = async (): Promise<void> => void t.ok((await caller.write(request, options)).applied);
-    // Each pass that validates, groups or plans the keys makes a string of every key.
-    const most = await countPerTurn(Buffer.prototype as Buffer, 'latin1Slice', write);
-    t.ok(most > 0 && most < keys.length, `${most} strings in one turn, for ${keys.length} keys`);
+    let write = async (): Promise<void> => void t.ok((await caller.write(request, options)).applied);
+    for (const { work, owner, name, weigh } of passes) {
+      const inner = write;
+      write = async () => {
+        const most = await countPerTurn(owner, name, inner, weigh);
+        t.ok(most > 0 && most < keys.length, `${most} ${work} in one turn, for ${keys.length} keys`);
+      };
+    }
+    await write();
   });
 }
 

@@ -1,4 +1,5 @@
 import { assert, must } from '../../../base/assert.js';
+import type { Sliced } from '../../../base/slices.js';
 import { keyQueueSlots } from '../../limits.js';
 
 /** The checks of one key that run at a time. A store rewrites all read locks of a key when one changes. */
@@ -23,10 +24,19 @@ export interface KeyNode {
   following: KeyNode | null;
 }
 
+/** The nodes for the `moreKeys` of a large write, which are in no queue yet. */
+export interface PreparedNodes {
+  readonly nodes: readonly KeyNode[];
+  /** The hash of each key, or -1 if the write does not join its queue. */
+  readonly hashes: Int32Array;
+}
+
 /** A write's entry is also the node for its first key, so that a single-key write needs only one object. */
 export interface QueuedWrite extends KeyNode {
   readonly moreKeys: readonly Buffer[];
   moreKeyNodes: readonly KeyNode[] | null;
+  /** The result of prepareNodes(), which only a large write has. */
+  readonly prepared?: PreparedNodes | null;
   /** The number of queues in which it waits for another write. */
   blockedQueues: number;
   /** Selects the keys whose queues the write does not join. `at` is an index in [key, ...moreKeys]. */
@@ -66,6 +76,7 @@ export class KeyQueueEntry<W extends Pick<QueuedWrite, 'key' | 'moreKeys' | 'spl
   previous: KeyNode | null = null;
   following: KeyNode | null = null;
   moreKeyNodes: readonly KeyNode[] | null = null;
+  prepared: PreparedNodes | null = null;
   blockedQueues = 0;
   isUnordered: ((key: Buffer, at: number) => boolean) | null = null;
 
@@ -119,18 +130,29 @@ export class KeyQueues<T extends QueuedWrite> {
    * later.
    */
   enter(write: T): boolean {
+    const { prepared = null } = write;
     if (write.isUnordered?.(write.key, 0) !== true) this.#queue(write);
-    if (write.moreKeys.length > 0) {
-      const { checksFrom } = write;
-      write.moreKeyNodes = write.moreKeys.map((key, at) =>
-        createNode(key, write, checksFrom >= 0 && at + 1 >= checksFrom),
-      );
+    if (prepared !== null) this.#queuePrepared(write, prepared);
+    else if (write.moreKeys.length > 0) {
+      write.moreKeyNodes = write.moreKeys.map((key, at) => createNode(key, write, isCheck(write, at + 1)));
       for (const [at, node] of write.moreKeyNodes.entries()) {
         if (write.isUnordered?.(node.key, at + 1) !== true) this.#queue(node);
       }
     }
     if (this.#ranges.size > 0) this.#waitForRanges(write);
     return write.blockedQueues === 0;
+  }
+
+  #queuePrepared(write: T, { nodes, hashes }: PreparedNodes): void {
+    // Each doubling of the table would link all nodes again.
+    let slots = this.#heads.length;
+    while (slots < this.#queueCount + nodes.length) slots *= 2;
+    if (slots > this.#heads.length) this.#resize(slots);
+    write.moreKeyNodes = nodes;
+    nodes.forEach((node, at) => {
+      const hash = hashes[at] ?? -1;
+      if (hash >= 0) this.#queue(node, hash);
+    });
   }
 
   /** Like enter(), for a write to a range. Two such writes may run concurrently, so they must commute. */
@@ -288,8 +310,7 @@ export class KeyQueues<T extends QueuedWrite> {
     }
   }
 
-  #queue(node: KeyNode): void {
-    const hash = hashKey(node.key);
+  #queue(node: KeyNode, hash = hashKey(node.key)): void {
     const first = this.#findHead(hash, node.key);
     const last = first?.previous ?? null;
     if (first === null || last === null) {
@@ -382,6 +403,22 @@ export class KeyQueues<T extends QueuedWrite> {
     while (first !== null && (first.keyHash !== hash || !first.key.equals(key))) first = first.nextKey;
     return first;
   }
+}
+
+/** Does in advance the part of enter() that does not depend on the queues, which is most of it. */
+export function* prepareNodes(write: QueuedWrite): Sliced<PreparedNodes> {
+  const nodes: KeyNode[] = [];
+  const hashes = new Int32Array(write.moreKeys.length);
+  for (const [at, key] of write.moreKeys.entries()) {
+    nodes.push(createNode(key, write, isCheck(write, at + 1)));
+    hashes[at] = write.isUnordered?.(key, at + 1) === true ? -1 : hashKey(key);
+    yield 1;
+  }
+  return { nodes, hashes };
+}
+
+function isCheck({ checksFrom }: QueuedWrite, at: number): boolean {
+  return checksFrom >= 0 && at >= checksFrom;
 }
 
 /** Returns the node behind a write in the first queue that has one, of the keys that it changes. */

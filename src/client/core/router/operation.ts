@@ -217,6 +217,16 @@ export abstract class Operation extends OperationState implements WireOp, WheelE
     return true;
   }
 
+  /** Groups the indexes of [key, ...moreKeys] by shard. Returns null if a shard is not in the cache. */
+  groupKeys(cache: ShardCache): ReadonlyMap<CachedShard, readonly number[]> | null {
+    return cache.group([this.key, ...this.moreKeys]);
+  }
+
+  /** Returns the ids of the cached shards of `moreKeys`, except `ownId`. They may repeat. */
+  findOtherShardIds(cache: ShardCache, ownId: number): number[] {
+    return cache.findOtherIds(this.moreKeys, ownId);
+  }
+
   /** Sets `body` for the current attempt. */
   abstract encode(session: Session): void;
 

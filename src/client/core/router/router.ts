@@ -207,7 +207,7 @@ export class Router implements SuspendingRouter {
     // A write that a busy store has rejected may need a new sequence number (write_policy.ts).
     const wasBusy = operation.lastFailure?.kind === 'serverIsBusy';
     if (wasBusy && this.#writes.lacksSequence(operation, shardId)) this.#flow.finish(operation, 'ended');
-    const otherIds = operation.moreKeys.length === 0 ? undefined : this.cache.findOtherIds(operation.moreKeys, shardId);
+    const otherIds = operation.moreKeys.length === 0 ? undefined : operation.findOtherShardIds(this.cache, shardId);
     const verdict = this.#flow.admit(operation, isReplicaRead(operation) ? 'replica' : 'leader', shardId, otherIds);
     if (verdict === 'refuse') this.#startQueued();
     else if (verdict === 'wait') {
@@ -295,7 +295,7 @@ export class Router implements SuspendingRouter {
 
   /** Replaces an operation that does not fit into one shard by one part per shard, if it allows that. */
   #divide(operation: Operation): void {
-    const groups = this.cache.group([operation.key, ...operation.moreKeys]);
+    const groups = operation.groupKeys(this.cache);
     if (groups === null) {
       this.#lookUp(operation);
       return;

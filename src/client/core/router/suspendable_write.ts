@@ -1,7 +1,11 @@
 import { assert } from '../../../base/assert.js';
+import { appendTo } from '../../../base/maps.js';
+import type { Sliced } from '../../../base/slices.js';
 import type { SkerryError } from '../../errors.js';
+import { prepareNodes } from './key_queues.js';
 import { WriteOperation } from './operation.js';
 import type { KeyGroups } from './operation_policy.js';
+import type { CachedShard, ShardCache } from './shard_cache.js';
 
 /** The ways in which the owner of a suspended write returns it, or a part of it, to the router. */
 export interface SuspendingRouter {
@@ -26,6 +30,40 @@ export interface SuspendingRouter {
  */
 export abstract class SuspendableWrite extends WriteOperation {
   #isSuspended = false;
+  #groups: ReadonlyMap<CachedShard, readonly number[]> | null = null;
+
+  /**
+   * Does the work for each key before a large write is submitted. The write must join all its key queues in one
+   * step, which then only links the nodes. Until that step, it has no place in the order of the client's writes.
+   */
+  *prepare(cache: ShardCache): Sliced<void> {
+    this.queueEntry.prepared = yield* prepareNodes(this.queueEntry);
+    const groups = new Map<CachedShard, number[]>();
+    for (const [at, key] of [this.key].concat(this.moreKeys).entries()) {
+      const shard = cache.find(key);
+      if (shard === null) return;
+      appendTo(groups, shard, at);
+      yield 1;
+    }
+    this.#groups = groups;
+  }
+
+  override groupKeys(cache: ShardCache): ReadonlyMap<CachedShard, readonly number[]> | null {
+    return this.#findPreparedGroups(cache) ?? super.groupKeys(cache);
+  }
+
+  override findOtherShardIds(cache: ShardCache, ownId: number): number[] {
+    const groups = this.#findPreparedGroups(cache);
+    if (groups === null) return super.findOtherShardIds(cache, ownId);
+    return [...groups.keys()].map(({ shardId }) => shardId).filter((shardId) => shardId !== ownId);
+  }
+
+  /** The cache replaces the object of a shard whose range changes. */
+  #findPreparedGroups(cache: ShardCache): ReadonlyMap<CachedShard, readonly number[]> | null {
+    if (this.#groups === null) return null;
+    for (const shard of this.#groups.keys()) if (cache.byId(shard.shardId) !== shard) return null;
+    return this.#groups;
+  }
 
   /** True until the owner returns the write, even if its caller has already received an error. */
   get isSuspended(): boolean {

@@ -48,7 +48,7 @@ const conflict: WriteResult = { applied: false, current: null, revision: 0, fail
  */
 export async function commitAtomically(context: BatchContext, request: CommitRequest): Promise<WriteResult> {
   const { core } = context;
-  const { mutations, checks, report = false, after = 0, reservation = 0 } = request;
+  const { mutations, checks, report = false, after = 0, reservation = 0, isUnordered = false } = request;
   const ranges = request.ranges?.filter(({ covered }) => covered !== null) ?? [];
   const isLarge = isLargeCommit(request);
   if (mutations.some(isNotification)) {
@@ -57,11 +57,7 @@ export async function commitAtomically(context: BatchContext, request: CommitReq
       commitAtomically(context, { ...request, mutations: others });
     if (isLarge || ranges.length > 0 || !isOneShard) return commitBeforeNotifying(context, mutations, commit);
   }
-  const listed = runSliced(
-    core.runtime,
-    listItems(context, request),
-    request.isUnordered === true ? undefined : Infinity,
-  );
+  const listed = runSliced(core.runtime, listItems(context, request), isUnordered ? undefined : Infinity);
   const items = listed instanceof Promise ? await listed : listed;
   if (items.length + ranges.length === 0) return { ...conflict, applied: true };
   const writer = checks.length === 0 ? undefined : (request.writerId ?? 0);
@@ -71,7 +67,8 @@ export async function commitAtomically(context: BatchContext, request: CommitReq
   checkLimits(request);
   if (ranges.length === 0) {
     // Waiting for the version here would let the caller's next write to one of the keys overtake this one.
-    return atomicWrite(context, items, conditions, { isLarge, checkVersion: () => checkLargeWriteVersion(context) });
+    const extras = { isLarge, checkVersion: () => checkLargeWriteVersion(context) };
+    return atomicWrite(context, items, conditions, extras, isUnordered);
   }
   const version = await core.clusterVersion(interactiveTransactionVersion, context.deadlineMs);
   if (version < interactiveTransactionVersion) {
@@ -85,7 +82,7 @@ export async function commitAtomically(context: BatchContext, request: CommitReq
     entries: ranges.reduce((sum, { entries }) => sum + entries, 0),
     validate: (wait) => areUnchanged({ ...validation, ...wait }, ranges),
   };
-  return atomicWrite(context, items, conditions, { isLarge, rangeLocks: [locks] });
+  return atomicWrite(context, items, conditions, { isLarge, rangeLocks: [locks] }, isUnordered);
 }
 
 function* listItems(

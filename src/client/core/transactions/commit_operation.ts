@@ -1,3 +1,4 @@
+import { sliceWorkMax } from '../../../base/slices.js';
 import type { Mutation, WriteResult } from '../../../net/wire/kv_codec.js';
 import { preparedKeysMax } from '../../limits.js';
 import { isNotification } from '../mutations.js';
@@ -84,12 +85,14 @@ export function atomicWrite(
   items: readonly BatchItem<Mutation | null>[],
   conditions: WriteConditions,
   extras?: CommitExtras,
+  isUnordered = false,
 ): Promise<WriteResult> {
   return new Promise((resolve, reject) => {
     const { core } = context;
     const mutations = items.map(({ content }) => content).filter((content) => content !== null);
     const init = createInit(context, items, reject);
     const write = new CommitOperation(core, init, additionalKeys(items), mutations, resolve, conditions, extras);
-    core.submit(write, context);
+    if (isUnordered && items.length > sliceWorkMax) core.submitLarge(write, context).catch(reject);
+    else core.submit(write, context);
   });
 }
