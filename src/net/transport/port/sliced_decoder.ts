@@ -1,4 +1,4 @@
-import type { BinaryReader } from '@bufbuild/protobuf/wire';
+import { type BinaryReader, WireType } from '@bufbuild/protobuf/wire';
 import type { Sliced } from '../../../base/slices.js';
 import * as gateway from '../../../gen/skerry/gateway/v1/gateway.js';
 
@@ -40,8 +40,15 @@ export const slicedLayouts: ReadonlyMap<string, Layout> = new Map([
   [gateway.GatewayService.writeAndEnqueue.path, writeAndEnqueue],
 ]);
 
-const lengthDelimited = 2;
-const endOfGroup = 4;
+/** By the lowest three bits of a tag. */
+const wireTypes = [
+  WireType.Varint,
+  WireType.Bit64,
+  WireType.LengthDelimited,
+  WireType.StartGroup,
+  WireType.EndGroup,
+  WireType.Bit32,
+];
 
 /** Returns what the generated decoder would return for the next `length` bytes. */
 export function* decodeSliced(reader: BinaryReader, length: number, { message, fields }: Layout): Sliced<object> {
@@ -53,9 +60,11 @@ export function* decodeSliced(reader: BinaryReader, length: number, { message, f
   let runStart = start;
   while (reader.pos < start + length) {
     const tag = reader.uint32();
-    if (tag === 0 || (tag & 7) === endOfGroup) break;
-    const field = (tag & 7) === lengthDelimited ? fields[tag >>> 3] : undefined;
-    if (field === undefined) reader.skip(tag & 7);
+    const wireType = wireTypes[tag & 7];
+    if (wireType === undefined) throw new Error(`unknown wire type ${tag & 7}`);
+    if (tag === 0 || wireType === WireType.EndGroup) break;
+    const field = wireType === WireType.LengthDelimited ? fields[tag >>> 3] : undefined;
+    if (field === undefined) reader.skip(wireType);
     else if ('layout' in field) singles[field.name] = yield* decodeSliced(reader, reader.uint32(), field.layout);
     else (lists[field.name] ??= []).push(field.element.decode(reader, reader.uint32()));
     if (field === undefined) runStart = reader.pos;
