@@ -1,19 +1,25 @@
+import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
+import { type ClientHttp2Stream, connect, constants, type IncomingHttpHeaders } from 'node:http2';
 import { join } from 'node:path';
+import { setImmediate } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import { createFileRegistry, type DescField, type DescMessage, fromBinary, ScalarType } from '@bufbuild/protobuf';
 import { BinaryWriter, WireType } from '@bufbuild/protobuf/wire';
 import { FileDescriptorSetSchema } from '@bufbuild/protobuf/wkt';
-import type { ServiceDefinition } from '@grpc/grpc-js';
+import { type ServiceDefinition, status } from '@grpc/grpc-js';
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
+import { MemoryAccount } from '../../../src/base/memory_account.js';
 import { packageRoot } from '../../../src/base/package_root.js';
 import { Prng } from '../../../src/base/prng.js';
 import { transactionKeysMax } from '../../../src/client/limits.js';
 import { requestWritesMax } from '../../../src/frontends/gateway/limits.js';
 import { GatewayService, WriteAndEnqueueRequest, WriteRequest } from '../../../src/gen/skerry/gateway/v1/gateway.js';
+import { frameMessage } from '../../../src/net/rpc/grpc_format.js';
 import { elementSize, gatewayRequestBounds } from '../../../src/net/transport/limits.js';
 import { UndecodableRequest } from '../../../src/net/transport/port/deferred_request.js';
+import { startGrpcServer } from '../../../src/net/transport/port/grpc_server.js';
 import { decodeRequest, LargeRequest } from '../../../src/net/transport/port/request_decoder.js';
 import { slicedLayouts } from '../../../src/net/transport/port/sliced_decoder.js';
 import { furtherTest } from '../../support/rounds.js';
@@ -144,3 +150,36 @@ for (const [path, layout] of slicedLayouts) {
     t.strictSame(different, []);
   });
 }
+
+t.test('a large write is charged while it is decoded, and leaves nothing behind if its call ends', async (t) => {
+  const requests = new MemoryAccount({ bytesMax: 64 * 1024 * 1024 });
+  const memory = { incoming: new MemoryAccount(), requests, responses: new MemoryAccount() };
+  const write = (): void => void t.fail('the handler gets no request');
+  const services = [
+    { definition: { write: GatewayService.write }, implementation: { write }, bounds: gatewayRequestBounds },
+  ];
+  const server = await startGrpcServer({ address: '127.0.0.1:0', services, memory, closeGraceMs: 0 });
+  const session = connect(`http://127.0.0.1:${server.port}`);
+  t.teardown(async () => {
+    session.destroy();
+    await server.close();
+  });
+  const until = async (isDone: () => boolean): Promise<void> => {
+    while (!isDone()) await setImmediate();
+  };
+  const bytes = repeat(wrap(4, Buffer.alloc(0)), 100_000);
+  const begin = async (): Promise<ClientHttp2Stream> => {
+    const headers = { ':method': 'POST', ':path': GatewayService.write.path, 'content-type': 'application/grpc' };
+    const stream = session.request(headers).end(frameMessage(bytes));
+    await until(() => requests.bytes > 0);
+    t.ok(requests.bytes < 50_000 * elementSize.bytes, 'only a part has been decoded');
+    return stream;
+  };
+  (await begin()).close(constants.NGHTTP2_CANCEL);
+  await until(() => requests.bytes === 0);
+  const response = once(await begin(), 'response');
+  requests.add(requests.bytesMax);
+  const [headers] = (await response) as [IncomingHttpHeaders];
+  t.equal(headers['grpc-status'], String(status.RESOURCE_EXHAUSTED));
+  await until(() => requests.bytes === requests.bytesMax);
+});
