@@ -119,8 +119,6 @@ await world.test(t, 'a retried run of increments is applied once, and returns it
   world.cluster.net.healAll();
   t.strictSame(await pending, upTo(200));
   t.equal((await kv.get('h')).value, 200n);
-  // The store does not keep the errors of a first attempt. It only ensures that these writes are never
-  // applied.
-  t.strictSame(await mixed, [5n, null, true, false, 'set', 'STORE_UNAVAILABLE', true, 2n]);
+  t.strictSame(await mixed, [5n, null, true, false, 'set', 'FAILED_PRECONDITION', true, 2n]);
   t.equal((await kv.get('i')).value, 2n);
 });
