@@ -5,7 +5,7 @@ import { BoundedReader, describeExcess, TooLargeError } from '../bounded_reader.
 import type { RequestBounds } from '../limits.js';
 import { type DecodedRequest, UndecodableRequest } from './deferred_request.js';
 import { toErrorStatus } from './error_status.js';
-import { decodeSliced, type Layout } from './sliced_decoder.js';
+import { decodeSliced, type MessageLayout } from './sliced_decoder.js';
 
 /** Decodes a request, and stops as soon as it exceeds a bound or needs more than `memoryBytesMax`. */
 export function decodeRequest(
@@ -31,7 +31,7 @@ export class LargeRequest {
   readonly #reader: BoundedReader;
   readonly #work: Sliced<object>;
 
-  constructor(layout: Layout, bytes: Buffer, bounds: RequestBounds, memoryBytesMax: number) {
+  constructor(layout: MessageLayout, bytes: Buffer, bounds: RequestBounds, memoryBytesMax: number) {
     const reader = (this.#reader = new BoundedReader(bytes, bounds, memoryBytesMax));
     this.#work = (function* (): Sliced<object> {
       checkSize(bytes, bounds);

@@ -12,15 +12,15 @@ interface Decoder {
 }
 
 /** A repeated message, or a single one that has long lists of its own. */
-type SlicedField = { readonly name: string } & ({ readonly element: Decoder } | { readonly layout: Layout });
+type SlicedField = { readonly name: string } & ({ readonly element: Decoder } | { readonly layout: MessageLayout });
 
-export interface Layout {
+export interface MessageLayout {
   readonly message: Decoder;
   /** By field number. request_decoder.test.ts compares the results with those of the generated decoders. */
   readonly fields: Readonly<Record<number, SlicedField>>;
 }
 
-const write: Layout = {
+const write: MessageLayout = {
   message: gateway.WriteRequest,
   fields: {
     2: { name: 'checks', element: gateway.Check },
@@ -29,13 +29,13 @@ const write: Layout = {
   },
 };
 
-const writeAndEnqueue: Layout = {
+const writeAndEnqueue: MessageLayout = {
   message: gateway.WriteAndEnqueueRequest,
   fields: { 1: { name: 'write', layout: write }, 2: { name: 'messages', element: gateway.NewMessage } },
 };
 
 /** The unary methods whose requests may have very many messages, by path. */
-export const slicedLayouts: ReadonlyMap<string, Layout> = new Map([
+export const slicedLayouts: ReadonlyMap<string, MessageLayout> = new Map([
   [gateway.GatewayService.write.path, write],
   [gateway.GatewayService.writeAndEnqueue.path, writeAndEnqueue],
 ]);
@@ -51,7 +51,11 @@ const wireTypes = [
 ];
 
 /** Returns what the generated decoder would return for the next `length` bytes. */
-export function* decodeSliced(reader: BinaryReader, length: number, { message, fields }: Layout): Sliced<object> {
+export function* decodeSliced(
+  reader: BinaryReader,
+  length: number,
+  { message, fields }: MessageLayout,
+): Sliced<object> {
   const start = reader.pos;
   const lists: Record<string, object[]> = {};
   const singles: Record<string, object> = {};
