@@ -5,7 +5,7 @@ import type { Features, Id, User, Version } from './schemas.js';
 /** There are few ids and unique values, so that calls collide. Some are prefixes of others. */
 export const ids: readonly Id[] = [1, 2, 10, '1', 'a', 'ab'];
 const emails = ['ada@x', 'Ada@X', 'bob@x', 'BOB@x', 'cy@x', 'di@x', 'ed@x'];
-const dates = ['1969-07-20T20:17:00.000Z', '2024-02-29T00:00:00.000Z', '9999-12-31T23:59:59.999Z'];
+const dates = ['1969-07-20T20:17:00.000Z', '2024-02-29T00:00:00.000Z', '+010000-01-01T00:00:00.000Z'];
 
 /** The random choices of one trial. */
 export class Draws extends Prng {

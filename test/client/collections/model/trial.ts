@@ -334,8 +334,14 @@ export class Trial {
     const users = (await collect(collection.list())).map(({ value }) => value);
     const checks = Object.entries(indexesOf[version]).map(async ([name, { on, unique }]) => {
       const toValues = (user: User): unknown[] => on.map((field) => user[field]);
+      // JSON stores a date as text, so an index sorts that text by time too.
+      const toPart = (user: User, field: keyof User): unknown =>
+        field === 'joined' ? new Date(user.joined) : user[field];
       const compare = (one: User, other: User): number =>
-        [...on, 'id' as const].reduce((order, field) => order || compareParts(one[field], other[field]), 0);
+        [...on, 'id' as const].reduce(
+          (order, field) => order || compareParts(toPart(one, field), toPart(other, field)),
+          0,
+        );
       const expected = users.filter((user) => !toValues(user).includes(undefined)).sort(compare);
       const listIndex = async (range: object): Promise<User[]> =>
         (await collect(collection.index(name as 'byEmail').list(range))).map(({ value }) => value);
