@@ -111,6 +111,14 @@ export class ReadOnlyTransaction<V = unknown> {
     return new ReadOnlyTransaction({ ...this.scope, values: this.scope.values.typed(by) }, this.state);
   }
 
+  /** @internal Reads an entry without decoding it. It stays because the released declarations have it. */
+  storedEntry(key: Buffer): ReturnType<RawTransaction['getEntry']> {
+    return this.state.order.read(
+      () => [toKeySpan(key)],
+      () => this.state.raw.getEntry(key),
+    );
+  }
+
   /** @internal Returns the same transaction with other keys and values. */
   view(scope: Scope): this {
     if (scope.client !== this.state.client) {
