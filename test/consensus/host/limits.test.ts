@@ -116,9 +116,10 @@ t.test('an apply pass that would read too many bytes is split, down to a single 
   const getMany = engine.getMany.bind(engine);
   engine.getMany = async (wanted, bytesMax) => {
     const values = await getMany(wanted, bytesMax);
+    // A read ends with the value that exceeds its limit, which the pass then does not use.
     most = Math.max(
       most,
-      values.reduce((sum, one) => sum + (one?.length ?? 0), 0),
+      values.slice(0, values.length < wanted.length ? -1 : undefined).reduce((sum, one) => sum + (one?.length ?? 0), 0),
     );
     return values;
   };

@@ -294,7 +294,7 @@ t.test('a long transaction yields to the event loop', async (t) => {
     transaction: { commands: Array.from({ length: 10 }, () => part), bytes: 0, isBroken: false },
     watched: new Map(),
     failedWatch: null,
-    frontend: { runtime: { nowMs: () => nowMs, nextTurn, random: () => 0.5 } },
+    frontend: { runtime: { nowMs: () => nowMs, nextTurn, random: () => 0.5 }, memory: {} },
     authorize: () => undefined,
     onKeys: (_keys: unknown, work: (found: unknown) => unknown) => work(keys),
   } as unknown as RedisSession;
