@@ -2,7 +2,7 @@ import type { Logger } from '../../src/base/logger.js';
 import { loadAddon } from '../../src/storage/accelerator/addon.js';
 import { EngineError } from '../../src/storage/engine.js';
 import { frugalMappedBytes, frugalSpareBytes } from '../../src/storage/limits.js';
-import { loadBinding, usesMusl } from '../../src/storage/rocksdb/load_binding.js';
+import { bindingNames, loadBinding, usesMusl } from '../../src/storage/rocksdb/load_binding.js';
 import { StoreDirectoryError } from '../directory_errors.js';
 import type { StoreConfig } from '../store_config.js';
 import { readStoreIdentity } from '../store_directory.js';
@@ -35,22 +35,23 @@ export async function findAllocatorVariables(
   const isConfigured =
     environment['MALLOC_MMAP_THRESHOLD_'] !== undefined ||
     environment['GLIBC_TUNABLES']?.includes('glibc.malloc.mmap_threshold') === true;
-  if (isConfigured || process.platform !== 'linux' || usesMusl() || (await getsAccelerator(choice))) return {};
+  if (isConfigured || process.platform !== 'linux' || usesMusl()) return {};
+  if (!(await runsWithoutAccelerator(choice))) return {};
   return Object.fromEntries(Object.entries(frugalVariables).filter(([name]) => environment[name] === undefined));
 }
 
 /** Predicts selectBinding() and selectAccelerator(), which run only once the directory is locked. */
-async function getsAccelerator({ engine, dataDir }: EngineChoice): Promise<boolean> {
-  if (engine?.accelerator === false || engine?.kind === 'rocksdb-dev' || engine?.binding === 'harper') return false;
+async function runsWithoutAccelerator({ engine, dataDir }: EngineChoice): Promise<boolean> {
+  if (engine?.accelerator === false || engine?.kind === 'rocksdb-dev' || engine?.binding === 'harper') return true;
   try {
-    if (dataDir !== undefined && readStoreIdentity(dataDir)?.engineBinding === 'harper') return false;
-    await loadBinding(['nxtedition']);
+    if (dataDir !== undefined && readStoreIdentity(dataDir)?.engineBinding === 'harper') return true;
+    if ((await loadBinding(bindingNames)).name !== 'nxtedition') return true;
   } catch (error) {
-    // The start of the store reports these errors, if they prevent it.
+    // Such a store does not run at all, and its start reports why.
     if (error instanceof EngineError || error instanceof StoreDirectoryError) return false;
     throw error;
   }
-  return typeof loadAddon() !== 'string';
+  return typeof loadAddon() === 'string';
 }
 
 /** The parts of `process` with which a store executes itself again. */
