@@ -1,7 +1,7 @@
 import t, { type Test } from 'tap';
 import { must } from '../../../src/base/assert.js';
 import type { SkerryClient } from '../../../src/client/index.js';
-import { assertRejects } from '../../support/assertions.js';
+import { assertMatch } from '../../support/assertions.js';
 import { SimWorld } from '../support/sim_world.js';
 
 /* Atomic writes that share a counter, with real stores on virtual time. */
@@ -74,42 +74,45 @@ await t.test('a failed check of a lost run is not evaluated again after the late
   await world.resolve(client.set('a', 'old'));
   world.dropResponses('client-1');
   const mutations = ['a', 'k'].map((key) => ({ type: 'set', key, value: 'new' }) as const);
-  const creation = assertRejects(t, client.write({ checks: [{ key: 'a', revision: 0 }], mutations }), {
-    code: 'STORE_UNAVAILABLE',
-  });
+  const creation = client.write({ checks: [{ key: 'a', revision: 0 }], mutations });
   const deletion = client.delete('a');
   await split();
-  await world.resolve(Promise.all([creation, deletion]));
+  const [outcome] = await world.resolve(Promise.all([creation, deletion]));
+  t.strictSame(outcome, { ok: false, conflicts: [Buffer.from('a')] });
   t.equal(await world.resolve(client.get('a')), null);
 });
 
-await t.test('a write learns its outcome if its condition failed in a lost response, and holds now', async (t) => {
-  const { world, client } = await start(t);
-  const other = await world.connect();
-  t.teardown(() => other.close());
-  const create = async (key: string, ...keys: string[]): Promise<boolean> => {
-    const mutations = keys.map((one) => ({ type: 'set', key: one, value: 'new' }) as const);
-    return (await client.write({ checks: [{ key, revision: 0 }], mutations })).ok;
-  };
-  const writes: Record<string, (key: string) => Promise<unknown>> = {
-    check: (key) => create(key, key),
-    'first of two shards': (key) => create(key, key, 'z'),
-    'last of two shards': (key) => create(key, 'z', key),
-    'compare-and-swap': (key) => client.compareAndSwap(key, null, 'new'),
-    counter: (key) => client.write({ mutations: [{ type: 'fold', key, by: 'sum', operand: 1n }] }),
-  };
-  const shardId = must(world.shardIds()[0], 'a shard');
-  for (const [key, write] of Object.entries(writes)) {
-    await world.resolve(client.set(key, 'old'));
-    world.cluster.net.cut(world.leaderOf(shardId).name, 'client-1');
-    const written = write(key).catch((error: unknown) => error);
-    await world.clock.advance(100);
-    await world.resolve(other.delete(key));
-    // The client gives up its connection meanwhile.
-    await world.clock.advance(20_000);
-    world.cluster.net.healAll();
-    const outcome = await world.resolve(written);
-    t.error(outcome instanceof Error ? outcome : null, key);
-    t.not(await world.resolve(client.get(key)), null, `${key}: the write is applied`);
-  }
-});
+await t.test(
+  'a write learns its first outcome if its condition failed in a lost response, and holds now',
+  async (t) => {
+    const { world, client } = await start(t);
+    const other = await world.connect();
+    t.teardown(() => other.close());
+    const create = async (key: string, ...keys: string[]): Promise<boolean> => {
+      const mutations = keys.map((one) => ({ type: 'set', key: one, value: 'new' }) as const);
+      return (await client.write({ checks: [{ key, revision: 0 }], mutations })).ok;
+    };
+    const writes: Record<string, (key: string) => Promise<unknown>> = {
+      check: (key) => create(key, key),
+      'first of two shards': (key) => create(key, key, 'z'),
+      'last of two shards': (key) => create(key, 'z', key),
+      'compare-and-swap': async (key) => (await client.compareAndSwap(key, null, 'new')).swapped,
+      counter: (key) => client.write({ mutations: [{ type: 'fold', key, by: 'sum', operand: 1n }] }),
+    };
+    const shardId = must(world.shardIds()[0], 'a shard');
+    for (const [key, write] of Object.entries(writes)) {
+      await world.resolve(client.set(key, 'old'));
+      world.cluster.net.cut(world.leaderOf(shardId).name, 'client-1');
+      const written = write(key).catch((error: unknown) => error);
+      await world.clock.advance(100);
+      await world.resolve(other.delete(key));
+      // The client gives up its connection meanwhile.
+      await world.clock.advance(20_000);
+      world.cluster.net.healAll();
+      const outcome = await world.resolve(written);
+      if (key === 'counter') assertMatch(t, outcome, { code: 'FAILED_PRECONDITION' });
+      else t.equal(outcome, false, `${key}: the write has failed its condition`);
+      t.equal(await world.resolve(client.get(key)), null, `${key}: the write is not evaluated again`);
+    }
+  },
+);
