@@ -25,7 +25,7 @@ interface SessionQuotaOptions {
  *
  * The store charges the archives of all its replicas to one account. While that is full, its leaders reject
  * the writes that would begin a session in a crowded table, but only for the users who have reached their fair
- * share: the account would be full even if nobody held more than they do (max-min fairness). A single user can
+ * share: the account would be full even if no user held more than they do (max-min fairness). A single user can
  * thus have the whole account, and no user loses its share to the others. The writes are not proposed, so the
  * replicas need not agree on any of this.
  *
@@ -34,7 +34,7 @@ interface SessionQuotaOptions {
 export class SessionQuota {
   readonly #options: SessionQuotaOptions;
   readonly #archiveUsage = new WeakMap<PackedSessions, ReadonlyMap<number, number>>();
-  /** For each owner, the bytes of the account if nobody held more. It is empty unless the account is full. */
+  /** For each owner, the bytes of the account if no user held more. It is empty unless the account is full. */
   readonly #usage = new Map<number, number>();
   #countedAtMs = -Infinity;
 

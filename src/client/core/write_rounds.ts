@@ -5,7 +5,7 @@ import type { WriteCaller } from './write_caller.js';
 
 /** The losses to other callers of the client after which a round begins. A single race causes none. */
 const lossesBeforeRound = 3;
-/** Contention must last this long before the callers are counted. A burst ends sooner, and starves nobody. */
+/** Contention must last this long before the callers are counted. A burst ends sooner, and starves no caller. */
 const contentionMsMin = 500;
 /** How long a round waits for a retry. */
 const retryWaitMs = 100;

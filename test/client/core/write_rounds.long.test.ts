@@ -134,7 +134,7 @@ t.test('a slow caller that joins later is counted too', async (t) => {
   t.ok(longest <= 45, `${longest} losses`);
 });
 
-t.test('a single race, and races for an absent key, delay nobody', async (t) => {
+t.test('a single race, and races for an absent key, delay no caller', async (t) => {
   const race = async (key: string): Promise<void> => {
     await Promise.all(Array.from({ length: 20 }, () => checking([])(key, 20)));
     for (let at = 0; at < 20; at++) await client.compareAndSwap(key, null, 'taken');

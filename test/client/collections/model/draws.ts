@@ -67,7 +67,7 @@ export class Draws extends Prng {
     return this.pick([null, 'keep', 1, 1, 2]);
   }
 
-  /** A new input never equals the output that it replaces, or nobody could tell that it is a change. */
+  /** A new input never equals the output that it replaces, or a reader could not tell that it is a change. */
   #edit(version: Version): Edit {
     const [number, email, joined] = [this.int(1, 9), this.pick(emails), this.pick(dates)];
     const edits: Record<string, Edit['apply']> = {
