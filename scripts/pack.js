@@ -87,7 +87,13 @@ const toRelative = (from, to) => {
   return path.startsWith('.') ? path : `./${path}`;
 };
 
-const clientFiles = closure(exported.filter(([name]) => isOfClient(name)).map(([, target]) => entryOf(target)));
+const clientEntries = exported.filter(([name]) => isOfClient(name)).map(([, target]) => entryOf(target));
+const clientFiles = closure(clientEntries);
+const publicDeclarations = new Set([...closure(clientEntries, (path) => [typesOf(path)])].map(typesOf));
+
+/** No editor shows the comments of an internal declaration, and its code has them too. */
+const withoutInternalComments = (file, text) =>
+  file.endsWith('.d.ts') && !publicDeclarations.has(file) ? text.replace(/^ *\/\*\*[^]*?\*\/\n/gm, '') : text;
 
 /** Returns the client's README. It reuses the main README's example and refers to skerry for the docs. */
 function clientReadme(description) {
@@ -115,7 +121,7 @@ function makeClient(directory) {
         file,
         compact(
           file,
-          rewrite(readClean(file), (name) => (name === wire ? own : undefined)),
+          rewrite(withoutInternalComments(file, readClean(file)), (name) => (name === wire ? own : undefined)),
         ),
       );
     }
