@@ -37,7 +37,7 @@ export class RecentValueSize {
   #atMs = 0;
 
   get(nowMs: number): number {
-    return this.#bytes * 2 ** ((this.#atMs - nowMs) / largeValueHalfLifeMs);
+    return this.#bytes * Math.exp((Math.LN2 * (this.#atMs - nowMs)) / largeValueHalfLifeMs);
   }
 
   record(bytes: number, nowMs: number): void {
