@@ -49,9 +49,9 @@
  *   and the operations of different clients are not ordered.
  * - Each shard has its own queue, and its share of a window that follows the latency of its store. A dead
  *   shard or a hot key therefore holds up no other shard. inFlightOps, inFlightBytes and waitingBytes bound
- *   all shards together (load/client_admission.ts).
+ *   all shards together (load/flow_control.ts).
  * - A call is refused only at those bounds, for a backlog that is ahead of it, or while the whole client is
- *   saturated (load/load_control.ts).
+ *   saturated (load/saturation.ts). Once its first request has started, none of its later ones is refused.
  * - Retries go first, and new writes wait before they would evict an outcome that a retry needs from the
  *   shard. router/operation.ts has the diagram of a write's outcomes.
  */

@@ -35,7 +35,7 @@ interface Barrier extends DeadlineEntry {
  *
  * A barrier is not in the wait queue. It is in force at once, waits for nothing, and stops only the steps that
  * take locks. It ends at the latest reservationMs after the last vain wait, so a caller can prolong it only
- * while somebody else's lock really blocks it.
+ * while another transaction's lock blocks it.
  */
 export class LockBarriers {
   readonly #deadlines: DeadlineWheel;
