@@ -19,6 +19,7 @@ interface ReplicaJudgeOptions {
  * The state keeps nothing of a shard that was merged or dropped. An unknown id belongs either to such a shard
  * or to a split that is not reported yet. That split would show as a gap between the known shards, or as a
  * shard whose leader does not report. If there is neither, the id is known to be gone, however long ago.
+ * An empty replica does not know its keyspace, so it stays until that holds for every keyspace.
  *
  * No replica is declared removed while there is such a gap. A store could otherwise raise its watermark above the
  * ids of the unreported half, which could then get the vote that it needs only from a replica that already exists.

@@ -15,7 +15,8 @@
  *
  * A store without peers has nothing to confirm a jump, so it follows its wall clock (wall_follower.ts).
  *
- * Limitation: if a majority restarts together with wrong clocks, the cluster time steps to that time.
+ * Limitation: if a majority restarts together with wrong clocks, the cluster time steps to that time. Two stores
+ * use the slower clock, so their time also steps when that store restarts with another one.
  */
 import { must } from '../../src/base/assert.js';
 import type { Runtime } from '../../src/base/runtime.js';

@@ -29,6 +29,8 @@ interface KeyspaceLog {
  *    replica then stops referring to those changes (shard_history.ts).
  * 2. Each store deletes the rows to which none of its replicas refers. This also removes the log of a replica
  *    that has moved away, and of a keyspace that was dropped.
+ *
+ * The first step wakes an idle shard several times per retention period, for as long as it has changes to drop.
  */
 export class LogRetention {
   /** The approximate size of the log on this store, before compression. */

@@ -30,6 +30,10 @@ interface Options
  * restored replicas of a shard thus start one timeline between them, whichever leads and however late each
  * store returns. The list has key ranges, because the restored log may still contain a split or a merge.
  *
+ * Until then, a restored leader rejects history requests and a mirror's writes as busy. A leader whose clock is not
+ * verified starts a second timeline once it is, because a start also raises the revision to the cluster time. A store
+ * that accepts a restore with an empty directory has nothing to list.
+ *
  * Below cluster version 9, the list waits for that version.
  */
 export class RestoredReplicas {

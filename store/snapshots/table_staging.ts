@@ -17,6 +17,12 @@ export function findDataTarget(shard: Shard): LoadTarget {
  * Stages the data rows of a snapshot as table files while they arrive, so that they are written only once.
  * The host's file gets the other rows, and the table files are its attachments. It needs the accelerator.
  *
+ *     staging/7-310-6-1.staged            sessions, locks and the change log, and the list of the table files
+ *     staging/7-310-6-1.staged.ID.table   the entries
+ *
+ * The engine ingests a second link to each table file. After a crash during the installation, it instead copies
+ * their rows (src/storage/rocksdb/table_reader.ts), which verifies them and needs no accelerator.
+ *
  * A snapshot below ingestAfterBytes is not worth a table file, and goes to the host's file unchanged. Its size
  * is not known in advance, so the first chunks wait in memory.
  */

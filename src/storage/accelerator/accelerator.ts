@@ -4,8 +4,7 @@ import type { PackOptions, RangeScan } from '../engine.js';
 import type { ReplyBody } from '../rocksdb/rocksdb_protocol.js';
 
 /**
- * The accelerator is an optional native addon for the nxtedition binding. It does six things that the
- * binding cannot:
+ * The accelerator is an optional native addon for the nxtedition binding. It does what the binding cannot:
  *
  * - It reads single keys from a snapshot in native threads (get_threads.h). The binding has no snapshots, and
  *   its concurrent reads need worker threads, which take seconds to start and cost more CPU for each key.
