@@ -6,6 +6,7 @@ export type AbandonLocks = (shardId: number, sessionId: number) => void;
 /**
  * The shards and sessions in which one client connection has taken locks. If the connection breaks, its
  * client has probably crashed, and its transactions are rolled back without waiting for their deadlines.
+ * The locks of unary calls, and of a gRPC stream that its client has half-closed, wait for their deadlines.
  */
 export class ConnectionLocks {
   readonly #abandon: AbandonLocks;
