@@ -12,7 +12,7 @@ const neverTicks = 2 ** 30 - 1;
 
 /**
  * Transfers a host's leaderships when its disk is stalled or full, or when writes are blocked by a full Raft
- * log (docs/internals/design.md, "Many groups").
+ * log.
  *
  * - The disk is stalled when the oldest unsynced write is at least diskStallMs old. The host then keeps
  *   trying to transfer each leadership to the best voter, and its replicas do not campaign. The stall ends
