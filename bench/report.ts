@@ -7,7 +7,7 @@ import { packageRoot } from '../src/base/package_root.js';
 import { drawChart, type Panel } from './support/chart.js';
 import { pageLinesMax } from './support/limits.js';
 import { parseSelection, readOptions, UsageError } from './support/workload.js';
-import { findFigures, result, type Result, updatePage } from './support/page.js';
+import { findFigures, fillPage, result, type Result } from './support/page.js';
 import { computeSpread } from './support/report.js';
 
 /**
@@ -15,33 +15,32 @@ import { computeSpread } from './support/report.js';
  * inserts their results into the template bench/report.md, which holds the page's text.
  *
  * `--measure puts,gets` reruns only those workloads and reuses the previous results of the others. `--measure
- * none` only fills in the template. A section without results stays as it is, or stays absent.
+ * none` only fills in the template. The page is written only if this version has a result for every figure.
  */
 const workloads: Readonly<Record<string, string>> = {
   rebalance: 'rebalance --drain no',
   pauses: 'pauses',
-  puts: 'compare --operations put --callers 256 --clients json,go,gateway',
-  gets: 'compare --operations get --callers 256 --clients json,go,gateway --uncached no',
+  puts: 'compare --operations put --callers 256 --clients json,go,gateway --peers etcd --warmup 40 --seconds 3',
+  gets:
+    'compare --operations get --callers 256 --clients json,go,gateway --peers etcd --uncached no ' +
+    '--warmup 30 --seconds 2',
+  compaction:
+    'compare --operations put,get --callers 256 --clients go --peers etcd --uncached no --quorum no ' +
+    '--keys 200000 --value 4096 --warmup 20 --rounds 3 --seconds 10 --compaction yes',
   transactions:
     'compare --operations update,transaction --callers 64 --clients go --peers etcd --leases no ' +
     '--warmup 20 --rounds 3 --seconds 3',
   redis: 'redis --clients 50 --warmup 8 --rounds 3 --seconds 2',
-  compaction:
-    'compare --operations put,get --callers 256 --clients go --peers etcd --uncached no --quorum no ' +
-    '--keys 200000 --value 4096 --seconds 10 --compaction yes',
-  largeValues: 'large-values --variants default,baseline,no-accelerator,harper --phases scan,cold-scan',
-  largeStore: 'large-values --variants default --gb 5 --steps 10 --shards 256 --phases=',
-  overload: 'overload --through node,go,python --loads get,put,transaction --warmup 20 --peak 4 --seconds 4 --lock 15',
+  overload: 'overload --through node,go,python --loads get,put,transaction --warmup 14 --peak 3 --seconds 4 --lock 15',
   slowStore: 'slow-store',
   failover: 'failover --shards 10000 --runs 1',
   idle: 'groups --active= --idle 16,10000 --warmup 15 --seconds 10 --runs 1',
-  memory: 'memory',
-  placement: 'placement_scale --seconds 30',
-  embedded: 'embedded',
+  embedded: 'embedded --runs 1',
 };
 
 const specs = {
   measure: { kind: 'text', about: `"all", "none", or some of ${Object.keys(workloads).join(',')}`, default: 'all' },
+  write: { kind: 'text', about: 'write the page, or only check the results', default: 'yes', among: ['yes', 'no'] },
 } as const;
 
 const resultsDirectory = join(packageRoot, 'bench-results', 'report');
@@ -56,36 +55,34 @@ const chartLabels = {
   'Skerry quorum Go': 'Skerry, Go, no leases',
   'Skerry gateway': 'Skerry, gateway',
   'etcd*': 'etcd, Go client',
-  dragonboat: 'dragonboat',
 };
 
 export async function run(args: string[]): Promise<void> {
-  const { measure: selection } = readOptions(args, specs);
+  const { measure: selection, write } = readOptions(args, specs);
   const all = Object.keys(workloads);
   const names = selection === 'all' ? all : parseSelection('measure', selection === 'none' ? '' : selection, all);
   mkdirSync(resultsDirectory, { recursive: true });
   for (const name of names) await measure(name, workloads[name] ?? '');
   const results = readResults();
-  // The chart shows both the puts and the gets.
-  const needed = results.has('puts') || results.has('gets') ? [...names, 'puts', 'gets'] : names;
-  const missing = all.filter((name) => needed.includes(name) && !results.has(name));
-  if (missing.length > 0) throw new UsageError(`results are missing; run with --measure ${missing.join()}`);
-  const text = updatePage(readFileSync(page, 'utf8'), readFileSync(template, 'utf8'), results);
+  const text = fillPage(readFileSync(template, 'utf8'), results);
   const formatted = await format(text, { ...(await resolveConfig(page)), filepath: page });
   const lines = formatted.split('\n').length - 1;
   if (lines > pageLinesMax)
     throw new UsageError(`${template} produces ${lines} lines, but the limit is ${pageLinesMax}`);
-  writeFileSync(page, formatted);
-  const [puts, gets] = [results.get('puts'), results.get('gets')];
-  if (puts !== undefined && gets !== undefined) {
-    writeFileSync(chart, drawChart([toPanel('Durable puts', 'put', puts), toPanel('Linearizable gets', 'get', gets)]));
+  if (write === 'no') {
+    console.log('\nThe results are complete. To publish them, run: npm run bench -- report --measure none');
+    return;
   }
+  writeFileSync(page, formatted);
+  const panels = [
+    toPanel('Durable puts', 'put', results.get('puts')),
+    toPanel('Linearizable gets', 'get', results.get('gets')),
+  ];
+  writeFileSync(chart, drawChart(panels));
   console.log(`\nwrote ${page}`);
-  const unmeasured = all.filter((name) => !results.has(name));
-  if (unmeasured.length > 0) console.log(`not updated, because they have no results: ${unmeasured.join()}`);
 }
 
-function toPanel(title: string, operation: string, run: Result): Panel {
+function toPanel(title: string, operation: string, run: Result | undefined): Panel {
   const bars = Object.entries(chartLabels).flatMap(([system, label]) => {
     const rates = findFigures(run, `${operation}, 256 callers, ${system}`, 'calls/s');
     return rates.length === 0 ? [] : [{ label, isOwn: system.startsWith('Skerry'), ...computeSpread(rates) }];

@@ -253,6 +253,12 @@ export const jobs = {
     command: 'node dist/test/release/soak.js --minutes 25 --changes 30',
     covers: `${servers} src/client/core test/release`,
   },
+  figures: {
+    subject: 'All published benchmarks, with etcd and Valkey; it needs an idle machine',
+    // A job that changed the page would not be recorded.
+    command: 'node dist/bench/main.js report --write no',
+    covers: `${entryPoints} src/embedded bench`,
+  },
 };
 
 export const isLong = (file) => /\.long\.test\.[jt]s$/.test(file);

@@ -3,7 +3,7 @@ import { dirname } from 'node:path';
 import { loadavg } from 'node:os';
 import { describeMachine } from './process_meters.js';
 import { execFileSync } from 'node:child_process';
-import { packageRoot } from '../../src/base/package_root.js';
+import { packageRoot, packageVersion } from '../../src/base/package_root.js';
 
 /** The measurements of one run, by name. The last word of a name is its unit. */
 export type Figures = Readonly<Record<string, number>>;
@@ -87,7 +87,10 @@ export class Report {
     const groups = Object.fromEntries(this.#groups);
     const command = ['npm run bench --', ...process.argv.slice(2)].join(' ').replace(/ --json \S+/, '');
     const made = { commit: productCommit(), date: new Date().toISOString(), machine: describeMachine(), load, command };
-    writeFileSync(file, `${JSON.stringify({ workload, ...made, options, groups, notes }, null, 2)}\n`);
+    writeFileSync(
+      file,
+      `${JSON.stringify({ workload, version: packageVersion, ...made, options, groups, notes }, null, 2)}\n`,
+    );
     console.log(`\nreport: ${file}`);
   }
 }

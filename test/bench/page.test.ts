@@ -1,9 +1,10 @@
 import t from 'tap';
-import { describeBuild, fillPage, measuredBuild, type Result, updatePage } from '../../bench/support/page.js';
+import { describeBuild, fillPage, measuredBuild, type Result } from '../../bench/support/page.js';
 import { packageVersion } from '../../src/base/package_root.js';
 import { assertThrows } from '../support/assertions.js';
 
 const put: Result = {
+  version: packageVersion,
   machine: 'a machine',
   commit: 'abc',
   date: '2026-01-02T03:04:05Z',
@@ -39,18 +40,23 @@ t.test('fills in figures, ratios and run metadata', async (t) => {
   }
 });
 
-t.test('shows a missing result as "not run"', async (t) => {
+t.test('rejects a page that would lack a figure', async (t) => {
   for (const fields of [
-    'none; skerry, 1; rate',
     'put; none*, 1; rate',
     'put; skerry, 1; none',
     'put; odd; rate',
     'ratio; put; skerry, 1; none; rate',
     'median; put; none; rate',
-    'command; none',
+    'Valkey',
   ]) {
-    t.equal(fill(`{{${fields}}}`), 'not run', fields);
+    assertThrows(t, () => fill(`{{${fields}}}`), { message: `the results have no figure for {{${fields}}}` });
   }
+});
+
+t.test('names the runs that are missing or of another version', async (t) => {
+  const template = '{{none; skerry, 1; rate}} {{command; put}} {{command; get}}';
+  assertThrows(t, () => fill(template), { message: /--measure none$/ });
+  assertThrows(t, () => fill(template, { version: '0.0.1' }), { message: /--measure none,get$/ });
 });
 
 t.test('rejects results from different commits or machines within a section', async (t) => {
@@ -63,26 +69,6 @@ t.test('sections may come from different commits, but not from different machine
   const sections = '## puts\n{{median; put; skerry, 1; rate}}\n## gets\n{{median; get; etcd*; rate}}\n';
   t.equal(fill(sections, { commit: 'def' }), '## puts\n200\n## gets\n75\n');
   t.throws(() => fill(`{{conditions}}\n${sections}`, { machine: 'another' }), /more than one machine/);
-});
-
-t.test('a partial report keeps the other sections, which name only the conditions that differ', async (t) => {
-  const template = '{{conditions}}\n## A\n\n{{a; group; rate}}\n## B\n\n{{b; group; rate}} {{c; group; rate}}\n';
-  const update = (page: string, machine: string, ...names: string[]): string => {
-    const run = { ...put, machine, groups: { group: [{ rate: 7 }] } };
-    return updatePage(page, template, new Map(names.map((name) => [name, run])));
-  };
-  const start = (machine: string): string => `measured with ${measuredBuild} on ${machine}.\n## A\n\n7\n`;
-  const old = 'measured with Skerry 0.1.0 on X.\n## A\n\n1\n## B\n\n2 3\n';
-  const onX = `${start('X')}## B\n\nThis section was measured with Skerry 0.1.0.\n\n2 3\n`;
-  const onY = `${start('Y')}## B\n\nThis section was measured with Skerry 0.1.0 on X.\n\n2 3\n`;
-  for (const page of [old, onX, onY]) {
-    t.equal(update(page, 'X'), page);
-    t.equal(update(page, 'X', 'a'), onX);
-    t.equal(update(page.replaceAll(' on ', '\non '), 'Y', 'a'), onY);
-  }
-  t.equal(update(onX, 'X', 'b', 'c'), `${start('X')}## B\n\n7 7\n`);
-  t.equal(update('', 'X', 'a'), start('X'), 'a section that was never measured is left out');
-  assertThrows(t, () => update(old, 'X', 'b'), { message: /--measure c$/ });
 });
 
 t.test('does not credit a release with the results of later changes', async (t) => {

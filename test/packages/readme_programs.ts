@@ -5,10 +5,27 @@ import { placementPort } from '../../src/tools/cli/playground/limits.js';
 import { blocks } from '../support/pages.js';
 import type { Projects } from './projects.js';
 
-export const [embeddedExample = '', connectExample = '', testingExample = ''] = blocks('README.md', 'ts');
+export const [connectExample = ''] = blocks('README.md', 'ts');
+
+export const embeddedExample = `import { open } from 'skerry/embedded';
+
+const kv = await open('./data');
+console.log(await kv.increment('starts'));
+`;
+
+export const testingExample = `import { startCluster } from 'skerry/testing';
+
+const cluster = await startCluster();
+const kv = await cluster.connect();
+await kv.set('job', 'done', { expireIn: 60_000 });
+cluster.partition([1], [2, 3]);
+await cluster.advance(60_000);
+console.log((await kv.get('job')).value);
+await cluster.stop();
+`;
 
 /**
- * Writes the examples of the README and the guide into a project. Only the address differs from the printed
+ * Writes these programs and the examples of the guide into a project. Only the address differs from the printed
  * text, because the playground moves to another port if its own is taken.
  */
 export function writeExamples(directory: string): void {
