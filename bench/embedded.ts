@@ -85,7 +85,14 @@ function installLibraries(): string {
   if (existsSync(done)) return directory;
   mkdirSync(directory, { recursive: true });
   writeFileSync(join(directory, 'package.json'), '{}');
-  execFileSync('npm', ['install', '--no-audit', '--no-fund', ...libraries], { cwd: directory, stdio: 'inherit' });
+  // npm may be configured with the headers of another Node.js, for which an addon would not load here.
+  const nodeDirectory = join(process.execPath, '..', '..');
+  const headers = existsSync(join(nodeDirectory, 'include', 'node')) ? { npm_config_nodedir: nodeDirectory } : {};
+  execFileSync('npm', ['install', '--no-audit', '--no-fund', ...libraries], {
+    cwd: directory,
+    env: { ...process.env, ...headers },
+    stdio: 'inherit',
+  });
   writeFileSync(done, '');
   return directory;
 }
