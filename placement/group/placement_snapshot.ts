@@ -1,7 +1,10 @@
 import { assert } from '../../src/base/assert.js';
 import type { Row } from '../../src/storage/engine.js';
 
-/** A chunk is a sequence of rows: key length u16 ‖ value length u32 ‖ key ‖ value, little-endian. */
+/**
+ * A snapshot is a sequence of rows: key length u16 ‖ value length u32 ‖ key ‖ value, little-endian. From
+ * dividedRowsVersion, a chunk can end within a row.
+ */
 const headBytes = 6;
 
 export function encodeSnapshotRows(rows: readonly Row[]): Buffer {
@@ -15,16 +18,38 @@ export function encodeSnapshotRows(rows: readonly Row[]): Buffer {
   return Buffer.concat(parts);
 }
 
-/** The returned rows are views into the chunk. The transport has already verified its checksum. */
-export function decodeSnapshotRows(chunk: Buffer): Row[] {
-  const rows: Row[] = [];
-  let at = 0;
-  while (at < chunk.length) {
-    const keyEnd = at + headBytes + chunk.readUInt16LE(at);
-    const valueEnd = keyEnd + chunk.readUInt32LE(at + 2);
-    assert(valueEnd <= chunk.length, 'a snapshot row ends within its chunk');
-    rows.push({ key: chunk.subarray(at + headBytes, keyEnd), value: chunk.subarray(keyEnd, valueEnd) });
-    at = valueEnd;
+/** Parses the chunks of one snapshot. The transport has already verified their checksums. */
+export class SnapshotRowReader {
+  /** The parts of an incomplete row. They are joined only once they can complete its header or the row. */
+  #parts: Buffer[] = [];
+  #missingBytes = 0;
+
+  /** Returns the rows that the chunk completes. They share no memory with it. */
+  push(chunk: Uint8Array): Row[] {
+    this.#missingBytes -= chunk.length;
+    if (this.#missingBytes > 0) {
+      this.#parts.push(Buffer.from(chunk));
+      return [];
+    }
+    const rows: Row[] = [];
+    let rest = Buffer.concat([...this.#parts, chunk]);
+    while (measureRow(rest) <= rest.length) {
+      const keyEnd = headBytes + rest.readUInt16LE(0);
+      const end = measureRow(rest);
+      rows.push({ key: rest.subarray(headBytes, keyEnd), value: rest.subarray(keyEnd, end) });
+      rest = rest.subarray(end);
+    }
+    this.#parts = rest.length === 0 ? [] : [rest];
+    this.#missingBytes = measureRow(rest) - rest.length;
+    return rows;
   }
-  return rows;
+
+  finish(): void {
+    assert(this.#parts.length === 0, 'a snapshot ends with a whole row');
+  }
+}
+
+/** Returns the size of the first row, or of its header while that is incomplete. */
+function measureRow(bytes: Buffer): number {
+  return headBytes + (bytes.length < headBytes ? 0 : bytes.readUInt16LE(0) + bytes.readUInt32LE(2));
 }

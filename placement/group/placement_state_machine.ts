@@ -1,6 +1,7 @@
 import { assert, must } from '../../src/base/assert.js';
-import { supportedVersions, versionConflict } from '../../src/model/cluster_version.js';
+import { dividedRowsVersion, supportedVersions, versionConflict } from '../../src/model/cluster_version.js';
 import type { RangePage, Engine, EngineView } from '../../src/storage/engine.js';
+import { cutChunks } from '../../src/storage/packed_rows.js';
 import { pagesIn, valueIn } from '../../src/storage/scan_options.js';
 import type { ApplyContext, StagedSnapshot, StateMachine, StateSnapshot } from '../../src/consensus/host/host.js';
 import type { Command } from '../../src/net/wire/entry_codec.js';
@@ -9,7 +10,7 @@ import type { ConfState, SnapshotMeta } from '../../src/raft/message.js';
 import type { AppliedRows } from '../leader/catalog_feed.js';
 import { snapshotChunkBytesMax, snapshotChunkRowsMax } from '../limits.js';
 import { MemberDirectoryError } from './member_directory.js';
-import { decodeSnapshotRows, encodeSnapshotRows } from './placement_snapshot.js';
+import { encodeSnapshotRows, SnapshotRowReader } from './placement_snapshot.js';
 import { ClusterState } from '../state/cluster_state.js';
 import { decodeCommand } from '../state/command_codec.js';
 import type { CommandOutcome } from '../state/commands.js';
@@ -125,7 +126,7 @@ export class PlacementStateMachine implements StateMachine<CommandOutcome> {
   async openSnapshot(): Promise<StateSnapshot> {
     const view = await this.#engine.openView();
     const applied = parseApplied(must(await valueIn(view, appliedKey), 'the applied position in a view'));
-    const chunks = readChunks(view);
+    const chunks = readChunks(view, { dividesRows: this.#current.clusterVersion.active >= dividedRowsVersion });
     return {
       meta: { index: applied.index, term: applied.term, confState: applied.confState },
       descriptor: Buffer.alloc(0),
@@ -141,12 +142,14 @@ export class PlacementStateMachine implements StateMachine<CommandOutcome> {
     const batch = this.#engine.newBatch();
     const range = rowRange();
     batch.deleteRange(range.start, range.end);
+    const reader = new SnapshotRowReader();
     for await (const chunk of staged.read()) {
-      for (const row of decodeSnapshotRows(Buffer.from(chunk))) {
+      for (const row of reader.push(chunk)) {
         restoreRow(state, row.key, row.value);
         batch.put(row.key, row.value);
       }
     }
+    reader.finish();
     batch.put(appliedKey, encodeApplied(meta, state));
     await this.#engine.write(batch);
     await this.#engine.sync();
@@ -175,10 +178,15 @@ function readSnapshotPages(source: Pick<Engine, 'scan'>): AsyncIterable<RangePag
 }
 
 /** Encodes all rows except the applied position, which is in the snapshot's metadata. */
-async function* readChunks(view: EngineView): AsyncGenerator<Buffer, undefined> {
+async function* readChunks(
+  view: EngineView,
+  { dividesRows }: { readonly dividesRows: boolean },
+): AsyncGenerator<Buffer, undefined> {
   for await (const page of readSnapshotPages(view)) {
     const rows = page.rows.filter((row) => !isAppliedKey(row.key));
-    if (rows.length > 0) yield encodeSnapshotRows(rows);
+    if (rows.length === 0) continue;
+    const bytes = encodeSnapshotRows(rows);
+    yield* dividesRows ? cutChunks(bytes, snapshotChunkBytesMax) : [bytes];
   }
 }
 

@@ -19,7 +19,7 @@
  *  12  the bounds of shards have marks; placement keeps the versions of gaps; recovery by key range;
  *      request ids of administrative changes; group commits with tickets; evictions of sessions have bounds;
  *      session ids name their whole user; stores persist the limits of keyspaces
- *  13  a drain can be forced; snapshots are staged as table files; operators record waivers and rollbacks
+ *  13  stores record a forced drain; snapshots are staged as table files; operators record waivers and rollbacks
  *
  * Placement raises the version in two steps (placement/leader/version_upgrade.ts). First it makes the version
  * required, and every server records that on disk in a form that older binaries refuse to open. When all
@@ -208,6 +208,9 @@ export const keptRejectionVersion = 13;
 
 /** The first version in which a session id can end in the hash of a name (src/access/session_owner.ts). */
 export const hashedSessionVersion = 13;
+
+/** The first version in which a row of a placement snapshot can span several chunks. */
+export const dividedRowsVersion = 13;
 
 /** The version of a cluster that has never been raised. */
 export const initialClusterVersion: ClusterVersion = Object.freeze({ active: 1, required: 1 });

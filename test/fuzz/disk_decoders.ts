@@ -35,7 +35,7 @@ import { EntryAccess } from '../../src/consensus/log/segmented_group.js';
 import { LogBuffer } from '../../src/consensus/log/segments/log_buffer.js';
 import { Segment } from '../../src/consensus/log/segments/segment.js';
 import { decodeCommand, encodeCommand } from '../../placement/state/command_codec.js';
-import { decodeSnapshotRows, encodeSnapshotRows } from '../../placement/group/placement_snapshot.js';
+import { encodeSnapshotRows, SnapshotRowReader } from '../../placement/group/placement_snapshot.js';
 import { decodeReplicaRecord, encodeReplicaRecord, encodeSessionRecord } from '../../store/shard/replica_records.js';
 import { SessionTable } from '../../store/shard/session_table.js';
 import { snapshotTargets } from '../../store/snapshots/shard_snapshot.js';
@@ -189,7 +189,12 @@ export const diskDecoders: readonly Decoder[] = [
   {
     name: 'placement snapshot',
     samples: [encodeSnapshotRows([{ key: Buffer.from('key'), value: Buffer.from('value') }])],
-    decode: decodeSnapshotRows,
+    decode: (bytes) => {
+      const reader = new SnapshotRowReader();
+      const rows = reader.push(bytes);
+      reader.finish();
+      return rows;
+    },
     rejections: ['AssertionError', 'RangeError'],
   },
 ];

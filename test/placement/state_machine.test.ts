@@ -4,9 +4,13 @@ import { MemoryEngine } from '../../src/storage/memory/memory_engine.js';
 import type { StagedSnapshot } from '../../src/consensus/host/host.js';
 import type { ConfState } from '../../src/raft/message.js';
 import { PlacementStateMachine, placementCommandKind } from '../../placement/group/placement_state_machine.js';
+import { encodeSnapshotRows, SnapshotRowReader } from '../../placement/group/placement_snapshot.js';
 import { encodeCommand } from '../../placement/state/command_codec.js';
 import type { PlacementCommand } from '../../placement/state/commands.js';
 import { plainStamp } from '../../src/net/wire/entry_codec.js';
+import { plainRules } from '../../placement/planning/rules/placement_rules.js';
+import { Partitioning } from '../../src/gen/skerry/v1/meta.js';
+import { snapshotChunkBytesMax } from '../../src/net/transport/limits.js';
 import { assertMatch } from '../support/assertions.js';
 
 const confState: ConfState = {
@@ -113,4 +117,53 @@ t.test("a snapshot contains the whole state and replaces the receiver's state", 
     t.equal([...found.state.stores.all()].length, 5_000);
     t.equal(found.state.stores.get(1)?.address, 'store-0');
   }
+});
+
+async function readSnapshot(machine: PlacementStateMachine) {
+  const snapshot = await machine.openSnapshot();
+  const chunks: Buffer[] = [];
+  for (let chunk = await snapshot.next(); chunk !== null; chunk = await snapshot.next()) chunks.push(chunk);
+  await snapshot.close();
+  return { ...snapshot, chunks };
+}
+
+t.test('from cluster version 13, a snapshot carries a row that is larger than a chunk', async (t) => {
+  const source = new MemoryEngine();
+  const machine = await freshMachine(source);
+  const rules = { ...plainRules(1), spread: 's'.repeat(snapshotChunkBytesMax) };
+  const keyspace = { name: 'k', partitioning: Partitioning.RANGE, replicaCount: 1, initialShards: 1, rules };
+  await applyAll(machine, source, 6, [{ kind: 'createKeyspace', ...keyspace }, registration('a')]);
+  for (const chunk of (await readSnapshot(machine)).chunks) {
+    const reader = new SnapshotRowReader();
+    reader.push(chunk);
+    t.doesNotThrow(() => reader.finish(), 'earlier releases read only whole rows');
+  }
+
+  machine.state.restoreMeta({ ...machine.state.metaRecord, clusterVersion: { active: 13, required: 13 } });
+  const { meta, descriptor, chunks } = await readSnapshot(machine);
+  t.ok(chunks.every(({ length }) => length <= snapshotChunkBytesMax));
+  const other = await freshMachine(new MemoryEngine());
+  await other.installSnapshot(meta, descriptor, {
+    path: '',
+    async *read() {
+      yield* chunks;
+    },
+  });
+  t.ok(other.state.keyspaces.find(1).rules?.spread === rules.spread);
+  t.equal(other.state.stores.get(1)?.address, 'a');
+});
+
+t.test('the rows of a snapshot can be cut at any bytes', async (t) => {
+  const rows = ['', 'a', 'a longer value', ''].map((text) => ({ key: Buffer.from('key'), value: Buffer.from(text) }));
+  const bytes = encodeSnapshotRows(rows);
+  for (let size = 1; size <= bytes.length; size++) {
+    const reader = new SnapshotRowReader();
+    const found = [];
+    for (let at = 0; at < bytes.length; at += size) found.push(...reader.push(bytes.subarray(at, at + size)));
+    reader.finish();
+    t.strictSame(found, rows);
+  }
+  const truncated = new SnapshotRowReader();
+  truncated.push(bytes.subarray(0, -1));
+  t.throws(() => truncated.finish(), /ends with a whole row/);
 });
