@@ -13,6 +13,7 @@ import type { PlacementMember } from '../group/placement_member.js';
 import { type DrainForecast, forecastDrains } from '../planning/drain_forecast.js';
 import { examineStop } from '../planning/examine_stop.js';
 import type { PlacementCommand } from '../state/commands.js';
+import { listForcedDrains, withListedForce } from '../state/forced_drains.js';
 import { storeRemoved } from '../state/store_table.js';
 import { rejectArgument, rejectPrecondition, TypedFailure } from '../typed_failure.js';
 import { drainStatus } from './admin_responses.js';
@@ -82,10 +83,17 @@ async function commitState(
   command: Extract<PlacementCommand, { kind: 'setStoreState' }>,
   warnings: string[],
 ): Promise<DrainResult> {
+  const { isDrainForced = false, ...unforced } = command;
   const { storeId, otherStoreIds = [], state } = command;
+  const hasFlag = member.state.clusterVersion.active >= forcedDrainVersion;
+  // The list comes first, so that no drain starts without its force, or with that of an earlier one.
+  const listing = listForcedDrains(member.state, [storeId, ...otherStoreIds], { isListed: isDrainForced && !hasFlag });
+  if (listing !== null) await member.proposer.propose(listing);
   const store = storeToWire({ ...member.state.stores.find(storeId), state }, member.state, work.view);
   const subjects = [storeId, ...otherStoreIds].map((id) => `store ${id}` as const);
-  await work.eventWatch.onBehalfOf(caller.author.user, subjects, () => commit(command, { store, warnings }));
+  await work.eventWatch.onBehalfOf(caller.author.user, subjects, () =>
+    commit(hasFlag ? command : unforced, { store, warnings }),
+  );
   return { store, warnings };
 }
 
@@ -118,11 +126,13 @@ async function checkDrains(
     if (member.leading !== work) throw timeoutError(ctx);
     return result;
   };
-  const wasForced = storeIds.every((storeId) => member.state.stores.find(storeId).isDrainForced === true);
+  const wasForced = storeIds.every(
+    (id) => withListedForce(member.state, member.state.stores.find(id)).isDrainForced === true,
+  );
   let forecast = await runForecast(false);
   const { rejection: breach } = forecast;
   if (breach !== null) {
-    if (member.state.clusterVersion.active >= forcedDrainVersion) forecast = await runForecast(true);
+    forecast = await runForecast(true);
     if (forecast.rejection !== null) throw new TypedFailure(breach);
     if (!mayBreakRules && !wasForced) throw suggestForce(breach);
   }

@@ -1,5 +1,6 @@
 import t from 'tap';
 import { versionCheckMs } from '../../placement/limits.js';
+import { plainRules } from '../../placement/planning/rules/placement_rules.js';
 import { must } from '../../src/base/assert.js';
 import { RecoverService } from '../../src/gen/skerry/v1/recover.js';
 import { supportedVersions, versionHoldKey } from '../../src/model/cluster_version.js';
@@ -175,4 +176,43 @@ t.test('a recovery uses only the commands of older stores until the version has 
   assertMatch(t, applied, { error: undefined, shards: 4, underWay: 0 });
   const kinds = new Set(cluster.store(1).commands.map(({ command }) => command?.$case));
   t.strictSame([kinds.has('forceReplica'), kinds.has('restartReplica')], [true, false]);
+});
+
+t.test('a forced drain works below version 13, and outlasts a failover and the raise', async (t) => {
+  const { cluster, group, release } = await heldCluster();
+  for (const [at, value] of ['a', 'a', 'a', 'b'].entries()) await cluster.addStore(`s${at}`, [{ key: 'zone', value }]);
+  await group.clock.advance(5_000);
+  await cluster.createKeyspace('orders', { shards: 1, policy: { ...plainRules(3), spreadOver: 2 } });
+  const storeId = 4;
+  const state = (): ClusterState => group.memberOf(group.leader).state;
+  const holds = (): boolean => state().shards.idsOn(storeId).size > 0;
+  const drain = async (part: object): Promise<string> =>
+    reasonOf((await cluster.call(AdminService.drainStore, { storeId, ...part })).error);
+  const rejected = 'failedPrecondition TOO_FEW_STORES';
+  const cancel = async (): Promise<void> => {
+    await drain({ cancel: true });
+    await cluster.until('the rule is met again', holds);
+    await group.clock.advance(30_000);
+    t.equal(await drain({ force: false }), rejected, 'the force has ended with its drain');
+  };
+  t.equal(await drain({ force: false }), rejected);
+
+  t.equal(await drain({}), 'none', 'a client of 0.5.0 sends neither force nor a request id');
+  t.equal(state().stores.find(storeId).isDrainForced, undefined, 'members of earlier releases have the same row');
+  t.equal(await drain({ force: false }), 'none', 'a repeated request keeps the force');
+  await cluster.until('the store is empty', () => !holds());
+  await cancel();
+
+  t.equal(await drain({ force: true }), 'none');
+  const { leader } = group;
+  t.ok(holds(), 'the drain has not finished');
+  leader.kill();
+  leader.boot();
+  await group.untilLed();
+  for (const store of cluster.stores) store.connect(cluster.channel());
+  await release();
+  await cluster.until('the version rises', () => state().clusterVersion.active === latest.active);
+  await cluster.until('the store is empty', () => !holds());
+  t.equal(await drain({ force: false }), 'none');
+  await cancel();
 });
