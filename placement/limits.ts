@@ -39,7 +39,7 @@ export const rangeRulesMax = 1_024;
 export const rangeBytesMax: number = 4 * 1024 * 1024;
 /** Maximum size of the ranges of all keyspaces. A store receives them in one frame, with the rest of the catalog. */
 export const clusterRangeBytesMax: number = 4 * rangeBytesMax;
-/** Maximum size of a keyspace's row. Like the largest value, it then fits a snapshot chunk. */
+/** Maximum size of a keyspace's row. Like the largest value, it then fits a snapshot chunk of any release. */
 export const keyspaceRowBytesMax: number = valueBytesMax;
 /** Above this size, applying a command rejects a row. All releases must agree on it (state/row_sizes.ts). */
 export const appliedRowBytesMax: number = 64 * 1024 * 1024;
@@ -56,6 +56,10 @@ export const catalogBytesMax = Object.freeze({
   overrides: 4 * rangeBytesMax,
   labels: 4 * 1024 * 1024,
 });
+/** Maximum bytes that these parts take in that frame together. Only policies of earlier releases can reach it. */
+export const catalogFrameBytesMax: number = frameBytesMax - 4 * 1024 * 1024;
+/** A restored policy leaves this much of it to new stores and manual moves. */
+export const restoreMarginBytes: number = 4 * 1024 * 1024;
 /** The characters of a text in an error, an audit entry or a description of rules. The middle of more is omitted. */
 export const quotedTextMax = 2_048;
 /** The changes of one policy, or of the stores' states, that wait for each other. Further ones get ServerIsBusy. */
@@ -534,6 +538,7 @@ assert(
     frameBytesMax,
   'the catalog fits the first frame to a store',
 );
+assert(catalogFrameBytesMax + 2 * accessBytesMax < frameBytesMax, 'a restored catalog fits that frame too');
 assert(diskBalanceRatioMax < diskEvacuationRatio, 'balancing does not fill a store until it must be evacuated');
 assert(shardsPerCreateMax <= shardsCreatingMax, 'all shards of one command can be created concurrently');
 assert(recordsPerCommandMax <= journalBacklogMax, 'the pending changes fit in a few commands');

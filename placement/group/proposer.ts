@@ -1,7 +1,7 @@
 import { placementUnavailable, serverIsBusy, type TypedError, undetermined } from '../../src/model/wire_errors.js';
 import type { Group, ProposalOutcome } from '../../src/consensus/host/host.js';
 import { proposalsInFlightMax } from '../limits.js';
-import type { CatalogSpace } from './catalog_space.js';
+import type { CatalogSpace, PolicyLimits } from './catalog_space.js';
 import { placementCommandKind } from './placement_state_machine.js';
 import { encodeCommand } from '../state/command_codec.js';
 import type { CommandOutcome, PlacementCommand } from '../state/commands.js';
@@ -30,11 +30,15 @@ export class Proposer {
    * Returns the outcome of the command, which may be a rejection by the state machine.
    * @throws TypedFailure if the command does not fit the catalog, was dropped, or its outcome is unknown
    */
-  async tryPropose(command: PlacementCommand, unknownOutcomeError: TypedError | null = null): Promise<CommandOutcome> {
+  async tryPropose(
+    command: PlacementCommand,
+    unknownOutcomeError: TypedError | null = null,
+    limits?: PolicyLimits,
+  ): Promise<CommandOutcome> {
     if (this.#inFlight >= proposalsInFlightMax) {
       throw new TypedFailure(serverIsBusy('placement.proposals_in_flight', busyRetryMs));
     }
-    const release = this.#space.reserve(command);
+    const release = this.#space.reserve(command, limits);
     this.#inFlight++;
     try {
       const outcome = await new Promise<ProposalOutcome<CommandOutcome>>((resolve) =>
@@ -48,8 +52,12 @@ export class Proposer {
   }
 
   /** Like tryPropose(), but also throws if the command is rejected. Returns the command's result. */
-  async propose(command: PlacementCommand, unknownOutcomeError: TypedError | null = null): Promise<number> {
-    const outcome = await this.tryPropose(command, unknownOutcomeError);
+  async propose(
+    command: PlacementCommand,
+    unknownOutcomeError: TypedError | null = null,
+    limits?: PolicyLimits,
+  ): Promise<number> {
+    const outcome = await this.tryPropose(command, unknownOutcomeError, limits);
     if (outcome.ok) return outcome.value;
     throw new TypedFailure(outcome.error);
   }

@@ -22,6 +22,7 @@ import {
 } from '../limits.js';
 import { leaderRank } from '../planning/rules/leader_rank.js';
 import { hasLabels, labelsText, type PlacementRules, plainRules } from '../planning/rules/placement_rules.js';
+import type { PolicyLimits } from '../group/catalog_space.js';
 import type { Steps } from '../paced_work.js';
 import type { PlacementCommand, ShardPlan } from '../state/commands.js';
 import { rejectTooManyKeyspaces } from '../state/restore_phase.js';
@@ -58,6 +59,7 @@ export interface KeyspaceSpec {
   readonly resolved?: ResolvedPolicy;
   readonly overrides?: readonly OverrideSpan[];
   readonly isRestore?: true;
+  readonly limits: PolicyLimits;
 }
 
 /** @throws TypedFailure InvalidArgument that names the field */
@@ -86,7 +88,17 @@ export function checkKeyspaceRequest(
   const { partitioning, startKeys } = checkPartitioning(request);
   const rules = policy ?? plainRules(replicaCount === 0 ? defaultCount : replicaCount);
   const { isRestore } = request;
-  return { name, partitioning, startKeys, rules, hasPolicy: policy !== null, ...(isRestore === true && { isRestore }) };
+  // The restores of 0.6.0 and earlier do not set the field, and later clients always do.
+  const limits = isRestore === false ? 'current' : 'released';
+  return {
+    name,
+    partitioning,
+    startKeys,
+    rules,
+    hasPolicy: policy !== null,
+    limits,
+    ...(isRestore === true && { isRestore }),
+  };
 }
 
 /** Adds ranges and overrides. Each range begins in shards of its own, so its keys are never elsewhere. */
@@ -181,7 +193,7 @@ export async function createKeyspace(
   const { keyspaces } = member.state;
   if (keyspaces.size >= keyspacesMax && keyspaces.reservation(spec.name) === undefined) rejectTooManyKeyspaces();
   const plans = await planKeyspace(ctx, spec);
-  const keyspaceId = await member.proposer.propose(toCreateCommand(ctx, spec));
+  const keyspaceId = await member.proposer.propose(toCreateCommand(ctx, spec), null, spec.limits);
   // Propose the commands sequentially. Applying thousands of shards in one batch would block the event loop
   // and every connection.
   for (let at = 0; at < plans.length; at += shardsPerCommandMax) {
@@ -231,7 +243,7 @@ export async function makeDefaultKeyspace(ctx: LeaderContext): Promise<KeyspaceR
 
 /** Plans the placement of the keyspace's shards, after the stores have had time to report. */
 async function planKeyspace(ctx: LeaderContext, spec: KeyspaceSpec): Promise<ShardPlan[]> {
-  ctx.member.catalogSpace.check(toCreateCommand(ctx, spec));
+  ctx.member.catalogSpace.check(toCreateCommand(ctx, spec), spec.limits);
   await waitForStores(ctx, spec.rules);
   for (const [rules, range] of spec.resolved?.distinct ?? []) {
     if (range === undefined) continue;

@@ -300,7 +300,7 @@ async function makeKeyspace(ctx: ChangeContext<NewKeyspace>, request: CreateKeys
   const { name, rules, partitioning } = basic;
   checkPolicyFits(member, rules);
   const ranges = await member.paced.run(checkRanges(readRanges(request.ranges), partitioning));
-  const resolved = await member.paced.run(checkRangeRules(member, name, rules, ranges));
+  const resolved = await member.paced.run(checkRangeRules(member, name, rules, ranges, basic.limits));
   const contradiction = await member.paced.run(findNewContradiction(name, resolved));
   if (contradiction !== null) rejectPrecondition('RULES_CONFLICT', contradiction);
   const overrides = checkOverrides(member.state, request.overrides?.overrides ?? [], partitioning);

@@ -11,6 +11,7 @@ import {
   replicaCountMax,
   spreadLevelsMax,
 } from '../limits.js';
+import type { PolicyLimits } from '../group/catalog_space.js';
 import type { PlacementMember } from '../group/placement_member.js';
 import { type PlacementRules, spreadDefault } from '../planning/rules/placement_rules.js';
 import { ResolvedPolicy } from '../planning/rules/resolved_policy.js';
@@ -35,8 +36,9 @@ export function* checkRangeRules(
   name: string,
   base: PlacementRules,
   ranges: RangeSet | undefined,
+  limits: PolicyLimits = 'current',
 ): Steps<ResolvedPolicy> {
-  yield* checkRuleTexts(member.state, name, { rules: base, ranges });
+  if (limits === 'current') yield* checkRuleTexts(member.state, name, { rules: base, ranges });
   const resolved = new ResolvedPolicy(base, ranges);
   if (ranges === undefined) return resolved;
   requireClusterVersion(member.state, rangePolicyVersion, rangePolicyName);

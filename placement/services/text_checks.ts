@@ -12,7 +12,7 @@ import { rejectArgument } from '../typed_failure.js';
 
 /*
  * Limits the free texts that placement stores and shows: labels, rules and addresses. What an earlier release has
- * stored is exempt, so that a store still starts, and a policy can still be edited.
+ * stored is exempt, so that a store still starts, and a policy can still be edited or restored.
  */
 
 /** Control characters and line separators, and a leading byte order mark, which each protobuf decoder removes. */

@@ -1,4 +1,4 @@
-import t from 'tap';
+import t, { type Test } from 'tap';
 import { catalogBytesMax, labelBytesMax, labelsPerStoreMax } from '../../placement/limits.js';
 import { plainRules } from '../../placement/planning/rules/placement_rules.js';
 import { ClusterState } from '../../placement/state/cluster_state.js';
@@ -24,12 +24,26 @@ function excludeHosts(filler: string): LabelRule[] {
   return [{ key: 'host', values: [], excluded: { values } }];
 }
 
+async function checkNewServers(t: Test, cluster: ScriptedCluster): Promise<void> {
+  const { group } = cluster;
+  const joining = group.newMachine();
+  await cluster.call(MembersService.add, { address: joining.name });
+  joining.boot();
+  await group.clock.until(() => joining.member !== null, 'a new member starts');
+  await group.untilVoters(group.running);
+  const { responses } = await cluster.addStore('new');
+  await cluster.until('a new store has the catalog', () => responses.some(({ catalog }) => catalog?.full === true));
+  t.ok(responses.every((frame) => StoreSessionResponse.encode(frame).finish().length < frameBytesMax));
+}
+
 t.test('a full catalog rejects growth, and still reaches a new member and a new store', async (t) => {
   const cluster = await ScriptedCluster.start(1, withoutBalance);
   const { group } = cluster;
   const { state } = group.memberOf(group.leader);
   const create = async (name: string, part: object = {}): Promise<string> =>
-    reasonOf((await cluster.call(AdminService.createKeyspace, { name, replicaCount: 1, ...part })).error);
+    reasonOf(
+      (await cluster.call(AdminService.createKeyspace, { name, replicaCount: 1, isRestore: false, ...part })).error,
+    );
   const names = Array.from({ length: 14 }, (_, at) => `k${at}`);
   for (const name of ['wide', ...names]) await create(name);
 
@@ -72,14 +86,29 @@ t.test('a full catalog rejects growth, and still reaches a new member and a new 
   }
   t.equal(outcome, full, 'the limit of labels');
 
-  const joining = group.newMachine();
-  await cluster.call(MembersService.add, { address: joining.name });
-  joining.boot();
-  await group.clock.until(() => joining.member !== null, 'a new member starts');
-  await group.untilVoters(group.running);
-  const { responses } = await cluster.addStore('new');
-  await cluster.until('a new store has the catalog', () => responses.some(({ catalog }) => catalog?.full === true));
-  t.ok(responses.every((frame) => StoreSessionResponse.encode(frame).finish().length < frameBytesMax));
+  await checkNewServers(t, cluster);
+});
+
+t.test('restored policies can fill the catalog only as far as it reaches a new member and a new store', async (t) => {
+  const cluster = await ScriptedCluster.start(1, withoutBalance);
+  const restore = async (name: string, mebibytes: number, part: object = {}): Promise<string> => {
+    // JSON writes six bytes for each of these characters.
+    const values = Array.from({ length: 690 * mebibytes }, (_, at) => `${at}`.padEnd(256, '\u0001'));
+    const policy = { ...plainRules(1), votersOn: [{ key: 'host', values: [], excluded: { values } }] };
+    return reasonOf((await cluster.call(AdminService.createKeyspace, { name, policy, ...part })).error);
+  };
+  t.equal(await restore('a', 40, { isRestore: true }), 'none');
+  t.equal(await restore('b', 15), 'none', 'the tools of 0.6.0 do not flag a restore');
+  t.equal(await restore('c', 2, { isRestore: true }), full);
+  t.equal(await restore('c', 2, { isRestore: true, plan: true }), full);
+
+  const key = (at: number): Buffer => Buffer.from(`${1_000 + at}`.padEnd(keyBytesMax));
+  const overrides = Array.from({ length: 250 }, (_, at) =>
+    ReplicaOverride.fromPartial({ startKey: key(2 * at), endKey: key(2 * at + 1), voters: 1 }),
+  );
+  const withOverrides = { name: 'c', replicaCount: 1, isRestore: true, overrides: { overrides } };
+  t.equal(reasonOf((await cluster.call(AdminService.createKeyspace, withOverrides)).error), full, 'all parts count');
+  await checkNewServers(t, cluster);
 });
 
 t.test('an access change that can never fit does not enter the log', async (t) => {

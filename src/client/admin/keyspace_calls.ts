@@ -70,6 +70,6 @@ function toCreateRequest(name: string, options: CreateKeyspaceOptions) {
     ranges: encodeRanges(options.policy?.ranges),
     overrides: options.overrides && { overrides: [...options.overrides] },
     plan: false,
-    isRestore: options.isRestore,
+    isRestore: options.isRestore ?? false,
   };
 }

@@ -132,9 +132,9 @@ async function planCreation(
   const stride = Math.ceil(inPrefix.length / (hashShardsMax - 1));
   const layout = isHash ? { shards: shards.length } : { splitKeys: inPrefix.filter((_, at) => at % stride === 0) };
   const { placement, ...report } = await choosePolicy(keyspace, options, (tried) =>
-    admin.planKeyspace(options.name, { ...tried, ...layout }),
+    admin.planKeyspace(options.name, { ...tried, ...layout, isRestore: true }),
   );
-  return { creation: { ...placement, ...layout }, ...report };
+  return { creation: { ...placement, ...layout, isRestore: true }, ...report };
 }
 
 /**

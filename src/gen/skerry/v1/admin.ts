@@ -219,7 +219,8 @@ export interface CreateKeyspaceRequest {
   ranges?: RangePolicies | undefined;
   /**
    * Set by a restore, whose keyspace stays hidden until it is complete. From cluster version 13, other callers get
-   * FAILED_PRECONDITION KEYSPACE_RESTORING for a name that a restore has reserved.
+   * FAILED_PRECONDITION KEYSPACE_RESTORING for a name that a restore has reserved. Unless it is false, the policy may
+   * exceed the limits that 0.6.0 did not have.
    */
   isRestore?: boolean | undefined;
 }
@@ -501,7 +502,7 @@ export interface DrainStoreRequest {
   ifSafe?: boolean | undefined;
   /**
    * Makes a full drain although shards then lack a location, a required zone or their leader's first location. If it
-   * is absent, only a request without a request id is forced. It needs cluster version 13.
+   * is absent, only a request without a request id is forced.
    */
   force?: boolean | undefined;
   /**
