@@ -12,7 +12,7 @@ import { collect, SkerryCommand } from './support/command.js';
 import { buildRelease, importEntry, requiresRelease } from './support/releases.js';
 import { testDirectory } from '../support/test_directory.js';
 
-/** A cluster of 45cd09f is filled, killed and migrated as docs/upgrading.md describes. */
+/** A cluster of 45cd09f is filled, killed and migrated as CHANGELOG.md describes. */
 
 type Library = typeof current;
 
