@@ -99,12 +99,17 @@ await t.test(`a program of ${release} runs beside a current one`, requiresReleas
 
   const expected = await runProgram(released.at('released'));
   t.strictSame(await runProgram(current.at('current')), expected, 'both clients give the program the same results');
+  // The definition gains the readings of the schema, which the released client keeps and ignores.
   const readAll = async (prefix: string): Promise<unknown[]> =>
-    (await collect(current.at(prefix).list({}))).map(({ key, value, revision }) => [key, value, revision]);
+    (await collect(current.at(prefix).list({}))).map(({ key, value, revision }) =>
+      JSON.stringify(key) === '["members#indexes",0]'
+        ? JSON.stringify(value, (name, item: unknown) => (['readings', 'nextId'].includes(name) ? undefined : item))
+        : [key, value, revision],
+    );
   const written = await readAll('released');
   await checkIndexes(t, await openMembers(current.at('released'), 'members'), 'the released collection');
   await checkIndexes(t, await openMembers(released.at('current'), 'members'), 'the current collection');
-  t.strictSame(await readAll('released'), written, 'the current client opens the collection without changing a key');
+  t.strictSame(await readAll('released'), written, 'the current client changes no document, entry or index');
 
   const ledger = await openMembers(released, 'ledger');
   for (let id = 0; id < memberCount; id++) await ledger.set(createMember(id));

@@ -114,6 +114,29 @@ await world.test(t, 'dates outside the years 0 to 9999 are sorted by time', asyn
   }
 });
 
+await world.test(t, 'every prefix and bound of several far dates selects the documents by time', async (t, kv) => {
+  const dates = [-8e13, -7e13, 0, 2.6e14].map((time) => new Date(time));
+  const events = await kv.collection('three', { key: 'id', indexes: { at: { on: ['a', 'b', 'c'] } } });
+  const toDates = (digits: string) => Array.from(digits, (digit) => dates[Number(digit)]) as [Date, Date, Date];
+  const all = Array.from({ length: 64 }, (_, at) => at.toString(4).padStart(3, '0'));
+  for (const id of all) {
+    const [a, b, c] = toDates(id);
+    await events.set({ id, a, b, c });
+  }
+  for (const prefix of ['0', '1', '2', '3', '01', '12', '23', '30', '301']) {
+    for (const bound of ['0', '2', '3', '01', '13', '31', '012', '121', '301']) {
+      const [range, ids] = [{ prefix: toDates(prefix) }, all.filter((id) => id.startsWith(prefix))];
+      const found = await Promise.all(
+        [{ start: toDates(bound) }, { end: toDates(bound) }].map((one) =>
+          listIds(events.index('at').list({ ...range, ...one })),
+        ),
+      );
+      t.strictSame(found, [ids.filter((id) => id >= bound), ids.filter((id) => id < bound)], `${prefix}, ${bound}`);
+    }
+  }
+  t.strictSame(await events.verify(), clean);
+});
+
 await world.test(t, 'a cursor of a dropped index is rejected, and one of the new index is not', async (t, kv) => {
   const open = () => kv.collection('cursor', { key: 'id', indexes });
   const [users, outdated] = [await open(), await open()];

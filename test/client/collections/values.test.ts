@@ -130,8 +130,8 @@ await world.test(t, 'an index has the defaults and the case that reads return', 
   await assertRejects(t, users.set({ id: 2, email: 'ada' }), { code: 'ALREADY_EXISTS', details: { key: [1] } });
   await assertRejects(t, old.set({ id: 2, email: 'Ada' }), { code: 'ALREADY_EXISTS', details: { key: [1] } });
   await old.set({ id: 2, email: 'grace' });
-  t.strictSame([await users.verify(), await old.verify()], [{ ...clean, missing: 1 }, clean]);
-  t.strictSame(await listMembers(), [1, 2]);
+  t.strictSame([await users.verify({ repair: false }), await listMembers()], [clean, [1, 2]]);
+  t.strictSame([await users.verify(), await old.verify(), await listMembers()], [clean, clean, [1, 2]]);
   await users.update(1, (user) => user && { ...user, role: 'admin' });
   await users.delete(2);
   t.strictSame([await listMembers(), await users.verify()], [[], clean]);

@@ -94,4 +94,20 @@ export const collectionMutants: readonly SimMutant[] = [
     replace: 'if (false)',
     about: 'an open collection fails after its test cluster was cleared',
   },
+  {
+    ...byModel,
+    name: 'cleared-collection-loses-indexes',
+    file: `${collections}/catalog.js`,
+    find: 'this.#incarnations.get(name) === incarnation',
+    replace: 'true',
+    about: 'an open collection lacks its indexes after a program with fewer ones has created it again',
+  },
+  {
+    ...byModel,
+    name: 'other-schema-leaves-no-mark',
+    file: `${collections}/pending_marks.js`,
+    find: 'markChanged(index, key, ttlMs) {',
+    replace: 'markChanged(index, key, ttlMs) { return;',
+    about: 'an index misses the default of a document that an older schema has written',
+  },
 ];

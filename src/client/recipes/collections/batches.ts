@@ -9,8 +9,8 @@ import { rethrowWithoutCallback } from './timeouts.js';
 
 /** Divides a pass over the documents or over an index into batches, each of which is one transaction. */
 
-const batchKeysMax = 200;
-const batchBytesTarget = 4 * 1024 * 1024;
+export const batchKeysMax = 200;
+export const batchBytesTarget = 4 * 1024 * 1024;
 /** A long pass should outlast a failover, or the locks of a few dead clients. */
 const batchAttemptsMax = 3;
 

@@ -6,7 +6,9 @@ import type { Committed } from '../../core/transactions/runner.js';
 import { invalidArgument, SkerryError } from '../../errors.js';
 import { codecs } from '../../kv/codecs.js';
 import { scanFlat } from '../../kv/flat_scan.js';
-import type { CollectionLayout, StoredIndex } from './layout.js';
+import { type CollectionDefinition, withReading } from './definition.js';
+import { findFingerprint, plainFingerprint } from './fingerprint.js';
+import type { CollectionLayout, IndexReading, StoredIndex } from './layout.js';
 import { rethrowWithoutCallback } from './timeouts.js';
 import type { IndexDefinition } from './types.js';
 
@@ -15,15 +17,6 @@ const layoutVersion = 1;
 const indexesMax = 64;
 const indexOptionNames: ReadonlySet<string> = new Set(['on', 'unique']);
 
-interface Definition {
-  readonly version: number;
-  readonly key: string;
-  readonly indexes: readonly StoredIndex[];
-  readonly nextId: number;
-  /** The ids of dropped indexes whose entries may still exist. */
-  readonly dropped: readonly number[];
-}
-
 /** The stored definition of a collection. Every write checks it, so none can miss a new index. */
 export class CollectionCatalog {
   readonly layout: CollectionLayout;
@@ -31,7 +24,12 @@ export class CollectionCatalog {
   readonly keyField: string;
   /** The indexes that this program knows. */
   readonly declared = new Map<string, Pick<StoredIndex, 'on' | 'unique'>>();
-  #last: Definition;
+  /** Whether the program has put off the builds, and has not finished them yet. */
+  isBuildDeferred = false;
+  /** For each declared index, the incarnation of the collection in which this object has last had it. */
+  readonly #incarnations = new Map<string, number | undefined>();
+  readonly #fingerprints = new Map<string, string>();
+  #last: CollectionDefinition;
   #lastRevision = -1;
 
   constructor(layout: CollectionLayout, keyField: string, indexes: Readonly<Record<string, IndexDefinition>>) {
@@ -61,12 +59,17 @@ export class CollectionCatalog {
   }
 
   /** The definition that was read last, which may be outdated. */
-  get last(): Definition {
+  get last(): CollectionDefinition {
     return this.#last;
   }
 
-  async read(transaction: RawTransaction): Promise<Definition> {
+  async read(transaction: RawTransaction): Promise<CollectionDefinition> {
     return this.resolve(await transaction.getEntry(this.key), transaction);
+  }
+
+  async readLatest({ timeoutMs, deadline, signal }: OperationOptions): Promise<CollectionDefinition> {
+    const options = { timeoutMs, deadline, signal, consistency: 'linearizable' } as const;
+    return this.resolve(await this.layout.documents.client.getEntry(this.key, options), null, options);
   }
 
   /**
@@ -77,7 +80,7 @@ export class CollectionCatalog {
     row: DecodedRow | null,
     transaction: RawTransaction | null,
     options?: ReadOptions,
-  ): Promise<Definition> {
+  ): Promise<CollectionDefinition> {
     if (row !== null) return this.#decode(row);
     const { documents } = this.layout;
     const source = transaction ?? documents.client;
@@ -85,8 +88,7 @@ export class CollectionCatalog {
     const pages = scanFlat<KeyEntry>(documents, (scan) => source.scan(scan), request);
     const { done } = await pages.next();
     await pages.return();
-    const indexes = this.#last.indexes.map((one): StoredIndex => ({ ...one, state: 'ready' }));
-    if (done === true) return { ...this.#last, indexes, dropped: [] };
+    if (done === true) return this.#recreate();
     // Another writer may have stored the definition and a document since the first read.
     const stored = await source.getEntry(this.key, {
       ...options,
@@ -97,10 +99,20 @@ export class CollectionCatalog {
     throw stateError('COLLECTION_DELETED', message);
   }
 
-  #decode(row: DecodedRow): Definition {
+  #recreate(): CollectionDefinition {
+    const empty = { ...this.#last, dropped: [], incarnation: this.layout.documents.client.runtime.random() };
+    const definition = this.withMissing(empty, [...this.declared.keys()]);
+    const indexes = definition.indexes.map((index): StoredIndex => {
+      const readings = index.readings?.map(({ id, fingerprint }) => ({ id, fingerprint, state: 'ready' as const }));
+      return { ...index, state: 'ready', readings };
+    });
+    return { ...definition, indexes };
+  }
+
+  #decode(row: DecodedRow): CollectionDefinition {
     if (row.revision === this.#lastRevision) return this.#last;
     const subject = `the collection ${JSON.stringify(this.layout.name)}`;
-    const definition = row.tag === codecs.json.tag ? (codecs.json.decode(row.value) as Definition) : null;
+    const definition = row.tag === codecs.json.tag ? (codecs.json.decode(row.value) as CollectionDefinition) : null;
     if (definition?.version !== layoutVersion) {
       throw stateError('UNKNOWN_LAYOUT', `${subject} has a layout that this client does not know: upgrade the client`);
     }
@@ -112,11 +124,63 @@ export class CollectionCatalog {
     if (row.revision === 0) return definition;
     this.#last = definition;
     this.#lastRevision = row.revision;
+    for (const name of this.#incarnations.keys()) {
+      if (!this.isLost(definition, name)) this.#incarnations.set(name, definition.incarnation);
+    }
     return definition;
   }
 
+  /** Whether the collection was deleted and created again, and this declared index is not complete in the new one. */
+  isLost({ incarnation, indexes }: CollectionDefinition, name: string): boolean {
+    if (!this.#incarnations.has(name) || this.#incarnations.get(name) === incarnation) return false;
+    return !indexes.some((one) => one.name === name && one.state === 'ready');
+  }
+
+  listLost(definition: CollectionDefinition): string[] {
+    return [...this.#incarnations.keys()].filter((name) => this.isLost(definition, name));
+  }
+
+  findFingerprint({ on }: Pick<StoredIndex, 'on'>): string {
+    const name = on.join('.');
+    const fingerprint = this.#fingerprints.get(name) ?? findFingerprint(this.layout.documents.values.schema, on);
+    this.#fingerprints.set(name, fingerprint);
+    return fingerprint;
+  }
+
+  /** Returns this program's reading of an index, if it is registered. */
+  findReading(index: StoredIndex): IndexReading | undefined {
+    return index.readings?.find(({ fingerprint }) => fingerprint === this.findFingerprint(index));
+  }
+
+  /** Adds those of the named indexes that are lost, and their readings. Returns `old` if it lacks nothing. */
+  withMissing(old: CollectionDefinition, names: readonly string[]): CollectionDefinition {
+    let definition = this.#withIndexes(
+      old,
+      names.filter((name) => this.isLost(old, name)),
+    );
+    for (const index of definition.indexes.filter(({ name }) => names.includes(name))) {
+      const fingerprint = this.findFingerprint(index);
+      if (fingerprint !== plainFingerprint) definition = withReading(definition, index.name, fingerprint);
+    }
+    return definition;
+  }
+
+  #withIndexes(old: CollectionDefinition, names: readonly string[]): CollectionDefinition {
+    const indexes = [...old.indexes];
+    let { nextId } = old;
+    for (const [name, index] of this.declared) {
+      if (!names.includes(name)) continue;
+      if (indexes.some((one) => one.name === name)) this.find(old, name);
+      else indexes.push({ name, ...index, id: nextId++, state: 'building' });
+    }
+    if (indexes.length > indexesMax) {
+      throw invalidArgument('indexes', 'TOO_MANY', `a collection has at most ${indexesMax} indexes: drop some`);
+    }
+    return nextId === old.nextId ? old : { ...old, indexes, nextId };
+  }
+
   /** Returns a stored index. @throws SkerryError FAILED_PRECONDITION unless it is as this program expects */
-  find({ indexes }: Pick<Definition, 'indexes'>, name: string, id?: number): StoredIndex {
+  find({ indexes }: Pick<CollectionDefinition, 'indexes'>, name: string, id?: number): StoredIndex {
     const index = indexes.find((one) => one.name === name && one.id === (id ?? one.id));
     if (index === undefined) {
       const causes = 'it was not declared, was dropped, or its build failed; declare it in collection()';
@@ -138,24 +202,39 @@ export class CollectionCatalog {
 
   /** Stores the declared indexes. It writes nothing if they exist, so that a read grant suffices. */
   async register(options: OperationOptions): Promise<void> {
-    const empty = this.#last;
+    const empty = { ...this.#last, incarnation: this.layout.documents.client.runtime.random() };
     const { value } = await this.#transact(async (transaction) => {
       const row = await transaction.getEntry(this.key);
       const old = row === null ? empty : this.#decode(row);
-      const indexes = [...old.indexes];
-      let { nextId } = old;
-      for (const [name, index] of this.declared) {
-        if (indexes.some((one) => one.name === name)) this.find(old, name);
-        else indexes.push({ name, ...index, id: nextId++, state: 'building' });
-      }
-      if (indexes.length > indexesMax) {
-        throw invalidArgument('indexes', 'TOO_MANY', `a collection has at most ${indexesMax} indexes: drop some`);
-      }
-      if (row === null || nextId !== old.nextId) this.write(transaction, { ...old, indexes, nextId });
-      return { ...old, indexes, nextId };
+      const definition = this.#withIndexes(old, [...this.declared.keys()]);
+      if (row === null || definition !== old) this.write(transaction, definition);
+      return definition;
     }, options);
     this.#last = value;
     this.#lastRevision = -1;
+    for (const name of this.declared.keys()) this.#incarnations.set(name, value.incarnation);
+  }
+
+  /** Stores the result of withMissing(), unless `known` lacks nothing. */
+  async registerMissing(
+    known: CollectionDefinition,
+    names: readonly string[],
+    options: OperationOptions,
+  ): Promise<CollectionDefinition> {
+    if (this.withMissing(known, names) === known) return known;
+    const { value } = await this.#transact(async (transaction) => {
+      const old = await this.read(transaction);
+      const definition = this.withMissing(old, names);
+      if (definition !== old) this.write(transaction, definition);
+      return definition;
+    }, options);
+    return value;
+  }
+
+  /** Drops an index, which this object then no longer restores. */
+  dropIndex(name: string, options: OperationOptions): Promise<boolean> {
+    this.#incarnations.delete(name);
+    return this.drop((index) => index.name === name, options);
   }
 
   /** Drops the selected indexes, finishes interrupted drops, and returns whether any was selected. */
@@ -163,11 +242,13 @@ export class CollectionCatalog {
     const { documents, keys } = this.layout;
     const { value } = await this.#transact(async (transaction) => {
       const old = await this.read(transaction);
-      const ids = old.indexes.filter(isSelected).map(({ id }) => id);
+      const ids = old.indexes
+        .filter(isSelected)
+        .flatMap(({ id, readings = [] }) => [id, ...readings.map((one) => one.id)]);
       const dropped = [...old.dropped, ...ids];
       const indexes = old.indexes.filter((one) => !isSelected(one));
       if (ids.length > 0) this.write(transaction, { ...old, indexes, dropped });
-      for (const id of ids) transaction.add({ type: 'delete', key: this.progressKey(id) });
+      for (const id of dropped) transaction.add({ type: 'delete', key: this.progressKey(id) });
       return { dropped, wasFound: ids.length > 0 };
     }, options);
     for (const id of value.dropped) {
@@ -180,7 +261,7 @@ export class CollectionCatalog {
     return value.wasFound;
   }
 
-  write(transaction: RawTransaction, definition: Definition): void {
+  write(transaction: RawTransaction, definition: CollectionDefinition): void {
     transaction.add({ type: 'set', key: this.key, tag: codecs.json.tag, value: codecs.json.encode(definition) });
   }
 

@@ -24,6 +24,7 @@ import {
 import { checkChange, commitUpdate, type Updater } from '../../kv/update.js';
 import { type Changes, type KeyList, type KvWatchOptions, watch } from '../../kv/watch.js';
 import { CollectionCatalog } from './catalog.js';
+import { catchUp, commitCaughtUp } from './catch_up.js';
 import { clearDocuments } from './clear.js';
 import { type DocumentWrite, encodeDocument, runInTurn, updateDocument, writeDocument } from './document_writes.js';
 import {
@@ -35,7 +36,7 @@ import {
   type WatchedDocuments,
 } from './ids.js';
 import { CollectionIndex } from './index_reader.js';
-import { CollectionLayout, layoutSuffix, readField, type StoredIndex } from './layout.js';
+import { CollectionLayout, layoutSuffix, readField } from './layout.js';
 import { getDocument, getDocuments } from './lookups.js';
 import { buildIndexes, verifyIndexes } from './maintenance.js';
 import { rethrowWithoutCallback } from './timeouts.js';
@@ -75,7 +76,9 @@ export async function openCollection<T, Id extends KeyPart, Indexes extends AnyI
   const catalog = new CollectionCatalog(new CollectionLayout({ ...scope, values }, name), key, indexes);
   await catalog.register(call);
   const collection = new Collection<T, Id, Indexes, In>(catalog);
+  catalog.isBuildDeferred = true;
   if (build) await collection.build({ ...call, onProgress });
+  else await catchUp(catalog, catalog.last, [...catalog.declared.keys()], { ...call, build });
   return collection;
 }
 
@@ -127,7 +130,7 @@ export class Collection<T, Id extends KeyPart = KeyPart, Indexes extends AnyInde
     const write = encodeDocument(this.#catalog, document);
     // Invalid options fail whether or not the document exists.
     checkExpiry({ expireIn, lease });
-    const { value: isNew, revision } = await this.#commit(write.key, call, async (transaction) => {
+    const { value: isNew, revision } = await this.#commitDocument(write.key, call, async (transaction) => {
       const { raw } = transaction.state;
       const encoded = this.#scope.keys.encode(write.key);
       await raw.prefetch([this.#catalog.key, encoded]);
@@ -156,8 +159,12 @@ export class Collection<T, Id extends KeyPart = KeyPart, Indexes extends AnyInde
   ): Promise<MaybeEntry<T>> {
     checkOptionNames(options, documentOptionNames);
     checkChange(change);
-    return commitUpdate(this.#scope, toDocumentKey(id), options, (transaction, key, expiry) =>
-      updateDocument<T>(this.#catalog, transaction, { key, change }, expiry),
+    const [callersKey, call] = [toDocumentKey(id), { ...options }];
+    return commitCaughtUp(this.#catalog, call, (begin) =>
+      commitUpdate(this.#scope, callersKey, call, (transaction, key, expiry) => {
+        begin(transaction.state.raw);
+        return updateDocument<T>(this.#catalog, transaction, { key, change }, expiry);
+      }),
     );
   }
 
@@ -193,7 +200,22 @@ export class Collection<T, Id extends KeyPart = KeyPart, Indexes extends AnyInde
     { expireIn, lease, keepExpiry, ...call }: OperationOptions & CounterExpiry,
   ): Promise<Committed<boolean>> {
     const expiry = { expireIn, lease, keepExpiry };
-    return this.#commit(write.key, call, (transaction) => writeDocument(this.#catalog, transaction, write, expiry));
+    const body = (transaction: Transaction): Promise<boolean> =>
+      writeDocument(this.#catalog, transaction, write, expiry);
+    return write.row === null ? this.#commit(write.key, call, body) : this.#commitDocument(write.key, call, body);
+  }
+
+  #commitDocument(
+    key: Key,
+    options: OperationOptions,
+    body: (transaction: Transaction) => Promise<boolean>,
+  ): Promise<Committed<boolean>> {
+    return commitCaughtUp(this.#catalog, options, (begin) =>
+      this.#commit(key, options, (transaction) => {
+        begin(transaction.state.raw);
+        return body(transaction);
+      }),
+    );
   }
 
   #commit(
@@ -246,7 +268,9 @@ export class Collection<T, Id extends KeyPart = KeyPart, Indexes extends AnyInde
 
   /** Lists the stored indexes, including those that only other programs declare. */
   async indexes(options: OperationOptions = noOptions): Promise<IndexStatus[]> {
-    return (await this.#readIndexes(options)).map(({ name, on, unique, state }) => ({
+    const catalog = this.#catalog;
+    const definition = await catalog.readLatest(options);
+    return catalog.withMissing(definition, catalog.listLost(definition)).indexes.map(({ name, on, unique, state }) => ({
       name,
       on: [...on],
       unique,
@@ -260,26 +284,46 @@ export class Collection<T, Id extends KeyPart = KeyPart, Indexes extends AnyInde
    */
   async build(options: BuildOptions = noOptions): Promise<void> {
     checkOptions(options, buildOptionNames);
-    await buildIndexes(this.#catalog, { indexes: await this.#readIndexes(options) }, options);
+    const catalog = this.#catalog;
+    const definition = await catalog.readLatest(options);
+    const declared = [...catalog.declared.keys()];
+    const lost = catalog.listLost(definition);
+    await buildIndexes(
+      catalog,
+      definition,
+      declared.filter((name) => !lost.includes(name)),
+      options,
+    );
+    // The build of a reading reports its progress, unless the index has just done so.
+    const isNew = (name: string): boolean =>
+      definition.indexes.some((one) => one.name === name && one.state === 'building');
+    const onProgress: BuildOptions['onProgress'] = (one) => (isNew(one.index) ? undefined : options.onProgress?.(one));
+    await catchUp(catalog, definition, declared, { ...options, onProgress });
+    catalog.isBuildDeferred = false;
   }
 
   /** Deletes an index, and resolves with false if it did not exist. No program may declare it any more. */
   async dropIndex(name: string, options: OperationOptions = noOptions): Promise<boolean> {
     checkOptionNames(options, writeOptionNames);
-    return this.#catalog.drop((index) => index.name === name, options);
+    return this.#catalog.dropIndex(name, options);
   }
 
   /** Compares the complete indexes with the documents, and repairs them. Writes can continue meanwhile. */
   async verify(options: VerifyOptions = noOptions): Promise<VerifyResult> {
     checkOptions(options, verifyOptionNames);
-    const complete = (await this.#readIndexes(options)).filter(({ state }) => state === 'ready');
-    return verifyIndexes(this.#catalog, complete, options);
-  }
-
-  async #readIndexes({ timeoutMs, deadline, signal }: OperationOptions): Promise<readonly StoredIndex[]> {
-    const options = { timeoutMs, deadline, signal, consistency: 'linearizable' } as const;
-    const row = await this.#scope.client.getEntry(this.#catalog.key, options);
-    return (await this.#catalog.resolve(row, null, options)).indexes;
+    const catalog = this.#catalog;
+    const { timeoutMs, deadline, signal, repair = true } = options;
+    let definition = await catalog.readLatest(options);
+    const lost = catalog.listLost(definition);
+    if (repair && lost.length > 0) {
+      await catchUp(catalog, definition, lost, { timeoutMs, deadline, signal });
+      definition = await catalog.readLatest(options);
+    }
+    return verifyIndexes(
+      catalog,
+      definition.indexes.filter(({ state }) => state === 'ready'),
+      options,
+    );
   }
 }
 

@@ -10,6 +10,8 @@ import { bufferWrite, type Transaction } from '../../kv/transaction.js';
 import { checkChange, encodeUpdate, type UpdateResult } from '../../kv/update.js';
 import type { EncodedValue } from '../../kv/value_codec.js';
 import type { CollectionCatalog } from './catalog.js';
+import { restartAtGap } from './catch_up.js';
+import type { CollectionDefinition } from './definition.js';
 import {
   encodeEntryKeys,
   type EntryKeys,
@@ -30,6 +32,8 @@ import {
   touchMarker,
 } from './layout.js';
 import { findDocuments, listCandidateKeys } from './lookups.js';
+import { PendingMarks } from './pending_marks.js';
+import { findUniqueGap, listUnindexed } from './unindexed.js';
 
 /** A document as it was at the call, whatever its caller changes afterwards. */
 export interface EncodedDocument {
@@ -41,6 +45,13 @@ export interface DocumentWrite {
   readonly key: Key;
   /** Null deletes the document. */
   readonly row: DecodedRow | null;
+}
+
+interface WriteContext {
+  readonly catalog: CollectionCatalog;
+  readonly raw: RawTransaction;
+  readonly definition: CollectionDefinition;
+  readonly marks: PendingMarks;
 }
 
 interface EntryChange {
@@ -149,12 +160,21 @@ async function replaceDocument(
   const { layout } = catalog;
   const { raw } = state;
   const [stored = null, old = null] = await raw.getEntries([catalog.key, layout.documents.keys.encode(write.key)]);
-  const definition = await catalog.resolve(stored, raw);
-  const changes: EntryChange[] = [];
-  for (const index of definition.indexes) changes.push(await planEntry(layout, raw, index, write, old));
+  const found = await catalog.resolve(stored, raw);
+  const isDeleted = write.row === null;
+  if (!isDeleted) restartAtGap(catalog, found, raw);
+  const lost = isDeleted ? [] : catalog.listLost(found);
+  const definition = lost.length === 0 ? found : catalog.withMissing(found, lost);
   const current = expiry.keepExpiry === true ? await confirmExpiry(layout, raw, write.key, old) : old;
+  const marks = new PendingMarks(catalog, definition);
+  const changes: EntryChange[] = [];
+  for (const index of definition.indexes) {
+    marks.unmark(index, write.key, isDeleted);
+    if (!isDeleted) marks.markChanged(index, write.key, findEntryTtlMs(current, expiry));
+    changes.push(await planEntry({ catalog, raw, definition, marks }, index, write, old));
+  }
   bufferWrite(state, toAtomicWrite(layout, { ...write, old: current, changes }, expiry));
-  if (stored === null && write.row !== null) catalog.write(raw, definition);
+  marks.addTo(raw, stored === null && !isDeleted ? null : found);
   return old !== null;
 }
 
@@ -171,12 +191,12 @@ async function confirmExpiry(
 }
 
 async function planEntry(
-  layout: CollectionLayout,
-  raw: RawTransaction,
+  { catalog, raw, definition, marks }: WriteContext,
   index: StoredIndex,
   { key, row }: DocumentWrite,
   old: DecodedRow | null,
 ): Promise<EntryChange> {
+  const { layout } = catalog;
   const next = encodeEntryKeys(layout, index, key, row);
   let before: EntryKeys;
   try {
@@ -196,18 +216,37 @@ async function planEntry(
   }
   const added: { key: Buffer; tag: number }[] = [];
   for (const entryKey of listEntryKeys(next)) {
-    const owner = index.unique ? await findEntryOwner(layout, raw, index, { key, keys: next, entryKey }) : null;
+    const owner = index.unique ? await findEntryOwner(layout, raw, index, { key, keys: next, entryKey }, marks) : null;
     if (owner === null) added.push({ key: entryKey, tag: toEntryTag(next, entryKey) });
     if (owner?.isDuplicate !== true) continue;
     // The build has yet to reach this document, and will fail there. Its writers need not, unless it
     // expires: the build may then not notice this write, and give the entry the old expiry.
     if (hasEntryKey(before, entryKey) && index.state === 'building' && old?.expiresAtMs === 0) continue;
-    const fields = index.on.join(' and ');
-    const message = `${layout.describe(index.name)} is unique, and another document (details.key) has this ${fields}`;
-    const details = { reason: 'DUPLICATE', index: index.name, key: owner.key };
-    throw new SkerryError('ALREADY_EXISTS', message, { details });
+    throw duplicateError(layout, index, owner.key);
+  }
+  const claim = next.read;
+  const gap = findUniqueGap(catalog, definition, index);
+  if (gap !== 'none' && claim !== null && before.read?.equals(claim) !== true) {
+    for await (const other of listUnindexed(catalog, { index, gap }, raw)) {
+      if (other.keys.read?.equals(claim) !== true) continue;
+      const current = await raw.getEntry(layout.documents.keys.encode(other.key));
+      if (findEntryKeys(layout, index, other.key, current).read?.equals(claim) !== true) continue;
+      throw duplicateError(layout, index, other.key);
+    }
   }
   return { index, removed, added };
+}
+
+function duplicateError(layout: CollectionLayout, index: StoredIndex, other: Key): SkerryError {
+  const fields = index.on.join(' and ');
+  const message = `${layout.describe(index.name)} is unique, and another document (details.key) has this ${fields}`;
+  return new SkerryError('ALREADY_EXISTS', message, {
+    details: { reason: 'DUPLICATE', index: index.name, key: other },
+  });
+}
+
+function findEntryTtlMs(old: DecodedRow | null, { keepExpiry, expireIn }: CounterExpiry): number | undefined {
+  return toEntryTtlMs(keepExpiry === true && old !== null ? findTtlMs(old) : expireIn);
 }
 
 function toAtomicWrite(
@@ -223,11 +262,11 @@ function toAtomicWrite(
   if (row !== null) view(documents.keys, row.tag).set(key, row.value, expiry);
   else if (old !== null) write.delete(key);
   const entries = view(layout.keys, codecs.bytes.tag);
-  const { lease, keepExpiry } = expiry;
+  const { lease } = expiry;
   const reference = encodeReference(key);
   if (row !== null && lease !== undefined) entries.set(leaseMarker(key), reference, { lease });
   else if (old !== null && old.expiresAtMs !== 0) entries.delete(leaseMarker(key));
-  const expireIn = toEntryTtlMs(keepExpiry === true && old !== null ? findTtlMs(old) : expiry.expireIn);
+  const expireIn = findEntryTtlMs(old, expiry);
   for (const { index, removed, added } of changes) {
     for (const entryKey of removed) entries.delete(layout.keys.decode(entryKey));
     // The entries of a lease end one by one, so a unique value could become free before its document is gone.

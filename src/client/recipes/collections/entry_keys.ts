@@ -3,13 +3,16 @@ import type { RawTransaction } from '../../core/transactions/raw_transaction.js'
 import { hasErrorCode, nullOn } from '../../errors.js';
 import { codecs } from '../../kv/codecs.js';
 import { type Key, toParts } from '../../kv/key_codec.js';
-import { findSortableKey } from './far_dates.js';
+import { listSortableKeys } from './far_dates.js';
+import { findFieldSchema } from './fingerprint.js';
 import { type CollectionLayout, decodeReference, encodeReference, readField, type StoredIndex } from './layout.js';
+import type { PendingMarks } from './pending_marks.js';
 
 /*
  * The index entries of a document. Every program writes the entry of the stored values, whatever its schema,
  * so that all programs agree on it. If a schema reads an indexed field differently, because of a default or a
  * transform, its program adds a derived entry for the values that it reads, and finds the document only there.
+ * definition.ts explains how such entries follow the writes of other programs.
  */
 
 export interface EntryKeys {
@@ -18,7 +21,7 @@ export interface EntryKeys {
   /** The entry of the stored values. It is the same object as `read` unless the two differ. */
   readonly stored: Buffer | null;
   /** The sortable forms of both, if one has a date that needs it (far_dates.ts). */
-  readonly sortable?: EntryKeys;
+  readonly sortable?: { readonly read: readonly Buffer[]; readonly stored: readonly Buffer[] };
 }
 
 /** Marks a derived entry, which a program with another schema cannot verify. Other entries have the tag 0. */
@@ -41,7 +44,8 @@ export function encodeEntryKeys(
   const forms = decodeForms(layout, key, row);
   // A field that the schema strips belongs to the index of another program.
   const values = index.on.map((field): [string, unknown] => {
-    const isRead = typeof forms.read === 'object' && forms.read !== null && Object.hasOwn(forms.read, field);
+    if (forms.read === null) return [field, readAlone(layout, field, readField(forms.stored, field))];
+    const isRead = typeof forms.read === 'object' && Object.hasOwn(forms.read, field);
     return [field, readField(isRead ? forms.read : forms.stored, field)];
   });
   const isSame = values.every(([field, value]) => value === readField(forms.stored, field));
@@ -55,9 +59,9 @@ export function encodeEntryKeys(
 }
 
 function withSortable({ keys }: CollectionLayout, key: Key, plain: EntryKeys): EntryKeys {
-  const read = findSortableKey(keys, plain.read, key);
-  const stored = plain.stored === plain.read ? read : findSortableKey(keys, plain.stored, key);
-  return read === null && stored === null ? plain : { ...plain, sortable: { read, stored } };
+  const read = listSortableKeys(keys, plain.read, key);
+  const stored = plain.stored === plain.read ? read : listSortableKeys(keys, plain.stored, key);
+  return read.length === 0 && stored.length === 0 ? plain : { ...plain, sortable: { read, stored } };
 }
 
 /** Like encodeEntryKeys(), for a row that may have bypassed the indexes. @throws SkerryError UNREADABLE */
@@ -77,7 +81,7 @@ export function findEntryKeys(
 
 export function listEntryKeys({ read, stored, sortable }: EntryKeys): Buffer[] {
   const plain = (read === stored ? [read] : [read, stored]).filter((one) => one !== null);
-  return sortable === undefined ? plain : [...plain, ...listEntryKeys(sortable)];
+  return sortable === undefined ? plain : [...plain, ...new Set([...sortable.read, ...sortable.stored])];
 }
 
 export function hasEntryKey(keys: EntryKeys, entryKey: Buffer): boolean {
@@ -85,24 +89,26 @@ export function hasEntryKey(keys: EntryKeys, entryKey: Buffer): boolean {
 }
 
 /** Whether an existing entry is one of these, or may be what another schema reads from the same document. */
-export function isEntryOf(keys: EntryKeys, entryKey: Buffer, { tag }: DecodedRow): boolean {
-  return hasEntryKey(keys, entryKey) || (tag === derivedEntryTag && keys !== noEntries && keys.read === keys.stored);
+export function isEntryOf(keys: EntryKeys, entryKey: Buffer, { tag }: DecodedRow, hasOtherReadings: boolean): boolean {
+  const mayBeDerived = keys !== noEntries && (hasOtherReadings || keys.read === keys.stored);
+  return hasEntryKey(keys, entryKey) || (tag === derivedEntryTag && mayBeDerived);
 }
 
 export function toEntryTag({ stored, sortable }: EntryKeys, entryKey: Buffer): number {
-  return entryKey === stored || entryKey === sortable?.stored ? codecs.bytes.tag : derivedEntryTag;
+  return entryKey === stored || sortable?.stored.includes(entryKey) === true ? codecs.bytes.tag : derivedEntryTag;
 }
 
 /**
  * Returns the other document that keeps an entry of a unique index. An entry can outlive its document's claim.
  * If one document is stored with the value that another is read with, they are no duplicates, and the entry
- * belongs to the one that is read with it.
+ * belongs to the one that is read with it. The other one gets marks, because other programs may need that entry.
  */
 export async function findEntryOwner(
   layout: CollectionLayout,
   raw: RawTransaction,
   index: StoredIndex,
   { key, keys, entryKey }: { readonly key: Key; readonly keys: EntryKeys; readonly entryKey: Buffer },
+  marks: PendingMarks,
 ): Promise<{ readonly key: Key; readonly isDuplicate: boolean } | null> {
   const entry = await raw.getEntry(entryKey);
   if (entry === null || entry.value.equals(encodeReference(key))) return null;
@@ -110,6 +116,9 @@ export async function findEntryOwner(
   const other = findEntryKeys(layout, index, owner, await raw.getEntry(layout.documents.keys.encode(owner)));
   const isDuplicate = keys.read !== null && other.read?.equals(keys.read) === true;
   const isKept = hasEntryKey(other, entryKey) && (isDuplicate || entryKey !== keys.read);
+  if (!isKept && other !== noEntries && (entry.tag === derivedEntryTag || hasEntryKey(other, entryKey))) {
+    marks.markDisplaced(index, owner, other.stored?.equals(entryKey) === true);
+  } else if (isKept && entryKey !== keys.read) marks.markDisplaced(index, key, true);
   return isKept ? { key: owner, isDuplicate } : null;
 }
 
@@ -126,6 +135,14 @@ function decodeForms(layout: CollectionLayout, key: Key, row: DecodedRow): { sto
   }
   decodedRows.set(row, forms);
   return forms;
+}
+
+/** Reads a field of a document that the schema rejects, so that programs with one fingerprint agree on its entry. */
+function readAlone({ documents }: CollectionLayout, field: string, stored: unknown): unknown {
+  const result = findFieldSchema(documents.values.schema, field)?.['~standard'].validate(stored);
+  if (!(result instanceof Promise)) return result === undefined || result.issues !== undefined ? stored : result.value;
+  result.catch(() => undefined);
+  return stored;
 }
 
 /** Returns undefined if the values cannot be indexed. */

@@ -9,6 +9,16 @@ import type { IndexStatus } from './types.js';
 /** An index id is never reused, so that the entries of a dropped index cannot affect a later one. */
 export interface StoredIndex extends IndexStatus {
   readonly id: number;
+  readonly readings?: readonly IndexReading[] | undefined;
+}
+
+/** How some schemas read the fields of an index. See definition.ts. */
+export interface IndexReading {
+  readonly id: number;
+  readonly fingerprint: string;
+  readonly state: IndexStatus['state'];
+  /** It is set while marks may exist, and is the time since which the reading has not been seen in use. */
+  readonly pendingSinceMs?: number | undefined;
 }
 
 export const layoutSuffix = '#indexes';
@@ -55,6 +65,11 @@ export class CollectionLayout {
     }
   }
 
+  /** The subspace of a reading's marks. Its hash tag spares a lookup the scan of a whole hash keyspace. */
+  marksOf({ id }: IndexReading): KeyCodec {
+    return this.keys.at([id, '{', '}']);
+  }
+
   describe(indexName: string): string {
     return `the index ${JSON.stringify(indexName)} of the collection ${JSON.stringify(this.name)}`;
   }
@@ -75,7 +90,7 @@ export function encodeReference(key: Key): Buffer {
   return KeyCodec.whole.encode(key);
 }
 
-export function decodeReference({ value }: DecodedRow): Key {
+export function decodeReference({ value }: Pick<DecodedRow, 'value'>): Key {
   return KeyCodec.whole.decode(value);
 }
 

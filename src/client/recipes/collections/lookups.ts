@@ -4,6 +4,7 @@ import { decodeMaybeEntry, type MaybeEntry } from '../../kv/entry.js';
 import { type Key, toParts } from '../../kv/key_codec.js';
 import type { Schema } from '../../kv/value_codec.js';
 import type { CollectionCatalog } from './catalog.js';
+import { findFieldSchema } from './fingerprint.js';
 import type { CollectionLayout } from './layout.js';
 
 /*
@@ -59,13 +60,6 @@ export async function getDocuments<T>(
 ): Promise<MaybeEntry<T>[]> {
   const found = await findDocuments(catalog, keys, read);
   return found.map(({ key, row }) => decodeMaybeEntry<T>(catalog.layout.documents, key, row));
-}
-
-/** Standard Schema cannot name a field. Zod has the fields in `shape`, and Valibot in `entries`. */
-function findFieldSchema(schema: Schema<unknown> | null, field: string): Schema<unknown> | null {
-  const { shape, entries } = Object(schema) as { shape?: unknown; entries?: unknown };
-  const found: unknown = Reflect.get(Object(shape ?? entries) as object, field);
-  return '~standard' in Object(found) ? (found as Schema<unknown>) : null;
 }
 
 function parseText(schema: Schema<unknown>, value: unknown): string | null {

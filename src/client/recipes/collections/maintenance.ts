@@ -20,6 +20,7 @@ import {
   listEntryKeys,
   toEntryTag,
 } from './entry_keys.js';
+import { plainFingerprint } from './fingerprint.js';
 import {
   decodeReference,
   encodeReference,
@@ -29,6 +30,7 @@ import {
   type StoredIndex,
   toEntryTtlMs,
 } from './layout.js';
+import { PendingMarks } from './pending_marks.js';
 import type { BuildOptions, IndexViolation, VerifyOptions, VerifyResult } from './types.js';
 
 /*
@@ -49,6 +51,9 @@ interface Batch {
   /** The commit does not validate them. */
   readonly rows: readonly KeyEntry[];
   readonly repair: boolean;
+  readonly marks: PendingMarks;
+  /** Other programs have changed the documents, so that a derived entry may have an earlier expiry or lease. */
+  readonly isMarked?: boolean;
 }
 
 interface Findings {
@@ -56,14 +61,15 @@ interface Findings {
   readonly violations: readonly IndexViolation[];
 }
 
-/** Completes the declared indexes. An impossible one does not hold up the others, whose writers it would restrict. */
+/** Completes the named indexes. An impossible one does not hold up the others, whose writers it would restrict. */
 export async function buildIndexes(
   catalog: CollectionCatalog,
   definition: Parameters<CollectionCatalog['find']>[0],
+  names: readonly string[],
   options: BuildOptions,
 ): Promise<void> {
   let failure: SkerryError | undefined;
-  for (const name of catalog.declared.keys()) {
+  for (const name of names) {
     try {
       const index = catalog.find(definition, name);
       if (index.state === 'building') await buildIndex(catalog, index, options);
@@ -107,7 +113,7 @@ async function buildBatch(
   index: StoredIndex,
   extent: Extent,
   own: PassPosition | null,
-): Promise<(Findings & { readonly position: PassPosition }) | null> {
+): Promise<(Pick<Findings, 'violations'> & { readonly position: PassPosition }) | null> {
   const { layout } = catalog;
   const key = catalog.progressKey(index.id);
   const [row = null, stored = null] = await transaction.getEntries([catalog.key, key]);
@@ -125,7 +131,9 @@ async function buildBatch(
   }
   if (batch === null) return null;
   const { rows, position } = batch;
-  const findings = await addMissing({ layout, transaction, index, rows, repair: true });
+  const marks = new PendingMarks(catalog, definition);
+  const findings = await addMissing({ layout, transaction, index, rows, repair: true, marks });
+  marks.addTo(transaction, definition);
   if (own === null && findings.violations.length === 0) {
     transaction.add({ type: 'set', key, tag: codecs.json.tag, value: codecs.json.encode(position) });
   }
@@ -145,12 +153,16 @@ export async function verifyIndexes(
       const value = await runBatch(
         layout,
         async (transaction) => {
-          catalog.find(await catalog.read(transaction), index.name, index.id);
+          const definition = await catalog.read(transaction);
+          const current = catalog.find(definition, index.name, index.id);
           const batch = await listBatch(transaction, extent, from);
           if (batch === null) return null;
           const { rows, position } = batch;
-          const visit = kind === 'stale' ? removeStale : addMissing;
-          return { position, ...(await visit({ layout, transaction, index, rows, repair })) };
+          const marks = new PendingMarks(catalog, definition);
+          const visit = kind === 'stale' ? removeStale : verifyDocuments;
+          const findings = await visit(catalog, { layout, transaction, index: current, rows, repair, marks });
+          if (repair) marks.addTo(transaction, definition);
+          return { position, ...findings };
         },
         options,
       );
@@ -169,7 +181,7 @@ export async function verifyIndexes(
   return result;
 }
 
-function runBatch<T>(
+export function runBatch<T>(
   { documents: { client } }: CollectionLayout,
   body: (transaction: RawTransaction) => Promise<T>,
   options: OperationOptions & { readonly keys?: readonly Buffer[] },
@@ -177,7 +189,19 @@ function runBatch<T>(
   return retryBatch(() => client.transaction(body, options));
 }
 
-async function addMissing(batch: Batch): Promise<Findings> {
+/** A lookup finds a document that has a mark. One that needs a repair may lack the entries of other readings too. */
+async function verifyDocuments(catalog: CollectionCatalog, batch: Batch): Promise<Findings> {
+  const { layout, transaction, index, marks } = batch;
+  const { added, violations } = await addMissing(batch);
+  for (const key of added) marks.markChanged(index, key, undefined);
+  const reading = catalog.findReading(index);
+  if (reading?.pendingSinceMs === undefined) return { count: added.length, violations };
+  const found = await transaction.getEntries(added.map((key) => layout.marksOf(reading).encode(key)));
+  return { count: found.filter((mark) => mark === null).length, violations };
+}
+
+/** Returns the documents that lacked an entry. */
+export async function addMissing(batch: Batch): Promise<{ added: Key[]; violations: IndexViolation[] }> {
   const { layout, transaction, index, repair } = batch;
   const documents = batch.rows.map((row) => ({ row, key: layout.documents.keys.decode(row.key) }));
   await transaction.prefetch(
@@ -187,7 +211,7 @@ async function addMissing(batch: Batch): Promise<Findings> {
     }),
   );
   const violations: IndexViolation[] = [];
-  let count = 0;
+  const added: Key[] = [];
   for (const { key, row } of documents) {
     let plan = await planMissing(batch, key, row);
     if (plan === null) continue;
@@ -200,16 +224,16 @@ async function addMissing(batch: Batch): Promise<Findings> {
     if (plan === null) continue;
     if ('duplicateOf' in plan) violations.push(plan);
     else {
-      count++;
+      added.push(key);
       if (repair) for (const mutation of plan) transaction.add(mutation);
     }
   }
-  return { count, violations };
+  return { added, violations };
 }
 
 /** Returns null if the index lacks nothing for this document. */
 async function planMissing(
-  { layout, transaction, index }: Batch,
+  { layout, transaction, index, marks, isMarked = false }: Batch,
   key: Key,
   row: DecodedRow,
 ): Promise<readonly ClientMutation[] | IndexViolation | null> {
@@ -227,8 +251,10 @@ async function planMissing(
   const mutations: ClientMutation[] = [];
   for (const entryKey of listEntryKeys(keys)) {
     const entry = await transaction.getEntry(entryKey);
-    if (entry?.value.equals(value) === true && (isLeased || findEndMs(entry) >= findEndMs(row))) continue;
-    const owner = entry === null ? null : await findEntryOwner(layout, transaction, index, { key, keys, entryKey });
+    const isTrusted = !isMarked || entryKey === keys.stored;
+    if (isTrusted && entry?.value.equals(value) === true && (isLeased || findEndMs(entry) >= findEndMs(row))) continue;
+    const owner =
+      entry === null ? null : await findEntryOwner(layout, transaction, index, { key, keys, entryKey }, marks);
     if (owner?.isDuplicate === true) return { index: index.name, key, duplicateOf: owner.key };
     if (owner === null)
       mutations.push({ type: 'set', key: entryKey, tag: toEntryTag(keys, entryKey), value, ...expiry });
@@ -236,10 +262,15 @@ async function planMissing(
   return mutations.length === 0 ? null : mutations;
 }
 
-async function removeStale({ layout, transaction, index, rows, repair }: Batch): Promise<Findings> {
+async function removeStale(
+  catalog: CollectionCatalog,
+  { layout, transaction, index, rows, repair }: Batch,
+): Promise<Findings> {
+  const own = catalog.findReading(index);
+  const hasOthers = index.readings?.some((one) => one !== own && one.fingerprint !== plainFingerprint) === true;
   const toDocumentKey = (entry: DecodedRow): Buffer => layout.documents.keys.encode(decodeReference(entry));
   const matches = (key: Buffer, entry: DecodedRow, row: DecodedRow | null): boolean =>
-    isEntryOf(findEntryKeys(layout, index, decodeReference(entry), row), key, entry);
+    isEntryOf(findEntryKeys(layout, index, decodeReference(entry), row), key, entry, hasOthers);
   const documents = await transaction.getEntries(rows.map(toDocumentKey), { validate: false });
   const suspects = rows.filter(
     (entry, at) => !expiresSoon(layout, entry) && !matches(entry.key, entry, documents[at] ?? null),
@@ -257,7 +288,7 @@ async function removeStale({ layout, transaction, index, rows, repair }: Batch):
 }
 
 /** A batch that validated such rows would conflict for as long as the oldest ones keep expiring. */
-function expiresSoon(layout: CollectionLayout, row: DecodedRow): boolean {
+export function expiresSoon(layout: CollectionLayout, row: DecodedRow): boolean {
   return findEndMs(row) < layout.documents.client.runtime.wallMs() + transactionLifetimeMsMax;
 }
 

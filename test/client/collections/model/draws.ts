@@ -5,7 +5,7 @@ import type { Features, Id, User, Version } from './schemas.js';
 /** There are few ids and unique values, so that calls collide. Some are prefixes of others. */
 export const ids: readonly Id[] = [1, 2, 10, '1', 'a', 'ab'];
 const emails = ['ada@x', 'Ada@X', 'bob@x', 'BOB@x', 'cy@x', 'di@x', 'ed@x'];
-const dates = ['1969-07-20T20:17:00.000Z', '2024-02-29T00:00:00.000Z', '+010000-01-01T00:00:00.000Z'];
+const dates = ['-000002', '-000001', '1969', '2024', '+010000'].map((year) => `${year}-07-20T20:17:00.000Z`);
 
 /** The random choices of one trial. */
 export class Draws extends Prng {
@@ -27,6 +27,7 @@ export class Draws extends Prng {
       price: this.int(1, 9),
       size: String(this.int(8, 12)),
       joined: this.pick(dates),
+      seen: this.pick(dates),
       address: { city: this.pick(['Oslo', 'Rome']), ...ifNewer({ zip: String(this.int(100, 999)) }) },
       tags: ['x', 'y'].slice(this.int(0, 2)).map((name) => ({ name, ...ifNewer({ weight: this.int(1, 9) }) })),
       ...maybe({ email: this.pick(emails) }),

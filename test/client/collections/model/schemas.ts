@@ -15,6 +15,7 @@ export interface User {
   price: number;
   size: string | number;
   joined: string | Date;
+  seen: string;
   address: { city: string; zip?: string };
   tags: { name: string; weight?: number }[];
   email?: string;
@@ -51,6 +52,7 @@ function createZodSchema({ defaults, normalizes, transforms, strips }: Features,
     price: transforms ? z.number().transform(toCents) : z.number(),
     size: transforms ? z.string().transform(Number) : z.string(),
     joined: transforms ? z.string().transform(toDate) : z.string(),
+    seen: z.string(),
     address: object({ city: z.string(), ...ifNewer({ zip: z.string().optional() }) }),
     tags: z.array(object({ name: z.string(), ...ifNewer({ weight: z.number().optional() }) })),
     email: (normalizes ? z.string().toLowerCase() : z.string()).optional(),
@@ -69,6 +71,7 @@ function createValibotSchema({ defaults, normalizes, transforms, strips }: Featu
     price: transforms ? v.pipe(v.number(), v.transform(toCents)) : v.number(),
     size: transforms ? v.pipe(v.string(), v.transform(Number)) : v.string(),
     joined: transforms ? v.pipe(v.string(), v.transform(toDate)) : v.string(),
+    seen: v.string(),
     address: object({ city: v.string(), ...ifNewer({ zip: v.optional(v.string()) }) }),
     tags: v.array(object({ name: v.string(), ...ifNewer({ weight: v.optional(v.number()) }) })),
     email: v.optional(normalizes ? v.pipe(v.string(), v.toLowerCase()) : v.string()),

@@ -16,6 +16,7 @@ const newerIndexes = {
   byRole: { on: ['role'] },
   byNote: { on: ['note', 'email'] },
   bySize: { on: ['size'] },
+  byDates: { on: ['joined', 'seen'] },
 } as const;
 const indexesOf: Record<Version, Record<string, { on: readonly (keyof User)[]; unique?: boolean }>> = {
   older: olderIndexes,
@@ -274,16 +275,18 @@ export class Trial {
     this.#olderIds.clear();
     for (const one of places) this.#models[one].rows.clear();
     this.#neighbours = [];
+    if (this.#draws.chance(0.5)) {
+      this.history.push('a program that knows only the older indexes opens the collection');
+      await (this.#kv as Kv<User>).collection('users', { key: 'id', indexes: olderIndexes });
+    }
     // Any program may be the first to write.
     await this.#run(program, 'users', this.#draws.call('set', program.version, this.#draws.pick(ids)));
   }
 
   async #check(): Promise<void> {
     await Promise.all(this.#programs.flatMap((program) => places.map((place) => this.#checkReads(program, place))));
-    for (const program of this.#programs) {
-      if (program.version === 'newer' && this.#hasOlderWrite) await this.#repair(program);
-      await this.#checkIndexes(program);
-    }
+    for (const program of this.#programs) await this.#checkIndexes(program);
+    if (this.#hasOlderWrite) await this.#removeStale();
     this.#hasOlderWrite = false;
     const before = await this.#readKeyspace();
     await Promise.all(places.map((place) => this.#updateNothing(place)));
@@ -296,12 +299,11 @@ export class Trial {
     for (const found of findings) this.#compare(found, { missing: 0, stale: 0, violations: [] }, 'verify()');
   }
 
-  /**
-   * The older version cannot know that the newer one reads a default for `role`. The manual therefore has the
-   * newer one call verify() after such writes. Without defaults, both read the same, and need no repair.
-   */
-  async #repair({ collection }: Program): Promise<void> {
-    if (this.features.defaults) deepStrictEqual((await collection.verify()).violations, []);
+  /** The older version cannot remove the entry for the newer default of `role`. Lookups skip it. */
+  async #removeStale(): Promise<void> {
+    if (!this.features.defaults) return;
+    const { missing, violations } = await this.#newest.collection.verify();
+    deepStrictEqual([missing, violations], [0, []]);
   }
 
   async #checkReads(program: Program, place: Place): Promise<void> {
@@ -336,7 +338,7 @@ export class Trial {
       const toValues = (user: User): unknown[] => on.map((field) => user[field]);
       // JSON stores a date as text, so an index sorts that text by time too.
       const toPart = (user: User, field: keyof User): unknown =>
-        field === 'joined' ? new Date(user.joined) : user[field];
+        field === 'joined' || field === 'seen' ? new Date(user[field]) : user[field];
       const compare = (one: User, other: User): number =>
         [...on, 'id' as const].reduce(
           (order, field) => order || compareParts(toPart(one, field), toPart(other, field)),
