@@ -91,9 +91,14 @@ const clientEntries = exported.filter(([name]) => isOfClient(name)).map(([, targ
 const clientFiles = closure(clientEntries);
 const publicDeclarations = new Set([...closure(clientEntries, (path) => [typesOf(path)])].map(typesOf));
 
-/** No editor shows the comments of an internal declaration, and its code has them too. */
-const withoutInternalComments = (file, text) =>
-  file.endsWith('.d.ts') && !publicDeclarations.has(file) ? text.replace(/^ *\/\*\*[^]*?\*\/\n/gm, '') : text;
+/** Keeps one copy of each documentation comment: in a public declaration, where editors show it, or else in the code. */
+function withoutRepeatedComments(file, text) {
+  const comments = /^ *\/\*\*[^]*?\*\/\n/gm;
+  if (file.endsWith('.d.ts')) return publicDeclarations.has(file) ? text : text.replace(comments, '');
+  if (!publicDeclarations.has(typesOf(file))) return text;
+  const declared = new Set(readClean(typesOf(file)).match(comments));
+  return text.replace(/^ *\/\*\*(?:(?!\*\/)[^])*\*\/\n/gm, (comment) => (declared.has(comment) ? '' : comment));
+}
 
 /** Returns the client's README. It reuses the main README's example and refers to skerry for the docs. */
 function clientReadme(description) {
@@ -121,7 +126,7 @@ function makeClient(directory) {
         file,
         compact(
           file,
-          rewrite(withoutInternalComments(file, readClean(file)), (name) => (name === wire ? own : undefined)),
+          rewrite(withoutRepeatedComments(file, readClean(file)), (name) => (name === wire ? own : undefined)),
         ),
       );
     }
