@@ -242,7 +242,14 @@ await t.test('only a schema that can change a field has a fingerprint, which is 
     () => v.pipe(v.string(), v.trim()),
   ].map(ofField);
   t.equal(new Set(['', ...changing]).size, changing.length + 1);
+  const createTree = (): z.ZodType =>
+    z.object({
+      get child() {
+        return createTree().optional();
+      },
+    });
   const wholes = [
+    createTree().transform(() => ({ a: 1 })),
     z.object({ a: z.string() }).transform(({ a }) => ({ a: a.trim() })),
     z.object({}).catchall(z.string().trim()),
     v.pipe(

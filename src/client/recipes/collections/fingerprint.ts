@@ -11,6 +11,9 @@ import type { Schema } from '../../kv/value_codec.js';
 export const plainFingerprint = '';
 
 const fingerprintChars = 16;
+/** A getter can create the parts of a recursive schema without end. */
+const describedDepthMax = 100;
+const describedObjectsMax = 10_000;
 const changingZodTypes: ReadonlySet<unknown> = new Set('catch default lazy pipe prefault success transform'.split(' '));
 const zodDefaults: ReadonlySet<string> = new Set(['defaultValue', 'catchValue']);
 /** A larger number may be the time, which would give each start of a program another fingerprint. */
@@ -48,6 +51,10 @@ function describe(root: unknown, omitted?: unknown): { readonly text: string; re
     if (open.has(value)) return 'cycle';
     const known = texts.get(value);
     if (known !== undefined) return known;
+    if (open.size > describedDepthMax || texts.size > describedObjectsMax) {
+      canChange = true;
+      return 'too large';
+    }
     open.add(value);
     const node = value as Fields;
     const zod = (node['_zod'] as { def?: Fields } | undefined)?.def;
