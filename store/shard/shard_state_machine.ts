@@ -129,8 +129,8 @@ export class ShardStateMachine implements StateMachine<WriteOutcome>, Required<S
   #recordHead: Buffer | null = null;
   #appliedIndex = 0;
   #appliedTerm = 0;
-  /** Up to this index, the writes that name keys are rejected, because some of their rows are unreadable. */
-  #rejectedUpTo = 0;
+  /** The unapplied entries whose writes are rejected if they name keys, because some of their rows are unreadable. */
+  #rejectedIndexes: Set<number> | null = null;
   /** The current batch's changes to rows and sessions. Tracked only if the batch has a checksum command. */
   #batchChanges: RowChanges | null = null;
 
@@ -274,10 +274,10 @@ export class ShardStateMachine implements StateMachine<WriteOutcome>, Required<S
     return keys.length === 0 ? null : keys;
   }
 
-  rejectUnreadable(lastIndex: number): boolean {
+  rejectUnreadable(index: number): boolean {
     // Any other replica, even a learner, would apply the writes.
     if (this.#current.replicas.length > 1 || !this.#isMember) return false;
-    this.#rejectedUpTo = Math.max(this.#rejectedUpTo, lastIndex);
+    (this.#rejectedIndexes ??= new Set()).add(index);
     return true;
   }
 
@@ -292,11 +292,11 @@ export class ShardStateMachine implements StateMachine<WriteOutcome>, Required<S
     // The repair goes first, because the rows were prepared for the state before this entry.
     const repair = findRepair(this, commands);
     if (repair !== null) applyRepair(this, repair.timeMs, this.#host.repairs.takeRows(this), ctx);
+    const isRejected = this.#rejectedIndexes?.delete(index) === true;
     const outcomes = commands.map((command): WriteOutcome => {
       const write = ShardWrite.fromCommand(command, this.shardKeys);
       if (write === null) return this.#applyAdmin(command.bytes, ctx);
-      if (index <= this.#rejectedUpTo && write.mutations.length + write.checkKeys.length > 0)
-        return { kind: 'damaged' };
+      if (isRejected && write.mutations.length + write.checkKeys.length > 0) return { kind: 'damaged' };
       this.writeCount++;
       return applyWrite(this, index, write, ctx);
     });

@@ -1,11 +1,13 @@
 import t from 'tap';
 import { must } from '../../src/base/assert.js';
-import { Consistency } from '../../src/gen/skerry/v1/kv.js';
+import { ConfChangeContext, Consistency } from '../../src/gen/skerry/v1/kv.js';
 import { ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
 import { encodeScanOp, OpKind } from '../../src/net/wire/kv_codec.js';
+import { ConfChangeTransition, ConfChangeType } from '../../src/raft/confchange/conf_change.js';
 import { dataKey, dataRange, sessionRange } from '../../src/storage/keys.js';
+import { proposeAdmin } from '../../store/shard/own_proposals.js';
 import { assertMatch } from '../support/assertions.js';
-import { set, swap } from './support/machine_driver.js';
+import { set, swap, write } from './support/machine_driver.js';
 import { StoreWorld } from './support/store_world.js';
 import { anyKeys } from './support/watching_client.js';
 
@@ -204,4 +206,48 @@ t.test('a sole voter does not reject a write that its learner applies', async (t
   const outcome = await world.write(await world.leaderOf(1), [swap('a', '1', '3')]);
   assertMatch(t, outcome, { error: 'undetermined' });
   await world.close();
+});
+
+t.test('an only copy rejects the write that finds its damage beside any change of the shard', async (t) => {
+  for (const change of ['split', 'checksum', 'learner'] as const) {
+    for (const isWriteFirst of [true, false]) {
+      const world = await StoreWorld.start(2);
+      const shard = world.shard(1, [1]);
+      await world.create(shard);
+      await world.write(await world.leaderOf(1), [set('a', '1'), set('n', '2')]);
+      await corruptRowsOn(world, 1);
+      await world.leaderOf(1);
+      const group = must(world.store(1).store.replicas.group(1), 'the leader');
+      const { epoch } = shard;
+      const propose = (): void => {
+        if (change === 'learner') {
+          const replicas = [{ replicaId: 12, storeId: 2, role: ReplicaRole.LEARNER }];
+          const context = Buffer.from(ConfChangeContext.encode({ epoch, replicas }).finish());
+          const changes = [{ replicaId: 12, type: ConfChangeType.AddLearnerNode }];
+          group.proposeConfChange({ transition: ConfChangeTransition.Auto, changes, context }, () => undefined);
+        } else if (change === 'split') {
+          const value = { epoch, splitKey: Buffer.from('x'), newShard: world.shard(2, [1]) };
+          proposeAdmin(group, { $case: 'split', value }, () => undefined);
+        } else {
+          proposeAdmin(group, { $case: 'checksum', value: { checkId: 1, bytesPerSecond: 0 } }, () => undefined);
+        }
+      };
+      if (!isWriteFirst) propose();
+      // Within one turn, commands would precede the membership change.
+      if (!isWriteFirst && change === 'learner')
+        await world.clock.until(() => group.status().progress.length > 1, 'the learner is added');
+      const outcome = world.submit(1, OpKind.write, write([swap('a', '1', '3')], {}).bytes);
+      if (isWriteFirst) propose();
+      // The learner would apply a write that follows its addition.
+      const isRejected = isWriteFirst || change !== 'learner';
+      const title = `${change}, write ${isWriteFirst ? 'first' : 'last'}`;
+      t.strictSame(
+        await world.clock.resolve(outcome),
+        { error: isRejected ? 'failedPrecondition' : 'undetermined' },
+        title,
+      );
+      if (isRejected) t.strictSame(await world.get(1, 'n'), { value: '2' }, title);
+      await world.close();
+    }
+  }
 });

@@ -229,11 +229,11 @@ export interface StateMachineHooks {
    */
   keysToRead?(commands: readonly Command[], isWhole?: boolean): readonly Buffer[] | null;
   /**
-   * Called if declared keys are corrupt, and the unapplied entries up to `lastIndex` are client commands
-   * whose proposers are still waiting here. Returns true if apply() will reject the commands that need
+   * Called if declared keys are corrupt, the proposers of the entry at `index` are still waiting here, and no
+   * unapplied membership change precedes it. Returns true if apply() will reject the entry's commands that need
    * values, which only a group's sole replica may do. By default, the replica stops.
    */
-  rejectUnreadable?(lastIndex: number): boolean;
+  rejectUnreadable?(index: number): boolean;
   /** Returns the stamp for an entry that this replica is proposing. The default uses the host's wall clock. */
   stamp?(): EntryStamp;
   /**

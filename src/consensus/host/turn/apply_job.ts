@@ -1,4 +1,6 @@
+import { must } from '../../../base/assert.js';
 import type { Command } from '../../../net/wire/entry_codec.js';
+import { EntryType } from '../../../raft/message.js';
 import type { Replica } from '../replica/replica.js';
 
 /** A group's part of a pass: the first entries of its backlog. */
@@ -15,19 +17,20 @@ export interface ApplyJob {
 /** The keys that a group's state machine has declared that it will read for one entry. */
 export interface KeysToRead {
   readonly peer: Replica;
-  readonly job: ApplyJob;
+  /** The entry's position in the group's backlog. */
+  readonly entryOffset: number;
   readonly keys: readonly Buffer[];
 }
 
 /** See StateMachineHooks.keysToRead(). */
 export function collectKeysToRead(jobs: readonly ApplyJob[], isWhole = false): readonly KeysToRead[] {
   const keysToRead: KeysToRead[] = [];
-  for (const job of jobs) {
-    const { peer, commands } = job;
+  for (const { peer, commands } of jobs) {
     if (peer.stopped) continue;
-    for (const list of commands) {
+    for (let entryOffset = 0; entryOffset < commands.length; entryOffset++) {
+      const list = must(commands[entryOffset], 'the commands of an entry');
       const keys = list.length === 0 ? null : (peer.stateMachine.keysToRead?.(list, isWhole) ?? null);
-      if (keys !== null) keysToRead.push({ peer, job, keys });
+      if (keys !== null) keysToRead.push({ peer, entryOffset, keys });
     }
   }
   return keysToRead;
@@ -35,16 +38,14 @@ export function collectKeysToRead(jobs: readonly ApplyJob[], isWhole = false): r
 
 /**
  * See StateMachineHooks.rejectUnreadable(). An entry that is replayed after a restart has no proposer. It may
- * have been acknowledged, so it must not be rejected.
+ * have been acknowledged, so it must not be rejected. Nor may an entry after a membership change, which a new
+ * member would apply.
  */
-export function rejectUnreadable({ peer, commands, isClientOnly }: ApplyJob): boolean {
-  const entries = peer.backlog.slice(0, commands.length);
-  const last = entries.at(-1);
-  if (peer.stopped || !isClientOnly || last === undefined) return false;
-  const areNew = entries.every(
-    ({ index, term, data }) => data.length === 0 || peer.proposedCommands(index, term) !== null,
-  );
-  return areNew && peer.stateMachine.rejectUnreadable?.(last.index) === true;
+export function rejectUnreadable({ peer, entryOffset }: KeysToRead): boolean {
+  const entry = peer.backlog[entryOffset];
+  if (peer.stopped || entry === undefined || peer.proposedCommands(entry.index, entry.term) === null) return false;
+  if (peer.backlog.slice(0, entryOffset).some(({ type }) => type !== EntryType.EntryNormal)) return false;
+  return peer.stateMachine.rejectUnreadable?.(entry.index) === true;
 }
 
 /** Returns true if all commands are client writes, as in nearly all entries. */

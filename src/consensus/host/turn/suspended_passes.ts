@@ -141,7 +141,7 @@ async function readIntact(
       for (const [name, value] of found) overlay.set(name, value);
     } catch (error) {
       if (!isCorruptionError(error)) throw error;
-      if (!rejectUnreadable(one.job)) one.peer.reportCorruption();
+      if (!rejectUnreadable(one)) one.peer.reportCorruption();
     }
   }
   return overlay;
