@@ -3,7 +3,12 @@ import type { Runtime } from '../../src/base/runtime.js';
 import type { Schedule } from '../../src/gen/skerry/v1/admin.js';
 import type { MemberList } from '../../src/gen/skerry/v1/members.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
-import type { HeldReplica, StoreReport, StoreSessionRequest } from '../../src/gen/skerry/v1/placement.js';
+import type {
+  HeldReplica,
+  ReplicaQueries,
+  StoreReport,
+  StoreSessionRequest,
+} from '../../src/gen/skerry/v1/placement.js';
 import type { Audit } from '../audit_log.js';
 import { ClusterView, type StoreTimes } from '../view/cluster_view.js';
 import { ForeignStores } from '../view/foreign_stores.js';
@@ -303,7 +308,7 @@ export class LeaderWork {
     for (const checksum of frame.checksums) this.scrubber.checksumReported(storeId, checksum);
     for (const survey of frame.surveys) this.surveys.onSurveyResult(storeId, survey);
     if (frame.held.length > 0) this.#inspectHeld(storeId, frame.held);
-    if (frame.replicaQueries !== undefined) this.#judgeReplicas(storeId, frame.replicaQueries.replicas);
+    if (frame.replicaQueries !== undefined) this.#judgeReplicas(storeId, frame.replicaQueries);
     if (frame.remnantQueries !== undefined) {
       const remnantIds = this.#replicaJudge.judgeRemnants(frame.remnantQueries.remnants);
       if (remnantIds.length > 0) this.#directCommands.send(storeId, { $case: 'dropRemnants', value: { remnantIds } });
@@ -504,10 +509,12 @@ export class LeaderWork {
     });
   }
 
-  #judgeReplicas(storeId: number, replicas: readonly HeldReplica[]): void {
+  #judgeReplicas(storeId: number, { replicas, unreported }: ReplicaQueries): void {
     this.#options.catchUp(leaderWaitMs).then(
       (isCurrent) => {
-        if (isCurrent && !this.#closed) this.#replicaJudge.judge(storeId, replicas);
+        if (!isCurrent || this.#closed) return;
+        this.#replicaJudge.judge(storeId, replicas);
+        this.#replicaJudge.confirmUnreported(unreported);
       },
       (error: unknown) => this.#onFailure(error, 'could not respond to queries about replicas'),
     );

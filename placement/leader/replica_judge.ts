@@ -1,4 +1,6 @@
+import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { HeldReplica, RemnantQuery, ReplicaVerdicts } from '../../src/gen/skerry/v1/placement.js';
+import { lifecycleVersion } from '../../src/model/cluster_version.js';
 import { inRange } from '../../src/model/encoded_key.js';
 import { replicaOn } from '../../src/model/shard_rules.js';
 import { replicaQueriesMax } from '../limits.js';
@@ -21,8 +23,9 @@ interface ReplicaJudgeOptions {
  * shard whose leader does not report. If there is neither, the id is known to be gone, however long ago.
  * An empty replica does not know its keyspace, so it stays until that holds for every keyspace.
  *
- * No replica is declared removed while there is such a gap. A store could otherwise raise its watermark above the
- * ids of the unreported half, which could then get the vote that it needs only from a replica that already exists.
+ * The ids of an unreported half can be below the watermark of a store whose vote it needs. A store that has the half
+ * therefore sends its descriptor, and the judge confirms the members. No replica is declared removed while there is
+ * a gap, so that few elections have to wait for that.
  */
 export class ReplicaJudge {
   readonly #options: ReplicaJudgeOptions;
@@ -47,6 +50,32 @@ export class ReplicaJudge {
     }
     if (unknown.length > 0) this.#unknown.set(storeId, unknown.slice(-replicaQueriesMax));
     this.#send(storeId, verdicts);
+  }
+
+  /** Confirms the members of the new halves among these shards. The caller must have confirmed its leadership. */
+  confirmUnreported(shards: readonly Shard[]): void {
+    const members = new Map<number, HeldReplica[]>();
+    for (const shard of shards.slice(0, replicaQueriesMax).filter((one) => this.#isUnreportedHalf(one))) {
+      const { shardId, keyspaceId, epoch } = shard;
+      for (const { storeId, replicaId } of shard.replicas)
+        members.set(storeId, [...(members.get(storeId) ?? []), { shardId, replicaId, keyspaceId, epoch }]);
+    }
+    for (const [storeId, replicas] of members) this.#send(storeId, { members: replicas, removed: [] });
+  }
+
+  /**
+   * Whether the shard's start key still has the version from before its split. Versions never go back (rule 2 of
+   * shard_lifecycle.ts), so the shard has never had a record, and none of its replicas was declared removed.
+   */
+  #isUnreportedHalf(shard: Shard): boolean {
+    const { state } = this.#options.view;
+    const { shardId, keyspaceId, startKey, epoch } = shard;
+    if (state.clusterVersion.active < lifecycleVersion) return false;
+    if (state.shards.get(shardId) !== undefined || state.wasMergedOrDropped(shard)) return false;
+    const parent = state.shards.at(keyspaceId, startKey);
+    if (parent?.isUnconfirmed === true) return false;
+    const version = Math.max(parent?.epoch.version ?? 0, state.gaps.versionAt(keyspaceId, startKey));
+    return version > 0 && epoch?.version === version + 1;
   }
 
   #send(storeId: number, { members, removed }: ReplicaVerdicts): void {

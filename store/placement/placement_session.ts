@@ -2,11 +2,11 @@ import type { TimerHandle } from '../../src/base/runtime.js';
 import type { TypedError } from '../../src/model/wire_errors.js';
 import {
   type CommandResult,
-  type HeldReplica,
   type ReplicaChecksum,
   type ReplicaSurvey,
   type StoreCommand,
   type RemnantQuery,
+  type ReplicaQueries,
   type StoreReport,
   StoreSessionRequest,
   type StoreSessionResponse,
@@ -148,8 +148,8 @@ export class PlacementSession {
   }
 
   /** Asks placement about replicas. The caller repeats a query that gets no verdict. */
-  queryReplicas(replicas: HeldReplica[], remnants: RemnantQuery[]): void {
-    if (replicas.length > 0) this.#send({ replicaQueries: { replicas } });
+  queryReplicas(replicaQueries: ReplicaQueries, remnants: RemnantQuery[]): void {
+    if (replicaQueries.replicas.length + replicaQueries.unreported.length > 0) this.#send({ replicaQueries });
     if (remnants.length > 0) this.#send({ remnantQueries: { remnants } });
   }
 

@@ -1,6 +1,6 @@
 import { BoundedMap } from '../../src/base/bounded_map.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
-import type { HeldReplica, ReplicaVerdicts } from '../../src/gen/skerry/v1/placement.js';
+import type { HeldReplica, ReplicaQueries, ReplicaVerdicts } from '../../src/gen/skerry/v1/placement.js';
 import { mayAbsorb } from '../../src/model/shard_lifecycle.js';
 import { droppedKeyspacesMax, queriedReplicasMax, staleQueriesMax, staleReplicaMs } from '../limits.js';
 import { getEpoch } from '../shard/descriptor.js';
@@ -29,7 +29,8 @@ interface StaleReplicasOptions extends RecordSource {
  *
  * If placement does not respond or has no confirmed record of the shard, the replica is kept. A replica without
  * its first snapshot has no keys by which to find out what became of its shard, so the store asks the placement
- * leader for a verdict (placement/leader/replica_judge.ts).
+ * leader for a verdict (placement/leader/replica_judge.ts). The store also shows that leader a shard that it has
+ * no record of, because the shard's first election may need a replica that waits for a confirmation (tombstones.ts).
  *
  * Replicas of a dropped keyspace are destroyed on placement's command. The store keeps checking for them,
  * because some cannot be destroyed immediately and others appear late:
@@ -51,6 +52,8 @@ export class StaleReplicas {
   readonly #dropped = new BoundedMap<number, ReadonlySet<number>>(droppedKeyspacesMax);
   /** Replicas whose shards are known to be merged away. It only saves queries. */
   readonly #knownMerged = new WeakSet<ShardStateMachine>();
+  /** The shards for which the latest queries found no record. Each check adds them again. */
+  readonly #unreported = new BoundedMap<number, Shard>(queriedReplicasMax);
   #destroying: Promise<void> = Promise.resolve();
 
   constructor(options: StaleReplicasOptions) {
@@ -93,11 +96,13 @@ export class StaleReplicas {
   }
 
   /** Returns the replicas about which the store needs a verdict. */
-  takeQueries(): HeldReplica[] {
+  takeQueries(): ReplicaQueries {
     const { replicas } = this.#options;
     const empty = [...replicas.leaderless(staleReplicaMs)].filter((one) => this.#findEmpty(one) !== undefined);
     const queries = empty.slice(0, queriedReplicasMax).map((one) => ({ ...one, epoch: undefined, keyspaceId: 0 }));
-    return [...queries, ...replicas.tombstones.takeQueries()];
+    const unreported = [...this.#unreported.values()];
+    this.#unreported.clear();
+    return { replicas: [...queries, ...replicas.tombstones.takeQueries()], unreported };
   }
 
   async applyVerdicts(verdicts: ReplicaVerdicts): Promise<void> {
@@ -131,7 +136,10 @@ export class StaleReplicas {
     const { shard, wasDropped } = await lookUpRecord(this.#options, own);
     if (wasDropped) return replicas.destroy([machine], { kind: 'dropped' });
     const proof = findProof(machine.shard, replicaId, shard);
-    if (proof === null) return false;
+    if (proof === null) {
+      if (shard?.shardId !== shardId && own.replicas.length > 0) this.#unreported.set(shardId, own);
+      return false;
+    }
     if (own.replicas.length === 0) {
       const empty = this.#findEmpty(machine);
       return empty !== undefined && replicas.destroy([empty], { kind: 'unlisted' });

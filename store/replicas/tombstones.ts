@@ -39,8 +39,8 @@ export class Tombstones {
   #watermark = 0;
   /** The shards of the replicas that wait for a confirmation, by replica id. */
   readonly #unconfirmed = new Map<number, number>();
-  /** The ids of confirmed members that have not been created yet, oldest first. */
-  readonly #confirmed = new BoundedMap<number, true>(queriedReplicasMax);
+  /** The ids of confirmed members that have not been created yet, by shard and oldest first. */
+  readonly #confirmed = new BoundedMap<number, number>(queriedReplicasMax);
 
   constructor(engine: Engine, runtime: Pick<Runtime, 'nowMs'>, clusterVersion: TimeSource['clusterVersion']) {
     this.#engine = engine;
@@ -78,7 +78,8 @@ export class Tombstones {
 
   /** Whether a replica without a tombstone may be created now. If not, placement is asked about it. */
   admit(shardId: number, replicaId: number): boolean {
-    if (replicaId > this.#watermark || this.#confirmed.delete(replicaId)) return true;
+    if (replicaId > this.#watermark) return true;
+    if (this.#confirmed.get(shardId) === replicaId) return this.#confirmed.delete(shardId);
     if (this.#unconfirmed.size < queriedReplicasMax) this.#unconfirmed.set(replicaId, shardId);
     return false;
   }
@@ -98,10 +99,11 @@ export class Tombstones {
 
   /** Rejects only if the engine has failed. */
   async applyVerdicts({ members, removed }: ReplicaVerdicts): Promise<void> {
-    for (const { replicaId } of members) this.#confirmed.set(replicaId, true);
+    for (const { shardId, replicaId } of members) this.#confirmed.set(shardId, replicaId);
     const deleted: number[] = [];
     for (const { shardId, replicaId } of removed) {
-      this.#confirmed.delete(replicaId);
+      // A tombstone also rejects the earlier replicas of its shard.
+      if ((this.#confirmed.get(shardId) ?? 0) <= replicaId) this.#confirmed.delete(shardId);
       const tombstone = this.#byShard.get(shardId);
       if (tombstone?.replicaId !== replicaId || !tombstone.isQueried) continue;
       this.#byShard.delete(shardId);

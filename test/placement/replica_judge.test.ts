@@ -2,6 +2,7 @@ import t from 'tap';
 import { ReplicaJudge } from '../../placement/leader/replica_judge.js';
 import { finish } from '../../placement/paced_work.js';
 import { must } from '../../src/base/assert.js';
+import { ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
 import { RemnantQuery } from '../../src/gen/skerry/v1/placement.js';
 import { type FixedView, fixedView, type ShardSpec, type StoreSpec } from './support/fixed_view.js';
 
@@ -58,6 +59,37 @@ t.test('no tombstone can go while a split has left a gap, whatever its shard and
     t.strictSame(judgeAll(fixed), ['member', 'removed', 'removed', 'removed', 'removed']);
   }
 });
+
+t.test(
+  'the members of an unknown shard are confirmed only if its keys have the version before its split',
+  async (t) => {
+    for (const holder of ['parent', 'gap', 'unconfirmed', 'nothing', 'dropped', 'old cluster'] as const) {
+      const { view, state } = makeView();
+      const parent = { ...state.shards.find(2), epoch: { confVer: 1, version: 5 } };
+      state.shards.drop(state.shards.find(2));
+      if (holder === 'gap') state.gaps.raiseVersions(state.shards, parent);
+      else if (holder === 'unconfirmed') state.shards.put({ ...parent, isUnconfirmed: true });
+      else if (holder !== 'nothing') state.shards.put(parent);
+      if (holder === 'dropped') state.keyspaces.put({ ...state.keyspaces.find(1), isDropped: true });
+      if (holder === 'old cluster')
+        state.restoreMeta({ ...state.metaRecord, clusterVersion: { active: 11, required: 11 } });
+      const confirmed: string[] = [];
+      for (const shardId of [1, 9]) {
+        for (let version = 1; version <= 7; version++) {
+          const judge = new ReplicaJudge({
+            view,
+            isOutdated: () => false,
+            send: (storeId, { members }) =>
+              confirmed.push(...members.map((one) => `${one.shardId} v${version}: ${one.replicaId}@${storeId}`)),
+          });
+          const replicas = [1, 3].map((storeId) => ({ storeId, replicaId: 900 + storeId, role: ReplicaRole.VOTER }));
+          judge.confirmUnreported([{ ...parent, shardId, replicas, epoch: { confVer: 1, version } }]);
+        }
+      }
+      t.strictSame(confirmed, holder === 'parent' || holder === 'gap' ? ['9 v6: 901@1', '9 v6: 903@3'] : [], holder);
+    }
+  },
+);
 
 t.test('a remnant may go only if each of its keys has a leader that has reported since', async (t) => {
   const mayDrop = ({ view }: FixedView, change: Partial<RemnantQuery> = {}): boolean => {

@@ -389,6 +389,8 @@ export interface HeldReplica {
 /** ReplicaQueries asks whether replicas are members of their shards. Releases up to 0.4.0 ignore it. */
 export interface ReplicaQueries {
   replicas: HeldReplica[];
+  /** Shards without a leader that placement does not seem to know. It confirms their members to their stores. */
+  unreported: Shard[];
 }
 
 /** RemnantQuery asks whether other replicas have the keys of rows that a store no longer serves. */
@@ -3960,13 +3962,16 @@ export const HeldReplica: MessageFns<HeldReplica> = {
 };
 
 function createBaseReplicaQueries(): ReplicaQueries {
-  return { replicas: [] };
+  return { replicas: [], unreported: [] };
 }
 
 export const ReplicaQueries: MessageFns<ReplicaQueries> = {
   encode(message: ReplicaQueries, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     for (const v of message.replicas) {
       HeldReplica.encode(v!, writer.uint32(10).fork()).join();
+    }
+    for (const v of message.unreported) {
+      Shard.encode(v!, writer.uint32(18).fork()).join();
     }
     return writer;
   },
@@ -3992,6 +3997,14 @@ export const ReplicaQueries: MessageFns<ReplicaQueries> = {
             message.replicas.push(HeldReplica.decode(reader, reader.uint32()));
             continue;
           }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.unreported.push(Shard.decode(reader, reader.uint32()));
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4010,6 +4023,7 @@ export const ReplicaQueries: MessageFns<ReplicaQueries> = {
   fromPartial(object: DeepPartial<ReplicaQueries>): ReplicaQueries {
     const message = createBaseReplicaQueries();
     message.replicas = object.replicas?.map((e) => HeldReplica.fromPartial(e)) || [];
+    message.unreported = object.unreported?.map((e) => Shard.fromPartial(e)) || [];
     return message;
   },
 };
