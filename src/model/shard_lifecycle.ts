@@ -88,7 +88,7 @@ export function emptyTombstoneId(replicaId: number, mayHaveVoted: boolean): numb
 
 /**
  * Rule 6: whether a snapshot may take the rows of a local replica that it overlaps. A new half commits its first
- * entry only once a majority of its parent has applied the split, so each majority of the parent has a replica
+ * entry only once a majority of its parent knows of the split's commit, so each majority of the parent has a replica
  * that can replace the rows. That does not hold for the source of a merge, whose rows its target needs.
  */
 export function snapshotDisplaces(
@@ -107,4 +107,15 @@ export function snapshotDisplaces(
  */
 export function displacedAdmits(displaced: Shard, snapshot: Shard, hasCommitted: boolean): boolean {
   return hasCommitted && versionOf(snapshot) > versionOf(displaced);
+}
+
+/**
+ * Rule 6: whether a new half that has committed nothing may install a snapshot, given the shard to its left on
+ * this store and in placement. This store must be past the split, or the parent must have committed a later change,
+ * which has told a majority that the split is committed. A record that has the half's keys is from a recovery that
+ * discards the half.
+ */
+export function parentAdmits(half: Shard, local: Shard | undefined, record: Shard | undefined): boolean {
+  if (local !== undefined && versionOf(local) >= versionOf(half)) return true;
+  return record !== undefined && isPastEpoch(record, half.epoch) && !supersedes(record, half);
 }

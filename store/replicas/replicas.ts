@@ -20,11 +20,13 @@ import { snapshotsLoadingMax, staleQueriesMax, tombstonesPerBatchMax } from '../
 import { Arrivals } from './arrivals.js';
 import { Displacements } from './displacements.js';
 import { type LocalReplicaState, Merges } from './merges.js';
+import { NewHalves } from './new_halves.js';
 import { TtlIndex } from '../expiry/ttl_index.js';
 import { LocalRanges, type RangeSide } from './held_ranges.js';
 import { type QuarantineKind, Quarantines } from './quarantines.js';
 import { Remnants } from './remnants.js';
 import { isUninitialized, ReplicaEntries, type ReplicaIds } from './replica_entries.js';
+import type { RecordSource } from './shard_records.js';
 import { SnapshotClaims } from './snapshot_claims.js';
 import { Tombstones } from './tombstones.js';
 import { isAdministrative, type ReplicaProof } from '../shard/replica_proof.js';
@@ -39,7 +41,7 @@ import type { StoreParts } from '../store_parts.js';
 
 interface ReplicasOptions extends Pick<
   StoreParts,
-  'storeId' | 'incarnation' | 'engine' | 'raftLog' | 'runtime' | 'logger' | 'root'
+  'storeId' | 'incarnation' | 'engine' | 'raftLog' | 'runtime' | 'logger' | 'root' | keyof RecordSource
 > {
   readonly multi: MultiRaft<WriteOutcome>;
   readonly repairs: RepairHost<ShardStateMachine>;
@@ -95,6 +97,7 @@ export class Replicas implements ShardHost<ShardStateMachine> {
   readonly merges = new Merges(this);
   readonly displacements: Displacements;
   readonly arrivals: Arrivals;
+  readonly newHalves: NewHalves;
   readonly repairs: RepairHost<ShardStateMachine>;
   readonly time: TimeSource;
   readonly fail: (error: unknown) => void;
@@ -125,6 +128,7 @@ export class Replicas implements ShardHost<ShardStateMachine> {
     this.time = options.time;
     this.displacements = new Displacements(this, options);
     this.arrivals = new Arrivals(this, this.#entries, options);
+    this.newHalves = new NewHalves(this, options);
     this.#claims = new SnapshotClaims(options.runtime);
   }
 
@@ -479,15 +483,19 @@ export class Replicas implements ShardHost<ShardStateMachine> {
 
   // Calls from the host.
 
-  /** Rejects a snapshot that overlaps another local replica, until that catches up, leaves or is displaced. */
+  /**
+   * Rejects a snapshot that overlaps another local replica, until that catches up, leaves or is displaced. A new
+   * half can also have to wait for its parent (new_halves.ts).
+   */
   acceptSnapshot(groupId: number, head: SnapshotHeadInfo): boolean {
-    const phase = this.machine(groupId)?.phase;
+    const machine = this.machine(groupId);
     // A removed replica still receives messages until its tombstone is durable.
-    if (phase === undefined || phase === 'removed') return false;
+    if (machine === undefined || machine.phase === 'removed') return false;
     const shard = Shard.decode(head.descriptor);
-    const others = this.merges.findSnapshotBlockers(shard, phase !== 'uninitialized');
+    const others = this.merges.findSnapshotBlockers(shard, machine.phase !== 'uninitialized');
     const hasCommitted = (head.message.snapshot?.index ?? 0) > initialPosition.index;
     others.push(...this.displacements.findSnapshotBlockers(shard, hasCommitted));
+    if (others.length === 0 && !hasCommitted && !this.newHalves.admits(machine, shard)) return false;
     if (others.length === 0 && this.#claims.claim(groupId, shard)) return true;
     this.displacements.makeRoom(shard, hasCommitted, others);
     const { logger, runtime } = this.#options;

@@ -2,10 +2,11 @@
  * Rule 6 on all stores of a shard. In lifecycle.pml only one store lags, so the others always have the rows.
  * Here every store may lag. The parent splits OPS times, and the new half of split number n is half n.
  *
- * A displaced replica needs a snapshot that overlaps none of the halves on its store. Any minority of the stores
+ * A displaced or empty replica needs a snapshot that overlaps none of the halves on its store. Any minority of the stores
  * may fail, so a majority must be able to send one.
  */
 #include "switches.pml"
+#include "shard_lifecycle.pml"
 
 #define STORES 3
 #define isMajority(count) (2 * (count) > STORES)
@@ -34,10 +35,18 @@ byte committedHalves;
 #define hasLogged(store, splits) (loggedSplits[store] >= splits)
 #define hasHalf(store, half) ((halves[store] & bitOf(half)) != 0)
 
+/*
+ * A split is proposed after the previous one was applied, so its append carries the commit of that one. Only the
+ * case with an empty replica relies on that.
+ */
+#define knownSplits(store) \
+  (EMPTY_PARENT && loggedSplits[store] > appliedSplits[store] -> loggedSplits[store] - 1 : appliedSplits[store])
+
 /* The parent's state on one store overlaps none of the halves on another. */
-#define canRepair(from, to) \
-  (hasRows(from) && (isEmpty(to) || appliedSplits[from] > appliedSplits[to]) && \
-   halves[to] < bitOf(appliedSplits[from] + 1))
+#define fits(from, to, splits) \
+  (hasRows(from) && (isEmpty(to) || splits > appliedSplits[to]) && halves[to] < bitOf(splits + 1))
+#define canRepair(from, to) fits(from, to, appliedSplits[from])
+#define willRepair(from, to) fits(from, to, knownSplits(from))
 
 inline receiveParent(from) {
   printf("store %d installs a snapshot of the parent from store %d\n", self, from);
@@ -47,14 +56,28 @@ inline receiveParent(from) {
   isDisplaced[self] = false
 }
 
+/* The version of a descriptor is the number of splits before it. No record has the keys of a half. */
+#define inRange(key, shard) false
+typedef Epoch {
+  byte version;
+  byte confVer
+}
+hidden Epoch offered, localParent, recordedParent;
+
 /* The offer of a snapshot either displaces the parent or is accepted, so that a store can crash in between. */
 inline receiveHalf(half) {
+  offered.version = half;
+  localParent.version = appliedSplits[self];
+  recordedParent.version = committedSplits;
   if
-  :: appliedSplits[self] >= half || isEmpty(self) ||
+  :: appliedSplits[self] >= half ||
+     (isEmpty(self) &&
+      (hasCommitted(half) || parentAdmits(offered, localParent, recordedParent) || WITHOUT_PARENT_FIRST)) ||
      (isDisplaced[self] && (hasCommitted(half) || WITHOUT_CLOSED_RANGE)) ->
      printf("store %d installs a snapshot of half %d\n", self, half);
      halves[self] = halves[self] | bitOf(half)
-  :: appliedSplits[self] < half && hasRows(self) && (hasCommitted(half) || WITHOUT_COMMIT_PROOF) ->
+  :: appliedSplits[self] < half && hasRows(self) && appliedSplits[self] == knownSplits(self) &&
+     (hasCommitted(half) || WITHOUT_COMMIT_PROOF) ->
      printf("half %d displaces the parent on store %d\n", half, self);
      isDisplaced[self] = true
   :: else
@@ -88,8 +111,13 @@ active [STORES] proctype Store() {
   :: d_step { !hasCommitted(1) && isMajority(countStores(hasHalf, 1)) -> commitInHalf(1) }
   :: d_step { !hasCommitted(2) && isMajority(countStores(hasHalf, 2)) -> commitInHalf(2) }
   :: d_step {
-       isDisplaced[self] && !isMajority(countStores(canRepair, self)) ->
+       isDisplaced[self] && !isMajority(countStores(willRepair, self)) ->
        printf("VIOLATION: a majority of the parent cannot repair a displaced replica\n");
+       assert(false)
+     }
+  :: d_step {
+       isEmpty(self) && !isMajority(countStores(willRepair, self)) ->
+       printf("VIOLATION: a majority of the parent cannot initialize an empty replica\n");
        assert(false)
      }
   od

@@ -74,11 +74,17 @@ for (const omitted of ['WITHOUT_COMMIT_PROOF', 'WITHOUT_CLOSED_RANGE']) {
   });
 }
 
-testModel(t, 'a parent with an empty replica can still depend on the only store that has applied its split', {
+testModel(t, 'every majority of a parent can do so even if one of its replicas is empty', {
+  file: 'parent_majority.pml',
+  operations: 2,
+  switches: ['EMPTY_PARENT'],
+});
+
+testModel(t, 'a half that precedes its parent makes it depend on the only store that has applied the split', {
   file: 'parent_majority.pml',
   operations: 1,
-  switches: ['EMPTY_PARENT'],
-  violation: 'a majority of the parent cannot repair a displaced replica',
+  switches: ['EMPTY_PARENT', 'WITHOUT_PARENT_FIRST'],
+  violation: 'a majority of the parent cannot initialize an empty replica',
 });
 
 testModel(t, 'an upgrade from 0.5.0 is safe at any moment, and the cluster settles', {

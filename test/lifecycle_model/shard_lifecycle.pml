@@ -51,3 +51,7 @@ inline markMerge(result, left, right) {
 
 /* Rule 6: a displaced replica still keeps out the snapshots of its keys that are older than its descriptor. */
 #define displacedAdmits(displaced, snapshot, hasCommitted) (hasCommitted && snapshot.version > displaced.version)
+
+/* Rule 6: a half that has committed nothing follows its parent to a store, unless that has changed since. */
+#define parentAdmits(half, local, record) \
+  (local.version >= half.version || (isPastEpoch(record, half) && !supersedes(record, half)))

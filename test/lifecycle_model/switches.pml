@@ -74,6 +74,11 @@
 #define WITHOUT_CLOSED_RANGE false
 #endif
 
+/* Such a shard does not reach a store before its parent either (parent_majority.pml). */
+#ifndef WITHOUT_PARENT_FIRST
+#define WITHOUT_PARENT_FIRST false
+#endif
+
 /* The last store begins with an empty replica of the parent (parent_majority.pml). */
 #ifndef EMPTY_PARENT
 #define EMPTY_PARENT false

@@ -2,6 +2,7 @@ import t, { type Test } from 'tap';
 import { assert, must } from '../../../src/base/assert.js';
 import { Peer } from '../../../src/consensus/host/replica/peer.js';
 import { displacementVersion } from '../../../src/model/cluster_version.js';
+import { tombstoneRetentionMs } from '../../../store/limits.js';
 import { holdStoresAtVersion } from '../../support/held_version.js';
 import { createSource, pick } from '../draws.js';
 import { RecoveryCluster } from './recovery_cluster.js';
@@ -201,15 +202,16 @@ t.test('a recovery keeps the writes that a displaced replica had logged but not 
   t.strictSame([...cluster.listOverlaps(), ...cluster.failures], []);
 });
 
-t.test('a recovery ends the wait of a parent whose majority needs an empty replica', async (t) => {
-  const { cluster, parent: first, lastId, split, leaveStore2 } = await start();
-  const { operator } = cluster;
-  // Store 2 is down while the parent is itself split off, and then gets only the snapshot of its half.
+/** Only store 1 applies a split. Store 3 logs it and stops, and store 2 waits for the parent's first snapshot. */
+async function splitBesideEmptyReplica() {
+  const started = await start();
+  const { cluster, parent: first, lastId, split, leaveStore2 } = started;
+  // Store 2 is down while the parent is itself split off.
   cluster.machine(2).kill();
   await cluster.run(split(first, 'm'));
   const parent = lastId();
   await leaveStore2(first);
-  await cluster.run(operator.transferLeader({ shardId: parent, storeId: 1, wait: true }));
+  await cluster.run(cluster.operator.transferLeader({ shardId: parent, storeId: 1, wait: true }));
   await cluster.clock.advance(2_000);
   hideCommits(cluster, 3, parent);
   await cluster.run(split(parent, 't'));
@@ -218,6 +220,59 @@ t.test('a recovery ends the wait of a parent whose majority needs an empty repli
   const { replicas } = must(cluster.machine(2).store, 'a running store');
   const acceptSnapshot = replicas.acceptSnapshot.bind(replicas);
   replicas.acceptSnapshot = (shardId, head) => shardId !== parent && acceptSnapshot(shardId, head);
+  return { ...started, parent, replicas };
+}
+
+for (const order of [
+  [2, 3],
+  [3, 2],
+]) {
+  t.test(`both halves outlive the only store that applied the split (stores ${order.join(', ')})`, async (t) => {
+    const { cluster, kv } = await splitBesideEmptyReplica();
+    await cluster.clock.advance(settleMs);
+    for (const storeId of [1, 2]) cluster.machine(storeId).kill();
+    for (const storeId of order) {
+      await cluster.boot(cluster.machine(storeId));
+      await cluster.clock.advance(settleMs);
+    }
+    t.strictSame(await cluster.read(...keys), keys);
+    for (const key of keys) await cluster.run(kv.set(key, 'later'));
+    t.strictSame([...cluster.listOverlaps(), ...cluster.failures], []);
+  });
+}
+
+for (const hasWatermark of [false, true]) {
+  const title = `an unreported half starts on a store that its parent has left${hasWatermark ? ', below its watermark' : ''}`;
+  t.test(title, async (t) => {
+    const { cluster, parent, split } = await start();
+    const { operator, clock } = cluster;
+    const replicasOn = (storeId: number) => must(cluster.machine(storeId).store, 'a running store').replicas;
+    if (hasWatermark) {
+      // The ids that placement has allocated in advance are below those of a new keyspace.
+      await cluster.run(operator.createKeyspace('dropped', { replicas: 4, splitKeys: [], wait: true }));
+      await cluster.run(operator.dropKeyspace('dropped'));
+      await clock.advance(tombstoneRetentionMs + settleMs);
+      await cluster.run(replicasOn(3).engine.sync());
+    }
+    cluster.machine(3).kill();
+    // Store 2 applies the split, and stops before it has started the new half.
+    replicasOn(2).splitDone = () => undefined;
+    await t.rejects(cluster.run(split(parent, 'm')), /the shard was split, but the new shard \d+ has not reported/);
+    await cluster.run(operator.moveReplica({ shardId: parent, fromStoreId: 3, toStoreId: 4, wait: true }));
+    cluster.machine(2).kill();
+    t.equal(cluster.listShards().length, 1, 'placement does not know the new half');
+    await cluster.boot(cluster.machine(3));
+    await clock.advance(settleMs);
+    t.strictSame(await cluster.read(...keys), keys);
+    t.strictSame([...cluster.listOverlaps(), ...cluster.failures], []);
+  });
+}
+
+t.test('a recovery ends the wait of a parent whose majority needs an empty replica', async (t) => {
+  const { cluster, parent, lastId, replicas } = await splitBesideEmptyReplica();
+  const { operator } = cluster;
+  // A store of 0.6.0 accepts the half before its parent, and keeps it through the upgrade.
+  replicas.newHalves.admits = () => true;
   await cluster.run(operator.moveReplica({ shardId: lastId(), fromStoreId: 1, toStoreId: 4, wait: true }));
   await cluster.run(operator.transferLeader({ shardId: lastId(), storeId: 4, wait: true }));
   for (const storeId of [1, 2]) cluster.machine(storeId).kill();
