@@ -172,15 +172,14 @@ func (s *batchStream) complete(op *operation, f *failure) {
 }
 
 func (s *batchStream) send(stream grpc.ClientStream) {
-	for sizeHint := 0; ; {
+	for {
 		select {
 		case <-s.ctx.Done():
 			return
 		case <-s.wake:
 		}
 		runtime.Gosched() // The other runnable callers join this message.
-		for message := s.nextMessage(sizeHint); message != nil; message = s.nextMessage(sizeHint) {
-			sizeHint = min(len(message), batchBytesTarget)
+		for message := s.nextMessage(); message != nil; message = s.nextMessage() {
 			// The receiver gets the reason for the failure, and closes the connection.
 			if stream.SendMsg(message) != nil {
 				return
@@ -190,7 +189,7 @@ func (s *batchStream) send(stream grpc.ClientStream) {
 }
 
 // nextMessage encodes queued operations, or returns nil if none can be sent now.
-func (s *batchStream) nextMessage(sizeHint int) []byte {
+func (s *batchStream) nextMessage() *[]byte {
 	s.mutex.Lock()
 	defer s.mutex.Unlock()
 	now := time.Now()
@@ -199,7 +198,8 @@ func (s *batchStream) nextMessage(sizeHint int) []byte {
 	if count <= 0 {
 		return nil
 	}
-	message := appendRequestHeader(make([]byte, 0, sizeHint), s.clusterID, s.storeID)
+	buffer := messageBuffers.Get(0)
+	message := appendRequestHeader(*buffer, s.clusterID, s.storeID)
 	for ; count > 0 && s.queue.Len() > 0 && len(message) < batchBytesTarget; count-- {
 		op := s.queue.Remove(s.queue.Front()).(*operation)
 		s.lastID++
@@ -208,7 +208,8 @@ func (s *batchStream) nextMessage(sizeHint int) []byte {
 		message = appendOp(message, op, now)
 		s.dropStale(now)
 	}
-	return message
+	*buffer = message
+	return buffer
 }
 
 func (s *batchStream) receive() {

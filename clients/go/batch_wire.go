@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"errors"
+	"sync"
 	"time"
 
 	"google.golang.org/grpc"
@@ -24,6 +25,11 @@ const (
 	writeSessionID, writeSequence, writeAckedBelow, writeRetry    = 1, 2, 3, 4
 	writeMutations, writeReport, writeShardVersion, writeIsRecent = 5, 8, 13, 15
 
+	mutationKey, mutationSet, mutationDelete, mutationFold     = 1, 2, 3, 6
+	mutationExpireInMs, mutationTag, mutationFoldKeepingExpiry = 8, 9, 11
+
+	foldBy, foldOperand = 1, 2
+
 	writeChecks, checkKey, checkRevision = 7, 1, 2
 
 	responseResults                               = 1
@@ -36,15 +42,36 @@ const wireVersion = 2
 
 var errMalformed = errors.New("the store sent a malformed response")
 
-// rawMessages makes a call send a []byte, and pass each response to a func([]byte) error that must not keep it.
+// rawMessages makes a call send a *[]byte of messageBuffers, and pass each response to a func([]byte) error that
+// must not keep it.
 var rawMessages = grpc.ForceCodecV2(rawCodec{})
+
+// messageBuffers gets each message back when gRPC has written it. Messages would be most of the client's garbage.
+var messageBuffers bufferPool
+
+// bufferPool is a [mem.BufferPool] that does not clear its buffers.
+type bufferPool struct{ buffers sync.Pool }
+
+func (p *bufferPool) Get(length int) *[]byte {
+	if b, isReused := p.buffers.Get().(*[]byte); isReused && cap(*b) >= length {
+		*b = (*b)[:length]
+		return b
+	}
+	return new(make([]byte, length))
+}
+
+func (p *bufferPool) Put(b *[]byte) {
+	if cap(*b) <= 2*batchBytesTarget {
+		p.buffers.Put(b)
+	}
+}
 
 type rawCodec struct{}
 
 func (rawCodec) Name() string { return "proto" }
 
 func (rawCodec) Marshal(message any) (mem.BufferSlice, error) {
-	return mem.BufferSlice{mem.SliceBuffer(message.([]byte))}, nil
+	return mem.BufferSlice{mem.NewBuffer(message.(*[]byte), &messageBuffers)}, nil
 }
 
 func (rawCodec) Unmarshal(data mem.BufferSlice, receive any) error {
@@ -85,10 +112,10 @@ func appendOp(b []byte, op *operation, now time.Time) []byte {
 		header = appendLength(header, opGet, len(body))
 	} else {
 		command, body = appendCommandHeader(command, op, now), op.mutation
-		header = appendLength(header, opWrite, len(command)+len(body))
+		header = appendLength(header, opWrite, len(command)+len(body)+len(op.content))
 	}
-	b = appendLength(b, requestOps, len(header)+len(command)+len(body))
-	return append(append(append(b, header...), command...), body...)
+	b = appendLength(b, requestOps, len(header)+len(command)+len(body)+len(op.content))
+	return append(append(append(append(b, header...), command...), body...), op.content...)
 }
 
 // appendCommandHeader appends a WriteCommand up to the content of its only mutation, or up to the
@@ -104,7 +131,36 @@ func appendCommandHeader(b []byte, op *operation, now time.Time) []byte {
 	if op.atomicKeys != nil {
 		return b
 	}
-	return appendLength(b, writeMutations, len(op.mutation))
+	return appendLength(b, writeMutations, len(op.mutation)+len(op.content))
+}
+
+// keyMutation is the change of a write to a single key.
+type keyMutation struct {
+	// kind is the field of Mutation.op, and content is its value unless that is a boolean.
+	kind    protowire.Number
+	content []byte
+	tag     Tag
+	ttlMs   uint64
+}
+
+// setMutation does not copy the content, so the cost of a refused or queued write does not depend on its value.
+func (op *operation) setMutation(m *keyMutation) {
+	key := op.key[hashBytes:]
+	b := append(appendLength(op.mutationBuffer[:0], mutationKey, len(key)), key...)
+	b = appendUint(appendUint(b, mutationExpireInMs, m.ttlMs), mutationTag, uint64(m.tag))
+	if m.kind == mutationDelete {
+		b = appendUint(b, m.kind, protowire.EncodeBool(true))
+	} else {
+		b = appendLength(b, m.kind, len(m.content))
+	}
+	op.mutation, op.mutationBuffer, op.content = b, b, m.content
+}
+
+// encodeSum returns a Fold that adds to a counter.
+func encodeSum(by int64) []byte {
+	operand := encodeCounter(by)
+	b := appendUint(make([]byte, 0, 16), foldBy, uint64(kvpb.Folding_FOLDING_SUM))
+	return append(appendLength(b, foldOperand, len(operand)), operand...)
 }
 
 // fenceRevision is one that no entry has.

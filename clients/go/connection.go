@@ -231,7 +231,7 @@ func (c *connection) awaitState() { c.WaitForStateChange(c.ctx, connectivity.Con
 func (c *connection) checkHealth() error {
 	ctx, cancel := context.WithTimeout(c.ctx, connectTimeout)
 	defer cancel()
-	return c.Invoke(ctx, "/grpc.health.v1.Health/Check", []byte(nil), func([]byte) error { return nil }, rawMessages)
+	return c.Invoke(ctx, "/grpc.health.v1.Health/Check", new([]byte), func([]byte) error { return nil }, rawMessages)
 }
 
 // probe makes the server send something. Any response counts, even an error. On a slow link, the probe waits

@@ -15,9 +15,10 @@ import (
 type operation struct {
 	// key has the user key after hashBytes free bytes, and sortKey is a part of it.
 	key, sortKey []byte
-	// mutation is an encoded Mutation, or nil for a get.
-	mutation    []byte
-	wantsReport bool
+	// mutation and then content form an encoded Mutation. A get has neither. content may belong to the caller.
+	mutation, content []byte
+	mutationBuffer    []byte
+	wantsReport       bool
 	// atomicKeys has all keys of an atomic write. mutation then has the encoded fields of its WriteCommand. If the
 	// keys are in several shards, the operation ends with an empty result.
 	atomicKeys [][]byte
@@ -56,7 +57,7 @@ type operation struct {
 }
 
 var operations = sync.Pool{New: func() any {
-	return &operation{key: make([]byte, hashBytes, 64), outcome: make(chan *failure, 1)}
+	return &operation{key: make([]byte, hashBytes, 64), mutationBuffer: make([]byte, 0, 64), outcome: make(chan *failure, 1)}
 }}
 
 func newOperation(key Key) (*operation, error) {
@@ -67,7 +68,7 @@ func newOperation(key Key) (*operation, error) {
 }
 
 func (op *operation) recycle() {
-	*op = operation{key: op.key, outcome: op.outcome}
+	*op = operation{key: op.key, mutationBuffer: op.mutationBuffer, outcome: op.outcome}
 	operations.Put(op)
 }
 

@@ -219,7 +219,7 @@ func TestStalledAttemptsLeaveTheBoundOfTheirStream(t *testing.T) {
 		s.queue.PushBack(&operation{key: make([]byte, hashBytes+1), route: new(route)})
 	}
 	for s.stalled = range 2 {
-		for s.nextMessage(0) != nil {
+		for s.nextMessage() != nil {
 		}
 		expect(t, len(s.sent), streamOpsMax+s.stalled)
 	}

@@ -5,8 +5,6 @@ import (
 	"encoding/binary"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	"skerry/internal/pb/gatewaypb"
 	"skerry/internal/pb/kvpb"
 )
@@ -35,14 +33,14 @@ func (c *Client) Put(ctx context.Context, key Key, value any, options ...WriteOp
 	if err != nil {
 		return 0, err
 	}
-	mutation := kvpb.Mutation{Op: &kvpb.Mutation_Set{Set: stored.Bytes}, Tag: uint32(stored.Tag), ExpireInMs: expiry.ttlMs}
+	mutation := keyMutation{kind: mutationSet, content: stored.Bytes, tag: stored.Tag, ttlMs: expiry.ttlMs}
 	revision, _, err := c.write(ctx, key, &mutation, expiry.lease, false)
 	return revision, err
 }
 
 // Delete removes a key. It succeeds whether or not the key exists.
 func (c *Client) Delete(ctx context.Context, key Key) error {
-	_, _, err := c.write(ctx, key, &kvpb.Mutation{Op: &kvpb.Mutation_Delete{Delete: true}}, nil, false)
+	_, _, err := c.write(ctx, key, &keyMutation{kind: mutationDelete}, nil, false)
 	return err
 }
 
@@ -53,10 +51,9 @@ func (c *Client) Increment(ctx context.Context, key Key, by int64, options ...Wr
 	if err != nil {
 		return 0, err
 	}
-	sum := &kvpb.Fold{By: kvpb.Folding_FOLDING_SUM, Operand: encodeCounter(by)}
-	mutation := kvpb.Mutation{Op: &kvpb.Mutation_Fold{Fold: sum}, ExpireInMs: expiry.ttlMs}
+	mutation := keyMutation{kind: mutationFold, content: encodeSum(by), ttlMs: expiry.ttlMs}
 	if expiry.keepsExisting && expiry.ttlMs > 0 {
-		mutation.Op = &kvpb.Mutation_FoldKeepingExpiry{FoldKeepingExpiry: sum}
+		mutation.kind = mutationFoldKeepingExpiry
 	}
 	_, findings, err := c.write(ctx, key, &mutation, expiry.lease, true)
 	if err != nil {
@@ -68,43 +65,54 @@ func (c *Client) Increment(ctx context.Context, key Key, by int64, options ...Wr
 	return int64(binary.BigEndian.Uint64(findings[0].Counter)), nil
 }
 
-func (c *Client) write(ctx context.Context, key Key, mutation *kvpb.Mutation, lease *Lease, wantsReport bool) (revision Revision, _ []*kvpb.Finding, failure error) {
+// write keeps its stack frame small. A call that outgrows the first 4 KiB of a new goroutine's stack costs several
+// times as much, which matters when most calls are refused or queued.
+func (c *Client) write(ctx context.Context, key Key, mutation *keyMutation, lease *Lease, wantsReport bool) (Revision, []*kvpb.Finding, error) {
 	op, err := newOperation(key)
 	if err != nil {
 		return 0, nil, err
 	}
 	defer op.recycle()
-	mutation.Key, op.wantsReport = op.key[hashBytes:], wantsReport
-	if err := c.checkNestedWrite(ctx, mutation.Key); err != nil {
+	if err := c.checkNestedWrite(ctx, op.key[hashBytes:]); err != nil {
 		return 0, nil, err
 	}
+	op.setMutation(mutation)
+	op.wantsReport = wantsReport
+	if lease != nil || c.rounds.isUsed.Load() {
+		err = c.executeTracked(ctx, op, mutation, lease)
+	} else {
+		err = c.execute(ctx, op)
+	}
+	if err != nil {
+		return 0, nil, err
+	}
+	return Revision(op.written.Revision), op.written.Findings, nil
+}
+
+// executeTracked reports a write to the rounds of contended keys, and to its lease if it has one.
+func (c *Client) executeTracked(ctx context.Context, op *operation, mutation *keyMutation, lease *Lease) (failure error) {
+	key := op.key[hashBytes:]
 	if c.rounds.isUsed.Load() {
-		sent, changed := time.Now(), []*gatewaypb.Mutation{{Key: mutation.Key, TtlMs: mutation.ExpireInMs}}
+		sent, changed := time.Now(), []*gatewaypb.Mutation{{Key: key, TtlMs: mutation.ttlMs}}
 		c.rounds.recordAttempt(changed)
 		defer func() {
 			if failure == nil {
-				c.rounds.recordWin(ctx, sent, changed, uint64(revision))
+				c.rounds.recordWin(ctx, sent, changed, op.written.Revision)
 			}
 		}()
 	}
 	if lease != nil {
 		value := Value{Tag: TagCounter}
-		if set, isSet := mutation.Op.(*kvpb.Mutation_Set); isSet {
-			value = Value{Tag(mutation.Tag), set.Set}
+		if mutation.kind == mutationSet {
+			value = Value{mutation.tag, mutation.content}
 		}
-		finish, err := leasedKeys{string(mutation.Key): {lease, value}}.beginWrite(c)
+		finish, err := leasedKeys{string(key): {lease, value}}.beginWrite(c)
 		if err != nil {
-			return 0, nil, err
+			return err
 		}
-		defer func() { finish(revision, failure) }()
+		defer func() { finish(Revision(op.written.Revision), failure) }()
 	}
-	if op.mutation, err = proto.Marshal(mutation); err != nil {
-		return 0, nil, &Error{Code: ErrInternal, Message: err.Error(), cause: err}
-	}
-	if err := c.execute(ctx, op); err != nil {
-		return 0, nil, err
-	}
-	return Revision(op.written.Revision), op.written.Findings, nil
+	return c.execute(ctx, op)
 }
 
 // WriteOption sets the expiry of an entry.
