@@ -121,10 +121,14 @@ export const run = workload('overload', specs, async (options, report) => {
           settleSeconds: options.onset,
           seconds: options.seconds,
         });
+        const offeredPerSecond =
+          result.started > 0
+            ? result.started / options.seconds
+            : (result.succeeded + result.failed) / (options.onset + options.seconds);
         report.add(group, {
           goodput: result.measured / options.seconds / peak,
           'peak/s': peak,
-          offered: (result.succeeded + result.failed) / (options.onset + options.seconds) / peak,
+          offered: offeredPerSecond / peak,
           'p50 ms': result.p50Ms,
           'p99 ms': result.p99Ms,
           'locks lost': result.locksLost,
@@ -151,6 +155,7 @@ async function runAll(generators: readonly LoadGenerator[], request: LoadRequest
   const sum = (count: (result: LoadResult) => number): number => results.reduce((all, one) => all + count(one), 0);
   return {
     measured: sum(({ measured }) => measured),
+    started: sum(({ started = 0 }) => started),
     succeeded: sum(({ succeeded }) => succeeded),
     failed: sum(({ failed }) => failed),
     locksLost: sum(({ isLockLost }) => (isLockLost === true ? 1 : 0)),

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -29,6 +30,7 @@ type result struct {
 	P99Ms      float64 `json:"p99Ms"`
 	LongestMs  float64 `json:"longestMs"`
 	IsLockLost bool    `json:"isLockLost"`
+	Started    int     `json:"started,omitempty"`
 }
 
 // callFunc makes one call for the key with this number.
@@ -107,28 +109,55 @@ func (r *recorder) putOrGet(put, get callFunc) callFunc {
 
 // runAtRate starts calls at a fixed rate, however many are waiting. A latency counts from the time at which
 // the call was due.
+//
+// A goroutine whose call has ended takes the next one if that is overdue. A single loop that creates a goroutine for
+// every call does not keep up on a busy machine, and would offer less than the rate.
 func (r *recorder) runAtRate(call callFunc) *recorder {
-	interval := time.Duration(float64(time.Second) / r.request.Rate)
+	first, interval := time.Now(), time.Duration(float64(time.Second)/r.request.Rate)
+	dueAt := func(caller int64) time.Time { return first.Add(time.Duration(caller) * interval) }
+	var next, started atomic.Int64
+	takeDue := func(now time.Time) (caller int64, isDue bool) {
+		for {
+			caller = next.Load()
+			if due := dueAt(caller); due.After(now) || !due.Before(r.end) {
+				return caller, false
+			}
+			if next.CompareAndSwap(caller, caller+1) {
+				return caller, true
+			}
+		}
+	}
+	makeCalls := func(caller int64) {
+		for now, isDue := time.Now(), true; isDue; caller, isDue = takeDue(now) {
+			if !now.Before(r.start) && now.Before(r.end) {
+				started.Add(1)
+			}
+			err := r.callWithTimeout(call, int(caller), rand.IntN(r.request.Keys))
+			now = time.Now()
+			r.record(dueAt(caller), now, err)
+		}
+	}
 	var calls sync.WaitGroup
-	for caller, first := 0, time.Now(); ; caller++ {
-		due := first.Add(time.Duration(caller) * interval)
-		key, more := r.nextKey(due)
-		if !more {
+	for {
+		if caller, isDue := takeDue(time.Now()); isDue {
+			calls.Go(func() { makeCalls(caller) })
+		} else if due := dueAt(caller); due.Before(r.end) {
+			time.Sleep(time.Until(due))
+		} else {
 			calls.Wait()
+			r.counts.Started = int(started.Load())
 			return r
 		}
-		time.Sleep(time.Until(due))
-		calls.Go(func() {
-			ctx := context.Background()
-			if !r.hasOwnTimeout {
-				var cancel context.CancelFunc
-				ctx, cancel = context.WithTimeout(ctx, callTimeout)
-				defer cancel()
-			}
-			err := call(ctx, caller, key)
-			r.record(due, time.Now(), err)
-		})
 	}
+}
+
+func (r *recorder) callWithTimeout(call callFunc, caller, key int) error {
+	if r.hasOwnTimeout {
+		return call(context.Background(), caller, key)
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), callTimeout)
+	defer cancel()
+	return call(ctx, caller, key)
 }
 
 // runCallers runs one goroutine per caller, each of which makes one call after another. If the request has a

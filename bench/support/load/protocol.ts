@@ -44,5 +44,7 @@ export const loadResult = z.object({
   /** Only the Go generator reports it. */
   longestMs: z.number().optional(),
   isLockLost: z.boolean().optional(),
+  /** With a rate, the calls that really began in the measured time. Only the Go generator counts them. */
+  started: z.number().optional(),
 });
 export type LoadResult = z.infer<typeof loadResult>;
