@@ -83,6 +83,9 @@ func (s *batchStream) attempt(ctx context.Context, op *operation) *failure {
 	if isFirst {
 		s.wakeSender()
 	}
+	if ctx.Done() == nil {
+		return <-op.outcome
+	}
 	select {
 	case f := <-op.outcome:
 		return f

@@ -120,7 +120,12 @@ func (c *Client) execute(ctx context.Context, op *operation) error {
 	op.leaveLane(e == nil || !e.Retryable && ctx.Err() == nil && time.Now().Before(op.deadline))
 	c.budget.calls.Add(-1)
 	if e.isShed() && rand.IntN(shedPauseDivisor) == 0 {
-		sleep(ctx, c.ctx.Done(), min(shedPause, time.Until(op.deadline)))
+		if pause := min(shedPause, time.Until(op.deadline)); ctx.Done() == nil {
+			// This needs no timer and no channel. The call has ended, so it need not notice Close.
+			time.Sleep(pause)
+		} else {
+			sleep(ctx, nil, pause)
+		}
 	}
 	switch {
 	case e == nil:
