@@ -97,7 +97,8 @@ export class ChangeFeed {
 
   #openReader({ spans }: FeedPosition, timelines: KnownTimelines, upTo: number): ChangeReader {
     const { prefix } = this.#request.selection;
-    return new ChangeReader(this.#core, { ...this.#request, positions: spans, prefix, timelines, upTo });
+    const isResumed = this.#request.after !== undefined;
+    return new ChangeReader(this.#core, { ...this.#request, positions: spans, prefix, timelines, upTo, isResumed });
   }
 
   /** Yields the changes that bring all spans to one revision, and returns that position. */

@@ -1,5 +1,5 @@
 import { type KeySpan, noKey, spanFrom } from '../../../model/encoded_key.js';
-import { sleep } from '../../../base/runtime.js';
+import { sleep, type TimerHandle } from '../../../base/runtime.js';
 import type { ChangeRecord, HistoryResult } from '../../../gen/skerry/v1/history.js';
 import { asBuffer } from '../../../net/wire/generated_messages.js';
 import type { ClientCore } from '../client_core.js';
@@ -38,6 +38,8 @@ export interface ChangeReaderOptions {
   readonly timelines: KnownTimelines;
   /** If true, changes are delivered in revision order across shards, and a batch has whole revisions. */
   readonly isOrdered: boolean;
+  /** True if the positions come from a cursor. */
+  readonly isResumed?: boolean;
   /** The last revision to read, or Infinity. It needs `isOrdered`. */
   readonly upTo: number;
   /** How long a shard may fail to respond, or Infinity. */
@@ -85,6 +87,9 @@ interface Part {
  * An unordered reader passes on what each shard returns. An ordered one holds a change back until all shards
  * have resolved its revision, and closes that revision in the shards that are idle.
  *
+ * In a cursor, many shards share their lowest position, so it can lag behind an unordered reader. A consumer that
+ * resumes after every batch might then never advance. The first changes of such a reader are therefore ordered.
+ *
  * Requests are started only while the consumer asks for a batch and a part has free buffer space, which
  * bounds memory.
  */
@@ -101,10 +106,14 @@ export class ChangeReader {
   /** The highest revision of any change so far. */
   #newest = 0;
   #checkpoint = { revision: 0, atMs: -Infinity };
+  /** True until a resumed reader has delivered changes, or has held them for too long. */
+  #isResuming: boolean;
+  #resumingTimer: TimerHandle | null = null;
 
   constructor(core: ClientCore, options: ChangeReaderOptions) {
     this.#core = core;
     this.#options = options;
+    this.#isResuming = options.isResumed === true && !options.isOrdered;
     this.#parts = options.positions.map((span) => {
       // An ordered reader delivers whole revisions, so it repeats one that another reader has begun.
       const position = options.isOrdered ? noKey : (span.position ?? noKey);
@@ -133,6 +142,8 @@ export class ChangeReader {
       for (let resolved = this.#lowest('delivered'); resolved < upTo;) {
         if (this.#failure !== null) throw this.#failure.error;
         const changes = this.#take();
+        if (changes.length > 0) this.#endResuming();
+        else if (this.#isOrdering) this.#limitResuming();
         this.#request();
         const previous = resolved;
         resolved = this.#lowest('delivered');
@@ -141,8 +152,30 @@ export class ChangeReader {
       }
     } finally {
       signal?.removeEventListener('abort', abort);
+      this.#endResuming();
       this.#stop.abort();
     }
+  }
+
+  /** Whether changes are held back until all shards have resolved their revision. */
+  get #isOrdering(): boolean {
+    const hasSharedSpans = this.#parts.length > limits.cursorSpansMax;
+    return this.#options.isOrdered || (this.#isResuming && hasSharedSpans && this.#newest > 0);
+  }
+
+  #limitResuming(): void {
+    if (!this.#isResuming) return;
+    const waitMs = Math.min(limits.firstBatchWaitMsMax, this.#options.timeoutMs / 2);
+    this.#resumingTimer ??= this.#core.runtime.after(waitMs, () => {
+      this.#endResuming();
+      this.#wake?.();
+    });
+  }
+
+  #endResuming(): void {
+    this.#isResuming = false;
+    this.#resumingTimer?.cancel();
+    this.#resumingTimer = null;
   }
 
   /** Lets all shards be polled at once. A part that still spans shards is divided by its first response. */
@@ -162,12 +195,13 @@ export class ChangeReader {
 
   /** Removes the changes that can be delivered from the buffers. */
   #take(): LoggedChange[] {
-    const { isOrdered } = this.#options;
-    const upTo = isOrdered ? this.#lowest('received') : Infinity;
+    const isOrdering = this.#isOrdering;
+    const upTo = isOrdering ? this.#lowest('received') : Infinity;
     const taken: LoggedChange[][] = [];
     for (const part of this.#parts) {
+      if (!isOrdering) part.deliveredPosition = part.position;
+      else if (upTo > part.delivered) part.deliveredPosition = noKey;
       part.delivered = Math.max(part.delivered, Math.min(part.received, upTo));
-      if (!isOrdered) part.deliveredPosition = part.position;
       const count = part.buffer.findLastIndex(({ revision }) => revision <= upTo) + 1;
       if (count === 0) continue;
       const changes = part.buffer.splice(0, count);
@@ -202,8 +236,8 @@ export class ChangeReader {
 
   /** Closing wakes an idle shard, so it is done only as far as the consumer's progress needs it. */
   #revisionToClose(): number {
-    const { isOrdered, upTo } = this.#options;
-    if (isOrdered) return upTo === Infinity ? this.#newest : upTo;
+    const { upTo } = this.#options;
+    if (this.#isOrdering) return upTo === Infinity ? this.#newest : upTo;
     if (this.#parts.length <= limits.cursorSpansMax) return 0;
     const nowMs = this.#core.runtime.nowMs();
     const intervalMs = Math.max(limits.checkpointIntervalMs, this.#parts.length * limits.checkpointMsPerShard);

@@ -26,6 +26,8 @@ export const cursorSpansMax = 32;
  */
 export const checkpointIntervalMs = 1_000;
 export const checkpointMsPerShard = 10;
+/** How long a resumed feed with such spans holds its first changes for a shard that does not respond. */
+export const firstBatchWaitMsMax: number = pollTimeoutMs;
 /** The shortest interval between batches that only advance the cursor, in milliseconds. */
 export const emptyBatchIntervalMs = 10_000;
 
