@@ -230,6 +230,16 @@ export class ClientCore implements RouterPort, TransactionPort {
       .map(({ startKey }) => startKey);
   }
 
+  /** Settles like `work`, or with null as soon as shardStarts() may have a new result. */
+  untilRangesChange<T>(work: Promise<T>): Promise<T | null> {
+    const { rangeListeners } = this.#router.cache;
+    return new Promise((resolve, reject) => {
+      const listener = (): void => resolve(null);
+      rangeListeners.add(listener);
+      work.finally(() => rangeListeners.delete(listener)).then(resolve, reject);
+    });
+  }
+
   /**
    * Divides a span by shards, synchronously if all of its routes are cached. If missing routes cannot be
    * fetched, their parts have no shard. An operation on such a part looks for its route, and reports why it

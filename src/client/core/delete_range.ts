@@ -1,7 +1,6 @@
 import { assert, must } from '../../base/assert.js';
 import { divideBySize } from '../../base/chunks.js';
 import { commandBytesMax, scanRowsDefault } from '../../base/limits.js';
-import { within } from '../../base/runtime.js';
 import {
   decodeKey,
   endOfPrefix,
@@ -23,7 +22,7 @@ import {
   unwrapResults,
 } from './router/batch.js';
 import { SkerryError } from '../errors.js';
-import { deletedKeysMax, shardSilenceMs, timeoutMsMax } from '../limits.js';
+import { deletedKeysMax, timeoutMsMax } from '../limits.js';
 import { DeleteRangeOperation, type WriteConditions, WriteOperation } from './router/operation.js';
 import { mayHaveApplied } from './router/operation_errors.js';
 import { encodedRange, hasHashTag, scanPages } from './router/range_scan.js';
@@ -48,11 +47,10 @@ class OrderedDeletion {
   readonly #range: KeySpan;
   /** The bounds of the scan that finds the keys, or null if all keys of the range are deleted. */
   readonly #scanned: KeyBounds | null;
-  /** Every request names this end, so that its shard checks the user's grants for the whole range. */
-  readonly #grantEnd: Buffer;
+  /** Every request names the end of this range, so that its shard checks the user's grants for the whole deletion. */
+  readonly #checked: KeySpan;
   /** Resolves when a part has ended, which shows whether the user has those grants. */
   readonly #firstEnd = new Latch();
-  #shortWait: Promise<unknown> | null = null;
   readonly #lastEnd = new Latch();
   /** The parts that wait for earlier writes, a slot or a route. */
   readonly #waiting = new Set<RangeWrite>();
@@ -66,14 +64,14 @@ class OrderedDeletion {
     this.#context = context;
     this.#range = range;
     this.#scanned = scanned;
-    this.#grantEnd = findGrantEnd(range);
+    this.#checked = { startKey: range.startKey, endKey: findGrantEnd(range) };
   }
 
   async run(): Promise<void> {
     this.#splitByCache(this.#submit(this.#range, null));
     while (this.#waiting.size > 0) {
       // The operations that a part waits for may have learned new routes meanwhile.
-      await within(this.#context.core.runtime, shardSilenceMs, this.#lastEnd.opened);
+      await this.#context.core.untilRangesChange(this.#lastEnd.opened);
       for (const part of [...this.#waiting]) this.#splitByCache(part);
     }
     await this.#lastEnd.opened;
@@ -134,27 +132,25 @@ class OrderedDeletion {
     await Promise.resolve();
     const starts = (await divideByShard(direct, part.span)).slice(1).map(({ startKey }) => startKey);
     this.#split(part, starts);
-    if (!part.key.equals(this.#range.startKey) && !(await this.#mayBegin(part.key))) return;
+    if (this.#isRejected) return;
     if (this.#scanned !== null) {
       await this.#deleteFound(direct, part, part.span, null);
       return;
     }
-    const options = { conditions: { rangeEnd: this.#grantEnd }, onDeleted: (span: KeySpan) => part.release(span) };
+    if (!(await this.#mayBegin(part.key))) return;
+    const options = {
+      conditions: { rangeEnd: this.#checked.endKey },
+      onDeleted: (span: KeySpan) => part.release(span),
+    };
     const { operation, result } = start(direct, part.span, true, options);
     direct.core.submit(operation, direct);
     await result;
     this.#applied.add(part);
   }
 
-  /**
-   * A deletion that exceeds the user's grants should be denied once, so the later parts wait briefly for an
-   * outcome. A part whose own shard cannot check the whole range must have one.
-   */
-  async #mayBegin(startKey: Buffer): Promise<boolean> {
-    const { opened } = this.#firstEnd;
-    const checked = { startKey: this.#range.startKey, endKey: this.#grantEnd };
-    if (this.#scanned === null && fitsNarrowerGrant(checked, startKey)) await opened;
-    else await (this.#shortWait ??= within(this.#context.core.runtime, shardSilenceMs, opened));
+  /** A store checks the grants only from a part's own start. If that is too little, another part must do it. */
+  async #mayBegin(key: Buffer): Promise<boolean> {
+    if (!key.equals(this.#checked.startKey) && fitsNarrowerGrant(this.#checked, key)) await this.#firstEnd.opened;
     return !this.#isRejected;
   }
 
@@ -177,10 +173,9 @@ class OrderedDeletion {
     let next: Promise<BatchItem<Mutation>[]> | null = null;
     let starts = core.shardStarts(span);
     while (starts.length === 0) {
-      if (batch !== null && [...batch.pending].some(isInSpan))
-        await within(core.runtime, shardSilenceMs, batch.written);
+      if (batch !== null && [...batch.pending].some(isInSpan)) await core.untilRangesChange(batch.awaitProgress());
       else {
-        const items: BatchItem<Mutation>[] | null = await within(core.runtime, shardSilenceMs, (next ??= findNext()));
+        const items: BatchItem<Mutation>[] | null = await core.untilRangesChange((next ??= findNext()));
         if (items?.length === 0) {
           part.release(span);
           return;
@@ -197,12 +192,15 @@ class OrderedDeletion {
 
   #write(direct: BatchContext, part: RangeWrite, items: readonly BatchItem<Mutation>[]): ScannedBatch {
     const pending = new Set(items);
+    let progress = new Latch();
     const { operation, result } = startBatch(direct, items, (deleted) => {
       this.#applied.add(part);
       for (const item of deleted) pending.delete(item);
+      progress.open();
+      progress = new Latch();
     });
     direct.core.submit(operation, direct);
-    return { pending, written: result };
+    return { pending, awaitProgress: () => Promise.race([result, progress.opened]) };
   }
 }
 
@@ -234,7 +232,8 @@ function startBatch(
 interface ScannedBatch {
   /** The deletions that have not been applied yet. Those that fail stay here. */
   readonly pending: ReadonlySet<BatchItem<Mutation>>;
-  readonly written: Promise<unknown>;
+  /** Settles when some of them have been applied, or when the batch has ended. */
+  awaitProgress(): Promise<unknown>;
 }
 
 class Latch {

@@ -2,6 +2,7 @@ import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { Prng } from '../../../src/base/prng.js';
 import { KeyspaceClient } from '../../../src/client/core/keyspace_client.js';
+import { shardSilenceMs } from '../../../src/client/limits.js';
 import type { AdminClient } from '../../../src/client/index.js';
 import type { Shard } from '../../../src/gen/skerry/v1/meta.js';
 import { inRange } from '../../../src/model/encoded_key.js';
@@ -167,5 +168,35 @@ for (const seed of listSeeds(9)) {
     const { inFlight, waiting } = client.stats();
     t.strictSame([inFlight, waiting], [0, 0]);
     for (const one of [client, other, admin]) one.close();
+  });
+}
+
+for (const seed of listSeeds(18)) {
+  const isHashed = seed % 3 === 0;
+  const routes = must((['complete', 'missing', 'stale'] as const)[Math.floor(seed / 3) % 3], 'a kind of routes');
+  t.test(`seed ${seed}: with ${routes} routes, the writes to healthy shards wait for no timer`, async (t) => {
+    const random = new Prng(seed);
+    const world = new World(seed, random, isHashed);
+    const admin = await world.start(pick(random, [4, 16]));
+    const client = await world.connect(routes === 'complete' ? {} : { listedShards: 1 });
+    const filler = routes === 'stale' ? client : await world.connect();
+    await world.run(Promise.all(keys.map((key) => filler.set(key, 'old'))));
+    const healthy = await failShards(world, admin, random);
+
+    const earlier = keys.filter(() => random.chance(0.02)).map((key) => client.set(key, 'earlier', patient));
+    const deletion = client.deleteRange({ prefix: 'k', fullScan: true }, patient);
+    const startMs = world.clock.nowMs;
+    await world.run(Promise.all([...healthy].map((key) => client.set(key, 'new', patient))));
+    const waitedMs = world.clock.nowMs - startMs;
+    t.ok(waitedMs < shardSilenceMs, `${waitedMs} ms`);
+
+    await world.bootSecond();
+    await world.run(Promise.all([deletion, ...earlier]));
+    const values = await world.run(client.batchGet(keys));
+    t.strictSame(
+      keys.filter((_, at) => values[at] !== null),
+      [...healthy],
+    );
+    for (const one of [client, filler, admin]) one.close();
   });
 }

@@ -43,6 +43,8 @@ function numericPrefix(key: Buffer): number {
 export class ShardCache {
   /** The number of times that a leader was recorded. */
   leaderUpdates = 0;
+  /** Each is called once, when the cache next learns the range of a shard. */
+  readonly rangeListeners = new Set<() => void>();
   readonly #keyspaceId: number;
   /** Disjoint shards, sorted by startKey. */
   #shards: CachedShard[] = [];
@@ -204,6 +206,8 @@ export class ShardCache {
       const at = this.#lastAtOrBefore(fresh.startKey) + 1;
       this.#shards.splice(at, 0, fresh);
       this.#prefixes.splice(at, 0, numericPrefix(fresh.startKey));
+      for (const listener of this.rangeListeners) listener();
+      this.rangeListeners.clear();
     }
     this.#byId.set(fresh.shardId, fresh);
   }
