@@ -20,8 +20,12 @@ import { tokenBytes } from '../src/model/encoded_key.js';
  * or evicted below cluster version 13.
  */
 export const shardSessionsMax = 4_096;
-/** An archive of sessions is one row, and is closed at this size. A short-lived client takes about 40 bytes. */
-export const sessionArchiveBytesMax = 64 * 1024;
+/** An archive of sessions is closed at this size, so that it can expire soon after its oldest session. */
+export const sessionArchiveBytesMax = 32 * 1024 * 1024;
+/** The part of a store's disk that archived sessions may take. A short-lived client takes about 60 bytes. */
+export const sessionDiskShare = 1 / 4;
+/** The interval at which a store deletes the rows of expired archives, in milliseconds. */
+export const archiveSweepMs = 60_000;
 /**
  * A session expires after one to two times this many milliseconds without a write to the shard. The margin
  * above recentRetryMsMax is for delays of a retry in the network.

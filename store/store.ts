@@ -35,6 +35,7 @@ import type { WriteOutcome } from './shard/write_outcome.js';
 import { LockResolver } from './transactions/lock_resolver.js';
 import { LockSweeper } from './transactions/lock_sweeper.js';
 import {
+  archiveSweepMs,
   leaveTimeoutMs,
   linkCheckMs,
   mergeCheckMs,
@@ -184,7 +185,7 @@ export class Store {
     this.activity = new ActivityReports({ ...parts, meter, roundTrips, changeLogs });
     const restored = (this.#restored = new RestoredReplicas({ ...parts, replicas, execute, forward, fatal }));
     const reserveSpace = (bytes: number): boolean => this.diskWatch.reserveWrite(bytes);
-    const calls = { ...locks, reserveSpace, forward, fatal };
+    const calls = { ...locks, reserveSpace, diskBytes: () => this.#capacityBytes, forward, fatal };
     this.kv = new KvService({ ...parts, clock, replicas, access, meter, audit, restored, ...calls });
     this.#reports = new ShardReports(replicas, runtime);
     this.addresses = new KnownAddresses({ ...parts, storesChanged: (removedIds) => clock.storesChanged(removedIds) });
@@ -295,10 +296,8 @@ export class Store {
           this.session.queryReplicas(this.#staleReplicas.takeQueries(), this.replicas.remnants.takeQueries());
       }),
       runtime.every(mergeCheckMs, () => this.#merges.advance()),
-      runtime.every(sessionSweepMs, () => {
-        sessionSweeper.sweep();
-        this.kv.sessionQuota.recount();
-      }),
+      runtime.every(sessionSweepMs, () => sessionSweeper.sweep()),
+      runtime.every(archiveSweepMs, () => this.#sweepArchives()),
       runtime.every(sizeRefreshMs, () => void sizeRefresher.refresh()),
       runtime.every(sizeRefreshMs, () => void quotaMeter.measure()),
     ];
@@ -392,11 +391,23 @@ export class Store {
     });
   }
 
+  #sweepArchives(): void {
+    this.kv.sessionArchiver.sweep().catch((error: unknown) => {
+      // A failed write stops the store through the engine's own failure callback.
+      if (!this.kv.stopping) this.#parts.logger.warn({ err: error }, 'cannot delete the rows of expired sessions');
+    });
+  }
+
+  get #capacityBytes(): number {
+    const { capacityBytes } = this.#parts;
+    return capacityBytes === 0 ? this.diskWatch.totalBytes : capacityBytes;
+  }
+
   #report(): StoreReport {
-    const { incarnation, raftLog, capacityBytes, registration, raft, runtime, eventLoopLag } = this.#parts;
+    const { incarnation, raftLog, registration, raft, runtime, eventLoopLag } = this.#parts;
     const { diskStalled } = this.multi.stats();
     return {
-      capacityBytes: capacityBytes === 0 ? this.diskWatch.totalBytes : capacityBytes,
+      capacityBytes: this.#capacityBytes,
       usedBytes: this.diskWatch.usedBytes,
       space: spaceToWire(this.diskWatch.space),
       replicaCount: this.multi.groupCount,

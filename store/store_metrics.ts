@@ -234,6 +234,7 @@ function serviceMetrics({ counter, gauge, histogram }: Meter, store: Store): voi
     'Adaptive limit on writes in flight. It shrinks while write latency stays above its target.',
     () => writes.opsMax,
   );
+  gauge('session_archive_bytes', 'Bytes of archived client sessions.', () => store.kv.sessionQuota.recount());
   const { engine } = store.replicas;
   gauge('engine_write_backlog_bytes', 'Bytes waiting to be written to the engine.', () => engine.writeBacklogBytes);
   gauge(

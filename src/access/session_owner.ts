@@ -76,8 +76,13 @@ export function isHashedSession(sessionId: number): boolean {
   return sessionId >= reservedFrom && ownerTag(sessionId) !== unownedTag && ownerTag(sessionId) !== serverTag;
 }
 
+/** Returns a number for the series of an id. Within a series, placement allocates increasing ids. */
+export function findIdSeries(sessionId: number): number {
+  return ownerTag(sessionId) + (sessionId >= reservedFrom ? ownerTags : 0);
+}
+
 /** Returns a number that all sessions of one user have in common. The sessions without an owner have 0. */
-export function findSessionOwner(sessionId: number, eras: readonly SessionEra[]): number {
+export function findSessionOwner(sessionId: number, eras: readonly Omit<SessionEra, 'usersBefore'>[]): number {
   const tag = ownerTag(sessionId);
   if (tag === serverTag) return tag;
   if (sessionId >= reservedFrom) return -1 - (sessionId % (nameHashes * ownerTags));

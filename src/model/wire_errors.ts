@@ -165,8 +165,9 @@ export function quotaExceeded(keyspace: string, quotaBytes: number): TypedError 
 }
 
 export function sessionQuotaExceeded(): TypedError {
-  const problem = 'the recent clients of this user have used up its share of the memory that a store has for sessions';
-  const remedy = "try again in a minute, reuse clients, or raise the store's memory_bytes";
+  const problem =
+    'the recent clients of this user have used up its share of the disk space that a store has for sessions';
+  const remedy = 'try again in a few minutes, reuse clients, or give the store a larger disk';
   return failedPrecondition(quotaExceededReason, `${problem}, so the write was rejected: ${remedy}`);
 }
 

@@ -1,9 +1,11 @@
+import { readU64, writeU64 } from '../base/uint64.js';
 import { engineKeyBytesMax } from './limits.js';
 
 /**
  * The key layout of a store's engine. The first byte identifies the kind of row. Integers are big-endian.
  *
  *   0                                                 reserved for the engine (op_batch.ts rejects them)
+ *   'a' ‖ origin ‖ slot u32 ‖ sessionId u64           an archived session (store/shard/session_archives.ts)
  *   'c' ‖ keyspaceId u32 ‖ shardId u64 ‖ position     the change log (store/history/log_rows.ts)
  *   'd' ‖ keyspaceId u32 ‖ encoded key                a user's value
  *   'l' ‖ keyspaceId u32 ‖ encoded key                the locks of unfinished transactions (KeyLocks)
@@ -14,6 +16,7 @@ import { engineKeyBytesMax } from './limits.js';
  *
  * Data and locks are keyed by keyspace, not by shard, so that a split moves no rows.
  */
+const archive = 0x61;
 const data = 0x64;
 const ttlIndex = 0x65;
 /** The exclusive upper bound of the seconds in the TTL index. */
@@ -158,6 +161,46 @@ export function sessionRange(shardId: number): RowRange {
 
 export function readSessionId(key: Buffer): number {
   return Number(key.readBigUInt64BE(9));
+}
+
+/** The replica and the log index at which it first wrote the rows of an archive. Each is a u64 in the key. */
+export interface ArchiveOrigin {
+  readonly replicaId: number;
+  readonly shardId: number;
+  readonly index: number;
+}
+
+export const allArchives: RowRange = { start: Buffer.of(archive), end: Buffer.of(archive + 1) };
+/** The kind of row and the replica's id. */
+export const archivePrefixBytes = 9;
+const locationBytes = 29;
+export const archiveKeyBytes: number = locationBytes + 8;
+
+/** Returns the prefix of the rows of an archive. */
+export function archiveLocation({ replicaId, shardId, index }: ArchiveOrigin, slot: number): Buffer {
+  const out = Buffer.alloc(locationBytes, archive);
+  writeU64(out, 1, replicaId);
+  writeU64(out, 9, shardId);
+  writeU64(out, 17, index);
+  out.writeUInt32BE(slot, 25);
+  return out;
+}
+
+/** No session id begins with the byte 0xff. */
+export function archiveRange(location: Uint8Array): RowRange {
+  return { start: Buffer.from(location), end: Buffer.concat([location, Buffer.of(0xff)]) };
+}
+
+export function originRange(origin: ArchiveOrigin): RowRange {
+  return { start: archiveLocation(origin, 0), end: archiveLocation({ ...origin, index: origin.index + 1 }, 0) };
+}
+
+export function readArchiveLocation(key: Buffer): Buffer {
+  return Buffer.from(key.subarray(0, locationBytes));
+}
+
+export function readArchiveShardId(location: Buffer): number {
+  return readU64(location, 9);
 }
 
 export function storeKey(name: string): Buffer {

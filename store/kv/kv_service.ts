@@ -34,6 +34,7 @@ import { KvWrites } from './kv_writes.js';
 import { buildOperationTable } from './operations/operation_table.js';
 import { ReadBatcher } from './read_batcher.js';
 import { RequestPipeline } from './request_pipeline.js';
+import { SessionArchiver } from './session_archiver.js';
 import { SessionQuota } from './session_quota.js';
 import { type Load, StoreAdmission } from './store_admission.js';
 
@@ -53,6 +54,8 @@ export interface KvServiceOptions extends Pick<
   readonly lockSweeper: Pick<LockSweeper, 'abandon'>;
   /** Reserves the disk space of a write, or returns false if there is none at present. */
   readonly reserveSpace: (bytes: number) => boolean;
+  /** The size of the store's disk. */
+  readonly diskBytes: () => number;
   readonly forward: Forward;
   readonly fatal: (error: unknown) => void;
 }
@@ -75,6 +78,7 @@ export class KvService {
   readonly history: HistoryService;
   readonly readSnapshots: ReadSnapshots;
   readonly reservations: Reservations;
+  readonly sessionArchiver: SessionArchiver;
   readonly sessionQuota: SessionQuota;
   readonly abandonLocks: AbandonLocks;
   /** True while only the disk reserve is left. Writes that need space are rejected. */
@@ -134,7 +138,8 @@ export class KvService {
       revisionBounds,
     });
     this.readSnapshots = new ReadSnapshots({ runtime, clusterVersion, memory, replicas, admission, deadlines, fatal });
-    this.sessionQuota = new SessionQuota({ runtime, account: memory.sessions, replicas, access });
+    this.sessionQuota = new SessionQuota({ runtime, diskBytes: options.diskBytes, replicas, access, fatal });
+    this.sessionArchiver = new SessionArchiver({ clusterVersion, replicas, access });
     const operations = buildOperationTable({
       clock,
       clusterVersion,
@@ -145,6 +150,7 @@ export class KvService {
       reservations,
       watches,
       batcher,
+      sessionArchiver: this.sessionArchiver,
       sessionQuota: this.sessionQuota,
       history: this.history,
       readSnapshots: this.readSnapshots,

@@ -28,9 +28,6 @@ export const cacheSizes = {
   value: { share: 1 / 32, bytesMax: 64 * MiB },
 } as const;
 
-/** The archived sessions of all replicas, as a share of `memory_bytes`. 32 MiB hold about 800,000. */
-export const sessionMemory = { share: 1 / 16, bytesMin: 32 * MiB } as const;
-
 /** The smallest budget from which a value cache can be derived. */
 export const memoryBytesMin: number = cacheBytesMin / cacheSizes.value.share;
 

@@ -4,7 +4,6 @@
  *     total
  *      ├─ runtime                                              code, heaps, threads, copies and garbage
  *      ├─ block_cache, write_buffers, log_cache, value_cache   charged in full from the start, like runtime
- *      ├─ sessions                                             archived sessions, reserved from runtime's part
  *      └─ requests
  *          └─ incoming, operations, responses, streams, ...    counted as they come and go
  *
@@ -25,7 +24,6 @@ import {
   requestShare,
   responseSizes,
   runtimeBytes,
-  sessionMemory,
 } from './limits.js';
 import { storeOpsMax } from '../limits.js';
 
@@ -44,9 +42,7 @@ type FixedAccount = 'runtime' | 'block_cache' | 'write_buffers' | 'log_cache' | 
 type RequestAccount = 'responses' | keyof typeof requestAccountLimits;
 
 /** The accounts by the names that they have in the metrics. */
-export type StoreMemory = Readonly<
-  Record<'total' | 'sessions' | 'requests' | FixedAccount | RequestAccount, MemoryAccount>
->;
+export type StoreMemory = Readonly<Record<'total' | 'requests' | FixedAccount | RequestAccount, MemoryAccount>>;
 
 /** Divides a budget. The limit of `total` exceeds it if the caches leave too little for requests. */
 export function createStoreMemory(memoryBytes: number, { raft, engine }: CacheSettings = {}): StoreMemory {
@@ -65,12 +61,7 @@ export function createStoreMemory(memoryBytes: number, { raft, engine }: CacheSe
   const overheadBytes = runtimeBytes + Math.max(0, leftBytes - requestBytes);
 
   const total = new MemoryAccount({ bytesMax: cacheBytes + overheadBytes + requestBytes });
-  const sessionBytes = Math.max(
-    sessionMemory.bytesMin,
-    Math.floor(Math.min(memoryBytes * sessionMemory.share, overheadBytes / 2)),
-  );
-  const sessions = new MemoryAccount({ reservedBytes: sessionBytes, bytesMax: sessionBytes }, total);
-  const fixed = mapValues({ runtime: overheadBytes - sessionBytes, ...caches }, (bytesMax) => {
+  const fixed = mapValues({ runtime: overheadBytes, ...caches }, (bytesMax) => {
     const account = new MemoryAccount({ bytesMax }, total);
     account.add(bytesMax);
     return account;
@@ -84,7 +75,7 @@ export function createStoreMemory(memoryBytes: number, { raft, engine }: CacheSe
     const countMax = name === 'operations' ? storeOpsMax : Infinity;
     return new MemoryAccount({ reservedBytes, bytesMax: Math.min(bytesMax, allowedBytes), countMax }, requests);
   });
-  return { total, ...fixed, sessions, requests, responses, ...counted };
+  return { total, ...fixed, requests, responses, ...counted };
 }
 
 function mapValues<Name extends string, From, To>(

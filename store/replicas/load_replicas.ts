@@ -21,6 +21,7 @@ import { startingGroupsMax } from '../limits.js';
 import { decodeReplicaRecord, encodeReplicaRecord, initialPosition } from '../shard/replica_records.js';
 import { rebuildTtlIndex } from '../expiry/ttl_index.js';
 import type { Replicas } from './replicas.js';
+import { listArchiveRanges } from '../shard/session_archive.js';
 import { historyRowId, ShardState } from '../shard/shard_state.js';
 import { ShardStateMachine } from '../shard/shard_state_machine.js';
 import { installShardSnapshot, type ShardTables } from '../snapshots/install_snapshot.js';
@@ -50,6 +51,7 @@ export async function findHoles({ engine, lostRows = null }: StoreParts): Promis
     const [data, locks] = keyedRanges(shard.keyspaceId, shard.startKey, shard.endKey);
     if (isLost(locks, lostRows) || isLost(sessionRange(shardId), lostRows)) continue;
     const sessions = await loadSessions(engine, sessionRange(shardId));
+    if (listArchiveRanges(sessions.get(shardId) ?? []).some((range) => isLost(range, lostRows))) continue;
     const hasHistory = sessions.get(shardId)?.get(historyRowId)?.history !== undefined;
     const ranges = hasHistory ? [data, keyspaceLog(shard.keyspaceId)] : [data];
     const parts = ranges.flatMap((range) => findLostParts(range, lostRows));
@@ -84,8 +86,7 @@ export async function loadReplicas(options: LoadOptions): Promise<void> {
   // Load the sessions of all shards in one scan instead of one scan per shard.
   const allSessions = { start: sessionRange(0).start, end: sessionRange(Number.MAX_SAFE_INTEGER - 1).end };
   const sessions = await loadSessions(engine, allSessions);
-  if (lostRows !== null)
-    await markLostReplicas(options, lostRows, (id) => sessions.get(id)?.get(historyRowId)?.history !== undefined);
+  if (lostRows !== null) await markLostReplicas(options, lostRows, sessions);
   await replicas.remnants.load(lostRows, listOccupied(engine));
   for await (const { record } of replicaRecords(engine))
     if (record.state === ReplicaState.DISPLACED && record.shard !== undefined) replicas.displacements.add(record.shard);
@@ -126,15 +127,17 @@ export async function loadReplicas(options: LoadOptions): Promise<void> {
 async function markLostReplicas(
   { engine, holes }: LoadOptions,
   lost: LostRows,
-  hasHistory: (shardId: number) => boolean,
+  sessions: ReadonlyMap<number, ShardTables['sessions']>,
 ): Promise<void> {
   const batch = engine.newBatch();
   for await (const { shardId, record } of replicaRecords(engine)) {
     const { replicaId, state, shard, appliedIndex, appliedTerm } = record;
     if (state !== ReplicaState.NORMAL || shard === undefined || holes.has(shardId)) continue;
     const keyed = keyedRanges(shard.keyspaceId, shard.startKey, shard.endKey);
-    const log = hasHistory(shardId) ? [keyspaceLog(shard.keyspaceId)] : [];
-    if (![...keyed, ...log, sessionRange(shardId)].some((range) => isLost(range, lost))) continue;
+    const rows = sessions.get(shardId);
+    const log = rows?.get(historyRowId)?.history === undefined ? [] : [keyspaceLog(shard.keyspaceId)];
+    const archives = listArchiveRanges(rows ?? []);
+    if (![...keyed, ...log, ...archives, sessionRange(shardId)].some((range) => isLost(range, lost))) continue;
     const position = { appliedIndex, appliedTerm };
     const marker = { replicaId, state: ReplicaState.INSTALLING, shard, ...position, stagedFile: noFile };
     batch.put(replicaKey(shardId), encodeReplicaRecord(marker));

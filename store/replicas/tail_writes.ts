@@ -29,7 +29,13 @@ interface TailEntry extends LogEntry {
 }
 
 /** Leaders propose these commands periodically. They change neither the keys nor the descriptor of a shard. */
-const skippedCommands: ReadonlySet<string> = new Set(['checksum', 'history', 'expireSessions', 'ageEvictions']);
+const skippedCommands: ReadonlySet<string> = new Set([
+  'checksum',
+  'history',
+  'archiveSessions',
+  'expireSessions',
+  'ageEvictions',
+]);
 
 /**
  * Applies the unapplied end of a log to rows that are about to become a remnant (displacements.ts). That end may hold

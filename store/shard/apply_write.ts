@@ -21,6 +21,7 @@ import { planVersions, VersionWriter } from '../transactions/member_revisions.js
 import type { AppliedChanges } from './applied_changes.js';
 import { isFence, repeatRejection, toKeptRejection } from './kept_rejections.js';
 import { isRoutedBeforeMerge } from './merge_rules.js';
+import { findLowestSequence, type SessionTable } from './session_table.js';
 import type { ShardInstant } from './shard_clock.js';
 import type { ShardKeys } from './shard_keys.js';
 import type { ShardState } from './shard_state.js';
@@ -41,6 +42,15 @@ export interface WriteTarget {
 
 const refusedGroup: WriteOutcome = { kind: 'conflict', failedChecks: [], current: null };
 
+/** Adds the engine keys of the archived sessions that applyWrite() may read. */
+export function addSessionKeys(sessions: SessionTable, { command, step }: ShardWrite, keys: Buffer[]): void {
+  if (sessions.archives.length === 0) return;
+  sessions.addKeysToRead(command.sessionId, Math.min(findLowestSequence(command), command.follows ?? Infinity), keys);
+  if (step?.content.$case !== 'commit') return;
+  for (const { sessionId, sequence } of step.content.value.group?.members ?? [])
+    sessions.addKeysToRead(sessionId, sequence, keys);
+}
+
 /** Applies a client's write only if its keys are in the range (INV-45), and only once (INV-44). */
 export function applyWrite(shard: WriteTarget, index: number, write: ShardWrite, ctx: ApplyContext): WriteOutcome {
   const { command, step } = write;
@@ -57,22 +67,22 @@ export function applyWrite(shard: WriteTarget, index: number, write: ShardWrite,
     clock.advancePast(highestStepRevision(step));
     if (isIdempotent(step)) return applyIdempotentStep(step, clock, ctx, stepTarget(shard, ctx));
   } else if (command.after !== undefined && mayPass(clock, command.after)) clock.advancePast(command.after);
-  const verdict = sessions.deduplicate(command, write);
-  if (verdict === 'duplicate') return { kind: 'written', ...sessions.toAppliedWrite(command) };
+  const verdict = sessions.deduplicate(command, write, ctx);
+  if (verdict === 'duplicate') return { kind: 'written', ...sessions.toAppliedWrite(command, ctx) };
   if (verdict === 'expired') return { kind: 'sessionExpired', sessionId: command.sessionId };
-  const kept = verdict === 'refused' ? sessions.findRejection(command) : undefined;
+  const kept = verdict === 'refused' ? sessions.findRejection(command, ctx) : undefined;
   const repeated = kept === undefined ? null : repeatRejection(write, kept);
   if (repeated !== null) return repeated;
   if (command.follows !== undefined && ctx.stamp.clusterVersion >= chainedRunVersion) {
     // The client sends this write again, after the one that it would overtake.
     const { sessionId, follows } = command;
-    if (!sessions.hasOutcome(sessionId, follows)) return { kind: 'sessionExpired', sessionId };
+    if (!sessions.hasOutcome(sessionId, follows, ctx)) return { kind: 'sessionExpired', sessionId };
   }
   const { mirror } = shard.state;
   const reason = findMirrorRejection(mirror, write, ctx.stamp.clusterVersion);
   if (reason !== null) {
     // A delayed copy of this write must not be applied after a promotion.
-    sessions.record(command, index, null, ctx.stamp.clusterVersion);
+    sessions.record(command, index, null, ctx.stamp.clusterVersion, ctx);
     return { kind: 'mirrored', reason };
   }
   const group = findGroupStep(write, ctx);
@@ -84,7 +94,7 @@ export function applyWrite(shard: WriteTarget, index: number, write: ShardWrite,
   }
   const rejection = checkConditions(write, clock.timeUs, ctx);
   if (rejection !== null) {
-    sessions.record(command, index, null, ctx.stamp.clusterVersion);
+    sessions.record(command, index, null, ctx.stamp.clusterVersion, ctx);
     const isKept = verdict === 'apply' && ctx.stamp.clusterVersion >= keptRejectionVersion;
     const toKeep = isKept ? toKeptRejection(write, rejection) : null;
     if (toKeep !== null) sessions.keepRejection(command.sessionId, toKeep);
@@ -98,7 +108,7 @@ export function applyWrite(shard: WriteTarget, index: number, write: ShardWrite,
   }
   const versions = planVersions(write, clock.timeUs, ctx);
   if (versions === 'overflow' || (group !== null && !recordMembers(write, group, shard.state, index, ctx))) {
-    sessions.record(command, index, null, ctx.stamp.clusterVersion);
+    sessions.record(command, index, null, ctx.stamp.clusterVersion, ctx);
     return refusedGroup;
   }
   const findings = applyMutations(shard, write, ranges, versions, ctx);
@@ -106,7 +116,7 @@ export function applyWrite(shard: WriteTarget, index: number, write: ShardWrite,
     shard.state.setMirror(recordProgress(mirror, command.mirror, clock.timeMs, ctx.stamp.clusterVersion));
   }
   const written = { kind: 'written', revision: clock.revision, findings } as const;
-  sessions.record(command, index, written, ctx.stamp.clusterVersion);
+  sessions.record(command, index, written, ctx.stamp.clusterVersion, ctx);
   return written;
 }
 

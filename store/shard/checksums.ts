@@ -15,6 +15,7 @@ import { decodeReplicaRecord } from './replica_records.js';
 import type { LogStream } from '../../src/gen/skerry/v1/history.js';
 import { affectsSpan, streamRange } from '../history/log_rows.js';
 import type { RowChanges } from './row_changes.js';
+import { omitLocation } from './session_archive.js';
 import { errorMessage } from '../../src/base/thrown.js';
 
 /** A ChecksumCommand that a replica has applied. */
@@ -29,6 +30,8 @@ export interface ChecksumRequest {
   readonly timeUs: number;
   /** The streams of the shard's change log as of the command. */
   readonly streams: readonly LogStream[];
+  /** The rows of the shard's archived sessions as of the command. */
+  readonly archives: readonly RowRange[];
   /** The changes that the current batch made before the command, or null if they are unknown. */
   readonly changes: RowChanges | null;
 }
@@ -135,7 +138,7 @@ export class Checksums {
  */
 async function sumShard(
   view: EngineView,
-  { shard, timeUs, streams }: ChecksumRequest,
+  { shard, timeUs, streams, archives }: ChecksumRequest,
   changes: RowChanges,
   throttle: (bytes: number) => Promise<void>,
 ): Promise<Pick<ReplicaChecksum, 'checksum' | 'rows' | 'bytes'>> {
@@ -155,7 +158,10 @@ async function sumShard(
     if (!isExpired(row, timeUs)) add(key, row);
   };
   const [values, locks] = keyedRanges(keyspaceId, startKey, endKey);
-  await sumRange(view, sessionRange(shardId), changes, add, throttle);
+  // Each replica has its archived sessions at a location of its own.
+  await sumRange(view, sessionRange(shardId), changes, (key, row) => add(key, omitLocation(key, row)), throttle);
+  for (const range of archives)
+    await sumRange(view, range, changes, (key, row) => add(key.subarray(range.start.length), row), throttle);
   await sumRange(view, values, changes, addLive, throttle);
   await sumRange(view, locks, changes, add, throttle);
   const addOwn = (key: Buffer, value: Buffer): void => {

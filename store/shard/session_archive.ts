@@ -1,289 +1,201 @@
-import { crc32 } from 'node:zlib';
-import { type SessionArchive as StoredArchive, SessionRecord } from '../../src/gen/skerry/v1/kv.js';
-import { type KeySpan, rangesOverlap } from '../../src/model/encoded_key.js';
-import { asBuffer } from '../../src/net/wire/generated_messages.js';
+import { createHash } from 'node:crypto';
+import { findIdSeries, findSessionOwner } from '../../src/access/session_owner.js';
+import { writeU64 } from '../../src/base/uint64.js';
+import type { OwnerBytes, SessionStride } from '../../src/gen/skerry/v1/kv.js';
+import { SessionArchive as ArchiveSummary, SessionRecord } from '../../src/gen/skerry/v1/kv.js';
+import {
+  archiveLocation,
+  type ArchiveOrigin,
+  archiveRange,
+  readSessionId,
+  type RowRange,
+  sessionKey,
+} from '../../src/storage/keys.js';
 import { sessionArchiveBytesMax } from '../limits.js';
-import { findSequenceEnd, findWatermark, type ShardSpan, type WriteKeys } from './key_watermarks.js';
+import type { ShardSpan } from './key_watermarks.js';
 import { encodeSessionRecord, type ShardStateRow } from './replica_records.js';
+import { emptyRecord } from './session_record.js';
 
-/**
- * The sessions that have made room in a shard's table (session_table.ts). An archive packs the records of
- * many sessions into two buffers outside the heap, and is one row of the shard's state. Splits, merges and
- * restarts therefore handle a million sessions without decoding any, and both halves of a split share the
- * buffers.
- *
- * An archived record is a **copy**, and never changes. If its client writes again, the session gets a new
- * active record beside it. What a copy says stays true, so a write is judged by all records of its session:
- * an outcome counts wherever it is, and a watermark counts for the keys that the shard had at the time.
- *
- * A copy ends by age, or once another one **supersedes** it, with a watermark above all that it knows.
- */
-
-/** The rows of archives lie above those of sessions. Doubles of this size are 1,024 apart. */
+/** The rows of summaries lie above those of sessions. Doubles of this size are 1,024 apart. */
 const firstRowId = 2 ** 62;
 const rowIdStep = 1_024;
-const idBytes = 8;
-const entryBytes = idBytes + 4;
-/** The objects and the row key of an archive. */
-const overheadBytes = 512;
-/** The older copies that are examined for each new one. Superseded ones then settle at a third of all. */
-const examinedPerCopy = 3;
+const rowIdEnd = 2 ** 63;
+/** The users whose bytes a summary counts. Each count is too low by at most this fraction of all bytes. */
+const countedOwnersMax = 1_024;
+const digestBytes = 16;
 
-export const noArchives: readonly SessionArchive[] = [];
-export const noCopies: readonly SessionCopy[] = [];
-
-export interface SessionCopy {
-  readonly record: SessionRecord;
-  readonly archive: SessionArchive;
+/** Reads the engine keys that a command has declared. */
+export interface ArchiveReader {
+  read(key: Buffer): Buffer | null;
 }
 
-type PackedSession = readonly [sessionId: number, record: Buffer];
-type Place = Pick<SessionArchive, 'rowId' | 'lastIndex' | 'predatesMerge'>;
-
-/** What all places of an archive share. */
-export interface PackedSessions extends KeySpan {
-  readonly index: Buffer;
-  readonly records: Buffer;
-  /** Tells most archives apart without comparing them. */
-  readonly checksum: number;
-  /**
-   * The two neighbouring ids that are farthest apart. One reserved id (src/access/session_owner.ts) would
-   * otherwise put all future ids within the archive's bounds, and each new session would have to search it.
-   */
-  readonly gapStart: number;
-  readonly gapEnd: number;
+/** The replica that applies a log entry, and the batch of that entry. */
+export interface ArchiveWriter extends ArchiveReader, ArchiveOrigin {
+  put(key: Buffer, value: Buffer): void;
+  /** They tell the users apart. Without them, the bytes count for no user. */
+  readonly strides: readonly SessionStride[] | null;
 }
 
-/** A set of archives with different contents. */
-export class DistinctArchives {
-  readonly #byChecksum = new Map<number, SessionArchive[]>();
+export const noArchiveReader: ArchiveReader = {
+  read() {
+    throw new Error('an archived session is needed where no rows were read');
+  },
+};
 
-  /** Returns the member that has the content of an archive. If there is none, that archive becomes it. */
-  add(archive: SessionArchive): SessionArchive {
-    const { checksum } = archive.packed;
-    const candidates = this.#byChecksum.get(checksum) ?? [];
-    const member = candidates.find((one) => one.hasSameContent(archive));
-    if (member === undefined) this.#byChecksum.set(checksum, [...candidates, archive]);
-    return member ?? archive;
-  }
-}
-
+/**
+ * The summary of one archive (session_archives.ts), which never changes. It is a row of the shard's state, and
+ * all of the archive that a replica keeps in memory. The sessions are rows of the engine, below `location`.
+ *
+ * The location is the only field in which replicas differ. It names the replica and the log entry or snapshot
+ * that first wrote the rows, so a snapshot never overwrites rows that another replica of the store uses.
+ */
 export class SessionArchive {
-  #packed: PackedSessions;
   readonly rowId: number;
   /** No copy was used after this log index. */
   readonly lastIndex: number;
-  /** True if the shard may have keys for which the copies say nothing. */
-  readonly predatesMerge: boolean;
-  readonly count: number;
-  #index: DataView;
-  readonly #lowestId: number;
-  readonly #highestId: number;
-
-  constructor(packed: PackedSessions, { rowId, lastIndex, predatesMerge }: Place) {
-    this.#packed = packed;
-    this.rowId = rowId;
-    this.lastIndex = lastIndex;
-    this.predatesMerge = predatesMerge;
-    this.count = packed.index.length / entryBytes;
-    this.#index = new DataView(packed.index.buffer, packed.index.byteOffset, packed.index.length);
-    this.#lowestId = this.idAt(0);
-    this.#highestId = this.idAt(this.count - 1);
-  }
+  readonly summary: Readonly<ArchiveSummary>;
+  readonly location: Buffer;
+  /** The highest id of each series. */
+  readonly #highestIds: ReadonlyMap<number, number>;
 
   /** Copies the buffers, because they may be views of a page of rows. */
-  static load(rowId: number, lastIndex: number, stored: StoredArchive): SessionArchive {
-    const packed = toPacked(join([stored.index]), join([stored.records]), stored);
-    return new SessionArchive(packed, { rowId, lastIndex, predatesMerge: stored.predatesMerge });
+  constructor(rowId: number, lastIndex: number, summary: ArchiveSummary) {
+    this.rowId = rowId;
+    this.lastIndex = lastIndex;
+    this.location = copyBytes(summary.location);
+    const { startKey, endKey, digest } = summary;
+    const bytes = { startKey: copyBytes(startKey), endKey: copyBytes(endKey), digest: copyBytes(digest) };
+    this.summary = { ...summary, ...bytes, location: this.location };
+    this.#highestIds = new Map(summary.highestIds.map((id) => [findIdSeries(id), id]));
   }
 
-  get packed(): PackedSessions {
-    return this.#packed;
+  /** Returns an open archive without sessions, whose row follows that of `previous`. */
+  static open(previous: SessionArchive | undefined, span: ShardSpan, origin: ArchiveOrigin): SessionArchive {
+    const rowId = findNextRowId(previous);
+    const { startKey, endKey } = span;
+    const location = locateArchive(origin, rowId);
+    return new SessionArchive(rowId, 0, {
+      ...ArchiveSummary.create(),
+      startKey,
+      endKey,
+      location,
+      openedIndex: origin.index,
+      lowestId: Number.MAX_SAFE_INTEGER,
+    });
   }
 
-  /** Gives up its buffers for those of an archive with the same content. Nothing that is stored changes. */
-  shareWith(twin: SessionArchive): void {
-    this.#packed = twin.#packed;
-    this.#index = twin.#index;
+  /** True if the shard may have keys for which the copies say nothing. */
+  get predatesMerge(): boolean {
+    return this.summary.predatesMerge;
   }
 
-  get bytes(): number {
-    return overheadBytes + this.packed.index.length + this.packed.records.length;
+  /** The log index of its first copy, or 0 if it is closed. */
+  get openedIndex(): number {
+    return this.summary.openedIndex;
   }
 
-  toStored(): StoredArchive {
-    const { startKey, endKey, index, records } = this.packed;
-    return { startKey, endKey, index, records, predatesMerge: this.predatesMerge };
+  get rows(): RowRange {
+    return archiveRange(this.location);
   }
 
-  move({ rowId = this.rowId, lastIndex = this.lastIndex, predatesMerge = this.predatesMerge }): SessionArchive {
-    return new SessionArchive(this.packed, { rowId, lastIndex, predatesMerge });
+  /** Equal for the archives that a split has given to two shards, wherever their rows are. */
+  get contentName(): string {
+    const { digest, startKey, endKey } = this.summary;
+    return [digest, startKey, endKey].map((bytes) => Buffer.from(bytes).toString('hex')).join();
   }
 
-  idAt(at: number): number {
-    return this.#index.getFloat64(at * entryBytes, true);
+  /** It is false for a new session, whose id is above all earlier ones of its series. */
+  mayContain(sessionId: number): boolean {
+    return sessionId >= this.summary.lowestId && sessionId <= (this.#highestIds.get(findIdSeries(sessionId)) ?? 0);
   }
 
-  /** The part of `bytes` that a copy takes, rounded up. */
-  bytesAt(at: number): number {
-    return Math.ceil(overheadBytes / this.count) + entryBytes + this.#endAt(at) - this.#endAt(at - 1);
+  keyOf(sessionId: number): Buffer {
+    const key = Buffer.allocUnsafe(this.location.length + 8);
+    writeU64(key, this.location.copy(key), sessionId);
+    return key;
   }
 
-  recordAt(at: number): SessionRecord {
-    return SessionRecord.decode(this.#encodedAt(at));
+  with({
+    rowId = this.rowId,
+    lastIndex = this.lastIndex,
+    openedIndex = this.openedIndex,
+    predatesMerge = this.predatesMerge,
+  }): SessionArchive {
+    return new SessionArchive(rowId, lastIndex, { ...this.summary, openedIndex, predatesMerge });
   }
 
-  /** Returns the position of a session, or -1. */
-  find(sessionId: number): number {
-    if (sessionId < this.#lowestId || sessionId > this.#highestId) return -1;
-    if (sessionId > this.#packed.gapStart && sessionId < this.#packed.gapEnd) return -1;
-    const at = this.#search(sessionId, 0, this.count);
-    return this.idAt(at) === sessionId ? at : -1;
-  }
-
-  hasSameContent({ packed: other }: SessionArchive): boolean {
-    if (other === this.packed) return true;
-    return (['index', 'records', 'startKey', 'endKey'] as const).every((name) => other[name].equals(this.packed[name]));
-  }
-
-  /** Returns the archive without the copies that those in `others` supersede, or null if none remains. */
-  dropSuperseded(others: readonly SessionArchive[]): SessionArchive | null {
-    const dropped = new Set<number>();
-    for (const other of others) {
-      if (other === this || other.predatesMerge) continue;
-      let at = this.#seek(other.#lowestId, 0);
-      let otherAt = 0;
-      while (at < this.count) {
-        otherAt = other.#seek(this.idAt(at), otherAt);
-        if (otherAt === other.count) break;
-        const isSame = other.idAt(otherAt) === this.idAt(at);
-        if (isSame && !dropped.has(at) && supersedes(other.recordAt(otherAt), this.recordAt(at))) dropped.add(at);
-        at = this.#seek(other.idAt(otherAt), at + 1);
-      }
+  /** Writes the copies of sessions, which replace their earlier ones, and returns the new summary. */
+  add(sessions: readonly ShardStateRow[], writer: ArchiveWriter): SessionArchive {
+    const { summary } = this;
+    const highestIds = new Map(this.#highestIds);
+    const owners = new Map(summary.owners.map(({ owner, bytes }) => [owner, bytes]));
+    const hash = createHash('sha256').update(summary.digest);
+    let { lowestId, bytes } = summary;
+    let { lastIndex } = this;
+    for (const [sessionId, record] of sessions) {
+      const key = this.keyOf(sessionId);
+      const value = encodeSessionRecord(toCopy(record));
+      const earlier = this.mayContain(sessionId) ? writer.read(key) : null;
+      const growth = value.length + (earlier === null ? key.length : -earlier.length);
+      writer.put(key, value);
+      hash.update(`${sessionId},${value.length},`).update(value);
+      bytes += growth;
+      lowestId = Math.min(lowestId, sessionId);
+      lastIndex = Math.max(lastIndex, record.lastIndex);
+      const series = findIdSeries(sessionId);
+      highestIds.set(series, Math.max(highestIds.get(series) ?? 0, sessionId));
+      if (writer.strides === null) continue;
+      const owner = findSessionOwner(sessionId, writer.strides);
+      owners.set(owner, (owners.get(owner) ?? 0) + growth);
     }
-    if (dropped.size === 0) return this;
-    const kept: PackedSession[] = [];
-    for (let at = 0; at < this.count; at++) if (!dropped.has(at)) kept.push([this.idAt(at), this.#encodedAt(at)]);
-    return kept.length === 0 ? null : new SessionArchive(pack(kept, this.packed), this);
+    return new SessionArchive(this.rowId, lastIndex, {
+      ...summary,
+      openedIndex: bytes < sessionArchiveBytesMax ? summary.openedIndex : 0,
+      digest: hash.digest().subarray(0, digestBytes),
+      lowestId,
+      highestIds: [...highestIds.values()].sort((a, b) => a - b),
+      bytes,
+      owners: keepLargest(owners),
+    });
   }
 
-  /** Returns the first position from `from` on whose id is at least this one. Near positions are found fast. */
-  #seek(sessionId: number, from: number): number {
-    if (sessionId > this.#highestId) return this.count;
-    let low = from;
-    let width = 1;
-    while (low + width < this.count && this.idAt(low + width - 1) < sessionId) {
-      low += width;
-      width *= 2;
-    }
-    return this.#search(sessionId, low, Math.min(low + width, this.count));
-  }
-
-  /** A binary search without a closure, because every write of an inactive session runs one for each archive. */
-  #search(sessionId: number, from: number, to: number): number {
-    let low = from;
-    let high = to;
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      if (this.idAt(middle) < sessionId) low = middle + 1;
-      else high = middle;
-    }
-    return low;
-  }
-
-  #encodedAt(at: number): Buffer {
-    return this.packed.records.subarray(this.#endAt(at - 1), this.#endAt(at));
-  }
-
-  #endAt(at: number): number {
-    return at < 0 ? 0 : this.#index.getUint32(at * entryBytes + idBytes, true);
+  toRow(): ShardStateRow {
+    return [this.rowId, { ...emptyRecord, lastIndex: this.lastIndex, archive: this.summary }];
   }
 }
 
-/** Whether a record for all keys of the shard leaves nothing for which a copy is needed. */
-export function supersedes({ ackedBelow }: Pick<SessionRecord, 'ackedBelow'>, copy: SessionRecord): boolean {
-  return ackedBelow >= findSequenceEnd(copy);
+export function findNextRowId(previous: SessionArchive | undefined): number {
+  return previous === undefined ? firstRowId : previous.rowId + rowIdStep;
 }
 
-export function findCopies(archives: readonly SessionArchive[], sessionId: number): readonly SessionCopy[] {
-  let copies = noCopies;
-  for (const archive of archives) {
-    const at = archive.find(sessionId);
-    if (at !== -1) copies = [...copies, { record: archive.recordAt(at), archive }];
-  }
-  return copies;
+/** Returns the location of the rows that a log entry or a snapshot writes for the summary in a row. */
+export function locateArchive(origin: ArchiveOrigin, rowId: number): Buffer {
+  return archiveLocation(origin, (rowId - firstRowId) / rowIdStep);
 }
 
-/** Returns the watermark of a copy for the keys of a write. Without keys, it always applies. */
-export function findCopyWatermark({ record, archive }: SessionCopy, keys?: WriteKeys): number {
-  const { startKey, endKey } = archive.packed;
-  const spans = archive.predatesMerge ? (keys?.encodedSpans() ?? []) : [];
-  const applies = spans.length === 0 || spans.some((one) => rangesOverlap(one.startKey, one.endKey, startKey, endKey));
-  return applies ? findWatermark(record, keys) : 0;
+/** The part of a shard's state rows that holds summaries. */
+export function summaryRange(shardId: number): RowRange {
+  return { start: sessionKey(shardId, firstRowId), end: sessionKey(shardId, rowIdEnd) };
 }
 
-/** Appends archives with the records that sessions had while the shard had the keys of `span`. */
-export function addArchives(
-  archives: readonly SessionArchive[],
-  rows: readonly ShardStateRow[],
-  span: ShardSpan,
-  place: Omit<Place, 'rowId'>,
-): readonly SessionArchive[] {
-  const all = [...archives];
-  let group: PackedSession[] = [];
-  let bytes = 0;
-  for (const [at, [sessionId, record]] of rows.toSorted(([a], [b]) => a - b).entries()) {
-    const encoded = encodeSessionRecord(toCopy(record));
-    group.push([sessionId, encoded]);
-    bytes += entryBytes + encoded.length;
-    if (bytes < sessionArchiveBytesMax && at < rows.length - 1) continue;
-    all.push(new SessionArchive(pack(group, span), { ...place, rowId: findNextRowId(all) }));
-    group = [];
-    bytes = 0;
-  }
-  return all;
+/** Returns a row of a shard's state as it is on every replica. */
+export function omitLocation(key: Buffer, value: Buffer): Buffer {
+  const rowId = readSessionId(key);
+  if (rowId < firstRowId || rowId >= rowIdEnd) return value;
+  const record = SessionRecord.decode(value);
+  return encodeSessionRecord({ ...record, archive: record.archive && { ...record.archive, location: Buffer.of() } });
 }
 
-/**
- * Drops the superseded copies from a few archives, after `added` copies have been appended. Otherwise more
- * busy clients than the table holds would leave a copy for every write. `seed` spreads the choice.
- */
-export function compactArchives(
-  archives: readonly SessionArchive[],
-  added: number,
-  seed: number,
-): readonly SessionArchive[] {
-  let all = archives;
-  let left = added * examinedPerCopy;
-  const start = (Math.imul(seed, 0x9e37_79b1) >>> 8) % archives.length;
-  for (const archive of [...archives.slice(start), ...archives.slice(0, start)]) {
-    if (left <= 0) break;
-    left -= archive.count;
-    const smaller = archive.dropSuperseded(all);
-    if (smaller !== archive) all = all.flatMap((one) => (one === archive ? (smaller ?? []) : one));
-  }
-  return all;
+/** Returns the engine ranges of the archives that the rows of a shard's state refer to. */
+export function listArchiveRanges(rows: Iterable<ShardStateRow>): RowRange[] {
+  return [...rows].flatMap(([, { archive }]) => (archive === undefined ? [] : archiveRange(archive.location)));
 }
 
-/** Joins the archives of a merge at a log index of the target. Those that a split gave to both count once. */
-export function mergeArchives(
-  target: readonly SessionArchive[],
-  source: readonly SessionArchive[],
-  index: number,
-): readonly SessionArchive[] {
-  const all = target.map((archive) => archive.move({ predatesMerge: true }));
-  const distinct = new DistinctArchives();
-  for (const archive of target) distinct.add(archive);
-  for (const archive of source) {
-    if (distinct.add(archive) !== archive) continue;
-    all.push(archive.move({ rowId: findNextRowId(all), lastIndex: index, predatesMerge: true }));
-  }
-  return all;
-}
-
-function findNextRowId(archives: readonly SessionArchive[]): number {
-  const last = archives.at(-1);
-  return last === undefined ? firstRowId : last.rowId + rowIdStep;
+/** The algorithm of Misra and Gries. It never counts too much, so no user is rejected for the sessions of others. */
+function keepLargest(owners: ReadonlyMap<number, number>): OwnerBytes[] {
+  const sorted = [...owners].sort(([aOwner, a], [bOwner, b]) => b - a || aOwner - bOwner);
+  const floor = Math.max(0, sorted[countedOwnersMax]?.[1] ?? 0);
+  return sorted.flatMap(([owner, bytes]) => (bytes > floor ? { owner, bytes: bytes - floor } : []));
 }
 
 /** Leaves out what only an active record needs. The table still knows what evictions may have lost. */
@@ -293,33 +205,9 @@ function toCopy(record: SessionRecord): SessionRecord {
   return { ...record, ...unused, lastIndex: 0, droppedBefore: false, expiredBefore };
 }
 
-function pack(sessions: readonly PackedSession[], span: ShardSpan): PackedSessions {
-  const index = Buffer.alloc(sessions.length * entryBytes);
-  let end = 0;
-  for (const [at, [sessionId, record]] of sessions.entries()) {
-    end += record.length;
-    index.writeDoubleLE(sessionId, at * entryBytes);
-    index.writeUInt32LE(end, at * entryBytes + idBytes);
-  }
-  return toPacked(index, join(sessions.map(([, record]) => record)), span);
-}
-
-function toPacked(index: Buffer, records: Buffer, { startKey, endKey }: ShardSpan): PackedSessions {
-  let gapStart = 0;
-  let gapEnd = 0;
-  for (let at = entryBytes; at < index.length; at += entryBytes) {
-    const below = index.readDoubleLE(at - entryBytes);
-    const above = index.readDoubleLE(at);
-    if (above - below > gapEnd - gapStart) [gapStart, gapEnd] = [below, above];
-  }
-  const checksum = crc32(records, crc32(index));
-  return { startKey: Buffer.from(startKey), endKey: Buffer.from(endKey), index, records, checksum, gapStart, gapEnd };
-}
-
-/** Unlike Buffer.concat(), it keeps no shared pool in memory for minutes. */
-function join(parts: readonly Uint8Array[]): Buffer {
-  const joined = Buffer.alloc(parts.reduce((sum, { length }) => sum + length, 0));
-  let at = 0;
-  for (const part of parts) at += asBuffer(part).copy(joined, at);
-  return joined;
+/** Unlike Buffer.from(), it keeps no shared pool in memory for minutes. */
+function copyBytes(bytes: Uint8Array): Buffer {
+  const copy = Buffer.alloc(bytes.length);
+  copy.set(bytes);
+  return copy;
 }

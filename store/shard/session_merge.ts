@@ -1,4 +1,4 @@
-import { assert } from '../../src/base/assert.js';
+import { assert, must } from '../../src/base/assert.js';
 import { markReached } from '../../src/base/coverage_marks.js';
 import type { EvictionBound, SessionRecord } from '../../src/gen/skerry/v1/kv.js';
 import { boundedEvictionVersion, sessionArchiveVersion } from '../../src/model/cluster_version.js';
@@ -6,9 +6,11 @@ import { noKey } from '../../src/model/encoded_key.js';
 import { sessionKeyWatermarksMax, sessionResultsMax, sessionSequencesMax } from '../limits.js';
 import { joinBounds, nothingEvicted } from './eviction_bounds.js';
 import { findWatermark, joinWatermarks, type MergeBoundary } from './key_watermarks.js';
-import { addArchives, mergeArchives, type SessionArchive } from './session_archive.js';
+import { type ArchiveWriter, SessionArchive } from './session_archive.js';
+import { mergeArchives } from './session_archives.js';
 import { SessionOwners } from './session_owners.js';
-import { countKeptWindows, emptyRecord, SessionTable, type ShardStateRow } from './session_table.js';
+import { emptyRecord } from './session_record.js';
+import { countKeptWindows, SessionTable, type ShardStateRow } from './session_table.js';
 
 /**
  * Merges the sessions of a source into those of its target, at a log index of the target. The result may
@@ -23,7 +25,7 @@ import { countKeptWindows, emptyRecord, SessionTable, type ShardStateRow } from 
  * merge, so the shard rejects the writes that were routed before it (merge_rules.ts, isRoutedBeforeMerge).
  *
  * If the two records of a session do not fit into one, both are archived, each with the keys of its shard
- * (session_archive.ts). No number of merges thus loses anything. Below cluster version 13, the highest
+ * (session_archives.ts). No number of merges thus loses anything. Below cluster version 13, the highest
  * watermark applies to all keys instead.
  *
  * A session may be known to only one shard. If its id shows that the other may have evicted it
@@ -40,6 +42,7 @@ export function mergeSessions(
   index: number,
   boundary: MergeBoundary | null = null,
   clusterVersion = 0,
+  writer?: ArchiveWriter,
 ): SessionTable {
   const ours = new Map(target.exportRows(clusterVersion));
   const theirs = new Map(source.exportRows(clusterVersion));
@@ -48,6 +51,7 @@ export function mergeSessions(
   const isBounded = boundary !== null && clusterVersion >= boundedEvictionVersion;
   const ourBound = dropped.hasDropped ? ourIds.droppedBound : nothingEvicted;
   const theirBound = theirDropped.hasDropped ? theirIds.droppedBound : nothingEvicted;
+  const hasArchives = target.archives.length + source.archives.length > 0;
   const merged = new Map<number, SessionRecord>();
   const oversized: Oversized = { target: [], source: [] };
   const lost = [...ourIds.droppedUpTo, ...theirIds.droppedUpTo];
@@ -71,8 +75,8 @@ export function mergeSessions(
       if (other !== undefined) oversized.source.push([sessionId, other]);
       continue;
     }
-    // The source's log indexes mean nothing in this log.
-    const lastIndex = other === undefined && !isBounded ? session.lastIndex : index;
+    // The source's log indexes mean nothing in this log. No session may be older than an archive.
+    const lastIndex = other === undefined && !isBounded && !hasArchives ? session.lastIndex : index;
     const idleRank = isBounded ? Math.min(existing?.idleRank ?? Infinity, other?.idleRank ?? Infinity) : undefined;
     const droppedBefore = session.droppedBefore || isLost;
     const droppedBound =
@@ -99,7 +103,7 @@ export function mergeSessions(
   const expiredHashedUpTo = Math.max(ourIds.expiredHashedUpTo ?? 0, theirIds.expiredHashedUpTo ?? 0) || undefined;
   const forgotten = { droppedUpTo: new SessionOwners(lost).droppedIds(), droppedBound, expiredUpTo, expiredHashedUpTo };
   const archives = mergeArchives(target.archives, source.archives, index);
-  const all = boundary === null ? archives : archiveOversized(archives, oversized, boundary, index);
+  const all = boundary === null ? archives : archiveOversized(archives, oversized, boundary, writer);
   return SessionTable.load(merged, forgotten, undefined, all);
 }
 
@@ -110,12 +114,21 @@ function archiveOversized(
   archives: readonly SessionArchive[],
   { target, source }: Oversized,
   { key, isSourceLeft, span = { startKey: noKey, endKey: noKey } }: MergeBoundary,
-  index: number,
+  writer: ArchiveWriter | undefined,
 ): readonly SessionArchive[] {
   const [left, right] = isSourceLeft ? [source, target] : [target, source];
-  const place = { lastIndex: index, predatesMerge: true };
-  const withLeft = addArchives(archives, left, { startKey: span.startKey, endKey: key }, place);
-  return addArchives(withLeft, right, { startKey: key, endKey: span.endKey }, place);
+  const parts = [
+    { rows: left, startKey: span.startKey, endKey: key },
+    { rows: right, startKey: key, endKey: span.endKey },
+  ];
+  let all = archives;
+  for (const part of parts) {
+    if (part.rows.length === 0) continue;
+    const output = must(writer, 'a writer for the sessions that a merge archives');
+    const place = { lastIndex: output.index, openedIndex: 0, predatesMerge: true };
+    all = [...all, SessionArchive.open(all.at(-1), part, output).add(part.rows, output).with(place)];
+  }
+  return all;
 }
 
 /** Returns what one shard may have lost of a session. */
@@ -129,8 +142,10 @@ function findBound(
   return record.droppedBefore ? record.droppedBound : nothingEvicted;
 }
 
+/** The merged session will also outlive a copy in the archives of a shard in which it is not active. */
 function mayHaveExpired(sessionId: number, record: SessionRecord | undefined, table: SessionTable): boolean {
-  return record === undefined ? table.mayHaveExpired(sessionId) : record.expiredBefore === true;
+  if (record !== undefined) return record.expiredBefore === true;
+  return table.mayHaveExpired(sessionId) || table.archives.some((archive) => archive.mayContain(sessionId));
 }
 
 /** Returns null if the records must be archived instead. */

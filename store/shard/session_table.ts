@@ -1,24 +1,40 @@
-import { isHashedSession } from '../../src/access/session_owner.js';
-import { assert, must } from '../../src/base/assert.js';
+import { assert } from '../../src/base/assert.js';
 import { markReached } from '../../src/base/coverage_marks.js';
-import { countLeading } from '../../src/base/first_index.js';
 import { appendCompact } from '../../src/base/short_list.js';
-import type { EvictionBound, Finding as StoredFinding, KeptRejection } from '../../src/gen/skerry/v1/kv.js';
-import { SessionRecord } from '../../src/gen/skerry/v1/kv.js';
-import {
-  boundedEvictionVersion,
-  hashedSessionVersion,
-  sessionArchiveVersion,
-} from '../../src/model/cluster_version.js';
-import type { MutationResult, WriteCommand } from '../../src/net/wire/kv_codec.js';
-import { sessionResultsMax, sessionSequencesMax, shardSessionsMax } from '../limits.js';
-import { copyBound, isWithinBound, nothingEvicted, raiseBound } from './eviction_bounds.js';
+import type { KeptRejection, SessionRecord } from '../../src/gen/skerry/v1/kv.js';
+import { boundedEvictionVersion, sessionArchiveVersion } from '../../src/model/cluster_version.js';
+import type { WriteCommand } from '../../src/net/wire/kv_codec.js';
+import { sessionSequencesMax, shardSessionsMax } from '../limits.js';
+import { isWithinBound } from './eviction_bounds.js';
+import { type EvictionDates, type ForgottenIds, ForgottenSessions } from './forgotten_sessions.js';
 import { findSequenceEnd, findWatermark, type ShardSpan, type WriteKeys } from './key_watermarks.js';
 import type { ShardStateRow } from './replica_records.js';
-import { addArchives, compactArchives, findCopies, findCopyWatermark, noArchives } from './session_archive.js';
-import { noCopies, SessionArchive, type SessionCopy, supersedes } from './session_archive.js';
-import { SessionOwners } from './session_owners.js';
-import type { ClockRecord } from './shard_clock.js';
+import { type ArchiveReader, type ArchiveWriter, noArchiveReader, SessionArchive } from './session_archive.js';
+import {
+  addCopies,
+  closeArchives,
+  findCopies,
+  findCopyWatermark,
+  findOpenArchive,
+  listArchiveChanges,
+  noArchives,
+  noCopies,
+  type SessionCopy,
+} from './session_archives.js';
+import {
+  type ActiveSession,
+  type AppliedWrite,
+  compareUse,
+  emptyRecord,
+  listsSequence,
+  noteApplied,
+  noteRefused,
+  raiseWatermark,
+  readAppliedWrite,
+  type SessionOutcomes,
+  toActiveSession,
+  toSessionRecord,
+} from './session_record.js';
 
 /**
  * Request deduplication for one shard. The table records which writes of each client session were applied, so
@@ -41,30 +57,9 @@ import type { ClockRecord } from './shard_clock.js';
  * original as refused. A merge thus does not need to know which shard a sequence came from
  * (session_merge.ts).
  *
- * A session ends only by age. The table has a bounded number of active sessions, and archives the least
- * recently used ones (session_archive.ts). Leaders keep the archives within a quota (../kv/session_quota.ts).
- *
- * Below cluster version 13, it instead evicts the least recently used session of the user who has the most,
- * and remembers the highest evicted id of each user (session_owners.ts). An unknown session whose id is not
- * above that id may have been evicted:
- *
- * - A retry in such a session is `expired`, because the first attempt may have been applied.
- * - A first attempt is applied and recreates the session. The earlier history is lost, so any later retry
- *   that is not recorded is also `expired` (`droppedBefore`).
- *
- * Both rules apply only to the keys and sequences that an evicted session can have had (eviction_bounds.ts).
- *
- * Placement assigns increasing ids, so a new session is never mistaken for an evicted one. A client that
- * invents ids affects only the sessions of its own user.
- *
- * The sessions of idle clients expire through the log (session_sweeper.ts). Their highest ids are remembered
- * in the same way (`expiredBefore`), but separately, because they affect only late retries: the first attempt
- * of a retry with `isRecent` is too young to have been in an expired session. A client that writes rarely
- * thus keeps its safe retries.
- *
- * An eviction that is as old as an expiry cannot have lost a recent write either, so it then counts as one
- * (ageEvictions). Otherwise one burst of new sessions would cost all older ones their safe retries forever.
- * Clients need not change their session, which also orders their writes and names their transactions.
+ * A session ends only by age (session_sweeper.ts, forgotten_sessions.ts). The table keeps a bounded number of
+ * sessions active, and moves the least recently used ones to the engine (session_archives.ts). A command that
+ * may need such rows declares them first (addKeysToRead), so no verdict depends on a cache.
  *
  * A retry gets the response of the first attempt. The table therefore keeps the revision of each applied
  * write, its mutation results if the client requested them, and the reason of a rejection (kept_rejections.ts).
@@ -74,34 +69,6 @@ import type { ClockRecord } from './shard_clock.js';
  * has expired. The write would then be applied twice.
  */
 type WriteVerdict = 'apply' | 'duplicate' | 'refused' | 'expired';
-
-/** The highest id of each user's evicted sessions, and of each user's expired ones. */
-export type ForgottenIds = Pick<
-  SessionRecord,
-  'droppedUpTo' | 'droppedIndex' | 'droppedBound' | 'expiredUpTo' | 'expiredHashedUpTo'
->;
-
-/** The evictions that still affect recent retries. */
-export interface EvictionDates {
-  /** The lowest log index with which one is dated, or Infinity if none is. */
-  readonly oldestIndex: number;
-  readonly hasUndated: boolean;
-}
-
-/** A session's row without the fields that only other rows use, to save memory across many sessions. */
-interface Session extends Omit<
-  SessionRecord,
-  keyof ClockRecord | 'droppedUpTo' | 'expiredUpTo' | 'mayExpire' | 'history' | 'rollbacks' | 'timelines'
-> {
-  reports: { readonly sequence: number; readonly findings: MutationResult[] }[];
-  /** No archived copy affects a sequence from this one on. It is not stored, and Infinity until it is needed. */
-  archivedBelow: number;
-}
-
-type SessionUse = readonly [sessionId: number, use: Pick<SessionRecord, 'lastIndex' | 'idleRank'>];
-
-/** What an active session and an archived copy have in common. */
-type Outcomes = Pick<SessionRecord, 'applied' | 'revisions' | 'refused' | 'reports' | 'rejections'>;
 
 /** The fields of a write that deduplication uses. */
 export type SessionWrite = Omit<WriteCommand, 'mutations' | 'checks'>;
@@ -116,21 +83,10 @@ export interface SessionLimits {
   readonly sequences: number;
 }
 
-/** The result of an applied write. */
-export interface AppliedWrite {
-  readonly revision: number;
-  /** One result per mutation, if the client requested them. */
-  readonly findings: readonly MutationResult[];
-}
-
 const defaultLimits: SessionLimits = { sessions: shardSessionsMax, sequences: sessionSequencesMax };
 /** Shared by all shards without sessions: ten thousand empty maps would waste heap. Never written to. */
-const noSessions = new Map<number, Session>();
-const noMutationResults: readonly MutationResult[] = [];
-const noSequences: readonly number[] = [];
+const noSessions = new Map<number, ActiveSession>();
 const undated = { droppedIndex: undefined } as const;
-/** The default record. Its empty lists are shared too. */
-export const emptyRecord = { ...SessionRecord.create(), reports: [] } satisfies SessionRecord;
 
 /** The number of a client's full windows that a session holds. With two, a merge loses no outcome. */
 export function countKeptWindows(clusterVersion: number): number {
@@ -145,15 +101,7 @@ export class SessionTable {
   /** Sessions whose rows must be written, or null if there are none. */
   #dirty: Set<number> | null = null;
   readonly #limits: SessionLimits;
-  /** Null until the table has had a session. */
-  #owners: SessionOwners | null = null;
-  /** The highest expired id of each user. Null until a session has expired. */
-  #expired: SessionOwners | null = null;
-  /** A log index after the latest eviction, or undefined until ageEvictions() has dated it. */
-  #droppedIndex: number | undefined;
-  #droppedBound: EvictionBound | undefined;
-  /** The highest expired id that ends in a hash. Such ids are above all others, and have no owner tag. */
-  #expiredHashedUpTo: number | undefined;
+  readonly #forgotten = new ForgottenSessions();
   /** In the order of their rows. The list is replaced whenever it changes. */
   #archives = noArchives;
   /** The list as of the last takeChanges(). */
@@ -171,15 +119,11 @@ export class SessionTable {
     archives = noArchives,
   ): SessionTable {
     const table = new SessionTable(limits);
-    if (forgotten.droppedUpTo.length > 0) table.#owners = new SessionOwners(forgotten.droppedUpTo);
-    if (forgotten.expiredUpTo.length > 0) table.#expired = new SessionOwners(forgotten.expiredUpTo);
-    table.#droppedIndex = forgotten.droppedIndex;
-    table.#droppedBound = copyBound(forgotten.droppedBound);
-    table.#expiredHashedUpTo = forgotten.expiredHashedUpTo;
+    table.#forgotten.load(forgotten);
     const all = [...archives];
     for (const [rowId, record] of [...rows].sort(compareUse)) {
       if (record.archive === undefined) table.#begin(rowId, record);
-      else all.push(SessionArchive.load(rowId, record.lastIndex, record.archive));
+      else all.push(new SessionArchive(rowId, record.lastIndex, record.archive));
     }
     if (all.length > 0) table.#archives = table.#storedArchives = all.sort((a, b) => a.rowId - b.rowId);
     return table;
@@ -187,13 +131,14 @@ export class SessionTable {
 
   /**
    * Copies the table for the new shard of a split. That shard has its own log, so all sessions get
-   * `firstIndex` as their last use, and evictions lose their dates.
+   * `firstIndex` as their last use, and evictions lose their dates. Both tables share the archives from now on.
    */
   copyFor(firstIndex: number, clusterVersion = 0): SessionTable {
     const rows = this.exportRows(clusterVersion).map(
       ([id, row]) => [id, { ...row, ...undated, lastIndex: firstIndex }] as const,
     );
-    const archives = this.#archives.map((archive) => archive.move({ lastIndex: firstIndex }));
+    this.#archives = closeArchives(this.#archives);
+    const archives = this.#archives.map((archive) => archive.with({ lastIndex: firstIndex }));
     return SessionTable.load(rows, { ...this.forgottenIds(), ...undated }, this.#limits, archives);
   }
 
@@ -210,6 +155,10 @@ export class SessionTable {
     return this.#sessions.size < this.#keptCount;
   }
 
+  get hasSurplus(): boolean {
+    return this.#sessions.size > this.#limits.sessions;
+  }
+
   /** The sessions that stay active when others are archived. */
   get #keptCount(): number {
     return this.#limits.sessions - Math.floor(this.#limits.sessions / 4);
@@ -222,13 +171,40 @@ export class SessionTable {
     return rows.sort(compareUse).map(([id, row], at) => [id, { ...row, idleRank: rows.length - at }]);
   }
 
+  /** Adds the engine keys that are read to judge and record the sequences of a session from `sequence` on. */
+  addKeysToRead(sessionId: number, sequence: number, keys: Buffer[]): void {
+    const session = this.#sessions.get(sessionId);
+    if (session !== undefined && sequence >= session.archivedBelow) return;
+    for (const archive of this.#selectArchives(sessionId, session)) keys.push(archive.keyOf(sessionId));
+  }
+
+  /** An active session began with its latest copy, so only the archives from before a merge can add to it. */
+  #selectArchives(sessionId: number, session: ActiveSession | undefined): readonly SessionArchive[] {
+    return this.#archives.filter((one) => (session === undefined || one.predatesMerge) && one.mayContain(sessionId));
+  }
+
+  /** Returns the archived copies of a session, or none if they cannot affect the sequences from this one on. */
+  #findCopies(
+    sessionId: number,
+    session: ActiveSession | undefined,
+    sequence: number,
+    stored: ArchiveReader,
+  ): readonly SessionCopy[] {
+    if (this.#archives.length === 0) return noCopies;
+    if (session !== undefined && sequence >= session.archivedBelow) return noCopies;
+    const copies = findCopies(this.#selectArchives(sessionId, session), sessionId, stored);
+    if (session !== undefined) session.archivedBelow = findMergedEnd(copies);
+    return copies;
+  }
+
   /** Decides whether to apply a write. Session id 0 means no session, and such writes are always applied. */
-  deduplicate({ sessionId, sequence, retry, isRecent = false, partOf }: SessionWrite, keys?: WriteKeys): WriteVerdict {
+  deduplicate(write: SessionWrite, keys?: WriteKeys, stored = noArchiveReader): WriteVerdict {
+    const { sessionId, sequence, retry, isRecent = false, partOf } = write;
     if (sessionId === 0) return 'apply';
     const session = this.#sessions.get(sessionId);
-    const copies = this.#findCopies(sessionId, session, sequence, partOf);
+    const copies = this.#findCopies(sessionId, session, findLowestSequence(write), stored);
     if (session === undefined && copies.length === 0) {
-      const isInDoubt = (one: number): boolean => this.#mayHaveLost(sessionId, one, isRecent, keys);
+      const isInDoubt = (one: number): boolean => this.#forgotten.mayHaveLost(sessionId, one, isRecent, keys);
       return retry && [sequence, ...partOf].some(isInDoubt) ? 'expired' : 'apply';
     }
     let watermark = session === undefined ? 0 : findWatermark(session, keys);
@@ -249,63 +225,44 @@ export class SessionTable {
       if (!isWhole && !retry) continue;
       const isInDoubt =
         session === undefined
-          ? this.#mayHaveLost(sessionId, one, isRecent || isComplete(copies), keys)
+          ? this.#forgotten.mayHaveLost(sessionId, one, isRecent || isComplete(copies), keys)
           : mayHaveForgotten(session, one, isRecent, keys);
       if (isInDoubt) return 'expired';
     }
     return 'apply';
   }
 
-  /** Returns the archived copies of a session, or none if they cannot affect these sequences. */
-  #findCopies(
+  #findOutcome(
+    list: 'applied' | 'refused',
     sessionId: number,
-    session: Session | undefined,
     sequence: number,
-    partOf = noSequences,
-  ): readonly SessionCopy[] {
-    if (this.#archives.length === 0) return noCopies;
-    if (session !== undefined && partOf.length === 0 && sequence >= session.archivedBelow) return noCopies;
-    const copies = findCopies(this.#archives, sessionId);
-    if (session !== undefined)
-      session.archivedBelow = copies.reduce((end, { record }) => Math.max(end, findSequenceEnd(record)), 0);
-    return copies;
-  }
-
-  /** Whether the outcome of a write may have been lost with a session that is not active. */
-  #mayHaveLost(sessionId: number, sequence: number, isSafeFromExpiry: boolean, keys?: WriteKeys): boolean {
-    if (!isSafeFromExpiry && this.mayHaveExpired(sessionId)) return true;
-    return this.#mayHaveDropped(sessionId) && isWithinBound(this.#droppedBound, sequence, keys);
-  }
-
-  #findOutcome(list: 'applied' | 'refused', sessionId: number, sequence: number): Outcomes | undefined {
+    stored: ArchiveReader,
+  ): SessionOutcomes | undefined {
     const session = this.#sessions.get(sessionId);
-    return findOutcome(session, this.#findCopies(sessionId, session, sequence), list, sequence);
+    return findOutcome(session, this.#findCopies(sessionId, session, sequence, stored), list, sequence);
   }
 
   /** Whether the table has recorded that a write was applied or refused. */
-  hasOutcome(sessionId: number, sequence: number): boolean {
+  hasOutcome(sessionId: number, sequence: number, stored = noArchiveReader): boolean {
     return (
-      (this.#findOutcome('applied', sessionId, sequence) ?? this.#findOutcome('refused', sessionId, sequence)) !==
-      undefined
+      this.#findOutcome('applied', sessionId, sequence, stored) !== undefined ||
+      this.#findOutcome('refused', sessionId, sequence, stored) !== undefined
     );
   }
 
   /** Returns the result of the first attempt of a write that deduplicate() found to be a duplicate. */
-  toAppliedWrite({ sessionId, sequence, partOf }: SessionWrite): AppliedWrite {
+  toAppliedWrite({ sessionId, sequence, partOf }: SessionWrite, stored = noArchiveReader): AppliedWrite {
     for (const one of [sequence, ...partOf]) {
-      const outcomes = this.#findOutcome('applied', sessionId, one);
-      if (outcomes === undefined) continue;
-      const findings = outcomes.reports.find((report) => report.sequence === one)?.findings;
-      const revision = outcomes.revisions[findIndex(outcomes.applied, one)] ?? 0;
-      return { revision, findings: findings === undefined ? noMutationResults : copyResults(findings) };
+      const outcomes = this.#findOutcome('applied', sessionId, one, stored);
+      if (outcomes !== undefined) return readAppliedWrite(outcomes, one);
     }
     throw new Error('the session table has no result for a duplicate write');
   }
 
   /** Returns the reason for which a write was refused, if that was kept. */
-  findRejection({ sessionId, sequence }: SessionWrite): KeptRejection | undefined {
+  findRejection({ sessionId, sequence }: SessionWrite, stored = noArchiveReader): KeptRejection | undefined {
     const session = this.#sessions.get(sessionId);
-    const copies = this.#findCopies(sessionId, session, sequence);
+    const copies = this.#findCopies(sessionId, session, sequence, stored);
     const isOwn = (rejection: KeptRejection): boolean => rejection.sequence === sequence;
     return session?.rejections.find(isOwn) ?? copies.flatMap(({ record }) => record.rejections).find(isOwn);
   }
@@ -318,17 +275,18 @@ export class SessionTable {
   }
 
   /** Records the result of a write at a log index. `outcome` is null if one of its conditions failed. */
-  record(write: SessionWrite, index: number, outcome: AppliedWrite | null, clusterVersion = 0): void {
+  record(
+    write: SessionWrite,
+    index: number,
+    outcome: AppliedWrite | null,
+    clusterVersion = 0,
+    stored = noArchiveReader,
+  ): void {
     const { sessionId } = write;
     if (sessionId === 0) return;
     let session = this.#sessions.get(sessionId);
-    if (session === undefined) {
-      const droppedBefore = this.#mayHaveDropped(sessionId);
-      const expiredBefore =
-        (this.mayHaveExpired(sessionId) && !isComplete(findCopies(this.#archives, sessionId))) || undefined;
-      session = this.#begin(sessionId, { ...emptyRecord, lastIndex: index, droppedBefore, expiredBefore });
-      if (droppedBefore) session.droppedBound = this.#droppedBound;
-    } else {
+    if (session === undefined) session = this.#activate(write, stored);
+    else {
       assert(index >= session.lastIndex, 'log indexes of one shard do not go back');
       if (sessionId !== this.#newest) {
         this.#sessions.delete(sessionId);
@@ -339,173 +297,125 @@ export class SessionTable {
     session.idleRank = undefined;
     const sequencesMax = this.#limits.sequences * countKeptWindows(clusterVersion);
     raiseWatermark(session, write.ackedBelow);
-    for (const whole of write.partOf) this.#note(session, session.refused, whole, sequencesMax);
-    if (outcome === null) this.#note(session, session.refused, write.sequence, sequencesMax);
-    else this.#noteApplied(session, write.sequence, outcome, sequencesMax);
+    for (const whole of write.partOf) noteRefused(session, whole, sequencesMax);
+    if (outcome === null) noteRefused(session, write.sequence, sequencesMax);
+    else noteApplied(session, write.sequence, outcome, sequencesMax);
     this.#changed(sessionId);
-    if (this.#sessions.size > this.#limits.sessions && clusterVersion < sessionArchiveVersion)
-      this.#evict(clusterVersion);
+    // A new leader may not know the cluster version yet, but a table with archives never evicts again.
+    if (this.hasSurplus && clusterVersion < sessionArchiveVersion && this.#archives.length === 0)
+      this.#remove(this.#forgotten.evict(this.#sessions, clusterVersion));
   }
 
-  /** If there are too many active sessions, archives enough to free a quarter of the table. `span` is the shard's. */
-  archiveSurplus(span: ShardSpan, index: number): void {
-    if (this.#sessions.size <= this.#limits.sessions) return;
-    markReached('sessions-archived');
-    const count = this.#sessions.size - this.#keptCount;
-    const oldest = [...this.#sessions].sort(compareUse).slice(0, count);
-    const rows = oldest.map(([sessionId, session]): ShardStateRow => {
-      const record = toRecord(session);
-      // The new copy may outlive one that it does not supersede.
-      const copies = this.#findCopies(sessionId, session, session.ackedBelow);
-      if (copies.some((copy) => !supersedes(session, copy.record))) record.expiredBefore = true;
+  /** Begins a session with its latest copy for all keys of the shard, if it has one. */
+  #activate({ sessionId, sequence, ackedBelow }: SessionWrite, stored: ArchiveReader): ActiveSession {
+    const copies = this.#findCopies(sessionId, undefined, sequence, stored);
+    const latest = copies.find(({ archive }) => !archive.predatesMerge)?.record;
+    const session = this.#begin(sessionId, latest ?? emptyRecord);
+    this.#forgotten.markEvicted(sessionId, session);
+    session.archivedBelow = findMergedEnd(copies);
+    // The session will outlive the copies from before a merge, and with them all that its watermark does not cover.
+    const needsCopies = session.archivedBelow > Math.max(session.ackedBelow, ackedBelow);
+    if (needsCopies || (latest === undefined && this.mayHaveExpired(sessionId))) session.expiredBefore = true;
+    return session;
+  }
+
+  /** If there are too many active sessions, returns the least recently used ones, which free a quarter of the table. */
+  listSurplus(): number[] {
+    if (!this.hasSurplus) return [];
+    const oldest = [...this.#sessions].sort(compareUse).slice(0, this.#sessions.size - this.#keptCount);
+    return oldest.map(([sessionId]) => sessionId);
+  }
+
+  /** Adds the engine keys that archive() reads for the present surplus. */
+  addSurplusKeys(keys: Buffer[]): void {
+    const open = findOpenArchive(this.#archives);
+    if (open === undefined) return;
+    for (const sessionId of this.listSurplus()) if (open.mayContain(sessionId)) keys.push(open.keyOf(sessionId));
+  }
+
+  /** Archives the sessions that listSurplus() returned before an entry, unless that entry has used them. */
+  archive(surplus: readonly number[], span: ShardSpan, writer: ArchiveWriter): void {
+    const rows: ShardStateRow[] = [];
+    for (const sessionId of surplus) {
+      const session = this.#sessions.get(sessionId);
+      if (session === undefined || session.lastIndex === writer.index) continue;
+      rows.push([sessionId, toSessionRecord(session)]);
       this.#remove(sessionId);
-      return [sessionId, record];
-    });
-    const { lastIndex } = must(oldest.at(-1), 'a surplus session')[1];
-    const archives = addArchives(this.#archives, rows, span, { lastIndex, predatesMerge: false });
-    this.#archives = compactArchives(archives, count, index);
+    }
+    if (rows.length === 0) return;
+    markReached('sessions-archived');
+    this.#archives = addCopies(this.#archives, rows, span, writer);
   }
 
-  /** The log index at which the least recently used session was last used, or null if there is none. */
+  /** The lowest log index for which expire() changes anything, or null if there is none. */
   get oldestUse(): number | null {
     const [oldest] = this.#sessions.values();
-    const index = this.#archives.reduce((low, one) => Math.min(low, one.lastIndex), oldest?.lastIndex ?? Infinity);
+    let index = Math.min(oldest?.lastIndex ?? Infinity, findOpenArchive(this.#archives)?.openedIndex ?? Infinity);
+    for (const { lastIndex } of this.#archives) index = Math.min(index, lastIndex);
     return index === Infinity ? null : index;
   }
 
-  /** Drops the sessions and archives that have not been used after a log index. */
+  /**
+   * Drops the sessions and archives that have not been used after a log index. Every archive is at least as old
+   * as every active session, so no session falls back to an earlier copy.
+   */
   expire(lastIndex: number, clusterVersion = 0): void {
-    for (const archive of this.#archives) if (archive.lastIndex <= lastIndex) this.#expireArchive(archive);
-    if (this.#archives.length > 0) this.#archives = this.#archives.filter((one) => one.lastIndex > lastIndex);
+    if (this.#archives.length > 0) this.#expireArchives(lastIndex);
     for (const [sessionId, session] of this.#sessions) {
       if (session.lastIndex > lastIndex) return;
+      assert(this.#archives.length === 0, 'a session outlives its archived copies');
       this.#remove(sessionId);
-      this.#noteExpired(sessionId, clusterVersion);
+      this.#forgotten.noteExpired(sessionId, clusterVersion);
     }
     this.#sessions = noSessions;
   }
 
-  #expireArchive(archive: SessionArchive): void {
-    markReached('session-archive-expired');
-    for (let at = 0; at < archive.count; at++) {
-      const sessionId = archive.idAt(at);
-      this.#noteExpired(sessionId, sessionArchiveVersion);
-      const session = this.#sessions.get(sessionId);
-      if (session === undefined || supersedes(session, archive.recordAt(at))) continue;
-      session.expiredBefore = true;
-      this.#changed(sessionId);
+  #expireArchives(lastIndex: number): void {
+    for (const archive of this.#archives) {
+      if (archive.lastIndex > lastIndex) continue;
+      markReached('session-archive-expired');
+      for (const sessionId of archive.summary.highestIds) this.#forgotten.noteExpired(sessionId, sessionArchiveVersion);
     }
+    const kept = this.#archives.filter((one) => one.lastIndex > lastIndex);
+    // An archive that kept growing would never expire.
+    this.#archives = (findOpenArchive(kept)?.openedIndex ?? Infinity) <= lastIndex ? closeArchives(kept) : kept;
   }
 
-  #noteExpired(sessionId: number, clusterVersion: number): void {
-    if (clusterVersion >= hashedSessionVersion && isHashedSession(sessionId))
-      this.#expiredHashedUpTo = Math.max(this.#expiredHashedUpTo ?? 0, sessionId);
-    else (this.#expired ??= new SessionOwners()).noteDropped(sessionId);
+  findEvictionDates(): EvictionDates | null {
+    return this.#forgotten.findEvictionDates(this.#sessions);
+  }
+
+  /** See ForgottenSessions.ageEvictions(). */
+  ageEvictions(lastIndex: number, index: number): void {
+    this.#forgotten.ageEvictions(lastIndex, index, this.#sessions, (sessionId) => this.#changed(sessionId));
+  }
+
+  mayHaveExpired(sessionId: number): boolean {
+    return this.#forgotten.mayHaveExpired(sessionId);
+  }
+
+  forgottenIds(): ForgottenIds {
+    return this.#forgotten.toIds();
+  }
+
+  #begin(sessionId: number, record: SessionRecord): ActiveSession {
+    const session = toActiveSession(record);
+    if (this.#sessions === noSessions) this.#sessions = new Map();
+    this.#forgotten.noteActive(sessionId);
+    this.#put(sessionId, session);
+    return session;
+  }
+
+  #put(sessionId: number, session: ActiveSession): void {
+    this.#sessions.set(sessionId, session);
+    this.#newest = sessionId;
   }
 
   #remove(sessionId: number): void {
     this.#sessions.delete(sessionId);
     if (sessionId === this.#newest) this.#newest = 0;
-    this.#owners?.remove(sessionId);
+    this.#forgotten.noteInactive(sessionId);
     this.#changed(sessionId);
-  }
-
-  /** Returns null if no eviction affects recent retries. */
-  findEvictionDates(): EvictionDates | null {
-    // A session has `droppedBefore` only while the table has evicted ids.
-    if (this.#owners?.hasDropped !== true) return null;
-    let oldestIndex = this.#droppedIndex ?? Infinity;
-    let hasUndated = this.#droppedIndex === undefined;
-    for (const { droppedBefore, droppedIndex } of this.#sessions.values()) {
-      if (droppedIndex !== undefined) oldestIndex = Math.min(oldestIndex, droppedIndex);
-      else hasUndated ||= droppedBefore;
-    }
-    return { oldestIndex, hasUndated };
-  }
-
-  /**
-   * Turns the evictions that are dated up to `lastIndex` into expiries, and dates the undated ones with
-   * `index`. A recreated session has its own date, so it recovers even if the shard never stops evicting.
-   */
-  ageEvictions(lastIndex: number, index: number): void {
-    if (this.#owners?.hasDropped !== true) return;
-    const areAllOld = (this.#droppedIndex ?? Infinity) <= lastIndex;
-    for (const [sessionId, session] of this.#sessions) {
-      if (!session.droppedBefore) continue;
-      if (areAllOld || (session.droppedIndex ?? Infinity) <= lastIndex) {
-        session.droppedBefore = false;
-        session.droppedIndex = undefined;
-        session.droppedBound = undefined;
-        session.expiredBefore = true;
-      } else if (session.droppedIndex === undefined) session.droppedIndex = index;
-      else continue;
-      this.#changed(sessionId);
-    }
-    this.#droppedIndex = areAllOld ? undefined : (this.#droppedIndex ?? index);
-    if (!areAllOld) return;
-    this.#droppedBound = undefined;
-    for (const sessionId of this.#owners.takeDroppedIds())
-      (this.#expired ??= new SessionOwners()).noteDropped(sessionId);
-  }
-
-  mayHaveExpired(sessionId: number): boolean {
-    if (sessionId <= (this.#expiredHashedUpTo ?? 0) && isHashedSession(sessionId)) return true;
-    return this.#expired?.mayHaveDropped(sessionId) ?? false;
-  }
-
-  #noteApplied(session: Session, sequence: number, { revision, findings }: AppliedWrite, sequencesMax: number): void {
-    if (sequence < session.ackedBelow) return;
-    insert(session.revisions, findIndex(session.applied, sequence), revision);
-    if (findings.length > 0)
-      session.reports = appendCompact(session.reports, { sequence, findings: copyResults(findings) });
-    this.#note(session, session.applied, sequence, sequencesMax);
-    if (findings.length > 0) boundReports(session);
-  }
-
-  #note(session: Session, list: number[], sequence: number, sequencesMax: number): void {
-    if (sequence < session.ackedBelow) return;
-    const at = findIndex(list, sequence);
-    if (list[at] !== sequence) insert(list, at, sequence);
-    const surplus = list.length - sequencesMax;
-    if (surplus > 0) raiseWatermark(session, (list[surplus - 1] ?? 0) + 1);
-  }
-
-  /** Adds a session. It copies the lists of the record, because decoded arrays have spare capacity. */
-  #begin(sessionId: number, record: SessionRecord): Session {
-    const { ackedBelow, lastIndex, droppedBefore, reports, keyWatermarks } = record;
-    const session: Session = {
-      ackedBelow,
-      applied: [...record.applied],
-      revisions: [...record.revisions],
-      refused: [...record.refused],
-      reports:
-        reports.length === 0 ? emptyRecord.reports : reports.map((r) => ({ ...r, findings: copyResults(r.findings) })),
-      lastIndex,
-      droppedBefore,
-      droppedIndex: record.droppedIndex,
-      droppedBound: copyBound(record.droppedBound),
-      idleRank: record.idleRank,
-      rejections:
-        record.rejections.length === 0
-          ? emptyRecord.rejections
-          : record.rejections.map((one) => ({ ...one, failedChecks: Uint8Array.from(one.failedChecks) })),
-      archivedBelow: Infinity,
-      expiredBefore: record.expiredBefore,
-      // The keys are copied, because they may be views of a row.
-      keyWatermarks:
-        keyWatermarks.length === 0
-          ? emptyRecord.keyWatermarks
-          : keyWatermarks.map((one) => ({ ...one, startKey: Buffer.from(one.startKey) })),
-    };
-    if (this.#sessions === noSessions) this.#sessions = new Map();
-    (this.#owners ??= new SessionOwners()).add(sessionId);
-    this.#put(sessionId, session);
-    return session;
-  }
-
-  #put(sessionId: number, session: Session): void {
-    this.#sessions.set(sessionId, session);
-    this.#newest = sessionId;
   }
 
   #changed(sessionId: number): void {
@@ -518,185 +428,57 @@ export class SessionTable {
     const changes: RowChange[] = [];
     for (const sessionId of this.#dirty ?? []) {
       const session = this.#sessions.get(sessionId);
-      changes.push([sessionId, session === undefined ? null : toRecord(session)]);
+      changes.push([sessionId, session === undefined ? null : toSessionRecord(session)]);
     }
     this.#dirty = null;
     if (this.#archives === this.#storedArchives) return changes;
-    const stored = new Map(this.#storedArchives.map((archive) => [archive.rowId, archive]));
-    for (const archive of this.#archives) {
-      if (stored.get(archive.rowId) !== archive) changes.push(toArchiveRow(archive));
-      stored.delete(archive.rowId);
-    }
-    for (const rowId of stored.keys()) changes.push([rowId, null]);
+    for (const change of listArchiveChanges(this.#storedArchives, this.#archives)) changes.push(change);
     this.#storedArchives = this.#archives;
     return changes;
   }
 
   *rows(): IterableIterator<ShardStateRow> {
     yield* this.#listActiveRows();
-    yield* this.#archives.map(toArchiveRow);
+    yield* this.#archives.map((archive) => archive.toRow());
   }
 
   #listActiveRows(): ShardStateRow[] {
-    return Array.from(this.#sessions, ([sessionId, session]) => [sessionId, toRecord(session)]);
-  }
-
-  forgottenIds(): ForgottenIds {
-    return {
-      droppedUpTo: this.#owners?.droppedIds() ?? emptyRecord.droppedUpTo,
-      droppedIndex: this.#droppedIndex,
-      droppedBound: this.#droppedBound,
-      expiredUpTo: this.#expired?.droppedIds() ?? emptyRecord.expiredUpTo,
-      expiredHashedUpTo: this.#expiredHashedUpTo,
-    };
-  }
-
-  #mayHaveDropped(sessionId: number): boolean {
-    return this.#owners?.mayHaveDropped(sessionId) ?? false;
-  }
-
-  /** Evicts the least recently used session of the user with the most sessions (compareUse). */
-  #evict(clusterVersion: number): void {
-    const owners = must(this.#owners, 'the owner of a session');
-    const evictionFilter = owners.evictionFilter();
-    let oldest = 0;
-    let oldestIndex = 0;
-    for (const [sessionId, session] of this.#sessions) {
-      if (!evictionFilter(sessionId)) continue;
-      if (oldest === 0) oldestIndex = session.lastIndex;
-      if (session.lastIndex > oldestIndex) break;
-      if (oldest === 0 || sessionId < oldest) oldest = sessionId;
-      // Sessions with a rank are still in the order in which load() has put them.
-      if (session.idleRank !== undefined) break;
-    }
-    const evicted = must(this.#sessions.get(oldest), 'the evicted session');
-    const bound = owners.hasDropped ? this.#droppedBound : nothingEvicted;
-    this.#droppedBound = clusterVersion >= boundedEvictionVersion ? raiseBound(bound, evicted) : undefined;
-    this.#remove(oldest);
-    owners.noteDropped(oldest);
-    this.#droppedIndex = undefined;
+    return Array.from(this.#sessions, ([sessionId, session]) => [sessionId, toSessionRecord(session)]);
   }
 }
 
-/** The record shares the session's lists. Fields are listed because a spread costs microseconds per write. */
-function toRecord(session: Session): SessionRecord {
-  const { ackedBelow, applied, revisions, refused, reports, lastIndex, droppedBefore } = session;
-  const { clock, timeMs, timeEpoch, mayExpire, droppedUpTo } = emptyRecord;
-  return {
-    ackedBelow,
-    applied,
-    revisions,
-    refused,
-    reports,
-    lastIndex,
-    droppedBefore,
-    droppedIndex: session.droppedIndex,
-    droppedBound: session.droppedBound,
-    idleRank: session.idleRank,
-    rejections: session.rejections,
-    expiredBefore: session.expiredBefore,
-    expiredUpTo: emptyRecord.expiredUpTo,
-    clock,
-    timeMs,
-    timeEpoch,
-    mayExpire,
-    droppedUpTo,
-    history: undefined,
-    timelines: emptyRecord.timelines,
-    rollbacks: emptyRecord.rollbacks,
-    keyWatermarks: session.keyWatermarks,
-  };
+/** Returns the lowest of a write's own sequence and those of its wholes. */
+export function findLowestSequence({ sequence, partOf }: Pick<SessionWrite, 'sequence' | 'partOf'>): number {
+  let lowest = sequence;
+  for (const whole of partOf) lowest = Math.min(lowest, whole);
+  return lowest;
 }
 
-/** Copies, because a counter may be a view of its log entry or row and would keep that in memory. */
-function copyResults(findings: readonly StoredFinding[]): MutationResult[] {
-  return findings.map(({ found, counter, expiresAtMs }) => {
-    const copy = { found, counter: Buffer.from(counter) };
-    return expiresAtMs === undefined ? copy : { ...copy, expiresAtMs };
-  });
-}
-
-/** Sorts the least recently used session first. */
-function compareUse([aId, a]: SessionUse, [bId, b]: SessionUse): number {
-  return a.lastIndex - b.lastIndex || (b.idleRank ?? 0) - (a.idleRank ?? 0) || aId - bId;
-}
-
-function mayHaveForgotten(session: Session, sequence: number, isRecent: boolean, keys?: WriteKeys): boolean {
+function mayHaveForgotten(session: ActiveSession, sequence: number, isRecent: boolean, keys?: WriteKeys): boolean {
   if (!isRecent && session.expiredBefore === true) return true;
   return session.droppedBefore && isWithinBound(session.droppedBound, sequence, keys);
 }
 
-/** Whether the copies of a session have lost nothing to an expiry. Later copies outlive such a copy. */
+/** Returns the sequence from which the copies from before a merge say nothing. */
+function findMergedEnd(copies: readonly SessionCopy[]): number {
+  let end = 0;
+  for (const { record, archive } of copies) if (archive.predatesMerge) end = Math.max(end, findSequenceEnd(record));
+  return end;
+}
+
+/** Whether the copies of a session have lost nothing to an expiry. */
 function isComplete(copies: readonly SessionCopy[]): boolean {
   return copies.some(({ record, archive }) => !archive.predatesMerge && record.expiredBefore !== true);
 }
 
 /** Returns the record of a session that lists a sequence. */
 function findOutcome(
-  session: Session | undefined,
+  session: ActiveSession | undefined,
   copies: readonly SessionCopy[],
   list: 'applied' | 'refused',
   sequence: number,
-): Outcomes | undefined {
-  if (session !== undefined && has(list === 'applied' ? session.applied : session.refused, sequence)) return session;
-  for (const { record } of copies) if (has(record[list], sequence)) return record;
+): SessionOutcomes | undefined {
+  if (session !== undefined && listsSequence(session, list, sequence)) return session;
+  for (const { record } of copies) if (listsSequence(record, list, sequence)) return record;
   return undefined;
-}
-
-function toArchiveRow(archive: SessionArchive): ShardStateRow {
-  return [archive.rowId, { ...emptyRecord, lastIndex: archive.lastIndex, archive: archive.toStored() }];
-}
-
-function raiseWatermark(session: Session, watermark: number): void {
-  if (watermark <= session.ackedBelow) return;
-  session.ackedBelow = watermark;
-  if (findWatermark(session) === watermark) session.keyWatermarks = emptyRecord.keyWatermarks;
-  const forgotten = findIndex(session.applied, watermark);
-  if (forgotten > 0) {
-    dropFirst(session.applied, forgotten);
-    dropFirst(session.revisions, forgotten);
-    if (session.reports.length > 0) session.reports = session.reports.filter(({ sequence }) => sequence >= watermark);
-  }
-  const passed = findIndex(session.refused, watermark);
-  if (passed === 0) return;
-  dropFirst(session.refused, passed);
-  if (session.rejections.length > 0)
-    session.rejections = session.rejections.filter(({ sequence }) => sequence >= watermark);
-}
-
-/** Enforces the limit on stored results by raising the low watermark past the oldest ones. */
-function boundReports(session: Session): void {
-  const { reports } = session;
-  let left = sessionResultsMax;
-  let watermark = 0;
-  for (let at = reports.length - 1; at >= 0; at--) {
-    const { sequence, findings } = must(reports[at], 'a report');
-    left -= findings.length;
-    if (left < 0) watermark = Math.max(watermark, sequence + 1);
-  }
-  // Clients choose their sequences, and a watermark above the largest safe integer could not be encoded.
-  watermark = Math.min(watermark, Number.MAX_SAFE_INTEGER);
-  raiseWatermark(session, watermark);
-}
-
-/** Avoids splice() where possible, because it always allocates an array of the removed items. */
-function dropFirst(list: number[], count: number): void {
-  if (count === 1) list.shift();
-  else if (count > 1) list.splice(0, count);
-}
-
-function insert(list: number[], at: number, value: number): void {
-  if (at === list.length) list.push(value);
-  else list.splice(at, 0, value);
-}
-
-function has(list: readonly number[], requested: number): boolean {
-  return list[findIndex(list, requested)] === requested;
-}
-
-/** Returns the insertion index of a number in a sorted list. Appends are common, so the end is tried first. */
-function findIndex(list: readonly number[], requested: number): number {
-  const last = list.at(-1);
-  if (last === undefined || last < requested) return list.length;
-  return countLeading(list, (one) => one < requested);
 }

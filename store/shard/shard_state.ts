@@ -13,8 +13,10 @@ import { LockTable, type LockSplit } from '../transactions/lock_table.js';
 import { RollbackRecords } from '../transactions/rollback_records.js';
 import type { MergeBoundary } from './key_watermarks.js';
 import { initialPosition } from './replica_records.js';
+import type { ArchiveWriter } from './session_archive.js';
 import { mergeSessions } from './session_merge.js';
-import { emptyRecord, type RowChange, type SessionLimits, SessionTable, type ShardStateRow } from './session_table.js';
+import { emptyRecord } from './session_record.js';
+import { type RowChange, type SessionLimits, SessionTable, type ShardStateRow } from './session_table.js';
 import { mergeClocks, ShardClock } from './shard_clock.js';
 
 /** Row id of the clock, forgotten session ids and other small state. No session has id 0. */
@@ -28,8 +30,8 @@ export const historyRowId = 2 ** 63;
  * snapshot or a split. Only the code that applies commands may change it.
  *
  * Locks are stored by key, and their rows are written as they change (lock_table.ts). Everything else is
- * stored by shard, in rows of one format (SessionRecord): the header, one row per active session or
- * archive of sessions, and the history. takeChanges() returns those once per engine batch.
+ * stored by shard, in rows of one format (SessionRecord): the header, one row per active session, the
+ * summary of each archive of sessions, and the history. takeChanges() returns those once per engine batch.
  */
 export class ShardState {
   readonly locks: LockTable;
@@ -175,6 +177,7 @@ export class ShardState {
     index: number,
     boundary: MergeBoundary | null,
     clusterVersion = 0,
+    writer?: ArchiveWriter,
   ): RowChange[] {
     assert(source !== this && sourceId !== shardId, 'a shard is not merged into itself');
     const earlierRows = [...this.takeChanges(), ...this.rows()];
@@ -186,7 +189,7 @@ export class ShardState {
     this.#storedRevision = this.#clock.revision;
     this.#mayExpire ||= source.#mayExpire;
     this.#mirror = mergeMirrors(this.#mirror, source.#mirror);
-    this.#sessions = mergeSessions(this.#sessions, source.#sessions, index, boundary, clusterVersion);
+    this.#sessions = mergeSessions(this.#sessions, source.#sessions, index, boundary, clusterVersion, writer);
     if (!source.locks.isEmpty) markReached('merge-inherits-locks');
     this.locks.take(source.locks);
     this.rollbacks.take(source.rollbacks, this.#clock.revision);

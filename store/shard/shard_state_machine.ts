@@ -2,10 +2,10 @@ import { assert } from '../../src/base/assert.js';
 import {
   describeVersionRange,
   mergedSessionsVersion,
-  sessionArchiveVersion,
   stagedTablesVersion,
   supportedVersions,
 } from '../../src/model/cluster_version.js';
+import { noKey } from '../../src/model/encoded_key.js';
 import { cacheOf } from '../../src/storage/cached_engine.js';
 import { lockKey, replicaKey, sessionKey } from '../../src/storage/keys.js';
 import type { ChecksumCommand, CommitMergeCommand, SplitCommand } from '../../src/gen/skerry/v1/kv.js';
@@ -37,10 +37,11 @@ import { openShardSnapshot, snapshotFormatVersion } from '../snapshots/shard_sna
 import { TableStaging } from '../snapshots/table_staging.js';
 import { LockTable } from '../transactions/lock_table.js';
 import { AppliedChanges } from './applied_changes.js';
+import { applyArchiving, createArchiveWriter, findArchiving } from './apply_archiving.js';
 import { applyTimeline } from './apply_timeline.js';
 import { applyRenewal } from './apply_renewal.js';
 import { applyRepair, findRepair, isRepair } from './apply_repair.js';
-import { applyWrite, type WriteTarget } from './apply_write.js';
+import { addSessionKeys, applyWrite, type WriteTarget } from './apply_write.js';
 import { RowChanges } from './row_changes.js';
 import { acceptableChange, getEpoch, toReplicas, sameEpoch } from './descriptor.js';
 import {
@@ -101,8 +102,8 @@ interface ReplicaSpec {
  * the two are always consistent after a crash. The in-memory state (`shard`, `state` and the position) may
  * be ahead of the engine by the batch that is being built, but is never behind it.
  *
- * This class changes the descriptor. apply_write.ts applies the writes of clients, and
- * apply_repair.ts sets the time back.
+ * This class changes the descriptor. apply_write.ts applies the writes of clients,
+ * apply_archiving.ts archives sessions, and apply_repair.ts sets the time back.
  */
 export class ShardStateMachine implements StateMachine<WriteOutcome>, Required<StateMachineHooks>, WriteTarget {
   readonly replicaId: number;
@@ -129,7 +130,7 @@ export class ShardStateMachine implements StateMachine<WriteOutcome>, Required<S
   #recordHead: Buffer | null = null;
   #appliedIndex = 0;
   #appliedTerm = 0;
-  /** The unapplied entries whose writes are rejected if they name keys, because some of their rows are unreadable. */
+  /** The unapplied entries whose writes are rejected if they need rows, because some of those are unreadable. */
   #rejectedIndexes: Set<number> | null = null;
   /** The current batch's changes to rows and sessions. Tracked only if the batch has a checksum command. */
   #batchChanges: RowChanges | null = null;
@@ -257,7 +258,9 @@ export class ShardStateMachine implements StateMachine<WriteOutcome>, Required<S
       return typeof merge === 'string' ? 'ownPass' : this.#host.merges.readiness(merge.source, merge.into);
     }
     // Whether a repair has an effect can depend on the entries before it, so it never shares their batch.
-    return commands.some(isRepair) ? 'ownPass' : 'any';
+    if (commands.some(isRepair)) return 'ownPass';
+    // Archiving changes which rows the entries after it must declare.
+    return findArchiving(commands) === undefined ? 'any' : 'ownPass';
   }
 
   mayApplyUnsynced(entry: LogEntry): boolean {
@@ -266,10 +269,15 @@ export class ShardStateMachine implements StateMachine<WriteOutcome>, Required<S
 
   keysToRead(commands: readonly Command[], isWhole = false): readonly Buffer[] | null {
     const keys: Buffer[] = [];
+    const { sessions } = this.#state;
     for (const command of commands) {
-      if (command.kind === 'admin' && decodeAdmin(command.bytes).$case === 'checksum') this.#trackBatchChanges();
+      const adminCase = command.kind === 'admin' ? decodeAdmin(command.bytes).$case : null;
+      if (adminCase === 'checksum') this.#trackBatchChanges();
+      if (adminCase === 'archiveSessions') sessions.addSurplusKeys(keys);
       const write = ShardWrite.fromCommand(command, this.shardKeys);
-      if (write !== null) addKeysToRead(write, keys, isWhole);
+      if (write === null) continue;
+      addKeysToRead(write, keys, isWhole);
+      addSessionKeys(sessions, write, keys);
     }
     return keys.length === 0 ? null : keys;
   }
@@ -293,17 +301,27 @@ export class ShardStateMachine implements StateMachine<WriteOutcome>, Required<S
     const repair = findRepair(this, commands);
     if (repair !== null) applyRepair(this, repair.timeMs, this.#host.repairs.takeRows(this), ctx);
     const isRejected = this.#rejectedIndexes?.delete(index) === true;
+    const { sessions } = this.#state;
+    const archiving = isRejected ? undefined : findArchiving(commands);
+    const surplus = archiving === undefined ? null : sessions.listSurplus();
     const outcomes = commands.map((command): WriteOutcome => {
       const write = ShardWrite.fromCommand(command, this.shardKeys);
       if (write === null) return this.#applyAdmin(command.bytes, ctx);
-      if (isRejected && write.mutations.length + write.checkKeys.length > 0) return { kind: 'damaged' };
+      if (isRejected && this.#needsRows(write)) return { kind: 'damaged' };
+      // A merge in this entry may have added archives, whose rows the write has not declared.
+      if (this.#state.sessions !== sessions && this.#state.sessions.archives.length > 0)
+        return { kind: 'keyNotInShard', key: noKey };
       this.writeCount++;
       return applyWrite(this, index, write, ctx);
     });
-    // The sessions of a merging shard must not change, because stores absorb it at different positions.
-    if (clusterVersion >= sessionArchiveVersion && !this.isMerging)
-      this.#state.sessions.archiveSurplus(this.#current, index);
+    if (archiving !== undefined && surplus !== null) applyArchiving(this, archiving, surplus, ctx);
     return outcomes;
+  }
+
+  #needsRows(write: ShardWrite): boolean {
+    const keys: Buffer[] = [];
+    addSessionKeys(this.#state.sessions, write, keys);
+    return keys.length + write.mutations.length + write.checkKeys.length > 0;
   }
 
   acceptConfChange(change: ConfChange): boolean {
@@ -474,6 +492,9 @@ export class ShardStateMachine implements StateMachine<WriteOutcome>, Required<S
           this.#state.sessions.expire(command.value.lastIndex, ctx.stamp.clusterVersion);
         else this.#state.ageEvictions(command.value.lastIndex, this.#appliedIndex);
         return { kind: 'changed', shard: this.#current };
+      case 'archiveSessions':
+        // It takes effect after the other commands of its entry.
+        return { kind: 'changed', shard: this.#current };
       case 'repairTime':
         return { kind: 'repairTime' };
       case 'history':
@@ -524,7 +545,8 @@ export class ShardStateMachine implements StateMachine<WriteOutcome>, Required<S
     const index = this.#appliedIndex;
     const changes = this.#batchChanges?.copy() ?? null;
     const streams = this.#state.history === null ? [] : listStreams(this.#state.history, this);
-    this.#host.takeChecksum({ checkId, bytesPerSecond, shard, replicaId, index, timeUs, streams, changes });
+    const archives = this.#state.sessions.archives.map(({ rows }) => rows);
+    this.#host.takeChecksum({ checkId, bytesPerSecond, shard, replicaId, index, timeUs, streams, archives, changes });
     return { kind: 'checksum' };
   }
 
@@ -552,6 +574,7 @@ export class ShardStateMachine implements StateMachine<WriteOutcome>, Required<S
         this.#appliedIndex,
         boundary,
         ctx.stamp.clusterVersion,
+        createArchiveWriter(this, null, ctx),
       ),
     );
     tombstoneReplica(ctx.batch, source.shard, source.replicaId);

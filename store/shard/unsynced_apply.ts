@@ -14,6 +14,7 @@ export function mayApplyUnsynced({ data }: LogEntry): boolean {
 function isSelfContained(adminCommand: Buffer): boolean {
   switch (decodeAdmin(adminCommand).$case) {
     case 'checksum':
+    case 'archiveSessions':
     case 'expireSessions':
     case 'ageEvictions':
     case 'history':

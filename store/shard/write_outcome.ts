@@ -2,7 +2,7 @@ import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { Group } from '../../src/consensus/host/host.js';
 import type { LockConflict } from '../transactions/lock_table.js';
 import type { MergeRejection } from './merge_rules.js';
-import type { AppliedWrite } from './session_table.js';
+import type { AppliedWrite } from './session_record.js';
 import type { TransactionStatus } from '../../src/net/wire/transaction_status.js';
 
 /** The Raft group of a shard. */

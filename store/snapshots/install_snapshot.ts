@@ -2,7 +2,7 @@ import type { LimitFunction } from 'p-limit';
 import { assert } from '../../src/base/assert.js';
 import type { EngineBatch, EngineLoader, Row } from '../../src/storage/engine.js';
 import { type Engine, EngineError, isCorruptionError } from '../../src/storage/engine.js';
-import { keyedRanges, replicaKey, sessionRange } from '../../src/storage/keys.js';
+import { type ArchiveOrigin, keyedRanges, replicaKey, sessionRange } from '../../src/storage/keys.js';
 import { type ReplicaRecord, ReplicaState, type SessionRecord } from '../../src/gen/skerry/v1/kv.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { GroupSpec, StagedSnapshot } from '../../src/consensus/host/host.js';
@@ -10,6 +10,7 @@ import { type TtlIndex, rebuildTtlIndex } from '../expiry/ttl_index.js';
 import { dropRows, encodeReplicaRecord, tombstoneReplica } from '../shard/replica_records.js';
 import { headerRowId, type ShardState } from '../shard/shard_state.js';
 import { logLoadTarget } from '../history/log_transfer.js';
+import { archiveLoadTarget, relocateArchives } from './archive_transfer.js';
 import { ChunkWindow } from './chunk_window.js';
 import { loadSessions, rowsIn, RowTag, SnapshotFormatError, snapshotTargets } from './shard_snapshot.js';
 import { findDataTarget } from './table_staging.js';
@@ -73,7 +74,7 @@ interface Installation extends Pick<ReplicaRecord, 'replicaId' | 'appliedIndex' 
  * 1. One batch writes an INSTALLING record with the staged file's name and gives up the old rows.
  * 2. The engine adopts the staged table files (table_staging.ts) and loads the rows of the staged file. Their
  *    TTL index is rebuilt.
- * 3. A NORMAL record with the snapshot's position is written.
+ * 3. A NORMAL record with the snapshot's position is written, and the summaries of archives get their locations.
  *
  * A crash before step 1 leaves the old state, and a crash after step 3 leaves the new one. In between, the
  * record makes the next start repeat the installation from the same files. Step 1 therefore also clears the
@@ -100,10 +101,12 @@ export async function installShardSnapshot(
   startBatch.put(replicaKey(shard.shardId), encodeReplicaRecord(installing));
   await engine.write(startBatch);
   await engine.sync();
-  const tables = await loading(() => loadSnapshotRows(engine, shard, staged));
+  const origin = { replicaId: installation.replicaId, shardId: shard.shardId, index: installation.appliedIndex };
+  const tables = await loading(() => loadSnapshotRows(engine, shard, origin, staged));
   if (tables.sessions.get(headerRowId)?.mayExpire === true) await rebuildTtlIndex(engine, ttlIndex, shard);
   await engine.sync();
   const done = engine.newBatch();
+  relocateArchives(tables.sessions, origin, done);
   done.put(replicaKey(shard.shardId), encodeReplicaRecord({ ...installation, state: ReplicaState.NORMAL }));
   await engine.write(done);
   await engine.sync();
@@ -114,9 +117,18 @@ export async function installShardSnapshot(
  * Loads the rows of a snapshot into the shard's empty range of the engine. The event loop only forwards
  * chunks without decoding them. It then reads back the sessions and locks.
  */
-async function loadSnapshotRows(engine: Engine, shard: Shard, staged: StagedSnapshot): Promise<ShardTables> {
+async function loadSnapshotRows(
+  engine: Engine,
+  shard: Shard,
+  origin: ArchiveOrigin,
+  staged: StagedSnapshot,
+): Promise<ShardTables> {
   const { shardId } = shard;
-  const loader = await engine.openLoader([...snapshotTargets(shard), logLoadTarget(shard, RowTag.log)]);
+  const loader = await engine.openLoader([
+    ...snapshotTargets(shard),
+    logLoadTarget(shard, RowTag.log),
+    archiveLoadTarget(origin, RowTag.archived),
+  ]);
   try {
     if (staged.attachments !== undefined) await engine.loadTables(findDataTarget(shard), staged.attachments);
     await pipe(staged.read(true), loader);

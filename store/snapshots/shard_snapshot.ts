@@ -19,6 +19,7 @@ import { pageRowsMax, snapshotChunkBytesMax, snapshotPageBytesMax } from '../lim
 import { toConfState } from '../shard/descriptor.js';
 import { decodeReplicaRecord } from '../shard/replica_records.js';
 import { packLog } from '../history/log_transfer.js';
+import { packArchives } from './archive_transfer.js';
 
 /**
  * The format of a shard's snapshot, version 2: packed rows (src/storage/packed_rows.ts) with a tag
@@ -28,12 +29,14 @@ import { packLog } from '../history/log_transfer.js';
  *   data      key = encoded key, value = user's value
  *   locks     key = encoded key, value = KeyLocks
  *   log       key = shard id u64 ‖ position, value = the change (store/history/log_rows.ts)
+ *   archived  key = location ‖ session id u64, value = SessionRecord (archive_transfer.ts)
  *
- * Only a shard with history has log rows, so they do not occur before cluster version 3.
+ * Only a shard with history has log rows, so they do not occur before cluster version 3. Archived
+ * sessions do not occur before version 13.
  */
 export const snapshotFormatVersion = 2;
 
-export const RowTag = Object.freeze({ session: 1, data: 2, locks: 4, log: 8 } as const);
+export const RowTag = Object.freeze({ session: 1, data: 2, locks: 4, log: 8, archived: 16 } as const);
 
 /** The snapshot is corrupt or has an unknown format version. */
 export class SnapshotFormatError extends Error {
@@ -64,7 +67,7 @@ export async function openShardSnapshot(engine: Engine, shardId: number): Promis
     if (record?.state !== ReplicaState.NORMAL || record.shard === undefined) {
       throw new Error(`shard ${shardId} has no state to snapshot`);
     }
-    const chunks = readChunks(view, record.shard);
+    const chunks = readChunks(view, record.shard, record.appliedIndex);
     return {
       meta: { index: record.appliedIndex, term: record.appliedTerm, confState: toConfState(record.shard) },
       descriptor: Buffer.from(Shard.encode(record.shard).finish()),
@@ -79,7 +82,7 @@ export async function openShardSnapshot(engine: Engine, shardId: number): Promis
 }
 
 /** Reads one page ahead, so that the engine's thread and the network work at the same time. */
-async function* readChunks(view: EngineView, shard: Shard): AsyncGenerator<Buffer, null> {
+async function* readChunks(view: EngineView, shard: Shard, index: number): AsyncGenerator<Buffer, null> {
   const targets = snapshotTargets(shard);
   let at = 0;
   let rows = 0;
@@ -92,6 +95,7 @@ async function* readChunks(view: EngineView, shard: Shard): AsyncGenerator<Buffe
     yield* page.chunks;
   }
   rows += yield* packLog(view, shard, RowTag.log);
+  rows += yield* packArchives(view, { replicaId: 0, shardId: shard.shardId, index }, RowTag.archived);
   yield packedEnd(rows);
   return null;
 }

@@ -38,7 +38,7 @@ export function recordMembers(
 ): boolean {
   const tickets = members.map((member) => ({ ...member, retry: true, partOf: [] }));
   if (hasRepeatedTicket([write.command, ...tickets])) return false;
-  if (tickets.some((ticket) => sessions.deduplicate(ticket, write) !== 'apply')) return false;
+  if (tickets.some((ticket) => sessions.deduplicate(ticket, write, ctx) !== 'apply')) return false;
   const findings: MutationResult[] = [];
   if (write.command.report === true) {
     for (const [at, mutation] of write.mutations.entries()) {
@@ -50,7 +50,7 @@ export function recordMembers(
   const results = (namesWriters ? divideResult : divideWithoutWriters)(members, { revision: clock.revision, findings });
   if (results === null) return false;
   for (const [at, ticket] of tickets.entries()) {
-    sessions.record(ticket, index, must(results[at], 'a result'), ctx.stamp.clusterVersion);
+    sessions.record(ticket, index, must(results[at], 'a result'), ctx.stamp.clusterVersion, ctx);
   }
   return true;
 }

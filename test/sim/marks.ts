@@ -36,6 +36,7 @@ export const scenarioOfMark = {
   'stale-replica-destroyed': 'memberIsDestroyed',
   // Sessions
   'merge-archives-session': 'crowdMeetsRetries',
+  'session-archive-collected': 'crowdMeetsRetries',
   'session-archive-expired': 'crowdMeetsRetries',
   'session-quota-reached': 'crowdMeetsRetries',
   'sessions-archived': 'crowdMeetsRetries',

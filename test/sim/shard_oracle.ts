@@ -1,5 +1,13 @@
 import { createHash } from 'node:crypto';
-import { keyedRanges, replicaKey, sessionKey, sessionRange } from '../../src/storage/keys.js';
+import type { Row } from '../../src/storage/engine.js';
+import {
+  archiveRange,
+  type RowRange,
+  keyedRanges,
+  replicaKey,
+  sessionKey,
+  sessionRange,
+} from '../../src/storage/keys.js';
 import type { MemoryEngine } from '../../src/storage/memory/memory_engine.js';
 import { ReplicaState, SessionRecord } from '../../src/gen/skerry/v1/kv.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
@@ -8,6 +16,7 @@ import { decodeReplicaRecord } from '../../store/shard/replica_records.js';
 import { headerRowId, historyRowId } from '../../store/shard/shard_state.js';
 import type { Store } from '../../store/store.js';
 import { SafetyError } from './verdict.js';
+import { omitLocation } from '../../store/shard/session_archive.js';
 import { ShardClock } from '../../store/shard/shard_clock.js';
 import { affectsSpan, streamRange } from '../../store/history/log_rows.js';
 import { listStreams } from '../../store/history/shard_history.js';
@@ -41,12 +50,10 @@ export class ShardOracle {
     const { state, shard, appliedIndex } = decodeReplicaRecord(bytes);
     if (state !== ReplicaState.NORMAL || shard === undefined) return;
     const hash = createHash('md5');
-    const add = (
-      range: { start: Buffer; end: Buffer },
-      counts: (row: Buffer, key: Buffer) => boolean = () => true,
-    ): void => {
-      const page = contents.page({ ...range, limit: 1_000_000, maxBytes: 2 ** 30, reverse: false });
-      for (const { key, value } of page.rows)
+    const read = (range: RowRange): readonly Row[] =>
+      contents.page({ ...range, limit: 1_000_000, maxBytes: 2 ** 30, reverse: false }).rows;
+    const add = (range: RowRange, counts: (row: Buffer, key: Buffer) => boolean = () => true): void => {
+      for (const { key, value } of read(range))
         if (counts(value, key)) hash.update(key).update('=').update(value).update(';');
     };
     const table = contents.get(sessionKey(shardId, headerRowId));
@@ -55,7 +62,14 @@ export class ShardOracle {
     // Replicas remove expired rows at different times, so those rows are excluded.
     add(values, (row) => !isExpired(row, timeUs));
     add(locks);
-    add(sessionRange(shardId));
+    // Each replica has its archived sessions at a location of its own.
+    for (const { key, value } of read(sessionRange(shardId))) {
+      hash.update(key).update(omitLocation(key, value));
+      const { archive } = SessionRecord.decode(value);
+      if (archive === undefined) continue;
+      for (const row of read(archiveRange(archive.location)))
+        hash.update(row.key.subarray(archive.location.length)).update(row.value);
+    }
     const historyRow = contents.get(sessionKey(shardId, historyRowId));
     const history = historyRow === null ? undefined : SessionRecord.decode(historyRow).history;
     const revision = table === null ? 0 : SessionRecord.decode(table).clock;

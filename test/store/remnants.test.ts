@@ -3,7 +3,7 @@ import { must } from '../../src/base/assert.js';
 import { lifecycleVersion } from '../../src/model/cluster_version.js';
 import type { EngineBatch } from '../../src/storage/engine.js';
 import { dataKey } from '../../src/storage/keys.js';
-import { emptyRecord } from '../../store/shard/session_table.js';
+import { emptyRecord } from '../../store/shard/session_record.js';
 import { historyRowId } from '../../store/shard/shard_state.js';
 import { StoreWorld } from './support/store_world.js';
 

@@ -177,6 +177,8 @@ export class StoppedStore {
       else if (this.#hasLostRows(shard)) throw new Error('the engine has lost some of its rows');
       const sessions = await this.format.loadSessions(this.engine, shard.shardId);
       const state = new ShardState(sessions, await this.loadLocks(shard));
+      if (this.hasLost(state.sessions.archives.map(({ rows }) => rows)))
+        throw new Error('the engine has lost some of its archived sessions');
       const machine = new ShardStateMachine(this.host, { ...spec, state });
       this.host.add(machine);
       this.#add(machine, null);

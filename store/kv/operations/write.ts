@@ -18,6 +18,7 @@ import type { StoreParts } from '../../store_parts.js';
 import type { Reservations } from '../../transactions/reservations.js';
 import { checkVersion, checkWrite, writeTooLarge } from '../kv_checks.js';
 import type { KvWrites } from '../kv_writes.js';
+import type { SessionArchiver } from '../session_archiver.js';
 import type { SessionQuota } from '../session_quota.js';
 import type { ShardOperation } from '../shard_operation.js';
 import { checkTime } from '../time_checks.js';
@@ -28,6 +29,7 @@ export interface WriteParts extends Pick<StoreParts, 'clusterVersion' | 'memory'
   readonly replicas: Replicas;
   readonly revisionBounds: RevisionBounds;
   readonly reservations: Reservations;
+  readonly sessionArchiver: SessionArchiver;
   readonly sessionQuota: SessionQuota;
   readonly writes: KvWrites;
   readonly isDiskFull: () => boolean;
@@ -36,7 +38,7 @@ export interface WriteParts extends Pick<StoreParts, 'clusterVersion' | 'memory'
 
 /** A write to one shard, or a step of a transaction. */
 export function writeOperation(parts: WriteParts): ShardOperation<ShardWrite> {
-  const { clock, clusterVersion, revisionBounds, reservations, sessionQuota, writes } = parts;
+  const { clock, clusterVersion, revisionBounds, reservations, sessionArchiver, sessionQuota, writes } = parts;
   return {
     isLeaderOnly: true,
     forwardedFor: 'everyone',
@@ -55,6 +57,7 @@ export function writeOperation(parts: WriteParts): ShardOperation<ShardWrite> {
     bypassesRateLimit: isUnthrottledStep,
     run(write, call, permissions, following) {
       call.permissions = permissions;
+      sessionArchiver.archiveSurplus(call.machine);
       const step = write.step?.content;
       if (step?.$case === 'reserve') reservations.execute(call, step.value);
       else writes.start(call, write, following);

@@ -44,6 +44,7 @@ const lastingTables: readonly string[] = [
 ];
 
 const kindNames: Readonly<Record<string, string>> = {
+  a: 'an archived session',
   c: 'a row of the change log',
   d: 'a value',
   e: 'an entry of the TTL index',

@@ -13,6 +13,7 @@ const fewBytes: Range = [32, 512];
 export const smallLimits: Readonly<Record<string, Readonly<Record<string, Range>>>> = {
   'store/limits.js': {
     shardSessionsMax: few,
+    sessionArchiveBytesMax: fewBytes,
     sessionSequencesMax: [8, 16],
     sessionKeyWatermarksMax: tiny,
     sessionExpiriesPerSweepMax: tiny,

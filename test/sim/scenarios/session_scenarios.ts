@@ -1,5 +1,6 @@
 import { assert } from '../../../src/base/assert.js';
 import { connect, type Kv, SkerryError } from '../../../src/client/index.js';
+import { allArchives } from '../../../src/storage/keys.js';
 import { SimClock } from '../sim_clock.js';
 import { LivenessError, SafetyError } from '../verdict.js';
 import { SimClient } from '../workload.js';
@@ -65,8 +66,8 @@ export async function crowdMeetsRetries(stage: Stage): Promise<void> {
     return outcome;
   };
   for (let visits = 0; visits < crowdSize; visits++) await visit();
-  const accounts = cluster.running().map(({ store }) => store.memory.sessions);
-  for (const account of accounts) account.bytesMax = 1;
+  const stores = cluster.running().map(({ store }) => store);
+  for (const store of stores) store.kv.sessionQuota.diskShare = Number.MIN_VALUE;
   // The stores count their archives once per second.
   await clock.advance(1_100);
   const rejected = await visit();
@@ -78,7 +79,12 @@ export async function crowdMeetsRetries(stage: Stage): Promise<void> {
   if (outcomes.some((one) => one !== '1')) throw new SafetyError(`the retries of increments get ${outcomes.join()}`);
 
   assert(clock instanceof SimClock, 'the clock of a simulation can skip');
-  for (let minutes = 0; accounts.some(({ bytes }) => bytes > 0); minutes++) {
+  const hasArchives = async (): Promise<boolean> => {
+    const scan = { ...allArchives, limit: 1, maxBytes: 1, reverse: false };
+    const pages = await Promise.all(stores.map(({ replicas }) => replicas.engine.scan(scan)));
+    return pages.some(({ rows }) => rows.length > 0);
+  };
+  for (let minutes = 0; await clock.resolve(hasArchives()); minutes++) {
     if (minutes === ageingMinutesMax) throw new LivenessError('archived sessions do not expire');
     clock.skip(minuteMs);
     await clock.advance(1_000);

@@ -1,17 +1,25 @@
 import assert from 'node:assert/strict';
+import { setImmediate } from 'node:timers/promises';
 import t from 'tap';
 import { sessionIdFor, toHashedSession } from '../../../src/access/session_owner.js';
 import { must } from '../../../src/base/assert.js';
-import { MemoryAccount } from '../../../src/base/memory_account.js';
 import { SessionRecord } from '../../../src/gen/skerry/v1/kv.js';
 import { sessionArchiveVersion as version } from '../../../src/model/cluster_version.js';
+import { toMapKey } from '../../../src/model/encoded_key.js';
 import { VirtualClock, VirtualRuntime } from '../../../src/testing/simulated/virtual_runtime.js';
 import { SessionQuota } from '../../../store/kv/session_quota.js';
-import { sessionKeyWatermarksMax, sessionSequencesMax, shardSessionsMax } from '../../../store/limits.js';
+import {
+  sessionDiskShare,
+  sessionKeyWatermarksMax,
+  sessionSequencesMax,
+  shardSessionsMax,
+} from '../../../store/limits.js';
 import type { ShardSpan, WriteKeys } from '../../../store/shard/key_watermarks.js';
 import { encodeSessionRecord } from '../../../store/shard/replica_records.js';
+import type { ArchiveReader, ArchiveWriter } from '../../../store/shard/session_archive.js';
 import { mergeSessions } from '../../../store/shard/session_merge.js';
-import { emptyRecord, SessionTable, type SessionWrite } from '../../../store/shard/session_table.js';
+import { emptyRecord } from '../../../store/shard/session_record.js';
+import { SessionTable, type SessionWrite } from '../../../store/shard/session_table.js';
 import { ShardKeys } from '../../../store/shard/shard_keys.js';
 import { ShardWrite } from '../../../store/shard/shard_write.js';
 import { testShard } from '../support/machine_driver.js';
@@ -30,8 +38,43 @@ function spanOf(start: number, end: number): ShardSpan {
   return { startKey: start === 0 ? noKey : Buffer.of(start), endKey: end === keyCount ? noKey : Buffer.of(end) };
 }
 
-function countCopies(table: SessionTable): number {
-  return table.archives.reduce((sum, { count }) => sum + count, 0);
+/** The archived sessions in the engine of one store. */
+class Copies implements ArchiveReader {
+  readonly rows = new Map<string, Buffer>();
+
+  read(key: Buffer): Buffer | null {
+    return this.rows.get(toMapKey(key)) ?? null;
+  }
+
+  /** Returns a reader that allows only what a table declares for a write. */
+  declare(table: SessionTable, { sessionId, sequence }: SessionWrite): ArchiveReader {
+    const keys: Buffer[] = [];
+    table.addKeysToRead(sessionId, sequence, keys);
+    return {
+      read: (key) => {
+        assert(
+          keys.some((one) => one.equals(key)),
+          'the key was declared',
+        );
+        return this.read(key);
+      },
+    };
+  }
+
+  writerAt(index: number, strides: ArchiveWriter['strides'] = []): ArchiveWriter {
+    const put = (key: Buffer, value: Buffer): unknown => this.rows.set(toMapKey(key), value);
+    return { replicaId: 1, shardId: 1, index, strides, read: (key) => this.read(key), put };
+  }
+
+  clone(): Copies {
+    const clone = new Copies();
+    for (const [key, value] of this.rows) clone.rows.set(key, value);
+    return clone;
+  }
+}
+
+function countBytes(table: SessionTable): number {
+  return table.archives.reduce((sum, { summary }) => sum + summary.bytes, 0);
 }
 
 /** Two replicas of a shard. One restarts from its stored rows before every command. */
@@ -59,9 +102,10 @@ class Shard {
     return SessionTable.load(rows.reverse(), header, limits);
   }
 
-  apply(command: (table: SessionTable) => void): void {
+  apply(copies: Copies, command: (table: SessionTable, copies: Copies) => void): void {
     const restarted = this.restart();
-    for (const table of [restarted, this.table]) command(table);
+    command(restarted, copies.clone());
+    command(this.table, copies);
     for (const [rowId, row] of this.table.takeChanges()) {
       if (row === null) this.#rows.delete(rowId);
       else this.#rows.set(rowId, encodeSessionRecord(row));
@@ -88,6 +132,7 @@ interface Write {
 class Model {
   readonly writes: Write[] = [];
   readonly shards = [new Shard(0, keyCount, new SessionTable(limits))];
+  readonly copies = new Copies();
   index = 10;
   expiredUpTo = 0;
   clusterVersion: number = version;
@@ -108,18 +153,19 @@ class Model {
     const command = first(sessionId, sequence, Math.min(...open.map((one) => one.sequence)));
     const index = ++this.index;
     write.outcome = isApplied ? index : 'refused';
-    shard.apply((table) => {
-      table.record(command, index, isApplied ? { revision: index, findings: [] } : null, this.clusterVersion);
+    shard.apply(this.copies, (table, copies) => {
+      const outcome = isApplied ? { revision: index, findings: [] } : null;
+      table.record(command, index, outcome, this.clusterVersion, copies.declare(table, command));
       if (this.clusterVersion < version) return;
       const reason = { sequence, failedChecks: Buffer.of(key + 1), mutation: 0, isOverflow: false, isFence: false };
       if (!isApplied) table.keepRejection(sessionId, reason);
-      table.archiveSurplus(spanOf(shard.start, shard.end), index);
+      table.archive(table.listSurplus(), spanOf(shard.start, shard.end), copies.writerAt(index));
     });
   }
 
   expire(lastIndex: number): void {
     this.expiredUpTo = Math.max(this.expiredUpTo, lastIndex);
-    for (const shard of this.shards) shard.apply((table) => table.expire(lastIndex, this.clusterVersion));
+    for (const shard of this.shards) shard.apply(this.copies, (table) => table.expire(lastIndex, this.clusterVersion));
   }
 
   /** Splits at a key, or merges if the key is a boundary. */
@@ -129,13 +175,16 @@ class Model {
     if (left.end !== key) {
       this.shards.splice(at + 1, 0, new Shard(key, left.end, left.table.copyFor(++this.index, this.clusterVersion)));
       left.end = key;
+      // The split has closed the open archive.
+      left.replace(left.table);
       return;
     }
     const right = must(this.shards.splice(at + 1, 1)[0], 'its neighbour');
     const [target, source] = isSourceLeft ? [right.table, left.table] : [left.table, right.table];
     left.end = right.end;
     const boundary = { key: Buffer.of(key), isSourceLeft, span: spanOf(left.start, left.end) };
-    left.replace(mergeSessions(target, source, ++this.index, boundary, this.clusterVersion));
+    const writer = this.copies.writerAt(++this.index, null);
+    left.replace(mergeSessions(target, source, this.index, boundary, this.clusterVersion, writer));
   }
 
   /** Checks the verdicts on further attempts. With `isExact`, no eviction may have affected the write. */
@@ -143,14 +192,17 @@ class Model {
     const { sessionId, sequence, key, outcome } = write;
     const isRecent = write.sentAt > this.expiredUpTo;
     const attempt = (isRecent ? recent : retry)(sessionId, sequence);
-    const verdict = table.deduplicate(attempt, keysOf(key));
+    const stored = this.copies.declare(table, attempt);
+    const verdict = table.deduplicate(attempt, keysOf(key), stored);
     assert.notEqual(verdict, outcome === 'none' ? 'duplicate' : 'apply', 'INV-44');
-    if (verdict === 'duplicate') assert.equal(table.toAppliedWrite(attempt).revision, outcome);
+    if (verdict === 'duplicate') assert.equal(table.toAppliedWrite(attempt, stored).revision, outcome);
     if (!isExact || !isRecent) return;
-    if (outcome !== 'none') assert.notEqual(table.deduplicate(first(sessionId, sequence), keysOf(key)), 'apply');
+    if (outcome !== 'none')
+      assert.notEqual(table.deduplicate(first(sessionId, sequence), keysOf(key), stored), 'apply');
     if (write.isAnswered) return;
     assert.equal(verdict, outcome === 'none' ? 'apply' : outcome === 'refused' ? 'refused' : 'duplicate');
-    if (outcome === 'refused') assert.deepEqual([...(table.findRejection(attempt)?.failedChecks ?? [])], [key + 1]);
+    if (outcome === 'refused')
+      assert.deepEqual([...(table.findRejection(attempt, stored)?.failedChecks ?? [])], [key + 1]);
   }
 }
 
@@ -229,24 +281,41 @@ t.test('the full windows of three shards survive their merges', async (t) => {
       table.record(first(7, oldest + offset, oldest), 10, took, version);
     return table;
   });
+  const copies = new Copies();
   const merged = windows.reduce((target, source, key) => {
     const boundary = { key: Buffer.of(key), isSourceLeft: false, span: spanOf(0, key + 1) };
-    return mergeSessions(target, source, 20, boundary, version);
+    return mergeSessions(target, source, 20, boundary, version, copies.writerAt(20, null));
   });
   for (const key of [0, 1, 2]) {
-    const verdicts = [1, 2].map((at) => merged.deduplicate(recent(7, key * sessionSequencesMax + at), keysOf(key)));
+    const verdicts = [1, 2].map((at) =>
+      merged.deduplicate(recent(7, key * sessionSequencesMax + at), keysOf(key), copies),
+    );
     t.strictSame(verdicts, ['apply', 'duplicate']);
   }
 });
 
+/** Users 1 and 1,023 share a tag, and take turns in it. */
+const strides = [{ firstId: 1, stride: 2 }];
+
 /** A table with the default limits, and its log. */
 class BusyShard {
   readonly table = new SessionTable();
+  readonly copies = new Copies();
+  readonly #strides: typeof strides;
   index = 10;
 
+  constructor(own: typeof strides = []) {
+    this.#strides = own;
+  }
+
   write(write: SessionWrite): void {
-    this.table.record(write, ++this.index, { revision: 1.8e15 + this.index, findings: [] }, version);
-    this.table.archiveSurplus(allKeys, this.index);
+    const { table, copies } = this;
+    table.record(write, ++this.index, { revision: 1.8e15 + this.index, findings: [] }, version, copies);
+    table.archive(table.listSurplus(), allKeys, copies.writerAt(this.index, this.#strides));
+  }
+
+  judge(write: SessionWrite): string {
+    return this.table.deduplicate(write, undefined, this.copies);
   }
 }
 
@@ -254,8 +323,8 @@ t.test('a short-lived client takes few bytes, and none after its expiry', async 
   const shard = new BusyShard();
   for (let id = 1; id <= 5 * shardSessionsMax; id++) shard.write(first(sessionIdFor(id, 1), 1, 1));
   const { table } = shard;
-  t.ok(table.archives.reduce((sum, { bytes }) => sum + bytes, 0) <= 32 * countCopies(table));
-  t.equal(table.deduplicate(recent(sessionIdFor(1, 1), 1)), 'duplicate');
+  t.ok(countBytes(table) <= 60 * shard.copies.rows.size);
+  t.equal(shard.judge(recent(sessionIdFor(1, 1), 1)), 'duplicate');
   const merged = mergeSessions(
     table,
     table.copyFor(5, version),
@@ -263,17 +332,59 @@ t.test('a short-lived client takes few bytes, and none after its expiry', async 
     { key: Buffer.of(1), isSourceLeft: false },
     version,
   );
-  t.equal(countCopies(merged), countCopies(table), 'a split and a merge add no copies');
+  t.equal(countBytes(merged), countBytes(table), 'a split and a merge add no copies');
   table.expire(shard.index, version);
   t.strictSame([[...table.rows()], table.oldestUse], [[], null]);
 });
 
-t.test('more busy clients than the table holds leave few copies each', async (t) => {
+t.test('more busy clients than the table holds leave one copy each, and are charged for that', async (t) => {
   const shard = new BusyShard();
   const clients = 2 * shardSessionsMax;
   for (let sequence = 1; sequence <= 10; sequence++)
     for (let id = 1; id <= clients; id++) shard.write(first(sessionIdFor(id, 1), sequence, sequence));
-  t.ok(countCopies(shard.table) <= 2 * clients, `${countCopies(shard.table)} copies`);
+  const { rows } = shard.copies;
+  const bytes = [...rows].reduce((sum, [key, value]) => sum + key.length + value.length, 0);
+  t.strictSame([rows.size, countBytes(shard.table)], [clients, bytes]);
+});
+
+t.test('an archive that keeps growing is closed by age, and then expires', async (t) => {
+  const shard = new BusyShard();
+  let id = 1;
+  const counts = [1, 2, 3, 4].map(() => {
+    const { index } = shard;
+    for (const end = id + 2 * shardSessionsMax; id < end; id++) shard.write(first(sessionIdFor(id, 1), 1, 1));
+    shard.table.expire(index, version);
+    return shard.table.archives.length;
+  });
+  t.ok(Math.max(...counts) <= 2, counts.join());
+  t.equal(shard.judge(retry(sessionIdFor(1, 1), 1)), 'expired');
+});
+
+t.test('the entries of a leader with an older cluster version lose no session beside archives', async (t) => {
+  const shard = new BusyShard();
+  const { table, copies } = shard;
+  for (let id = 1; id <= 2 * shardSessionsMax; id++) shard.write(first(sessionIdFor(id, 1), 1, 1));
+  for (let id = 1; id <= shardSessionsMax; id++)
+    table.record(first(sessionIdFor(1e6 + id, 1), 1), ++shard.index, took, 10);
+  t.strictSame(table.forgottenIds().droppedUpTo, []);
+  const target = new SessionTable();
+  target.record(first(sessionIdFor(1, 1), 2), 10, took, 10);
+  const merged = mergeSessions(target, table, 20, { key: Buffer.of(1), isSourceLeft: false }, 10);
+  merged.expire(10, version);
+  const verdicts = [1, 2].map((sequence) =>
+    merged.deduplicate(recent(sessionIdFor(1, 1), sequence), undefined, copies),
+  );
+  t.strictSame(verdicts, ['duplicate', 'duplicate']);
+});
+
+t.test('a summary counts a bounded number of users, and finds a greedy one among many', async (t) => {
+  const shard = new BusyShard();
+  for (let id = 1; id <= 3 * shardSessionsMax; id++) {
+    const name = id > shardSessionsMax && id % 2 === 0 ? 'greedy' : `user-${id}`;
+    shard.write(first(toHashedSession(sessionIdFor(id, 0, name), name), 1, 1));
+  }
+  const { owners, bytes } = must(shard.table.archives[0], 'an archive').summary;
+  t.ok(owners.length <= 1_024 && (owners[0]?.bytes ?? 0) > bytes / 5);
 });
 
 t.test('an old retry stays safe while its session is archived and older sessions expire', async (t) => {
@@ -282,9 +393,9 @@ t.test('an old retry stays safe while its session is archived and older sessions
   for (const write of [first(old, 1, 1), first(gone, 1, 1), first(old, 2, 2)]) shard.write(write);
   shard.table.expire(shard.index - 1, version);
   for (let id = 3; id <= shardSessionsMax + 3; id++) shard.write(first(sessionIdFor(id, 1), 1, 1));
-  t.strictSame([shard.table.isActive(old), shard.table.deduplicate(retry(old, 3))], [false, 'apply']);
+  t.strictSame([shard.table.isActive(old), shard.judge(retry(old, 3))], [false, 'apply']);
   shard.write(first(old, 4, 3));
-  t.equal(shard.table.deduplicate(retry(old, 3)), 'apply');
+  t.equal(shard.judge(retry(old, 3)), 'apply');
 });
 
 t.test('the expiry of a hashed session affects no user with the same tag', async (t) => {
@@ -298,53 +409,60 @@ t.test('the expiry of a hashed session affects no user with the same tag', async
   );
 });
 
+/** The quota of a store that has these tables. Its disk is so small that they use it up exactly. */
+class FullQuota {
+  readonly quota: SessionQuota;
+  bytesMax = 1;
+
+  constructor(tables: readonly SessionTable[], copies = new Copies(), sessionEras: typeof strides = []) {
+    this.quota = new SessionQuota({
+      runtime: { nowMs: () => 0 },
+      diskBytes: () => this.bytesMax / sessionDiskShare,
+      replicas: {
+        engine: { getMany: (keys) => Promise.resolve(keys.map((key) => copies.read(key))) },
+        machines: () => tables.map((sessions) => ({ state: { sessions } })),
+      },
+      access: { sessionEras },
+      fatal: assert.ifError,
+    });
+    this.bytesMax = this.quota.recount();
+    this.quota.recount();
+  }
+
+  /** Returns the kind of the error, if there is one. */
+  check(table: SessionTable, write: SessionWrite): string {
+    const error = this.quota.check(table, new ShardWrite({ ...write, mutations: [] }, new ShardKeys(testShard())));
+    return error?.detail?.$case ?? 'admitted';
+  }
+
+  isAdmitted(table: SessionTable, sessionId: number): boolean {
+    return this.check(table, first(sessionId, 1)) === 'admitted';
+  }
+}
+
 t.test('at the quota, only the new sessions of the user above its share are rejected', async (t) => {
-  const shard = new BusyShard();
-  const account = new MemoryAccount({ bytesMax: 64 * 1024 });
-  let nowMs = 0;
-  const quota = new SessionQuota({
-    runtime: { nowMs: () => (nowMs += 1) },
-    account,
-    replicas: { machines: () => [{ state: { sessions: shard.table } }] },
-    access: { sessionEras: [{ firstId: 1, stride: 2, usersBefore: 0 }] },
-  });
-  const isAdmitted = (write: SessionWrite): boolean =>
-    quota.check(shard.table, new ShardWrite({ ...write, mutations: [] }, new ShardKeys(testShard()))) === null;
-  // The two users share a tag.
+  const shard = new BusyShard(strides);
   const [modest, greedy] = [
     (id: number): number => sessionIdFor(2 * id, 1),
     (id: number): number => sessionIdFor(2 * id + 1, 1_023),
   ];
+  const id = 2 * shardSessionsMax;
   shard.write(first(modest(1), 1));
-  let id = 2;
-  for (; isAdmitted(first(greedy(id), 1)) && id < 10 * shardSessionsMax; id++) shard.write(first(greedy(id), 1));
-  t.ok(account.bytes >= account.bytesMax && account.bytes < 2 * account.bytesMax, 'one user can fill the account');
-  account.bytesMax = account.bytes;
+  for (let at = 2; at < id; at++) shard.write(first(greedy(at), 1));
+  const full = new FullQuota([shard.table], shard.copies, strides);
+  const check = (write: SessionWrite): string => full.check(shard.table, write);
   const writes = [first(modest(id), 1), first(greedy(id - 1), 2), recent(greedy(id), 1), first(greedy(id), 1)];
-  t.strictSame(writes.map(isAdmitted), [true, true, true, false]);
-  account.bytesMax /= 2;
-  t.strictSame([recent(greedy(2), 1), recent(greedy(id), 1)].map(isAdmitted), [true, false], 'retries are bounded too');
+  t.strictSame(writes.map(check), ['admitted', 'admitted', 'admitted', 'failedPrecondition']);
+  full.bytesMax++;
+  t.equal(check(first(greedy(id), 1)), 'admitted', 'one user can use up the quota');
+  full.bytesMax /= 2;
+  const retries = [recent(greedy(2), 1), recent(greedy(2), 2), recent(greedy(id), 1)];
+  t.strictSame(retries.map(check), ['serverIsBusy', 'serverIsBusy', 'failedPrecondition']);
+  await setImmediate();
+  t.strictSame(retries.map(check), ['admitted', 'failedPrecondition', 'failedPrecondition'], 'retries are bounded too');
   shard.table.expire(shard.index, version);
-  quota.recount();
-  t.strictSame([account.bytes, isAdmitted(first(greedy(id), 1))], [0, true]);
+  t.strictSame([full.quota.recount(), check(first(greedy(id), 1))], [0, 'admitted']);
 });
-
-/** The quota of a store that has these tables. Its account is full at the bytes that it has counted first. */
-function fillQuota(tables: SessionTable[]): {
-  readonly account: MemoryAccount;
-  readonly quota: SessionQuota;
-  readonly isAdmitted: (table: SessionTable, sessionId: number) => boolean;
-} {
-  const account = new MemoryAccount({ bytesMax: 1 });
-  const replicas = { machines: () => tables.map((sessions) => ({ state: { sessions } })) };
-  const quota = new SessionQuota({ runtime: { nowMs: () => 0 }, account, replicas, access: { sessionEras: [] } });
-  quota.recount();
-  account.bytesMax = account.bytes;
-  quota.recount();
-  const isAdmitted = (table: SessionTable, sessionId: number): boolean =>
-    quota.check(table, new ShardWrite({ ...first(sessionId, 1), mutations: [] }, new ShardKeys(testShard()))) === null;
-  return { account, quota, isAdmitted };
-}
 
 t.test('many users with few sessions do not get a modest user rejected beside a greedy one', async (t) => {
   const shard = new BusyShard();
@@ -352,9 +470,9 @@ t.test('many users with few sessions do not get a modest user rejected beside a 
   for (let user = 3; user < 500; user++) shard.write(first(sessionIdFor(1, user), 1));
   for (let id = 1; id <= 100; id++) shard.write(first(sessionIdFor(id, modest), 1));
   for (let id = 1; id <= 3 * shardSessionsMax; id++) shard.write(first(sessionIdFor(id, greedy), 1));
-  const { isAdmitted } = fillQuota([shard.table]);
+  const full = new FullQuota([shard.table]);
   t.strictSame(
-    [greedy, modest].map((user) => isAdmitted(shard.table, sessionIdFor(1e6, user))),
+    [greedy, modest].map((user) => full.isAdmitted(shard.table, sessionIdFor(1e6, user))),
     [false, true],
   );
 });
@@ -362,10 +480,10 @@ t.test('many users with few sessions do not get a modest user rejected beside a 
 t.test('at the quota, a shard with few sessions accepts new ones, but archives no more', async (t) => {
   const [busy, quiet] = [new BusyShard(), new BusyShard()];
   for (let id = 1; id <= 2 * shardSessionsMax; id++) busy.write(first(sessionIdFor(id, 0), 1));
-  const { isAdmitted } = fillQuota([busy.table, quiet.table]);
+  const full = new FullQuota([busy.table, quiet.table]);
   const counts = [busy, quiet].map((shard) => {
     let count = 0;
-    while (count < 2 * shardSessionsMax && isAdmitted(shard.table, sessionIdFor(1e6 + count, 0)))
+    while (count < 2 * shardSessionsMax && full.isAdmitted(shard.table, sessionIdFor(1e6 + count, 0)))
       shard.write(first(sessionIdFor(1e6 + count++, 0), 1));
     return count;
   });
@@ -376,17 +494,15 @@ t.test('the parts of a split share their archives after a restart too', async (t
   const shard = new BusyShard();
   for (let id = 1; id <= 2 * shardSessionsMax; id++) shard.write(first(sessionIdFor(id, 1), 1));
   const tables = [shard.table, shard.table.copyFor(5, version), shard.table.copyFor(5, version)];
-  const { account, quota } = fillQuota(tables);
-  const rows = tables.map(encodeRows);
+  const full = new FullQuota(tables);
   for (const [at, table] of tables.entries()) {
     const stored = [...encodeRows(table)].map(([rowId, row]) => [rowId, SessionRecord.decode(row)] as const);
     tables[at] = SessionTable.load(stored, table.forgottenIds());
   }
-  quota.recount();
-  t.equal(account.bytes, account.bytesMax);
-  const buffers = new Set(tables.flatMap(({ archives }) => archives.map(({ packed }) => packed.records)));
-  t.equal(buffers.size, shard.table.archives.length);
-  t.doesNotThrow(() => assert.deepEqual(tables.map(encodeRows), rows));
+  t.strictSame([full.bytesMax, full.quota.recount()], [countBytes(shard.table), countBytes(shard.table)]);
   for (const table of tables)
-    t.strictSame([table.takeChanges(), table.deduplicate(recent(sessionIdFor(1, 1), 1))], [[], 'duplicate']);
+    t.strictSame(
+      [table.takeChanges(), table.deduplicate(recent(sessionIdFor(1, 1), 1), undefined, shard.copies)],
+      [[], 'duplicate'],
+    );
 });

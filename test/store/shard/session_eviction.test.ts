@@ -103,7 +103,7 @@ for (const clusterVersion of [9, 10]) {
 t.test('from cluster version 13, a burst evicts nothing, and its archive ends by age on all replicas', async (t) => {
   const world = await StoreWorld.withShard(3, 1, { clusterVersion: 13 });
   const write = async (session: object) => world.write(await world.leaderOf(1), [set('a', '1')], session);
-  const listCharged = (): boolean[] => [1, 2, 3].map((store) => world.store(store).store.memory.sessions.bytes > 0);
+  const listCharged = (): boolean[] => [1, 2, 3].map((store) => world.store(store).store.kv.sessionQuota.recount() > 0);
   const applied = await write(first(id(1), 1));
   await idle(world, sessionIdleMs / 5);
   await write(first(id(1), 2));
@@ -121,5 +121,25 @@ t.test('from cluster version 13, a burst evicts nothing, and its archive ends by
   t.strictSame([await write(retry(id(1), 1)), listCharged()], [applied, [true, true, true]]);
   await idle(world, 0.3 * sessionIdleMs);
   t.strictSame([await write(retry(id(1), 1)), listCharged()], [{ error: 'sessionExpired' }, [false, false, false]]);
+  await world.close();
+});
+
+t.test('the state that a restart loads and a split copies does not grow with the archived sessions', async (t) => {
+  const world = await StoreWorld.withShard(3, 1, { clusterVersion: 13 });
+  const leader = await world.leaderOf(1);
+  const applied = await world.write(leader, [set('a', '1')], first(id(1), 1));
+  for (let from = 0; from < 3 * shardSessionsMax; from += 256) {
+    const bodies = Array.from(
+      { length: 256 },
+      (_, at) => encodeWrite([set('b', '1')], first(id(2 + from + at), 1)).bytes,
+    );
+    await world.clock.resolve(Promise.all(bodies.map((body) => world.submit(leader, OpKind.write, body))));
+  }
+  const rows = [...(world.store(leader).store.replicas.machine(1)?.state.rows() ?? [])];
+  const archives = rows.filter(([, { archive }]) => archive !== undefined);
+  const bytes = archives.reduce((sum, [, row]) => sum + encodeSessionRecord(row).length, 0);
+  t.ok(bytes > 0 && bytes < 256, `${bytes} bytes`);
+  t.ok(rows.length < shardSessionsMax + 512, `${rows.length} rows`);
+  t.strictSame(await world.write(leader, [set('a', '1')], retry(id(1), 1)), applied);
   await world.close();
 });

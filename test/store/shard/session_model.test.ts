@@ -8,7 +8,8 @@ import { sessionSequencesMax, shardSessionsMax } from '../../../store/limits.js'
 import type { WriteKeys } from '../../../store/shard/key_watermarks.js';
 import { encodeSessionRecord } from '../../../store/shard/replica_records.js';
 import { mergeSessions } from '../../../store/shard/session_merge.js';
-import { emptyRecord, SessionTable } from '../../../store/shard/session_table.js';
+import { emptyRecord } from '../../../store/shard/session_record.js';
+import { SessionTable } from '../../../store/shard/session_table.js';
 import { first, recent, took } from '../support/session_writes.js';
 
 /** The ids of one user's sessions. */

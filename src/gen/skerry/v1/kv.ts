@@ -675,7 +675,9 @@ export interface AdminCommand {
     /** Cluster version 10. */
     | { $case: 'ageEvictions'; value: AgeEvictionsCommand } //
     /** Cluster version 12. */
-    | { $case: 'renew'; value: RenewCommand }
+    | { $case: 'renew'; value: RenewCommand } //
+    /** Cluster version 13. */
+    | { $case: 'archiveSessions'; value: ArchiveSessionsCommand }
     | undefined;
 }
 
@@ -687,6 +689,17 @@ export interface RenewCommand {
   marks: BoundMarks | undefined;
   /** The id of a new timeline, or 0. */
   timelineId: number;
+}
+
+/** ArchiveSessionsCommand moves the least recently used sessions of a full table to an archive. */
+export interface ArchiveSessionsCommand {
+  strides: SessionStride[];
+}
+
+/** SessionStride is the part of a SessionEra that tells the owners of sessions apart. */
+export interface SessionStride {
+  firstId: number;
+  stride: number;
 }
 
 /** ExpireSessionsCommand drops the sessions of idle clients. It needs cluster version 3. */
@@ -887,20 +900,30 @@ export interface SessionRecord {
   expiredHashedUpTo?: number | undefined;
 }
 
-/** SessionArchive holds the sessions that have made room for more recently used ones. */
+/** SessionArchive summarizes the rows of sessions that have made room for more recently used ones. */
 export interface SessionArchive {
   /** The encoded keys of the shard at that time. The low watermarks apply only to them. */
   startKey: Uint8Array;
   endKey: Uint8Array;
-  /**
-   * For each session in ascending order: its id as a double, and the end of its record as a 32-bit offset. Both
-   * are little-endian.
-   */
-  index: Uint8Array;
-  /** One SessionRecord after another. */
-  records: Uint8Array;
+  /** The prefix of the rows in the local engine. It differs between replicas. */
+  location: Uint8Array;
+  /** A hash of all rows that were written. */
+  digest: Uint8Array;
   /** True if a merge has added keys to the shard since then. */
   predatesMerge: boolean;
+  /** The log index of the first row, or 0 once the rows can no longer change. */
+  openedIndex: number;
+  lowestId: number;
+  /** The highest session id of each series. */
+  highestIds: number[];
+  bytes: number;
+  owners: OwnerBytes[];
+}
+
+/** OwnerBytes is one user's part of an archive. */
+export interface OwnerBytes {
+  owner: number;
+  bytes: number;
 }
 
 /** KeptRejection is the reason for which a write was not applied. */
@@ -5649,6 +5672,9 @@ export const AdminCommand: MessageFns<AdminCommand> = {
       case 'renew':
         RenewCommand.encode(message.command.value, writer.uint32(122).fork()).join();
         break;
+      case 'archiveSessions':
+        ArchiveSessionsCommand.encode(message.command.value, writer.uint32(130).fork()).join();
+        break;
     }
     return writer;
   },
@@ -5770,6 +5796,17 @@ export const AdminCommand: MessageFns<AdminCommand> = {
             message.command = { $case: 'renew', value: RenewCommand.decode(reader, reader.uint32()) };
             continue;
           }
+          case 16: {
+            if (tag !== 130) {
+              break;
+            }
+
+            message.command = {
+              $case: 'archiveSessions',
+              value: ArchiveSessionsCommand.decode(reader, reader.uint32()),
+            };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5863,6 +5900,15 @@ export const AdminCommand: MessageFns<AdminCommand> = {
       case 'renew': {
         if (object.command?.value !== undefined && object.command?.value !== null) {
           message.command = { $case: 'renew', value: RenewCommand.fromPartial(object.command.value) };
+        }
+        break;
+      }
+      case 'archiveSessions': {
+        if (object.command?.value !== undefined && object.command?.value !== null) {
+          message.command = {
+            $case: 'archiveSessions',
+            value: ArchiveSessionsCommand.fromPartial(object.command.value),
+          };
         }
         break;
       }
@@ -5960,6 +6006,128 @@ export const RenewCommand: MessageFns<RenewCommand> = {
     message.marks =
       object.marks !== undefined && object.marks !== null ? BoundMarks.fromPartial(object.marks) : undefined;
     message.timelineId = object.timelineId ?? 0;
+    return message;
+  },
+};
+
+function createBaseArchiveSessionsCommand(): ArchiveSessionsCommand {
+  return { strides: [] };
+}
+
+export const ArchiveSessionsCommand: MessageFns<ArchiveSessionsCommand> = {
+  encode(message: ArchiveSessionsCommand, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.strides) {
+      SessionStride.encode(v!, writer.uint32(10).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ArchiveSessionsCommand {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseArchiveSessionsCommand();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.strides.push(SessionStride.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ArchiveSessionsCommand>): ArchiveSessionsCommand {
+    return ArchiveSessionsCommand.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ArchiveSessionsCommand>): ArchiveSessionsCommand {
+    const message = createBaseArchiveSessionsCommand();
+    message.strides = object.strides?.map((e) => SessionStride.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseSessionStride(): SessionStride {
+  return { firstId: 0, stride: 0 };
+}
+
+export const SessionStride: MessageFns<SessionStride> = {
+  encode(message: SessionStride, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.firstId !== 0) {
+      writer.uint32(8).uint64(message.firstId);
+    }
+    if (message.stride !== 0) {
+      writer.uint32(16).uint32(message.stride);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): SessionStride {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseSessionStride();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.firstId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.stride = reader.uint32();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<SessionStride>): SessionStride {
+    return SessionStride.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<SessionStride>): SessionStride {
+    const message = createBaseSessionStride();
+    message.firstId = object.firstId ?? 0;
+    message.stride = object.stride ?? 0;
     return message;
   },
 };
@@ -7355,9 +7523,14 @@ function createBaseSessionArchive(): SessionArchive {
   return {
     startKey: new Uint8Array(0),
     endKey: new Uint8Array(0),
-    index: new Uint8Array(0),
-    records: new Uint8Array(0),
+    location: new Uint8Array(0),
+    digest: new Uint8Array(0),
     predatesMerge: false,
+    openedIndex: 0,
+    lowestId: 0,
+    highestIds: [],
+    bytes: 0,
+    owners: [],
   };
 }
 
@@ -7369,14 +7542,33 @@ export const SessionArchive: MessageFns<SessionArchive> = {
     if (message.endKey.length !== 0) {
       writer.uint32(18).bytes(message.endKey);
     }
-    if (message.index.length !== 0) {
-      writer.uint32(26).bytes(message.index);
+    if (message.location.length !== 0) {
+      writer.uint32(26).bytes(message.location);
     }
-    if (message.records.length !== 0) {
-      writer.uint32(34).bytes(message.records);
+    if (message.digest.length !== 0) {
+      writer.uint32(34).bytes(message.digest);
     }
     if (message.predatesMerge !== false) {
       writer.uint32(40).bool(message.predatesMerge);
+    }
+    if (message.openedIndex !== 0) {
+      writer.uint32(48).uint64(message.openedIndex);
+    }
+    if (message.lowestId !== 0) {
+      writer.uint32(56).uint64(message.lowestId);
+    }
+    if (message.highestIds.length !== 0) {
+      writer.uint32(66).fork();
+      for (const v of message.highestIds) {
+        writer.uint64(v);
+      }
+      writer.join();
+    }
+    if (message.bytes !== 0) {
+      writer.uint32(72).uint64(message.bytes);
+    }
+    for (const v of message.owners) {
+      OwnerBytes.encode(v!, writer.uint32(82).fork()).join();
     }
     return writer;
   },
@@ -7415,7 +7607,7 @@ export const SessionArchive: MessageFns<SessionArchive> = {
               break;
             }
 
-            message.index = reader.bytes();
+            message.location = reader.bytes();
             continue;
           }
           case 4: {
@@ -7423,7 +7615,7 @@ export const SessionArchive: MessageFns<SessionArchive> = {
               break;
             }
 
-            message.records = reader.bytes();
+            message.digest = reader.bytes();
             continue;
           }
           case 5: {
@@ -7432,6 +7624,56 @@ export const SessionArchive: MessageFns<SessionArchive> = {
             }
 
             message.predatesMerge = reader.bool();
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.openedIndex = longToNumber(reader.uint64());
+            continue;
+          }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.lowestId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 8: {
+            if (tag === 64) {
+              message.highestIds.push(longToNumber(reader.uint64()));
+
+              continue;
+            }
+
+            if (tag === 66) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.highestIds.push(longToNumber(reader.uint64()));
+              }
+
+              continue;
+            }
+
+            break;
+          }
+          case 9: {
+            if (tag !== 72) {
+              break;
+            }
+
+            message.bytes = longToNumber(reader.uint64());
+            continue;
+          }
+          case 10: {
+            if (tag !== 82) {
+              break;
+            }
+
+            message.owners.push(OwnerBytes.decode(reader, reader.uint32()));
             continue;
           }
         }
@@ -7453,9 +7695,81 @@ export const SessionArchive: MessageFns<SessionArchive> = {
     const message = createBaseSessionArchive();
     message.startKey = object.startKey ?? new Uint8Array(0);
     message.endKey = object.endKey ?? new Uint8Array(0);
-    message.index = object.index ?? new Uint8Array(0);
-    message.records = object.records ?? new Uint8Array(0);
+    message.location = object.location ?? new Uint8Array(0);
+    message.digest = object.digest ?? new Uint8Array(0);
     message.predatesMerge = object.predatesMerge ?? false;
+    message.openedIndex = object.openedIndex ?? 0;
+    message.lowestId = object.lowestId ?? 0;
+    message.highestIds = object.highestIds?.map((e) => e) || [];
+    message.bytes = object.bytes ?? 0;
+    message.owners = object.owners?.map((e) => OwnerBytes.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseOwnerBytes(): OwnerBytes {
+  return { owner: 0, bytes: 0 };
+}
+
+export const OwnerBytes: MessageFns<OwnerBytes> = {
+  encode(message: OwnerBytes, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.owner !== 0) {
+      writer.uint32(8).sint32(message.owner);
+    }
+    if (message.bytes !== 0) {
+      writer.uint32(16).uint64(message.bytes);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): OwnerBytes {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseOwnerBytes();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.owner = reader.sint32();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.bytes = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<OwnerBytes>): OwnerBytes {
+    return OwnerBytes.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<OwnerBytes>): OwnerBytes {
+    const message = createBaseOwnerBytes();
+    message.owner = object.owner ?? 0;
+    message.bytes = object.bytes ?? 0;
     return message;
   },
 };
