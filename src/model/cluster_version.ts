@@ -25,6 +25,9 @@
  * required, and every server records that on disk in a form that older binaries refuse to open. When all
  * stores have done so, it makes the version active. No old binary can therefore read a new format, not even
  * one that restarts while placement is unreachable.
+ *
+ * An optional field needs no version if earlier releases skip it and it does not change how an entry is applied.
+ * Examples are the anchors of an ancestry, and the applied index in a learner's acknowledgements.
  */
 
 export interface VersionRange {

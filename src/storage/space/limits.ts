@@ -8,7 +8,11 @@ const MiB = 1024 * 1024;
  * and one step of collection, with the default sizes of the write buffers and of the reserve.
  */
 export const spacePromise = { liveFactor: 1.5, constantBytes: 1_280 * MiB } as const;
-/** The factor without the accelerator, where the largest compaction can copy nearly everything (binding_space.ts). */
+/**
+ * The factor without the accelerator, where the largest compaction can copy nearly everything (binding_space.ts).
+ * In one run each, with large values on a tmpfs, nxtedition first rejected a write at 1,295 MiB of live data on a
+ * disk of 2,855 MiB, and harper at 1,205 MiB on 1,900 MiB.
+ */
 export const plainLiveFactor = 2.25;
 
 /** A written byte is on the disk this many times at once: in the Raft log, in the WAL and in a flushed file. */

@@ -80,7 +80,7 @@ export function importCommand(): Command {
     .option('--encoding <name>', 'character encoding, if it is not UTF-8 or UTF-16', parseEncoding)
     .option('--delimiter <character>', 'CSV: the delimiter (default: detected from the header)', parseDelimiter)
     .option('--numbers <columns>', 'CSV: columns that contain numbers instead of strings', splitNames)
-    .option('--trim', 'CSV: remove the spaces around cells')
+    .option('--trim', 'CSV: remove the spaces around cells (default: if the header has them)')
     .option('--base64', 'keys and values are base64 unless a record says otherwise')
     .option('--dry-run', 'print the key, value, codec and expiry of each entry, and write nothing');
   return withCodecOptions(withLiteralOption(command), 'bytes for strings, json for other values').action(
