@@ -1,4 +1,5 @@
 import { createHash } from 'node:crypto';
+import { types } from 'node:util';
 import type { Schema } from '../../kv/value_codec.js';
 
 /*
@@ -15,9 +16,18 @@ const fingerprintChars = 16;
 const describedDepthMax = 100;
 const describedObjectsMax = 10_000;
 const changingZodTypes: ReadonlySet<unknown> = new Set('catch default lazy pipe prefault success transform'.split(' '));
-const zodDefaults: ReadonlySet<string> = new Set(['defaultValue', 'catchValue']);
-/** A larger number may be the time, which would give each start of a program another fingerprint. */
-const constantNumberMax = 1e9;
+/** The types, effects and checks of Zod 3 that can change a value. */
+const changingZod3Parts: ReadonlySet<unknown> = new Set(
+  'ZodCatch ZodDefault ZodLazy preprocess toLowerCase toUpperCase transform trim'.split(' '),
+);
+/** The properties that hold a default, or a part of a schema, behind a getter or a function. */
+const evaluatedNames: ReadonlySet<string> = new Set(['catchValue', 'defaultValue', 'getter', 'shape']);
+/** The text of a value that would give each start of a program another fingerprint. */
+const varying = 'varying';
+/** The years 2023 to 2099, in seconds. */
+const [nowSecondsMin, nowSecondsMax] = [1.7e9, 4.1e9];
+/** A multiple of these is a constant: a time of day in any time zone, or a round number. */
+const roundUnits = [15 * 60, 1e6, 2 ** 20];
 
 type Fields = Readonly<Record<string, unknown>>;
 
@@ -47,6 +57,8 @@ function describe(root: unknown, omitted?: unknown): { readonly text: string; re
   const texts = new Map<unknown, string>();
   let canChange = false;
   const visit = (value: unknown): string => {
+    if (looksLikeNow(value)) return varying;
+    if (types.isDate(value)) return `date ${value.getTime()}`;
     if (Object(value) !== value || value instanceof RegExp) return `${typeof value} ${String(value)}`;
     if (open.has(value)) return 'cycle';
     const known = texts.get(value);
@@ -59,11 +71,10 @@ function describe(root: unknown, omitted?: unknown): { readonly text: string; re
     const node = value as Fields;
     const zod = (node['_zod'] as { def?: Fields } | undefined)?.def;
     canChange ||= zod === undefined ? canOtherChange(node) : canZodChange(zod);
-    // A schema of ArkType is a function, and describes itself in `expression`.
     const parts =
       typeof value === 'function' && zod === undefined
-        ? [String(value), typeof node['expression'] === 'string' ? node['expression'] : '']
-        : listProperties(zod ?? ((node['_def'] ?? node) as Fields)).map(([name, item]) => `${name} ${visit(item)}`);
+        ? describeFunction(node)
+        : describeProperties(zod ?? ((node['_def'] ?? node) as Fields), visit);
     open.delete(value);
     const text = createHash('sha256').update(JSON.stringify(parts)).digest('base64url');
     texts.set(value, text);
@@ -78,36 +89,56 @@ function canZodChange({ type, coerce, check, format }: Fields): boolean {
 
 /** Any schema of an unknown library may change a value. */
 function canOtherChange(node: Fields): boolean {
+  const { typeName, coerce, effect, checks } = Object(node['_def']) as Fields;
+  if (typeof typeName === 'string') {
+    const steps = [effect, checks].flat().map((one) => Object(one) as Fields);
+    const parts = [typeName, ...steps.map(({ type, kind }) => type ?? kind)];
+    return coerce === true || parts.some((part) => changingZod3Parts.has(part));
+  }
   if (!('~run' in node)) return '~standard' in node;
   return (
     node['kind'] === 'transformation' || node['type'] === 'lazy' || 'fallback' in node || node['default'] !== undefined
   );
 }
 
-/** Getters are left out, except those behind which Zod keeps a part of its definition. */
-function listProperties(node: Fields): [string, unknown][] {
-  return Object.entries(Object.getOwnPropertyDescriptors(node)).flatMap(([name, property]): [string, unknown][] => {
-    const isSchema = '~standard' in Object(property.value);
-    if (zodDefaults.has(name) && !isSchema) return [[name, findConstantDefault(node, name)]];
-    if (name === 'shape' && !isSchema) return [[name, evaluate(node[name])]];
-    return property.enumerable === true && 'value' in property ? [[name, property.value]] : [];
+/** A schema of ArkType is a function. Its `expression` describes all but its transforms, which are `morphs`. */
+function describeFunction(node: Fields): string[] {
+  const { expression, references } = node;
+  if (typeof expression !== 'string') return [Function.prototype.toString.call(node)];
+  return [expression, ...[references].flat().flatMap((one) => (Object(one) as { morphs?: [] }).morphs ?? [])].map(
+    String,
+  );
+}
+
+function describeProperties(node: Fields, visit: (value: unknown) => string): string[] {
+  return Object.entries(Object.getOwnPropertyDescriptors(node)).flatMap(([name, property]) => {
+    if (!evaluatedNames.has(name) || '~standard' in Object(property.value)) {
+      return property.enumerable === true && 'value' in property ? `${name} ${visit(property.value)}` : [];
+    }
+    const text = visit(evaluate(node, name));
+    if (name === 'shape') return `${name} ${text}`;
+    // A lazy part of Valibot can depend on the input, so its source text counts too.
+    if (name === 'getter') return `${name} ${text} ${visit(node[name])}`;
+    // Zod hides whether a default is a constant.
+    return `${name} ${text === visit(evaluate(node, name)) ? text : varying}`;
   });
 }
 
-function evaluate(value: unknown): unknown {
-  return typeof value === 'function' ? (value as () => unknown)() : value;
+/** A function may need an input or the context of a request, and is then described by its error. */
+function evaluate(node: Fields, name: string): unknown {
+  try {
+    const value = node[name];
+    return typeof value === 'function' ? (value as () => unknown)() : value;
+  } catch (error) {
+    return error instanceof Error ? error.name : null;
+  }
 }
 
-/** Zod hides whether a default is a constant. Returns null for one that looks random or like the time. */
-function findConstantDefault(definition: Fields, name: string): unknown {
-  try {
-    const [value, again] = [evaluate(definition[name]), evaluate(definition[name])];
-    if (value !== again || Object(value) === value) return null;
-    const isTime =
-      typeof value === 'string' ? /^(\d{4}-\d\d-\d\d|\d{10})/.test(value) : Number(value) > constantNumberMax;
-    return isTime ? null : value;
-  } catch {
-    // The function may need the context of a request, so its result is no constant.
-    return null;
-  }
+/** Whether a value may be the present time, in seconds or a smaller unit. */
+function looksLikeNow(value: unknown): boolean {
+  let time = NaN;
+  if (typeof value === 'string') time = /\d:\d\d/.test(value) ? Date.parse(value) : parseFloat(value);
+  else if (typeof value === 'number' || typeof value === 'bigint' || types.isDate(value)) time = Number(value);
+  while (time > nowSecondsMax && time < Infinity) time /= 1000;
+  return time > nowSecondsMin && time < nowSecondsMax && roundUnits.every((unit) => time % unit !== 0);
 }
