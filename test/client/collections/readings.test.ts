@@ -1,6 +1,7 @@
 import t, { type Test } from 'tap';
 import * as v from 'valibot';
 import { z } from 'zod';
+import { z as z3 } from 'zod/v3';
 import { Prng } from '../../../src/base/prng.js';
 import { hasErrorCode, SkerryError } from '../../../src/client/errors.js';
 import { TransactionAttempt } from '../../../src/client/core/transactions/raw_transaction.js';
@@ -143,6 +144,48 @@ await t.test('calls stop looking for marks once the other program is silent', (t
   world.clock.resolve(checkSilence(t), 100_000),
 );
 
+await world.test(t, 'the writes of two schemas conflict only if they share a document or a value', async (t, kv) => {
+  const [old, users] = [await open(kv, 'rolling', older), await open(kv, 'rolling', newer)];
+  await using other = await connect(world.options());
+  const [rival, peer] = [await open(other, 'rolling', older), await open(other, 'rolling', newer)];
+  await old.set({ id: 1, name: 'ADA' });
+  let attempts = 0;
+  await kv.transaction(async (tx) => {
+    await users.in(tx).set({ id: 2, name: 'bob' });
+    if (attempts++ === 0) await Promise.all([rival.set({ id: 3, name: 'CY' }), peer.set({ id: 4, name: 'dee' })]);
+  });
+  t.equal(attempts, 1);
+  const racing = kv.transaction(async (tx) => {
+    await users.in(tx).set({ id: 5, name: 'eve' });
+    await rival.set({ id: 6, name: 'EVE' });
+    await peer.build();
+  });
+  await assertRejects(t, racing, duplicate);
+});
+
+await world.test(t, 'concurrent calls leave a few marks, and index many of them only once', async (t, kv) => {
+  const [old, users] = [await open(kv, 'shared', older), await open(kv, 'shared', newer)];
+  const countMarks = async (): Promise<number> => {
+    let count = 0;
+    for await (const { key } of kv.at('shared#indexes').list({})) if (String(key).includes('{,}')) count++;
+    return count;
+  };
+  const lookUp = async (id: number): Promise<void> => {
+    const found = await Promise.all(Array.from({ length: 8 }, () => users.index('byName').get([`n${id}`])));
+    t.strictSame(new Set(found.map(({ value }) => value?.['id'])), new Set([id]));
+  };
+  await old.set({ id: 0, name: 'N0' });
+  await lookUp(0);
+  t.equal(await countMarks(), 2, 'both indexes with a reading have a mark');
+  for (let id = 1; id < 40; id++) await old.set({ id, name: `N${id}` });
+  await lookUp(1);
+  const writes = t.captureFn(Reflect.get(TransactionAttempt.prototype, 'add'));
+  t.capture(TransactionAttempt.prototype, 'add', writes);
+  await lookUp(2);
+  t.equal(writes.calls.length, 80, 'one entry replaces each mark');
+  t.equal(await countMarks(), 40, 'the other index keeps its marks');
+});
+
 await world.test(t, 'a program that may not write finds what it reads', async (t, kv) => {
   await (await open(kv, 'denied', older)).set({ id: 1, name: 'ADA' });
   t.capture(TransactionAttempt.prototype, 'add', () => {
@@ -259,5 +302,58 @@ await t.test('only a schema that can change a field has a fingerprint, which is 
     { '~standard': { version: 1, validate: (value: unknown) => ({ value }) } } as const,
   ];
   for (const schema of wholes) t.not(findFingerprint(schema, ['a']), '');
+  t.end();
+});
+
+await t.test('a fingerprint follows every constant and lazy part of a field, but not the time', (t) => {
+  const find = (schema: Schema<unknown>): string => findFingerprint(schema, ['a']);
+  const createSchemas = (value: unknown): Schema<unknown>[] => {
+    const [field, field3, optional] = [z.any().default(value), z3.any().default(value), v.optional(v.any(), value)];
+    const whole = z.object({ a: field });
+    return [
+      whole,
+      z.lazy(() => whole),
+      z.object({ a: z.lazy(() => field) }),
+      z.object({ a: z.any().default(() => structuredClone(value)) }),
+      z3.object({ a: field3 }),
+      z3.object({ a: z3.lazy(() => field3) }),
+      v.object({ a: optional }),
+      v.object({ a: v.lazy(() => optional) }),
+    ];
+  };
+  const dates = ['1970-01-01', '2030-01-01', '2030-01-02T09:30:00Z', '9999-12-31T23:59:59.999Z'];
+  const numbers = [2e9, 3e9, 2 ** 31, 3 * 2 ** 30, 1e10, Number.MAX_SAFE_INTEGER, 10n ** 10n];
+  const constants = [...numbers, ...dates, ...dates.map((one) => new Date(one)), [1], [2], Buffer.of(3), Buffer.of(4)];
+  const fingerprints = constants.flatMap((value) => createSchemas(value).map((one, at) => `${at} ${find(one)}`));
+  t.equal(new Set(fingerprints).size, fingerprints.length);
+  const forms = [Number, String, BigInt, (ms: number) => Math.floor(ms / 1000), (ms: number) => new Date(ms)];
+  for (const form of [...forms, (ms: number) => new Date(ms).toISOString()]) {
+    const [first, second] = [1_800_000_012_345, 1_800_000_067_890].map((ms) => createSchemas(form(ms)).map(find));
+    t.strictSame(first, second, String(form));
+  }
+  // ArkType names no function in its expression.
+  const ofArkType = (morph: (text: string) => string): string => {
+    const standard = { version: 1, validate: (value: unknown) => ({ value }) } as const;
+    const parts = { '~standard': standard, expression: '{ a: (In: string) => Out<unknown> }' };
+    return find(Object.assign(() => null, parts, { references: [{}, { morphs: [morph] }] }));
+  };
+  t.not(
+    ofArkType((text) => text.trim()),
+    ofArkType((text) => text.toLowerCase()),
+  );
+  t.end();
+});
+
+await t.test('a schema of Zod 3 has a fingerprint only if it can change the field', (t) => {
+  const find = (a: z3.ZodTypeAny): string => findFingerprint(z3.object({ a, b: z3.string().default('b') }), ['a']);
+  const text = z3.string();
+  for (const field of [text.email().nullish(), z3.enum(['a']), text.refine(Boolean)]) t.equal(find(field), '');
+  const changing = [
+    ...[text.default('a'), text.catch('a'), text.trim(), text.toLowerCase(), text.toUpperCase()],
+    ...[text.transform(Number), z3.preprocess(String, text), z3.coerce.number(), text.pipe(text.trim())],
+  ].map(find);
+  t.equal(new Set(['', ...changing]).size, changing.length + 1);
+  const whole = z3.object({ a: text }).transform(({ a }) => ({ a: a.trim() }));
+  t.not(findFingerprint(whole, ['a']), '');
   t.end();
 });

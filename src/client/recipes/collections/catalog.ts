@@ -26,6 +26,10 @@ export class CollectionCatalog {
   readonly declared = new Map<string, Pick<StoredIndex, 'on' | 'unique'>>();
   /** Whether the program has put off the builds, and has not finished them yet. */
   isBuildDeferred = false;
+  /** For each index, the number of marks that the last call has had to read. */
+  readonly marksRead = new Map<string, number>();
+  /** The indexes whose marks a call of this object is replacing by entries. */
+  readonly catchingUp = new Set<string>();
   /** For each declared index, the incarnation of the collection in which this object has last had it. */
   readonly #incarnations = new Map<string, number | undefined>();
   readonly #fingerprints = new Map<string, string>();

@@ -19,6 +19,10 @@ import { findGap, findUniqueGap } from './unindexed.js';
 
 /** A reading stops looking for marks at most this often, because that conflicts with all writers. */
 const pendingMsMin = 60_000;
+/** A call reads this many marked documents in less time than a transaction needs to index them. */
+const toleratedMarksMax = 16;
+/** A transaction that read more might expire, so its call helps to index them. */
+const readableMarksMax = 4_096;
 /** The errors of a program that can read, but not write. */
 const refusals = ['PERMISSION_DENIED', 'DISK_FULL', 'QUOTA_EXCEEDED'] as const;
 
@@ -35,6 +39,7 @@ export async function catchUp(
   { build = true, ...options }: BuildOptions & { readonly build?: boolean },
 ): Promise<void> {
   const { timeoutMs, deadline, signal } = options;
+  for (const name of names) catalog.catchingUp.add(name);
   try {
     const registered = await catalog.registerMissing(definition, names, { timeoutMs, deadline, signal });
     if (!build) return;
@@ -43,10 +48,16 @@ export async function catchUp(
     for (const index of registered.indexes.filter(({ name }) => names.includes(name))) {
       const reading = catalog.findReading(index);
       if (reading?.state === 'building') await buildReading(catalog, index, reading, options);
-      if (reading?.pendingSinceMs !== undefined) await indexMarked(catalog, reading, { timeoutMs, deadline, signal });
+      if (reading?.pendingSinceMs === undefined) continue;
+      await indexMarked(catalog, reading, { timeoutMs, deadline, signal });
     }
   } catch (error) {
     if (!refusals.some((code) => hasErrorCode(error, code))) throw error;
+  } finally {
+    for (const name of names) {
+      catalog.catchingUp.delete(name);
+      catalog.marksRead.delete(name);
+    }
   }
 }
 
@@ -56,9 +67,24 @@ export function hasGap(catalog: CollectionCatalog, definition: CollectionDefinit
   return index?.state === 'ready' && findGap(catalog, definition, index) !== 'none';
 }
 
+/** Concurrent calls that all indexed the same marks would conflict, so the others read past the one that does. */
+export function needsCatchUp(catalog: CollectionCatalog, definition: CollectionDefinition, name: string): boolean {
+  if (!hasGap(catalog, definition, name)) return false;
+  const index = definition.indexes.find((one) => one.name === name);
+  const gap = index === undefined ? 'any' : findGap(catalog, definition, index);
+  if (typeof gap === 'string') return true;
+  const marks = catalog.marksRead.get(name) ?? 0;
+  return catalog.catchingUp.has(name) ? marks > readableMarksMax : marks > toleratedMarksMax || isDue(catalog, gap);
+}
+
+function isDue({ layout }: CollectionCatalog, { pendingSinceMs = Infinity }: IndexReading): boolean {
+  return layout.documents.client.runtime.wallMs() - pendingSinceMs >= pendingMsMin;
+}
+
 function listGapsOfWrites(catalog: CollectionCatalog, definition: CollectionDefinition): string[] {
   const unique = definition.indexes.filter((index) => findUniqueGap(catalog, definition, index) !== 'none');
-  return [...catalog.listLost(definition), ...unique.map(({ name }) => name)];
+  const due = unique.map(({ name }) => name).filter((name) => needsCatchUp(catalog, definition, name));
+  return [...catalog.listLost(definition), ...due];
 }
 
 /** Runs a write that has its own transaction. `commit` must call `begin` in each attempt. */
@@ -154,12 +180,10 @@ async function indexMarked(
     const keys = marked.slice(0, batchKeysMax);
     marked.splice(0, await runBatch(layout, (transaction) => indexBatch(catalog, transaction, reading, keys), options));
   }
-  const isDue = ({ pendingSinceMs = Infinity }: IndexReading): boolean =>
-    client.runtime.wallMs() - pendingSinceMs >= pendingMsMin;
-  if (!isDue(reading)) return;
+  if (!isDue(catalog, reading)) return;
   const renew = async (transaction: RawTransaction): Promise<void> => {
     const found = await readReading(catalog, transaction, reading.id);
-    if (found === null || !isDue(found.reading)) return;
+    if (found === null || !isDue(catalog, found.reading)) return;
     const { definition } = found;
     const { done } = await transaction.scan({ ...request, limit: 1 }).next();
     // The new id tells a lookup that has missed the marks to start again.

@@ -227,7 +227,8 @@ async function planEntry(
   const claim = next.read;
   const gap = findUniqueGap(catalog, definition, index);
   if (gap !== 'none' && claim !== null && before.read?.equals(claim) !== true) {
-    for await (const other of listUnindexed(catalog, { index, gap }, raw)) {
+    // A program that adds a mark meanwhile may write a duplicate anyway, and one of this reading changes the entry.
+    for await (const other of listUnindexed(catalog, { index, gap, validate: gap === 'any' }, raw)) {
       if (other.keys.read?.equals(claim) !== true) continue;
       const current = await raw.getEntry(layout.documents.keys.encode(other.key));
       if (findEntryKeys(layout, index, other.key, current).read?.equals(claim) !== true) continue;

@@ -16,7 +16,7 @@ import { type EncodedRange, isInRange, type KeyPart } from '../../kv/key_codec.j
 import { toPrefixSpan } from '../../kv/key_spans.js';
 import { List, type ListOptions, type ReferencedRow } from '../../kv/list.js';
 import { type CollectionCatalog, stateError } from './catalog.js';
-import { catchUp, hasGap } from './catch_up.js';
+import { catchUp, hasGap, needsCatchUp } from './catch_up.js';
 import type { CollectionDefinition } from './definition.js';
 import { findEntryKeys } from './entry_keys.js';
 import { encodeSortedRange, isFarDate } from './far_dates.js';
@@ -200,7 +200,7 @@ export class CollectionIndex<T, Values extends readonly unknown[] = readonly Ind
     const { timeoutMs, deadline, signal, consistency = 'linearizable', maxStaleness } = options;
     // A read that accepts old data must not depend on a leader.
     const canWrite = this.#transaction === null && consistency === 'linearizable' && maxStaleness === undefined;
-    if (!canWrite || !hasGap(catalog, definition, name)) return this.#findReady(definition);
+    if (!canWrite || !needsCatchUp(catalog, definition, name)) return this.#findReady(definition);
     await catchUp(catalog, definition, [name], { timeoutMs, deadline, signal });
     return this.#findReady(await read());
   }

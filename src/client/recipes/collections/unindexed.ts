@@ -18,6 +18,13 @@ export const fetchedDocumentsMax = 128;
 /** The documents that may lack their entries: none, those with a mark of this reading, or any. */
 export type IndexGap = 'none' | IndexReading | 'any';
 
+interface UnindexedRequest {
+  readonly index: StoredIndex;
+  readonly gap: Exclude<IndexGap, 'none'>;
+  /** Whether a transaction conflicts with every write to the gap. Default: true. */
+  readonly validate?: boolean;
+}
+
 /** The prefixes that an attempt validates. It can validate only a limited number of ranges. */
 const validatedPrefixes = new WeakMap<RawTransaction, Set<string>>();
 
@@ -31,8 +38,8 @@ export function findGap(catalog: CollectionCatalog, definition: CollectionDefini
 
 /** Yields the documents of a gap with their entries. A transaction must read again those that it uses. */
 export async function* listUnindexed(
-  { layout }: CollectionCatalog,
-  { index, gap }: { readonly index: StoredIndex; readonly gap: Exclude<IndexGap, 'none'> },
+  { layout, marksRead }: CollectionCatalog,
+  { index, gap, validate = true }: UnindexedRequest,
   transaction: RawTransaction | null,
   options?: ReadOptions,
 ): AsyncGenerator<{ readonly key: Key; readonly keys: EntryKeys }, void, undefined> {
@@ -42,8 +49,9 @@ export async function* listUnindexed(
   const name = prefix.toString('latin1');
   const validated = (transaction && validatedPrefixes.get(transaction)) ?? new Set();
   if (transaction !== null) validatedPrefixes.set(transaction, validated);
-  const toOptions = (validate: boolean): object => (transaction === null ? { ...options } : { validate });
-  const request = { ...toOptions(!validated.has(name)), prefix, fullScan: true };
+  const toOptions = (isValidated: boolean): object =>
+    transaction === null ? { ...options } : { validate: isValidated };
+  const request = { ...toOptions(validate && !validated.has(name)), prefix, fullScan: true };
   const find = (key: Key, row: Parameters<typeof findEntryKeys>[3]): { key: Key; keys: EntryKeys }[] => {
     try {
       return [{ key, keys: findEntryKeys(layout, index, key, row) }];
@@ -60,6 +68,7 @@ export async function* listUnindexed(
   } else {
     const marked: Key[] = [];
     for await (const mark of source.scan(request)) marked.push(decodeReference(mark));
+    marksRead.set(index.name, marked.length);
     while (marked.length > 0) {
       const keys = marked.splice(-fetchedDocumentsMax);
       const rows = await source.getEntries(
@@ -69,7 +78,7 @@ export async function* listUnindexed(
       yield* keys.flatMap((key, at) => find(key, rows[at] ?? null));
     }
   }
-  validated.add(name);
+  if (validate) validated.add(name);
 }
 
 /** Returns the gap in which a write must look for duplicates. A build that was put off enforces nothing yet. */
