@@ -212,6 +212,9 @@ export const keptRejectionVersion = 13;
 /** The first version in which a session id can end in the hash of a name (src/access/session_owner.ts). */
 export const hashedSessionVersion = 13;
 
+/** The first version in which all stores check the grants for a range deletion from the start of the whole range. */
+export const rangeStartVersion = 13;
+
 /** The first version in which a row of a placement snapshot can span several chunks. */
 export const dividedRowsVersion = 13;
 

@@ -60,7 +60,8 @@ export function authorizeWrite(
   const { checks = [], report = false } = command;
   const mayWrite = (one: Mutation): boolean =>
     one.kind === 'deleteRange'
-      ? [one.end, command.rangeEnd ?? one.end].every((end) => hasRange(keyspacePermissions.write, shard, one.key, end))
+      ? hasRange(keyspacePermissions.write, shard, one.key, one.end) &&
+        hasRange(keyspacePermissions.write, shard, command.rangeStart ?? one.key, command.rangeEnd ?? one.end)
       : keyspacePermissions.write.has(one.key);
   if (!keyspacePermissions.write.isAll && !mutations.every(mayWrite)) return deniedError(permissions, 'write', shard);
   const isRead = (one: Mutation): boolean => one.kind === 'swap' || (one.kind === 'fold' && report);

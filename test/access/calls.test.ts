@@ -306,6 +306,11 @@ const operations: Readonly<Record<string, readonly [kind: OpKind, body: Buffer, 
       write([{ kind: 'deleteRange', key: Buffer.from('b'), end: c }], { rangeEnd: Buffer.from('d') }),
       'UD+DDD+',
     ],
+    'deletion from b to c, of a range from a': [
+      OpKind.write,
+      write([{ kind: 'deleteRange', key: Buffer.from('b'), end: c }], { rangeStart: a }),
+      'UD+DDD+',
+    ],
     'deletion from b to d, of a range up to c': [
       OpKind.write,
       write([{ kind: 'deleteRange', key: Buffer.from('b'), end: Buffer.from('d') }], { rangeEnd: c }),

@@ -1,6 +1,7 @@
 import { assert, must } from '../../base/assert.js';
 import { divideBySize } from '../../base/chunks.js';
 import { commandBytesMax, scanRowsDefault } from '../../base/limits.js';
+import { rangeStartVersion } from '../../model/cluster_version.js';
 import {
   decodeKey,
   endOfPrefix,
@@ -47,7 +48,7 @@ class OrderedDeletion {
   readonly #range: KeySpan;
   /** The bounds of the scan that finds the keys, or null if all keys of the range are deleted. */
   readonly #scanned: KeyBounds | null;
-  /** Every request names the end of this range, so that its shard checks the user's grants for the whole deletion. */
+  /** Every request names this range, so that its shard checks the user's grants for the whole deletion. */
   readonly #checked: KeySpan;
   /** Resolves when a part has ended, which shows whether the user has those grants. */
   readonly #firstEnd = new Latch();
@@ -137,9 +138,10 @@ class OrderedDeletion {
       await this.#deleteFound(direct, part, part.span, null);
       return;
     }
-    if (!(await this.#mayBegin(part.key))) return;
+    const rangeStart = direct.core.hasClusterVersion(rangeStartVersion) ? this.#checked.startKey : undefined;
+    if (rangeStart === undefined && !(await this.#mayBeginWithoutStart(part.key))) return;
     const options = {
-      conditions: { rangeEnd: this.#checked.endKey },
+      conditions: { rangeStart, rangeEnd: this.#checked.endKey },
       onDeleted: (span: KeySpan) => part.release(span),
     };
     const { operation, result } = start(direct, part.span, true, options);
@@ -148,8 +150,8 @@ class OrderedDeletion {
     this.#applied.add(part);
   }
 
-  /** A store checks the grants only from a part's own start. If that is too little, another part must do it. */
-  async #mayBegin(key: Buffer): Promise<boolean> {
+  /** An earlier store checks the grants only from a part's own start. If that is too little, another part must do it. */
+  async #mayBeginWithoutStart(key: Buffer): Promise<boolean> {
     if (!key.equals(this.#checked.startKey) && fitsNarrowerGrant(this.#checked, key)) await this.#firstEnd.opened;
     return !this.#isRejected;
   }

@@ -48,6 +48,8 @@ export interface WriteCommand {
   readonly transaction?: Buffer;
   /** For a range delete that spans shards, the encoded end of the whole range. Empty means unbounded. */
   readonly rangeEnd?: Buffer;
+  /** The encoded start of that range. */
+  readonly rangeStart?: Buffer | undefined;
   /** The write's revision will be greater than this one, which may come from another shard. */
   readonly after?: number;
   /** The number of the session's reservation (ReserveStep in kv.proto). Absent or 0 if there is none. */
@@ -87,6 +89,7 @@ const mirrorTag = (14 << 3) | 2;
 const followsTag = (16 << 3) | 0;
 const writerTag = (17 << 3) | 0;
 const wantsReasonTag = (18 << 3) | 0;
+const rangeStartTag = (19 << 3) | 2;
 
 /** Encodes a WriteCommand as it is stored in a Raft entry. */
 export function encodeWriteCommand(command: WriteCommand): Buffer {
@@ -110,6 +113,7 @@ export function encodeWriteCommand(command: WriteCommand): Buffer {
   if (follows !== 0) size += 1 + numberFieldSize(follows);
   if (command.writer !== undefined) size += 2 + varintSize(command.writer);
   if (command.wantsReason === true) size += 3;
+  if (command.rangeStart !== undefined) size += 1 + optionalBytesFieldSize(command.rangeStart);
   for (const mutation of command.mutations) size += bytesFieldSize(mutationSize(mutation));
   for (const check of checks) size += bytesFieldSize(checkSize(check));
   const writer = new Writer(size);
@@ -147,6 +151,11 @@ export function encodeWriteCommand(command: WriteCommand): Buffer {
     writer.varint(wantsReasonTag);
     writer.varint(1);
   }
+  if (command.rangeStart !== undefined) {
+    writer.varint(rangeStartTag);
+    writer.varint(command.rangeStart.length);
+    writer.raw(command.rangeStart);
+  }
   return writer.finish();
 }
 
@@ -164,6 +173,7 @@ export function decodeWriteCommand(body: Buffer): WriteCommand {
   let report = false;
   let transaction: Buffer | undefined;
   let rangeEnd: Buffer | undefined;
+  let rangeStart: Buffer | undefined;
   let after = 0;
   let reservation = 0;
   let shardVersion = 0;
@@ -192,6 +202,7 @@ export function decodeWriteCommand(body: Buffer): WriteCommand {
     // A leader of an earlier release logs these fields without checking them, so no value may stop a replica.
     else if (tag === writerTag) writer = reader.varintOrZero();
     else if (tag === wantsReasonTag) wantsReason = reader.varintOrZero() !== 0;
+    else if (tag === rangeStartTag) rangeStart = reader.bytes();
     else reader.skip(tag);
   }
   // A spread would be slow here, because V8 copies one in the middle of an object property by property.
@@ -210,6 +221,7 @@ export function decodeWriteCommand(body: Buffer): WriteCommand {
   if (shardVersion !== 0) command.shardVersion = shardVersion;
   if (transaction !== undefined) command.transaction = transaction;
   if (rangeEnd !== undefined) command.rangeEnd = rangeEnd;
+  if (rangeStart !== undefined) command.rangeStart = rangeStart;
   if (after !== 0) command.after = after;
   if (reservation !== 0) command.reservation = reservation;
   if (mirror !== undefined) command.mirror = mirror;

@@ -45,11 +45,13 @@ const command: fc.Arbitrary<wire.WriteCommand> = record({
   checks: fc.array(record({ key: bytes, revision: id }), { maxLength: 3 }),
   report: flag,
   transaction: fc.option(step),
+  rangeStart: fc.option(bytes),
   rangeEnd: fc.option(bytes),
   after: id,
-}).map(({ transaction, rangeEnd, after, ...rest }) => ({
+}).map(({ transaction, rangeStart, rangeEnd, after, ...rest }) => ({
   ...rest,
   ...(transaction === null ? {} : { transaction: Buffer.from(gen.TransactionStep.encode(transaction).finish()) }),
+  ...(rangeStart === null ? {} : { rangeStart }),
   ...(rangeEnd === null ? {} : { rangeEnd }),
   ...(after === 0 ? {} : { after }),
 }));
@@ -103,6 +105,7 @@ function toGenCommand(c: wire.WriteCommand): gen.WriteCommand {
     checks: [...checks],
     report,
     transaction: c.transaction === undefined ? undefined : gen.TransactionStep.decode(c.transaction),
+    rangeStart: c.rangeStart,
     rangeEnd: c.rangeEnd,
     after: c.after ?? 0,
   };

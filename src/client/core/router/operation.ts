@@ -237,7 +237,7 @@ export abstract class Operation extends OperationState implements WireOp, WheelE
 /** The fields of a write command other than its mutations and session data. */
 export type WriteConditions = Pick<
   WriteCommand,
-  'checks' | 'report' | 'transaction' | 'rangeEnd' | 'after' | 'reservation' | 'writer' | 'mirror'
+  'checks' | 'report' | 'transaction' | 'rangeStart' | 'rangeEnd' | 'after' | 'reservation' | 'writer' | 'mirror'
 > & { readonly ticket?: Ticket | undefined };
 const noConditions: WriteConditions = Object.freeze({});
 

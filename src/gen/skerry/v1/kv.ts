@@ -356,6 +356,8 @@ export interface WriteCommand {
    * (cluster version 13).
    */
   wantsReason?: boolean | undefined;
+  /** The encoded start of the range that ends at range_end. Stores check it from cluster version 13. */
+  rangeStart?: Uint8Array | undefined;
 }
 
 /** TransactionStep is one step of the two-phase commit of a cross-shard write. See docs/internals/protocol.md. */
@@ -3020,6 +3022,7 @@ function createBaseWriteCommand(): WriteCommand {
     follows: undefined,
     writer: undefined,
     wantsReason: undefined,
+    rangeStart: undefined,
   };
 }
 
@@ -3082,6 +3085,9 @@ export const WriteCommand: MessageFns<WriteCommand> = {
     }
     if (message.wantsReason !== undefined) {
       writer.uint32(144).bool(message.wantsReason);
+    }
+    if (message.rangeStart !== undefined) {
+      writer.uint32(154).bytes(message.rangeStart);
     }
     return writer;
   },
@@ -3253,6 +3259,14 @@ export const WriteCommand: MessageFns<WriteCommand> = {
             message.wantsReason = reader.bool();
             continue;
           }
+          case 19: {
+            if (tag !== 154) {
+              break;
+            }
+
+            message.rangeStart = reader.bytes();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3291,6 +3305,7 @@ export const WriteCommand: MessageFns<WriteCommand> = {
     message.follows = object.follows ?? undefined;
     message.writer = object.writer ?? undefined;
     message.wantsReason = object.wantsReason ?? undefined;
+    message.rangeStart = object.rangeStart ?? undefined;
     return message;
   },
 };

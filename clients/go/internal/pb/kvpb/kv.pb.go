@@ -442,6 +442,7 @@ type WriteCommand struct {
 	Follows       *uint64                `protobuf:"varint,16,opt,name=follows,proto3,oneof" json:"follows,omitempty"`
 	Writer        *uint64                `protobuf:"varint,17,opt,name=writer,proto3,oneof" json:"writer,omitempty"`
 	WantsReason   *bool                  `protobuf:"varint,18,opt,name=wants_reason,json=wantsReason,proto3,oneof" json:"wants_reason,omitempty"`
+	RangeStart    []byte                 `protobuf:"bytes,19,opt,name=range_start,json=rangeStart,proto3,oneof" json:"range_start,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -593,6 +594,13 @@ func (x *WriteCommand) GetWantsReason() bool {
 		return *x.WantsReason
 	}
 	return false
+}
+
+func (x *WriteCommand) GetRangeStart() []byte {
+	if x != nil {
+		return x.RangeStart
+	}
+	return nil
 }
 
 type Finding struct {
@@ -1260,7 +1268,7 @@ const file_skerry_go_v1_kv_proto_rawDesc = "" +
 	"\aoperand\x18\x02 \x01(\fR\aoperand\"5\n" +
 	"\x05Check\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x1a\n" +
-	"\brevision\x18\x02 \x01(\x04R\brevision\"\xb1\x05\n" +
+	"\brevision\x18\x02 \x01(\x04R\brevision\"\xe7\x05\n" +
 	"\fWriteCommand\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\x04R\tsessionId\x12\x1a\n" +
@@ -1281,7 +1289,9 @@ const file_skerry_go_v1_kv_proto_rawDesc = "" +
 	"\x06mirror\x18\x0e \x01(\fH\x04R\x06mirror\x88\x01\x01\x12\x1d\n" +
 	"\afollows\x18\x10 \x01(\x04H\x05R\afollows\x88\x01\x01\x12\x1b\n" +
 	"\x06writer\x18\x11 \x01(\x04H\x06R\x06writer\x88\x01\x01\x12&\n" +
-	"\fwants_reason\x18\x12 \x01(\bH\aR\vwantsReason\x88\x01\x01B\f\n" +
+	"\fwants_reason\x18\x12 \x01(\bH\aR\vwantsReason\x88\x01\x01\x12$\n" +
+	"\vrange_start\x18\x13 \x01(\fH\bR\n" +
+	"rangeStart\x88\x01\x01B\f\n" +
 	"\n" +
 	"_is_recentB\f\n" +
 	"\n" +
@@ -1292,7 +1302,8 @@ const file_skerry_go_v1_kv_proto_rawDesc = "" +
 	"\n" +
 	"\b_followsB\t\n" +
 	"\a_writerB\x0f\n" +
-	"\r_wants_reason\"t\n" +
+	"\r_wants_reasonB\x0e\n" +
+	"\f_range_start\"t\n" +
 	"\aFinding\x12\x14\n" +
 	"\x05found\x18\x01 \x01(\bR\x05found\x12\x18\n" +
 	"\acounter\x18\x02 \x01(\fR\acounter\x12'\n" +

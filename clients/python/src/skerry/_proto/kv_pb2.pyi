@@ -1436,7 +1436,7 @@ class WatchResult(_message.Message):
     def __init__(self, changes: _Optional[_Iterable[_Union[KeyRow, _Mapping]]] = ..., since_revision: _Optional[int] = ...) -> None: ...
 
 class WriteCommand(_message.Message):
-    __slots__ = ("session_id", "sequence", "acked_below", "retry", "is_recent", "mutations", "part_of", "checks", "report", "transaction", "range_end", "after", "reservation", "shard_version", "mirror", "follows", "writer", "wants_reason")
+    __slots__ = ("session_id", "sequence", "acked_below", "retry", "is_recent", "mutations", "part_of", "checks", "report", "transaction", "range_end", "after", "reservation", "shard_version", "mirror", "follows", "writer", "wants_reason", "range_start")
     SESSION_ID_FIELD_NUMBER: _ClassVar[int]
     SEQUENCE_FIELD_NUMBER: _ClassVar[int]
     ACKED_BELOW_FIELD_NUMBER: _ClassVar[int]
@@ -1455,6 +1455,7 @@ class WriteCommand(_message.Message):
     FOLLOWS_FIELD_NUMBER: _ClassVar[int]
     WRITER_FIELD_NUMBER: _ClassVar[int]
     WANTS_REASON_FIELD_NUMBER: _ClassVar[int]
+    RANGE_START_FIELD_NUMBER: _ClassVar[int]
     session_id: int
     sequence: int
     acked_below: int
@@ -1473,7 +1474,8 @@ class WriteCommand(_message.Message):
     follows: int
     writer: int
     wants_reason: bool
-    def __init__(self, session_id: _Optional[int] = ..., sequence: _Optional[int] = ..., acked_below: _Optional[int] = ..., retry: _Optional[bool] = ..., is_recent: _Optional[bool] = ..., mutations: _Optional[_Iterable[_Union[Mutation, _Mapping]]] = ..., part_of: _Optional[_Iterable[int]] = ..., checks: _Optional[_Iterable[_Union[Check, _Mapping]]] = ..., report: _Optional[bool] = ..., transaction: _Optional[_Union[TransactionStep, _Mapping]] = ..., range_end: _Optional[bytes] = ..., after: _Optional[int] = ..., reservation: _Optional[int] = ..., shard_version: _Optional[int] = ..., mirror: _Optional[bytes] = ..., follows: _Optional[int] = ..., writer: _Optional[int] = ..., wants_reason: _Optional[bool] = ...) -> None: ...
+    range_start: bytes
+    def __init__(self, session_id: _Optional[int] = ..., sequence: _Optional[int] = ..., acked_below: _Optional[int] = ..., retry: _Optional[bool] = ..., is_recent: _Optional[bool] = ..., mutations: _Optional[_Iterable[_Union[Mutation, _Mapping]]] = ..., part_of: _Optional[_Iterable[int]] = ..., checks: _Optional[_Iterable[_Union[Check, _Mapping]]] = ..., report: _Optional[bool] = ..., transaction: _Optional[_Union[TransactionStep, _Mapping]] = ..., range_end: _Optional[bytes] = ..., after: _Optional[int] = ..., reservation: _Optional[int] = ..., shard_version: _Optional[int] = ..., mirror: _Optional[bytes] = ..., follows: _Optional[int] = ..., writer: _Optional[int] = ..., wants_reason: _Optional[bool] = ..., range_start: _Optional[bytes] = ...) -> None: ...
 
 class WriteResult(_message.Message):
     __slots__ = ("applied", "current", "revision", "failed_checks", "findings", "locked_keys", "following_revisions", "resume_key", "was_unseen", "is_reason")
