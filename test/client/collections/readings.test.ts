@@ -186,6 +186,16 @@ await world.test(t, 'concurrent calls leave a few marks, and index many of them 
   t.equal(await countMarks(), 40, 'the other index keeps its marks');
 });
 
+await world.test(t, 'verify() removes the entries that no registered schema reads any more', async (t, kv) => {
+  const [old, users] = [await open(kv, 'left', older), await open(kv, 'left', newer)];
+  await old.set({ id: 1, name: 'ADA' });
+  await users.build();
+  await old.set({ id: 1, name: 'bob', role: 'admin' });
+  t.match(await old.verify(), { missing: 0, stale: 0 }, 'the other schema may read them');
+  t.match(await users.verify(), { missing: 0, stale: 2 });
+  t.equal(await users.index('byName').count(), 1);
+});
+
 await world.test(t, 'a program that may not write finds what it reads', async (t, kv) => {
   await (await open(kv, 'denied', older)).set({ id: 1, name: 'ADA' });
   t.capture(TransactionAttempt.prototype, 'add', () => {

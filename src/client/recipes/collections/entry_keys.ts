@@ -90,8 +90,7 @@ export function hasEntryKey(keys: EntryKeys, entryKey: Buffer): boolean {
 
 /** Whether an existing entry is one of these, or may be what another schema reads from the same document. */
 export function isEntryOf(keys: EntryKeys, entryKey: Buffer, { tag }: DecodedRow, hasOtherReadings: boolean): boolean {
-  const mayBeDerived = keys !== noEntries && (hasOtherReadings || keys.read === keys.stored);
-  return hasEntryKey(keys, entryKey) || (tag === derivedEntryTag && mayBeDerived);
+  return hasEntryKey(keys, entryKey) || (tag === derivedEntryTag && hasOtherReadings && keys !== noEntries);
 }
 
 export function toEntryTag({ stored, sortable }: EntryKeys, entryKey: Buffer): number {
