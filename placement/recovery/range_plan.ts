@@ -337,13 +337,18 @@ class KeyspacePlanner {
 
   /**
    * Displaced and forked replicas can have a leader, so their stores would never find them obsolete. The span
-   * includes the keys that a replica gives up, because their deletion can unblock a displaced shard.
+   * includes the keys that a replica gives up, because their deletion can unblock a displaced shard. So can
+   * that of a forked member, which may have further keys.
    */
   #listDiscards(span: HexSpan): Copy[] {
     const obsolete = this.#owners
       .listGroups(span)
       .flatMap((group) => (this.#owners.isDisplaced(group) ? group.copies : group.forked));
-    return [...new Set([...obsolete, ...this.#owners.listForked(span)])].filter((copy) => !this.#isChosen(copy));
+    const forked = this.#owners.listForked(span);
+    const blocked = forked
+      .flatMap(({ shard }) => this.#owners.listGroups(toHexSpan(shard)))
+      .flatMap((group) => (this.#owners.isDisplaced(group) ? group.copies : []));
+    return [...new Set([...obsolete, ...forked, ...blocked])].filter((copy) => !this.#isChosen(copy));
   }
 
   /** Besides the discarded replicas, the stores delete every copy that the result of the step makes obsolete. */

@@ -56,6 +56,11 @@ export function mustWaitFor({ range, epoch, shardId }: RecoveryRecord, earlier: 
   );
 }
 
+/** Whether a step deletes replicas of a keyspace that could still form a majority. */
+export function discardsIn({ range }: RecoveryRecord, keyspaceId: number): boolean {
+  return range?.keyspaceId === keyspaceId && range.discards.length > 0;
+}
+
 /** Writes the keys as the table of a plan does. */
 export function describeSpan(span: HexSpan, partitioning: Partitioning): string {
   const text = formatSpan(toKeySpan(span), partitioning === Partitioning.HASH);

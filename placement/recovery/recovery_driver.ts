@@ -41,8 +41,9 @@ interface Progress {
  *   renewal:  wait for older replicas ─▶ RenewShard ─▶ discard displaced shards ─▶ end
  *
  * A restart discards first, so that no key is served twice. A renewal discards last, because only its success
- * proves that the shard was not merely behind. A step also ends if it can never succeed, and the next plan
- * then covers its keys. Below cluster version 12, the only step is ForceReplica.
+ * proves that the shard was not merely behind, unless a forked member has proved the fork. Such a member is
+ * deleted after the displaced shards, and before the renewal. A step also ends if it can never succeed, and the
+ * next plan then covers its keys. Below cluster version 12, the only step is ForceReplica.
  */
 export class RecoveryDriver {
   readonly #options: RecoveryDriverOptions;
@@ -154,10 +155,11 @@ export class RecoveryDriver {
     const reported = parts.map((part) => state.shards.at(keyspaceId, toKeySpan(part).startKey));
     if (reported.every((shard) => shard !== undefined && shard.epoch.version >= epoch.version)) return discards;
 
+    // A forked member may be the leader, or all that keeps a displaced shard from its majority.
+    const rivals = discards.filter((_, at) => remaining[at]?.shardId !== shardId);
+    const nextDiscards = rivals.length > 0 ? rivals : discards;
     if (action.kind === 'renew') {
-      // A forked member goes first, because it may be the leader.
-      const forked = discards.filter((_, at) => remaining[at]?.shardId === shardId);
-      if (forked.length > 0) return forked;
+      if (rivals.length < discards.length) return nextDiscards;
       const { startsTimeline } = action;
       const value = { shardId, version: from.epoch.version, newEpoch: epoch, marks: parts[0]?.marks, startsTimeline };
       // Placement may reject the reports of this shard, and then does not know its leader.
@@ -167,7 +169,7 @@ export class RecoveryDriver {
         .map((storeId) => ({ storeId, command: { $case: 'renewShard', value } }));
     }
     if (state.wasRemoved(record.storeId)) return [];
-    if (discards.length > 0) return discards;
+    if (discards.length > 0) return nextDiscards;
     const value = {
       ...from,
       parts: listParts(record, range, keyspace.partitioning),

@@ -13,6 +13,7 @@ import { clusterIdFor, isUnflaggedSessionRequest } from '../../src/compat/connec
 import { firstVersionWaitMs, idsPerCallMax } from '../limits.js';
 import { makeDefaultKeyspace } from '../leader/keyspace_creation.js';
 import type { PlacementMember } from '../group/placement_member.js';
+import { discardsIn } from '../recovery/range_records.js';
 import { defaultKeyspaceName, type KeyspaceRecord } from '../state/state_records.js';
 import type { WatchSink } from '../leader/route_feed.js';
 import { rejectArgument, TypedFailure } from '../typed_failure.js';
@@ -110,6 +111,9 @@ export function placementService(member: PlacementMember): PlacementServer {
       // The shard may have been merged into another one. If the caller passed its start key, return the shard
       // that now holds that key.
       const { state } = member;
+      // The record could start a new half that a recovery is about to discard (store/replicas/new_halves.ts).
+      if (isBefore && acceptsUnconfirmed && [...state.recoveries.all()].some((step) => discardsIn(step, keyspaceId)))
+        throw new TypedFailure(shardNotFound(shardId));
       const byKey = isBefore ? state.shards.before(keyspaceId, startKey) : state.shards.at(keyspaceId, startKey);
       // A store would destroy a replica that looks merged away, although a recovery still needs its rows.
       const isNeeded = (): boolean => [...state.recoveries.all()].some(({ range }) => range?.from.shardId === shardId);

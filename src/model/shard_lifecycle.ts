@@ -1,3 +1,4 @@
+import { recoveryTermIncrement } from '../base/limits.js';
 import type { BoundMarks, Epoch, MergingInto, Shard } from '../gen/skerry/v1/meta.js';
 import { inRange } from './encoded_key.js';
 import { isLeftNeighbour } from './shard_rules.js';
@@ -112,10 +113,13 @@ export function displacedAdmits(displaced: Shard, snapshot: Shard, hasCommitted:
 /**
  * Rule 6: whether a new half that has committed nothing may install a snapshot, given the shard to its left on
  * this store and in placement. This store must be past the split, or the parent must have committed a later change,
- * which has told a majority that the split is committed. A record that has the half's keys is from a recovery that
- * discards the half.
+ * which has told a majority that the split is committed.
+ *
+ * A recovery raises versions too, and may discard the half. After one, only placement decides, which withholds its
+ * record until the discards are done. A record that has the half's keys never admits it.
  */
 export function parentAdmits(half: Shard, local: Shard | undefined, record: Shard | undefined): boolean {
-  if (local !== undefined && versionOf(local) >= versionOf(half)) return true;
+  const ahead = local === undefined ? -1 : versionOf(local) - versionOf(half);
+  if (ahead >= 0 && ahead < recoveryTermIncrement) return true;
   return record !== undefined && isPastEpoch(record, half.epoch) && !supersedes(record, half);
 }

@@ -143,6 +143,20 @@ t.test('tells a follower with a forked history from one that is ahead of its lea
   );
 });
 
+t.test('the step that deletes a forked member also deletes the displaced shards that it blocks', async (t) => {
+  const [left, right] = [createShard(1, '-c', 2, [1, 2, 3]), createShard(2, 'c-', 2, [1, 2, 4])];
+  const obsolete = [held(3, createShard(1, '-', 1, [1, 2, 3])), held(5, createShard(3, 'd-', 3, [3, 4, 5]))];
+  const replicas = [...serving(left).slice(0, 2), ...serving(right), ...obsolete];
+  const { recoveries } = plan([left, right], replicas, { liveStoreIds: new Set(storeIds) });
+  t.strictSame(
+    recoveries.map(({ record }) => record.range?.discards.map(({ replicaId }) => replicaId).sort()),
+    [
+      [13, 35],
+      [13, 35],
+    ],
+  );
+});
+
 t.test('restarts a shard whose majority depends on a forked member', async (t) => {
   const whole = createShard(1, '-', 1, [1, 2, 3]);
   const forked = held(3, createShard(1, '-c', 2, [1, 2, 3]));
