@@ -191,8 +191,8 @@ await world.test(t, 'verify() removes the entries that no registered schema read
   await old.set({ id: 1, name: 'ADA' });
   await users.build();
   await old.set({ id: 1, name: 'bob', role: 'admin' });
-  t.match(await old.verify(), { missing: 0, stale: 0 }, 'the other schema may read them');
-  t.match(await users.verify(), { missing: 0, stale: 2 });
+  t.strictSame(await old.verify(), { missing: 0, stale: 0, violations: [] }, 'the other schema may read them');
+  t.strictSame(await users.verify(), { missing: 0, stale: 2, violations: [] });
   t.equal(await users.index('byName').count(), 1);
 });
 
