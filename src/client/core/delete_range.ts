@@ -150,7 +150,7 @@ class OrderedDeletion {
     this.#applied.add(part);
   }
 
-  /** An earlier store checks the grants only from a part's own start. If that is too little, another part must do it. */
+  /** Earlier stores check the grants only from a part's own start, so another part may have to go first. */
   async #mayBeginWithoutStart(key: Buffer): Promise<boolean> {
     if (!key.equals(this.#checked.startKey) && fitsNarrowerGrant(this.#checked, key)) await this.#firstEnd.opened;
     return !this.#isRejected;
