@@ -11,6 +11,7 @@ import { isLost, type LostRows } from '../../src/storage/rocksdb/rebuild.js';
 import type { TimeSource } from '../clock/leader_clock.js';
 import { queriedReplicasMax } from '../limits.js';
 import { dropRows, encodeSessionRecord } from '../shard/replica_records.js';
+import { listArchiveRanges } from '../shard/session_archive.js';
 import type { ShardStateRow } from '../shard/session_table.js';
 import type { FormerReplica, RemnantHost } from '../snapshots/install_snapshot.js';
 import { rowsIn } from '../snapshots/shard_snapshot.js';
@@ -62,9 +63,8 @@ export class Remnants implements RemnantHost {
     for await (const shard of occupied) this.cede(batch, shard);
     if (batch.count > 0) await this.#engine.write(batch);
     if (lostRows === null) return;
-    await this.#dropWhere(({ keyspaceId, startKey, endKey }) =>
-      keyedRanges(keyspaceId, startKey, endKey).some((range) => isLost(range, lostRows)),
-    );
+    const isDamaged = (remnant: Remnant): boolean => listRowRanges(remnant).some((range) => isLost(range, lostRows));
+    await this.drop([...this.#byId].filter(([, remnant]) => isDamaged(remnant)).map(([id]) => id));
   }
 
   list(): Remnant[] {
@@ -125,10 +125,6 @@ export class Remnants implements RemnantHost {
     await Promise.all([this.#engine.write(batch), this.#engine.sync()]);
   }
 
-  #dropWhere(matches: (range: Shard) => boolean): Promise<void> {
-    return this.drop([...this.#byId].filter(([, { shard }]) => matches(shard)).map(([id]) => id));
-  }
-
   #add(batch: EngineBatch, remnant: Remnant): void {
     this.#index(remnant);
     batch.put(toRowKey(remnant.shard), encodeGenerated(RemnantRecord, remnant));
@@ -158,6 +154,12 @@ export async function* readRemnants(engine: Engine): AsyncGenerator<Omit<Remnant
 /** Returns the rows for the ShardState of a remnant. */
 export function decodeRemnantState({ state }: RemnantRecord): ShardStateRow[] {
   return state.map(({ rowId, record }) => [Number(rowId), decodeUnbounded(SessionRecord, asBuffer(record))]);
+}
+
+/** Returns the engine ranges that a recovery from a remnant needs. */
+function listRowRanges(remnant: Remnant): RowRange[] {
+  const { keyspaceId, startKey, endKey } = remnant.shard;
+  return [...keyedRanges(keyspaceId, startKey, endKey), ...listArchiveRanges(decodeRemnantState(remnant))];
 }
 
 function toRowKey({ keyspaceId, startKey }: Shard): Buffer {

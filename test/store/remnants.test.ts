@@ -2,7 +2,8 @@ import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import { lifecycleVersion } from '../../src/model/cluster_version.js';
 import type { EngineBatch } from '../../src/storage/engine.js';
-import { dataKey } from '../../src/storage/keys.js';
+import { dataKey, originRange } from '../../src/storage/keys.js';
+import { SessionArchive } from '../../store/shard/session_archive.js';
 import { emptyRecord } from '../../store/shard/session_record.js';
 import { historyRowId } from '../../store/shard/shard_state.js';
 import { StoreWorld } from './support/store_world.js';
@@ -77,4 +78,19 @@ t.test('a store starts with a remnant that has a history, whose row id is no saf
     remnant?.state.map(({ rowId }) => Number(rowId)),
     rowIds,
   );
+});
+
+t.test('a remnant that has lost archived sessions is dropped, or its retries would be applied again', async (t) => {
+  const { world, replicas, listIds } = await start();
+  const origin = { replicaId: 11, shardId: 1, index: 7 };
+  const archive = SessionArchive.open(undefined, world.shard(1, [1]), origin);
+  must(replicas().machine(1), 'the replica').state.rows = () => [archive.toRow()].values();
+  await world.clock.resolve(replicas().destroy([{ shardId: 1, replicaId: 11 }], { kind: 'discarded' }));
+  const counts = [];
+  for (const lost of [originRange({ ...origin, index: 8 }), archive.rows]) {
+    await world.stopStore(1);
+    await world.startStore(1, lost);
+    counts.push(listIds().length);
+  }
+  t.strictSame(counts, [1, 0]);
 });
