@@ -101,7 +101,11 @@ export class SessionArchive {
   /** Equal for the archives that a split has given to two shards, wherever their rows are. */
   get contentName(): string {
     const { digest, startKey, endKey } = this.summary;
-    return [digest, startKey, endKey].map((bytes) => Buffer.from(bytes).toString('hex')).join();
+    return [digest, startKey, endKey].map(toHexName).join();
+  }
+
+  get digestName(): string {
+    return toHexName(this.summary.digest);
   }
 
   /** It is false for a new session, whose id is above all earlier ones of its series. */
@@ -162,6 +166,10 @@ export class SessionArchive {
   toRow(): ShardStateRow {
     return [this.rowId, { ...emptyRecord, lastIndex: this.lastIndex, archive: this.summary }];
   }
+}
+
+export function toHexName(bytes: Uint8Array): string {
+  return Buffer.from(bytes).toString('hex');
 }
 
 export function findNextRowId(previous: SessionArchive | undefined): number {

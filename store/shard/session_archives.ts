@@ -89,6 +89,18 @@ export function mergeArchives(
   return all;
 }
 
+/**
+ * Returns the old archives that can be dropped. One that follows the last merge goes only with the earlier ones
+ * since then, or a session would fall back to a copy that was replaced.
+ */
+export function selectDroppable(
+  archives: readonly SessionArchive[],
+  isOld: (archive: SessionArchive) => boolean,
+): SessionArchive[] {
+  const firstKept = archives.findIndex((one) => !one.predatesMerge && !isOld(one));
+  return archives.filter((one, at) => isOld(one) && (firstKept === -1 || at < firstKept));
+}
+
 /** Returns the rows of summaries that turn one list into another. A null record deletes its row. */
 export function listArchiveChanges(
   before: readonly SessionArchive[],

@@ -3,6 +3,8 @@ import type { Group } from '../../src/consensus/host/host.js';
 import { sessionExpiriesPerSweepMax, sessionIdleMs } from '../limits.js';
 import type { StoreParts } from '../store_parts.js';
 import { proposeAdmin } from './own_proposals.js';
+import type { SessionArchive } from './session_archive.js';
+import { selectDroppable } from './session_archives.js';
 import type { ShardStateMachine } from './shard_state_machine.js';
 
 interface SessionSweeperOptions extends Pick<StoreParts, 'runtime' | 'clusterVersion'> {
@@ -32,11 +34,18 @@ type SweepCommand = Extract<Parameters<typeof proposeAdmin>[1], { $case: 'expire
  * same change, and no wall clock is involved. Followers keep checkpoints too, so that a new leader can
  * continue. A checkpoint stays until its command is applied, so the next sweep repeats a failed proposal. A
  * shard without sessions and evictions costs no entry and keeps hibernating.
+ *
+ * A split or a merge moves archives to another log, in which they are new. A shard that keeps splitting, as the
+ * last one does under appends, would thus collect them forever. The store therefore also notes when it first saw
+ * the digest of each archive, in whichever shard. None of its sessions was used after that.
  */
 export class SessionSweeper {
   readonly #options: SessionSweeperOptions;
   readonly #useCheckpoints = new WeakMap<ShardStateMachine, Checkpoint[]>();
   readonly #evictionCheckpoints = new WeakMap<ShardStateMachine, Checkpoint>();
+
+  /** The monotonic time at which each present digest was first seen. */
+  #digestsSeenAtMs = new Map<string, number>();
 
   constructor(options: SessionSweeperOptions) {
     this.#options = options;
@@ -47,6 +56,7 @@ export class SessionSweeper {
     const { active } = clusterVersion.current;
     if (active < sessionExpiryVersion) return;
     const nowMs = runtime.nowMs();
+    this.#noteDigests(nowMs);
     let proposalsLeft = sessionExpiriesPerSweepMax;
     const propose = (machine: ShardStateMachine, command: SweepCommand | null): void => {
       if (command === null) return;
@@ -60,7 +70,26 @@ export class SessionSweeper {
     }
   }
 
+  #noteDigests(nowMs: number): void {
+    const seen = new Map<string, number>();
+    for (const { state } of this.#options.replicas.machines()) {
+      for (const { digestName } of state.sessions.archives)
+        seen.set(digestName, this.#digestsSeenAtMs.get(digestName) ?? nowMs);
+    }
+    this.#digestsSeenAtMs = seen;
+  }
+
   #planExpiry(machine: ShardStateMachine, nowMs: number): SweepCommand | null {
+    const lastIndex = this.#findIdleIndex(machine, nowMs);
+    const isOld = ({ digestName }: SessionArchive): boolean =>
+      nowMs - (this.#digestsSeenAtMs.get(digestName) ?? nowMs) >= sessionIdleMs;
+    const oldDigests = selectDroppable(machine.state.sessions.archives, isOld).map(({ summary }) => summary.digest);
+    if (lastIndex === null && oldDigests.length === 0) return null;
+    return { $case: 'expireSessions', value: { lastIndex: lastIndex ?? 0, oldDigests } };
+  }
+
+  /** Returns a log index that is old enough, or null if nothing would expire with it. */
+  #findIdleIndex(machine: ShardStateMachine, nowMs: number): number | null {
     const { sessions } = machine.state;
     const checkpoints = this.#useCheckpoints.get(machine) ?? [];
     const latest = checkpoints.at(-1);
@@ -73,7 +102,7 @@ export class SessionSweeper {
     const due = checkpoints[dueAt];
     if (oldestUse !== null && due !== undefined && due.index >= oldestUse) {
       checkpoints.splice(0, dueAt);
-      return { $case: 'expireSessions', value: { lastIndex: due.index } };
+      return due.index;
     }
     checkpoints.splice(0, dueAt + 1);
     if (oldestUse === null) this.#useCheckpoints.delete(machine);

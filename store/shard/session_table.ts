@@ -9,7 +9,13 @@ import { isWithinBound } from './eviction_bounds.js';
 import { type EvictionDates, type ForgottenIds, ForgottenSessions } from './forgotten_sessions.js';
 import { findSequenceEnd, findWatermark, type ShardSpan, type WriteKeys } from './key_watermarks.js';
 import type { ShardStateRow } from './replica_records.js';
-import { type ArchiveReader, type ArchiveWriter, noArchiveReader, SessionArchive } from './session_archive.js';
+import {
+  type ArchiveReader,
+  type ArchiveWriter,
+  noArchiveReader,
+  SessionArchive,
+  toHexName,
+} from './session_archive.js';
 import {
   addCopies,
   closeArchives,
@@ -19,6 +25,7 @@ import {
   listArchiveChanges,
   noArchives,
   noCopies,
+  selectDroppable,
   type SessionCopy,
 } from './session_archives.js';
 import {
@@ -357,10 +364,10 @@ export class SessionTable {
 
   /**
    * Drops the sessions and archives that have not been used after a log index. Every archive is at least as old
-   * as every active session, so no session falls back to an earlier copy.
+   * as every active session, so no session falls back to an earlier copy. `oldDigests` names further archives.
    */
-  expire(lastIndex: number, clusterVersion = 0): void {
-    if (this.#archives.length > 0) this.#expireArchives(lastIndex);
+  expire(lastIndex: number, clusterVersion = 0, oldDigests: readonly Uint8Array[] = []): void {
+    if (this.#archives.length > 0) this.#expireArchives(lastIndex, oldDigests);
     for (const [sessionId, session] of this.#sessions) {
       if (session.lastIndex > lastIndex) return;
       assert(this.#archives.length === 0, 'a session outlives its archived copies');
@@ -370,13 +377,15 @@ export class SessionTable {
     this.#sessions = noSessions;
   }
 
-  #expireArchives(lastIndex: number): void {
-    for (const archive of this.#archives) {
-      if (archive.lastIndex > lastIndex) continue;
+  #expireArchives(lastIndex: number, oldDigests: readonly Uint8Array[]): void {
+    const names = new Set(oldDigests.map(toHexName));
+    const isOld = (one: SessionArchive): boolean => one.lastIndex <= lastIndex || names.has(one.digestName);
+    const dropped = new Set(selectDroppable(this.#archives, isOld));
+    for (const archive of dropped) {
       markReached('session-archive-expired');
       for (const sessionId of archive.summary.highestIds) this.#forgotten.noteExpired(sessionId, sessionArchiveVersion);
     }
-    const kept = this.#archives.filter((one) => one.lastIndex > lastIndex);
+    const kept = this.#archives.filter((one) => !dropped.has(one));
     // An archive that kept growing would never expire.
     this.#archives = (findOpenArchive(kept)?.openedIndex ?? Infinity) <= lastIndex ? closeArchives(kept) : kept;
   }

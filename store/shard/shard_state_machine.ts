@@ -489,7 +489,7 @@ export class ShardStateMachine implements StateMachine<WriteOutcome>, Required<S
         // The sessions of a merging shard must not change, because stores absorb it at different positions.
         if (this.isMerging) return { kind: 'refused', reason: 'merging' };
         if (command.$case === 'expireSessions')
-          this.#state.sessions.expire(command.value.lastIndex, ctx.stamp.clusterVersion);
+          this.#state.sessions.expire(command.value.lastIndex, ctx.stamp.clusterVersion, command.value.oldDigests);
         else this.#state.ageEvictions(command.value.lastIndex, this.#appliedIndex);
         return { kind: 'changed', shard: this.#current };
       case 'archiveSessions':

@@ -6,7 +6,7 @@ export const ageingMutants: readonly SimMutant[] = [
     name: 'archives-never-expire',
     area: 'sessions',
     file: 'store/shard/session_table.js',
-    find: 'one.lastIndex > lastIndex',
+    find: '!dropped.has(one)',
     replace: 'true',
     about: 'the archived sessions of short-lived clients stay forever',
     foundBy: { focus: 'age', steps: 150, attempts: 100 },

@@ -133,6 +133,7 @@ class Model {
   readonly writes: Write[] = [];
   readonly shards = [new Shard(0, keyCount, new SessionTable(limits))];
   readonly copies = new Copies();
+  readonly digestsSeenAt = new Map<string, number>();
   index = 10;
   expiredUpTo = 0;
   clusterVersion: number = version;
@@ -166,6 +167,19 @@ class Model {
   expire(lastIndex: number): void {
     this.expiredUpTo = Math.max(this.expiredUpTo, lastIndex);
     for (const shard of this.shards) shard.apply(this.copies, (table) => table.expire(lastIndex, this.clusterVersion));
+  }
+
+  /** Expires the archives that have existed in any shard since an index, as far as `isNamed` picks them. */
+  expireDigests(lastIndex: number, isNamed: () => boolean): void {
+    this.expiredUpTo = Math.max(this.expiredUpTo, lastIndex);
+    const old = [...this.digestsSeenAt].filter(([, index]) => index <= lastIndex && isNamed());
+    const digests = old.map(([hex]) => Buffer.from(hex, 'hex'));
+    for (const shard of this.shards) shard.apply(this.copies, (table) => table.expire(0, version, digests));
+  }
+
+  noteDigests(): void {
+    for (const { digestName } of this.shards.flatMap(({ table }) => table.archives))
+      if (!this.digestsSeenAt.has(digestName)) this.digestsSeenAt.set(digestName, this.index);
   }
 
   /** Splits at a key, or merges if the key is a boundary. */
@@ -223,6 +237,7 @@ function playSeed(seed: number): void {
     const choice = draw(20);
     if (choice < 4) model.toggleBoundary(1 + draw(keysUsed - 1), draw(2) === 0);
     else if (choice === 4) model.expire(model.index - 30 - draw(60));
+    else if (choice === 5 && seed > 12) model.expireDigests(model.index - 5 - draw(30), () => draw(2) === 0);
     else {
       const client = 1 + (draw(2) === 0 ? draw(6) : Math.floor(step / 2) + draw(4));
       const sessionId = toSessionId(client);
@@ -241,6 +256,7 @@ function playSeed(seed: number): void {
       if (delivered !== undefined) model.deliver(delivered, draw(4) > 0);
       for (const one of model.writes) one.isAnswered ||= one.outcome !== 'none' && draw(8) === 0;
     }
+    model.noteDigests();
     // An eviction puts the lower ids of its tag in doubt.
     const lastEvictable = Math.max(0, ...evictable);
     const exactIds = new Set(Array.from({ length: 100 }, (_, at) => toSessionId(lastEvictable + 1 + at)));
@@ -251,7 +267,7 @@ function playSeed(seed: number): void {
 t.test(
   'no crowd, split, merge, restart or upgrade repeats a write, or loses the outcome of a recent one',
   async (t) => {
-    for (let seed = 1; seed <= 12; seed++) t.doesNotThrow(() => playSeed(seed), `seed ${seed}`);
+    for (let seed = 1; seed <= 16; seed++) t.doesNotThrow(() => playSeed(seed), `seed ${seed}`);
   },
 );
 

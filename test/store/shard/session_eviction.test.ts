@@ -1,7 +1,9 @@
 import t from 'tap';
+import { must } from '../../../src/base/assert.js';
 import { SessionRecord } from '../../../src/gen/skerry/v1/kv.js';
 import { OpKind } from '../../../src/net/wire/kv_codec.js';
 import { sessionIdleMs, sessionSweepMs, shardSessionsMax } from '../../../store/limits.js';
+import { proposeAdmin } from '../../../store/shard/own_proposals.js';
 import { encodeSessionRecord } from '../../../store/shard/replica_records.js';
 import { mergeSessions } from '../../../store/shard/session_merge.js';
 import { ShardState } from '../../../store/shard/shard_state.js';
@@ -141,5 +143,31 @@ t.test('the state that a restart loads and a split copies does not grow with the
   t.ok(bytes > 0 && bytes < 256, `${bytes} bytes`);
   t.ok(rows.length < shardSessionsMax + 512, `${rows.length} rows`);
   t.strictSame(await world.write(leader, [set('a', '1')], retry(id(1), 1)), applied);
+  await world.close();
+});
+
+t.test('archives expire in a shard that keeps splitting, as the last one does under appends', async (t) => {
+  const world = await StoreWorld.withShard(3, 1, { clusterVersion: 13 });
+  const append = async (session: object, shardId: number) =>
+    world.write(await world.leaderOf(shardId), [set('z', '1')], session, { shardId });
+  const applied = await append(first(id(1), 1), 1);
+  const bodies = Array.from({ length: shardSessionsMax }, (_, at) =>
+    encodeWrite([set('z', '1')], first(id(2 + at), 1)),
+  );
+  await world.clock.resolve(Promise.all(bodies.map(({ bytes }) => world.submit(1, OpKind.write, bytes))));
+  await append(first(id(2), 2), 1);
+  const retries = [];
+  for (let shardId = 2; shardId <= 4; shardId++) {
+    const { replicas } = world.store(await world.leaderOf(shardId - 1)).store;
+    const { epoch } = must(replicas.machine(shardId - 1), 'the last shard').shard;
+    const value = { epoch, splitKey: Buffer.of(shardId), newShard: world.shard(shardId, [1, 2, 3]) };
+    proposeAdmin(must(replicas.group(shardId - 1), 'its group'), { $case: 'split', value }, () => undefined);
+    await world.leaderOf(shardId);
+    await world.clock.advance(sessionSweepMs);
+    await idle(world, 0.35 * sessionIdleMs);
+    retries.push(await append(retry(id(1), 1), shardId));
+  }
+  t.strictSame(retries, [applied, applied, { error: 'sessionExpired' }]);
+  for (const { store } of world.stores.values()) t.equal(store.replicas.machine(4)?.state.sessions.archives.length, 0);
   await world.close();
 });

@@ -222,7 +222,9 @@ class Model {
 
 async function expireAll(store: Store): Promise<void> {
   for (const { shardId, applied } of store.machines())
-    await store.apply(shardId, [[admin({ $case: 'expireSessions', value: { lastIndex: applied.index } })]]);
+    await store.apply(shardId, [
+      [admin({ $case: 'expireSessions', value: { lastIndex: applied.index, oldDigests: [] } })],
+    ]);
   await collectArchives(store);
 }
 

@@ -708,6 +708,8 @@ export interface SessionStride {
 export interface ExpireSessionsCommand {
   /** The sessions that have not been used after this log index are dropped. */
   lastIndex: number;
+  /** The digests of archives that are as old, although a split or a merge has given them a later index. */
+  oldDigests: Uint8Array[];
 }
 
 /**
@@ -6148,13 +6150,16 @@ export const SessionStride: MessageFns<SessionStride> = {
 };
 
 function createBaseExpireSessionsCommand(): ExpireSessionsCommand {
-  return { lastIndex: 0 };
+  return { lastIndex: 0, oldDigests: [] };
 }
 
 export const ExpireSessionsCommand: MessageFns<ExpireSessionsCommand> = {
   encode(message: ExpireSessionsCommand, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.lastIndex !== 0) {
       writer.uint32(8).uint64(message.lastIndex);
+    }
+    for (const v of message.oldDigests) {
+      writer.uint32(18).bytes(v!);
     }
     return writer;
   },
@@ -6180,6 +6185,14 @@ export const ExpireSessionsCommand: MessageFns<ExpireSessionsCommand> = {
             message.lastIndex = longToNumber(reader.uint64());
             continue;
           }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.oldDigests.push(reader.bytes());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -6198,6 +6211,7 @@ export const ExpireSessionsCommand: MessageFns<ExpireSessionsCommand> = {
   fromPartial(object: DeepPartial<ExpireSessionsCommand>): ExpireSessionsCommand {
     const message = createBaseExpireSessionsCommand();
     message.lastIndex = object.lastIndex ?? 0;
+    message.oldDigests = object.oldDigests?.map((e) => e) || [];
     return message;
   },
 };
