@@ -3,6 +3,7 @@ import { Prng } from '../../../src/base/prng.js';
 import { toError } from '../../../src/base/thrown.js';
 import type { Kv } from '../../../src/client/index.js';
 import { VerifyOutcome } from '../../../src/gen/skerry/v1/admin.js';
+import type { Shard } from '../../../src/gen/skerry/v1/meta.js';
 import { inRange } from '../../../src/model/encoded_key.js';
 import { replicaOn } from '../../../src/model/shard_rules.js';
 import { dataKey } from '../../../src/storage/keys.js';
@@ -247,7 +248,12 @@ class DisasterRun {
       const isPostponed = plan.unrecoverable.some(({ reason }) => reason.includes('plan again'));
       if (plan.shards.length === 0 && !isPostponed && this.#plans.length > 0 && this.#areRemoved(deadStoreIds)) return;
       assert(this.#plans.push(plan) <= plansMax, 'the plans come to an end');
-      const serving = overlaps.length > 0 ? [] : cluster.listServing().map(({ shardId }) => shardId);
+      // A leader steps down only some time after the corrupted replica has cost it its majority.
+      const hasLostMajority = ({ replicas }: Shard): boolean =>
+        replicas.some(({ replicaId }) => replicaId === this.#corrupted?.replicaId) &&
+        2 * (replicas.filter(({ storeId }) => !deadStoreIds.includes(storeId)).length - 1) <= replicas.length;
+      const intact = cluster.listServing().filter((shard) => !hasLostMajority(shard));
+      const serving = overlaps.length > 0 ? [] : intact.map(({ shardId }) => shardId);
       const deletesForkedMember = (detail: string): boolean =>
         deadStoreIds.length === 0 && detail.includes('deletes the replica on store');
       assert(

@@ -22,3 +22,7 @@ t.test('restores that once lost keys or stalled are recovered', async (t) => {
   for (const seed of [3064, 3151, 400_100, 500_012])
     t.equal((await simulateDisaster('restore', seed)).failure, null, `seed ${seed}`);
 });
+
+t.test('a plan restarts a shard whose leader has just lost its majority to corruption', async (t) => {
+  t.equal((await simulateDisaster('loss', 720_013)).failure, null);
+});
