@@ -1,5 +1,6 @@
 import t, { type Test } from 'tap';
 import { must } from '../../../src/base/assert.js';
+import { listWriterWarnings } from '../../../src/tools/cli/commands/recover_command.js';
 import { tombstoneRetentionMs } from '../../../store/limits.js';
 import { ReplicaRecovery } from '../../../store/replicas/replica_recovery.js';
 import { RecoveryCluster, toCode } from './recovery_cluster.js';
@@ -53,7 +54,7 @@ async function checkSlowRenewal(t: Test, cluster: RecoveryCluster, slowId: numbe
   t.strictSame([...cluster.listOverlaps(), ...cluster.failures], []);
 }
 
-t.test('a half that a recovery discards never serves, even if its left neighbour is renewed first', async (t) => {
+async function restoreBlockedHalf(t: Test): Promise<{ cluster: RecoveryCluster; right: number }> {
   const { cluster, replicasOn, move, splitAlone, shardIds } = await start(['m']);
   const { clock } = cluster;
   const [left = 0, right = 0] = shardIds;
@@ -69,7 +70,88 @@ t.test('a half that a recovery discards never serves, even if its left neighbour
   await cluster.run(replicasOn(1).engine.sync());
   await cluster.restore(images.set(cluster.machine(1), cluster.machine(1).copyStorage()), 3_000);
   await clock.advance(settleMs);
+  return { cluster, right };
+}
+
+/** Follows docs/recovery.md: no client writes until a plan is empty. */
+async function checkWithoutWriters(t: Test, cluster: RecoveryCluster): Promise<void> {
+  const { shards } = await cluster.recover([]);
+  const keyspaces = await cluster.run(cluster.operator.listKeyspaces());
+  t.match(listWriterWarnings(shards, keyspaces).join(), /stop the writers of keyspace default until/);
+  const keeping = shards.map((step) => ({
+    ...step,
+    deletes: step.deletes.map((one) => ({ ...one, isRemnant: true })),
+  }));
+  t.strictSame(listWriterWarnings(keeping, keyspaces), [], 'a remnant cannot serve');
+  await cluster.clock.advance(settleMs);
+  // An unblocked shard can have gained a replica that the first plan did not name.
+  await cluster.recover([]);
+  await cluster.clock.advance(settleMs);
+  t.strictSame((await cluster.plan([])).shards, []);
+  t.strictSame(await cluster.read('a', 'z'), ['a', 'z']);
+  t.strictSame([...cluster.listOverlaps(), ...cluster.failures], []);
+}
+
+t.test('a half that a recovery discards never serves, even if its left neighbour is renewed first', async (t) => {
+  const { cluster, right } = await restoreBlockedHalf(t);
   await checkSlowRenewal(t, cluster, right);
+});
+
+t.test('the next plan leaves one shard for each key if only the first steps of a plan were recorded', async (t) => {
+  const { cluster, right } = await restoreBlockedHalf(t);
+  const { proposer } = must(cluster.placement.member, 'a member');
+  const propose = proposer.propose.bind(proposer);
+  proposer.propose = (command) =>
+    propose(
+      command.kind === 'recoverShards'
+        ? { ...command, shards: command.shards.filter(({ shardId }) => shardId !== right) }
+        : command,
+    );
+  await cluster.recover([]);
+  proposer.propose = propose;
+  await cluster.clock.advance(settleMs);
+  await checkWithoutWriters(t, cluster);
+});
+
+t.test('a plan deletes a displaced shard and the one that it blocks, and tells writers to stop', async (t) => {
+  const { cluster, replicasOn, move, shardIds } = await start(['m']);
+  const { clock, operator } = cluster;
+  const [left = 0, right = 0] = shardIds;
+  for (const shardId of shardIds) {
+    await move(shardId, 1, 4);
+    await move(shardId, 2, 5);
+  }
+  await clock.advance(settleMs);
+  const images = new Map([...cluster.stores.slice(2), cluster.placement].map((one) => [one, one.copyStorage()]));
+  const split = async (shardId: number, splitKey: string): Promise<number> => {
+    await cluster.run(operator.splitShard({ shardId, splitKey, wait: true }));
+    await clock.advance(5_000);
+    const ids = cluster.listShards().map((shard) => shard.shardId);
+    return must(ids[ids.indexOf(shardId) + 1], 'the new half');
+  };
+  const takeImage = async (storeId: number): Promise<void> => {
+    await clock.advance(settleMs);
+    await cluster.run(replicasOn(storeId).engine.sync());
+    images.set(cluster.machine(storeId), cluster.machine(storeId).copyStorage());
+  };
+  // Only store 2 keeps the blocker, which has keys of both shards. The blocked shard has only keys of the right one.
+  const blocker = await split(left, 'f');
+  await cluster.run(operator.mergeShards({ shardId: right, targetShardId: blocker, wait: true }));
+  await move(blocker, 4, 2);
+  await takeImage(2);
+  await move(blocker, 2, 4);
+  const blocked = await split(blocker, 's');
+  await split(blocked, 'zz');
+  await move(blocked, 4, 1);
+  await move(blocked, 5, 2);
+  await takeImage(1);
+  await cluster.restore(images, 3_000);
+  await clock.advance(settleMs);
+  t.strictSame(
+    (await cluster.plan([])).shards.map(({ deletes }) => deletes.map(({ shardId }) => shardId)),
+    [[blocker], [blocked, blocker]],
+  );
+  await checkWithoutWriters(t, cluster);
 });
 
 t.test('nor does it serve in the place of a forked member, which the recovery deletes before it renews', async (t) => {

@@ -76,6 +76,21 @@ const statusColumns: readonly Column<ShardRecoveryStatus>[] = [
   { title: 'WAITS FOR', value: (s) => (s.detail === '' ? '-' : s.detail) },
 ];
 
+/**
+ * A replica is not fenced before its deletion, so its shard may serve, or begin to when another step unblocks it.
+ * It can have keys outside its row of the plan, so the warning names whole keyspaces.
+ */
+export function listWriterWarnings(shards: readonly ShardRecovery[], keyspaces: readonly Keyspace[]): string[] {
+  const deleting = shards.filter(({ deletes }) => deletes.some(({ isRemnant }) => !isRemnant));
+  return [...new Set(deleting.map(({ keyspaceId }) => keyspaceId))].map((keyspaceId) => {
+    const name = keyspaces.find((keyspace) => keyspace.keyspaceId === keyspaceId)?.name ?? keyspaceId;
+    return (
+      `warning: a replica that this plan deletes may still acknowledge writes; stop the writers of keyspace ${name} ` +
+      'until `skerry recover apply --wait` has finished and a new plan is empty'
+    );
+  });
+}
+
 function deadStoresOption<C extends Command>(command: C): C {
   const help = `the permanently lost stores, if any, such as 3,4; each by its ${storeNameHelp}`;
   return command.option('--dead-stores <ids>', help, (text) =>
@@ -118,6 +133,7 @@ export function recoverCommand(): Command {
         message('there is nothing to apply');
         return;
       }
+      for (const line of listWriterWarnings(found.shards, keyspaces)) message(line);
       const warning = hasDeadStores
         ? 'writes that only the dead stores have will be lost, and these stores can never rejoin'
         : 'writes that the kept replicas lack will be lost';
