@@ -382,6 +382,12 @@ export const scrubBytesPerSecondDefault = 32 * 1024 * 1024;
 
 /** Maximum concurrent queries for the surviving replicas during unsafe recovery. */
 export const surveysMax = 4;
+
+/** How long a survey that no request has asked for waits for the stores. */
+export const surveyTimeoutMs = 30_000;
+
+/** The pause between two attempts to lift the fences of a recovery. Each surveys all stores. */
+export const fenceReviewMs = 10_000;
 /** Maximum recovery commands that one tick sends. */
 export const recoveriesPerTickMax = 64;
 

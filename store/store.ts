@@ -106,6 +106,7 @@ export class Store {
     await store.addresses.load();
     await store.catalog.load();
     await store.replicas.leaderRanks.load();
+    await store.replicas.fences.load();
     await store.replicas.quarantines.load();
     for (const quarantineId of parts.endQuarantine ?? []) {
       const isEnded = await store.replicas.quarantines.end(quarantineId);
@@ -419,6 +420,7 @@ export class Store {
       contradicted: this.#reports.contradicted(),
       quarantinedCount: this.replicas.quarantinedCount,
       displacedCount: this.replicas.displacements.count,
+      fenceCount: this.replicas.fences.count || undefined,
       diskStalled,
       splitsByLoad: true,
       reportsSnapshots: true,

@@ -21,6 +21,7 @@ import { describeContradiction, type MemberDirectories } from './member_director
 import { LeaderSubscription } from '../view/leader_subscription.js';
 import { DroppedShards } from '../view/dropped_shards.js';
 import { LeaderTable } from '../view/leader_table.js';
+import { FenceReview } from '../leader/fence_review.js';
 import { removeKeyspace } from '../leader/keyspace_drops.js';
 import { LeaderWork, type LeaderWorkSettings } from '../leader/leader_work.js';
 import { OldMerges } from '../leader/old_merges.js';
@@ -121,6 +122,7 @@ export class PlacementMember {
   #membership: Membership | null = null;
   #upgrade: VersionUpgrade | null = null;
   #oldMerges: OldMerges | null = null;
+  #fenceReview: FenceReview | null = null;
   #requestExpiry: RequestExpiry | null = null;
   /** Runs even before start(), because members can be removed while this one still waits to participate. */
   readonly #removalWatch: RemovalWatch;
@@ -539,6 +541,7 @@ export class PlacementMember {
       notifyWaiters: () => this.waiters.notify(),
     });
     this.#requestExpiry = new RequestExpiry({ ...this.options, state: () => this.state, proposer: this.proposer });
+    this.#fenceReview = new FenceReview(this, this.#work);
     const oldMerges = (this.#oldMerges = new OldMerges(this, this.#work));
     this.#upgrade = new VersionUpgrade({
       ...this.options,
@@ -594,9 +597,10 @@ export class PlacementMember {
     this.#work = null;
     this.#membership?.close();
     this.#membership = null;
-    for (const task of [this.#upgrade, this.#oldMerges, this.#requestExpiry]) task?.close();
+    for (const task of [this.#upgrade, this.#oldMerges, this.#fenceReview, this.#requestExpiry]) task?.close();
     this.#upgrade = null;
     this.#oldMerges = null;
+    this.#fenceReview = null;
     this.#requestExpiry = null;
     this.options.logger.info({ term: this.#group.term() }, 'no longer leading the placement group');
     work.close(this.leaderAddress());

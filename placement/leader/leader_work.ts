@@ -322,6 +322,11 @@ export class LeaderWork {
     this.#directCommands.send(storeId, { $case: 'discardReplica', value: { shardId, replicaId } });
   }
 
+  /** Lifts a store's fences of all other shards (fence_review.ts). */
+  keepFences(storeId: number, shardIds: number[]): void {
+    this.#directCommands.send(storeId, { $case: 'keepFences', value: { shardIds } });
+  }
+
   #heartbeat(storeId: number, report: StoreReport): void {
     for (const shardId of this.view.storeHeartbeat(storeId, report)) this.planner.shardChanged(shardId);
     // A quarantined replica receives no Raft messages, so it cannot learn of its removal from its group.

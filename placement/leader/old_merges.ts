@@ -3,7 +3,7 @@ import type { Runtime, TimerHandle } from '../../src/base/runtime.js';
 import { lifecycleVersion } from '../../src/model/cluster_version.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { Waiters } from '../group/waiters.js';
-import { listedIssuesMax, shardsPerCommandMax } from '../limits.js';
+import { listedIssuesMax, shardsPerCommandMax, surveyTimeoutMs } from '../limits.js';
 import type { ShardRecovery } from '../recovery/recovery_plan.js';
 import { makePlan } from '../services/recovery_steps.js';
 import { TypedFailure } from '../typed_failure.js';
@@ -12,7 +12,6 @@ import type { LeaderWork } from './leader_work.js';
 
 /** The pause before each attempt. It is longer than the stores need to commit or roll back a merge themselves. */
 const attemptIntervalMs = 60_000;
-const surveyTimeoutMs = 30_000;
 
 interface MergingMember extends LeadingMember {
   readonly waiters: Waiters;

@@ -92,6 +92,14 @@ export class KeyOwners {
     return group.status !== 'lost' && !this.isOwner(group);
   }
 
+  /** Whether a group is displaced, or will be if an older rival elects its leader first. */
+  isContested(group: SurveyedGroup): boolean {
+    if (this.isDisplaced(group)) return true;
+    const isRival = (other: SurveyedGroup): boolean =>
+      other.status === 'electing' && other.shard.epoch.version < group.shard.epoch.version;
+    return group.status === 'electing' && this.listGroups(toHexSpan(group.shard)).some(isRival);
+  }
+
   /** Returns the parts of a span that were still free. */
   take(span: HexSpan = wholeKeyspace): HexSpan[] {
     const free = this.#segments.within(span).filter(({ isTaken }) => !isTaken);

@@ -58,6 +58,10 @@ export interface RangePlan extends RecoveryPlan {
    * of each list that has not tried yet must apply its log. The plan is final when all have tried.
    */
   readonly unappliedLogs: readonly (readonly number[])[];
+  /** The displaced shards, which the stores must fence before the first step. */
+  readonly displacedIds: readonly number[];
+  /** The shards whose fences must stay. */
+  readonly contestedIds: readonly number[];
 }
 
 interface Step {
@@ -86,6 +90,8 @@ export function* planRanges(facts: RangeFacts): Steps<RangePlan> {
     recoveries: plans.flatMap((plan) => plan.recoveries),
     unrecoverable: plans.flatMap((plan) => plan.unrecoverable),
     unappliedLogs: plans.flatMap((plan) => plan.unappliedLogs),
+    displacedIds: plans.flatMap((plan) => plan.displacedIds),
+    contestedIds: plans.flatMap((plan) => plan.contestedIds),
   };
 }
 
@@ -146,7 +152,13 @@ class KeyspacePlanner {
       recoveries: yield* mapInSteps(steps.entries(), ([at, step]) => this.#toRecovery(step, version + at)),
       unrecoverable: this.#unrecoverable,
       unappliedLogs: restarts.map((step) => this.#listUnapplied(step).map(({ replica }) => replica.replicaId)),
+      displacedIds: yield* this.#listShardIds((group) => this.#owners.isDisplaced(group)),
+      contestedIds: yield* this.#listShardIds((group) => this.#owners.isContested(group)),
     };
+  }
+
+  #listShardIds(isListed: (group: SurveyedGroup) => boolean): Steps<number[]> {
+    return mapInSteps(this.#groups, (group) => (isListed(group) ? group.shard.shardId : undefined));
   }
 
   /** Returns the copies that may have keys which no shard with a majority has, best first. */

@@ -44,6 +44,8 @@ interface Progress {
  * proves that the shard was not merely behind, unless a forked member has proved the fork. Such a member is
  * deleted after the displaced shards, and before the renewal. A step also ends if it can never succeed, and the
  * next plan then covers its keys. Below cluster version 12, the only step is ForceReplica.
+ *
+ * From version 13, the displaced shards are fenced before any step is recorded (store/replicas/recovery_fences.ts).
  */
 export class RecoveryDriver {
   readonly #options: RecoveryDriverOptions;
@@ -51,6 +53,7 @@ export class RecoveryDriver {
   /** Where the last tick stopped, so that rejected recoveries do not starve the others. */
   #cursor: IterableIterator<RecoveryRecord> | null = null;
   #isApplying = false;
+  #applyCount = 0;
 
   constructor(options: RecoveryDriverOptions) {
     this.#options = options;
@@ -60,11 +63,18 @@ export class RecoveryDriver {
   async runExclusively<T>(apply: () => Promise<T>): Promise<T> {
     if (this.#isApplying) throw new TypedFailure(serverIsBusy('placement.surveys', commandResendMs));
     this.#isApplying = true;
+    this.#applyCount++;
     try {
       return await apply();
     } finally {
       this.#isApplying = false;
     }
+  }
+
+  /** Returns a function that tells whether no plan was being applied at any time since this call. */
+  watchForPlans(): () => boolean {
+    const [wasApplying, count] = [this.#isApplying, this.#applyCount];
+    return () => !wasApplying && this.#applyCount === count;
   }
 
   tick(): void {

@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto';
 import type { FullSurvey } from '../../src/gen/skerry/v1/placement.js';
 import type { DeletedCopy, ShardRecovery as WireRecovery } from '../../src/gen/skerry/v1/recover.js';
-import { lifecycleVersion, recoveredRetentionVersion } from '../../src/model/cluster_version.js';
+import { lifecycleVersion, recoveredRetentionVersion, recoveryFenceVersion } from '../../src/model/cluster_version.js';
 import { serverIsBusy } from '../../src/model/wire_errors.js';
 import { type LeaderCall, timeoutError } from '../leader/leader_call.js';
 import { shardsPerCommandMax } from '../limits.js';
@@ -20,23 +20,22 @@ import { rejectArgument, rejectPrecondition, TypedFailure } from '../typed_failu
 const surveyRoundsMax = 16;
 const planIdDigits = 16;
 
-interface SurveyedPlan extends RecoveryPlan {
+/** The fields of RangePlan are absent below lifecycleVersion. */
+interface SurveyedPlan extends RecoveryPlan, Partial<Omit<RangePlan, keyof RecoveryPlan>> {
   readonly planId: string;
   readonly deadStoreIds: readonly number[];
   readonly shards: WireRecovery[];
-  /** See RangePlan. Absent below lifecycleVersion. */
-  readonly unappliedLogs?: RangePlan['unappliedLogs'];
 }
 
-/** Surveys the stores, and plans a recovery. Without `commitReplicaIds`, it changes nothing. */
+/** Surveys the stores, and plans a recovery. Without `full`, it changes nothing. */
 export async function makePlan(
   ctx: LeaderCall,
   requestedIds: readonly number[],
-  commitReplicaIds: number[] = [],
+  full: FullSurvey = { commitReplicaIds: [], fenceShardIds: [] },
 ): Promise<SurveyedPlan> {
   const deadStoreIds = [...new Set(requestedIds)].sort((a, b) => a - b);
   const isByRange = ctx.member.state.clusterVersion.active >= lifecycleVersion;
-  const plan = await (isByRange ? planByRange(ctx, deadStoreIds, commitReplicaIds) : planByShard(ctx, deadStoreIds));
+  const plan = await (isByRange ? planByRange(ctx, deadStoreIds, full) : planByShard(ctx, deadStoreIds));
   return { ...plan, deadStoreIds, planId: computePlanId(deadStoreIds, plan), shards: plan.recoveries.map(toWire) };
 }
 
@@ -58,23 +57,30 @@ export async function applyPlan(ctx: LeaderCall, confirmed: SurveyedPlan): Promi
 }
 
 /**
- * Lets the chosen replicas apply the tails of their logs, which can split and merge them, and plans again.
+ * Fences the displaced shards, lets the chosen replicas apply the tails of their logs, which can split and merge
+ * them, and plans again.
  * The stores respond at different times, so a plan counts only if two successive surveys agree on it.
  * Nothing is done for such a plan unless it stays within the confirmed one.
  */
 async function planUntilStable(ctx: LeaderCall, confirmed: SurveyedPlan): Promise<SurveyedPlan> {
   const committed = new Set<number>();
+  const fenced = new Set<number>();
   const listPending = (plan: SurveyedPlan): number[] =>
     plan.unappliedLogs?.flatMap((ids) => ids.find((id) => !committed.has(id)) ?? []) ?? [];
   let previous = confirmed;
   for (let round = 0; round < surveyRoundsMax; round++) {
     const plan = await makePlan(ctx, confirmed.deadStoreIds);
     const isAgreed = plan.planId === previous.planId;
-    if (isAgreed) await checkConfirmed(ctx, confirmed, plan);
-    const pending = listPending(plan);
-    if (isAgreed && pending.length === 0) return plan;
-    if (isAgreed) for (const replicaId of pending) committed.add(replicaId);
-    previous = isAgreed ? await makePlan(ctx, confirmed.deadStoreIds, pending) : plan;
+    previous = plan;
+    if (!isAgreed) continue;
+    await checkConfirmed(ctx, confirmed, plan);
+    const commitReplicaIds = listPending(plan);
+    const canFence = ctx.member.state.clusterVersion.active >= recoveryFenceVersion;
+    const fenceShardIds = plan.displacedIds?.filter((shardId) => canFence && !fenced.has(shardId)) ?? [];
+    if (commitReplicaIds.length + fenceShardIds.length === 0) return plan;
+    for (const replicaId of commitReplicaIds) committed.add(replicaId);
+    for (const shardId of fenceShardIds) fenced.add(shardId);
+    previous = await makePlan(ctx, confirmed.deadStoreIds, { commitReplicaIds, fenceShardIds });
   }
   return rejectChangedPlan(confirmed, 'the shards keep changing');
 }
@@ -91,11 +97,7 @@ function rejectChangedPlan({ deadStoreIds }: SurveyedPlan, cause: string): never
   return rejectPrecondition('PLAN_CHANGED', `${cause}; ${removal}no replica was restarted or deleted: ${remedy}`);
 }
 
-async function planByRange(
-  ctx: LeaderCall,
-  deadStoreIds: readonly number[],
-  commitReplicaIds: number[],
-): Promise<RecoveryPlan> {
+async function planByRange(ctx: LeaderCall, deadStoreIds: readonly number[], full: FullSurvey): Promise<RecoveryPlan> {
   const { state } = ctx.member;
   const liveStoreIds = liveStores(ctx, deadStoreIds);
   const records = [...state.shards.all()];
@@ -104,7 +106,7 @@ async function planByRange(
   const keyspaces = [...state.keyspaces.all()];
   const gaps = new GapTable();
   for (const row of state.gaps.all()) gaps.put(row);
-  const replicas = await survey(ctx, liveStoreIds, deadStoreIds, { commitReplicaIds });
+  const replicas = await survey(ctx, liveStoreIds, deadStoreIds, full);
   const steps = planRanges({
     gaps,
     keyspaces,

@@ -164,6 +164,9 @@ export const placedAtVersion = 13;
 /** The first version in which a recovery gives a restarted shard the history retention of its keyspace. */
 export const recoveredRetentionVersion = 13;
 
+/** The first version in which the stores fence the shards that a recovery displaces. */
+export const recoveryFenceVersion = 13;
+
 /** The first version in which a remnant says that its position is one in the log of its own shard. */
 export const remnantPositionVersion = 13;
 

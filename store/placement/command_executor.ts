@@ -89,6 +89,9 @@ export class CommandExecutor {
       case 'surveyReplicas':
         this.#helpers.surveyed(await this.#helpers.recovery.survey(command.value));
         return null;
+      case 'keepFences':
+        await this.#replicas.fences.keep(command.value.shardIds);
+        return null;
       case 'repairTime':
         await this.#helpers.timeRepair.run(command.value);
         return null;

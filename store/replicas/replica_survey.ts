@@ -15,6 +15,9 @@ export async function surveyReplicas(
 ): Promise<ReplicaSurvey[]> {
   const { replicas, runtime, logger } = options;
   if (full !== undefined) {
+    const shardIds = full.fenceShardIds;
+    if (shardIds.length > 0) logger.warn({ shardIds }, 'a recovery fences shards: their snapshots will be rejected');
+    await replicas.fences.add(shardIds);
     await commitLogs(options, new Set(full.commitReplicaIds));
     // The keys of a replica that is being started would look lost.
     if (!(await pollUntil(runtime, () => !replicas.hasReserved))) {

@@ -24,6 +24,7 @@ import { NewHalves } from './new_halves.js';
 import { TtlIndex } from '../expiry/ttl_index.js';
 import { LocalRanges, type RangeSide } from './held_ranges.js';
 import { type QuarantineKind, Quarantines } from './quarantines.js';
+import { RecoveryFences } from './recovery_fences.js';
 import { Remnants } from './remnants.js';
 import { isUninitialized, ReplicaEntries, type ReplicaIds } from './replica_entries.js';
 import type { RecordSource } from './shard_records.js';
@@ -92,6 +93,7 @@ export class Replicas implements ShardHost<ShardStateMachine> {
   readonly loading = pLimit(snapshotsLoadingMax);
   readonly leaderRanks: LeaderRanks;
   readonly quarantines: Quarantines;
+  readonly fences: RecoveryFences;
   readonly tombstones: Tombstones;
   readonly remnants: Remnants;
   readonly merges = new Merges(this);
@@ -116,6 +118,7 @@ export class Replicas implements ShardHost<ShardStateMachine> {
     this.engine = options.engine;
     this.leaderRanks = new LeaderRanks(options.engine);
     this.quarantines = new Quarantines(options.engine, options.incarnation);
+    this.fences = new RecoveryFences(options.engine);
     this.remnants = new Remnants(options.engine, options.time);
     this.tombstones = new Tombstones(options.engine, options.runtime, options.time.clusterVersion);
     this.#entries = new ReplicaEntries(this.tombstones);
@@ -485,12 +488,13 @@ export class Replicas implements ShardHost<ShardStateMachine> {
 
   /**
    * Rejects a snapshot that overlaps another local replica, until that catches up, leaves or is displaced. A new
-   * half can also have to wait for its parent (new_halves.ts).
+   * half can also have to wait for its parent (new_halves.ts), and a recovery can fence a shard (recovery_fences.ts).
    */
   acceptSnapshot(groupId: number, head: SnapshotHeadInfo): boolean {
     const machine = this.machine(groupId);
     // A removed replica still receives messages until its tombstone is durable.
     if (machine === undefined || machine.phase === 'removed') return false;
+    if (this.fences.has(groupId)) return false;
     const shard = Shard.decode(head.descriptor);
     const others = this.merges.findSnapshotBlockers(shard, machine.phase !== 'uninitialized');
     const hasCommitted = (head.message.snapshot?.index ?? 0) > initialPosition.index;

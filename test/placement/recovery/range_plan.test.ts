@@ -122,6 +122,19 @@ t.test('restarts a shard whose majority needs a snapshot that a later shard bloc
   ]);
 });
 
+t.test('a fence stays while its shard is displaced or an older rival elects, but not for a later rival', async (t) => {
+  const [whole, half] = [createShard(1, '-', 1, [1, 2, 3]), createShard(2, 'c-', 2, [4, 5, 6])];
+  const liveStoreIds = new Set([1, 2, 3, 4, 5, 6]);
+  const listIds = (replicas: SurvivingReplica[]): unknown => {
+    const { displacedIds, contestedIds } = plan([whole, half], replicas, { liveStoreIds });
+    return [displacedIds, contestedIds];
+  };
+  t.strictSame(listIds([...serving(whole), held(4, half)]), [[2], [2]]);
+  t.strictSame(listIds([held(1, whole), held(4, half)]), [[], [2]]);
+  t.strictSame(listIds([held(1, whole), ...serving(half)]), [[], []], 'the parent may need a snapshot to catch up');
+  t.strictSame(listIds([held(4, half)]), [[], []]);
+});
+
 t.test('renews a serving shard that only the version of a gap contradicts', async (t) => {
   const gaps = new GapTable();
   gaps.put({ keyspaceId: 1, gaps: [{ start: '63', end: '', version: 2 }] });

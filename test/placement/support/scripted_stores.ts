@@ -174,6 +174,7 @@ export class ScriptedStore {
       case 'dropKeyspace':
       case 'repairTime':
       case 'dropRemnants':
+      case 'keepFences':
       case 'replicaVerdicts':
       case undefined:
         return;

@@ -1,5 +1,6 @@
 import t, { type Test } from 'tap';
 import { must } from '../../../src/base/assert.js';
+import { recoveryFenceVersion, versionHoldKey } from '../../../src/model/cluster_version.js';
 import { listWriterWarnings } from '../../../src/tools/cli/commands/recover_command.js';
 import { tombstoneRetentionMs } from '../../../store/limits.js';
 import { ReplicaRecovery } from '../../../store/replicas/replica_recovery.js';
@@ -26,6 +27,19 @@ async function start(splitKeys: string[]) {
   return { cluster, replicasOn, move, splitAlone, shardIds: cluster.listShards().map(({ shardId }) => shardId) };
 }
 
+function listFenced(cluster: RecoveryCluster): number[] {
+  return cluster.running().flatMap(({ store: { replicas } }) => (replicas.fences.count > 0 ? replicas.storeId : []));
+}
+
+/** Takes placement back to the last cluster version in which only the order of the steps protects the writes. */
+async function disableFences(cluster: RecoveryCluster): Promise<void> {
+  const { state, proposer } = must(cluster.placement.member, 'a member');
+  const hold = { key: versionHoldKey, value: Buffer.alloc(0), ifVersion: undefined };
+  await cluster.run(proposer.propose({ kind: 'setMetadata', ...hold }));
+  const version = recoveryFenceVersion - 1;
+  state.restoreMeta({ ...state.metaRecord, clusterVersion: { active: version, required: version } });
+}
+
 /** Applies a plan, delays the renewal of one shard, and writes to the keys of the half meanwhile. */
 async function checkSlowRenewal(t: Test, cluster: RecoveryCluster, slowId: number): Promise<void> {
   const { clock } = cluster;
@@ -43,13 +57,15 @@ async function checkSlowRenewal(t: Test, cluster: RecoveryCluster, slowId: numbe
     pending().map(({ shardId }) => shardId),
     [slowId],
   );
+  const { active } = must(cluster.placement.member, 'a member').state.clusterVersion;
+  t.equal(listFenced(cluster).length > 0, active >= recoveryFenceVersion);
   t.strictSame(cluster.listOverlaps(), []);
   const kv = await cluster.newClient();
   const outcome = await cluster.run(kv.set('z', 'later').then(() => 'later', toCode));
 
   prototype.renew = renew;
   await clock.advance(settleMs);
-  t.strictSame(pending(), []);
+  t.strictSame([pending(), listFenced(cluster)], [[], []]);
   t.strictSame(await cluster.read('a', 'z'), ['a', outcome === 'later' ? 'later' : 'z']);
   t.strictSame([...cluster.listOverlaps(), ...cluster.failures], []);
 }
@@ -94,26 +110,78 @@ async function checkWithoutWriters(t: Test, cluster: RecoveryCluster): Promise<v
 
 t.test('a half that a recovery discards never serves, even if its left neighbour is renewed first', async (t) => {
   const { cluster, right } = await restoreBlockedHalf(t);
+  await disableFences(cluster);
   await checkSlowRenewal(t, cluster, right);
 });
 
-t.test('the next plan leaves one shard for each key if only the first steps of a plan were recorded', async (t) => {
-  const { cluster, right } = await restoreBlockedHalf(t);
+/** Applies a plan as a leader does that fails before it has recorded the step for one shard. */
+async function recoverWithout(cluster: RecoveryCluster, omittedId: number): Promise<void> {
   const { proposer } = must(cluster.placement.member, 'a member');
   const propose = proposer.propose.bind(proposer);
   proposer.propose = (command) =>
     propose(
       command.kind === 'recoverShards'
-        ? { ...command, shards: command.shards.filter(({ shardId }) => shardId !== right) }
+        ? { ...command, shards: command.shards.filter(({ shardId }) => shardId !== omittedId) }
         : command,
     );
   await cluster.recover([]);
   proposer.propose = propose;
   await cluster.clock.advance(settleMs);
+}
+
+t.test('the next plan leaves one shard for each key if only the first steps of a plan were recorded', async (t) => {
+  const { cluster, right } = await restoreBlockedHalf(t);
+  await recoverWithout(cluster, right);
   await checkWithoutWriters(t, cluster);
 });
 
-t.test('a plan deletes a displaced shard and the one that it blocks, and tells writers to stop', async (t) => {
+t.test('the next plan keeps the same shard as an interrupted one, even after all servers restart', async (t) => {
+  const { cluster, right } = await restoreBlockedHalf(t);
+  await recoverWithout(cluster, right);
+  t.strictSame(cluster.listOverlaps(), []);
+  for (const machine of [...cluster.stores, cluster.placement]) machine.kill();
+  await cluster.boot(cluster.placement, ...cluster.stores);
+  await cluster.clock.advance(settleMs);
+  t.strictSame(cluster.listOverlaps(), []);
+  const { shards } = await cluster.recover([]);
+  t.strictSame(
+    shards.map(({ shardId }) => shardId),
+    [right],
+  );
+  await cluster.clock.advance(settleMs);
+  t.strictSame((await cluster.plan([])).shards, []);
+  t.strictSame(await cluster.read('a', 'z'), ['a', 'z']);
+  t.strictSame([...cluster.listOverlaps(), ...cluster.failures], []);
+});
+
+t.test('the fence of an aborted plan stays only while another shard has a majority for its keys', async (t) => {
+  const { cluster, right } = await restoreBlockedHalf(t);
+  const { proposer } = must(cluster.placement.member, 'a member');
+  const propose = proposer.propose.bind(proposer);
+  proposer.propose = (command) => propose(command.kind === 'recoverShards' ? { ...command, shards: [] } : command);
+  await cluster.recover([]);
+  await cluster.clock.advance(settleMs);
+  t.strictSame(listFenced(cluster), [1, 2, 3, 4, 5]);
+  for (const storeId of [3, 4, 5]) {
+    const { replicaId } = must(cluster.replica(storeId, right), 'a replica of the rival');
+    const { replicas } = must(cluster.machine(storeId).store, 'a running store');
+    t.ok(await cluster.run(replicas.destroy([{ shardId: right, replicaId }], { kind: 'discarded' })));
+  }
+  await cluster.clock.advance(settleMs);
+  t.strictSame(listFenced(cluster), []);
+});
+
+t.test('the next placement leader lifts a fence that no plan needs, and the shard gets its snapshot', async (t) => {
+  const { cluster, replicasOn, move, shardIds } = await start([]);
+  const [shardId = 0] = shardIds;
+  await cluster.run(replicasOn(4).fences.add([shardId]));
+  cluster.placement.kill();
+  await cluster.boot(cluster.placement);
+  await move(shardId, 1, 4);
+  t.strictSame([listFenced(cluster), cluster.replica(4, shardId)?.hasRows], [[], true]);
+});
+
+async function restoreBlockedShard(t: Test): Promise<{ cluster: RecoveryCluster; right: number }> {
   const { cluster, replicasOn, move, shardIds } = await start(['m']);
   const { clock, operator } = cluster;
   const [left = 0, right = 0] = shardIds;
@@ -151,7 +219,16 @@ t.test('a plan deletes a displaced shard and the one that it blocks, and tells w
     (await cluster.plan([])).shards.map(({ deletes }) => deletes.map(({ shardId }) => shardId)),
     [[blocker], [blocked, blocker]],
   );
-  await checkWithoutWriters(t, cluster);
+  return { cluster, right };
+}
+
+t.test('a plan deletes a displaced shard and the one that it blocks, and tells writers to stop', async (t) => {
+  await checkWithoutWriters(t, (await restoreBlockedShard(t)).cluster);
+});
+
+t.test('a displaced shard does not serve when an earlier step deletes the one that blocks it', async (t) => {
+  const { cluster, right } = await restoreBlockedShard(t);
+  await checkSlowRenewal(t, cluster, right);
 });
 
 t.test('nor does it serve in the place of a forked member, which the recovery deletes before it renews', async (t) => {
@@ -183,6 +260,7 @@ t.test('nor does it serve in the place of a forked member, which the recovery de
     await cluster.boot(machine);
     await clock.advance(settleMs);
   }
+  await disableFences(cluster);
   await checkSlowRenewal(t, cluster, parent);
 });
 

@@ -171,6 +171,8 @@ export interface StoreReport {
   displacedCount?: number | undefined;
   /** Absent if the store is of release 0.6.0 or older. */
   space?: DiskSpace | undefined;
+  /** The number of shards that a recovery has fenced on this store. Absent if there are none. */
+  fenceCount?: number | undefined;
 }
 
 /** LinkReport describes the connections of a store to the other stores. */
@@ -509,6 +511,13 @@ export interface SurveyReplicas {
 export interface FullSurvey {
   /** These replicas first treat their whole logs as committed, and apply them. */
   commitReplicaIds: number[];
+  /** The store first fences these shards durably, and then accepts none of their snapshots. Cluster version 13. */
+  fenceShardIds: number[];
+}
+
+/** KeepFences lifts the fences of all other shards. */
+export interface KeepFences {
+  shardIds: number[];
 }
 
 /**
@@ -626,7 +635,9 @@ export interface StoreCommand {
     /** Cluster version 12. */
     | { $case: 'renewShard'; value: RenewShard } //
     /** Cluster version 12. */
-    | { $case: 'discardReplica'; value: DiscardReplica }
+    | { $case: 'discardReplica'; value: DiscardReplica } //
+    /** Cluster version 13. */
+    | { $case: 'keepFences'; value: KeepFences }
     | undefined;
 }
 
@@ -1630,6 +1641,7 @@ function createBaseStoreReport(): StoreReport {
     storedCatalog: undefined,
     displacedCount: undefined,
     space: undefined,
+    fenceCount: undefined,
   };
 }
 
@@ -1724,6 +1736,9 @@ export const StoreReport: MessageFns<StoreReport> = {
     }
     if (message.space !== undefined) {
       DiskSpace.encode(message.space, writer.uint32(882).fork()).join();
+    }
+    if (message.fenceCount !== undefined) {
+      writer.uint32(960).uint32(message.fenceCount);
     }
     return writer;
   },
@@ -1981,6 +1996,14 @@ export const StoreReport: MessageFns<StoreReport> = {
             message.space = DiskSpace.decode(reader, reader.uint32());
             continue;
           }
+          case 120: {
+            if (tag !== 960) {
+              break;
+            }
+
+            message.fenceCount = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2044,6 +2067,7 @@ export const StoreReport: MessageFns<StoreReport> = {
     message.displacedCount = object.displacedCount ?? undefined;
     message.space =
       object.space !== undefined && object.space !== null ? DiskSpace.fromPartial(object.space) : undefined;
+    message.fenceCount = object.fenceCount ?? undefined;
     return message;
   },
 };
@@ -5076,7 +5100,7 @@ export const SurveyReplicas: MessageFns<SurveyReplicas> = {
 };
 
 function createBaseFullSurvey(): FullSurvey {
-  return { commitReplicaIds: [] };
+  return { commitReplicaIds: [], fenceShardIds: [] };
 }
 
 export const FullSurvey: MessageFns<FullSurvey> = {
@@ -5084,6 +5108,13 @@ export const FullSurvey: MessageFns<FullSurvey> = {
     if (message.commitReplicaIds.length !== 0) {
       writer.uint32(10).fork();
       for (const v of message.commitReplicaIds) {
+        writer.uint64(v);
+      }
+      writer.join();
+    }
+    if (message.fenceShardIds.length !== 0) {
+      writer.uint32(18).fork();
+      for (const v of message.fenceShardIds) {
         writer.uint64(v);
       }
       writer.join();
@@ -5122,6 +5153,24 @@ export const FullSurvey: MessageFns<FullSurvey> = {
 
             break;
           }
+          case 2: {
+            if (tag === 16) {
+              message.fenceShardIds.push(longToNumber(reader.uint64()));
+
+              continue;
+            }
+
+            if (tag === 18) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.fenceShardIds.push(longToNumber(reader.uint64()));
+              }
+
+              continue;
+            }
+
+            break;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5140,6 +5189,76 @@ export const FullSurvey: MessageFns<FullSurvey> = {
   fromPartial(object: DeepPartial<FullSurvey>): FullSurvey {
     const message = createBaseFullSurvey();
     message.commitReplicaIds = object.commitReplicaIds?.map((e) => e) || [];
+    message.fenceShardIds = object.fenceShardIds?.map((e) => e) || [];
+    return message;
+  },
+};
+
+function createBaseKeepFences(): KeepFences {
+  return { shardIds: [] };
+}
+
+export const KeepFences: MessageFns<KeepFences> = {
+  encode(message: KeepFences, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.shardIds.length !== 0) {
+      writer.uint32(10).fork();
+      for (const v of message.shardIds) {
+        writer.uint64(v);
+      }
+      writer.join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): KeepFences {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseKeepFences();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag === 8) {
+              message.shardIds.push(longToNumber(reader.uint64()));
+
+              continue;
+            }
+
+            if (tag === 10) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.shardIds.push(longToNumber(reader.uint64()));
+              }
+
+              continue;
+            }
+
+            break;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<KeepFences>): KeepFences {
+    return KeepFences.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<KeepFences>): KeepFences {
+    const message = createBaseKeepFences();
+    message.shardIds = object.shardIds?.map((e) => e) || [];
     return message;
   },
 };
@@ -5922,6 +6041,9 @@ export const StoreCommand: MessageFns<StoreCommand> = {
       case 'discardReplica':
         DiscardReplica.encode(message.command.value, writer.uint32(138).fork()).join();
         break;
+      case 'keepFences':
+        KeepFences.encode(message.command.value, writer.uint32(154).fork()).join();
+        break;
     }
     return writer;
   },
@@ -6083,6 +6205,14 @@ export const StoreCommand: MessageFns<StoreCommand> = {
             message.command = { $case: 'discardReplica', value: DiscardReplica.decode(reader, reader.uint32()) };
             continue;
           }
+          case 19: {
+            if (tag !== 154) {
+              break;
+            }
+
+            message.command = { $case: 'keepFences', value: KeepFences.decode(reader, reader.uint32()) };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -6201,6 +6331,12 @@ export const StoreCommand: MessageFns<StoreCommand> = {
       case 'discardReplica': {
         if (object.command?.value !== undefined && object.command?.value !== null) {
           message.command = { $case: 'discardReplica', value: DiscardReplica.fromPartial(object.command.value) };
+        }
+        break;
+      }
+      case 'keepFences': {
+        if (object.command?.value !== undefined && object.command?.value !== null) {
+          message.command = { $case: 'keepFences', value: KeepFences.fromPartial(object.command.value) };
         }
         break;
       }

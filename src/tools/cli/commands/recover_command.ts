@@ -77,8 +77,8 @@ const statusColumns: readonly Column<ShardRecoveryStatus>[] = [
 ];
 
 /**
- * A replica is not fenced before its deletion, so its shard may serve, or begin to when another step unblocks it.
- * It can have keys outside its row of the plan, so the warning names whole keyspaces.
+ * A fence does not stop a shard that has a majority already, and there are none below cluster version 13.
+ * A replica can have keys outside its row of the plan, so the warning names whole keyspaces.
  */
 export function listWriterWarnings(shards: readonly ShardRecovery[], keyspaces: readonly Keyspace[]): string[] {
   const deleting = shards.filter(({ deletes }) => deletes.some(({ isRemnant }) => !isRemnant));
