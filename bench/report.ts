@@ -20,10 +20,12 @@ import { computeSpread } from './support/report.js';
 const workloads: Readonly<Record<string, string>> = {
   rebalance: 'rebalance --drain no',
   pauses: 'pauses',
-  puts: 'compare --operations put --callers 256 --clients json,go,gateway --peers etcd --warmup 40 --seconds 3',
+  puts:
+    'compare --operations put --callers 256 --clients json,go,gateway --peers etcd ' +
+    '--warmup 30 --rounds 3 --seconds 3',
   gets:
     'compare --operations get --callers 256 --clients json,go,gateway --peers etcd --uncached no ' +
-    '--warmup 30 --seconds 2',
+    '--warmup 20 --rounds 3 --seconds 2',
   compaction:
     'compare --operations put,get --callers 256 --clients go --peers etcd --uncached no --quorum no ' +
     '--keys 200000 --value 4096 --warmup 20 --rounds 3 --seconds 10 --compaction yes',
