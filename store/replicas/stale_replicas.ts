@@ -28,9 +28,10 @@ interface StaleReplicasOptions extends RecordSource {
  * - its keyspace was dropped.
  *
  * If placement does not respond or has no confirmed record of the shard, the replica is kept. A replica without
- * its first snapshot has no keys by which to find out what became of its shard, so the store asks the placement
- * leader for a verdict (placement/leader/replica_judge.ts). The store also shows that leader a shard that it has
- * no record of, because the shard's first election may need a replica that waits for a confirmation (tombstones.ts).
+ * its first snapshot has no keys by which to find out what became of its shard, and no epoch by which to tell that a
+ * record is older than itself. The store therefore asks the placement leader for a verdict, which requires a current
+ * record (placement/leader/replica_judge.ts). The store also shows that leader a shard that it has no record of,
+ * because the shard's first election may need a replica that waits for a confirmation (tombstones.ts).
  *
  * Replicas of a dropped keyspace are destroyed on placement's command. The store keeps checking for them,
  * because some cannot be destroyed immediately and others appear late:
@@ -131,18 +132,15 @@ export class StaleReplicas {
   async #check(shardId: number, replicaId: number): Promise<boolean> {
     const { replicas } = this.#options;
     const machine = replicas.findLocalMachine(shardId, replicaId);
-    if (machine === undefined) return false;
+    // Only a verdict destroys an empty replica.
+    if (machine === undefined || machine.shard.replicas.length === 0) return false;
     const own = machine.shard;
     const { shard, wasDropped } = await lookUpRecord(this.#options, own);
     if (wasDropped) return replicas.destroy([machine], { kind: 'dropped' });
     const proof = findProof(machine.shard, replicaId, shard);
     if (proof === null) {
-      if (shard?.shardId !== shardId && own.replicas.length > 0) this.#unreported.set(shardId, own);
+      if (shard?.shardId !== shardId) this.#unreported.set(shardId, own);
       return false;
-    }
-    if (own.replicas.length === 0) {
-      const empty = this.#findEmpty(machine);
-      return empty !== undefined && replicas.destroy([empty], { kind: 'unlisted' });
     }
     if (proof.kind === 'mergedAway' && machine.phase !== 'displaced') {
       this.#knownMerged.add(machine);
@@ -208,7 +206,6 @@ function findProof(own: Shard, replicaId: number, known: Shard | undefined): Rep
   }
   // Placement learns of a configuration only when it is durable on a majority of its voters, so this
   // replica's vote is no longer needed.
-  const knowsItIsRemoved = own.replicas.length > 0 && !isMemberOf(own);
   const ahead = epoch.confVer - getEpoch(own).confVer;
-  return ahead > 0 || (ahead === 0 && knowsItIsRemoved) ? { kind: 'removed', epoch } : null;
+  return ahead > 0 || (ahead === 0 && !isMemberOf(own)) ? { kind: 'removed', epoch } : null;
 }

@@ -51,3 +51,25 @@ for (const { name, received, restarts = false, returns } of cases) {
     await world.close();
   });
 }
+
+t.test('a record that may be older than an empty replica does not destroy it', async (t) => {
+  for (const { received, restarts = false } of [...cases, { received: [MsgHeartbeat], restarts: true }]) {
+    const world = await StoreWorld.start(2);
+    const replicas = () => world.store(1).store.replicas;
+    world.placement.truth.set(shardId, world.shard(shardId, [2]));
+    replicas().arrivals.unknownGroup(2, shardId, newMessage(MsgPreVote, 72, replicaId));
+    await world.clock.advance(2_000);
+    const peer = must(replicas().group(shardId), 'a peer') as unknown as AnyPeer;
+    for (const [at, type] of received.entries()) {
+      peer.deliver(2, Object.assign(newMessage(type, 72, replicaId), { term: 6 + at }));
+      await world.clock.advance(100);
+    }
+    if (restarts) {
+      await world.crashStore(1);
+      await world.startStore(1);
+    }
+    await world.clock.advance(3 * staleReplicaMs);
+    t.equal(replicas().machine(shardId)?.phase, 'uninitialized', JSON.stringify({ received, restarts }));
+    await world.close();
+  }
+});
