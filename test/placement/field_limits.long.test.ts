@@ -44,6 +44,19 @@ const services: readonly ServiceDefinition[] = [
   { registerStore: PlacementService.registerStore },
 ];
 
+interface Call {
+  readonly method: Method;
+  /** Up to 0.6.0, a restore cannot be told from a creation, so both keep the limits of those releases. */
+  readonly isOldCreation?: boolean;
+}
+
+const calls: readonly Call[] = services
+  .flatMap((service) => Object.values<Method>(service))
+  .flatMap((method) => [
+    { method },
+    ...(method.path.endsWith('/CreateKeyspace') ? [{ method, isOldCreation: true }] : []),
+  ]);
+
 const policyCalls = /(Create|Set|Remove)Keyspace(Policy|Range)?$/;
 const keyspace = 'app';
 const beyond = (...maxima: number[]): number[] => maxima.flatMap((maximum) => [maximum, maximum + 1]);
@@ -53,7 +66,8 @@ const textBytes = beyond(keyspaceNameBytesMax, labelBytesMax, addressBytesMax, k
 const oddCharacters = ['"', '\\', '\u0001', '\n', '\u2028', '\ufeff', 'é', '語', '😀'];
 const hugeText = 'h'.repeat(snapshotChunkBytesMax);
 
-function chooseValues(cluster: ScriptedCluster, shardIds: readonly number[], path: string): SweepValues {
+function chooseValues(cluster: ScriptedCluster, shardIds: readonly number[], call: Call): SweepValues {
+  const { path } = call.method;
   const prng = new Prng(firstSeed + path.length);
   // Policies have hundreds of fields, so each gets only some of the largest values, unless SEED is set.
   const share = isSeedChosen || !policyCalls.test(path) ? 1 : 0.04;
@@ -73,7 +87,7 @@ function chooseValues(cluster: ScriptedCluster, shardIds: readonly number[], pat
   };
   let serial = 0;
   const byType: Record<string, (varied?: string) => Fields> = {
-    CreateKeyspaceRequest: () => ({ name: `k${serial}` }),
+    CreateKeyspaceRequest: () => ({ name: `k${serial}`, ...(call.isOldCreation !== true && { isRestore: 0 }) }),
     SetKeyspacePolicyRequest: () => ({ policy: { voters: 1 } }),
     SetKeyspaceRangeRequest: () => ({ range: { prefix: 'p' } }),
     RemoveKeyspaceRangeRequest: () => ({ range: { prefix: 'p' } }),
@@ -146,7 +160,8 @@ class Sweep {
     return group.memberOf(group.leader).state;
   }
 
-  async run(method: Method, values: SweepValues): Promise<void> {
+  async run({ method, isOldCreation = false }: Call, values: SweepValues): Promise<void> {
+    const rowBytesMax = isOldCreation ? limits.catalogFrameBytesMax : limits.keyspaceRowBytesMax;
     for (const { field, bytes } of sweepFields(method.path, values)) {
       const { keyspaces, metaRecord, requests } = this.#state;
       const { nextKeyspaceId } = metaRecord;
@@ -158,7 +173,7 @@ class Sweep {
       if (error !== null) continue;
       this.accepted++;
       const rowBytes = Math.max(...rowsWithoutOperators(this.#state).map(({ value }) => value?.length ?? 0));
-      if (rowBytes > limits.keyspaceRowBytesMax) report(`a row has ${rowBytes} bytes`);
+      if (rowBytes > rowBytesMax) report(`a row has ${rowBytes} bytes`);
       const created = keyspaces.get(nextKeyspaceId)?.name;
       for await (const rejection of this.#setAgain(method, created ?? keyspace))
         if (rejection !== null) report(`it cannot be set again: ${rejection}`);
@@ -258,8 +273,9 @@ class Sweep {
   }
 }
 
-for (const method of services.flatMap((service) => Object.values<Method>(service))) {
-  await t.test(`${method.path} with seed ${firstSeed}`, async (t) => {
+for (const call of calls) {
+  const { method, isOldCreation = false } = call;
+  await t.test(`${method.path}${isOldCreation ? ' of 0.6.0' : ''} with seed ${firstSeed}`, async (t) => {
     const cluster = await ScriptedCluster.start(0, withoutBalance);
     for (const [at, disk] of ['ssd', 'ssd', 'hdd', 'hdd'].entries())
       await cluster.addStore(`store-${at}`, parseLabels(`zone=a,disk=${disk}`));
@@ -267,7 +283,7 @@ for (const method of services.flatMap((service) => Object.values<Method>(service
     const shardIds = (await cluster.shards(keyspace)).map(({ route }) => route?.shard?.shardId ?? 0);
     if (policyCalls.test(method.path)) await resetPolicy(cluster);
     const sweep = new Sweep(cluster);
-    await sweep.run(method, chooseValues(cluster, shardIds, method.path));
+    await sweep.run(call, chooseValues(cluster, shardIds, call));
     t.strictSame(sweep.problems.slice(0, 10), []);
     if (/(Create|Set|Register)\w*$|Access\/Change$/.test(method.path) && !method.path.includes('Get'))
       t.ok(sweep.accepted > 1, 'requests pass the validation');
