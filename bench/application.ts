@@ -76,7 +76,7 @@ export const run = workload('application', specs, async (options, report) => {
   const runsAny = (...names: ScenarioName[]): boolean => names.some((name) => chosen.includes(name));
   const needsEtcd = options.peer === 'etcd' && runsAny('transfer');
   if (needsEtcd) {
-    await requireEtcd();
+    requireEtcd();
     buildGoPrograms('load');
   }
   const needsBaseline = options.against !== '' && runsAny('uncontended', 'connections', 'scan', 'shared', 'transfer');

@@ -70,7 +70,7 @@ interface Contender extends System {
  * `npm run bench -- compare` measures durable puts and linearizable gets of Skerry, etcd and dragonboat. Each
  * peer is driven by a Go client. Skerry is driven by its byte-level client, by `connect()` with tuple keys
  * and JSON values, by its Go client, and by calls of its gateway from Go. The systems take the load in
- * alternating rounds, while the others are stopped. It needs Go, and etcd on the PATH.
+ * alternating rounds, while the others are stopped. It needs Go, with which it builds the peers.
  *
  * The Go and Python clients and etcd also write numbers conditionally. In a checked write, each caller has
  * its own key and knows its revision. An update changes one random key, and a transaction two.
@@ -136,7 +136,7 @@ async function startContenders(
   const baseline = options.against === '' ? null : prepareCheckout(options.against);
   const peers = parseSelection('peers', options.peers, peerNames);
   const clients = parseSelection('clients', options.clients, clientNames);
-  if (peers.includes('etcd')) await requireEtcd();
+  if (peers.includes('etcd')) requireEtcd();
   if (peers.includes('dragonboat')) buildGoPrograms('load', 'dragonboat');
   else if (peers.length > 0 || clients.includes('go') || clients.includes('gateway')) buildGoPrograms('load');
   traceCompilers();

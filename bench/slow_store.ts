@@ -6,7 +6,7 @@ import { startEtcdSubject, startSkerrySubject, type Subject } from './support/fa
 import { slowMarkPollMs } from './support/limits.js';
 import { buildGoPrograms } from './support/load/systems.js';
 import { requireEtcd } from './support/peers/etcd_target.js';
-import { type OptionsOf, parseSelection, type Workload, workload } from './support/workload.js';
+import { type OptionsOf, parseSelection, readWorkloadOptions, type Workload, workload } from './support/workload.js';
 
 interface Fault {
   /** How long the load is measured, from the moment of the fault. */
@@ -69,8 +69,6 @@ const measure = workload('slow-store', specs, async (options, report) => {
   const disk = new SlowDisk();
   const systems = parseSelection('systems', options.systems, systemNames);
   const names = parseSelection('faults', options.faults, faultNames);
-  if (systems.includes('etcd')) await requireEtcd();
-  buildGoPrograms('load');
   for (const name of names) {
     for (let run = 0; run < options.runs; run++) {
       for (const system of run % 2 === 0 ? systems : systems.toReversed()) {
@@ -97,7 +95,14 @@ const measure = workload('slow-store', specs, async (options, report) => {
  * members. Each system's own Go client makes puts and gets at the same fixed rate. Each fault gets a new
  * cluster. `--healthy 15` also counts how often a store is marked as slow in 15 minutes without a fault.
  */
-export const run: Workload = (args) => (hasPrivateNetwork() ? measure(args) : rerunInPrivateNetwork());
+export const run: Workload = async (args) => {
+  if (hasPrivateNetwork()) return measure(args);
+  // The first build downloads modules, which is impossible in the private network.
+  const { systems } = readWorkloadOptions('slow-store', specs, args);
+  if (parseSelection('systems', systems, systemNames).includes('etcd')) requireEtcd();
+  buildGoPrograms('load');
+  return rerunInPrivateNetwork();
+};
 
 async function measureFault(
   subject: Subject,

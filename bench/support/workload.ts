@@ -10,13 +10,22 @@ export function workload<const S extends OptionSpecs>(
   specs: S,
   measure: (options: OptionsOf<S>, report: Report) => Promise<void> | void,
 ): Workload {
-  const json = { kind: 'text', about: 'output file for the report', default: `bench-results/${name}.json` } as const;
   return async (args) => {
-    const options = readOptions(args, { ...specs, json }) as OptionsOf<S> & { readonly json: string };
+    const options = readWorkloadOptions(name, specs, args);
     const report = new Report(name, options);
     await measure(options, report);
     report.finish(options.json);
   };
+}
+
+/** Parses the options of a workload, including `--json`. @throws UsageError if an argument is invalid */
+export function readWorkloadOptions<const S extends OptionSpecs>(
+  name: string,
+  specs: S,
+  args: readonly string[],
+): OptionsOf<S> & { readonly json: string } {
+  const json = { kind: 'text', about: 'output file for the report', default: `bench-results/${name}.json` } as const;
+  return readOptions(args, { ...specs, json }) as OptionsOf<S> & { readonly json: string };
 }
 
 /** An error in how a benchmark was invoked. It is printed without a stack trace. */

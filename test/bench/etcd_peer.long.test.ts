@@ -1,41 +1,45 @@
-import { execFile } from 'node:child_process';
+import { execFile, spawnSync } from 'node:child_process';
 import { chmodSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { delimiter, join } from 'node:path';
+import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { compareTargets } from '../../bench/support/peers/key_value.js';
 import { keyValueOptions, type Target, type WatchedTarget } from '../../bench/support/peers/target.js';
-import { etcdOnPath, startEtcdTarget } from '../../bench/support/peers/etcd_target.js';
+import { startEtcdTarget } from '../../bench/support/peers/etcd_target.js';
 import { readOptions, UsageError, workload } from '../../bench/support/workload.js';
 import { packageRoot } from '../../src/base/package_root.js';
 import { assertRejects, assertThrows } from '../support/assertions.js';
 
-// Check this before the first test starts, because the tests put a fake etcd on the PATH.
-const noRealEtcd = (await etcdOnPath()) === null && 'no etcd on the PATH; only the fake etcd was tested';
+// Building the pinned etcd takes minutes, so these tests always name a program in ETCD.
+const noRealEtcd =
+  spawnSync('etcd', ['--version']).error !== undefined && 'no etcd on the PATH; only the fake etcd was tested';
 
 /** A test that can register cleanup functions. */
 interface Owner {
   teardown(fn: () => void): unknown;
 }
 
-/** Puts the fake `etcd` first on the PATH until the test ends. Returns a temporary directory for the test. */
+/** Sets an environment variable until the test ends. */
+function setVariable(t: Owner, name: string, value: string): void {
+  const previous = process.env[name];
+  process.env[name] = value;
+  t.teardown(() => {
+    if (previous === undefined) Reflect.deleteProperty(process.env, name);
+    else process.env[name] = previous;
+  });
+}
+
+/** Selects the fake `etcd` until the test ends. Returns a temporary directory for the test. */
 function withFakeEtcd(t: Owner): string {
   const directory = mkdtempSync(join(tmpdir(), 'skerry-fake-etcd-'));
   const script = join(directory, 'etcd');
   const fake = join(packageRoot, 'dist/test/bench/fake_etcd.js');
   writeFileSync(script, `#!/bin/sh\nexec "${process.execPath}" "${fake}" "$@"\n`);
   chmodSync(script, 0o755);
-  const { PATH: path, ETCD_NAME: name } = process.env;
-  process.env['PATH'] = `${directory}${delimiter}${path ?? ''}`;
-  process.env['ETCD_NAME'] = 'a setting for another etcd';
-  process.env['FAKE_LOG'] = join(directory, 'log');
-  t.teardown(() => {
-    process.env['PATH'] = path;
-    if (name === undefined) delete process.env['ETCD_NAME'];
-    else process.env['ETCD_NAME'] = name;
-    delete process.env['FAKE_LOG'];
-    rmSync(directory, { recursive: true });
-  });
+  setVariable(t, 'ETCD', script);
+  setVariable(t, 'ETCD_NAME', 'a setting for another etcd');
+  setVariable(t, 'FAKE_LOG', join(directory, 'log'));
+  t.teardown(() => rmSync(directory, { recursive: true }));
   return directory;
 }
 
@@ -46,7 +50,7 @@ function logged(directory: string): { name: string; puts: number; ranges: number
     .sort((a, b) => a.name.localeCompare(b.name));
 }
 
-t.test('starts three members from the PATH, sends all puts and gets to the leader, and stops them', async (t) => {
+t.test('starts three members of the named etcd, sends all puts and gets to the leader, and stops them', async (t) => {
   const directory = withFakeEtcd(t);
   const target = await startEtcdTarget();
   t.equal(target.name, 'etcd 0.0.0-fake');
@@ -164,6 +168,7 @@ t.test('alternates the same load between two targets, and reports both and their
 });
 
 t.test('runs the benchmark operations against a real etcd on the PATH', { skip: noRealEtcd }, async (t) => {
+  setVariable(t, 'ETCD', 'etcd');
   const target = await startEtcdTarget();
   t.teardown(() => target.stop());
   t.match(target.name, /^etcd \d+\.\d+/);
@@ -174,14 +179,23 @@ t.test('runs the benchmark operations against a real etcd on the PATH', { skip: 
   await checkTransactionAndLease(t, target);
 });
 
-t.test('explains how to install etcd if it is missing', async (t) => {
-  const { PATH: path } = process.env;
-  process.env['PATH'] = join(tmpdir(), 'no such directory');
-  t.teardown(() => (process.env['PATH'] = path));
-  await assertRejects(t, startEtcdTarget(), {
-    name: 'UsageError',
-    message: /not on the PATH.*apt-get install etcd-server/,
-  });
+t.test('explains what to do if the named etcd is missing', async (t) => {
+  setVariable(t, 'ETCD', join(tmpdir(), 'no such program'));
+  await assertRejects(t, startEtcdTarget(), { name: 'UsageError', message: /^ETCD names.*no such program.*unset/ });
+});
+
+t.test('builds etcd even if one is on the PATH, and explains how to install Go', async (t) => {
+  setVariable(t, 'PATH', withFakeEtcd(t));
+  process.env['ETCD'] = '';
+  await assertRejects(t, startEtcdTarget(), { name: 'UsageError', message: /^Go cannot be run.*Install Go/ });
+});
+
+t.test('pins the same release of the etcd server and its Go client', (t) => {
+  const read = (module: string): string => readFileSync(join(packageRoot, module, 'go.mod'), 'utf8');
+  const server = /etcd\/server\/v3 (\S+)/.exec(read('bench/go/etcd'))?.[1];
+  t.type(server, 'string');
+  t.equal(server, /etcd\/client\/v3 (\S+)/.exec(read('bench/go'))?.[1]);
+  t.end();
 });
 
 t.test('rejects invalid options by name and exits with code 2', async (t) => {

@@ -10,6 +10,7 @@ import { connect } from '../../../src/client/index.js';
 import { freePorts } from '../../../src/tools/local_cluster/free_ports.js';
 import { startLocalCluster } from '../../../src/tools/local_cluster/local_cluster.js';
 import { packageRoot } from '../../../src/base/package_root.js';
+import { goBinaries, goSources, runGoBuild } from '../go_build.js';
 import { etcdQuotaBytes } from '../limits.js';
 import { startEtcdTarget } from '../peers/etcd_target.js';
 import { scrape } from '../prometheus_text.js';
@@ -46,24 +47,10 @@ export interface Skerry extends System {
 /** The figure that is 1 while the member to which etcd's client is connected leads. */
 export const isLeader = 'connected to the leader';
 
-const goSources = join(packageRoot, 'bench', 'go');
-const goBinaries = join(packageRoot, '.build', 'bench');
-
-/**
- * Builds programs of bench/go. Go's cache makes this quick after the first time.
- * @throws UsageError if Go is not installed or the build fails
- */
+/** Builds programs of bench/go. @throws UsageError if Go is not installed or the build fails */
 export function buildGoPrograms(...names: readonly ('load' | 'dragonboat')[]): void {
   console.log(`building the Go programs (${names.join(', ')}); the first build takes a few minutes`);
-  const args = ['build', '-o', `${goBinaries}/`, ...names.map((name) => `./${name}`)];
-  const { status, error } = spawnSync('go', args, { cwd: goSources, stdio: 'inherit' });
-  if (error !== undefined) {
-    throw new UsageError(
-      `Go cannot be run (${error.message}). Install Go 1.26 or newer from https://go.dev/dl, or with ` +
-        '"micromamba create -p DIR -c conda-forge go", and add its bin directory to the PATH.',
-    );
-  }
-  if (status !== 0) throw new UsageError('The programs in bench/go did not build. They need Go 1.26 and a C compiler.');
+  runGoBuild(goSources, ['-o', `${goBinaries}/`, ...names.map((name) => `./${name}`)]);
 }
 
 /** Builds bench/go/load with the Go client of another checkout, and returns its path. */
@@ -184,7 +171,7 @@ export class Systems implements AsyncDisposable {
     return { generators: [await this.#own(started)], serverPids: cluster.stores.map(({ pid }) => pid) };
   }
 
-  /** Starts three members of the etcd on the PATH, and etcd's Go client. `name` includes the version. */
+  /** Starts three members of etcd, and etcd's Go client. `name` includes the version. */
   async startEtcd(): Promise<System & { readonly name: string }> {
     console.log('starting etcd');
     const etcd = await startEtcdTarget({ flags: ['--quota-backend-bytes', String(etcdQuotaBytes)] });

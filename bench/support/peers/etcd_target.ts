@@ -1,12 +1,13 @@
-import { type ChildProcess, execFile, spawn } from 'node:child_process';
+import { type ChildProcess, execFile, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { createWriteStream } from 'node:fs';
-import { access, constants, mkdtemp, rm } from 'node:fs/promises';
+import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
-import { delimiter, join } from 'node:path';
+import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { freePorts } from '../../../src/tools/local_cluster/free_ports.js';
 import { pause } from '../bench_cluster.js';
+import { goBinaries, goSources, runGoBuild } from '../go_build.js';
 import { EtcdClient } from './etcd_client.js';
 import { ttlSeconds, type WatchedTarget } from './target.js';
 import { UsageError } from '../workload.js';
@@ -42,13 +43,13 @@ interface EtcdOptions {
 }
 
 /**
- * Starts three members of the etcd found on the PATH, with temporary data directories, loopback ports and
+ * Starts three members of the etcd that requireEtcd() returns, with temporary data directories, loopback ports and
  * default settings. By default, etcd syncs each write on a majority before acknowledging it. Operations go to
  * the leader, which is the fastest route in etcd.
- * @throws UsageError if etcd is not installed
+ * @throws UsageError if etcd cannot be built or found
  */
 export async function startEtcdTarget(options: EtcdOptions = {}): Promise<EtcdTarget> {
-  const binary = await requireEtcd();
+  const binary = requireEtcd();
   for (let attempt = 1; ; attempt++) {
     const cluster = new EtcdCluster(binary, await mkdtemp(join(tmpdir(), 'etcd-bench-')), options);
     try {
@@ -62,30 +63,31 @@ export async function startEtcdTarget(options: EtcdOptions = {}): Promise<EtcdTa
   }
 }
 
-/** Returns the path of the etcd binary on the PATH. @throws UsageError if there is none */
-export async function requireEtcd(): Promise<string> {
-  const binary = await etcdOnPath();
-  if (binary !== null) return binary;
+/** The path of the etcd that this process has built. */
+let builtEtcd: string | null = null;
+
+/**
+ * Returns the etcd to measure: the program that $ETCD names, or else the release that bench/go/etcd pins. An etcd on
+ * the PATH is used only with `ETCD=etcd`, because the packages of Debian and conda-forge are years old.
+ * @throws UsageError if etcd cannot be built or found
+ */
+export function requireEtcd(): string {
+  const named = process.env['ETCD'] ?? '';
+  if (named === '') return (builtEtcd ??= buildEtcd());
+  const { error } = spawnSync(named, ['--version']);
+  if (error === undefined) return named;
   throw new UsageError(
-    'etcd is not on the PATH. Install it with "micromamba create -p DIR -c conda-forge etcd" and add DIR/bin to ' +
-      'the PATH, or with "apt-get install etcd-server". These may be old versions: for a fair comparison, use a ' +
-      'current release from https://github.com/etcd-io/etcd/releases.',
+    `ETCD names a program that cannot be run (${error.message}). Set it to the path of an etcd binary, or unset ` +
+      'it to build the release that bench/go/etcd pins.',
   );
 }
 
-/** Returns the path of the etcd binary on the PATH, or null if there is none. */
-export async function etcdOnPath(): Promise<string | null> {
-  for (const directory of (process.env['PATH'] ?? '').split(delimiter)) {
-    if (directory === '') continue;
-    const path = join(directory, 'etcd');
-    try {
-      await access(path, constants.X_OK);
-      return path;
-    } catch (error) {
-      if (!(error instanceof Error && 'code' in error)) throw error;
-    }
-  }
-  return null;
+function buildEtcd(): string {
+  console.log('building etcd; the first build takes a few minutes, and ETCD can name another binary');
+  const binary = join(goBinaries, 'etcd');
+  // etcd's own releases are built without cgo.
+  runGoBuild(join(goSources, 'etcd'), ['-o', binary, '.'], { CGO_ENABLED: '0' });
+  return binary;
 }
 
 class EtcdCluster implements EtcdTarget {
