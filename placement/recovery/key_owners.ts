@@ -100,6 +100,12 @@ export class KeyOwners {
     return group.status === 'electing' && this.listGroups(toHexSpan(group.shard)).some(isRival);
   }
 
+  /** Returns another group that keeps some keys of a displaced or electing one. */
+  findRivalOwner(group: SurveyedGroup): SurveyedGroup | undefined {
+    if (group.status !== 'electing' && !this.isDisplaced(group)) return undefined;
+    return this.listGroups(toHexSpan(group.shard)).find((other) => other !== group && this.isOwner(other));
+  }
+
   /** Returns the parts of a span that were still free. */
   take(span: HexSpan = wholeKeyspace): HexSpan[] {
     const free = this.#segments.within(span).filter(({ isTaken }) => !isTaken);

@@ -39,6 +39,8 @@ import {
  * 3. A serving shard is *renewed* through its own log if a descriptor from a lost history contradicts it, or
  *    if it waits for a merge that nothing will decide. It keeps its members and writes. If its majority
  *    depends on a forked member, it is restarted instead.
+ * 4. No step can be based on a shard that is electing a leader, or whose merge is open. If two shards may still
+ *    serve a key for that reason, the plan names one and asks for another plan, so an empty plan proves that none do.
  *
  * Both steps give a version above all known ones, so placement drops the records that contradict the result,
  * and the stores delete the replicas that were not chosen. A step could thus destroy the older replica that
@@ -148,8 +150,13 @@ class KeyspacePlanner {
     // Clients may know versions that only the dead stores had.
     const version = known.reduce((max, { epoch }) => Math.max(max, epoch.version), 0) + recoveryTermIncrement;
     const steps = [...restarts.toReversed(), ...renewals];
+    const recoveries = yield* mapInSteps(steps.entries(), ([at, step]) => this.#toRecovery(step, version + at));
+    const discardedIds = new Set(
+      recoveries.flatMap(({ record }) => record.range?.discards ?? []).map(({ shardId }) => shardId),
+    );
+    yield* mapInSteps(this.#groups, (group) => this.#reportConflict(group, discardedIds));
     return {
-      recoveries: yield* mapInSteps(steps.entries(), ([at, step]) => this.#toRecovery(step, version + at)),
+      recoveries,
       unrecoverable: this.#unrecoverable,
       unappliedLogs: restarts.map((step) => this.#listUnapplied(step).map(({ replica }) => replica.replicaId)),
       displacedIds: yield* this.#listShardIds((group) => this.#owners.isDisplaced(group)),
@@ -282,6 +289,16 @@ class KeyspacePlanner {
       const isWhole = start >= gap.start && (gap.end === '' || (end !== '' && end <= gap.end));
       if (!isBeingCreated) this.#giveUp(shard.shardId, `no usable replica is left${isWhole ? '' : ` of ${keys}`}`);
     }
+  }
+
+  /** Names a shard that outlives the plan, and that may serve keys which the plan leaves with another one. */
+  #reportConflict(group: SurveyedGroup, discardedIds: ReadonlySet<number>): void {
+    const { shard } = group;
+    const rival = this.#owners.findRivalOwner(group);
+    if (rival === undefined || discardedIds.has(shard.shardId) || this.#chosenShardIds.has(shard.shardId)) return;
+    if (this.#owners.findOpenTarget(shard) === undefined && this.#isStuck(shard)) return;
+    const remedy = 'plan again when their elections and merges have ended';
+    this.#giveUp(shard.shardId, `shard ${rival.shard.shardId} also has its keys: ${remedy}`);
   }
 
   #giveUp(shardId: number, reason: string): void {

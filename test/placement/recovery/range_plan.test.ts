@@ -20,6 +20,7 @@ import { rounds } from '../../support/rounds.js';
 const keys = ['a', 'b', 'c', 'd', 'e', 'f'];
 const storeIds = [1, 2, 3, 4, 5];
 const has = ({ startKey, endKey }: Shard, key: string): boolean => inRange(Buffer.from(key), startKey, endKey);
+const shareKey = (a: Shard, b: Shard): boolean => keys.some((key) => has(a, key) && has(b, key));
 const isFrozen = ({ merge }: Shard): boolean => merge?.into !== undefined;
 
 /** `range` is written as `start-end`. */
@@ -186,6 +187,35 @@ t.test('does not thaw a source while its target may still absorb it', async (t) 
   t.strictSame(summarize(plan([target, source], [...electing, held(1, source), held(2, source, { unusable: true })])), [
     '2: shard 1 may still absorb it: plan again when that has a leader',
   ]);
+});
+
+function describeConflict(shardId: number, rivalId: number): string {
+  return `${shardId}: shard ${rivalId} also has its keys: plan again when their elections and merges have ended`;
+}
+
+t.test('is not empty while a shard that only the source of an open merge displaces still serves', async (t) => {
+  const [old, left] = [createShard(1, '-e', 2, [4, 5, 6]), createShard(2, '-c', 3, [1, 2, 3])];
+  const target = createShard(4, 'e-', 2, [1, 2, 3]);
+  const source = freeze(createShard(3, 'c-e', 4, [1, 2, 3]), target);
+  const others = [...serving(old), held(1, left), held(2, left), ...serving(target)];
+  const planWith = (shard: ShardRecord): RangePlan =>
+    plan([left, shard, target], [...others, ...serving(shard)], { liveStoreIds: new Set([1, 2, 3, 4, 5, 6]) });
+  t.strictSame(summarize(planWith(source)), [describeConflict(1, 2)]);
+  const thawed = planWith(createShard(3, 'c-e', 5, [1, 2, 3]));
+  t.strictSame(summarize(thawed), ['renew 3@1 as 3:c-e']);
+  t.strictSame(
+    thawed.recoveries[0]?.record.range?.discards.map(({ replicaId }) => replicaId),
+    [14, 15, 16],
+  );
+});
+
+t.test('is not empty while an electing shard has the keys of another shard with a majority', async (t) => {
+  const [whole, half] = [createShard(1, '-', 1, [1, 2, 3]), createShard(2, 'c-', 2, [4, 5, 6])];
+  const liveStoreIds = new Set([1, 2, 3, 4, 5, 6]);
+  const summarizeWith = (...rival: SurvivingReplica[]): string[] =>
+    summarize(plan([whole, half], [held(1, whole), ...rival], { liveStoreIds }));
+  t.strictSame(summarizeWith(...serving(half)), [describeConflict(1, 2)]);
+  t.strictSame(summarizeWith(held(4, half)), [describeConflict(1, 2), describeConflict(2, 1)]);
 });
 
 t.test('restarts a lost source and its target if each waits for the other', async (t) => {
@@ -398,21 +428,34 @@ function checkPlan({
     ({ shardId }) => !ended.includes(shardId) && steps.every(({ from }) => from.shardId !== shardId),
   );
   const results = steps.flatMap((step) => step.results);
-  const after = [...results, ...untouched.filter((shard) => !isFrozen(shard))];
-  assert(new Set(after.map(({ shardId }) => shardId)).size === after.length, 'ids stay unique');
-  for (const shard of leaders.filter((one) => history.at(-1)?.includes(one)))
-    assert(!ended.includes(shard.shardId), 'a current shard with a majority is not harmed');
-
   const groups = finish(findGroups({ records, replicas, liveStoreIds, isSuperseded: () => false }));
-  const withStatus = (status: string): SurveyedGroup[] => groups.filter((group) => group.status === status);
-  const waiting = [...untouched.filter(isFrozen), ...withStatus('electing').map(({ shard }) => shard)];
-  const lostCopies = withStatus('lost').flatMap((group) => group.copies.map(({ shard }) => shard));
   const isOpen = ({ merge }: Shard): boolean =>
     groups.some(
       ({ shard, status }) =>
         status !== 'lost' && shard.shardId === merge?.into?.shardId && !isPastEpoch(shard, merge.into.epoch),
     );
+  const isNamed = ({ shardId }: Shard): boolean =>
+    found.unrecoverable.some((one) => one.shardId === shardId && one.reason.includes('plan again'));
+  // No step can delete a shard for the source of an open merge, so the plan must name it for the next one.
+  const isLeftOver = (shard: ShardRecord): boolean =>
+    isNamed(shard) &&
+    untouched.some((other) => isOpen(other) && other.epoch.version > shard.epoch.version && shareKey(shard, other));
+  const after = [...results, ...untouched.filter((shard) => !isFrozen(shard) && !isLeftOver(shard))];
+  assert(new Set(after.map(({ shardId }) => shardId)).size === after.length, 'ids stay unique');
+  for (const shard of leaders.filter((one) => history.at(-1)?.includes(one)))
+    assert(!ended.includes(shard.shardId), 'a current shard with a majority is not harmed');
+
+  const withStatus = (status: string): SurveyedGroup[] => groups.filter((group) => group.status === status);
+  const waiting = [...untouched.filter(isFrozen), ...withStatus('electing').map(({ shard }) => shard)];
+  const lostCopies = withStatus('lost').flatMap((group) => group.copies.map(({ shard }) => shard));
   const isPostponed = found.unrecoverable.some(({ reason }) => reason.includes('plan again'));
+  const electing = withStatus('electing').flatMap(({ shard }) => (ended.includes(shard.shardId) ? [] : shard));
+  const mayServe = [...results, ...untouched, ...electing].filter((shard) => !isFrozen(shard) || isOpen(shard));
+  const unnamed = mayServe.filter((shard) => !isNamed(shard));
+  assert(
+    unnamed.every((a) => unnamed.every((b) => a.shardId === b.shardId || !shareKey(a, b))),
+    'the plan names one of any two shards that may serve a key afterwards',
+  );
   for (const key of keys) {
     const [owner, ...others] = after.filter((shard) => has(shard, key));
     assert(others.length === 0, 'no key has two shards');

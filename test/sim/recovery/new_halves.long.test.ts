@@ -1,9 +1,11 @@
 import t, { type Test } from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { recoveryFenceVersion, versionHoldKey } from '../../../src/model/cluster_version.js';
+import type { Machine, Storage } from '../../../src/testing/machines/machine.js';
 import { listWriterWarnings } from '../../../src/tools/cli/commands/recover_command.js';
 import { tombstoneRetentionMs } from '../../../store/limits.js';
 import { ReplicaRecovery } from '../../../store/replicas/replica_recovery.js';
+import { Replicas } from '../../../store/replicas/replicas.js';
 import { RecoveryCluster, toCode } from './recovery_cluster.js';
 
 /* The new half of a split has committed nothing, and needs a store that lacks it (store/replicas/new_halves.ts). */
@@ -262,6 +264,44 @@ t.test('nor does it serve in the place of a forked member, which the recovery de
   }
   await disableFences(cluster);
   await checkSlowRenewal(t, cluster, parent);
+});
+
+t.test('no plan is empty while an older shard with the same keys waits for its snapshot', async (t) => {
+  const { cluster, replicasOn, move, shardIds } = await start(['m']);
+  const { clock } = cluster;
+  const [left = 0, right = 0] = shardIds;
+  const images = new Map<Machine, Storage>();
+  const takeImages = async (...machines: Machine[]): Promise<void> => {
+    await clock.advance(settleMs);
+    for (const { store } of cluster.running()) await cluster.run(store.replicas.engine.sync());
+    for (const machine of machines) images.set(machine, machine.copyStorage());
+  };
+  // The right shard keeps its rows on store 1, and gets the vote of store 2, whose image has no replica of it.
+  await move(left, 1, 4);
+  await move(left, 2, 5);
+  await move(right, 2, 4);
+  await takeImages(cluster.machine(2));
+  await move(right, 4, 2);
+  await takeImages(cluster.machine(1));
+  await move(right, 1, 4);
+  await move(right, 2, 5);
+  await cluster.run(cluster.operator.mergeShards({ shardId: right, targetShardId: left, wait: true }));
+  await takeImages(...cluster.stores.slice(2), cluster.placement);
+  const { prototype } = Replicas;
+  const acceptSnapshot: Replicas['acceptSnapshot'] = Reflect.get(prototype, 'acceptSnapshot');
+  prototype.acceptSnapshot = () => false;
+  await cluster.restore(images, 3_000);
+  await clock.advance(settleMs);
+  const { shards, unrecoverable } = await cluster.plan([]);
+  t.strictSame([shards, unrecoverable.map(({ shardId }) => shardId)], [[], [right]]);
+  t.equal(replicasOn(1).group(right)?.isLeader(), true);
+
+  // No fence may stop this snapshot, because a parent that has yet to apply its split needs the same.
+  prototype.acceptSnapshot = acceptSnapshot;
+  await clock.advance(settleMs);
+  t.strictSame(cluster.listOverlaps(), [`${left} and ${right}`]);
+  await checkWithoutWriters(t, cluster);
+  t.strictSame((await cluster.plan([])).unrecoverable, []);
 });
 
 t.test('a half whose parent has left the store waits for placement', async (t) => {
