@@ -291,12 +291,17 @@ class KeyspacePlanner {
     }
   }
 
-  /** Names a shard that outlives the plan, and that may serve keys which the plan leaves with another one. */
+  /** Names a shard that outlives the plan, and that may serve keys which the plan leaves with another group. */
   #reportConflict(group: SurveyedGroup, discardedIds: ReadonlySet<number>): void {
     const { shard } = group;
+    if (discardedIds.has(shard.shardId) || this.#chosenShardIds.has(shard.shardId)) return;
+    if (group.hasFormerMajority) {
+      const event = group.status === 'serving' ? 'its merge has ended' : 'it has a leader';
+      this.#giveUp(shard.shardId, `its former members have a majority of their own: plan again when ${event}`);
+      return;
+    }
     const rival = this.#owners.findRivalOwner(group);
-    if (rival === undefined || discardedIds.has(shard.shardId) || this.#chosenShardIds.has(shard.shardId)) return;
-    if (this.#owners.findOpenTarget(shard) === undefined && this.#isStuck(shard)) return;
+    if (rival === undefined || (this.#owners.findOpenTarget(shard) === undefined && this.#isStuck(shard))) return;
     const remedy = 'plan again when their elections and merges have ended';
     this.#giveUp(shard.shardId, `shard ${rival.shard.shardId} also has its keys: ${remedy}`);
   }

@@ -31,8 +31,13 @@ export interface SurveyedGroup {
   readonly copies: readonly Copy[];
   /** The replicas that occupy a range on their stores, even if they are unusable. */
   readonly initialized: readonly Copy[];
-  /** The members of a serving group whose descriptors cannot have come from the log of the others. */
+  /**
+   * The members of a serving group whose descriptors cannot have come from the log of the others, and its former
+   * members if they have a majority of their own.
+   */
   readonly forked: readonly Copy[];
+  /** Whether former members can elect a leader without any current one, which a restore of their disks allows. */
+  readonly hasFormerMajority: boolean;
   readonly canVote: (voter: Replica) => boolean;
   readonly term: number;
   readonly voters: number;
@@ -110,10 +115,23 @@ function describeGroup(
       .sort((a, b) => a.length - b.length);
     // A follower can apply an entry before its leader does.
     const agreeing = [leader, ...members].filter((copy) => !forked.includes(copy)).map(({ shard }) => shard);
-    return { ...group, status: 'serving', shard: findNewest(agreeing) ?? leader.shard, forked };
+    const shard = findNewest(agreeing) ?? leader.shard;
+    const former = findFormerMajority(shard, copies, canVote);
+    const hasFormerMajority = former.length > 0;
+    return { ...group, status: 'serving', shard, forked: [...new Set([...forked, ...former])], hasFormerMajority };
   }
   const status = initialized.some((copy) => mayWinElection(copy, copies, canVote)) ? 'electing' : 'lost';
-  return { ...group, status, shard: findNewest(applied) ?? latest, forked: [] };
+  const shard = findNewest(applied) ?? latest;
+  const hasFormerMajority = findFormerMajority(shard, copies, canVote).length > 0;
+  return { ...group, status, shard, forked: [], hasFormerMajority };
+}
+
+/** Returns the replicas that a shard has removed, if they can elect a leader among themselves. */
+function findFormerMajority(shard: ShardRecord, copies: readonly Copy[], canVote: (voter: Replica) => boolean): Copy[] {
+  const former = copies.filter((copy) => !isAmong(shard.replicas, copy) && epochIsNewer(shard.epoch, copy.shard.epoch));
+  const isFormerVoter = (voter: Replica): boolean =>
+    canVote(voter) && shard.replicas.every(({ replicaId }) => replicaId !== voter.replicaId);
+  return former.some((copy) => mayWinElection(copy, former, isFormerVoter)) ? former : [];
 }
 
 /** A restore can repeat a term, and Raft then takes different entries at one position for the same. */

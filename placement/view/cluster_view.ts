@@ -22,7 +22,7 @@ import type { ClusterState } from '../state/cluster_state.js';
 import { IdMap } from '../state/id_map.js';
 import { readSlowMarks } from '../state/slow_marks.js';
 import type { ShardRecord, StoredStoreState, StoreRecord } from '../state/state_records.js';
-import { updatesRecord } from '../state/state_records.js';
+import { epochIsNewer, updatesRecord } from '../state/state_records.js';
 import { readGrowthPhase } from '../state/growth_phase.js';
 import { StoreUsage } from './store_use.js';
 import { DiskPressure } from './disk_pressure.js';
@@ -277,6 +277,11 @@ export class ClusterView {
     if (reported?.epoch === undefined) return { leaderChanged: false, descriptorNewer: false };
     const known = this.leaders.get(reported.shardId);
     if (known !== undefined && report.term < known.term) return { leaderChanged: false, descriptorNewer: false };
+    const record = this.state.shards.get(reported.shardId);
+    // After a restore, former members can elect a leader, whose term would hide the reports of the current one.
+    const isOutdated = record !== undefined && epochIsNewer(record.epoch, reported.epoch);
+    if (isOutdated && record.replicas.every(({ replicaId }) => replicaId !== report.leaderReplicaId))
+      return { leaderChanged: false, descriptorNewer: false };
     this.#holdLoad(reported.shardId, storeId);
     const leaderChanged = this.leaders.set(reported.shardId, {
       leaderReplicaId: report.leaderReplicaId,
@@ -305,7 +310,6 @@ export class ClusterView {
       writesPerS,
       ...(report.mirror && { mirror: report.mirror }),
     });
-    const record = this.state.shards.get(reported.shardId);
     this.shardChanged(reported.shardId);
     return { leaderChanged, descriptorNewer: record === undefined || updatesRecord(reported.epoch, record) };
   }

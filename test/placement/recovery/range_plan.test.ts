@@ -171,6 +171,25 @@ t.test('the step that deletes a forked member also deletes the displaced shards 
   );
 });
 
+t.test('deletes the former members of a shard only if they have a majority of their own', async (t) => {
+  const old = createShard(1, '-', 1, [1, 2, 3]);
+  const moved = { ...createShard(1, '-', 1, [3, 4, 5]), epoch: { version: 1, confVer: 7 } };
+  const planWith = (...replicas: SurvivingReplica[]): RangePlan =>
+    plan([moved], replicas, { liveStoreIds: new Set(storeIds) });
+  t.strictSame(summarize(planWith(held(1, old, { isServing: true }), ...serving(moved))), [], 'a deposed leader');
+  for (const isServing of [true, false]) {
+    const found = planWith(held(1, old, { isServing }), held(2, old), ...serving(moved));
+    t.strictSame(summarize(found), ['renew 1@3 as 1:-']);
+    t.strictSame(
+      found.recoveries[0]?.record.range?.discards.map(({ replicaId }) => replicaId),
+      [11, 12],
+    );
+  }
+  t.strictSame(summarize(planWith(held(1, old), held(2, old), held(4, moved), held(5, moved))), [
+    '1: its former members have a majority of their own: plan again when it has a leader',
+  ]);
+});
+
 t.test('restarts a shard whose majority depends on a forked member', async (t) => {
   const whole = createShard(1, '-', 1, [1, 2, 3]);
   const forked = held(3, createShard(1, '-c', 2, [1, 2, 3]));
@@ -421,7 +440,10 @@ function checkPlan({
     return { record, ...range, source, results: listParts(record, range, Partitioning.RANGE) };
   });
   const restarts = steps.filter(({ action }) => action.kind === 'restart');
-  const ended = [...restarts.map(({ from }) => from), ...steps.flatMap(({ discards }) => discards)].map(
+  const discarded = steps.flatMap(({ discards }) => discards);
+  const isFormer = ({ shardId, replicaId }: { shardId: number; replicaId: number }): boolean =>
+    leaders.some((shard) => shard.shardId === shardId && shard.replicas.every((one) => one.replicaId !== replicaId));
+  const ended = [...restarts.map(({ from }) => from), ...discarded.filter((one) => !isFormer(one))].map(
     ({ shardId }) => shardId,
   );
   const untouched = leaders.filter(
@@ -449,6 +471,19 @@ function checkPlan({
   const waiting = [...untouched.filter(isFrozen), ...withStatus('electing').map(({ shard }) => shard)];
   const lostCopies = withStatus('lost').flatMap((group) => group.copies.map(({ shard }) => shard));
   const isPostponed = found.unrecoverable.some(({ reason }) => reason.includes('plan again'));
+  const formerIds = copies
+    .map(({ shard: { shardId }, replica: { replicaId } }) => ({ shardId, replicaId }))
+    .filter(
+      (one) =>
+        isFormer(one) &&
+        [...discarded, ...restarts.map(({ from }) => from)].every(({ replicaId }) => replicaId !== one.replicaId),
+    )
+    .map(({ replicaId }) => replicaId);
+  for (const { shard } of copies.filter(({ replica }) => formerIds.includes(replica.replicaId)))
+    assert(
+      isNamed(shard) || shard.replicas.filter(({ replicaId }) => formerIds.includes(replicaId)).length < 2,
+      'former members keep no majority of their own',
+    );
   const electing = withStatus('electing').flatMap(({ shard }) => (ended.includes(shard.shardId) ? [] : shard));
   const mayServe = [...results, ...untouched, ...electing].filter((shard) => !isFrozen(shard) || isOpen(shard));
   const unnamed = mayServe.filter((shard) => !isNamed(shard));
