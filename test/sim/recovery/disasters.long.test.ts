@@ -23,6 +23,10 @@ t.test('restores that once lost keys or stalled are recovered', async (t) => {
     t.equal((await simulateDisaster('restore', seed)).failure, null, `seed ${seed}`);
 });
 
+t.test('a plan need not name a replica that was quarantined before it had any keys', async (t) => {
+  t.equal((await simulateDisaster('restore', 910_005)).failure, null);
+});
+
 t.test('a plan restarts a shard whose leader has just lost its majority to corruption', async (t) => {
   t.equal((await simulateDisaster('loss', 720_013)).failure, null);
 });

@@ -28,7 +28,12 @@ export function listHeld(cluster: RecoveryCluster): Held[] {
         false,
         true,
       ),
-      ...describe([...replicas.quarantined()], false, false),
+      // A replica can be quarantined before its first snapshot, and its empty descriptor then seems to have all keys.
+      ...describe(
+        [...replicas.quarantined()].filter(({ shard }) => (shard.epoch?.version ?? 0) > 0),
+        false,
+        false,
+      ),
       ...describe(replicas.remnants.list(), true, true),
     ];
   });
