@@ -152,7 +152,7 @@ class KeyspacePlanner {
     const steps = [...restarts.toReversed(), ...renewals];
     const recoveries = yield* mapInSteps(steps.entries(), ([at, step]) => this.#toRecovery(step, version + at));
     const discardedIds = new Set(
-      recoveries.flatMap(({ record }) => record.range?.discards ?? []).map(({ shardId }) => shardId),
+      recoveries.flatMap(({ record }) => record.range?.discards ?? []).map(({ replicaId }) => replicaId),
     );
     yield* mapInSteps(this.#groups, (group) => this.#reportConflict(group, discardedIds));
     return {
@@ -294,7 +294,10 @@ class KeyspacePlanner {
   /** Names a shard that outlives the plan, and that may serve keys which the plan leaves with another group. */
   #reportConflict(group: SurveyedGroup, discardedIds: ReadonlySet<number>): void {
     const { shard } = group;
-    if (discardedIds.has(shard.shardId) || this.#chosenShardIds.has(shard.shardId)) return;
+    // The step of another shard discards only the forked members that have its keys.
+    const obsolete = this.#owners.isDisplaced(group) ? group.copies : group.forked;
+    const isSettled = obsolete.length > 0 && obsolete.every(({ replica }) => discardedIds.has(replica.replicaId));
+    if (isSettled || this.#chosenShardIds.has(shard.shardId)) return;
     if (group.hasFormerMajority) {
       const event = group.status === 'serving' ? 'its merge has ended' : 'it has a leader';
       this.#giveUp(shard.shardId, `its former members have a majority of their own: plan again when ${event}`);

@@ -190,6 +190,19 @@ t.test('deletes the former members of a shard only if they have a majority of th
   ]);
 });
 
+t.test('names a shard if the step of its neighbour deletes only some of its former members', async (t) => {
+  const target = createShard(2, 'c-', 2, [4, 5, 6]);
+  const source = freeze(createShard(1, '-c', 3, [4, 5, 6]), target);
+  const [whole, left] = [createShard(1, '-', 1, [1, 2, 3]), createShard(1, '-c', 2, [1, 2, 3])];
+  const replicas = [held(1, whole), held(2, left), held(3, left), ...serving(source), ...serving(target)];
+  t.strictSame(
+    summarize(
+      plan([source, createShard(2, 'c-', 3, [4, 5, 6])], replicas, { liveStoreIds: new Set([1, 2, 3, 4, 5, 6]) }),
+    ),
+    ['renew 2@4 as 2:c-', '1: its former members have a majority of their own: plan again when its merge has ended'],
+  );
+});
+
 t.test('restarts a shard whose majority depends on a forked member', async (t) => {
   const whole = createShard(1, '-', 1, [1, 2, 3]);
   const forked = held(3, createShard(1, '-c', 2, [1, 2, 3]));
