@@ -15,6 +15,8 @@ export const openViewsMax = 64;
 export const openLoadersMax = 64;
 /** The maximum size of a packed row: any row of an engine, with its header. A larger one is corrupt. */
 export const packedRowBytesMax = engineKeyBytesMax + engineValueBytesMax + 9;
+/** An incomplete row gets at most this multiple of the bytes that have arrived, because its header may be corrupt. */
+export const partialRowGrowthMax = 32;
 
 /** Messages in flight to the storage thread. Further requests queue on the sender, where they are batched. */
 export const messagesInFlightMax = 2;

@@ -1,7 +1,7 @@
 import { assert, must } from '../base/assert.js';
 import { isBelow, keyAfter } from '../model/encoded_key.js';
 import { EngineError, type LoadTarget, type RangePage, type Row } from './engine.js';
-import { packedRowBytesMax } from './limits.js';
+import { packedRowBytesMax, partialRowGrowthMax } from './limits.js';
 
 /**
  * The packed row format, version 1, for moving a range between engines. The stream consists of rows followed
@@ -64,7 +64,7 @@ export type RowHandler = (tag: number, bytes: Buffer, at: number, keyLength: num
 /** Parses rows from chunks that may be split at any byte. It copies an incomplete row, and keeps no chunk. */
 export class RowUnpacker {
   readonly #take: RowHandler;
-  /** The memory of an incomplete row, or of its header while that is incomplete, and the bytes that it has. */
+  /** The memory of an incomplete row, and the bytes that it has. */
   #partial: Buffer | null = null;
   #partialBytes = 0;
   #rows = 0;
@@ -107,7 +107,10 @@ export class RowUnpacker {
       at += copied;
       if (this.#partialBytes < partial.length) break;
       const length = rowBytes(partial, 0);
-      this.#partial = length > partial.length ? Buffer.allocUnsafe(length) : null;
+      const arrived = partial.length + chunk.length - at;
+      // Until the whole row is justified, little is allocated, so that little must be copied again.
+      const capacity = length <= partialRowGrowthMax * arrived ? length : 2 * arrived;
+      this.#partial = length > partial.length ? Buffer.allocUnsafe(capacity) : null;
       if (this.#partial === null) this.#row(partial, 0);
       else partial.copy(this.#partial);
     }

@@ -2,7 +2,12 @@ import fc from 'fast-check';
 import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import { EngineError } from '../../src/storage/engine.js';
-import { engineKeyBytesMax, engineValueBytesMax, packedRowBytesMax } from '../../src/storage/limits.js';
+import {
+  engineKeyBytesMax,
+  engineValueBytesMax,
+  packedRowBytesMax,
+  partialRowGrowthMax,
+} from '../../src/storage/limits.js';
 import { cutChunks, packedBytes, packedEnd, packRows, rowLoader, RowUnpacker } from '../../src/storage/packed_rows.js';
 
 interface Row {
@@ -59,6 +64,30 @@ void t.test('arbitrary bytes are either parsed or rejected with an EngineError',
       } catch (error) {
         if (!(error instanceof EngineError)) throw error;
       }
+    }),
+  );
+  t.end();
+});
+
+void t.test('a row gets memory only as its bytes arrive, and little more than its size in all', (t) => {
+  const allocations = t.capture(Buffer, 'allocUnsafe', Buffer.allocUnsafe.bind(Buffer));
+  fc.assert(
+    fc.property(fc.integer({ min: 1_000, max: 100_000 }), fc.integer({ min: 7, max: 20_000 }), (length, chunkBytes) => {
+      const value = Buffer.alloc(length, 'abcdefg');
+      let [arrived, allocated, isIntact] = [0, 0, false];
+      const unpacker = new RowUnpacker((_tag, from, at) => {
+        isIntact = value.equals(from.subarray(at + 9, at + 9 + length));
+      });
+      for (const chunk of cutChunks(packed([{ key: Buffer.of(), value }]), chunkBytes)) {
+        allocations();
+        unpacker.push(chunk);
+        arrived += chunk.length;
+        for (const [size] of allocations.args()) {
+          if (size > partialRowGrowthMax * arrived) return false;
+          allocated += size;
+        }
+      }
+      return isIntact && allocated <= 1.25 * length;
     }),
   );
   t.end();
