@@ -65,8 +65,12 @@ export function hasGrown({ firstBytes, lastBytes }: Report): boolean {
 setFlagsFromString('--expose-gc');
 const collect = runInNewContext('gc') as () => void;
 
+/** Native objects, such as V8's deserializers, release their inputs only for a later collection. */
 function bytesInUse(): number {
-  collect();
-  const { heapUsed, external } = process.memoryUsage();
-  return heapUsed + external;
+  for (let least = Infinity; ;) {
+    collect();
+    const { heapUsed, external } = process.memoryUsage();
+    if (heapUsed + external >= least) return least;
+    least = heapUsed + external;
+  }
 }
