@@ -16,6 +16,9 @@ import { keyspaceName } from './workload.js';
 import { supportedVersions } from '../../src/model/cluster_version.js';
 import { toShardRecord } from '../../placement/state/state_records.js';
 
+/** The directory ids of the stores that register once and never return begin with this. */
+const foreignPrefix = 'stranger-';
+
 /** All machines of a simulated cluster, with checks of the cluster's overall state. */
 export class SimCluster extends MachineCluster {
   readonly #placementPrng = new Prng(this.prng.nextU32());
@@ -89,6 +92,12 @@ export class SimCluster extends MachineCluster {
     this.environment.token = token;
   }
 
+  /** Removes the foreign stores as an operator would, because the cluster version waits for every registered store. */
+  async removeForeignStores(admin: AdminClient): Promise<void> {
+    for (const { storeId, directoryId, state } of [...(this.placementLeader()?.state.stores.all() ?? [])])
+      if (directoryId.startsWith(foreignPrefix) && state === 'up') await admin.drainStore(storeId, { force: true });
+  }
+
   /**
    * Registers a store that never contacts placement again. Returns null on success, or the reason for
    * failure.
@@ -99,7 +108,7 @@ export class SimCluster extends MachineCluster {
     if (leader === null || machine === undefined) return 'nobody to ask';
     const connector = new RpcPlacementConnector(this.net.rpc.dial('stranger', this.adminRuntime));
     const { clusterId } = leader.state;
-    const directoryId = `stranger-${++this.#foreignStores}`;
+    const directoryId = `${foreignPrefix}${++this.#foreignStores}`;
     const store = { clusterId, storeId: 0, address, labels: [], version: 'sim', engine: 'memory', directoryId };
     try {
       const { error } = await connector.registerStore(machine.name, { ...store, supportedVersions });
