@@ -39,8 +39,8 @@ export class Tombstones {
   #watermark = 0;
   /** The shards of the replicas that wait for a confirmation, by replica id. */
   readonly #unconfirmed = new Map<number, number>();
-  /** The ids of confirmed members that have not been created yet, by shard and oldest first. */
-  readonly #confirmed = new BoundedMap<number, number>(queriedReplicasMax);
+  /** The confirmed members that have not been created yet, by shard and oldest first. */
+  readonly #confirmed = new BoundedMap<number, Pick<Tombstone, 'replicaId' | 'sinceMs'>>(queriedReplicasMax);
 
   constructor(engine: Engine, runtime: Pick<Runtime, 'nowMs'>, clusterVersion: TimeSource['clusterVersion']) {
     this.#engine = engine;
@@ -79,7 +79,7 @@ export class Tombstones {
   /** Whether a replica without a tombstone may be created now. If not, placement is asked about it. */
   admit(shardId: number, replicaId: number): boolean {
     if (replicaId > this.#watermark) return true;
-    if (this.#confirmed.get(shardId) === replicaId) return this.#confirmed.delete(shardId);
+    if (this.#confirmed.get(shardId)?.replicaId === replicaId) return this.#confirmed.delete(shardId);
     if (this.#unconfirmed.size < queriedReplicasMax) this.#unconfirmed.set(replicaId, shardId);
     return false;
   }
@@ -88,9 +88,11 @@ export class Tombstones {
   takeQueries(): HeldReplica[] {
     const waiting = [...this.#unconfirmed].map(([replicaId, shardId]) => toQuery(shardId, replicaId, 0));
     this.#unconfirmed.clear();
+    const dueMs = this.#runtime.nowMs() - tombstoneRetentionMs;
+    // The shard of an unused confirmation may be gone. If it is not, its next message causes another query.
+    for (const [shardId, { sinceMs }] of this.#confirmed) if (sinceMs <= dueMs) this.#confirmed.delete(shardId);
     // An earlier release would ignore the watermark.
     if (this.#clusterVersion.current.active < tombstoneDeletionVersion) return waiting;
-    const dueMs = this.#runtime.nowMs() - tombstoneRetentionMs;
     const due: [number, Tombstone][] = [];
     for (const entry of this.#byShard) if (entry[1].sinceMs > dueMs || due.push(entry) === queriedReplicasMax) break;
     for (const [shardId, tombstone] of due) this.#putLast(shardId, { ...tombstone, isQueried: true });
@@ -99,11 +101,12 @@ export class Tombstones {
 
   /** Rejects only if the engine has failed. */
   async applyVerdicts({ members, removed }: ReplicaVerdicts): Promise<void> {
-    for (const { shardId, replicaId } of members) this.#confirmed.set(shardId, replicaId);
+    for (const { shardId, replicaId } of members)
+      this.#confirmed.set(shardId, { replicaId, sinceMs: this.#runtime.nowMs() });
     const deleted: number[] = [];
     for (const { shardId, replicaId } of removed) {
       // A tombstone also rejects the earlier replicas of its shard.
-      if ((this.#confirmed.get(shardId) ?? 0) <= replicaId) this.#confirmed.delete(shardId);
+      if ((this.#confirmed.get(shardId)?.replicaId ?? 0) <= replicaId) this.#confirmed.delete(shardId);
       const tombstone = this.#byShard.get(shardId);
       if (tombstone?.replicaId !== replicaId || !tombstone.isQueried) continue;
       this.#byShard.delete(shardId);

@@ -178,7 +178,7 @@ export const lifecycleMutants: readonly SimMutant[] = [
     name: 'confirmation-outlives-tombstone',
     area: 'membership',
     file: 'store/replicas/tombstones.js',
-    find: '(this.#confirmed.get(shardId) ?? 0) <= replicaId',
+    find: '(this.#confirmed.get(shardId)?.replicaId ?? 0) <= replicaId',
     replace: 'false',
     about: 'an unused confirmation creates a removed replica again',
     foundBy: { test: 'store/replicas/confirmed_members' },

@@ -20,5 +20,10 @@ t.test('a confirmation does not outlive the tombstone of the same or a later rep
     [true, false, false],
   );
   t.notOk(tombstones.admit(1, 15), 'it creates the replica once');
+  await judge([replica(4, 45), replica(5, 55)], []);
+  await world.clock.advance(tombstoneRetentionMs / 2);
+  t.ok(tombstones.admit(4, 45), 'it waits for the replica');
+  await world.clock.advance(tombstoneRetentionMs);
+  t.notOk(tombstones.admit(5, 55), 'it expires if it stays unused');
   await world.close();
 });
