@@ -41,6 +41,9 @@ const lastingTables: readonly string[] = [
   'KeyColumns.all',
   // Its sequence numbers can equal the ids of shards.
   'RequestTable.#bySequence',
+  // So can the log indexes and the read rounds of placement's own group.
+  'PeerTable.#matchScratch',
+  'PeerTable.#roundScratch',
 ];
 
 const kindNames: Readonly<Record<string, string>> = {
