@@ -182,6 +182,8 @@ export const httpSilentChecksBeforePing = 15;
 export const httpSilentChecksMax = 45;
 /** The idle time after which TCP keepalive probes start. A dead client is detected some seconds later. */
 export const clientKeepaliveMs = 60_000;
+/** The interval at which a TLS connection with unsent bytes is checked for a reset that Node.js has missed. */
+export const lostWriteCheckMs = 2_000;
 /** How long a closing connection is kept so that its last bytes, such as a rejection reason, are delivered. */
 export const lingerMs = 1_000;
 

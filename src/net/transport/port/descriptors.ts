@@ -37,3 +37,9 @@ export function getDescriptor(socket: Socket): number {
   const fd: unknown = typeof handle === 'object' && handle !== null ? Reflect.get(handle, 'fd') : undefined;
   return typeof fd === 'number' ? fd : -1;
 }
+
+/** Asks the kernel whether the connection has ended. `remoteAddress` cannot tell, because Node.js caches it. */
+export function isDisconnected(socket: Socket): boolean {
+  const handle = Reflect.get(socket, '_handle') as { getpeername?(address: object): number } | null | undefined;
+  return (handle?.getpeername?.({}) ?? 0) < 0;
+}

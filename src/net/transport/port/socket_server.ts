@@ -1,8 +1,9 @@
 import { createServer, type AddressInfo, type Server, type Socket } from 'node:net';
 import type { Logger } from '../../../base/logger.js';
-import { clientKeepaliveMs, httpRequestMsMax } from '../limits.js';
+import { realTimers } from '../../../base/real_time.js';
+import { clientKeepaliveMs, httpRequestMsMax, lostWriteCheckMs } from '../limits.js';
 import { ConnectionGuard } from './connection_guard.js';
-import { descriptorBounds, getDescriptor, openFilesMax } from './descriptors.js';
+import { descriptorBounds, getDescriptor, isDisconnected, openFilesMax } from './descriptors.js';
 import { listenAt, withPort } from './host_port.js';
 import { newTlsServer, type ServerTls } from './tls_acceptor.js';
 
@@ -36,8 +37,9 @@ export class SocketServer {
         socket.destroy();
         return;
       }
-      // The 'close' event follows and does the cleanup.
-      socket.on('error', () => undefined);
+      // Node.js leaves a socket open after a TLS error. Its native code may still be reading during the event.
+      socket.on('error', () => realTimers.immediate(() => socket.destroy()));
+      if (tls !== null) destroyWhenWriteIsLost(socket);
       guard.guardSocket(socket);
       guard.run(socket, () => accept(socket));
     };
@@ -78,6 +80,18 @@ export class SocketServer {
   }
 }
 
+/**
+ * If a reset fails a write of the TLS layer itself, such as the session tickets after the handshake, Node.js
+ * reports no error and never completes a later write. The reset then looks like a half-close, after which the
+ * owner would wait indefinitely for its last bytes to be sent. No event marks that state, so it is polled.
+ */
+function destroyWhenWriteIsLost(socket: Socket): void {
+  const timer = realTimers.interval(lostWriteCheckMs, () => {
+    if (socket.writableLength > 0 && isDisconnected(socket)) socket.destroy();
+  });
+  socket.once('close', () => timer.cancel());
+}
+
 /** Reads from the socket until `classify` returns a result, then puts the bytes back for the next reader. */
 export function peekFirstBytes<T>(
   socket: Socket,
@@ -98,7 +112,7 @@ export function peekFirstBytes<T>(
   const handleEnd = (): void => void socket.destroy();
   socket.on('data', handleData);
   socket.on('end', handleEnd);
-  // The 'close' event follows every error. This listener stays, because the next owner may not add one.
+  // The owner of the port closes a failed socket. This listener stays, because the next owner may not add one.
   socket.on('error', () => undefined);
   socket.resume();
 }
