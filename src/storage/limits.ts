@@ -173,6 +173,8 @@ export const reclaimFillBytes = 4 * 1024 * 1024;
 export const reclaimFlushesMax = 4;
 /** While space is not scarce, it is reclaimed once about this many bytes were deleted. */
 export const reclaimDeletedBytesMin = 32 * 1024 * 1024;
+/** Obsolete files of this size are worth a flush. */
+export const reclaimObsoleteBytesMin = 8 * 1024 * 1024;
 /** While space is not scarce, only one in this many requests reclaims space. A store makes one every 5 s. */
 export const reclaimCooldownCalls = 12;
 

@@ -1,4 +1,4 @@
-import { reclaimCooldownCalls, reclaimDeletedBytesMin, reclaimFlushesMax } from './limits.js';
+import { reclaimCooldownCalls, reclaimDeletedBytesMin, reclaimFlushesMax, reclaimObsoleteBytesMin } from './limits.js';
 import type { BatchApplier } from './rocksdb/batch_applier.js';
 import type { Database } from './rocksdb/rocksdb_binding.js';
 
@@ -18,12 +18,20 @@ type Deletions = Pick<BatchApplier, 'largeRanges' | 'deletedBytes'>;
  * - Otherwise it flushes at a limited rate. It flushes once after a large range delete, which RocksDB
  *   compacts immediately if it frees enough. After many bytes were deleted in any way, it repeats until
  *   level 0 is compacted, because the few tombstones of large values would never fill a write buffer.
+ *
+ * It also flushes once for obsolete files. If a read still uses the inputs of a compaction when that ends, RocksDB
+ * can keep them until its next flush or compaction, for which they may leave no room.
  */
 export class SpaceReclaimer {
   readonly #db: FlushableDatabase;
   readonly #applier: Deletions;
   /** Whether the account has room for a flush, and for the compaction that it may start. */
-  readonly #mayFlush: () => boolean;
+  readonly #mayFlush: (freedBytes: number) => boolean;
+  readonly #measureObsolete: () => number;
+  /** The obsolete bytes when the last flush began. If they stay, another flush would not delete them either. */
+  #seenObsoleteBytes = 0;
+  /** The obsolete bytes that the flush in progress deletes. */
+  #freedBytes = 0;
   /** Runs the next step of the flush in progress, or is null. */
   #continueFlush: (() => boolean) | null = null;
   /** The flushes that may still be forced so that level 0 is compacted. */
@@ -35,23 +43,43 @@ export class SpaceReclaimer {
   /** The requests that must pass before the next flush while space is not scarce. */
   #cooldownCalls = 0;
 
-  constructor(db: FlushableDatabase, applier: Deletions, mayFlush: () => boolean) {
+  constructor(
+    db: FlushableDatabase,
+    applier: Deletions,
+    mayFlush: (freedBytes: number) => boolean,
+    measureObsolete: () => number,
+  ) {
     this.#db = db;
     this.#applier = applier;
     this.#mayFlush = mayFlush;
+    this.#measureObsolete = measureObsolete;
   }
 
   /** True if further steps on a full disk will flush. */
   get isFlushDue(): boolean {
-    return this.#flushesLeft > 0 && this.#mayFlush();
+    return this.#flushesLeft > 0 && this.#mayFlush(0);
   }
 
   /** Runs one step of a flush, if one is needed. Returns true if more steps are needed. */
   step(isSpaceLow: boolean): boolean {
-    if (this.#continueFlush === null && !this.#shouldFlush(isSpaceLow)) return false;
-    const step = this.#mayFlush() ? (this.#continueFlush ?? this.#db.prepareFlush()) : null;
+    if (this.#continueFlush === null) {
+      this.#freedBytes = this.#takeObsolete();
+      if (!this.#shouldFlush(isSpaceLow) && this.#freedBytes === 0) return false;
+    }
+    const step = this.#mayFlush(this.#freedBytes) ? (this.#continueFlush ?? this.#db.prepareFlush()) : null;
     this.#continueFlush = step?.() === true ? step : null;
+    // A flush that had to stop has deleted nothing, and is tried again.
+    if (step === null && this.#freedBytes > 0) this.#seenObsoleteBytes = 0;
     return this.#continueFlush !== null;
+  }
+
+  /** Returns the size of the obsolete files if they need a flush, and otherwise 0. */
+  #takeObsolete(): number {
+    if (this.#db.compactionState().isBusy) return 0;
+    const bytes = this.#measureObsolete();
+    const isNew = bytes !== this.#seenObsoleteBytes;
+    this.#seenObsoleteBytes = bytes;
+    return isNew && bytes >= reclaimObsoleteBytesMin ? bytes : 0;
   }
 
   #shouldFlush(isSpaceLow: boolean): boolean {

@@ -117,6 +117,7 @@ class CountingDatabase {
     },
     this.applier,
     () => this.hasRoom,
+    () => 0,
   );
 
   /** Runs one reclaim request and returns the number of flushes that it forced. */

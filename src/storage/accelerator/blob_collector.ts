@@ -85,7 +85,7 @@ export class BlobCollector implements SpaceCollector {
     this.#pushed = { writes: null, atMs: around.nowMs() };
   }
 
-  get allowsFlush(): boolean {
+  allowsFlush(): boolean {
     return this.#guard.allowsFlush;
   }
 
@@ -141,7 +141,7 @@ export class BlobCollector implements SpaceCollector {
       return isSpaceLow || hasLargeValues || nowMs - this.#released.atMs >= limits.quietMs;
     }
     // A flush is all that smaller deletions need (space_reclaimer.ts), but only a push can make room for it.
-    if (isSpaceLow && !this.allowsFlush && hiddenBytes >= bytesMin) return true;
+    if (isSpaceLow && !this.allowsFlush() && hiddenBytes >= bytesMin) return true;
     if (isSpaceLow && this.#pushed.writes === null && allBytes > 0) return true;
     // The estimate misses some of the large values that were written before the engine was opened.
     if (!hasLargeValues || this.#around.writes() === this.#pushed.writes) return false;

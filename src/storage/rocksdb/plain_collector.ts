@@ -60,7 +60,7 @@ export class PlainCollector implements SpaceCollector {
     this.#lastRelease = { atMs: around.nowMs(), bytes: 0 };
   }
 
-  get allowsFlush(): boolean {
+  allowsFlush(freedBytes: number): boolean {
     const files = this.#observe();
     const { tableCopyBytes } = this.#db.space();
     // One flush more may precede the compaction.
@@ -72,7 +72,7 @@ export class PlainCollector implements SpaceCollector {
     // A view of `nxtedition` keeps the inputs, so the writers get the other half of the margin.
     const keepsInputs = this.#hasViews && !this.#compactions.canRelocate;
     const roomBytes = keepsInputs ? (bytes - reservedBytes - pinnedBytes) / 2 : bytes;
-    return Math.min(copiedBytes, liveMargin * liveBytes) <= roomBytes;
+    return Math.min(copiedBytes, liveMargin * liveBytes) <= roomBytes + freedBytes;
   }
 
   /** Call it after each write, so that a crash loses little of the estimate. */
@@ -105,7 +105,7 @@ export class PlainCollector implements SpaceCollector {
     if (Math.abs(this.#hidden.bytes - this.#saved.hiddenBytes) >= savedBytesStep) this.#save();
     if (this.#awaited?.isFirst === true) return false;
     this.#plan(files, isSpaceLow);
-    if ((this.#push === null && !this.#isRelocating) || !this.allowsFlush) return false;
+    if ((this.#push === null && !this.#isRelocating) || !this.allowsFlush(0)) return false;
     await (this.#push === null ? this.#compactions.relocate(files) : this.#compactions.continuePush(this.#push, files));
     return true;
   }

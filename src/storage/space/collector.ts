@@ -2,8 +2,8 @@ import type { EngineSpace } from './account.js';
 
 /** Frees dead bytes that RocksDB would keep. Each configuration of the engine has its own kind. */
 export interface SpaceCollector {
-  /** False while a flush could start a compaction that does not fit. */
-  readonly allowsFlush: boolean;
+  /** Returns false while a flush could start a compaction that does not fit, even if it frees `freedBytes`. */
+  allowsFlush(freedBytes: number): boolean;
   /**
    * Starts or ends background work. Returns true while it can free more, and is then called again soon. Writers
    * wait for that long on a full disk. Calls do not overlap each other, but they may overlap measure().

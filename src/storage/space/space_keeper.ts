@@ -39,8 +39,9 @@ export class SpaceKeeper {
       room: () => this.#toRoom(db.space()),
       isBusy: () => db.compactionState().isBusy,
     };
-    const mayFlush = (): boolean => this.#toRoom(db.space()).bytes >= 0 && this.collector?.allowsFlush !== false;
-    this.#reclaimer = new SpaceReclaimer(db, applier, mayFlush);
+    const mayFlush = (freedBytes: number): boolean =>
+      this.#toRoom(db.space()).bytes >= 0 && this.collector?.allowsFlush(freedBytes) !== false;
+    this.#reclaimer = new SpaceReclaimer(db, applier, mayFlush, () => this.#measureObsolete());
   }
 
   async measure(): Promise<EngineSpace> {
@@ -55,7 +56,7 @@ export class SpaceKeeper {
     // A view keeps all the files that existed at its opening, so nothing can be freed while one is open.
     const isPinned = this.surroundings.views().length > 0;
     return {
-      deadBytes: isPinned ? 0 : deadBytes,
+      deadBytes: this.#measureObsolete() + (isPinned ? 0 : deadBytes),
       pinnedBytes: pinnedBytes + (isPinned ? deadBytes : 0),
       workBytes: flushBytes + compactionBytes,
       collectionBytes,
@@ -72,6 +73,12 @@ export class SpaceKeeper {
     const isFlushing = isSpaceLow && this.#reclaimer.isFlushDue;
     if (this.collector !== undefined) return (await this.collector.step(isSpaceLow)) || isFlushing;
     return isFlushing || (isSpaceLow && this.surroundings.isBusy());
+  }
+
+  /** Returns the size of the files that RocksDB no longer uses, or 0 while they may be the output of its work. */
+  #measureObsolete(): number {
+    if (this.surroundings.isBusy()) return 0;
+    return Math.max(0, dataFileBytes(this.#directory) - this.#db.space().listedBytes);
   }
 
   #toRoom({ flushBytes, pinnedBytes, listedBytes }: BindingSpace): Room {

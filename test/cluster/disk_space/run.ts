@@ -194,7 +194,7 @@ class Run {
     for (const shrink of restore) shrink();
   }
 
-  /** Writes until the store rejects, restarts it, and deletes rows until the second promise applies again. */
+  /** Writes until the store rejects, restarts it, and deletes rows until the second promise just applies again. */
   async #fillDisk(): Promise<void> {
     const { workload, cluster } = this.#parts;
     await this.#step(async () => {
@@ -210,7 +210,8 @@ class Run {
       return 'fill the disk';
     });
     await this.#step(() => workload.restart());
-    while (workload.rows.bytes > liveBytesMax) await this.#step(() => workload.delete());
+    while (workload.rows.bytes > liveBytesMax)
+      await this.#step(() => workload.delete(workload.rows.bytes - liveBytesMax));
     await this.#step(async () => {
       await eventually('the stores accept writes again', async () => {
         const addresses = cluster.stores.map(({ ready }) => must(ready.metrics, 'a metrics address'));

@@ -70,8 +70,15 @@ export class Workload {
     return `overwrite ${changes.length} values${keepsSizes ? '' : ` with ${bytes} bytes`}`;
   }
 
-  async delete(): Promise<string> {
-    const keys = this.#selectKeys();
+  /** Stops when it has deleted `bytesMax`. */
+  async delete(bytesMax = Infinity): Promise<string> {
+    const keys: string[] = [];
+    let bytes = 0;
+    for (const key of this.#selectKeys()) {
+      if (bytes >= bytesMax) break;
+      keys.push(key);
+      bytes += toRowBytes(this.rows.get(key));
+    }
     await this.#apply(keys.map((key) => [key, null]));
     return `delete ${keys.length} rows`;
   }
