@@ -2,7 +2,7 @@ import { must } from '../../../src/base/assert.js';
 import type { Prng } from '../../../src/base/prng.js';
 import type { AdminClient, Kv, Snapshot } from '../../../src/client/index.js';
 import type { ServerProcess } from '../../../src/tools/local_cluster/server_process.js';
-import { changeShard, eventually, shardId, storesOf } from '../support.js';
+import { changeShard, eventually, reasonOf, shardId, storesOf } from '../support.js';
 import { Rows, toBuffer, toRowBytes, type Value, valueBytesMax, valueOffsetMax } from './rows.js';
 
 const [kib, mib] = [1024, 1024 * 1024];
@@ -130,7 +130,13 @@ export class Workload {
       (shards) => shards.find((shard) => !storesOf(shard).includes(1)) ?? shards[at],
       async (shard) => {
         const [fromStoreId, toStoreId] = storesOf(shard).includes(1) ? [1, 2] : [2, 1];
-        await admin.moveReplica({ shardId: shardId(shard), fromStoreId, toStoreId, wait: true });
+        try {
+          await admin.moveReplica({ shardId: shardId(shard), fromStoreId, toStoreId, wait: true });
+        } catch (error) {
+          // A store accepts no replica while it slows its writers, and placement learns of the end by a heartbeat.
+          if (reasonOf(error) === 'STORE_NOT_UP' && String(error).includes('full disk')) return null;
+          throw error;
+        }
         return `move shard ${shardId(shard)} to store ${toStoreId}`;
       },
     );
