@@ -1,6 +1,6 @@
 // Joins the compiled modules of the servers, the `skerry` command and `skerry/embedded` into a few files in
 // dist/programs. Node.js spends more time on finding and linking 500 modules than on running them.
-// Dependencies stay separate packages, except the AWS SDK, the date parser and in the single files below.
+// Dependencies stay separate packages, except the AWS SDK, two parsers and in the single files below.
 // The library (`import 'skerry'`) is not bundled.
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { relative, resolve } from 'node:path';
@@ -40,11 +40,13 @@ const keepDynamicImports = {
     ),
 };
 
-/** The command uses only the English parser of chrono-node, whose whole package takes 9 MB on disk. */
-const includeDateParser = {
-  name: 'include-date-parser',
+/** Only the command uses the parsers of dates and CSV, and it needs little of the 11 MB that they take on disk. */
+const includeParsers = {
+  name: 'include-parsers',
   setup: (bundler) =>
-    bundler.onResolve({ filter: /^chrono-node\// }, ({ path }) => ({ path: fileURLToPath(import.meta.resolve(path)) })),
+    bundler.onResolve({ filter: /^(chrono-node|csv-parse)(\/|$)/ }, ({ path }) => ({
+      path: fileURLToPath(import.meta.resolve(path)),
+    })),
 };
 
 const common = {
@@ -52,12 +54,15 @@ const common = {
   bundle: true,
   format: 'esm',
   platform: 'node',
+  // Names and short lines remain, for stack traces.
+  minifyWhitespace: true,
+  lineLimit: 160,
   logLevel: 'warning',
   metafile: true,
   write: false,
 };
 const [shared, single] = await Promise.all([
-  build({ ...common, entryPoints: programs, splitting: true, packages: 'external', plugins: [includeDateParser] }),
+  build({ ...common, entryPoints: programs, splitting: true, packages: 'external', plugins: [includeParsers] }),
   build({
     ...common,
     entryPoints: singleFiles,
@@ -65,8 +70,6 @@ const [shared, single] = await Promise.all([
     // These need require() or their own files.
     external: ['hashring', 'node-cron'],
     mainFields: ['module', 'main'],
-    minifyWhitespace: true,
-    lineLimit: 160,
     banner: { js: '// The licences of this file are in embedded.licenses.txt.' },
   }),
 ]);

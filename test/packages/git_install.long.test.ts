@@ -20,6 +20,7 @@ const buildTools = [
   '@types/node',
   '@typescript/native',
   'chrono-node',
+  'csv-parse',
   'esbuild',
 ];
 
