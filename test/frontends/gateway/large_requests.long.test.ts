@@ -66,7 +66,7 @@ const countHashed = ({ moreKeys, prepared }: QueuedWrite): number =>
 const passes: readonly { work: string; owner: object; name: string; weigh?: (first: unknown) => number }[] = [
   { work: 'decoded mutations', owner: Mutation, name: 'decode' },
   // Each pass that validates, groups or plans the keys makes a string of every key.
-  { work: 'strings', owner: Buffer.prototype as Buffer, name: 'latin1Slice' },
+  { work: 'strings', owner: Buffer.prototype as Buffer, name: 'toString', weigh: (as) => Number(as === 'latin1') },
   { work: 'routed keys', owner: ShardCache.prototype, name: 'find' },
   {
     work: 'hashed keys',
