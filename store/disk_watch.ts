@@ -61,6 +61,7 @@ export class DiskWatch {
       runtime.every(diskWatchMs, () => this.#measureLater()),
       runtime.every(reclaimSpaceMs, () => this.#collect()),
     ];
+    this.#collectIfShort();
   }
 
   stop(): void {
@@ -105,6 +106,12 @@ export class DiskWatch {
       this.#allowsBlobFiles = false;
       if (this.#isRunning) logger.warn({ err: error }, 'cannot enable blob files');
     });
+  }
+
+  /** It must follow every measurement, because the account takes a collection that does not run for a failed one. */
+  #collectIfShort(): void {
+    const isShort = this.#account.state === 'slowed' || this.#account.isLagging;
+    if (isShort && (this.#collections === 0 || !this.#isCollectionUrgent)) this.#collect();
   }
 
   #collect(): void {
@@ -157,8 +164,7 @@ export class DiskWatch {
     });
     this.#announce();
     if (!this.#isRunning) return;
-    const isShort = account.state === 'slowed' || account.isLagging;
-    if (isShort && (this.#collections === 0 || !this.#isCollectionUrgent)) this.#collect();
+    this.#collectIfShort();
     this.#watchClosely(freeBytes < nearReserves * account.figures.reservedBytes);
   }
 

@@ -1,5 +1,8 @@
 import t from 'tap';
 import { ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
+import { MemoryEngine } from '../../src/storage/memory/memory_engine.js';
+import { slowing } from '../../src/storage/space/limits.js';
+import { nearDiskWatchMs } from '../../store/disk_watch.js';
 import { assertMatch, assertRejects } from '../support/assertions.js';
 import { SimWorld } from '../client/support/sim_world.js';
 import { del, set } from './support/machine_driver.js';
@@ -85,6 +88,24 @@ t.test('writes wait while the engine collects, and are rejected only once it res
   await world.clock.until(() => world.store(leader).store.kv.diskFull, 'writes are rejected');
   await world.clock.advance(2_500);
   t.not(await world.leaderOf(1), leader, 'only now does the leadership move');
+  await world.close();
+});
+
+t.test('a store that starts without a margin collects before it rejects a write', async (t) => {
+  const world = await StoreWorld.start(1, 1, { diskReserveBytes });
+  t.capture(MemoryEngine.prototype, 'reclaimSpace', () => new Promise<void>(() => undefined));
+  await leave(world, 1, diskReserveBytes * 0.8);
+  for (const end of ['crashStore', 'stopStore'] as const) {
+    await world[end](1);
+    await world.startStore(1);
+    const rejectingMs: number[] = [];
+    for (let elapsedMs = 0; elapsedMs < slowing.msMax / 2; elapsedMs += nearDiskWatchMs) {
+      if (world.store(1).store.kv.diskFull) rejectingMs.push(elapsedMs);
+      await world.clock.advance(nearDiskWatchMs);
+    }
+    t.equal(rejectingMs[0], undefined, `no rejection after ${end}`);
+    t.notOk(world.store(1).store.diskWatch.reserveWrite(2_000), 'writes wait');
+  }
   await world.close();
 });
 
