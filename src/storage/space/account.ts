@@ -103,7 +103,7 @@ export class SpaceAccount {
   /** The free space beyond the reserve, without regard to incoming replicas. */
   #spareBytes = 0;
   #isCritical = false;
-  /** Present while there is no margin. */
+  /** Present while there is no margin. `sinceMs` is its start, or the last time that collection promised enough. */
   #shortage: { readonly sinceMs: number; readonly wasFull: boolean } | null = null;
 
   constructor(reserveBytesMin: number) {
@@ -176,10 +176,11 @@ export class SpaceAccount {
       this.#renewSmallWrites();
       return;
     }
-    const { sinceMs, wasFull } = this.#shortage ?? { sinceMs: nowMs, wasFull: false };
-    const isPatient = !wasFull && nowMs - sinceMs < (isCollecting ? slowing.msMax : slowing.msMin);
+    // The dead bytes are an estimate, which can run out before the collection has freed them.
     const willFreeEnough = isCollecting && this.figures.deadBytes >= -marginBytes;
+    const sinceMs = willFreeEnough ? nowMs : (this.#shortage?.sinceMs ?? nowMs);
+    const isPatient = this.state !== 'full' && nowMs - sinceMs < (isCollecting ? slowing.msMax : slowing.msMin);
     this.state = isPatient || willFreeEnough ? 'slowed' : 'full';
-    this.#shortage = { sinceMs, wasFull: wasFull || this.state === 'full' };
+    this.#shortage = { sinceMs, wasFull: this.#shortage?.wasFull === true || this.state === 'full' };
   }
 }

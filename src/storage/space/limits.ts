@@ -32,7 +32,7 @@ export const lagPaceShare = 1 / 256;
 export const smallWrites = { bytesMax: 1_024, reserveShare: 1 / 256 } as const;
 /**
  * Writers are slowed for at least `msMin` before they are rejected, because files are deleted in the background.
- * After `msMax`, they wait only for a collection that is known to free enough.
+ * They wait for up to `msMax` while collection runs. Both times begin again while it is expected to free enough.
  */
 export const slowing = { msMin: 1_000, msMax: 30_000 } as const;
 

@@ -131,9 +131,34 @@ t.test('writers wait for a collection only while it may free enough', (t) => {
   t.equal(measure(account, late), 'full full');
   const engine = { ...noEngineSpace, deadBytes: 100 * MiB };
   t.equal(measure(account, { ...late, engine }), 'slowed enough', 'a deletion has made it worthwhile');
-  t.equal(measure(account, { ...late, engine, isCollecting: false }), 'full full');
+  const rested = { ...late, engine, isCollecting: false };
+  t.equal(measure(account, rested), 'slowed enough', 'its files may not be deleted yet');
+  t.equal(measure(account, { ...rested, nowMs: late.nowMs + slowing.msMin }), 'full full');
   t.equal(measure(account, { ...late, freeBytes: reserveBytes + MiB }), 'full full', 'hysteresis');
   t.equal(measure(account, { ...late, freeBytes: 2 * reserveBytes }), 'enough enough');
+  t.end();
+});
+
+t.test('a collection that was expected to free enough gets its time, even if the estimate falls', (t) => {
+  const failures: string[] = [];
+  let rejections = 0;
+  for (let seed = 1; seed <= 200; seed++) {
+    const prng = new Prng(seed);
+    const account = new SpaceAccount(reserveBytes);
+    let [nowMs, hopefulMs] = [0, 0];
+    for (let step = 0; step < 300; step++) {
+      const [isCollecting, deadBytes] = [prng.chance(0.95), prng.chance(0.03) ? 500 * MiB : prng.int(0, 50) * MiB];
+      if (isCollecting && deadBytes > 100 * MiB) hopefulMs = nowMs;
+      const wasFull = account.state === 'full' && hopefulMs < nowMs;
+      measure(account, { nowMs, isCollecting, freeBytes: 156 * MiB, engine: { ...noEngineSpace, deadBytes } });
+      const isFull = wasFull || nowMs - hopefulMs >= (isCollecting ? slowing.msMax : slowing.msMin);
+      if (isFull) rejections++;
+      if (isFull !== (account.state === 'full')) failures.push(`seed ${seed} is ${account.state} at step ${step}`);
+      nowMs += prng.int(100, 2_000);
+    }
+  }
+  t.strictSame(failures.slice(0, 5), []);
+  t.ok(rejections > 1_000, `${rejections} measurements reject`);
   t.end();
 });
 
