@@ -40,13 +40,13 @@ export class CountBudget {
   }
 }
 
-/** Picks the puts that look up the row they replace: fewer while lookups are slow, and more of the large. */
+/** Picks the writes that look up the row they replace: fewer while lookups are slow, and more of the large. */
 export class LookupSampler {
   readonly #prng = new Prng(3);
   #averageMs = 0;
   #stride = sizeSampleStride;
 
-  /** Returns the number of puts that this one represents, or 0 if it is not in the sample. */
+  /** Returns the number of writes that this one represents, or 0 if it is not in the sample. */
   sample(valueBytes: number): number {
     const weight = Math.max(1, this.#stride / (1 + valueBytes / 1_024));
     return this.#prng.random() * weight < 1 ? weight : 0;

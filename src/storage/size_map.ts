@@ -134,7 +134,8 @@ export class SizeMap {
   #buckets: Bucket[];
   readonly #source: SizeSource;
   readonly #budget: CountBudget;
-  readonly #lookups = new LookupSampler();
+  readonly #putLookups = new LookupSampler();
+  readonly #deleteLookups = new LookupSampler();
   readonly #largeValues = new LargeValues();
   readonly #prng = new Prng(1);
   #untilSample = 1;
@@ -182,7 +183,7 @@ export class SizeMap {
     this.#writes++;
     const knownBytes = this.#largeValues.replace(key, value.length);
     this.replacedBytes += knownBytes;
-    const lookupWeight = this.#lookups.sample(value.length);
+    const lookupWeight = this.#putLookups.sample(value.length);
     if (lookupWeight > 0) this.#addGrowth(key, value, lookupWeight, knownBytes > 0);
     const isTracked = this.#trackedSince !== null && value.length >= sizeTrackedPutBytes;
     if (!isTracked && !this.#shouldSample()) return;
@@ -194,9 +195,7 @@ export class SizeMap {
 
   /** Looks up the row that a put replaces, and adds the difference for the `weight` puts it represents. */
   #addGrowth(key: Buffer, value: Buffer, weight: number, isCounted: boolean): void {
-    const beganMs = this.#source.nowMs();
-    const oldLength = this.#source.readValueLength(key);
-    this.#lookups.noteDuration(this.#source.nowMs() - beganMs);
+    const oldLength = this.#lookUp(key, this.#putLookups);
     if (oldLength === null) return;
     const bucket = this.#findBucket(key);
     if (oldLength === undefined) bucket.addedKeys += weight;
@@ -207,6 +206,7 @@ export class SizeMap {
     this.#cutAt(key);
   }
 
+  /** Must be called before the row is deleted. */
   noteDelete(key: Buffer): void {
     this.#writes++;
     const knownBytes = this.#largeValues.replace(key, 0);
@@ -216,7 +216,18 @@ export class SizeMap {
     const bucket = this.#findBucket(key);
     const weight = isTracked ? 1 : sizeSampleStride;
     bucket.deletedKeys += weight;
-    if (knownBytes === 0) this.deletedBytes += weight * estimateRowBytes(bucket);
+    if (knownBytes > 0) return;
+    // The average row of the bucket only sets the rate of lookups, because users often delete the largest rows.
+    const lookupWeight = this.#deleteLookups.sample(weight * estimateRowBytes(bucket));
+    const length = lookupWeight > 0 ? this.#lookUp(key, this.#deleteLookups) : undefined;
+    if (typeof length === 'number') this.deletedBytes += weight * lookupWeight * (key.length + length);
+  }
+
+  #lookUp(key: Buffer, sampler: LookupSampler): number | undefined | null {
+    const beganMs = this.#source.nowMs();
+    const length = this.#source.readValueLength(key);
+    sampler.noteDuration(this.#source.nowMs() - beganMs);
+    return length;
   }
 
   /** Records that [start, end) was deleted, or was loaded with `content`. An empty `end` means unbounded. */

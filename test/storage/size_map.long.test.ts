@@ -46,8 +46,8 @@ class Rows {
   }
 
   delete(key: string): void {
-    this.map.delete(Buffer.from(key));
     this.sizes.noteDelete(Buffer.from(key));
+    this.map.delete(Buffer.from(key));
   }
 
   deleteRange(start: string, end: string): void {
@@ -369,6 +369,28 @@ void t.test('slow lookups are made rarely, and the estimate still follows the in
   t.ok(rows.lookups < count / 500, `${rows.lookups} lookups`);
   const keys = rows.sizes.save().reduce((sum, bucket) => sum + bucket.keys, 0);
   near(t, keys, count);
+  t.end();
+});
+
+void t.test('the deleted bytes follow the rows that are deleted, and not the average row', (t) => {
+  for (let seed = 1; seed <= 12; seed++) {
+    const [prng, rows] = [new Prng(seed), new Rows()];
+    rows.lookupMs = seed % 2 === 0 ? 0 : 0.1;
+    const largeShare = 0.1 + 0.3 * prng.random();
+    const sizes = Array.from({ length: 40_000 }, () => (prng.chance(largeShare) ? zeros.length : 2_000));
+    sizes.forEach((bytes, i) => rows.put(key(i), bytes));
+    rows.restart();
+    const deletesLarge = seed % 3 > 0;
+    let deletedBytes = 0;
+    sizes.forEach((bytes, i) => {
+      if (deletesLarge !== (bytes === zeros.length)) return;
+      rows.delete(key(i));
+      deletedBytes += bytes;
+    });
+    for (let i = 0; i < 40_000; i++) rows.delete(`${key(i)} is absent`);
+    const ratio = rows.sizes.deletedBytes / deletedBytes;
+    t.ok(ratio > 0.7 && ratio < 1.3, `seed ${seed} counts ${ratio.toFixed(2)} of the deleted bytes`);
+  }
   t.end();
 });
 
