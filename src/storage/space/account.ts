@@ -103,7 +103,7 @@ export class SpaceAccount {
   /** The free space beyond the reserve, without regard to incoming replicas. */
   #spareBytes = 0;
   #isCritical = false;
-  /** Present while there is no margin. `sinceMs` is its start, or the last time that collection promised enough. */
+  /** Set while there is no margin. `sinceMs` is when that began, or when collection was last expected to end it. */
   #shortage: { readonly sinceMs: number; readonly wasFull: boolean } | null = null;
 
   constructor(reserveBytesMin: number) {
