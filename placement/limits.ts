@@ -23,6 +23,10 @@ export const droppedShardsRememberedMax: number = 2 ** 20;
 export const droppedBatchesRememberedMax = 4_096;
 /** The pause after which the leader takes the next step of a drop by itself. */
 export const dropResumeMs: number = 1_000;
+/** How long the response to a drop waits for stores. A client without request ids gives an attempt 3 s. */
+export const dropConfirmationMs = 2_000;
+/** The pause after which a store that has not confirmed a drop is told again. It may have a new session. */
+export const dropReminderMs = 200;
 /** Maximum split keys of an ordered keyspace, which allows as many shards as in a hash keyspace. */
 export const splitKeysMax = hashShardsMax - 1;
 /** Maximum replicas of one shard. Larger groups cost more than their fault tolerance is worth. */
@@ -523,6 +527,8 @@ export const deletedLeadersCheckMs = 60_000;
 export const leaderInitRetryMs = 200;
 /** How long a request waits for a leader to be known, and for stores to report, in milliseconds. */
 export const leaderWaitMs = 2_000;
+/** How long a linearizable lookup of a keyspace waits for the leader. The client then asks the next member. */
+export const lookupLeaderWaitMs = 500;
 export const storesWaitMs = 5_000;
 /** How long an admin request waits for an automatic operator on its shard to finish, in milliseconds. */
 export const operatorWaitMs = 10_000;

@@ -30,8 +30,16 @@ type keyspace struct {
 // openKeyspace finds the keyspace by its name. It returns known if that is still the one.
 func (c *Client) openKeyspace(ctx context.Context, known *keyspace) (*keyspace, *Error) {
 	var response kvpb.GetKeyspaceResponse
-	request := &kvpb.GetKeyspaceRequest{ClusterId: c.clusterID, Name: c.config.Keyspace}
-	if e := c.placement.call(ctx, "GetKeyspace", request, &response); e != nil {
+	// A member that lags may still know a dropped keyspace, so the first attempts need one with a quorum.
+	patience := confirmedLookupMax
+	if deadline, ok := ctx.Deadline(); ok {
+		patience = min(patience, time.Until(deadline)/2)
+	}
+	fallback := time.Now().Add(patience)
+	request := func() any {
+		return &kvpb.GetKeyspaceRequest{ClusterId: c.clusterID, Name: c.config.Keyspace, Linearizable: new(time.Now().Before(fallback))}
+	}
+	if e := c.placement.callWith(ctx, "GetKeyspace", request, &response); e != nil {
 		return nil, e
 	}
 	id := response.GetKeyspace().GetKeyspaceId()

@@ -133,6 +133,8 @@ const (
 	// placementCallTimeout bounds a call to one placement member. It is long enough for an election.
 	placementCallTimeout = 3 * time.Second
 	placementMembersMax  = 32
+	// confirmedLookupMax is how long the client looks for a member that can confirm the keyspace of a name.
+	confirmedLookupMax = 2 * time.Second
 	// Up to listedShardsMax shards, the client has all routes. Of a larger keyspace, Connect reads only
 	// initialRoutesMax routes, which name enough stores for the Gateway service.
 	listedShardsMax  = 4096

@@ -2,6 +2,8 @@ package skerry
 
 import (
 	"context"
+	"math"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -98,4 +100,27 @@ func TestRoutesFromBeforeARestoreAreReplaced(t *testing.T) {
 	op.succeed()
 	check(t, <-result)
 	expect(t, k.find([]byte("z")).hasEpochOf(restored), true)
+}
+
+func TestAStaleKeyspaceIsAcceptedOnlyWithoutAQuorum(t *testing.T) {
+	const staleID, currentID = 1, 2
+	for refusals, wanted := range map[int64]uint32{1: currentID, math.MaxInt64: staleID} {
+		cluster := startFakeCluster(t)
+		var attempts atomic.Int64
+		cluster.placementHook.Store(new(func(method string, stream grpc.ServerStream) bool {
+			var request kvpb.GetKeyspaceRequest
+			if method != "GetKeyspace" || stream.RecvMsg(&request) != nil {
+				return false
+			}
+			response := &kvpb.GetKeyspaceResponse{Keyspace: &kvpb.Keyspace{KeyspaceId: staleID}}
+			if request.GetLinearizable() {
+				response.Keyspace.KeyspaceId = currentID
+				if attempts.Add(1) <= refusals {
+					response.Error = &kvpb.Error{Detail: &kvpb.Error_PlacementUnavailable{PlacementUnavailable: &kvpb.PlacementUnavailable{}}}
+				}
+			}
+			return stream.SendMsg(response) == nil
+		}))
+		expect(t, cluster.connect(Config{}).keyspace.Load().id, wanted)
+	}
 }

@@ -215,7 +215,7 @@ export class LeaderWork {
       complete: (keyspaceId) => this.#background({ kind: 'markKeyspaceReady', keyspaceId }),
     });
     this.#drops = new KeyspaceDrops(this.planner.table, (storeId, { keyspaceId, shardIds }) =>
-      this.#announceDrop(storeId, keyspaceId, shardIds),
+      this.announceDrop(storeId, keyspaceId, shardIds),
     );
     this.#replicaJudge = this.#createReplicaJudge();
     this.#applySettings();
@@ -293,7 +293,7 @@ export class LeaderWork {
       const isCaughtUp = report.progress.every(({ down, pending }) => !down && !pending);
       this.planner.shardReported(shardId, isFirst && isCaughtUp && !descriptorNewer);
     }
-    for (const keyspaceId of dropped) this.#announceDrop(storeId, keyspaceId);
+    for (const keyspaceId of dropped) this.announceDrop(storeId, keyspaceId);
     for (const shardId of frame.noLongerLed) {
       if (this.view.noLongerLed(storeId, shardId)) this.#leaderChanged(shardId);
     }
@@ -302,6 +302,7 @@ export class LeaderWork {
       this.planner.controller.commandResult(commandId, error);
       this.scrubber.commandResult(commandId, error);
       this.recovery.commandResult(commandId, error);
+      if (error === undefined) this.#directCommands.succeeded(commandId);
       const what = error === undefined ? null : this.#directCommands.describe(commandId);
       if (what !== null) logger.warn({ storeId, commandId, what, error: error?.message }, 'a store rejected a command');
     }
@@ -397,8 +398,8 @@ export class LeaderWork {
    * Notifies a store that a keyspace was dropped. A disconnected store is notified when it reconnects and
    * reports its replicas.
    */
-  #announceDrop(storeId: number, keyspaceId: number, shardIds: number[] = []): void {
-    this.#directCommands.send(storeId, { $case: 'dropKeyspace', value: { keyspaceId, shardIds } });
+  announceDrop(storeId: number, keyspaceId: number, shardIds: number[] = [], onConfirmed?: () => void): void {
+    this.#directCommands.send(storeId, { $case: 'dropKeyspace', value: { keyspaceId, shardIds } }, onConfirmed);
   }
 
   /** Reads the monotonic clock and the wall clock, for records that outlive this process. */
@@ -475,7 +476,7 @@ export class LeaderWork {
     const { state } = this.view;
     this.orphans.record(state, storeId, held);
     const dropped = new Set(held.map((replica) => replica.keyspaceId).filter((id) => state.wasDropped(id)));
-    for (const keyspaceId of dropped) this.#announceDrop(storeId, keyspaceId);
+    for (const keyspaceId of dropped) this.announceDrop(storeId, keyspaceId);
     for (const { shardId, replicaId, epoch } of held) {
       const shard = state.shards.get(shardId);
       if (shard === undefined || epoch === undefined || epochIsNewer(epoch, shard.epoch)) continue;

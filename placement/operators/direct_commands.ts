@@ -5,16 +5,20 @@ import { plural } from '../../src/base/plural.js';
 
 type DirectCommand = NonNullable<StoreCommand['command']>;
 
+interface SentCommand {
+  readonly description: string;
+  readonly onSuccess: (() => void) | undefined;
+}
+
 /** These ids lie between those of operator commands and scrub commands, so that results can be told apart. */
 const firstId = 2 ** 50;
 
 /**
  * Sends commands that belong to no operator: create shards, destroy a replica, drop a keyspace. Later reports
- * show their effect. Recent commands are remembered so that a store's rejection can be logged with its
- * command.
+ * show their effect. Recent commands are remembered so that a store's result can be matched to its command.
  */
 export class DirectCommands {
-  readonly #sent = new BoundedMap<number, string>(directCommandsMax);
+  readonly #sent = new BoundedMap<number, SentCommand>(directCommandsMax);
   #nextId = firstId;
   readonly #sink: (storeId: number, command: StoreCommand) => void;
 
@@ -22,15 +26,20 @@ export class DirectCommands {
     this.#sink = sink;
   }
 
-  send(storeId: number, command: DirectCommand): void {
+  /** A command or its result can be lost, so a caller that waits for `onSuccess` must repeat the command. */
+  send(storeId: number, command: DirectCommand, onSuccess?: () => void): void {
     const commandId = this.#nextId++;
-    this.#sent.set(commandId, describe(command));
+    this.#sent.set(commandId, { description: describe(command), onSuccess });
     this.#sink(storeId, { commandId, command });
+  }
+
+  succeeded(commandId: number): void {
+    this.#sent.get(commandId)?.onSuccess?.();
   }
 
   /** Describes a command for the log. Returns null if it is not a direct command or is too old. */
   describe(commandId: number): string | null {
-    return this.#sent.get(commandId) ?? null;
+    return this.#sent.get(commandId)?.description ?? null;
   }
 }
 

@@ -10,6 +10,7 @@ import type {
 } from '../../src/gen/skerry/v1/admin.js';
 import { withRanges, createKeyspace, checkKeyspaceRequest, previewKeyspace } from '../leader/keyspace_creation.js';
 import { removeKeyspace } from '../leader/keyspace_drops.js';
+import { confirmDrop } from './drop_confirmation.js';
 import { recountWaitMs, shardsPerPageDefault, shardsPerPageMax, sliceWorkMax } from '../limits.js';
 import type { Steps } from '../paced_work.js';
 import { lockedShards } from '../operators/operator.js';
@@ -345,7 +346,7 @@ async function dropKeyspace(
     const message = `no keyspace ${JSON.stringify(name)} to drop: see skerry keyspace list`;
     throw new TypedFailure({ ...keyspaceNotFound(name, 0), message });
   }
-  const response = { keyspace: keyspaceToWire(keyspace) };
+  const response = { keyspace: keyspaceToWire(keyspace), unconfirmedStoreIds: [] };
   await work.eventWatch.onBehalfOf(caller.author.user, [`keyspace ${name}`], () =>
     removeKeyspace(member, { kind: 'dropKeyspace', keyspaceId: keyspace.keyspaceId }, (first) =>
       commit(first, response),
@@ -360,10 +361,16 @@ async function awaitDrop(
   ctx: LeaderContext,
   { response }: CommittedChange<DroppedKeyspace>,
 ): Promise<DroppedKeyspace> {
-  const isRemoved = (): boolean => ctx.member.state.keyspaces.get(response.keyspace?.keyspaceId ?? 0) === undefined;
+  const { keyspaceId = 0, initialShards, isRestoring } = response.keyspace ?? {};
+  const isRemoved = (): boolean => ctx.member.state.keyspaces.get(keyspaceId) === undefined;
   await ctx.until(isRemoved);
   if (!isRemoved()) throw timeoutError(ctx);
-  return response;
+  // A reserved name has no replicas.
+  if (isRestoring === true && initialShards === 0) return response;
+  const unconfirmedStoreIds = await confirmDrop(ctx, keyspaceId);
+  // The next leader continues the wait. Without a request id, a retry would not find the keyspace.
+  if (unconfirmedStoreIds.length > 0 && ctx.member.leading !== ctx.work && hasRequestId(ctx)) throw timeoutError(ctx);
+  return { ...response, unconfirmedStoreIds };
 }
 
 /** Describing a shard costs about as much as this many visits to one. */

@@ -10,7 +10,7 @@ import {
 import type { PlacementServer, WatchRoutesRequest, WatchRoutesResponse } from '../../src/gen/skerry/v1/placement.js';
 import { PlacementService } from '../../src/gen/skerry/v1/placement.js';
 import { clusterIdFor, isUnflaggedSessionRequest } from '../../src/compat/connections.js';
-import { firstVersionWaitMs, idsPerCallMax } from '../limits.js';
+import { firstVersionWaitMs, idsPerCallMax, lookupLeaderWaitMs } from '../limits.js';
 import { makeDefaultKeyspace } from '../leader/keyspace_creation.js';
 import type { PlacementMember } from '../group/placement_member.js';
 import { discardsIn } from '../recovery/range_records.js';
@@ -139,7 +139,14 @@ export function placementService(member: PlacementMember): PlacementServer {
 function getKeyspaceHandler(member: PlacementMember): PlacementServer['getKeyspace'] {
   // A restore reserves the names of its keyspaces before it creates them.
   const isReserved = (name: string): boolean => member.state.restores.isReserved(name);
-  const getKeyspace = local(member, PlacementService.getKeyspace, async ({ name, isRestore = false }, ctx) => {
+  const getKeyspace = local(member, PlacementService.getKeyspace, async (request, ctx) => {
+    const { name, isRestore = false, linearizable = false } = request;
+    if (linearizable) {
+      // The caller needs time for further attempts.
+      const waitMs = Math.min(lookupLeaderWaitMs, ctx.remainingMs() / 8);
+      await member.waiters.wait(() => member.leaderId() !== 0, waitMs);
+      await catchUp(ctx, waitMs);
+    }
     const find = (): KeyspaceRecord | undefined => visible(member.state.keyspaces.named(name));
     const keyspace = await findUpToDate(ctx, () => {
       const found = find();

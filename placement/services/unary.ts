@@ -49,9 +49,9 @@ export interface LeaderContext extends UnaryContext {
  * Waits until all writes acknowledged before this call are applied on this member.
  * @throws TypedFailure if there is no leader
  */
-export async function catchUp(ctx: UnaryContext): Promise<void> {
+export async function catchUp(ctx: UnaryContext, timeoutMs = leaderWaitMs): Promise<void> {
   const { member } = ctx;
-  const isUpToDate = await member.catchUp(Math.min(leaderWaitMs, ctx.remainingMs()));
+  const isUpToDate = await member.catchUp(Math.min(timeoutMs, ctx.remainingMs()));
   if (!isUpToDate) throw new TypedFailure(placementUnavailable(member.leaderAddress()));
 }
 

@@ -138,16 +138,24 @@ export class AdminClient {
   /**
    * Permanently deletes a keyspace and its keys. The name can be reused immediately, and the disk space is
    * reclaimed shortly afterwards. With `keyspaceId`, which needs cluster version 13, a later keyspace of the same
-   * name is not dropped.
+   * name is not dropped. The result has `unconfirmedStoreIds` if some stores could not be told. They can serve the
+   * keyspace until they reach placement.
    * @throws SkerryError KEYSPACE_NOT_FOUND
    */
-  async dropKeyspace(name: string, options?: { readonly keyspaceId?: number | undefined }): Promise<Keyspace> {
+  async dropKeyspace(
+    name: string,
+    options?: { readonly keyspaceId?: number | undefined },
+  ): Promise<Keyspace & { readonly unconfirmedStoreIds?: readonly number[] }> {
     const keyspaceId = options?.keyspaceId;
     if (keyspaceId !== undefined) await this.#caller.requireVersion(conditionalDropVersion, 'a drop by keyspace id');
-    return must(
-      (await this.#caller.change(AdminService.dropKeyspace, { name, keyspaceId })).keyspace,
-      'a keyspace in the reply',
-    );
+    const { keyspace, unconfirmedStoreIds } = await this.#caller.change(AdminService.dropKeyspace, {
+      name,
+      keyspaceId,
+    });
+    return {
+      ...must(keyspace, 'a keyspace in the reply'),
+      ...(unconfirmedStoreIds.length > 0 && { unconfirmedStoreIds }),
+    };
   }
 
   async listKeyspaces(): Promise<Keyspace[]> {

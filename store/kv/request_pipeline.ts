@@ -96,6 +96,7 @@ export class RequestPipeline {
     const machine = replicas.machine(shardId);
     const group = replicas.group(shardId);
     if (machine === undefined || group?.isLeader() !== true) return undefined;
+    if (replicas.droppedKeyspaces.has(machine.shard.keyspaceId)) return undefined;
     const operation = operations[OpKind.get];
     const op = { kind: OpKind.get, body: userKey, consistency: Consistency.LINEARIZABLE };
     const request = operation.decode(op);
@@ -150,6 +151,7 @@ export class RequestPipeline {
     if (machine === undefined || machine.phase === 'removed' || isEmpty) {
       return replicas.findDamageError(op.shardId) ?? shardNotFound(op.shardId);
     }
+    if (replicas.droppedKeyspaces.has(machine.shard.keyspaceId)) return shardNotFound(op.shardId);
     if (!routedByEpoch(op, getEpoch(machine.shard))) {
       return authorizeRoutes(permissions, machine.shard) ?? epochError(replicas, machine);
     }

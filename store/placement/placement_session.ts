@@ -279,7 +279,7 @@ export class PlacementSession {
       const kind = command.command?.$case;
       if (error !== null) logger.info({ commandId, kind, error: error.message }, 'a placement command failed');
       // Reports show the success of all other commands.
-      else if (kind !== 'discardReplica') return;
+      else if (kind !== 'discardReplica' && kind !== 'dropKeyspace') return;
       this.#results.push({ commandId, error: error ?? undefined });
       this.#scheduleFlush();
     }, fatal);

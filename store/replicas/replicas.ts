@@ -1,5 +1,6 @@
 import pLimit from 'p-limit';
 import { assert } from '../../src/base/assert.js';
+import { BoundedMap } from '../../src/base/bounded_map.js';
 import { markReached } from '../../src/base/coverage_marks.js';
 import { RepeatFilter } from '../../src/base/repeat_filter.js';
 import { lifecycleVersion } from '../../src/model/cluster_version.js';
@@ -16,7 +17,7 @@ import type { Message } from '../../src/raft/message.js';
 import type { SnapshotHeadInfo } from '../../src/net/transport/transport.js';
 import type { ChecksumRequest } from '../shard/checksums.js';
 import { toConfState, getEpoch } from '../shard/descriptor.js';
-import { snapshotsLoadingMax, staleQueriesMax, tombstonesPerBatchMax } from '../limits.js';
+import { droppedKeyspacesMax, snapshotsLoadingMax, staleQueriesMax, tombstonesPerBatchMax } from '../limits.js';
 import { Arrivals } from './arrivals.js';
 import { Displacements } from './displacements.js';
 import { type LocalReplicaState, Merges } from './merges.js';
@@ -90,6 +91,8 @@ export class Replicas implements ShardHost<ShardStateMachine> {
   readonly engine: Engine;
   readonly ranges = new LocalRanges();
   readonly ttlIndex = new TtlIndex();
+  /** The ids of the shards of each recently dropped keyspace. Its remaining replicas serve no request. */
+  readonly droppedKeyspaces = new BoundedMap<number, ReadonlySet<number>>(droppedKeyspacesMax);
   readonly loading = pLimit(snapshotsLoadingMax);
   readonly leaderRanks: LeaderRanks;
   readonly quarantines: Quarantines;

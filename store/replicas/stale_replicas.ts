@@ -2,7 +2,7 @@ import { BoundedMap } from '../../src/base/bounded_map.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { HeldReplica, ReplicaQueries, ReplicaVerdicts } from '../../src/gen/skerry/v1/placement.js';
 import { mayAbsorb } from '../../src/model/shard_lifecycle.js';
-import { droppedKeyspacesMax, queriedReplicasMax, staleQueriesMax, staleReplicaMs } from '../limits.js';
+import { queriedReplicasMax, staleQueriesMax, staleReplicaMs } from '../limits.js';
 import { getEpoch } from '../shard/descriptor.js';
 import type { ReplicaProof } from '../shard/replica_proof.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
@@ -49,8 +49,6 @@ export class StaleReplicas {
   readonly #querying = new Set<number>();
   /** The ids of the leaderless replicas by shard, in the order of their next queries. */
   readonly #due = new Map<number, number>();
-  /** The ids of the shards of each dropped keyspace. */
-  readonly #dropped = new BoundedMap<number, ReadonlySet<number>>(droppedKeyspacesMax);
   /** Replicas whose shards are known to be merged away. It only saves queries. */
   readonly #knownMerged = new WeakSet<ShardStateMachine>();
   /** The shards for which the latest queries found no record. Each check adds them again. */
@@ -82,7 +80,7 @@ export class StaleReplicas {
 
   /** Destroys any remaining replicas of dropped keyspaces. Called periodically. */
   checkDroppedKeyspaces(): void {
-    if (this.#dropped.size > 0) this.#destroyDropped().catch(this.#options.fatal);
+    if (this.#options.replicas.droppedKeyspaces.size > 0) this.#destroyDropped().catch(this.#options.fatal);
   }
 
   /** Asks placement whether a replica is still a member. With too many queries in flight, it does nothing. */
@@ -124,7 +122,8 @@ export class StaleReplicas {
   }
 
   dropKeyspace(keyspaceId: number, shardIds: readonly number[]): Promise<void> {
-    this.#dropped.set(keyspaceId, new Set([...(this.#dropped.get(keyspaceId) ?? []), ...shardIds]));
+    const { droppedKeyspaces } = this.#options.replicas;
+    droppedKeyspaces.set(keyspaceId, new Set([...(droppedKeyspaces.get(keyspaceId) ?? []), ...shardIds]));
     return this.#destroyDropped();
   }
 
@@ -189,8 +188,9 @@ export class StaleReplicas {
 
   #wasDropped({ phase, shard }: ShardStateMachine): boolean {
     if (phase === 'removed' || phase === 'installing') return false;
-    if (phase !== 'uninitialized') return this.#dropped.has(shard.keyspaceId);
-    return [...this.#dropped.values()].some((shardIds) => shardIds.has(shard.shardId));
+    const { droppedKeyspaces } = this.#options.replicas;
+    if (phase !== 'uninitialized') return droppedKeyspaces.has(shard.keyspaceId);
+    return [...droppedKeyspaces.values()].some((shardIds) => shardIds.has(shard.shardId));
   }
 }
 

@@ -1,5 +1,6 @@
 import t from 'tap';
 import { must } from '../../src/base/assert.js';
+import { Prng } from '../../src/base/prng.js';
 import type { AdminClient } from '../../src/client/index.js';
 import { SkerryClient } from '../../src/client/index.js';
 import { dataRange } from '../../src/storage/keys.js';
@@ -10,6 +11,7 @@ import { planOf } from '../sim/plan.js';
 import { keyspaceName } from '../sim/workload.js';
 import { VirtualClock, VirtualRuntime } from '../../src/testing/simulated/virtual_runtime.js';
 import { assertRejects } from '../support/assertions.js';
+import { listSeeds } from '../support/seeds.js';
 
 const none = Buffer.alloc(0);
 
@@ -45,6 +47,34 @@ class Stage {
       }),
     );
     return new Stage(clock, cluster, await clock.resolve(cluster.admin()), client);
+  }
+
+  /** Cuts the links of these machines to the others, in both directions. */
+  separate(names: readonly string[], others: readonly { name: string }[]): void {
+    for (const name of names) {
+      for (const other of others.filter((one) => one.name !== name)) {
+        this.cluster.net.cut(name, other.name);
+        this.cluster.net.cut(other.name, name);
+      }
+    }
+  }
+
+  /** Connects a new client that asks this member first. */
+  connectAt({ name }: { name: string }): Promise<SkerryClient> {
+    const runtime = new VirtualRuntime(this.clock, 7);
+    const placement = [name, ...this.cluster.environment.placementSeeds()];
+    const dial = this.cluster.net.rpc.dial('new-client', runtime);
+    return this.clock.resolve(SkerryClient.connect({ placement, keyspace: keyspaceName, runtime, dial }));
+  }
+
+  /** Returns the store of every running replica that a store would serve. */
+  listServing(): number[] {
+    return this.cluster.running().flatMap(({ machine, store }) => {
+      const serving = [...store.replicas.machines()].filter(
+        ({ phase, shard }) => phase === 'normal' && !store.replicas.droppedKeyspaces.has(shard.keyspaceId),
+      );
+      return serving.map(() => machine.storeId);
+    });
   }
 
   /** Counts the replicas and rows of a keyspace on all stores. */
@@ -171,4 +201,111 @@ t.test('the followers forget the leaders of the shards of a dropped keyspace', a
   for (const machine of cluster.stores) machine.kill();
   await clock.advance(deletedLeadersCheckMs);
   t.strictSame(countLeaders(), [0, 0, 0]);
+});
+
+t.test('a drop returns only when a slow store has stopped serving the keyspace', async (t) => {
+  const stage = await Stage.begin();
+  const { clock, cluster, admin, client } = stage;
+  await clock.resolve(client.set('a', 'x'));
+  // The client does not hear of the drop, and the stores hear of it late.
+  stage.separate(['client'], cluster.placements);
+  for (const machine of cluster.stores) machine.pause();
+  const dropping = admin.dropKeyspace(keyspaceName);
+  const replicasAtReturn = dropping.then(() => stage.listServing().length);
+  await clock.advance(500);
+  for (const machine of cluster.stores) machine.resume();
+  t.equal(await clock.resolve(replicasAtReturn), 0);
+  t.equal((await dropping).unconfirmedStoreIds, undefined);
+  await t.rejects(clock.resolve(client.get('a')));
+});
+
+t.test('a replica that cannot be destroyed yet does not serve its dropped keyspace', async (t) => {
+  const stage = await Stage.begin();
+  const { clock, cluster, admin, client } = stage;
+  await clock.resolve(client.set('a', 'x'));
+  stage.separate(['client'], cluster.placements);
+  // This is what happens to a replica that installs a snapshot, or that a split is about to start.
+  for (const { store } of cluster.running()) store.replicas.destroy = () => Promise.resolve(false);
+  await clock.resolve(admin.dropKeyspace(keyspaceName));
+  for (const { store } of cluster.running()) t.equal(store.kv.getNow(client.keyspaceId, Buffer.from('a')), undefined);
+  await t.rejects(clock.resolve(client.get('a')));
+  await t.rejects(clock.resolve(client.set('a', 'y')));
+});
+
+t.test('a drop succeeds without the stores that are down, and names them', async (t) => {
+  const { clock, cluster, admin } = await Stage.begin();
+  const down = cluster.stores.slice(1);
+  for (const machine of down) {
+    machine.boot = () => undefined;
+    machine.kill();
+  }
+  await clock.advance(15_000);
+  const startMs = clock.nowMs;
+  const { unconfirmedStoreIds } = await clock.resolve(admin.dropKeyspace(keyspaceName));
+  t.strictSame(unconfirmedStoreIds, down.map(({ storeId }) => storeId).sort());
+  t.ok(clock.nowMs - startMs < 500, 'it does not wait for disconnected stores');
+});
+
+t.test('a new client does not take the name from a member that has missed the drop', async (t) => {
+  const stage = await Stage.begin(3);
+  const { clock, cluster, admin } = stage;
+  const leader = cluster.placementLeader();
+  const lagging = must(
+    cluster.placements.findLast(({ member }) => member !== leader),
+    'a follower',
+  );
+  stage.separate([lagging.name], cluster.placements);
+  const { keyspaceId } = await clock.resolve(admin.dropKeyspace(keyspaceName));
+  await assertRejects(t, stage.connectAt(lagging), { code: 'KEYSPACE_NOT_FOUND' });
+  const again = await clock.resolve(admin.createKeyspace(keyspaceName, { wait: true }));
+  t.not(again.keyspaceId, keyspaceId);
+  t.equal((await stage.connectAt(lagging)).keyspaceId, again.keyspaceId);
+});
+
+t.test('a client connects and reads while placement has no quorum', async (t) => {
+  const stage = await Stage.begin(3);
+  const { clock, cluster, client } = stage;
+  await clock.resolve(client.set('a', 'x'));
+  for (const { name } of cluster.placements) stage.separate([name], cluster.placements);
+  await clock.advance(5_000);
+  const late = await stage.connectAt(must(cluster.placements[0], 'a member'));
+  t.equal(String(await clock.resolve(late.get('a'))), 'x');
+});
+
+t.test('after a drop under random faults, only the stores that it names can serve the keyspace', async (t) => {
+  let confirmed = 0;
+  for (const seed of listSeeds(8)) {
+    const prng = new Prng(seed);
+    const pick = <T>(items: readonly T[]): T => must(items[prng.int(0, items.length - 1)], 'an item');
+    const stage = await Stage.begin(3);
+    const { clock, cluster, admin, client } = stage;
+    await clock.resolve(client.set('a', 'x'));
+    stage.separate(['client'], cluster.placements);
+    const { shardId } = must(cluster.shards()[0], 'a shard');
+    await clock.resolve(admin.splitShard({ shardId, splitKey: Buffer.from('c'), wait: false }));
+    await clock.advance(prng.int(0, 30));
+    const member = pick(cluster.placements);
+    const faults = [
+      () => stage.separate([pick(cluster.stores).name], cluster.placements),
+      () => stage.separate([member.name], cluster.placements),
+      () => pick(cluster.stores).kill(),
+      () => member.kill(),
+      () => cluster.net.healAll(),
+    ];
+    const dropping = admin.dropKeyspace(keyspaceName).then(({ unconfirmedStoreIds = [] }) => ({
+      unconfirmedStoreIds,
+      serving: stage.listServing().filter((storeId) => !unconfirmedStoreIds.includes(storeId)),
+    }));
+    for (let step = prng.int(1, 4); step > 0; step--) {
+      pick(faults)();
+      await clock.advance(prng.int(0, 10));
+    }
+    const { unconfirmedStoreIds, serving } = await clock.resolve(dropping);
+    t.strictSame(serving, [], `seed ${seed}`);
+    await assertRejects(t, stage.connectAt(member), { code: 'KEYSPACE_NOT_FOUND' });
+    if (unconfirmedStoreIds.length > 0) continue;
+    confirmed++;
+    await t.rejects(clock.resolve(client.get('a')), `seed ${seed}`);
+  }
+  t.ok(confirmed > 0, 'some drops reach all stores');
 });

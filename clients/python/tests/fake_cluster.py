@@ -36,11 +36,16 @@ class Stream:
         self.responses.put_nowait(response)
 
 
+def named_keyspace(keyspace_id: int) -> kv.GetKeyspaceResponse:
+    return kv.GetKeyspaceResponse(keyspace=kv.Keyspace(keyspace_id=keyspace_id, partitioning=kv.PARTITIONING_RANGE))
+
+
 class FakeCluster:
     def __init__(self) -> None:
         self.shards = [shard(1, b"", b"m"), shard(2, b"m", b"")]
         self.generation = 0
         self.list_routes: Callable[[kv.ListRoutesRequest], kv.ListRoutesResponse] = lambda _: self.page(self.shards)
+        self.get_keyspace: Callable[[kv.GetKeyspaceRequest], kv.GetKeyspaceResponse] = lambda _: named_keyspace(1)
         self.probe_error = kv.Error(invalid_argument=kv.InvalidArgument())
         self.health_checks: asyncio.Queue[str] = asyncio.Queue()
         self.is_responsive: Callable[[str], bool] = lambda _: True
@@ -131,12 +136,11 @@ class FakeCluster:
             await self._calls.put(stream)
 
     async def __aenter__(self) -> "FakeCluster":
-        keyspace = kv.Keyspace(keyspace_id=1, partitioning=kv.PARTITIONING_RANGE)
         placement: dict[str, Callable[[bytes], Any]] = {
             "GetClusterInfo": lambda _: kv.GetClusterInfoResponse(
                 cluster_id=1, member_list=kv.MemberList(generation=self.generation)
             ),
-            "GetKeyspace": lambda _: kv.GetKeyspaceResponse(keyspace=keyspace),
+            "GetKeyspace": lambda request: self.get_keyspace(kv.GetKeyspaceRequest.FromString(request)),
             "AllocateIds": lambda _: kv.AllocateIdsResponse(first_id=99),
             "ListRoutes": lambda request: self.list_routes(kv.ListRoutesRequest.FromString(request)),
         }

@@ -5,7 +5,7 @@ import time
 
 import pytest
 from clusters import raises
-from fake_cluster import FakeCluster, shard
+from fake_cluster import FakeCluster, named_keyspace, shard
 
 from skerry import _limits as limits
 from skerry._proto import kv_pb2 as kv
@@ -89,3 +89,25 @@ async def test_routes_from_before_a_restore_are_replaced(fake: FakeCluster, monk
     fake.succeed(op)
     await call
     assert (op.shard_id, rejections > 1) == (1, True)
+
+
+@pytest.mark.parametrize(("refusals", "wanted"), [(1, 2), (1_000_000, 1)])
+async def test_a_stale_keyspace_is_accepted_only_without_a_quorum(
+    fake: FakeCluster, refusals: int, wanted: int
+) -> None:
+    attempts: list[bool] = []
+    listed: set[int] = set()
+
+    def get_keyspace(request: kv.GetKeyspaceRequest) -> kv.GetKeyspaceResponse:
+        attempts.append(request.linearizable)
+        if request.linearizable and len(attempts) <= refusals:
+            return kv.GetKeyspaceResponse(error=kv.Error(placement_unavailable=kv.PlacementUnavailable()))
+        return named_keyspace(2 if request.linearizable else 1)
+
+    def list_routes(request: kv.ListRoutesRequest) -> kv.ListRoutesResponse:
+        listed.add(request.keyspace_id)
+        return fake.page(fake.shards)
+
+    fake.get_keyspace, fake.list_routes = get_keyspace, list_routes
+    await put(fake, "a")
+    assert listed == {wanted}

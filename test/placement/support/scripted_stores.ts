@@ -127,7 +127,7 @@ export class ScriptedStore {
     }
   }
 
-  #execute({ command }: StoreCommand): void {
+  #execute({ command, commandId }: StoreCommand): void {
     switch (command?.$case) {
       case 'createShards':
         command.value.shards.forEach((shard, i) => {
@@ -168,10 +168,12 @@ export class ScriptedStore {
       case 'restartReplica':
         for (const part of command.value.parts) this.lead(part, command.value.term + 1);
         return;
+      case 'dropKeyspace':
+        this.send({ results: [{ commandId, error: undefined }] });
+        return;
       case 'renewShard':
       case 'discardReplica':
       case 'destroyReplica':
-      case 'dropKeyspace':
       case 'repairTime':
       case 'dropRemnants':
       case 'keepFences':

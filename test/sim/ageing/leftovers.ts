@@ -35,7 +35,7 @@ const lastingTables: readonly string[] = [
   'SlowRequestLog.#kept',
   'SlowRequests.#logs',
   'LoadedEntries.#byGroup',
-  'StaleReplicas.#dropped',
+  'Replicas.droppedKeyspaces',
   'RepeatFilter.#loggedAtMs',
   // It has the ids of keyspaces, which can equal those of shards if both counters start near 2^31.
   'KeyColumns.all',

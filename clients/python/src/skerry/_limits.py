@@ -146,6 +146,8 @@ RECONNECT_MAX = 2.0
 # The timeout of a call to one placement member. It is long enough for an election.
 PLACEMENT_CALL_TIMEOUT = 3.0
 PLACEMENT_MEMBERS_MAX = 32
+# How long the client looks for a member that can confirm the keyspace of a name.
+CONFIRMED_LOOKUP_MAX = 2.0
 MEMBERS_REFRESH_INTERVAL = 30.0
 # Up to this many shards, the client reads all routes when it connects.
 LISTED_SHARDS_MAX = 4096

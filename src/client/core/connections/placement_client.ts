@@ -5,6 +5,7 @@ import { type Runtime, sleep, type TimerHandle } from '../../../base/runtime.js'
 import type { Keyspace } from '../../../gen/skerry/v1/meta.js';
 import {
   type GetClusterInfoResponse,
+  type GetKeyspaceRequest,
   type ListRoutesResponse,
   PlacementService,
   type WatchRoutesResponse,
@@ -14,7 +15,7 @@ import { backoffMs } from '../../../base/backoff.js';
 import { clusterMismatch } from '../../../model/wire_errors.js';
 import { currentWireVersion, valuesWireVersion } from '../../../net/wire/wire_version.js';
 import { hasErrorCode, SkerryError } from '../../errors.js';
-import { lookupKeysMax, memberConnectMs, routesPageMax, retryDelays } from '../../limits.js';
+import { confirmedLookupMs, lookupKeysMax, memberConnectMs, routesPageMax, retryDelays } from '../../limits.js';
 import { toSkerryError } from '../router/retry_table.js';
 import { PlacementMembers } from './placement_members.js';
 
@@ -117,8 +118,16 @@ export class PlacementClient {
     return this.#activeVersion;
   }
 
+  /** A member that lags may still know a dropped keyspace, so the first attempts need one with a quorum. */
   async keyspace(name: string, deadlineMs: number, isRestore?: boolean): Promise<Keyspace> {
-    const request = { clusterId: this.clusterId, name, isRestore };
+    const nowMs = this.#runtime.nowMs();
+    const fallbackMs = nowMs + Math.min(confirmedLookupMs, (deadlineMs - nowMs) / 2);
+    const request = (): GetKeyspaceRequest => ({
+      clusterId: this.clusterId,
+      name,
+      isRestore,
+      linearizable: this.#runtime.nowMs() < fallbackMs,
+    });
     const { keyspace } = await this.members
       .call(PlacementService.getKeyspace, request, { deadlineMs, repeatable: true })
       .catch((error: unknown) => {

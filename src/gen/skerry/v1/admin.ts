@@ -243,12 +243,14 @@ export interface DropKeyspaceRequest {
 }
 
 /**
- * DropKeyspaceResponse describes the dropped keyspace. It is sent as soon as new clients can no longer find
- * the keyspace. Stores then delete its rows, and a disconnected store does so when it reconnects.
+ * DropKeyspaceResponse describes the dropped keyspace. It is sent when the stores have stopped serving it.
+ * They then delete its rows in the background.
  */
 export interface DropKeyspaceResponse {
   error: Error | undefined;
   keyspace: Keyspace | undefined;
+  /** The stores that have not confirmed the drop in time. They can serve the keyspace until they reach placement. */
+  unconfirmedStoreIds: number[];
 }
 
 /** ListKeyspacesRequest requests all keyspaces. */
@@ -2075,7 +2077,7 @@ export const DropKeyspaceRequest: MessageFns<DropKeyspaceRequest> = {
 };
 
 function createBaseDropKeyspaceResponse(): DropKeyspaceResponse {
-  return { error: undefined, keyspace: undefined };
+  return { error: undefined, keyspace: undefined, unconfirmedStoreIds: [] };
 }
 
 export const DropKeyspaceResponse: MessageFns<DropKeyspaceResponse> = {
@@ -2085,6 +2087,13 @@ export const DropKeyspaceResponse: MessageFns<DropKeyspaceResponse> = {
     }
     if (message.keyspace !== undefined) {
       Keyspace.encode(message.keyspace, writer.uint32(18).fork()).join();
+    }
+    if (message.unconfirmedStoreIds.length !== 0) {
+      writer.uint32(26).fork();
+      for (const v of message.unconfirmedStoreIds) {
+        writer.uint64(v);
+      }
+      writer.join();
     }
     return writer;
   },
@@ -2118,6 +2127,24 @@ export const DropKeyspaceResponse: MessageFns<DropKeyspaceResponse> = {
             message.keyspace = Keyspace.decode(reader, reader.uint32());
             continue;
           }
+          case 3: {
+            if (tag === 24) {
+              message.unconfirmedStoreIds.push(longToNumber(reader.uint64()));
+
+              continue;
+            }
+
+            if (tag === 26) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.unconfirmedStoreIds.push(longToNumber(reader.uint64()));
+              }
+
+              continue;
+            }
+
+            break;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2138,6 +2165,7 @@ export const DropKeyspaceResponse: MessageFns<DropKeyspaceResponse> = {
     message.error = object.error !== undefined && object.error !== null ? Error.fromPartial(object.error) : undefined;
     message.keyspace =
       object.keyspace !== undefined && object.keyspace !== null ? Keyspace.fromPartial(object.keyspace) : undefined;
+    message.unconfirmedStoreIds = object.unconfirmedStoreIds?.map((e) => e) || [];
     return message;
   },
 };

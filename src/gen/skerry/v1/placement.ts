@@ -279,7 +279,7 @@ export interface ShardReport {
   mirror?: ShardRole | undefined;
 }
 
-/** CommandResult reports the failure of a StoreCommand. */
+/** CommandResult reports the failure of a StoreCommand, or the success of DiscardReplica and DropKeyspace. */
 export interface CommandResult {
   commandId: number;
   error: Error | undefined;
@@ -792,6 +792,11 @@ export interface GetKeyspaceRequest {
   name: string;
   /** Set by a restore. Other callers get FAILED_PRECONDITION KEYSPACE_RESTORING until it is complete. */
   isRestore?: boolean | undefined;
+  /**
+   * If set, a member that cannot catch up with the leader responds with PlacementUnavailable. Otherwise it may
+   * return a keyspace that was dropped.
+   */
+  linearizable?: boolean | undefined;
 }
 
 /** GetKeyspaceResponse contains the keyspace. */
@@ -7608,7 +7613,7 @@ export const AllocateIdsResponse: MessageFns<AllocateIdsResponse> = {
 };
 
 function createBaseGetKeyspaceRequest(): GetKeyspaceRequest {
-  return { clusterId: 0, name: '', isRestore: undefined };
+  return { clusterId: 0, name: '', isRestore: undefined, linearizable: undefined };
 }
 
 export const GetKeyspaceRequest: MessageFns<GetKeyspaceRequest> = {
@@ -7621,6 +7626,9 @@ export const GetKeyspaceRequest: MessageFns<GetKeyspaceRequest> = {
     }
     if (message.isRestore !== undefined) {
       writer.uint32(24).bool(message.isRestore);
+    }
+    if (message.linearizable !== undefined) {
+      writer.uint32(32).bool(message.linearizable);
     }
     return writer;
   },
@@ -7662,6 +7670,14 @@ export const GetKeyspaceRequest: MessageFns<GetKeyspaceRequest> = {
             message.isRestore = reader.bool();
             continue;
           }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.linearizable = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -7682,6 +7698,7 @@ export const GetKeyspaceRequest: MessageFns<GetKeyspaceRequest> = {
     message.clusterId = object.clusterId ?? 0;
     message.name = object.name ?? '';
     message.isRestore = object.isRestore ?? undefined;
+    message.linearizable = object.linearizable ?? undefined;
     return message;
   },
 };

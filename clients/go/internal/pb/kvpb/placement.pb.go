@@ -334,6 +334,7 @@ type GetKeyspaceRequest struct {
 	ClusterId     uint64                 `protobuf:"varint,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	IsRestore     *bool                  `protobuf:"varint,3,opt,name=is_restore,json=isRestore,proto3,oneof" json:"is_restore,omitempty"`
+	Linearizable  *bool                  `protobuf:"varint,4,opt,name=linearizable,proto3,oneof" json:"linearizable,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -385,6 +386,13 @@ func (x *GetKeyspaceRequest) GetName() string {
 func (x *GetKeyspaceRequest) GetIsRestore() bool {
 	if x != nil && x.IsRestore != nil {
 		return *x.IsRestore
+	}
+	return false
+}
+
+func (x *GetKeyspaceRequest) GetLinearizable() bool {
+	if x != nil && x.Linearizable != nil {
+		return *x.Linearizable
 	}
 	return false
 }
@@ -773,14 +781,16 @@ const file_skerry_go_v1_placement_proto_rawDesc = "" +
 	"\x13AllocateIdsResponse\x12)\n" +
 	"\x05error\x18\x01 \x01(\v2\x13.skerry_go.v1.ErrorR\x05error\x12\x19\n" +
 	"\bfirst_id\x18\x02 \x01(\x04R\afirstId\x12\x14\n" +
-	"\x05count\x18\x03 \x01(\rR\x05count\"z\n" +
+	"\x05count\x18\x03 \x01(\rR\x05count\"\xb4\x01\n" +
 	"\x12GetKeyspaceRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\"\n" +
 	"\n" +
-	"is_restore\x18\x03 \x01(\bH\x00R\tisRestore\x88\x01\x01B\r\n" +
-	"\v_is_restore\"t\n" +
+	"is_restore\x18\x03 \x01(\bH\x00R\tisRestore\x88\x01\x01\x12'\n" +
+	"\flinearizable\x18\x04 \x01(\bH\x01R\flinearizable\x88\x01\x01B\r\n" +
+	"\v_is_restoreB\x0f\n" +
+	"\r_linearizable\"t\n" +
 	"\x13GetKeyspaceResponse\x12)\n" +
 	"\x05error\x18\x01 \x01(\v2\x13.skerry_go.v1.ErrorR\x05error\x122\n" +
 	"\bkeyspace\x18\x02 \x01(\v2\x16.skerry_go.v1.KeyspaceR\bkeyspace\"\xd8\x01\n" +

@@ -502,14 +502,16 @@ class GetClusterInfoResponse(_message.Message):
     def __init__(self, error: _Optional[_Union[Error, _Mapping]] = ..., cluster_id: _Optional[int] = ..., members: _Optional[_Iterable[_Union[PlacementMember, _Mapping]]] = ..., leader_id: _Optional[int] = ..., member_id: _Optional[int] = ..., member_list: _Optional[_Union[MemberList, _Mapping]] = ..., supported_versions: _Optional[_Union[VersionRange, _Mapping]] = ..., cluster_version: _Optional[_Union[ClusterVersion, _Mapping]] = ...) -> None: ...
 
 class GetKeyspaceRequest(_message.Message):
-    __slots__ = ("cluster_id", "name", "is_restore")
+    __slots__ = ("cluster_id", "name", "is_restore", "linearizable")
     CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     IS_RESTORE_FIELD_NUMBER: _ClassVar[int]
+    LINEARIZABLE_FIELD_NUMBER: _ClassVar[int]
     cluster_id: int
     name: str
     is_restore: bool
-    def __init__(self, cluster_id: _Optional[int] = ..., name: _Optional[str] = ..., is_restore: _Optional[bool] = ...) -> None: ...
+    linearizable: bool
+    def __init__(self, cluster_id: _Optional[int] = ..., name: _Optional[str] = ..., is_restore: _Optional[bool] = ..., linearizable: _Optional[bool] = ...) -> None: ...
 
 class GetKeyspaceResponse(_message.Message):
     __slots__ = ("error", "keyspace")

@@ -1,0 +1,28 @@
+import { dropConfirmationMs, dropReminderMs } from '../limits.js';
+import type { LeaderContext } from './unary.js';
+
+/**
+ * Waits until the stores have stopped serving a dropped keyspace, and returns those that have not confirmed it.
+ *
+ * Stores serve without placement, so the commit of a drop does not stop them. The wait is bounded, because
+ * a keyspace whose stores are lost must still be dropped. It covers all stores, because the state no longer
+ * says which of them had replicas, and a new leader has never known.
+ */
+export async function confirmDrop(ctx: LeaderContext, keyspaceId: number): Promise<number[]> {
+  const { member, work, until } = ctx;
+  const unconfirmed = new Set(member.state.stores.withoutTombstones().map(({ storeId }) => storeId));
+  const mayConfirm = (storeId: number): boolean => work.view.isConnected(storeId) || !work.view.isWarmedUp();
+  const isSettled = (): boolean => member.leading !== work || ![...unconfirmed].some(mayConfirm);
+  // The response must still reach the caller.
+  const reserveMs = Math.max(ctx.remainingMs() - dropConfirmationMs, ctx.remainingMs() / 4);
+  while (!isSettled() && ctx.remainingMs() > reserveMs) {
+    for (const storeId of unconfirmed) {
+      work.announceDrop(storeId, keyspaceId, [], () => {
+        unconfirmed.delete(storeId);
+        member.waiters.notify();
+      });
+    }
+    await until(isSettled, Math.min(dropReminderMs, Math.ceil(ctx.remainingMs() - reserveMs)));
+  }
+  return [...unconfirmed].sort((a, b) => a - b);
+}
