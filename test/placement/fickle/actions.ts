@@ -74,7 +74,11 @@ async function changeShard(cluster: FickleCluster): Promise<void> {
   const [learner = from] = listHolders(shard, ReplicaRole.LEARNER);
   const move = { shardId, fromStoreId: from, toStoreId: to };
   const changes: Record<string, () => Promise<unknown>> = {
-    [`move from ${from} to ${to}`]: () => admin.moveReplica(move),
+    [`move from ${from} to ${to}`]: async () => {
+      const { operatorId, warnings } = await admin.moveReplica(move);
+      if (warnings?.values.some((warning) => warning.includes('would not meet its policy')) === true)
+        cluster.warnedOperatorIds.add(operatorId);
+    },
     [`move learner ${learner} to ${to}`]: () => admin.moveReplica({ ...move, fromStoreId: learner }),
     [`add a learner on ${to}`]: () => admin.addReplica({ shardId, storeId: to, learner: true }),
     [`promote ${learner}`]: () => admin.promoteLearner({ shardId, storeId: learner }),

@@ -41,6 +41,8 @@ export class FickleCluster {
   readonly declaredSafe = new Set<number>();
   /** When each store last began to run. */
   readonly startedAtMs = new Map<number, number>();
+  /** The manual moves that placement accepted with a warning that they break the policy. */
+  readonly warnedOperatorIds = new Set<number>();
   policy: Policy = { voters: 3, onSsd: false, learners: 0 };
   violation: Violation | null = null;
   readonly #trace: string[] = [];

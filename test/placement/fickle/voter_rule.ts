@@ -34,7 +34,7 @@ export function checkVoterChange(cluster: FickleCluster, { shardId, changes }: C
 function isRemovalWanted(
   cluster: FickleCluster,
   shard: ShardRecord,
-  { plan, rollback }: Operator,
+  { operatorId, plan, rollback }: Operator,
   { added, removed }: { readonly added: readonly number[]; readonly removed: readonly number[] },
 ): boolean {
   if (rollback !== null) return false;
@@ -49,7 +49,9 @@ function isRemovalWanted(
   // One change can make room for the replacement of a learner.
   if (added.length > 0 && listHolders(shard).some(isLeaving) && plan.steps.length > 4) return true;
   if (added.length > 0 && removed.some(isLeaving)) return true;
-  if (after.filter(isMisplaced).length > before.filter(isMisplaced).length) return false;
+  // An administrator may put a voter on an excluded store, but must be told (docs/ranges.md).
+  if (after.filter(isMisplaced).length > before.filter(isMisplaced).length)
+    return cluster.warnedOperatorIds.has(operatorId);
   if (after.length < before.length) return after.length >= wanted;
   if (plan.source !== 'checker' || plan.kind === 'merge-shards' || plan.kind === 'add-learner') return true;
   const crowding = (storeIds: readonly number[]): number =>
