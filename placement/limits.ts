@@ -23,8 +23,11 @@ export const droppedShardsRememberedMax: number = 2 ** 20;
 export const droppedBatchesRememberedMax = 4_096;
 /** The pause after which the leader takes the next step of a drop by itself. */
 export const dropResumeMs: number = 1_000;
-/** How long the response to a drop waits for stores. A client without request ids gives an attempt 3 s. */
+/** How long the response to a drop waits for stores, and how long it does so even for a caller in a hurry. */
 export const dropConfirmationMs = 2_000;
+export const dropConfirmationMsMin = 100;
+/** A deadline can be this much later than the caller's timeout: GrpcChannel adds up to 2 s, and 1 s for a forward. */
+export const deadlineSlackMs = 3_000;
 /** The pause after which a store that has not confirmed a drop is told again. It may have a new session. */
 export const dropReminderMs = 200;
 /** Maximum split keys of an ordered keyspace, which allows as many shards as in a hash keyspace. */

@@ -222,6 +222,7 @@ export class Store {
         timeRepair: this.timeRepair,
         merges: this.#merges,
         staleReplicas: this.#staleReplicas,
+        readSnapshots: this.kv.readSnapshots,
         keySampler: this.kv.meter.keys,
         surveyed: (parts) => this.session.replicasSurveyed(parts),
       }),

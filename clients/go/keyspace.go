@@ -27,19 +27,32 @@ type keyspace struct {
 	isDropped atomic.Bool
 }
 
+// lookUpKeyspace prefers the response of a quorum, because a member that lags may still know a dropped keyspace.
+func (c *Client) lookUpKeyspace(ctx context.Context) (*kvpb.GetKeyspaceResponse, *Error) {
+	var unconfirmed, confirmed kvpb.GetKeyspaceResponse
+	request := &kvpb.GetKeyspaceRequest{ClusterId: c.clusterID, Name: c.config.Keyspace}
+	if e := c.placement.call(ctx, "GetKeyspace", request, &unconfirmed); e != nil {
+		return nil, e
+	}
+	responder, _ := c.placement.current()
+	timeout := confirmedLookupMax
+	if deadline, ok := ctx.Deadline(); ok {
+		timeout = min(timeout, time.Until(deadline)/2)
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	request.Linearizable = new(true)
+	if e := c.placement.call(ctx, "GetKeyspace", request, &confirmed); e == nil || e.Code != ErrPlacementUnavailable {
+		return &confirmed, e
+	}
+	c.placement.returnTo(responder)
+	return &unconfirmed, nil
+}
+
 // openKeyspace finds the keyspace by its name. It returns known if that is still the one.
 func (c *Client) openKeyspace(ctx context.Context, known *keyspace) (*keyspace, *Error) {
-	var response kvpb.GetKeyspaceResponse
-	// A member that lags may still know a dropped keyspace, so the first attempts need one with a quorum.
-	patience := confirmedLookupMax
-	if deadline, ok := ctx.Deadline(); ok {
-		patience = min(patience, time.Until(deadline)/2)
-	}
-	fallback := time.Now().Add(patience)
-	request := func() any {
-		return &kvpb.GetKeyspaceRequest{ClusterId: c.clusterID, Name: c.config.Keyspace, Linearizable: new(time.Now().Before(fallback))}
-	}
-	if e := c.placement.callWith(ctx, "GetKeyspace", request, &response); e != nil {
+	response, e := c.lookUpKeyspace(ctx)
+	if e != nil {
 		return nil, e
 	}
 	id := response.GetKeyspace().GetKeyspaceId()

@@ -107,22 +107,26 @@ func (p *placement) leave(member *server) {
 	}
 }
 
+// returnTo sends the next call to a member that is known to respond.
+func (p *placement) returnTo(member *server) {
+	p.mutex.Lock()
+	defer p.mutex.Unlock()
+	if at := slices.Index(p.members, member); at > 0 {
+		p.members = slices.Concat(p.members[at:], p.members[:at])
+	}
+}
+
 type placementResponse interface{ GetError() *kvpb.Error }
 
 // call repeats a call until a member responds or ctx ends.
 func (p *placement) call(ctx context.Context, method string, request any, response placementResponse) *Error {
-	return p.callWith(ctx, method, func() any { return request }, response)
-}
-
-// callWith is like call, but builds the request for each attempt.
-func (p *placement) callWith(ctx context.Context, method string, request func() any, response placementResponse) *Error {
 	problems := map[string]string{}
 	misconfigured := 0
 	// retryAfter is the longest pause that a busy member has asked for in the current round.
 	var retryAfter time.Duration
 	for failures := 1; ctx.Err() == nil && p.ctx.Err() == nil; failures++ {
 		member, count := p.current()
-		e, isMisconfigured := callMember(ctx, member, method, request(), response)
+		e, isMisconfigured := callMember(ctx, member, method, request, response)
 		if e == nil {
 			return nil
 		}

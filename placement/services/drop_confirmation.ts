@@ -1,4 +1,4 @@
-import { dropConfirmationMs, dropReminderMs } from '../limits.js';
+import { deadlineSlackMs, dropConfirmationMs, dropConfirmationMsMin, dropReminderMs } from '../limits.js';
 import type { LeaderContext } from './unary.js';
 
 /**
@@ -13,8 +13,7 @@ export async function confirmDrop(ctx: LeaderContext, keyspaceId: number): Promi
   const unconfirmed = new Set(member.state.stores.withoutTombstones().map(({ storeId }) => storeId));
   const mayConfirm = (storeId: number): boolean => work.view.isConnected(storeId) || !work.view.isWarmedUp();
   const isSettled = (): boolean => member.leading !== work || ![...unconfirmed].some(mayConfirm);
-  // The response must still reach the caller.
-  const reserveMs = Math.max(ctx.remainingMs() - dropConfirmationMs, ctx.remainingMs() / 4);
+  const reserveMs = Math.max(0, ctx.remainingMs() - findConfirmationWaitMs(ctx.remainingMs()));
   while (!isSettled() && ctx.remainingMs() > reserveMs) {
     for (const storeId of unconfirmed) {
       work.announceDrop(storeId, keyspaceId, [], () => {
@@ -25,4 +24,9 @@ export async function confirmDrop(ctx: LeaderContext, keyspaceId: number): Promi
     await until(isSettled, Math.min(dropReminderMs, Math.ceil(ctx.remainingMs() - reserveMs)));
   }
   return [...unconfirmed].sort((a, b) => a - b);
+}
+
+/** Leaves enough time for the response to reach the caller. */
+export function findConfirmationWaitMs(remainingMs: number): number {
+  return Math.min(dropConfirmationMs, Math.max(dropConfirmationMsMin, 0.75 * (remainingMs - deadlineSlackMs)));
 }

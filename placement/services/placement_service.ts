@@ -142,10 +142,8 @@ function getKeyspaceHandler(member: PlacementMember): PlacementServer['getKeyspa
   const getKeyspace = local(member, PlacementService.getKeyspace, async (request, ctx) => {
     const { name, isRestore = false, linearizable = false } = request;
     if (linearizable) {
-      // The caller needs time for further attempts.
-      const waitMs = Math.min(lookupLeaderWaitMs, ctx.remainingMs() / 8);
-      await member.waiters.wait(() => member.leaderId() !== 0, waitMs);
-      await catchUp(ctx, waitMs);
+      await member.waiters.wait(() => member.leaderId() !== 0, Math.min(lookupLeaderWaitMs, ctx.remainingMs()));
+      await catchUp(ctx, lookupLeaderWaitMs);
     }
     const find = (): KeyspaceRecord | undefined => visible(member.state.keyspaces.named(name));
     const keyspace = await findUpToDate(ctx, () => {

@@ -144,7 +144,7 @@ export const replicaAvoidedMs = 5_000;
 
 /** How long a call waits to connect to a member before it tries the next. The connection attempt continues. */
 export const memberConnectMs = 500;
-/** How long a client looks for a member that can confirm the keyspace of a name. It then asks any member. */
+/** How long a client looks for a member that can confirm the keyspace of a name. */
 export const confirmedLookupMs = 2_000;
 /** How long connect() waits for routes and a session after it has found the keyspace. */
 export const readyWaitMs = 1_000;

@@ -2,7 +2,13 @@ import type { Permissions } from '../../src/access/permissions.js';
 import { inRange, type KeySpan } from '../../src/model/encoded_key.js';
 import { scanRowsMax, viewIdleMs } from '../../src/base/limits.js';
 import { sleep } from '../../src/base/runtime.js';
-import { failedPrecondition, invalidArgument, permissionDenied, serverIsBusy } from '../../src/model/wire_errors.js';
+import {
+  failedPrecondition,
+  invalidArgument,
+  keyspaceNotFound,
+  permissionDenied,
+  serverIsBusy,
+} from '../../src/model/wire_errors.js';
 import type { TypedError } from '../../src/model/wire_errors.js';
 import { isOnlyCopy } from '../../src/model/shard_rules.js';
 import { EngineError, type EngineView, isCorruptionError } from '../../src/storage/engine.js';
@@ -32,6 +38,7 @@ export interface ReadSnapshotsOptions extends Pick<StoreParts, 'runtime' | 'clus
 }
 
 interface OpenSnapshot {
+  readonly keyspaceId: number;
   readonly view: Promise<EngineView>;
   readonly parts: readonly SnapshotPart[];
   /** The highest revision of the replicas when the view was opened. */
@@ -101,6 +108,11 @@ export class ReadSnapshots implements KeyspaceOperation<SnapshotRequest> {
     await Promise.all([...this.#open.keys()].map((name) => this.#close(name)));
   }
 
+  async closeKeyspace(keyspaceId: number): Promise<void> {
+    const own = [...this.#open].filter(([, snapshot]) => snapshot.keyspaceId === keyspaceId);
+    await Promise.all(own.map(([name]) => this.#close(name)));
+  }
+
   async #dispatch(
     name: string,
     { request, keyspaceId, keysOnly }: ReadSnapshotOp,
@@ -111,6 +123,7 @@ export class ReadSnapshots implements KeyspaceOperation<SnapshotRequest> {
     if (request === undefined)
       return invalidArgument('op', 'MALFORMED', 'this store does not support this request: upgrade the store');
     if (request.$case === 'release') return this.#close(name).then(() => ({}));
+    if (this.#options.replicas.droppedKeyspaces.has(keyspaceId)) return keyspaceNotFound('', keyspaceId);
     if (request.$case === 'open' && !this.#open.has(name)) {
       if (this.#open.size >= readSnapshotsMax) {
         const message =
@@ -139,6 +152,7 @@ export class ReadSnapshots implements KeyspaceOperation<SnapshotRequest> {
       .flatMap(({ shardId }) => replicas.machine(shardId) ?? [])
       .filter((machine) => machine.findReadObstacle() === null);
     this.#open.set(name, {
+      keyspaceId,
       view,
       parts: machines.map((machine) => new SnapshotPart(machine, span, this.#options.memory.read_snapshots)),
       revision: machines.reduce((highest, { revision }) => Math.max(highest, revision), 0),

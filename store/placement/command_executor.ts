@@ -40,6 +40,7 @@ import { isSplitKey, splitShard } from '../shard/split_shard.js';
 import type { ShardGroup, WriteOutcome } from '../shard/write_outcome.js';
 import { clockAgreementMs } from '../clock/limits.js';
 import type { TimeRepair } from '../clock/time_repair.js';
+import type { ReadSnapshots } from '../history/read_snapshots.js';
 import { shardTimeAhead } from '../kv/time_checks.js';
 
 /** The components that execute the longer commands. */
@@ -48,6 +49,7 @@ interface CommandHelpers {
   readonly merges: Pick<MergeDriver, 'cancel'>;
   readonly timeRepair: Pick<TimeRepair, 'run'>;
   readonly staleReplicas: Pick<StaleReplicas, 'dropKeyspace' | 'applyVerdicts'>;
+  readonly readSnapshots: Pick<ReadSnapshots, 'closeKeyspace'>;
   readonly keySampler: Pick<KeySampler, 'recentSamples'>;
   /** Receives the parts of the response to SurveyReplicas. */
   readonly surveyed: (parts: readonly ReplicaSurvey[]) => void;
@@ -79,6 +81,7 @@ export class CommandExecutor {
         return this.#destroyReplica(command.value);
       case 'dropKeyspace':
         await this.#helpers.staleReplicas.dropKeyspace(command.value.keyspaceId, command.value.shardIds);
+        await this.#helpers.readSnapshots.closeKeyspace(command.value.keyspaceId);
         return null;
       case 'replicaVerdicts':
         await this.#helpers.staleReplicas.applyVerdicts(command.value);

@@ -374,9 +374,9 @@ export class Replicas implements ShardHost<ShardStateMachine> {
   /**
    * Gives up replicas, and leaves their tombstones. Returns false if one of them is absent, must be kept or
    * cannot be destroyed now. The tombstones are synced before the logs are dropped, because a crash must not
-   * leave a record without a log.
+   * leave a record without a log. `onDurable` is called in between.
    */
-  async destroy(replicas: readonly ReplicaIds[], proof: ReplicaProof): Promise<boolean> {
+  async destroy(replicas: readonly ReplicaIds[], proof: ReplicaProof, onDurable?: () => void): Promise<boolean> {
     const writes: Promise<void>[] = [];
     const tombstoneIds = new Map<ShardStateMachine, number>();
     for (let at = 0; at < replicas.length; at += tombstonesPerBatchMax) {
@@ -392,6 +392,7 @@ export class Replicas implements ShardHost<ShardStateMachine> {
     if (tombstoneIds.size === 0) return replicas.length === 0;
     await Promise.all(writes);
     await this.engine.sync();
+    onDurable?.();
     await Promise.all([...tombstoneIds].map(([machine, tombstoneId]) => this.forget(machine, tombstoneId)));
     return tombstoneIds.size === replicas.length;
   }

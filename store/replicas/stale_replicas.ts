@@ -172,16 +172,18 @@ export class StaleReplicas {
     }
   }
 
-  /** Runs after the previous call has finished, so that no replica is destroyed twice. */
+  /** Resolves when the tombstones of this and all earlier calls are durable. Removing the logs takes longer. */
   #destroyDropped(): Promise<void> {
     this.#destroying = this.#destroying.then(async () => {
-      const { replicas, logger } = this.#options;
+      const { replicas, logger, fatal } = this.#options;
       const dropped = [...replicas.machines(), ...replicas.quarantined()].filter((machine) =>
         this.#wasDropped(machine),
       );
       if (dropped.length === 0) return;
       logger.info({ replicas: dropped.length }, 'destroying replicas of a keyspace that was dropped');
-      await replicas.destroy(dropped, { kind: 'dropped' });
+      await new Promise<void>((resolve) => {
+        replicas.destroy(dropped, { kind: 'dropped' }, resolve).then(() => resolve(), fatal);
+      });
     });
     return this.#destroying;
   }

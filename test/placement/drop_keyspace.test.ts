@@ -2,10 +2,11 @@ import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import { Prng } from '../../src/base/prng.js';
 import type { AdminClient } from '../../src/client/index.js';
-import { SkerryClient } from '../../src/client/index.js';
+import { connect, SkerryClient } from '../../src/client/index.js';
 import { dataRange } from '../../src/storage/keys.js';
 import { PlacementService } from '../../src/gen/skerry/v1/placement.js';
-import { deletedLeadersCheckMs } from '../../placement/limits.js';
+import { deletedLeadersCheckMs, dropConfirmationMs } from '../../placement/limits.js';
+import { findConfirmationWaitMs } from '../../placement/services/drop_confirmation.js';
 import { SimCluster } from '../sim/cluster.js';
 import { planOf } from '../sim/plan.js';
 import { keyspaceName } from '../sim/workload.js';
@@ -60,11 +61,13 @@ class Stage {
   }
 
   /** Connects a new client that asks this member first. */
-  connectAt({ name }: { name: string }): Promise<SkerryClient> {
+  connectAt({ name }: { name: string }, connectTimeoutMs = 10_000): Promise<SkerryClient> {
     const runtime = new VirtualRuntime(this.clock, 7);
     const placement = [name, ...this.cluster.environment.placementSeeds()];
     const dial = this.cluster.net.rpc.dial('new-client', runtime);
-    return this.clock.resolve(SkerryClient.connect({ placement, keyspace: keyspaceName, runtime, dial }));
+    return this.clock.resolve(
+      SkerryClient.connect({ placement, keyspace: keyspaceName, runtime, dial, connectTimeoutMs }),
+    );
   }
 
   /** Returns the store of every running replica that a store would serve. */
@@ -266,10 +269,14 @@ t.test('a client connects and reads while placement has no quorum', async (t) =>
   const stage = await Stage.begin(3);
   const { clock, cluster, client } = stage;
   await clock.resolve(client.set('a', 'x'));
-  for (const { name } of cluster.placements) stage.separate([name], cluster.placements);
+  for (const machine of cluster.placements.slice(1)) machine.pause();
   await clock.advance(5_000);
-  const late = await stage.connectAt(must(cluster.placements[0], 'a member'));
-  t.equal(String(await clock.resolve(late.get('a'))), 'x');
+  for (const timeoutMs of [100, 300, 1_000, 10_000]) {
+    const startMs = clock.nowMs;
+    const late = await stage.connectAt(must(cluster.placements[0], 'a member'), timeoutMs);
+    t.ok(clock.nowMs - startMs <= Math.min(timeoutMs + 1, 3_100), `connects within ${timeoutMs} ms`);
+    t.equal(String(await clock.resolve(late.get('a'))), 'x');
+  }
 });
 
 t.test('after a drop under random faults, only the stores that it names can serve the keyspace', async (t) => {
@@ -308,4 +315,35 @@ t.test('after a drop under random faults, only the stores that it names can serv
     await t.rejects(clock.resolve(client.get('a')), `seed ${seed}`);
   }
   t.ok(confirmed > 0, 'some drops reach all stores');
+});
+
+t.test('a drop ends the open snapshots of its keyspace', async (t) => {
+  const stage = await Stage.begin();
+  const { clock, cluster, admin } = stage;
+  const runtime = new VirtualRuntime(clock, 8);
+  const dial = cluster.net.rpc.dial('reader', runtime);
+  const kv = await clock.resolve(
+    connect({ placement: cluster.environment.placementSeeds(), keyspace: keyspaceName, runtime, dial }),
+  );
+  await clock.resolve(kv.set('a', 'x'));
+  const snapshot = await clock.resolve(kv.snapshot());
+  stage.separate(['reader'], cluster.placements);
+  await clock.resolve(admin.dropKeyspace(keyspaceName));
+  t.equal(Math.max(...cluster.running().map(({ store }) => store.kv.readSnapshots.count)), 0);
+  await assertRejects(t, clock.resolve(snapshot.get('a')), { code: 'KEYSPACE_NOT_FOUND' });
+});
+
+t.test('a store confirms a drop before it has removed the logs', async (t) => {
+  const { clock, cluster, admin } = await Stage.begin();
+  for (const { store } of cluster.running()) store.replicas.forget = () => new Promise(() => undefined);
+  t.equal((await clock.resolve(admin.dropKeyspace(keyspaceName))).unconfirmedStoreIds, undefined);
+});
+
+t.test('the wait for a silent store ends in time, although a gRPC deadline is later than the timeout', (t) => {
+  for (const timeoutMs of [300, 1_000, 1_001, 2_000, 2_001, 3_000, 10_000]) {
+    const waitMs = findConfirmationWaitMs(1_000 * (Math.ceil(timeoutMs / 1_000) + 2));
+    t.ok(waitMs > 0 && waitMs <= 0.75 * timeoutMs, `${waitMs} of ${timeoutMs} ms`);
+  }
+  t.equal(findConfirmationWaitMs(10_000), dropConfirmationMs);
+  t.end();
 });

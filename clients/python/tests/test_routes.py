@@ -100,7 +100,7 @@ async def test_a_stale_keyspace_is_accepted_only_without_a_quorum(
 
     def get_keyspace(request: kv.GetKeyspaceRequest) -> kv.GetKeyspaceResponse:
         attempts.append(request.linearizable)
-        if request.linearizable and len(attempts) <= refusals:
+        if request.linearizable and sum(attempts) <= refusals:
             return kv.GetKeyspaceResponse(error=kv.Error(placement_unavailable=kv.PlacementUnavailable()))
         return named_keyspace(2 if request.linearizable else 1)
 

@@ -1,7 +1,6 @@
 """Calls the placement service, at whichever member responds."""
 
 import asyncio
-from collections.abc import Callable
 from typing import TypeVar
 
 import grpc
@@ -35,14 +34,20 @@ class Placement:
         self._list_version = (0, 0)
 
     async def find_keyspace(self, name: str, deadline: float) -> kv_pb2.Keyspace:
+        """Prefers the response of a quorum, because a member that lags may still know a dropped keyspace."""
         await self._read_members(deadline)
-        # A member that lags may still know a dropped keyspace, so the first attempts need one with a quorum.
-        fallback = now() + min(limits.CONFIRMED_LOOKUP_MAX, (deadline - now()) / 2)
-
-        def request() -> Message:
-            return kv_pb2.GetKeyspaceRequest(cluster_id=self.cluster_id, name=name, linearizable=now() < fallback)
-
-        return (await self._call("GetKeyspace", request, kv_pb2.GetKeyspaceResponse, deadline)).keyspace
+        request = kv_pb2.GetKeyspaceRequest(cluster_id=self.cluster_id, name=name)
+        response = await self._call("GetKeyspace", request, kv_pb2.GetKeyspaceResponse, deadline)
+        responder = self._addresses[0]
+        request.linearizable = True
+        soon = now() + min(limits.CONFIRMED_LOOKUP_MAX, (deadline - now()) / 2)
+        try:
+            response = await self._call("GetKeyspace", request, kv_pb2.GetKeyspaceResponse, soon)
+        except SkerryError as error:
+            if error.code != "PLACEMENT_UNAVAILABLE":
+                raise
+            self._addresses.sort(key=lambda address: address != responder)
+        return response.keyspace
 
     async def allocate_session(self, deadline: float) -> int:
         request = kv_pb2.AllocateIdsRequest(cluster_id=self.cluster_id, count=1, session=True)
@@ -75,14 +80,10 @@ class Placement:
         known = [*self._configured, *listed[: limits.PLACEMENT_MEMBERS_MAX]]
         self._addresses = list(dict.fromkeys([*(one for one in self._addresses if one in known), *known]))
 
-    async def _call(
-        self, method: str, source: Message | Callable[[], Message], response_type: type[Response], deadline: float
-    ) -> Response:
-        """A function builds the request of each attempt."""
+    async def _call(self, method: str, request: Message, response_type: type[Response], deadline: float) -> Response:
         attempts = retry_after_ms = 0
         while (left := deadline - now()) > 0:
             address = self._addresses[0]
-            request = source if isinstance(source, Message) else source()
             try:
                 response = response_type.FromString(await self._send(address, method, request, left))
                 problem = self._find_problem(response)

@@ -118,20 +118,27 @@ export class PlacementClient {
     return this.#activeVersion;
   }
 
-  /** A member that lags may still know a dropped keyspace, so the first attempts need one with a quorum. */
+  /** A member that lags may still know a dropped keyspace, so its response counts only if no quorum is found. */
   async keyspace(name: string, deadlineMs: number, isRestore?: boolean): Promise<Keyspace> {
+    const request = { clusterId: this.clusterId, name, isRestore };
+    const unconfirmed = await this.#getKeyspace(request, deadlineMs);
+    const responder = this.members.current;
     const nowMs = this.#runtime.nowMs();
-    const fallbackMs = nowMs + Math.min(confirmedLookupMs, (deadlineMs - nowMs) / 2);
-    const request = (): GetKeyspaceRequest => ({
-      clusterId: this.clusterId,
-      name,
-      isRestore,
-      linearizable: this.#runtime.nowMs() < fallbackMs,
-    });
+    try {
+      const soonMs = nowMs + Math.min(confirmedLookupMs, (deadlineMs - nowMs) / 2);
+      return await this.#getKeyspace({ ...request, linearizable: true }, soonMs);
+    } catch (error) {
+      if (!hasErrorCode(error, 'PLACEMENT_UNAVAILABLE')) throw error;
+      this.members.redirect(responder);
+      return unconfirmed;
+    }
+  }
+
+  async #getKeyspace(request: GetKeyspaceRequest, deadlineMs: number): Promise<Keyspace> {
     const { keyspace } = await this.members
       .call(PlacementService.getKeyspace, request, { deadlineMs, repeatable: true })
       .catch((error: unknown) => {
-        throw name === 'default' ? explainFirstUse(error) : error;
+        throw request.name === 'default' ? explainFirstUse(error) : error;
       });
     if (keyspace === undefined) throw new SkerryError('INTERNAL', 'the placement service returned no keyspace');
     return keyspace;

@@ -82,13 +82,13 @@ export class PlacementMembers extends MemberRotation {
   }
 
   /**
-   * Makes one call, trying one member after another until one responds. A function builds the request of each attempt.
+   * Makes one call, trying one member after another until one responds.
    * @throws SkerryError the error in the reply, PLACEMENT_UNAVAILABLE at the deadline, or UNDETERMINED if a
    * call that is not safe to retry was interrupted, or if a change with a request id got no result.
    */
   async call<Request extends object, Reply extends TypedReply>(
     method: RpcMethod<Request, Reply>,
-    source: Request | (() => Request),
+    request: Request,
     limits: CallLimits,
   ): Promise<Reply> {
     const reasons = new Map<string, string>();
@@ -106,7 +106,6 @@ export class PlacementMembers extends MemberRotation {
       const remainingMs = limits.deadlineMs - this.#runtime.nowMs();
       if (remainingMs <= 0) break;
       const address = this.current;
-      const request = typeof source === 'function' ? source() : source;
       const timeoutMs = Math.min(remainingMs, attemptTimeoutMs(limits));
       const outcome = await this.#attempt(address, method, request, timeoutMs, requestId);
       if (outcome.reply !== null && outcome.reply.error === undefined) return outcome.reply;
