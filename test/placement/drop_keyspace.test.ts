@@ -219,7 +219,7 @@ t.test('a drop returns only when a slow store has stopped serving the keyspace',
   for (const machine of cluster.stores) machine.resume();
   t.equal(await clock.resolve(replicasAtReturn), 0);
   t.equal((await dropping).unconfirmedStoreIds, undefined);
-  await t.rejects(clock.resolve(client.get('a')));
+  await assertRejects(t, clock.resolve(client.get('a')), { code: /^(DEADLINE_EXCEEDED|KEYSPACE_NOT_FOUND)$/ });
 });
 
 t.test('a replica that cannot be destroyed yet does not serve its dropped keyspace', async (t) => {
@@ -231,8 +231,8 @@ t.test('a replica that cannot be destroyed yet does not serve its dropped keyspa
   for (const { store } of cluster.running()) store.replicas.destroy = () => Promise.resolve(false);
   await clock.resolve(admin.dropKeyspace(keyspaceName));
   for (const { store } of cluster.running()) t.equal(store.kv.getNow(client.keyspaceId, Buffer.from('a')), undefined);
-  await t.rejects(clock.resolve(client.get('a')));
-  await t.rejects(clock.resolve(client.set('a', 'y')));
+  await assertRejects(t, clock.resolve(client.get('a')), { code: /^(DEADLINE_EXCEEDED|KEYSPACE_NOT_FOUND)$/ });
+  await assertRejects(t, clock.resolve(client.set('a', 'y')), { code: /^(DEADLINE_EXCEEDED|KEYSPACE_NOT_FOUND)$/ });
 });
 
 t.test('a drop succeeds without the stores that are down, and names them', async (t) => {
@@ -312,7 +312,7 @@ t.test('after a drop under random faults, only the stores that it names can serv
     await assertRejects(t, stage.connectAt(member), { code: 'KEYSPACE_NOT_FOUND' });
     if (unconfirmedStoreIds.length > 0) continue;
     confirmed++;
-    await t.rejects(clock.resolve(client.get('a')), `seed ${seed}`);
+    await assertRejects(t, clock.resolve(client.get('a')), { code: /^(DEADLINE_EXCEEDED|KEYSPACE_NOT_FOUND)$/ });
   }
   t.ok(confirmed > 0, 'some drops reach all stores');
 });
