@@ -23,8 +23,9 @@ export const droppedShardsRememberedMax: number = 2 ** 20;
 export const droppedBatchesRememberedMax = 4_096;
 /** The pause after which the leader takes the next step of a drop by itself. */
 export const dropResumeMs: number = 1_000;
-/** How long the response to a drop waits for stores, and how long it does so even for a caller in a hurry. */
+/** How long the response to a drop waits for stores, once they have had time to find the leader. */
 export const dropConfirmationMs = 2_000;
+/** How long it waits even if the caller's timeout is short. */
 export const dropConfirmationMsMin = 100;
 /** A deadline can be this much later than the caller's timeout: GrpcChannel adds up to 2 s, and 1 s for a forward. */
 export const deadlineSlackMs = 3_000;

@@ -14,19 +14,24 @@ export async function confirmDrop(ctx: LeaderContext, keyspaceId: number): Promi
   const mayConfirm = (storeId: number): boolean => work.view.isConnected(storeId) || !work.view.isWarmedUp();
   const isSettled = (): boolean => member.leading !== work || ![...unconfirmed].some(mayConfirm);
   const reserveMs = Math.max(0, ctx.remainingMs() - findConfirmationWaitMs(ctx.remainingMs()));
-  while (!isSettled() && ctx.remainingMs() > reserveMs) {
+  /** The remaining time of the call at which the wait ends. */
+  const findEndMs = (): number => Math.max(reserveMs, ctx.remainingMs() - dropConfirmationMs);
+  let endMs = findEndMs();
+  while (!isSettled() && ctx.remainingMs() > endMs) {
+    // The stores may need several seconds to find a new leader.
+    if (!work.view.isWarmedUp()) endMs = findEndMs();
     for (const storeId of unconfirmed) {
       work.announceDrop(storeId, keyspaceId, [], () => {
         unconfirmed.delete(storeId);
         member.waiters.notify();
       });
     }
-    await until(isSettled, Math.min(dropReminderMs, Math.ceil(ctx.remainingMs() - reserveMs)));
+    await until(isSettled, Math.min(dropReminderMs, Math.ceil(ctx.remainingMs() - endMs)));
   }
   return [...unconfirmed].sort((a, b) => a - b);
 }
 
-/** Leaves enough time for the response to reach the caller. */
+/** Returns the longest wait that leaves enough time for the response to reach the caller. */
 export function findConfirmationWaitMs(remainingMs: number): number {
-  return Math.min(dropConfirmationMs, Math.max(dropConfirmationMsMin, 0.75 * (remainingMs - deadlineSlackMs)));
+  return Math.max(dropConfirmationMsMin, 0.75 * (remainingMs - deadlineSlackMs));
 }

@@ -344,6 +344,24 @@ t.test('the wait for a silent store ends in time, although a gRPC deadline is la
     const waitMs = findConfirmationWaitMs(1_000 * (Math.ceil(timeoutMs / 1_000) + 2));
     t.ok(waitMs > 0 && waitMs <= 0.75 * timeoutMs, `${waitMs} of ${timeoutMs} ms`);
   }
-  t.equal(findConfirmationWaitMs(10_000), dropConfirmationMs);
+  t.ok(findConfirmationWaitMs(6_000) >= dropConfirmationMs);
   t.end();
+});
+
+t.test('a new leader waits for the stores to find it, and an established one gives up after its limit', async (t) => {
+  const { clock, cluster, admin } = await Stage.begin(3);
+  await clock.resolve(admin.createKeyspace('other', { wait: true }));
+  const slow = must(cluster.stores[0], 'a store');
+  slow.pause();
+  const startMs = clock.nowMs;
+  t.strictSame((await clock.resolve(admin.dropKeyspace('other'))).unconfirmedStoreIds, [slow.storeId]);
+  t.ok(clock.nowMs - startMs < dropConfirmationMs + 500);
+
+  const leader = cluster.placementLeader();
+  cluster.placements.find(({ member }) => member === leader)?.kill();
+  await clock.until(() => ![null, leader].includes(cluster.placementLeader()), 'there is a new leader');
+  const dropping = admin.dropKeyspace(keyspaceName);
+  await clock.advance(dropConfirmationMs + 600);
+  slow.resume();
+  t.equal((await clock.resolve(dropping)).unconfirmedStoreIds, undefined);
 });
