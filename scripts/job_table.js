@@ -168,7 +168,7 @@ export const jobs = {
     covers: `${servers} src/client/core src/frontends/redis`,
   },
   'disk-space': {
-    subject: 'Both promises about disk space, with new seeds and each binding',
+    subject: 'Both promises about disk space, with new seeds and each binding; it needs an idle machine',
     files: ['cluster/disk_space/'],
     command: `SEED=$S SEED_COUNT=2 STEPS=24 LIVE_MIB=800 ${test} --job disk-space`,
     covers: 'src/storage src/consensus/log store/disk_watch.ts store/snapshots test/cluster/disk_space',
