@@ -170,7 +170,10 @@ export const jobs = {
   'disk-space': {
     subject: 'Both promises about disk space, with new seeds and each binding; it needs an idle machine',
     files: ['cluster/disk_space/'],
-    command: `SEED=$S SEED_COUNT=2 STEPS=24 LIVE_MIB=800 ${test} --job disk-space`,
+    // With both seeds in one process, a file can exceed its time limit on two cores.
+    command: ['$S', '$((S + 1))']
+      .map((seed) => `SEED=${seed} SEED_COUNT=1 STEPS=24 LIVE_MIB=800 ${test} --job disk-space`)
+      .join(' && '),
     covers: 'src/storage src/consensus/log store/disk_watch.ts store/snapshots test/cluster/disk_space',
   },
   model: {

@@ -77,6 +77,8 @@ export function runFile(name: string, env: NodeJS.ProcessEnv): void {
   void t.test(name, { timeout: 1_190_000 }, async (t) => {
     const child = spawn(node, args, { cwd: packageRoot, env, stdio: ['ignore', 'pipe', 'inherit'] });
     t.teardown(() => void child.kill());
+    // After a timeout of the whole file, tap exits without the teardown.
+    process.once('exit', () => child.kill());
     const exit = once(child, 'exit');
     await t.stdin('on Node.js 24', { tapStream: child.stdout });
     t.strictSame(await exit, [0, null], 'the process exits normally');
