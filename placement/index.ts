@@ -100,6 +100,7 @@
  * leader: other members forward them, for at most one hop. If there is no leader, the request fails with
  * PlacementUnavailable within the caller's deadline. A follower closes a store session with a redirect to the
  * leader.
+ * A linearizable lookup of a keyspace's name always catches up first.
  *
  * Membership:
  *

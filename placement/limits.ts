@@ -29,7 +29,7 @@ export const dropConfirmationMs = 2_000;
 export const dropConfirmationMsMin = 100;
 /** A deadline can be this much later than the caller's timeout: GrpcChannel adds up to 2 s, and 1 s for a forward. */
 export const deadlineSlackMs = 3_000;
-/** The pause after which a store that has not confirmed a drop is told again. It may have a new session. */
+/** The interval at which a store that has not confirmed a drop is notified again. It may have a new session. */
 export const dropReminderMs = 200;
 /** Maximum split keys of an ordered keyspace, which allows as many shards as in a hash keyspace. */
 export const splitKeysMax = hashShardsMax - 1;

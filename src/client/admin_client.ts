@@ -138,8 +138,8 @@ export class AdminClient {
   /**
    * Permanently deletes a keyspace and its keys. The name can be reused immediately, and the disk space is
    * reclaimed shortly afterwards. With `keyspaceId`, which needs cluster version 13, a later keyspace of the same
-   * name is not dropped. The result has `unconfirmedStoreIds` if some stores could not be told. They can serve the
-   * keyspace until they reach placement.
+   * name is not dropped. The result has `unconfirmedStoreIds` if some stores have not confirmed the drop. They can
+   * serve the keyspace until they reach placement.
    * @throws SkerryError KEYSPACE_NOT_FOUND
    */
   async dropKeyspace(
