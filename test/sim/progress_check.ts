@@ -211,11 +211,15 @@ export class ProgressCheck {
     // A source stays for its target, which need not overlap the shard itself.
     const isBehindSource = overlapped.some((one) => mayBeSource(machine, one));
     if (!isBehindSource && this.#hasCommitted(shard)) return [];
+    const isBlocker = (descriptor: Shard): boolean =>
+      (isBehindSource ? outdated : overlapped).some(
+        (one) => replicaOn(descriptor, storeId)?.replicaId === one.replicaId,
+      );
+    // A removed replica stays until placement knows of its removal, because its vote may be needed until then.
+    const recorded = this.#cluster.shards().filter(isBlocker);
     return this.#history
       .listLiveShards(shard.keyspaceId)
-      .filter((parent) =>
-        (isBehindSource ? outdated : overlapped).some((one) => replicaOn(parent, storeId)?.replicaId === one.replicaId),
-      );
+      .filter((parent) => isBlocker(parent) || recorded.some(({ shardId }) => shardId === parent.shardId));
   }
 
   #hasCommitted({ shardId }: Shard): boolean {
