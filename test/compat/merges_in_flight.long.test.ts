@@ -3,7 +3,7 @@ import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import { packageRoot } from '../../src/base/package_root.js';
 import { AdminClient, connect, SkerryError } from '../../src/client/index.js';
-import { lifecycleVersion } from '../../src/model/cluster_version.js';
+import { supportedVersions } from '../../src/model/cluster_version.js';
 import type { ServerProcess } from '../../src/tools/local_cluster/server_process.js';
 import { clusterFor, eventually } from '../cluster/support.js';
 import { UpgradeLoad } from '../cluster/upgrade_load.js';
@@ -104,7 +104,7 @@ t.test(`an upgrade from ${release} and its rollback finish prepared merges`, req
     await duringMerge('activation', async (resume) => {
       await steps.command.text('cluster version release');
       resume();
-      await steps.waitForVersion(lifecycleVersion);
+      await steps.waitForVersion(supportedVersions.max);
     });
     await duringMerge('timeout', async () => {
       await eventually('the merge times out', async () => !(await isMerging()) || null);

@@ -6,7 +6,7 @@ import { storeWarmUpMs } from '../../placement/limits.js';
 import { must } from '../../src/base/assert.js';
 import { packageRoot } from '../../src/base/package_root.js';
 import { AdminClient } from '../../src/client/index.js';
-import { slotRulesVersion } from '../../src/model/cluster_version.js';
+import { supportedVersions } from '../../src/model/cluster_version.js';
 import { clusterFor, eventually } from '../cluster/support.js';
 import { collect, SkerryCommand } from './support/command.js';
 import { buildRelease, requiresRelease } from './support/releases.js';
@@ -78,7 +78,7 @@ t.test(`an upgrade of a settled cluster of ${release} moves no replica`, require
   root = packageRoot;
   const steps = new UpgradeSteps(cluster);
   for (const server of [...cluster.placements, ...cluster.stores]) await steps.restartMember(server);
-  await steps.waitForVersion(slotRulesVersion);
+  await steps.waitForVersion(supportedVersions.max);
   t.strictSame(await waitUntilSettled(admin), before, 'every replica is where it was');
   await t.resolves(steps.command.waitUntilHealthy(), 'the cluster is healthy');
 });

@@ -46,6 +46,7 @@ export class UpgradeSteps {
     });
   }
 
+  /** The version must be the highest that all servers support, because a poll can miss the ones on the way. */
   async waitForVersion(version: number): Promise<void> {
     await pollCommand(`cluster version ${version}`, async () =>
       (await this.version()).active === version ? true : null,
