@@ -108,7 +108,7 @@ export class ClusterView {
   readonly #backlogged = new Set<number>();
   readonly newKeyspaces = new NewKeyspaces();
   readonly #observations = new Map<number, StoreObservation>();
-  /** When this view first saw each store. It is the reference time until the store's first report. */
+  /** When each store joined, or -Infinity if it did before this view. Its silence counts from then until it reports. */
   readonly #firstSeenMs = new Map<number, number>();
   readonly #statuses = new IdMap<ShardStatus>();
   /** The quarantined replicas and their locations, by replica id. Replica ids are never reused. */
@@ -137,6 +137,7 @@ export class ClusterView {
     this.#now = options.sinceMs;
     this.#listeningSinceMs = options.sinceMs;
     this.#firstReportAtMs = options.sinceMs;
+    for (const { storeId } of this.state.stores.all()) this.#firstSeenMs.set(storeId, -Infinity);
     this.census = new ShardCensus(this);
     this.slowStores = new SlowStores(readSlowMarks(this.state.metadata), options.sinceMs);
   }
