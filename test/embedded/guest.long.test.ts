@@ -1,8 +1,8 @@
-import { execFileSync } from 'node:child_process';
 import {
   chmodSync,
   cpSync,
   existsSync,
+  lstatSync,
   mkdirSync,
   readdirSync,
   readFileSync,
@@ -88,7 +88,11 @@ t.test('a watch, a lock and a consumer each keep the process alive', async (t) =
 
 t.test('an open database has no TCP socket, a private socket directory, and takes little space', async (t) => {
   const directory = newPath(t);
-  const usedMiB = (): number => parseInt(execFileSync('du', ['-sk', directory], { encoding: 'utf8' })) / 1024;
+  // `du` fails if RocksDB deletes an obsolete file during the walk.
+  const usedMiB = (): number =>
+    readdirSync(directory, { recursive: true, encoding: 'utf8' })
+      .map((name) => lstatSync(join(directory, name), { throwIfNoEntry: false })?.blocks ?? 0)
+      .reduce((mib, blocks) => mib + blocks / 2_048, 0);
   const first = await startHolder(t, directory);
   t.ok(usedMiB() < 16, `a new database takes ${usedMiB()} MiB`);
   await first.kill();

@@ -1,7 +1,17 @@
-import { closeSync, cpSync, openSync, readdirSync, readFileSync, statSync, writeFileSync, writeSync } from 'node:fs';
+import {
+  closeSync,
+  copyFileSync,
+  openSync,
+  readdirSync,
+  readFileSync,
+  statSync,
+  writeFileSync,
+  writeSync,
+} from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { must } from '../../src/base/assert.js';
+import { tryCall } from '../../src/base/thrown.js';
 import { infoLogBytesMax, oldInfoLogsMax } from '../../src/storage/limits.js';
 import { trimInfoLogs } from '../../src/storage/rocksdb/info_log.js';
 import { loadTestedBinding } from './tested_binding.js';
@@ -17,7 +27,8 @@ t.test('a warning of RocksDB reaches its log', async (t) => {
   const batch = db.newBatch();
   batch.put(Buffer.from('key'), Buffer.alloc(1_000, 1));
   batch.write(true);
-  cpSync(running, path, { recursive: true });
+  // RocksDB deletes obsolete files, such as its first manifest, in the background.
+  for (const name of readdirSync(running)) tryCall(() => copyFileSync(join(running, name), join(path, name)), 'ENOENT');
   await db.close();
   const wal = join(
     path,

@@ -29,7 +29,8 @@ void t.test('a large load bypasses the WAL, and its files open without the accel
   t.equal(await loader.finish(), count);
   t.equal(files('.sst').length, 2);
   t.strictSame(files('.incoming'), []);
-  t.ok(files('.log').every((file) => statSync(file).size < 1.1 * ingestAfterBytes));
+  // RocksDB deletes flushed WAL files in the background.
+  t.ok(files('.log').every((file) => (statSync(file, { throwIfNoEntry: false })?.size ?? 0) < 1.1 * ingestAfterBytes));
   const { keys } = await engine.approximateSize(sortedTarget.start, sortedTarget.end);
   t.ok(Math.abs(keys - count) < count / 10, `the first estimate has ${keys} of ${count} keys`);
   await engine.close();
