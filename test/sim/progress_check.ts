@@ -195,12 +195,14 @@ export class ProgressCheck {
   #canCommit(shard: Shard, waiting: readonly number[]): boolean {
     if (waiting.includes(shard.shardId)) return true;
     const isUnblocked = (replica: Replica): boolean =>
-      this.#listParents(shard, replica).every((parent) => this.#canCommit(parent, [...waiting, shard.shardId]));
+      [...this.#listBlockers(shard, replica), ...this.#listAwaitedParents(shard, replica)].every((other) =>
+        this.#canCommit(other, [...waiting, shard.shardId]),
+      );
     return hasMajority(shard, this.#listAvailable(shard).filter(isUnblocked));
   }
 
   /** Returns the live shards that an empty replica waits for, because rule 6 cannot make room on its store. */
-  #listParents(shard: Shard, { storeId }: Replica): Shard[] {
+  #listBlockers(shard: Shard, { storeId }: Replica): Shard[] {
     const machine = this.#cluster.stores.find((one) => one.storeId === storeId);
     const replicas = machine?.store?.replicas;
     if (machine === undefined || replicas === undefined || replicas.machine(shard.shardId)?.hasRows === true) return [];
@@ -220,6 +222,25 @@ export class ProgressCheck {
     return this.#history
       .listLiveShards(shard.keyspaceId)
       .filter((parent) => isBlocker(parent) || recorded.some(({ shardId }) => shardId === parent.shardId));
+  }
+
+  /** Returns the parent of a half that has committed nothing, if it must reach the store first (new_halves.ts). */
+  #listAwaitedParents(half: Shard, { storeId }: Replica): Shard[] {
+    const replicas = this.#cluster.stores.find((one) => one.storeId === storeId)?.store?.replicas;
+    const { version, confVer } = getEpoch(half);
+    if (replicas === undefined || version <= 1 || half.startKey.length === 0 || this.#hasCommitted(half)) return [];
+    const precedes = (one: Shard): boolean =>
+      one.keyspaceId === half.keyspaceId && Buffer.compare(one.endKey, half.startKey) === 0;
+    const isPastSplit = (one: Shard): boolean => precedes(one) && getEpoch(one).version >= version;
+    const hasArrived = [...replicas.machines()].some(
+      ({ hasRows, shard }) => hasRows && (shard.shardId === half.shardId || isPastSplit(shard)),
+    );
+    const hasChanged = this.#cluster
+      .shards()
+      .some(
+        (record) => isPastSplit(record) && (getEpoch(record).version > version || getEpoch(record).confVer > confVer),
+      );
+    return hasArrived || hasChanged ? [] : this.#history.listLiveShards(half.keyspaceId).filter(precedes);
   }
 
   #hasCommitted({ shardId }: Shard): boolean {
