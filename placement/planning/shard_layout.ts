@@ -96,7 +96,9 @@ export class ShardLayout {
     if (learners.length === 0) return [];
     const lost = learners.filter(({ storeId }) => this.isLost(storeId) && !this.slots.pinned.includes(storeId));
     const others = learners.filter((store) => !lost.includes(store));
-    others.sort((a, b) => Number(a.state === 'draining') - Number(b.state === 'draining'));
+    // The rules take the first learners. One that waits for a promotion is needed as a spare.
+    const rank = (store: StoreRecord): number => (store.state === 'draining' ? 2 : Number(this.#isWaiting(store)));
+    others.sort((a, b) => rank(a) - rank(b));
     return [...lost, ...assignLearners(this.slots, others).spare];
   }
 
@@ -138,6 +140,19 @@ export class ShardLayout {
       this.#rejectFit(promotion, this.rate(this.with(promotion, learner))) === null &&
       this.fit.sharedHosts === 0
     );
+  }
+
+  /** Whether moving a learner would leave a spare one that cannot wait. It would be removed and added again. */
+  #endsWait(from: number, { storeId }: StoreRecord): boolean {
+    if (!this.isGrowing) return false;
+    const leaving = this.shard.replicas.filter((one) => one.storeId === from);
+    // A new replica comes last, and the order can decide which learner is spare.
+    const replicas = [
+      ...this.shard.replicas.filter((one) => one.storeId !== from),
+      ...leaving.map((one) => ({ ...one, storeId })),
+    ];
+    const moved = new ShardLayout(this.context, { ...this.shard, replicas }, this.slots);
+    return !moved.listSpareLearners().every((store) => moved.keepsSpare(store));
   }
 
   /** An administrator drains a store that does not respond in order to rebuild its replicas at once. */
@@ -310,7 +325,7 @@ export class ShardLayout {
     return load.spareBytes > this.#bytes ? 'ample' : 'filling';
   }
 
-  #rejectStore({ role, from }: NewReplica, load: StoreLoad): RejectionKind | null {
+  #rejectStore({ role, from, purpose }: NewReplica, load: StoreLoad): RejectionKind | null {
     const { view } = this.context;
     const { store } = load;
     const isAllowed = role === 'voter' ? this.mayVoteOn(store) : this.#mayLearnOn(store, from);
@@ -319,6 +334,7 @@ export class ShardLayout {
     if (!load.acceptsReplicas) return findRejection(view, load);
     const { voters, learners } = this.without(from, store.storeId);
     if (!isOnSeparateHost(store, voters) || !isOnSeparateHost(store, learners)) return 'sharesHost';
+    if (role === 'learner' && purpose === 'balance' && this.#endsWait(from, store)) return 'labels';
     return this.context.canCopyTo(this.shard.shardId, store.storeId) ? null : 'unreachable';
   }
 

@@ -24,3 +24,8 @@ t.test(`the planner agrees with brute force on ${seeds.length} random clusters f
   for (const name of ['met', 'unmet', 'add-learner', 'move-misplaced-replica', 'drain-replica', 'balance-replica'])
     t.ok(reached.has(name), `the clusters reach ${name}`);
 });
+
+t.test('balancing does not move a waiting learner to a store on which it would be removed', async (t) => {
+  for (const seed of [702341202, 702341913, 702343152, 702343623, 702344829])
+    t.strictSame(new LayoutTrial(seed).problems, [], `seed ${seed}`);
+});
