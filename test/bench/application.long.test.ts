@@ -1,5 +1,4 @@
 import { execFile } from 'node:child_process';
-import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { packageRoot } from '../../src/base/package_root.js';
@@ -35,11 +34,13 @@ t.test('the application benchmark runs the selected scenarios against another ch
   t.notMatch(output, /increment|YCSB A/);
 });
 
-t.test('the comparison explains how to install a missing etcd or Go', async (t) => {
+t.test('the comparison explains what to do about a missing etcd or Go', async (t) => {
   const PATH = testDirectory(t);
-  assertMatch(t, await bench('compare', { PATH }), { code: 2, output: /etcd is not on the PATH.*conda-forge etcd/ });
-  writeFileSync(join(PATH, 'etcd'), '', { mode: 0o755 });
-  assertMatch(t, await bench('compare', { PATH }), { code: 2, output: /Go cannot be run.*Install Go/ });
+  assertMatch(t, await bench('compare', { PATH, ETCD: join(PATH, 'etcd') }), {
+    code: 2,
+    output: /ETCD names a program that cannot be run.*unset it to build/,
+  });
+  assertMatch(t, await bench('compare', { PATH, ETCD: '' }), { code: 2, output: /Go cannot be run.*Install Go/ });
 });
 
 const skip = skipWithoutGo || skipWithoutValkey('the Redis benchmark');
