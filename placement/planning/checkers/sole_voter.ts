@@ -18,7 +18,7 @@ export function planFirstVoters(layout: ShardLayout, desired: DesiredChange): Ch
   const third = second && findNextVoter(withSecond);
   const next = third === undefined ? layout.search('voters') : dropSpares(withVoter(withSecond, third));
   if (next !== null) return planLayout(layout, desired, next);
-  if (second !== undefined && layout.listSpareLearners().length === 0)
+  if (second !== undefined && layout.listSpareLearners().length === 0 && layout.keepsSpare(second))
     return planLayout(layout, desired, layout.with({ ...addition, role: 'learner' }, second));
   return blocked(desired.kind, desired.reason, { kind: 'noCandidate', rejected: withSecond.listRejections(addition) });
 }

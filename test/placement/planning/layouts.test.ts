@@ -29,3 +29,7 @@ t.test('balancing does not move a waiting learner to a store on which it would b
   for (const seed of [702341202, 702341913, 702343152, 702343623, 702344829])
     t.strictSame(new LayoutTrial(seed).problems, [], `seed ${seed}`);
 });
+
+t.test('a growing shard gets no learner that would be removed', async (t) => {
+  t.strictSame(new LayoutTrial(81231991).problems, []);
+});
