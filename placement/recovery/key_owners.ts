@@ -1,9 +1,10 @@
-import { isPastEpoch, provesAbort } from '../../src/model/shard_lifecycle.js';
+import { displacedAdmits, initialLogIndex, isPastEpoch, provesAbort } from '../../src/model/shard_lifecycle.js';
 import { mapInSteps, type Steps } from '../paced_work.js';
 import { type HexSpan, toHexSpan, wholeKeyspace } from '../state/hex_spans.js';
 import type { ShardRecord } from '../state/state_records.js';
+import { isRemnant } from './copy_order.js';
 import { joinSpans, KeySegments } from './key_segments.js';
-import { type Copy, hasMajority, isAmong, type SurveyedGroup } from './shard_groups.js';
+import { type Copy, hasMajority, isAmong, listVoters, type SurveyedGroup } from './shard_groups.js';
 
 interface Segment extends HexSpan {
   /** Every known descriptor with these keys. */
@@ -13,6 +14,11 @@ interface Segment extends HexSpan {
   readonly replicas: Copy[];
   readonly remnants: Copy[];
   isTaken: boolean;
+}
+
+interface SnapshotOffer {
+  readonly shard: ShardRecord;
+  readonly hasCommitted: boolean;
 }
 
 /**
@@ -169,27 +175,47 @@ export class KeyOwners {
     );
   }
 
-  /**
-   * An older replica in the way catches up, is deleted or restarts with fewer keys. It counts only if its
-   * lost shard was being merged into this one, because that restart waits for this shard in turn.
-   */
   #isBlocked({ shard, copies, canVote }: SurveyedGroup): boolean {
     if (copies.some(({ replica }) => replica.appliedIndex < replica.commitIndex)) return false;
-    const staysInTheWay = ({ shardId, epoch }: ShardRecord): boolean => {
-      const group = this.#groups.get(shardId);
-      const isWaiting = group?.status === 'lost' && this.findOpenTarget(group.shard)?.shard === shard;
-      return isWaiting || epoch.version >= shard.epoch.version;
-    };
-    const blockedStoreIds = this.#segments
-      .within(toHexSpan(shard))
-      .flatMap(({ replicas }) => replicas)
-      .filter((other) => other.shard.shardId !== shard.shardId && staysInTheWay(other.shard))
+    const offers: SnapshotOffer[] = [{ shard, hasCommitted: true }];
+    // After a restore, a learner can be ahead of the voter that would send the snapshots.
+    const sender = copies.find((copy) => isAmong(listVoters(copy.shard), copy));
+    if (sender) offers.push({ shard: sender.shard, hasCommitted: sender.replica.commitIndex > initialLogIndex });
+    const blockedStoreIds = offers
+      .flatMap((offer) => this.#listOccupants(offer.shard).filter((other) => this.#staysInTheWay(other, offer)))
       .map(({ storeId }) => storeId)
       .filter((storeId) => copies.every((copy) => copy.storeId !== storeId));
     return (
       blockedStoreIds.length > 0 &&
       !hasMajority(shard, (voter) => canVote(voter) && !blockedStoreIds.includes(voter.storeId))
     );
+  }
+
+  /** Returns the replicas and remnants of other shards that have some keys of this one. */
+  #listOccupants(shard: ShardRecord): Copy[] {
+    const copies = this.#segments
+      .within(toHexSpan(shard))
+      .flatMap(({ replicas, remnants }) => [...replicas, ...remnants]);
+    return copies.filter((other) => other.shard.shardId !== shard.shardId);
+  }
+
+  /**
+   * Whether a copy keeps a snapshot off its store for good. An older replica catches up, is deleted or restarts
+   * with fewer keys, except in these cases:
+   *
+   * - It is quarantined, which may last until an administrator acts.
+   * - It is displaced, does not admit the snapshot, and has no leader that could send it one of its own.
+   * - Its lost shard was being merged into the snapshot's shard, so that its restart waits for that one in turn.
+   */
+  #staysInTheWay(other: Copy, { shard, hasCommitted }: SnapshotOffer): boolean {
+    const group = this.#groups.get(other.shard.shardId);
+    if (isRemnant(other)) {
+      const isStranded = other.isOfDisplaced === true && group?.status !== 'serving';
+      return isStranded && !displacedAdmits(other.shard, shard, hasCommitted);
+    }
+    if (other.shard.epoch.version >= shard.epoch.version) return true;
+    if (other.replica.unusable && other.replica.isWaiting !== true) return true;
+    return group?.status === 'lost' && this.findOpenTarget(group.shard)?.shard.shardId === shard.shardId;
   }
 
   #listServingRivals({ shard }: SurveyedGroup): SurveyedGroup[] {

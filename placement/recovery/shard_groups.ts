@@ -13,6 +13,8 @@ export interface SurvivingReplica {
 /** A surviving replica that has a range of keys, or a remnant. */
 export interface Copy extends SurvivingReplica {
   readonly shard: ShardRecord;
+  /** Whether this is the remnant of a displaced replica, which still restricts the snapshots of other shards. */
+  readonly isOfDisplaced?: boolean;
 }
 
 /** What is left of the Raft group of one shard. */
@@ -67,7 +69,9 @@ export function* findGroups(facts: GroupFacts): Steps<SurveyedGroup[]> {
 
 /** Returns the rows that replicas have left behind. They belong to no group. */
 export function findRemnants({ replicas }: GroupFacts): Copy[] {
-  return replicas.filter(({ replica }) => replica.isRemnant === true).flatMap(toCopy);
+  const waitingIds = new Set(replicas.flatMap(({ replica }) => (replica.isWaiting === true ? replica.replicaId : [])));
+  const remnants = replicas.filter(({ replica }) => replica.isRemnant === true).flatMap(toCopy);
+  return remnants.map((remnant) => ({ ...remnant, isOfDisplaced: waitingIds.has(remnant.replica.replicaId) }));
 }
 
 function describeGroup(
@@ -92,7 +96,7 @@ function describeGroup(
     }
     return found.replicaId === replicaId && (!found.unusable || found.isWaiting === true);
   };
-  const voters = latest.replicas.filter(({ role }) => role !== ReplicaRole.LEARNER);
+  const voters = listVoters(latest);
   const term = Math.max(0, ...surveyed.map(({ replica }) => replica.term));
   const group = {
     descriptors,
@@ -146,9 +150,8 @@ function hasForked(member: Copy, other: Copy): boolean {
 function mayWinElection(candidate: Copy, copies: readonly Copy[], canVote: (voter: Replica) => boolean): boolean {
   const { replica, shard } = candidate;
   if (replica.unusable) return replica.isWaiting === true && hasMajority(shard, canVote);
-  const voters = shard.replicas.filter(({ role }) => role !== ReplicaRole.LEARNER);
   // The entries that a replica is still applying may promote it.
-  if (!isAmong(voters, candidate) && replica.appliedIndex >= replica.commitIndex) return false;
+  if (!isAmong(listVoters(shard), candidate) && replica.appliedIndex >= replica.commitIndex) return false;
   // A voter with a more up-to-date log rejects the candidate (Raft §5.4.1).
   const ahead = copies.filter((other) => compareLogs(other, candidate) > 0);
   return hasMajority(shard, (voter) => canVote(voter) && !ahead.some((copy) => isAmong([voter], copy)));
@@ -158,6 +161,10 @@ function mayWinElection(candidate: Copy, copies: readonly Copy[], canVote: (vote
 export function toCopy(one: SurvivingReplica): Copy[] {
   const shard = one.replica.shard === undefined ? null : toShardRecord(one.replica.shard);
   return shard === null || shard.epoch.version === 0 ? [] : [{ ...one, shard }];
+}
+
+export function listVoters({ replicas }: ShardRecord): Replica[] {
+  return replicas.filter(({ role }) => role !== ReplicaRole.LEARNER);
 }
 
 export function isAmong(members: readonly Replica[], { replica }: Copy): boolean {

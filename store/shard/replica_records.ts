@@ -1,6 +1,7 @@
 import type { EngineBatch } from '../../src/storage/engine.js';
 import { keyedRanges, replicaKey, sessionKey, sessionRange } from '../../src/storage/keys.js';
 import { ReplicaRecord, ReplicaState, SessionRecord } from '../../src/gen/skerry/v1/kv.js';
+import { initialLogIndex } from '../../src/model/shard_lifecycle.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import { numberFieldSize, numbersFieldSize, Writer } from '../../src/net/wire/writer.js';
 
@@ -14,7 +15,7 @@ const recordFormatVersion = 1;
 export type ShardStateRow = readonly [rowId: number, record: SessionRecord];
 
 /** The log position at which every initial replica of a shard starts. Lower positions are reserved. */
-export const initialPosition = Object.freeze({ index: 5, term: 5 });
+export const initialPosition = Object.freeze({ index: initialLogIndex, term: 5 });
 
 /** Encodes a running replica's record by appending the applied position to its cached prefix, `head`. */
 export function recordAt(head: Buffer, appliedIndex: number, appliedTerm: number): Buffer {

@@ -11,7 +11,14 @@ import type { Prng } from '../../../src/base/prng.js';
 import { Partitioning, ReplicaRole, Shard } from '../../../src/gen/skerry/v1/meta.js';
 import { SurveyedReplica } from '../../../src/gen/skerry/v1/placement.js';
 import { inRange } from '../../../src/model/encoded_key.js';
-import { isPastEpoch, markMerge, markSplit, mergeVersion, provesAbort } from '../../../src/model/shard_lifecycle.js';
+import {
+  initialLogIndex,
+  isPastEpoch,
+  markMerge,
+  markSplit,
+  mergeVersion,
+  provesAbort,
+} from '../../../src/model/shard_lifecycle.js';
 import { replicaOn } from '../../../src/model/shard_rules.js';
 import { printShard } from '../../support/print_shard.js';
 import { createRandom } from '../../support/random.js';
@@ -121,6 +128,42 @@ t.test('restarts a shard whose majority needs a snapshot that a later shard bloc
     'restart 1@1 as new:-c',
     'renew 2@2 as 2:c-',
   ]);
+});
+
+t.test('restarts a shard only if older replicas that cannot leave block both of its empty voters', async (t) => {
+  const parent = createShard(1, '-', 1, [1, 2, 4, 5]);
+  const half = createShard(2, 'c-', 2, [1, 2, 3]);
+  const displaced = { shard: Shard.fromPartial({ shardId: 1 }), unusable: true, isWaiting: true };
+  const blockers: Record<string, (storeId: number) => SurvivingReplica[]> = {
+    none: () => [],
+    usable: (storeId) => [held(storeId, parent)],
+    installing: (storeId) => [held(storeId, parent, { unusable: true, isWaiting: true })],
+    remnant: (storeId) => [leftBehind(storeId, parent)],
+    quarantined: (storeId) => [held(storeId, parent, { unusable: true })],
+    displaced: (storeId) => [held(storeId, parent, displaced), leftBehind(storeId, parent)],
+  };
+  for (const index of [initialLogIndex, initialLogIndex + 1]) {
+    const copy = held(3, half, { lastIndex: index, commitIndex: index, appliedIndex: index });
+    const lasting = index === initialLogIndex ? ['quarantined', 'displaced'] : ['quarantined'];
+    for (const [first, onFirst] of Object.entries(blockers)) {
+      for (const [second, onSecond] of Object.entries(blockers)) {
+        const steps = summarize(plan([half], [copy, ...onFirst(1), ...onSecond(2)]));
+        const isBlocked = lasting.includes(first) && lasting.includes(second);
+        t.equal(steps.includes('restart 2@3 as new:c-'), isBlocked, `${first} and ${second} at index ${index}`);
+      }
+    }
+  }
+});
+
+t.test('judges a blocked snapshot by the voter that sends it, not by a learner that is ahead', async (t) => {
+  const position = (index: number) => ({ lastIndex: index, commitIndex: index, appliedIndex: index });
+  const wide = createShard(1, '-', 1, [1, 2, 3]);
+  const learner = { replicaId: 14, storeId: 4, role: ReplicaRole.LEARNER };
+  const narrow = { ...createShard(1, '-c', 2, []), replicas: [...wide.replicas, learner] };
+  const right = createShard(2, 'c-', 2, [1, 2, 3]);
+  const replicas = [held(3, wide, position(6)), held(4, narrow, position(9)), ...serving(right).slice(0, 2)];
+  const steps = summarize(plan([narrow, right], replicas, { liveStoreIds: new Set([1, 2, 3, 4]) }));
+  t.equal(steps[0], 'restart 1@4 as new:-c');
 });
 
 t.test('a fence stays while its shard is displaced or an older rival elects, but not for a later rival', async (t) => {

@@ -19,7 +19,7 @@ for (const disaster of ['loss', 'restore'] as const) {
 }
 
 t.test('restores that once lost keys or stalled are recovered', async (t) => {
-  for (const seed of [3064, 3151, 400_100, 500_012])
+  for (const seed of [3064, 3151, 400_100, 500_012, 184_824_805])
     t.equal((await simulateDisaster('restore', seed)).failure, null, `seed ${seed}`);
 });
 
