@@ -1,5 +1,7 @@
 import { plural } from '../../src/base/plural.js';
 import type { GetClusterStatusResponse, HealthWarning } from '../../src/gen/skerry/v1/admin.js';
+import { ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
+import { replicaOn } from '../../src/model/shard_rules.js';
 import { findSingleCopyWarnings } from '../leader/growth.js';
 import type { LeaderWork } from '../leader/leader_work.js';
 import { listedIssuesMax } from '../limits.js';
@@ -218,11 +220,14 @@ function describeUnderReplication(count: number, work: LeaderWork | null): Healt
   const problem = `${shards(count)} fewer healthy voters than required`;
   if (work === null) return { problem, command: 'skerry store list' };
   const { view } = work;
-  const silent = view.state.stores
+  const { shards: records, stores: known } = view.state;
+  const hasVoter = (storeId: number): boolean =>
+    [...records.idsOn(storeId)].some((id) => replicaOn(records.find(id), storeId)?.role !== ReplicaRole.LEARNER);
+  const silent = known
     .withoutTombstones()
-    .filter(({ storeId, state }) => state !== 'draining' && view.state.shards.idsOn(storeId).size > 0)
+    .filter(({ state }) => state !== 'draining')
     .map(({ storeId }) => storeId)
-    .filter((storeId) => view.isWarmedUp() && !view.isReachable(storeId) && !view.isDown(storeId));
+    .filter((storeId) => view.isWarmedUp() && !view.isReachable(storeId) && !view.isDown(storeId) && hasVoter(storeId));
   if (silent.length === 0) return { problem, command: suggestRepairCommand(work) };
   const seconds = Math.ceil(Math.min(...silent.map((storeId) => view.msUntilDown(storeId))) / 1_000);
   const delay = seconds < 120 ? `${seconds} s` : `${Math.ceil(seconds / 60)} min`;

@@ -1,8 +1,10 @@
 import t from 'tap';
 import { EventLog } from '../../placement/leader/event_log.js';
 import { EventWatch } from '../../placement/leader/event_watch.js';
+import { ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
 import { supportedVersions } from '../../src/model/cluster_version.js';
 import { fixedView } from './support/fixed_view.js';
+import { SingleCopy } from './support/single_copy.js';
 import { startWholeCluster } from './support/whole_cluster.js';
 
 t.test('a new cluster lists no upgrade, and health says when the repair of a stopped store starts', async (t) => {
@@ -17,6 +19,22 @@ t.test('a new cluster lists no upgrade, and health says when the repair of a sto
   const { findings, cures } = await clock.resolve(admin.clusterStatus());
   t.match(findings.at(-1), /than required: the repair starts in 29 min, unless store 3 returns$/);
   t.equal(cures.at(-1), 'skerry store list');
+});
+
+t.test('health promises no repair for a stopped store that has only learners', async (t) => {
+  const copy = await SingleCopy.start({ stores: 2, running: 1, voters: 1, seed: 1 });
+  copy.machine(2).boot();
+  await copy.requireVoters(3);
+  await copy.until(() => copy.storesWith(ReplicaRole.LEARNER).length === 1, 'the shard has a learner');
+  await copy.clock.resolve(copy.admin.setSettings({ store_down_ms: 1_800_000 }));
+  copy.machine(2).kill();
+  await copy.clock.advance(70_000);
+  const { findings } = await copy.clock.resolve(copy.admin.clusterStatus());
+  t.strictSame(
+    findings.filter((finding) => finding.includes('fewer healthy voters')),
+    ['1 shard has fewer healthy voters than required'],
+  );
+  t.strictSame(await copy.finish(), []);
 });
 
 for (const [cluster, isNew, hasUpgradedStore, expected] of [

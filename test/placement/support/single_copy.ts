@@ -108,8 +108,8 @@ export class SingleCopy {
     return this.shard.replicas.length === count && this.storesWith(ReplicaRole.VOTER).length === count;
   }
 
-  async requireVoters(voters: number): Promise<void> {
-    await this.clock.resolve(this.admin.setKeyspacePolicy(keyspace, { voters }));
+  async requireVoters(voters: number, rest: { learners?: { count: number }[] } = {}): Promise<void> {
+    await this.clock.resolve(this.admin.setKeyspacePolicy(keyspace, { voters, ...rest }));
   }
 
   until(condition: () => boolean, what: string): Promise<void> {
