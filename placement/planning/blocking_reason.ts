@@ -4,7 +4,7 @@ import type { MoveLimits } from './planning_settings.js';
 /** The blocking reasons that have no parameters. */
 const plainTexts = {
   noShard: 'the fuller stores have no shard that the emptier ones could take',
-  overshoot: 'the shard is so large that its move would reverse the difference',
+  overshoot: 'the move would reverse the difference between the two stores',
   repairing: 'repairs, drains and the moves of policies go first',
   outranked: 'emptier stores are filled first',
   leaderRank: 'the policy prefers other stores as leaders',

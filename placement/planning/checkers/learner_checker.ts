@@ -39,7 +39,7 @@ export function checkLearners(layout: ShardLayout): CheckResult {
       return repair(
         shard,
         'remove-learner',
-        'a learner was left behind',
+        explainRemoval(layout, storeId),
         removeSteps(view, shard, storeId, replicaId, loads),
       );
     const use =
@@ -51,6 +51,12 @@ export function checkLearners(layout: ShardLayout): CheckResult {
     );
   }
   return healthy;
+}
+
+function explainRemoval(layout: ShardLayout, storeId: number): string {
+  const learner = `the learner on store ${storeId}`;
+  if (layout.context.stores.get(storeId)?.state === 'draining') return `store ${storeId} is being drained`;
+  return layout.isLost(storeId) ? `${learner} is lost` : `no rule needs ${learner}, and it cannot become a voter`;
 }
 
 function findPromotion(layout: ShardLayout, learner: StoreRecord): NewReplica | undefined {
