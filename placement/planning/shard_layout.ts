@@ -33,10 +33,11 @@ export interface NewReplica {
   /**
    * - `repair` replaces a lost voter, which meets no rule any more. It takes the best store that is left.
    * - `forced` empties a store whose drain is forced. It keeps only the hosts, labels and capacities.
+   * - `quorum` adds a missing voter. It may take a learner from a rule, and makes no other requirement worse.
    * - `rule` makes no requirement worse.
    * - `balance` makes no criterion worse.
    */
-  readonly purpose: 'repair' | 'forced' | 'rule' | 'balance';
+  readonly purpose: 'repair' | 'forced' | 'quorum' | 'rule' | 'balance';
 }
 
 const rejections: Readonly<Record<Criterion, RejectionKind>> = {
@@ -58,8 +59,9 @@ const rejections: Readonly<Record<Criterion, RejectionKind>> = {
 };
 
 /** The criteria that a change must not make worse. Undefined stands for all. */
-const keptCriteria: Readonly<Record<'forced' | 'rule' | 'balance', readonly Criterion[] | undefined>> = {
+const keptCriteria: Readonly<Record<Exclude<NewReplica['purpose'], 'repair'>, readonly Criterion[] | undefined>> = {
   forced: ['sharedHosts', 'misplacedVoters', 'overfilledDisks'],
+  quorum: requirements.filter((criterion) => criterion !== 'missingLearners'),
   rule: requirements,
   balance: undefined,
 };
@@ -142,9 +144,12 @@ export class ShardLayout {
     );
   }
 
-  /** Whether moving a learner would leave a spare one that cannot wait. It would be removed and added again. */
-  #endsWait(from: number, { storeId }: StoreRecord): boolean {
+  /** Whether moving a learner would cost one that can wait. Another one would be added in its place. */
+  #endsWait(from: number, target: StoreRecord): boolean {
     if (!this.isGrowing) return false;
+    const { storeId } = target;
+    const source = this.context.stores.get(from);
+    if (source !== undefined && this.mayVoteOn(source) && !this.mayVoteOn(target)) return true;
     const leaving = this.shard.replicas.filter((one) => one.storeId === from);
     // A new replica comes last, and the order can decide which learner is spare.
     const replicas = [
@@ -193,6 +198,14 @@ export class ShardLayout {
     const load = this.context.loads.get(learner.storeId);
     if (load === undefined || this.isLost(learner.storeId) || this.#rejectStore(addition, load) !== null) return false;
     return this.#rejectFit(addition, this.rate(this.with(addition, learner))) === null;
+  }
+
+  /** The last resort for a lost or missing voter, because the quorum matters more than a rule for learners. */
+  findLearnerToPromote(addition: NewReplica): StoreRecord | undefined {
+    const isMissing = addition.role === 'voter' && addition.from === 0;
+    if (!isMissing && addition.purpose !== 'repair') return undefined;
+    const promotion: NewReplica = isMissing ? { ...addition, purpose: 'quorum' } : addition;
+    return this.current.learners.find((store) => this.mayPromote(promotion, store));
   }
 
   /**

@@ -37,6 +37,18 @@ t.test('with stores that join one after another, the second one holds a learner 
   t.strictSame(await copy.finish(), []);
 });
 
+t.test('the learner of a rule becomes a voter if the shard has no other store for one', async (t) => {
+  const copy = await startOnFirstStore(4);
+  await copy.requireVoters(3, { learners: [{ count: 1 }] });
+  await copy.until(() => copy.storesWith(LEARNER).length === 1, 'the shard has a learner');
+  copy.machine(3).boot();
+  await copy.until(() => copy.hasOnlyVoters(3), 'the shard has three voters');
+  copy.machine(4).boot();
+  await copy.until(() => copy.storesWith(LEARNER).includes(4), 'the rule has its learner again');
+  t.ok(copy.takeLongestPauseMs() < briefPauseMs);
+  t.strictSame(await copy.finish(), []);
+});
+
 t.test('a drain moves the only voter to the learner that waits for a third store', async (t) => {
   const copy = await startOnFirstStore();
   await copy.requireVoters(3);

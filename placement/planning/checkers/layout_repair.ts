@@ -14,17 +14,14 @@ export function planLayout(
 
 /**
  * Plans a new replica on the best store. If no store can take it, other replicas may make room. As a last
- * resort, a learner that a rule requires replaces a lost voter, because the quorum matters more.
+ * resort, a learner that a rule requires takes the place of a lost or missing voter.
  */
 export function planAddition(layout: ShardLayout, desired: DesiredChange, addition: NewReplica): CheckResult {
   const target = layout.findTarget(addition);
   if (target !== null) return planLayout(layout, desired, layout.with(addition, target.store));
   const found = layout.search(addition.role === 'learner' && addition.from === 0 ? 'learners' : 'voters');
   if (found !== null) return planLayout(layout, desired, found);
-  const learner =
-    addition.purpose === 'repair'
-      ? layout.current.learners.find((store) => layout.mayPromote(addition, store))
-      : undefined;
+  const learner = layout.findLearnerToPromote(addition);
   if (learner !== undefined) return planLayout(layout, desired, layout.with(addition, learner));
   return blocked(desired.kind, desired.reason, { kind: 'noCandidate', rejected: layout.listRejections(addition) });
 }

@@ -13,14 +13,24 @@ const addition: NewReplica = { role: 'voter', from: 0, purpose: 'rule' };
  * second copy that the shard does not depend on.
  */
 export function planFirstVoters(layout: ShardLayout, desired: DesiredChange): CheckResult {
-  const second = findNextVoter(layout);
-  const withSecond = second === undefined ? layout : withVoter(layout, second);
-  const third = second && findNextVoter(withSecond);
-  const next = third === undefined ? layout.search('voters') : dropSpares(withVoter(withSecond, third));
+  const next =
+    addTwoVoters(layout, findNextVoter) ??
+    layout.search('voters') ??
+    addTwoVoters(layout, (one) => findNextVoter(one) ?? one.findLearnerToPromote(addition));
   if (next !== null) return planLayout(layout, desired, next);
+  const second = findNextVoter(layout);
   if (second !== undefined && layout.listSpareLearners().length === 0 && layout.keepsSpare(second))
     return planLayout(layout, desired, layout.with({ ...addition, role: 'learner' }, second));
+  const withSecond = second === undefined ? layout : withVoter(layout, second);
   return blocked(desired.kind, desired.reason, { kind: 'noCandidate', rejected: withSecond.listRejections(addition) });
+}
+
+function addTwoVoters(layout: ShardLayout, choose: (one: ShardLayout) => StoreRecord | undefined): Layout | null {
+  const second = choose(layout);
+  if (second === undefined) return null;
+  const withSecond = withVoter(layout, second);
+  const third = choose(withSecond);
+  return third === undefined ? null : dropSpares(withVoter(withSecond, third));
 }
 
 function findNextVoter(layout: ShardLayout): StoreRecord | undefined {

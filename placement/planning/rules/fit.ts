@@ -11,7 +11,8 @@ import { mayHold, type Slot, type SlotRole, type Slots } from './slots.js';
  * The matcher. computeFit() assigns the replicas of a layout to the slots of a policy, and counts what is
  * wrong with it. Every decision about the location of a replica compares such counts:
  *
- * - A change for a rule or a drain makes no requirement worse, unless the drain is forced.
+ * - A change for a rule or a drain makes no requirement worse, unless the drain is forced. The one exception
+ *   is a missing voter, which may take the learner of a rule.
  * - A change for balance makes no criterion worse.
  * - A change that placement makes for the layout itself improves the first criterion that it affects. The
  *   criteria have a fixed order, so these changes end, and balancing never undoes them.

@@ -87,8 +87,15 @@ export class LayoutTrial {
     const broken = [before, filter(before, (store) => this.#isAlive(store))].flatMap((one) =>
       listBrokenRules(rules, one),
     );
-    if (isRepair && before.learners.some((store) => after.voters.includes(store))) broken.push('learners');
+    // A voter matters more than the learner of a rule.
+    const gainsVoter = isRepair || after.voters.length > before.voters.length;
+    if (gainsVoter && before.learners.some((store) => after.voters.includes(store))) broken.push('learners');
     for (const name of listBrokenRules(rules, after)) if (!broken.includes(name)) fail(`broke the rule "${name}"`);
+    const countEligible = ({ learners }: Holders): number =>
+      learners.filter((one) => isAllowedVoter(rules, one)).length;
+    const isGrowing = before.voters.length === 1 && rules.voters > 2;
+    if (isGrowing && plan.kind === 'balance-replica' && countEligible(after) < countEligible(before))
+      fail('gave up a learner that could become a voter');
     // A sole voter gains two at once, and the third may go to the region of the second.
     const second = before.voters.length === 1 ? after.voters.filter((store) => isAllowedVoter(rules, store)) : [];
     const regions = [...before.voters, ...second].map((store) => readLabel(store, 'region'));
@@ -130,6 +137,11 @@ export class LayoutTrial {
         (one) => readLabel(one, 'host') !== readLabel(store, 'host'),
       );
     if (live.voters.length < now.voters.length && up.some(canReplace)) fail('was not repaired');
+    const promotable = now.learners.filter((store) => this.#isUp(store) && isAllowedVoter(rules, store));
+    const gain = now.voters.length === 1 && rules.voters > 2 ? 2 : 1;
+    const isIntact = !broken.includes('leaving') && !broken.includes('hosts');
+    if (isIntact && now.voters.length < rules.voters && promotable.length >= gain)
+      fail('lacks voters, although its learners could vote');
   }
 
   /** Equivalent stores are balanced if every possible move would reverse their order. */
