@@ -205,7 +205,8 @@ export class ShardLayout {
     const isMissing = addition.role === 'voter' && addition.from === 0;
     if (!isMissing && addition.purpose !== 'repair') return undefined;
     const promotion: NewReplica = isMissing ? { ...addition, purpose: 'quorum' } : addition;
-    return this.current.learners.find((store) => this.mayPromote(promotion, store));
+    const eligible = this.current.learners.filter((store) => this.mayPromote(promotion, store));
+    return eligible.find(({ storeId }) => !this.slots.pinned.includes(storeId)) ?? eligible[0];
   }
 
   /**

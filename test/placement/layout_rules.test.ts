@@ -165,6 +165,20 @@ t.test('shards with learners are merged, and a learner replaces a lost voter unt
   t.equal(layout(), 'eu eu eu us?');
 });
 
+t.test('the learner of a rule replaces a lost voter before that of an override does', async (t) => {
+  const { admin, shard, layout, clock, find, store, setPolicy } = await setUp(
+    t,
+    'eu eu eu us ap',
+    '{ voters: 3, on: { region: eu } }',
+  );
+  await admin((a) => a.addReplica({ shardId: shard().shardId, storeId: find('ap', false), learner: true, wait: true }));
+  await setPolicy('{ voters: 3, learners: [{ on: { region: us } }] }');
+  await clock.until(() => layout() === 'ap? eu eu eu us?', 'the rule has its learner');
+  store(0).kill();
+  await clock.advance(20_000);
+  t.equal(layout(), 'ap? eu eu us');
+});
+
 t.test('startCluster() gives labels to its stores', async (t) => {
   const labels = [{ region: 'us' }, { region: 'eu' }];
   await assertRejects(t, startCluster({ stores: 3, labels }), /one object for each store/);
