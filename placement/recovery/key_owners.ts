@@ -1,4 +1,4 @@
-import { displacedAdmits, initialLogIndex, isPastEpoch, provesAbort } from '../../src/model/shard_lifecycle.js';
+import { displacedAdmits, initialPosition, isPastEpoch, provesAbort } from '../../src/model/shard_lifecycle.js';
 import { mapInSteps, type Steps } from '../paced_work.js';
 import { type HexSpan, toHexSpan, wholeKeyspace } from '../state/hex_spans.js';
 import type { ShardRecord } from '../state/state_records.js';
@@ -16,11 +16,6 @@ interface Segment extends HexSpan {
   isTaken: boolean;
 }
 
-interface SnapshotOffer {
-  readonly shard: ShardRecord;
-  readonly hasCommitted: boolean;
-}
-
 /**
  * Decides which groups with a majority keep their keys, and hands out the remaining keys of a keyspace. Such
  * a group is displaced in only three cases:
@@ -34,8 +29,10 @@ export class KeyOwners {
   readonly #segments: KeySegments<Segment>;
   readonly #groups: ReadonlyMap<number, SurveyedGroup>;
   readonly #owners = new Set<SurveyedGroup>();
+  readonly #isLastResort: boolean;
 
-  private constructor(groups: readonly SurveyedGroup[], bounds: ReadonlySet<string>) {
+  private constructor(groups: readonly SurveyedGroup[], bounds: ReadonlySet<string>, isLastResort: boolean) {
+    this.#isLastResort = isLastResort;
     this.#groups = new Map(groups.map((group) => [group.shard.shardId, group]));
     this.#segments = new KeySegments<Segment>(bounds, ({ start, end }) => ({
       start,
@@ -48,18 +45,22 @@ export class KeyOwners {
     }));
   }
 
-  /** `reserved` has the keys for which an earlier plan has chosen a replica. */
+  /**
+   * `reserved` has the keys for which an earlier plan has chosen a replica. `isLastResort` says that no step will
+   * delete a replica that blocks a snapshot.
+   */
   static *find(
     groups: readonly SurveyedGroup[],
     reserved: readonly HexSpan[],
     remnants: readonly Copy[],
+    isLastResort: boolean,
   ): Steps<KeyOwners> {
     const spans = [...reserved, ...remnants.map(({ shard }) => toHexSpan(shard))];
     const bounds = new Set(spans.flatMap(({ start, end }) => [start, end]));
     yield* mapInSteps(groups, ({ descriptors }) => {
       for (const { start, end } of descriptors.map(toHexSpan)) bounds.add(start).add(end);
     });
-    const owners = new KeyOwners(groups, bounds);
+    const owners = new KeyOwners(groups, bounds, isLastResort);
     yield* mapInSteps(groups, (group) => owners.#index(group));
     yield* mapInSteps(remnants, (remnant) => {
       for (const segment of owners.#segments.within(toHexSpan(remnant.shard))) segment.remnants.push(remnant);
@@ -175,14 +176,11 @@ export class KeyOwners {
     );
   }
 
-  #isBlocked({ shard, copies, canVote }: SurveyedGroup): boolean {
+  #isBlocked(group: SurveyedGroup): boolean {
+    const { shard, copies, canVote } = group;
     if (copies.some(({ replica }) => replica.appliedIndex < replica.commitIndex)) return false;
-    const offers: SnapshotOffer[] = [{ shard, hasCommitted: true }];
-    // After a restore, a learner can be ahead of the voter that would send the snapshots.
-    const sender = copies.find((copy) => isAmong(listVoters(copy.shard), copy));
-    if (sender) offers.push({ shard: sender.shard, hasCommitted: sender.replica.commitIndex > initialLogIndex });
-    const blockedStoreIds = offers
-      .flatMap((offer) => this.#listOccupants(offer.shard).filter((other) => this.#staysInTheWay(other, offer)))
+    const blockers = this.#listOccupants(shard).filter((other) => this.#staysInTheWay(other, shard));
+    const blockedStoreIds = [...blockers, ...(this.#isLastResort ? this.#listStranded(group) : [])]
       .map(({ storeId }) => storeId)
       .filter((storeId) => copies.every((copy) => copy.storeId !== storeId));
     return (
@@ -193,29 +191,38 @@ export class KeyOwners {
 
   /** Returns the replicas and remnants of other shards that have some keys of this one. */
   #listOccupants(shard: ShardRecord): Copy[] {
-    const copies = this.#segments
-      .within(toHexSpan(shard))
-      .flatMap(({ replicas, remnants }) => [...replicas, ...remnants]);
+    const segments = this.#segments.within(toHexSpan(shard));
+    const copies = segments.flatMap(({ replicas, remnants }) => [...replicas, ...remnants]);
     return copies.filter((other) => other.shard.shardId !== shard.shardId);
   }
 
   /**
-   * Whether a copy keeps a snapshot off its store for good. An older replica catches up, is deleted or restarts
-   * with fewer keys, except in these cases:
-   *
-   * - It is quarantined, which may last until an administrator acts.
-   * - It is displaced, does not admit the snapshot, and has no leader that could send it one of its own.
-   * - Its lost shard was being merged into the snapshot's shard, so that its restart waits for that one in turn.
+   * An older replica in the way catches up, is deleted or restarts with fewer keys. It counts only if its
+   * lost shard was being merged into this one, because that restart waits for this shard in turn.
    */
-  #staysInTheWay(other: Copy, { shard, hasCommitted }: SnapshotOffer): boolean {
+  #staysInTheWay(other: Copy, shard: ShardRecord): boolean {
+    if (isRemnant(other)) return false;
     const group = this.#groups.get(other.shard.shardId);
-    if (isRemnant(other)) {
-      const isStranded = other.isOfDisplaced === true && group?.status !== 'serving';
-      return isStranded && !displacedAdmits(other.shard, shard, hasCommitted);
-    }
-    if (other.shard.epoch.version >= shard.epoch.version) return true;
-    if (other.replica.unusable && other.replica.isWaiting !== true) return true;
-    return group?.status === 'lost' && this.findOpenTarget(group.shard)?.shard.shardId === shard.shardId;
+    const isWaiting = group?.status === 'lost' && this.findOpenTarget(group.shard)?.shard === shard;
+    return isWaiting || other.shard.epoch.version >= shard.epoch.version;
+  }
+
+  /**
+   * Returns the copies that block the snapshots of a group for good, if no step or election removes them: a
+   * quarantined replica, and a displaced one that has no leader and does not admit the snapshot.
+   */
+  #listStranded(group: SurveyedGroup): Copy[] {
+    // A learner can be ahead of the voter that sends the snapshots.
+    const sender = group.copies.find((copy) => isAmong(listVoters(copy.shard), copy));
+    if (sender === undefined) return [];
+    const { shard, replica } = sender;
+    if (this.listGroups(toHexSpan(shard)).some((other) => other !== group && other.status === 'electing')) return [];
+    return this.#listOccupants(shard).filter((other) => {
+      if (!isRemnant(other))
+        return this.#staysInTheWay(other, shard) || (other.replica.unusable && other.replica.isWaiting !== true);
+      const isLeaderless = other.isOfDisplaced === true && this.findGroup(other.shard.shardId)?.status !== 'serving';
+      return isLeaderless && !displacedAdmits(other.shard, shard, replica.commitIndex > initialPosition.index);
+    });
   }
 
   #listServingRivals({ shard }: SurveyedGroup): SurveyedGroup[] {

@@ -82,11 +82,10 @@ export function* planRanges(facts: RangeFacts): Steps<RangePlan> {
   const plans: RangePlan[] = [];
   for (const keyspace of facts.keyspaces.toSorted((a, b) => a.keyspaceId - b.keyspaceId)) {
     if (keyspace.phase === 'planning') continue;
-    const groups = byKeyspace.get(keyspace.keyspaceId) ?? [];
-    const reserved = listChoices(facts, keyspace.keyspaceId).flatMap(({ parts }) => parts);
-    const remnants = allRemnants.get(keyspace.keyspaceId) ?? [];
-    const owners = yield* KeyOwners.find(groups, reserved, remnants);
-    plans.push(yield* new KeyspacePlanner(facts, keyspace, groups, owners).plan(remnants));
+    const { keyspaceId } = keyspace;
+    plans.push(
+      yield* planKeyspace(facts, keyspace, byKeyspace.get(keyspaceId) ?? [], allRemnants.get(keyspaceId) ?? []),
+    );
   }
   return {
     recoveries: plans.flatMap((plan) => plan.recoveries),
@@ -95,6 +94,24 @@ export function* planRanges(facts: RangeFacts): Steps<RangePlan> {
     displacedIds: plans.flatMap((plan) => plan.displacedIds),
     contestedIds: plans.flatMap((plan) => plan.contestedIds),
   };
+}
+
+function* planKeyspace(
+  facts: RangeFacts,
+  keyspace: RangeFacts['keyspaces'][number],
+  groups: readonly SurveyedGroup[],
+  remnants: readonly Copy[],
+): Steps<RangePlan> {
+  const reserved = listChoices(facts, keyspace.keyspaceId).flatMap(({ parts }) => parts);
+  function* plan(isLastResort: boolean): Steps<RangePlan> {
+    const owners = yield* KeyOwners.find(groups, reserved, remnants, isLastResort);
+    return yield* new KeyspacePlanner(facts, keyspace, groups, owners).plan(remnants);
+  }
+  const first = yield* plan(false);
+  // Any step may delete the replicas that block an electing shard, which then needs no restart.
+  const hasSteps =
+    first.recoveries.length > 0 || facts.pending.some(({ range }) => range?.keyspaceId === keyspace.keyspaceId);
+  return hasSteps || groups.every(({ status }) => status !== 'electing') ? first : yield* plan(true);
 }
 
 /** Returns the unfinished restarts. Each is final while its store is in the cluster. */
@@ -407,7 +424,13 @@ class KeyspacePlanner {
    * leader replaced. It is not always enough, because it stops at a merge whose source its store lacks.
    */
   #listUnapplied({ group, copy }: Step): Copy[] {
-    if (group.status !== 'lost') return [];
+    if (group.status === 'serving') return [];
+    if (group.status === 'electing') {
+      // The restart applies the chosen log, but that of an older replica can be longer.
+      const copies = this.#owners.findGroup(copy.shard.shardId)?.copies ?? [];
+      const older = copies.filter(({ shard }) => shard.epoch.version < copy.shard.epoch.version);
+      return older.filter(({ replica }) => replica.lastIndex > copy.replica.appliedIndex);
+    }
     const listLogs = (shardId: number, rivals: readonly Copy[]): Copy[] => {
       const found = this.#owners.findGroup(shardId);
       const logs = found?.status === 'lost' ? found.copies.filter(isUnapplied) : [];

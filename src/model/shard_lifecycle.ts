@@ -12,8 +12,8 @@ import { isLeftNeighbour } from './shard_rules.js';
  * descriptors that share a key, the one with the higher version is therefore the later one.
  */
 
-/** The log index at which every initial replica of a shard starts. A shard at this index has committed nothing. */
-export const initialLogIndex = 5;
+/** The log position at which every initial replica of a shard starts. Lower positions are reserved. */
+export const initialPosition = Object.freeze({ index: 5, term: 5 });
 
 type Versioned = Pick<Shard, 'epoch'>;
 

@@ -37,8 +37,13 @@ export async function surveyReplicas(
 
 async function commitLogs(options: SurveyOptions, replicaIds: ReadonlySet<number>): Promise<void> {
   const { replicas, logger } = options;
+  // A fenced shard can have a leader, but that one commits nothing.
+  const isHalted = (shardId: number): boolean => {
+    const group = replicas.group(shardId);
+    return group?.leaderId() === 0 || (group?.isLeader() === true && replicas.fences.has(shardId));
+  };
   const chosen = [...replicas.machines()].filter(
-    ({ shardId, replicaId }) => replicaIds.has(replicaId) && replicas.group(shardId)?.leaderId() === 0,
+    ({ shardId, replicaId }) => replicaIds.has(replicaId) && isHalted(shardId),
   );
   if (chosen.length === 0) return;
   await Promise.all(

@@ -6,19 +6,14 @@ import { ReplicaState } from '../../src/gen/skerry/v1/kv.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import { timelineVersion } from '../../src/model/cluster_version.js';
 import { timelineIdEnd } from '../../src/model/timeline.js';
+import { initialPosition } from '../../src/model/shard_lifecycle.js';
 import type { EngineBatch, Row } from '../../src/storage/engine.js';
 import { dataKey, keyedRanges, lockKey, replicaKey, sessionKey } from '../../src/storage/keys.js';
 import { rebuildTtlIndex } from '../expiry/ttl_index.js';
 import { applyHistoryCommand, restartLog } from '../history/shard_history.js';
 import { markDamaged } from '../mirror/shard_mirror.js';
 import { readPosition, startTimeline, type TimelineTarget } from '../shard/apply_timeline.js';
-import {
-  dropRows,
-  encodeReplicaRecord,
-  encodeSessionRecord,
-  initialPosition,
-  tombstoneReplica,
-} from '../shard/replica_records.js';
+import { dropRows, encodeReplicaRecord, encodeSessionRecord, tombstoneReplica } from '../shard/replica_records.js';
 import { ShardState } from '../shard/shard_state.js';
 import { ShardStateMachine } from '../shard/shard_state_machine.js';
 import { rowsIn } from '../snapshots/shard_snapshot.js';

@@ -1,8 +1,8 @@
 import type { EngineBatch } from '../../src/storage/engine.js';
 import { keyedRanges, replicaKey, sessionKey, sessionRange } from '../../src/storage/keys.js';
 import { ReplicaRecord, ReplicaState, SessionRecord } from '../../src/gen/skerry/v1/kv.js';
-import { initialLogIndex } from '../../src/model/shard_lifecycle.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
+import { initialPosition } from '../../src/model/shard_lifecycle.js';
 import { numberFieldSize, numbersFieldSize, Writer } from '../../src/net/wire/writer.js';
 
 /**
@@ -13,9 +13,6 @@ const recordFormatVersion = 1;
 
 /** A row of a shard's state. The id of a session's row is the session id. */
 export type ShardStateRow = readonly [rowId: number, record: SessionRecord];
-
-/** The log position at which every initial replica of a shard starts. Lower positions are reserved. */
-export const initialPosition = Object.freeze({ index: initialLogIndex, term: 5 });
 
 /** Encodes a running replica's record by appending the applied position to its cached prefix, `head`. */
 export function recordAt(head: Buffer, appliedIndex: number, appliedTerm: number): Buffer {

@@ -5,6 +5,7 @@ import type { SessionRecord } from '../../src/gen/skerry/v1/kv.js';
 import type { ShardMirror } from '../../src/gen/skerry/v1/mirror.js';
 import { noKey } from '../../src/model/encoded_key.js';
 import { clipTimelines } from '../../src/model/timeline.js';
+import { initialPosition } from '../../src/model/shard_lifecycle.js';
 import { toEncodedKey } from '../../src/storage/keys.js';
 import { mergeTimelines, noTimelines } from '../history/shard_timelines.js';
 import { mergeMirrors } from '../mirror/shard_mirror.js';
@@ -12,7 +13,6 @@ import { mergeHistories, type ShardProgress, splitHistory } from '../history/sha
 import { LockTable, type LockSplit } from '../transactions/lock_table.js';
 import { RollbackRecords } from '../transactions/rollback_records.js';
 import type { MergeBoundary } from './key_watermarks.js';
-import { initialPosition } from './replica_records.js';
 import type { ArchiveWriter } from './session_archive.js';
 import { mergeSessions } from './session_merge.js';
 import { emptyRecord } from './session_record.js';

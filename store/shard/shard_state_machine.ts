@@ -6,6 +6,7 @@ import {
   supportedVersions,
 } from '../../src/model/cluster_version.js';
 import { noKey } from '../../src/model/encoded_key.js';
+import { initialPosition } from '../../src/model/shard_lifecycle.js';
 import { cacheOf } from '../../src/storage/cached_engine.js';
 import { lockKey, replicaKey, sessionKey } from '../../src/storage/keys.js';
 import type { ChecksumCommand, CommitMergeCommand, SplitCommand } from '../../src/gen/skerry/v1/kv.js';
@@ -54,7 +55,7 @@ import {
   rollbackMerge,
 } from './merge_rules.js';
 import { decodeAdmin, tryDecode } from './own_proposals.js';
-import { addReplica, initialPosition, tombstoneReplica } from './replica_records.js';
+import { addReplica, tombstoneReplica } from './replica_records.js';
 import { encodeReplicaRecord, encodeSessionRecord, recordAt } from './replica_records.js';
 import type { RowChange } from './session_table.js';
 import type { ShardHost } from './shard_host.js';

@@ -1,4 +1,5 @@
 import t from 'tap';
+import { must } from '../../src/base/assert.js';
 import type { Epoch } from '../../src/gen/skerry/v1/meta.js';
 import { staleReplicaMs } from '../../store/limits.js';
 import { assertMatch } from '../support/assertions.js';
@@ -143,4 +144,26 @@ t.test('a survey lists the replicas of shards that lost a store, with their log 
   const [found] = parts[0]?.replicas ?? [];
   t.equal(found?.lastIndex, (found?.commitIndex ?? 0) + 1, 'the last entry is not known to be committed');
   await world.close();
+});
+
+t.test('a leader applies the entries of earlier terms for a recovery only if its shard is fenced', async (t) => {
+  for (const fenceShardIds of [[], [1]]) {
+    const world = await threeReplicas();
+    await world.crashStore(2);
+    await world.crashStore(3);
+    await world.write(1, [set('a', '2')]);
+    await untilLeaderless(world);
+    const group = must(world.store(1).store.replicas.group(1), 'the replica');
+    const { commit } = group.status();
+    await world.startStore(2);
+    // The voter must stop before it acknowledges an entry of the new term.
+    while (!group.isLeader()) await world.clock.advance(0.05);
+    await world.crashStore(2);
+    const full = { commitReplicaIds: [11], fenceShardIds };
+    world.placement.command(1, { $case: 'surveyReplicas', value: { surveyId: 9, deadStoreIds: [2, 3], full } });
+    await world.clock.advance(200);
+    const [found] = world.placement.frames.flatMap((frame) => frame.surveys.flatMap((part) => part.replicas));
+    assertMatch(t, found, { lastIndex: commit + 2, appliedIndex: commit + fenceShardIds.length, isServing: false });
+    await world.close();
+  }
 });

@@ -1,6 +1,6 @@
 import { join } from 'node:path';
 import { toConfState } from '../../../store/shard/descriptor.js';
-import { decodeReplicaRecord, initialPosition } from '../../../store/shard/replica_records.js';
+import { decodeReplicaRecord } from '../../../store/shard/replica_records.js';
 import { ShardState } from '../../../store/shard/shard_state.js';
 import { ShardStateMachine } from '../../../store/shard/shard_state_machine.js';
 import { installShardSnapshot } from '../../../store/snapshots/install_snapshot.js';
@@ -23,6 +23,7 @@ import { decodeConfChange } from '../../raft/confchange/conf_change.js';
 import { type LogEntry, EntryType } from '../../raft/message.js';
 import type { Command } from '../../net/wire/entry_codec.js';
 import { isOnlyCopy, replicaOn } from '../../model/shard_rules.js';
+import { initialPosition } from '../../model/shard_lifecycle.js';
 import type { DecodedPayload, StoreFormat } from './directory_format.js';
 import { closeEngineCopy, type EngineCopy, openEngineCopy } from './engine_copy.js';
 import { replayBacklogBytes } from './limits.js';

@@ -12,7 +12,7 @@ import { Partitioning, ReplicaRole, Shard } from '../../../src/gen/skerry/v1/met
 import { SurveyedReplica } from '../../../src/gen/skerry/v1/placement.js';
 import { inRange } from '../../../src/model/encoded_key.js';
 import {
-  initialLogIndex,
+  initialPosition,
   isPastEpoch,
   markMerge,
   markSplit,
@@ -130,8 +130,10 @@ t.test('restarts a shard whose majority needs a snapshot that a later shard bloc
   ]);
 });
 
+const atIndex = (index: number, lastIndex = index) => ({ lastIndex, commitIndex: index, appliedIndex: index });
+
 t.test('restarts a shard only if older replicas that cannot leave block both of its empty voters', async (t) => {
-  const parent = createShard(1, '-', 1, [1, 2, 4, 5]);
+  const parent = createShard(1, 'c-', 1, [1, 2, 4, 5]);
   const half = createShard(2, 'c-', 2, [1, 2, 3]);
   const displaced = { shard: Shard.fromPartial({ shardId: 1 }), unusable: true, isWaiting: true };
   const blockers: Record<string, (storeId: number) => SurvivingReplica[]> = {
@@ -142,9 +144,9 @@ t.test('restarts a shard only if older replicas that cannot leave block both of 
     quarantined: (storeId) => [held(storeId, parent, { unusable: true })],
     displaced: (storeId) => [held(storeId, parent, displaced), leftBehind(storeId, parent)],
   };
-  for (const index of [initialLogIndex, initialLogIndex + 1]) {
-    const copy = held(3, half, { lastIndex: index, commitIndex: index, appliedIndex: index });
-    const lasting = index === initialLogIndex ? ['quarantined', 'displaced'] : ['quarantined'];
+  for (const index of [initialPosition.index, initialPosition.index + 1]) {
+    const copy = held(3, half, atIndex(index));
+    const lasting = index === initialPosition.index ? ['quarantined', 'displaced'] : ['quarantined'];
     for (const [first, onFirst] of Object.entries(blockers)) {
       for (const [second, onSecond] of Object.entries(blockers)) {
         const steps = summarize(plan([half], [copy, ...onFirst(1), ...onSecond(2)]));
@@ -155,15 +157,32 @@ t.test('restarts a shard only if older replicas that cannot leave block both of 
   }
 });
 
-t.test('judges a blocked snapshot by the voter that sends it, not by a learner that is ahead', async (t) => {
-  const position = (index: number) => ({ lastIndex: index, commitIndex: index, appliedIndex: index });
+t.test('spares a blocked shard while a step or an election may still unblock it', async (t) => {
+  const parent = createShard(1, '-', 1, [1, 2, 3]);
+  const [left, half] = [createShard(1, '-c', 2, [1, 2, 3]), createShard(2, 'c-', 2, [1, 2, 3])];
+  const replicas = [held(1, parent, { unusable: true }), held(3, left), held(3, half)];
+  const facts = { liveStoreIds: new Set([1, 3]) };
+  const first = plan([left, half], replicas, facts);
+  t.strictSame(summarize(first), ['restart 1@3 as 1:-c']);
+  const pending = first.recoveries.map(({ record }) => record);
+  t.strictSame(summarize(plan([left, half], replicas, { ...facts, pending })), []);
+
+  const older = createShard(1, '-', 1, [1, 6, 7]);
+  const electing = [held(1, older, { unusable: true }), held(6, older), held(7, older), held(3, half)];
+  t.strictSame(plan([half], electing, { liveStoreIds: new Set([1, 3, 6, 7]) }).displacedIds, []);
+});
+
+t.test('judges a blocked snapshot by the voter that sends it, and applies its log if that is longer', async (t) => {
   const wide = createShard(1, '-', 1, [1, 2, 3]);
   const learner = { replicaId: 14, storeId: 4, role: ReplicaRole.LEARNER };
   const narrow = { ...createShard(1, '-c', 2, []), replicas: [...wide.replicas, learner] };
   const right = createShard(2, 'c-', 2, [1, 2, 3]);
-  const replicas = [held(3, wide, position(6)), held(4, narrow, position(9)), ...serving(right).slice(0, 2)];
-  const steps = summarize(plan([narrow, right], replicas, { liveStoreIds: new Set([1, 2, 3, 4]) }));
-  t.equal(steps[0], 'restart 1@4 as new:-c');
+  for (const lastIndex of [6, 9, 10]) {
+    const replicas = [held(3, wide, atIndex(6, lastIndex)), held(4, narrow, atIndex(9)), ...serving(right).slice(0, 2)];
+    const found = plan([narrow, right], replicas, { liveStoreIds: new Set([1, 2, 3, 4]) });
+    t.equal(summarize(found)[0], 'restart 1@4 as new:-c');
+    t.strictSame(found.unappliedLogs, [lastIndex > 9 ? [13] : []]);
+  }
 });
 
 t.test('a fence stays while its shard is displaced or an older rival elects, but not for a later rival', async (t) => {

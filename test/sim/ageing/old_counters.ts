@@ -51,13 +51,13 @@ const counters: Readonly<Record<string, Counter>> = {
   },
   commandId: { file: 'placement/operators/controller.js', find: '#lastCommandId = 0', reach: 10 },
   raftIndex: {
-    file: 'store/shard/replica_records.js',
+    file: 'src/model/shard_lifecycle.js',
     find: 'index: 5,',
     replace: 'get index() { return 5 + $start; },',
     reach: 200,
   },
   raftTerm: {
-    file: 'store/shard/replica_records.js',
+    file: 'src/model/shard_lifecycle.js',
     find: 'term: 5 ',
     replace: 'get term() { return 5 + $start; } ',
     reach: 10,

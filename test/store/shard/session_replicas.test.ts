@@ -7,6 +7,7 @@ import { AdminCommand } from '../../../src/gen/skerry/v1/kv.js';
 import type { ReplicaChecksum } from '../../../src/gen/skerry/v1/placement.js';
 import { sessionArchiveVersion } from '../../../src/model/cluster_version.js';
 import { toMapKey } from '../../../src/model/encoded_key.js';
+import { initialPosition } from '../../../src/model/shard_lifecycle.js';
 import { type Command, plainStamp } from '../../../src/net/wire/entry_codec.js';
 import { allArchives } from '../../../src/storage/keys.js';
 import { MemoryEngine } from '../../../src/storage/memory/memory_engine.js';
@@ -14,7 +15,7 @@ import { VirtualClock, VirtualRuntime } from '../../../src/testing/simulated/vir
 import { collectArchives } from '../../../store/replicas/archive_collector.js';
 import { Remnants } from '../../../store/replicas/remnants.js';
 import { Checksums } from '../../../store/shard/checksums.js';
-import { addReplica, initialPosition, tombstoneReplica } from '../../../store/shard/replica_records.js';
+import { addReplica, tombstoneReplica } from '../../../store/shard/replica_records.js';
 import { ShardState } from '../../../store/shard/shard_state.js';
 import { ShardStateMachine } from '../../../store/shard/shard_state_machine.js';
 import type { WriteOutcome } from '../../../store/shard/write_outcome.js';

@@ -16,13 +16,14 @@ import type { Mutation, WriteCommand } from '../../../src/net/wire/kv_codec.js';
 import { encodeWriteCommand } from '../../../src/net/wire/kv_codec.js';
 import { TtlIndex } from '../../../store/expiry/ttl_index.js';
 import type { ChecksumRequest } from '../../../store/shard/checksums.js';
-import { decodeReplicaRecord, initialPosition } from '../../../store/shard/replica_records.js';
+import { decodeReplicaRecord } from '../../../store/shard/replica_records.js';
 import { ShardState } from '../../../store/shard/shard_state.js';
 import type { MergeHost, ShardHost, SplitChild } from '../../../store/shard/shard_host.js';
 import { ShardStateMachine } from '../../../store/shard/shard_state_machine.js';
 import { LockTable } from '../../../store/transactions/lock_table.js';
 import type { WriteOutcome } from '../../../store/shard/write_outcome.js';
 import { supportedVersions } from '../../../src/model/cluster_version.js';
+import { initialPosition } from '../../../src/model/shard_lifecycle.js';
 
 /** Shard 1 of keyspace 1 by range ['', ''), with replicas 11, 12, 13 on stores 1, 2, 3. */
 export function testShard(change: Partial<Shard> = {}): Shard {

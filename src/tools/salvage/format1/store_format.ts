@@ -1,10 +1,10 @@
 import { decodeAdmin } from '../../../../store/shard/own_proposals.js';
-import { initialPosition } from '../../../../store/shard/replica_records.js';
 import type { ShardStateRow } from '../../../../store/shard/session_table.js';
 import type { ShardStateMachine } from '../../../../store/shard/shard_state_machine.js';
 import { rowsIn } from '../../../../store/snapshots/shard_snapshot.js';
 import { must } from '../../../base/assert.js';
 import { isLeftNeighbour } from '../../../model/shard_rules.js';
+import { initialPosition } from '../../../model/shard_lifecycle.js';
 import type { Engine } from '../../../storage/engine.js';
 import { toEncodedKey, readSessionId, sessionRange } from '../../../storage/keys.js';
 import type { ApplyContext, StagedSnapshot } from '../../../consensus/host/host.js';
