@@ -7,6 +7,7 @@ import { makePlan } from '../services/recovery_steps.js';
 import { TypedFailure } from '../typed_failure.js';
 import type { LeaderCall, LeadingMember } from './leader_call.js';
 import type { LeaderWork } from './leader_work.js';
+import { listLeavingIds } from '../recovery/range_records.js';
 
 interface ReviewingMember extends LeadingMember {
   readonly waiters: Waiters;
@@ -15,7 +16,7 @@ interface ReviewingMember extends LeadingMember {
 
 /**
  * Lifts the fences of recoveries (store/replicas/recovery_fences.ts), on the placement leader. A plan can be
- * interrupted or outdated, so its end proves nothing. A fence stays while a step has yet to discard its shard, or
+ * interrupted or outdated, so its end proves nothing. A fence stays while a step has yet to replace its shard, or
  * while a survey finds the shard's keys contested. The stores report their fences, so placement records none.
  */
 export class FenceReview {
@@ -57,12 +58,12 @@ export class FenceReview {
     const until: LeaderCall['until'] = async (holds) => {
       await member.waiters.wait(() => holds() || member.leading !== work, surveyTimeoutMs);
     };
-    const discarded = [...member.state.recoveries.all()].flatMap(({ range }) => range?.discards ?? []);
+    const leavingIds = [...member.state.recoveries.all()].flatMap(listLeavingIds);
     // A plan that is applied meanwhile can set fences for which this survey is too old.
     const isUndisturbed = work.recovery.watchForPlans();
     const { contestedIds } = await makePlan({ member, work, until }, []);
     if (contestedIds === undefined || !isUndisturbed() || member.leading !== work) return;
-    const shardIds = [...new Set([...contestedIds, ...discarded.map(({ shardId }) => shardId)])];
+    const shardIds = [...new Set([...contestedIds, ...leavingIds])];
     for (const { storeId } of fenced) work.keepFences(storeId, shardIds);
   }
 }

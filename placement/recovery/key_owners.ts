@@ -208,8 +208,9 @@ export class KeyOwners {
   }
 
   /**
-   * Returns the copies that block the snapshots of a group for good, if no step or election removes them: a
-   * quarantined replica, and a displaced one that has no leader and does not admit the snapshot.
+   * Returns the copies that block the snapshots of a group for good, if no step or election removes them. A
+   * replica is sure to make room only if its own leader brings it up to date. A displacement takes seconds, so a
+   * replica that is still there counts.
    */
   #listStranded(group: SurveyedGroup): Copy[] {
     // A learner can be ahead of the voter that sends the snapshots.
@@ -217,15 +218,21 @@ export class KeyOwners {
     if (sender === undefined) return [];
     const { shard, replica } = sender;
     if (this.listGroups(toHexSpan(shard)).some((other) => other !== group && other.status === 'electing')) return [];
+    const hasCommitted = replica.commitIndex > initialPosition.index;
     return this.#listOccupants(shard).filter((other) => {
-      if (!isRemnant(other))
-        return this.#staysInTheWay(other, shard) || (other.replica.unusable && other.replica.isWaiting !== true);
-      const isLeaderless = other.isOfDisplaced === true && this.findGroup(other.shard.shardId)?.status !== 'serving';
-      return isLeaderless && !displacedAdmits(other.shard, shard, replica.commitIndex > initialPosition.index);
+      if (isRemnant(other) && other.isOfDisplaced !== true) return false;
+      const isQuarantined = other.replica.unusable && other.replica.isWaiting !== true;
+      if (isQuarantined || this.#staysInTheWay(other, shard)) return true;
+      const own = this.findGroup(other.shard.shardId);
+      if (own?.status === 'serving' && isAmong(own.shard.replicas, other)) return false;
+      return !isRemnant(other) || !displacedAdmits(other.shard, shard, hasCommitted);
     });
   }
 
-  #listServingRivals({ shard }: SurveyedGroup): SurveyedGroup[] {
-    return this.listGroups(toHexSpan(shard)).filter((other) => other.status === 'serving' && this.isOwner(other));
+  /** A displaced shard serves until its last step, and an earlier one could unblock the snapshots of a group. */
+  #listServingRivals({ shard, needsSnapshot }: SurveyedGroup): SurveyedGroup[] {
+    const counts = (other: SurveyedGroup): boolean =>
+      this.isOwner(other) || (needsSnapshot && other.shard.merge?.into === undefined);
+    return this.listGroups(toHexSpan(shard)).filter((other) => other.status === 'serving' && counts(other));
   }
 }

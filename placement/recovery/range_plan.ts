@@ -19,6 +19,7 @@ import {
   findRemnants,
   type GroupFacts,
   hasMajority,
+  printMembers,
   type SurveyedGroup,
 } from './shard_groups.js';
 
@@ -108,10 +109,10 @@ function* planKeyspace(
     return yield* new KeyspacePlanner(facts, keyspace, groups, owners).plan(remnants);
   }
   const first = yield* plan(false);
-  // Any step may delete the replicas that block an electing shard, which then needs no restart.
+  // Any step may delete the replicas that block a snapshot, whose shard then needs no restart.
   const hasSteps =
     first.recoveries.length > 0 || facts.pending.some(({ range }) => range?.keyspaceId === keyspace.keyspaceId);
-  return hasSteps || groups.every(({ status }) => status !== 'electing') ? first : yield* plan(true);
+  return hasSteps || !groups.some(({ needsSnapshot }) => needsSnapshot) ? first : yield* plan(true);
 }
 
 /** Returns the unfinished restarts. Each is final while its store is in the cluster. */
@@ -426,10 +427,10 @@ class KeyspacePlanner {
   #listUnapplied({ group, copy }: Step): Copy[] {
     if (group.status === 'serving') return [];
     if (group.status === 'electing') {
-      // The restart applies the chosen log, but that of an older replica can be longer.
+      // The restart applies the chosen log, but that of an older replica can be both longer and more up to date.
       const copies = this.#owners.findGroup(copy.shard.shardId)?.copies ?? [];
       const older = copies.filter(({ shard }) => shard.epoch.version < copy.shard.epoch.version);
-      return older.filter(({ replica }) => replica.lastIndex > copy.replica.appliedIndex);
+      return older.filter((log) => log.replica.lastIndex > copy.replica.appliedIndex && compareLogs(log, copy) > 0);
     }
     const listLogs = (shardId: number, rivals: readonly Copy[]): Copy[] => {
       const found = this.#owners.findGroup(shardId);
@@ -475,11 +476,4 @@ function contradicts(other: ShardRecord, shard: ShardRecord): boolean {
   if (!other.startKey.equals(shard.startKey) || !other.endKey.equals(shard.endKey)) return true;
   if (other.merge?.into?.shardId !== shard.merge?.into?.shardId) return true;
   return other.epoch.confVer === shard.epoch.confVer && printMembers(other) !== printMembers(shard);
-}
-
-function printMembers({ replicas }: ShardRecord): string {
-  return replicas
-    .map(({ replicaId, role }) => `${replicaId}:${role}`)
-    .sort()
-    .join();
 }

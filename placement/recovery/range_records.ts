@@ -61,6 +61,12 @@ export function discardsIn({ range }: RecoveryRecord, keyspaceId: number): boole
   return range?.keyspaceId === keyspaceId && range.discards.length > 0;
 }
 
+/** Returns the shards of which a step discards a replica, or whose last one it restarts under another id. */
+export function listLeavingIds({ range, shardId }: RecoveryRecord): number[] {
+  if (range === undefined) return [];
+  return [...range.discards, ...(range.from.shardId === shardId ? [] : [range.from])].map((one) => one.shardId);
+}
+
 /** Writes the keys as the table of a plan does. */
 export function describeSpan(span: HexSpan, partitioning: Partitioning): string {
   const text = formatSpan(toKeySpan(span), partitioning === Partitioning.HASH);

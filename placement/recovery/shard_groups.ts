@@ -20,8 +20,8 @@ export interface Copy extends SurvivingReplica {
 /** What is left of the Raft group of one shard. */
 export interface SurveyedGroup {
   /**
-   * - serving: it has a majority, and a leader that has applied the entries of all earlier terms.
-   * - electing: it can elect a leader, but its log may still hold unapplied splits and merges.
+   * - serving: most of its voters have data, and its leader has applied the entries of all earlier terms.
+   * - electing: it can elect or keep a leader, but its log may still hold unapplied splits and merges.
    * - lost: it can never commit again.
    */
   readonly status: 'serving' | 'electing' | 'lost';
@@ -34,12 +34,14 @@ export interface SurveyedGroup {
   /** The replicas that occupy a range on their stores, even if they are unusable. */
   readonly initialized: readonly Copy[];
   /**
-   * The members of a serving group whose descriptors cannot have come from the log of the others, and its former
+   * The replicas of a serving group whose descriptors cannot have come from the log of the others, and its former
    * members if they have a majority of their own.
    */
   readonly forked: readonly Copy[];
   /** Whether former members can elect a leader without any current one, which a restore of their disks allows. */
   readonly hasFormerMajority: boolean;
+  /** Whether it is electing, and commits nothing until an empty voter has a snapshot. */
+  readonly needsSnapshot: boolean;
   readonly canVote: (voter: Replica) => boolean;
   readonly term: number;
   readonly voters: number;
@@ -108,7 +110,9 @@ function describeGroup(
     votersLeft: voters.filter(canVote).length,
   };
 
-  const leaders = copies.filter(({ replica, shard }) => replica.isServing === true && hasMajority(shard, canVote));
+  // Empty voters keep a leader in office, but it cannot commit with them.
+  const hasData = (voter: Replica): boolean => copies.some((copy) => isAmong([voter], copy));
+  const leaders = copies.filter(({ replica, shard }) => replica.isServing === true && hasMajority(shard, hasData));
   const led = findNewest(leaders.map(({ shard }) => shard));
   const leader = leaders.find(({ shard }) => shard === led);
   if (leader !== undefined) {
@@ -122,12 +126,21 @@ function describeGroup(
     const shard = findNewest(agreeing) ?? leader.shard;
     const former = findFormerMajority(shard, copies, canVote);
     const hasFormerMajority = former.length > 0;
-    return { ...group, status: 'serving', shard, forked: [...new Set([...forked, ...former])], hasFormerMajority };
+    // A replica that a lost history has added could still win an election with the members that both share.
+    const strangers = copies.filter(
+      (copy) =>
+        !isAmong(shard.replicas, copy) &&
+        isAmong(copy.shard.replicas, copy) &&
+        !epochIsNewer(shard.epoch, copy.shard.epoch),
+    );
+    const obsolete = [...new Set([...forked, ...former, ...strangers])];
+    return { ...group, status: 'serving', shard, forked: obsolete, hasFormerMajority, needsSnapshot: false };
   }
   const status = initialized.some((copy) => mayWinElection(copy, copies, canVote)) ? 'electing' : 'lost';
   const shard = findNewest(applied) ?? latest;
   const hasFormerMajority = findFormerMajority(shard, copies, canVote).length > 0;
-  return { ...group, status, shard, forked: [], hasFormerMajority };
+  const needsSnapshot = status === 'electing' && !hasMajority(shard, hasData);
+  return { ...group, status, shard, forked: [], hasFormerMajority, needsSnapshot };
 }
 
 /** Returns the replicas that a shard has removed, if they can elect a leader among themselves. */
@@ -143,6 +156,7 @@ function hasForked(member: Copy, other: Copy): boolean {
   const ahead = member.replica.appliedIndex - other.replica.appliedIndex;
   if (epochIsNewer(member.shard.epoch, other.shard.epoch)) return ahead <= 0;
   if (epochIsNewer(other.shard.epoch, member.shard.epoch)) return ahead >= 0;
+  if (printMembers(member.shard) !== printMembers(other.shard)) return true;
   return !member.shard.startKey.equals(other.shard.startKey) || !member.shard.endKey.equals(other.shard.endKey);
 }
 
@@ -208,4 +222,11 @@ export function compareLogs({ replica: a }: SurvivingReplica, { replica: b }: Su
 function isLeaving({ shard, replicaId }: SurveyedReplica): boolean {
   const role = shard?.replicas.find((replica) => replica.replicaId === replicaId)?.role;
   return role === ReplicaRole.OUTGOING_VOTER;
+}
+
+export function printMembers({ replicas }: ShardRecord): string {
+  return replicas
+    .map(({ replicaId, role }) => `${replicaId}:${role}`)
+    .sort()
+    .join();
 }

@@ -3,7 +3,7 @@ import { finish } from '../../../placement/paced_work.js';
 import { GapTable } from '../../../placement/state/gap_table.js';
 import { findUnconfirmed } from '../../../placement/recovery/confirmed_plan.js';
 import { planRanges, type RangeFacts, type RangePlan } from '../../../placement/recovery/range_plan.js';
-import { assignIds, listParts, mustWaitFor } from '../../../placement/recovery/range_records.js';
+import { assignIds, listLeavingIds, listParts, mustWaitFor } from '../../../placement/recovery/range_records.js';
 import { findGroups, type SurveyedGroup, type SurvivingReplica } from '../../../placement/recovery/shard_groups.js';
 import { type ShardRecord, toShardRecord } from '../../../placement/state/state_records.js';
 import { assert, must } from '../../../src/base/assert.js';
@@ -146,7 +146,7 @@ t.test('restarts a shard only if older replicas that cannot leave block both of 
   };
   for (const index of [initialPosition.index, initialPosition.index + 1]) {
     const copy = held(3, half, atIndex(index));
-    const lasting = index === initialPosition.index ? ['quarantined', 'displaced'] : ['quarantined'];
+    const lasting = ['quarantined', 'usable', 'installing', ...(index === initialPosition.index ? ['displaced'] : [])];
     for (const [first, onFirst] of Object.entries(blockers)) {
       for (const [second, onSecond] of Object.entries(blockers)) {
         const steps = summarize(plan([half], [copy, ...onFirst(1), ...onSecond(2)]));
@@ -183,6 +183,10 @@ t.test('judges a blocked snapshot by the voter that sends it, and applies its lo
     t.equal(summarize(found)[0], 'restart 1@4 as new:-c');
     t.strictSame(found.unappliedLogs, [lastIndex > 9 ? [13] : []]);
   }
+  const superseded = [held(3, wide, atIndex(6, 20)), held(4, narrow, { ...atIndex(9), lastTerm: 7 })];
+  const facts = { liveStoreIds: new Set([1, 2, 3, 4]) };
+  const { unappliedLogs } = plan([narrow, right], [...superseded, ...serving(right).slice(0, 2)], facts);
+  t.strictSame(unappliedLogs, [[]], 'a later leader may have replaced the end of a log with a lower term');
 });
 
 t.test('a fence stays while its shard is displaced or an older rival elects, but not for a later rival', async (t) => {
@@ -217,6 +221,38 @@ t.test('tells a follower with a forked history from one that is ahead of its lea
     found.recoveries[0]?.record.range?.discards.map(({ replicaId }) => replicaId),
     [13, 23],
   );
+});
+
+t.test('deletes the replicas that have other members than their serving shard', async (t) => {
+  const shard = createShard(1, '-', 1, [1, 2, 3]);
+  const other = createShard(1, '-', 1, [1, 2, 4]);
+  const later = { ...other, epoch: { version: 1, confVer: 4 } };
+  const facts = { liveStoreIds: new Set([1, 2, 3, 4]) };
+  const listDiscards = (replicas: SurvivingReplica[]): number[] | undefined =>
+    plan([shard], replicas, facts).recoveries[0]?.record.range?.discards.map(({ replicaId }) => replicaId);
+  t.strictSame(listDiscards([held(1, shard, { isServing: true }), held(2, other), held(3, shard)]), [12]);
+  for (const lost of [other, later]) t.strictSame(listDiscards([...serving(shard), held(4, lost)]), [14]);
+
+  const forked = held(3, createShard(1, '-c', 2, [1, 2, 3]));
+  const members = [held(1, shard, { isServing: true }), held(2, shard, { unusable: true }), forked];
+  t.strictSame(summarize(plan([shard], [...members, held(4, later, { lastTerm: 9 })], facts)), ['restart 1@1 as 1:-']);
+});
+
+t.test('a leader whose other voters are empty or quarantined cannot be renewed', async (t) => {
+  const [shard, rival] = [createShard(1, 'c-', 3, [1, 2, 3]), createShard(2, 'c-e', 2, [3, 4, 5])];
+  const replicas = [held(1, shard, { isServing: true }), held(2, shard, { unusable: true }), ...serving(rival)];
+  const found = plan([shard], replicas, { liveStoreIds: new Set([1, 2, 3, 4, 5]) });
+  t.strictSame(summarize(found).slice(0, 2), ['restart 1@1 as new:e-', 'renew 2@3 as 2:c-e']);
+});
+
+t.test('a shard that a displaced one blocks is restarted, and stays fenced until then', async (t) => {
+  const old = createShard(1, 'a-', 1, [1, 2, 3]);
+  const [blocked, right] = [createShard(2, 'c-e', 3, [1, 2, 3]), createShard(3, 'e-', 3, [3, 4, 5])];
+  const replicas = [...serving(old).slice(0, 2), held(3, old, { unusable: true }), held(3, blocked), ...serving(right)];
+  const found = plan([blocked, right], replicas, { liveStoreIds: new Set([1, 2, 3, 4, 5]) });
+  t.strictSame(summarize(found).slice(0, 3), ['restart 1@1 as new:a-c', 'restart 2@3 as new:c-e', 'renew 3@3 as 3:e-']);
+  t.strictSame(found.displacedIds, [1, 2]);
+  t.ok(listLeavingIds(must(found.recoveries[1], 'its step').record).includes(2));
 });
 
 t.test('the step that deletes a forked member also deletes the displaced shards that it blocks', async (t) => {

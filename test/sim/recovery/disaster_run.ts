@@ -3,7 +3,7 @@ import { Prng } from '../../../src/base/prng.js';
 import { toError } from '../../../src/base/thrown.js';
 import type { Kv } from '../../../src/client/index.js';
 import { VerifyOutcome } from '../../../src/gen/skerry/v1/admin.js';
-import type { Shard } from '../../../src/gen/skerry/v1/meta.js';
+import { ReplicaRole, type Shard } from '../../../src/gen/skerry/v1/meta.js';
 import { inRange } from '../../../src/model/encoded_key.js';
 import { replicaOn } from '../../../src/model/shard_rules.js';
 import { dataKey } from '../../../src/storage/keys.js';
@@ -252,7 +252,12 @@ class DisasterRun {
       const hasLostMajority = ({ replicas }: Shard): boolean =>
         replicas.some(({ replicaId }) => replicaId === this.#corrupted?.replicaId) &&
         2 * (replicas.filter(({ storeId }) => !deadStoreIds.includes(storeId)).length - 1) <= replicas.length;
-      const intact = cluster.listServing().filter((shard) => !hasLostMajority(shard));
+      // Empty voters keep a leader in office, but it cannot commit with them.
+      const canCommit = ({ shardId, replicas }: Shard): boolean => {
+        const voters = replicas.filter(({ role }) => role !== ReplicaRole.LEARNER);
+        return 2 * voters.filter(({ storeId }) => cluster.replica(storeId, shardId)?.hasRows).length > voters.length;
+      };
+      const intact = cluster.listServing().filter((shard) => !hasLostMajority(shard) && canCommit(shard));
       const serving = overlaps.length > 0 ? [] : intact.map(({ shardId }) => shardId);
       const deletesForkedMember = (detail: string): boolean =>
         deadStoreIds.length === 0 && detail.includes('deletes the replica on store');
