@@ -1,16 +1,15 @@
-// Installs `rocksdb`, the package of the development engine, in a clone whose Node.js can run it. npm runs
-// this after the build. As an ordinary dependency, the package would compile RocksDB for minutes wherever its
+// Installs `rocksdb`, the package of the development engine, in a clone. npm runs this after the build.
+// As an ordinary dependency, the package would compile RocksDB for minutes wherever its
 // prebuilt binary does not load, and only recent versions of npm can block one package's install script.
 // Skerry works without the package, so a failed download is reported and does not fail the installation.
 import { spawnSync } from 'node:child_process';
 import { cpSync, existsSync, renameSync, rmSync } from 'node:fs';
 import { join, resolve } from 'node:path';
-import { findNodeObstacle } from '../dist/src/storage/dev/rocksdb_dev_engine.js';
 
 const target = 'node_modules/rocksdb';
 const isOmitted = (process.env.npm_config_omit ?? '').includes('optional');
 
-if (findNodeObstacle() === null && !isOmitted && !existsSync(target)) {
+if (!isOmitted && !existsSync(target)) {
   const staging = resolve('node_modules/.dev_engine');
   cpSync('scripts/dev_engine', staging, { recursive: true });
   // The negated flags override those of the npm command that runs this script.

@@ -1,4 +1,7 @@
 import { mkdirSync } from 'node:fs';
+import { createRequire } from 'node:module';
+import { constants } from 'node:os';
+import { dirname } from 'node:path';
 import { assert } from '../../base/assert.js';
 import { inRange } from '../../model/encoded_key.js';
 import { errorMessage } from '../../base/thrown.js';
@@ -62,20 +65,22 @@ type DevModule = (location: string) => DevDatabase;
 /** Typed as `string` so that TypeScript does not resolve this optional, untyped package. */
 const packageName: string = 'rocksdb';
 
-/** Under Node.js 22 and 24, loading the package's binary aborts with std::bad_alloc. */
-const newestNodeOnLinux = 20;
-
-/** Returns why the package must not be loaded under this version of Node.js, or null. */
-export function findNodeObstacle(): string | null {
-  const isTooNew = process.platform === 'linux' && Number.parseInt(process.versions.node) > newestNodeOnLinux;
-  return isTooNew ? `its binary crashes under Node.js ${process.versions.node}; use ${newestNodeOnLinux}` : null;
+/**
+ * Loads the package's binary so that it prefers its own symbols. Node.js exports templates of std::regex with
+ * another layout, and the binary would abort the process if it used those. The package then finds it loaded.
+ */
+function preloadBinary(name: string): void {
+  const { RTLD_LAZY, RTLD_DEEPBIND } = constants.dlopen as { RTLD_LAZY: number; RTLD_DEEPBIND?: number };
+  if (RTLD_DEEPBIND === undefined) return;
+  const manifest = createRequire(import.meta.url).resolve(`${name}/package.json`);
+  const finder = createRequire(manifest)('node-gyp-build') as { path(directory: string): string };
+  process.dlopen({ exports: {} }, finder.path(dirname(manifest)), RTLD_LAZY | RTLD_DEEPBIND);
 }
 
 /** Loads the package. Throws EngineError `unsupported` if it is missing or has no binary for this system. */
 export async function loadDevBinding(name = packageName): Promise<DevModule> {
   try {
-    const obstacle = findNodeObstacle();
-    if (obstacle !== null) throw new Error(obstacle);
+    preloadBinary(name);
     const module = (await import(name)) as { default: DevModule };
     return module.default;
   } catch (error) {
@@ -83,7 +88,7 @@ export async function loadDevBinding(name = packageName): Promise<DevModule> {
     throw new EngineError(
       'unsupported',
       `the development engine cannot run on this ${platform} system: the optional package "${name}" could not be ` +
-        `loaded (${errorMessage(error)}); ` +
+        `loaded (${errorMessage(error).split('\n')[0]}); ` +
         'install it, or use the default engine ("kind: rocksdb") where that has a binary',
       { cause: error },
     );

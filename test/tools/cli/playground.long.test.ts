@@ -5,7 +5,6 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import t from 'tap';
-import { findNodeObstacle } from '../../../src/storage/dev/rocksdb_dev_engine.js';
 import { exitCodes } from '../../../src/base/config/exit_codes.js';
 import { freePorts, releasePorts } from '../../../src/tools/local_cluster/free_ports.js';
 import { startLocalCluster } from '../../../src/tools/local_cluster/local_cluster.js';
@@ -108,10 +107,7 @@ t.test('the report of elections names no stopped store as a leader', async (t) =
   t.equal(report.match(/ - .* has no leader/g)?.length, 6, report);
 });
 
-const obstacle = findNodeObstacle();
-const noDevEngine = obstacle !== null && `THE DEVELOPMENT ENGINE IS NOT TESTED: ${obstacle}`;
-
-t.test('where the default engine has no binary, a playground uses another one', { skip: noDevEngine }, async (t) => {
+t.test('where the default engine has no binary, a playground uses another one', async (t) => {
   const dataDir = await mkdtemp(join(tmpdir(), 'skerry-playground-test-'));
   t.teardown(() => rm(dataDir, { recursive: true }));
   const skerry = skerryInShell();
