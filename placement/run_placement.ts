@@ -10,9 +10,9 @@ import { PlacementServer } from './placement_server.js';
  * The reports of hundreds of stores wait in buffers outside the heap. By default, V8 marks the whole heap for
  * every 64 MiB of them, and does a part of that in each allocation of HTTP/2, which stalls a large leader.
  * This flag counts the buffers towards the usual limit instead. V8 prints an error for a flag that it does
- * not know, so the flag is limited to the V8 of Node.js 24.
+ * not know, so the flag is limited to Node.js 26.
  */
-const v8Flags = process.versions.v8.startsWith('13.6.') ? ['--external-memory-accounted-in-global-limit'] : [];
+const v8Flags = process.versions.node.startsWith('26.') ? ['--external-memory-accounted-in-global-limit'] : [];
 
 /** The `skerry-placement` command. */
 export function main(argv: readonly string[]): Promise<void> {

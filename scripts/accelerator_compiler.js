@@ -40,5 +40,5 @@ export function findToolchain() {
   }
   const includes = [nodeHeaders, join(binding, 'deps/rocksdb/rocksdb/include')].flatMap((path) => ['-isystem', path]);
   const [compiler, ...ownFlags] = (process.env.CXX?.trim() || 'c++').split(/\s+/);
-  return { compiler, flags: [...ownFlags, '-std=c++20', ...includes], binary: join(prebuilds, binary), version };
+  return { compiler, flags: [...ownFlags, '-std=c++23', ...includes], binary: join(prebuilds, binary), version };
 }

@@ -3,7 +3,6 @@
 //   in        the selections that include it: `ci` for .ci/run, and `release` for .ci/release
 //   files     the long test files that it owns, as prefixes of their paths below test/
 //   command   a command line that runs instead of the files; it finds the job's seed in $S
-//   node      the major version of Node.js, if it is not the default
 //   covers    the prefixes of the paths whose changes make its result stale; without them, all paths do
 //   setup     in CI, a command after which the job continues in the background, beside the next one
 
@@ -32,12 +31,6 @@ export const jobs = {
   },
   long: { subject: 'The long files that no other job owns', in: ['ci', 'release'] },
 
-  node20: {
-    subject: 'The first rounds of all quick files on the oldest Node.js',
-    in: release,
-    node: 20,
-    command: `ALL_ROUNDS=0 ${test} --job quick`,
-  },
   install: { subject: 'An installation from a git URL', in: release, command: 'node dist/test/release/git_install.js' },
   conformance: {
     subject: "The scripted cases of Raft, and Go's verification of certificates",
@@ -144,8 +137,6 @@ export const jobs = {
   tools: {
     subject: 'The benchmarks, the playground and the dashboard',
     files: ['bench/', 'examples/sqlite_copy.', 'tools/cli/playground.', 'tools/dashboard/'],
-    // The playground's test includes the development engine, which runs only on this version.
-    node: 20,
     covers: 'bench examples src/tools placement/dashboard',
   },
   commands: {
@@ -211,8 +202,6 @@ export const jobs = {
     command: 'node dist/test/sim/main.js --seeds $((S + 125))..$((S + 499))',
     covers: simulator,
   },
-  node22: { subject: 'The job `quick` on Node.js 22', node: 22, command: `ALL_ROUNDS=1 ${test}` },
-  node26: { subject: 'The job `quick` on Node.js 26', node: 26, command: `ALL_ROUNDS=1 ${test}` },
   mutants: {
     subject: 'The tests of the Raft core detect all of its mutants',
     command: 'node dist/test/mutants/main.js',

@@ -1,6 +1,6 @@
 // Runs the jobs of job_table.js, and ends with the line "N passed, N failed". CONTRIBUTING.md has the options.
 // A failed job does not stop the later ones. The exit code is 1 after a failure, and 2 if no job could run.
-import { execFileSync, spawn, spawnSync } from 'node:child_process';
+import { spawn, spawnSync } from 'node:child_process';
 import { randomInt } from 'node:crypto';
 import { once } from 'node:events';
 import { createWriteStream, mkdirSync } from 'node:fs';
@@ -10,7 +10,6 @@ import { findCleanCommit, findState, listStalestFirst, readResults, recordResult
 import { jobs } from './job_table.js';
 import { exitWithUsageError, readNumber } from './test_options.js';
 
-const defaultNode = 24;
 /** A job that takes longer has hung. */
 const jobMsMax = (readNumber('JOB_SECONDS_MAX') ?? 2 * 3600) * 1000;
 /** With --minutes, a job that has never run is assumed to take this long. */
@@ -31,9 +30,9 @@ const chosenSeed = readNumber('SEED');
 // Only the jobs that ask for the seed get it, because some files run fewer or longer cases with a chosen one.
 const env = { ...process.env, SEED: undefined, TAP_TIMEOUT: String(jobMsMax / 1000) };
 env.PATH = `${process.cwd()}/.build/tools/bin:${env.PATH}:/usr/sbin:/sbin`;
-// A recorded pass must have no gaps. The development engine runs only on Node.js 20.
+// A recorded pass must have no gaps.
 const failsOnSkip = !flags.ci || env.FAIL_ON_SKIP === '1';
-const expectedSkips = env.EXPECTED_SKIPS ?? (flags.ci ? '' : 'its binary crashes under Node.js');
+const expectedSkips = env.EXPECTED_SKIPS ?? '';
 const isExpected = (skip) => expectedSkips !== '' && skip.includes(expectedSkips);
 
 /** Each command has its own process group, so that all its descendants can be stopped. */
@@ -96,15 +95,11 @@ async function prepare() {
 
 /** Returns null if the time of --minutes ends before the job has passed or reported a failure. */
 async function runJob(name, print) {
-  const { command = `node scripts/test.js --seed $S --job ${name}`, node = defaultNode } = jobs[name];
+  const { command = `node scripts/test.js --seed $S --job ${name}` } = jobs[name];
   if (flags.ci) return run(name, command, { variables: { S: randomInt(1, 2 ** 31) }, print, needsCounts: true });
   // A failed job keeps its seed, so that it cannot pass by avoiding the failure.
   const seed = chosenSeed ?? (findState(name) === 'failed' ? readResults()[name].seed : randomInt(1, 2 ** 30));
-  const directory = execFileSync('node', ['dist/test/release/node_directory.js', String(node)], { env });
-  const outcome = await run(name, command, {
-    variables: { S: seed, PATH: `${`${directory}`.trim()}:${env.PATH}` },
-    print,
-  });
+  const outcome = await run(name, command, { variables: { S: seed }, print });
   if (performance.now() >= deadlineMs && outcome.notes.find((note) => note.startsWith('FAILED'))?.includes(stopped)) {
     return null;
   }

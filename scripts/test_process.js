@@ -20,8 +20,8 @@ const emptyPlanComment = 'no tests found';
 
 /**
  * Tests keep all cores busy and run most code only briefly, so helper threads, deep inlining and early
- * optimization do not pay off. A later file of the same process needs the bytecode again. The last flag,
- * which V8 has renamed, is about five times its default.
+ * optimization do not pay off. A later file of the same process needs the bytecode again. The last flag
+ * is about five times its default.
  */
 const v8Flags = [
   '--single-threaded-gc',
@@ -30,7 +30,7 @@ const v8Flags = [
   '--min-semi-space-size=16',
   '--initial-old-space-size=512',
   '--no-flush-bytecode',
-  process.version.startsWith('v20.') ? '--interrupt-budget=300000' : '--invocation-count-for-turbofan=15000',
+  '--invocation-count-for-turbofan=15000',
 ];
 
 const script = (name) => fileURLToPath(new URL(name, import.meta.url));

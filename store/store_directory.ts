@@ -100,7 +100,6 @@ export class StoreDirectory {
   update(change: Partial<StoreIdentity>): void {
     this.identity = { ...this.identity, ...change };
     const path = join(this.path, 'identity');
-    // Pass a Buffer, because Node.js 20 may ignore `flush` for a string.
     writeFileSync(`${path}.new`, Buffer.from(`${JSON.stringify(this.identity, null, 2)}\n`), { flush: true });
     renameSync(`${path}.new`, path);
     syncPath(this.path);

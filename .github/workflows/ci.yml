@@ -14,14 +14,9 @@ concurrency:
 
 jobs:
   full:
-    name: .ci/run on Node.js ${{ matrix.node }}
+    name: .ci/run
     runs-on: ubuntu-24.04
     timeout-minutes: 60
-    strategy:
-      fail-fast: false
-      matrix:
-        # The oldest version that the linters support, and the recommended one.
-        node: ['20.19', '24']
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
@@ -29,12 +24,9 @@ jobs:
           fetch-depth: 0
       - uses: ./.github/actions/setup
         with:
-          node: ${{ matrix.node }}
+          node: '26'
       # Power cuts and partitions need root.
-      - run: sudo --preserve-env=EXPECTED_SKIPS env "PATH=$PATH" CI=true FAIL_ON_SKIP=1 .ci/run
-        env:
-          # The development engine runs only on Node.js 20, so only the other job tests it.
-          EXPECTED_SKIPS: its binary crashes under Node.js 24
+      - run: sudo env "PATH=$PATH" CI=true FAIL_ON_SKIP=1 .ci/run
 
   quick:
     name: quick files on ${{ matrix.name }}
@@ -44,9 +36,9 @@ jobs:
       fail-fast: false
       matrix:
         include:
-          - { name: the oldest Node.js, runner: ubuntu-24.04, node: '20.15' }
-          - { name: arm64, runner: ubuntu-24.04-arm, node: '24' }
-          - { name: macOS, runner: macos-15, node: '24' }
+          - { name: the oldest Node.js, runner: ubuntu-24.04, node: '26.0' }
+          - { name: arm64, runner: ubuntu-24.04-arm, node: '26' }
+          - { name: macOS, runner: macos-15, node: '26' }
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
       - uses: actions/setup-node@820762786026740c76f36085b0efc47a31fe5020 # v7.0.0

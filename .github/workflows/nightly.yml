@@ -38,7 +38,7 @@ jobs:
           fetch-depth: 0
       - uses: ./.github/actions/setup
         with:
-          node: '24'
+          node: '26'
       # Power cuts and partitions need root. The last step prints the row for .ci/results.tsv.
       - run: sudo env "PATH=$PATH" CI=true "SEED=$SEED" node scripts/jobs.js "$JOB"
         env:

@@ -35,7 +35,7 @@ export function killProcess(reason: string, logger: Logger): never {
 
 /**
  * Executes a program that only exits, which makes the kernel end all other threads. Returns if Node.js cannot
- * do that, as before version 22.15.
+ * do that.
  */
 function replaceProcess(code: number, logger: Logger): void {
   const { execve } = process as { execve?: (file: string, args: string[], env: object) => never };

@@ -23,9 +23,7 @@ export class BufferCollector {
     const bytes = getHeapStatistics().external_memory;
     this.#lowestBytes = Math.min(this.#lowestBytes, bytes);
     if (bytes - this.#lowestBytes < this.#growthBytes) return;
-    // Node.js 20 takes any options as a request for a minor collection.
-    if (this.#type === 'major') gc();
-    else gc({ type: 'minor' });
+    gc({ type: this.#type });
     this.#lowestBytes = bytes;
   }
 }

@@ -62,7 +62,7 @@ export interface RestartableProcess {
   readonly env: Environment;
   /** Defined if the parent has opened an IPC channel. */
   readonly connected?: boolean;
-  /** Defined from Node.js 22.15. It does not return. */
+  /** Not defined on all platforms. It does not return. */
   readonly execve?: ((file: string, args: string[], env: Record<string, string>) => void) | undefined;
 }
 
@@ -87,7 +87,7 @@ export async function restartWithFrugalAllocator(
 }
 
 function findRestartObstacle({ execve, connected, execArgv, argv, env }: RestartableProcess): string | null {
-  if (execve === undefined) return 'this version of Node.js cannot execute the store again';
+  if (execve === undefined) return 'Node.js on this platform cannot execute the store again';
   if (connected !== undefined) return 'executing the store again would close the IPC channel to its parent';
   // The pipe of a process substitution, for example, can be read only once.
   const settings = Object.entries(env).flatMap(([name, value = '']) => (name.startsWith('SKERRY_') ? value : []));

@@ -24,7 +24,7 @@ export function measureMachine(): MachineResources {
   };
 }
 
-/** Returns the cores that a container may use. availableParallelism() of Node.js 20 ignores this limit. */
+/** Returns the cores that a container may use. Unlike availableParallelism(), this can be a fraction. */
 function readCpuQuota(): number {
   const path = '/sys/fs/cgroup/cpu.max';
   if (!existsSync(path)) return Infinity;

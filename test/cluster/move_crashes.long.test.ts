@@ -148,7 +148,7 @@ async function startCluster(t: Test, disks: readonly LoopDisk[]): Promise<Moving
   const library = join(dataDir, 'crash_step.so');
   const [compiler = 'c++', ...flags] = (process.env['CXX'] ?? 'c++').trim().split(/\s+/);
   const source = join(packageRoot, 'test/cluster/crash_step_preload.cc');
-  execFileSync(compiler, [...flags, '-std=c++20', '-shared', '-fPIC', source, '-o', library, '-ldl']);
+  execFileSync(compiler, [...flags, '-std=c++23', '-shared', '-fPIC', source, '-o', library, '-ldl']);
   // The calls of io_uring would bypass the library.
   const storeEnvironment: Record<string, string> = { LD_PRELOAD: library, UV_USE_IO_URING: '0' };
   const storeFlags = ['--raft-segment-bytes', String(8 * mib), '--disk-reserve-bytes', String(64 * mib)];

@@ -9,7 +9,7 @@ const platform = `${process.platform}-${process.arch}`;
 const nodePackage = platform === 'darwin-arm64' ? `node-bin-${platform}` : `node-${platform}`;
 const bunPackage = `@oven/bun-${platform.replace('arm64', 'aarch64')}`;
 /** The first is the oldest version that the README names. */
-const nodeVersions = ['20.15.0', '22.24.0', '24.23.0', '26.15.1'];
+const nodeVersions = ['26.0.0', '26.15.1'];
 const packages = [
   ...nodeVersions.map((version) => `node-${version}@npm:${nodePackage}@${version}`),
   ...[`${bunPackage}@1.5.0`, 'deno@2.9.6', 'pnpm@10.34.10'],

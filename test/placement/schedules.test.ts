@@ -71,11 +71,6 @@ t.test('a running schedule fires once on each day that matches the day or the we
   const days: number[] = [];
   mock.timers.enable({ apis: ['setTimeout', 'Date'], now: at(2024, 5, 1) });
   t.teardown(() => mock.timers.reset());
-  // Unlike the real function, the mock of Node.js 20.15 throws if it is given no timer.
-  const clearMockedTimer = clearTimeout;
-  globalThis.clearTimeout = (timer) => {
-    if (timer) clearMockedTimer(timer);
-  };
   // 5 and 12 May 2024 are Sundays.
   const task = scheduleCron('0 3 2,5 * 0', async () => void days.push(new Date().getDate()), { noOverlap: true });
   for (let hour = 0; hour < 13 * 24; hour++) {

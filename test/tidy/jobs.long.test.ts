@@ -31,7 +31,6 @@ class Repository {
       '.gitignore': '.build',
       '.build': {},
       '.ci': { 'results.tsv': 'header\n' },
-      dist: { test: { release: { 'node_directory.js': "console.log('/node-' + process.argv[2]);" } } },
     });
     this.options = { cwd, env: { PATH: `${cwd}:${process.env['PATH']}` } };
     for (const file of ['.ci/run', '.ci/release', 'scripts']) {
@@ -146,12 +145,12 @@ t.test('a pass becomes stale with the code that the job covers, and a failure st
   const repository = new Repository(t, {
     a: { command: 'true', covers: 'one' },
     b: { command: 'true', covers: 'two', files: ['own/file.'] },
-    c: { command: 'echo "seed $S, not [$SEED], $PATH"; [ -z "$FAIL" ]', covers: 'two', node: 22 },
+    c: { command: 'echo "seed $S, not [$SEED], $PATH"; [ -z "$FAIL" ]', covers: 'two' },
   });
   t.equal(repository.listStates(), 'a never run, b never run, c never run');
   assertMatch(t, repository.run('SEED=7 FAIL=1 run a b c'), {
     total: '2 passed, 1 failed',
-    output: /7, not \[\], \/node-22:/,
+    output: /7, not \[\], \S+\/\.build\/tools\/bin:/,
   });
   t.match(repository.run('cat .ci/results.tsv').output, /\nc\tfailed\t[0-9a-f]{8}\t7\t\d+\t20\S+\n$/);
   repository.run(`touch one && ${commit}`);
@@ -185,12 +184,12 @@ t.test('a job fails if it skips a test, crashes after its counts, or exceeds the
     assertion: 'echo "Error: assertion after automatic end" >&2',
     subtest: 'echo "Error: cannot create subtest after parent test ends" >&2',
     crash: 'echo "5 passed, 0 failed"; exit 3',
-    expected: 'echo "SKIPPED: its binary crashes under Node.js 24"',
+    expected: 'echo "SKIPPED: nxtedition has no binary"',
     slow: 'sleep 600',
   };
   const jobs = Object.fromEntries(Object.entries(commands).map(([name, command]) => [name, { command }]));
   const repository = new Repository(t, jobs);
-  repository.run('run skip tap assertion subtest crash expected');
+  repository.run('EXPECTED_SKIPS=nxtedition run skip tap assertion subtest crash expected');
   assertMatch(t, repository.run('JOB_SECONDS_MAX=3 run slow'), { status: 1, output: /stopped at its time limit/ });
   t.match(repository.listStates(), /^(\w+ failed, ){6}expected passed$/);
 });

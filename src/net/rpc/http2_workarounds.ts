@@ -14,7 +14,7 @@ export function protectSession(session: Http2Session): void {
 
 /**
  * Keeps the native part of a session alive until its streams are freed, which follows its 'close' event.
- * Node.js 20 aborts if it collects the session first while a stream holds the headers of a rejected frame.
+ * Node.js can abort if it collects the session first while a stream holds the headers of a rejected frame.
  */
 function retainHandle(session: Http2Session): void {
   session.once('connect', () => {

@@ -100,14 +100,12 @@ export const transferIntervalsMax: number = receiveWindowBytes / slowLinkBytesPe
 export const serverKeepaliveTimeoutMs = 300_000;
 
 /** The streams that a client may reset in a burst, and per second afterwards. */
-export interface ResetLimits {
+interface ResetLimits {
   readonly streamResetBurst: number;
   readonly streamResetRate: number;
 }
-/** The limits of nghttp2, which older versions of Node.js cannot change. */
-export const defaultResetLimits: ResetLimits = { streamResetBurst: 1_000, streamResetRate: 33 };
 /** A client may cancel all of its streams at once. The rate stays finite, because each reset costs CPU time. */
-export const raisedResetLimits: ResetLimits = { streamResetBurst: 2 * concurrentStreamsMax, streamResetRate: 1_000 };
+export const resetLimits: ResetLimits = { streamResetBurst: 2 * concurrentStreamsMax, streamResetRate: 1_000 };
 /** The share of the burst that is kept for resets which the server does not see. */
 export const resetReserveShare = 0.25;
 

@@ -36,13 +36,9 @@ const candidates: Readonly<Record<BindingName, Candidate>> = {
   },
   harper: {
     packageName: harperPackage,
-    requirements: 'Node.js 22 (from 22.18) or 24 and newer, on x64 or arm64 with macOS or Linux (glibc 2.34 or newer)',
-    problem: () => {
-      // The package has binaries for Windows, but the Raft log does not work there.
-      if (process.platform === 'win32') return 'is not supported on Windows';
-      const [major = 0, minor = 0] = process.versions.node.split('.').map(Number);
-      return major >= 24 || (major === 22 && minor >= 18) ? null : 'does not support this version of Node.js';
-    },
+    requirements: 'x64 or arm64 with macOS or Linux (glibc 2.34 or newer)',
+    // The package has binaries for Windows, but the Raft log does not work there.
+    problem: () => (process.platform === 'win32' ? 'is not supported on Windows' : null),
     load: () => Promise.resolve(harperBinding(requireHarper())),
   },
 };

@@ -23,7 +23,6 @@ import {
   slowAcceptMsMax,
   slowPingMsMax,
 } from '../../../src/net/rpc/limits.js';
-import { defaultResetLimits } from '../../../src/net/transport/limits.js';
 import { eventually } from '../../cluster/support.js';
 import { assertRejects } from '../../support/assertions.js';
 import { followClientSockets } from '../../support/client_sockets.js';
@@ -262,7 +261,9 @@ function callQuickly(channel: RpcChannel): Promise<Buffer> {
 t.test('finished calls are not reset, so the server keeps the connection', async (t) => {
   const { server, channel } = await setUp(t);
   const sessions = serveQuickCalls(server);
-  for (let calls = 0; calls < 2 * defaultResetLimits.streamResetBurst; calls += 50) {
+  // This is the default of nghttp2, which the servers of earlier releases may have.
+  const streamResetBurst = 1_000;
+  for (let calls = 0; calls < 2 * streamResetBurst; calls += 50) {
     await Promise.all(Array.from({ length: 50 }, () => callQuickly(channel)));
   }
   t.strictSame(

@@ -18,7 +18,7 @@ import { frameMessage, parseStatus } from '../../../src/net/rpc/grpc_format.js';
 import { gatewayRequestBounds, smallResponseBytesMax } from '../../../src/net/transport/limits.js';
 import type { PlainUnaryCall } from '../../../src/net/transport/port/direct_calls.js';
 import { startGrpcServer } from '../../../src/net/transport/port/grpc_server.js';
-import { resetLimits } from '../../../src/net/transport/port/session_watch.js';
+import { resetLimits } from '../../../src/net/transport/limits.js';
 
 /* Each test runs with and without direct calls, and expects the same. */
 

@@ -50,7 +50,7 @@ t.test('incomplete gRPC messages use bounded memory', async (t) => {
     });
     stream.write(bytes);
     const result = await end;
-    // Node 20 may hang if a call is closed from within an event of another call.
+    // Node.js may hang if a call is closed from within an event of another call.
     await setImmediate();
     return result;
   };

@@ -37,7 +37,7 @@ export class ConnectionGuard {
 
   /** Guards the event listeners of a session and of its streams. */
   guardSession(session: Http2Session): void {
-    // Deferred, because Node 20 may hang if a session is closed during a read (nodejs/node#52952).
+    // Deferred, because Node.js may hang if a session is closed during a read (nodejs/node#52952).
     const close = (): void => void realTimers.immediate(() => session.destroy());
     this.#guardEvents(session, close);
     protectSession(session);

@@ -64,7 +64,7 @@ export function addHttp2Options(server: Server, options: object): boolean {
  */
 export function resetCall(call: object): boolean {
   const stream = findStream(call);
-  // Deferred, because Node 20 may hang if a stream is closed during a read (nodejs/node#52952).
+  // Deferred, because Node.js may hang if a stream is closed during a read (nodejs/node#52952).
   if (stream !== null) realTimers.immediate(() => stream.close(constants.NGHTTP2_CANCEL));
   return stream !== null;
 }

@@ -55,7 +55,7 @@ export function boundCalls(session: ServerHttp2Session, unfinished: MemoryAccoun
       } else {
         // The calls that compete with this one must not fail too while it is being closed.
         release();
-        // Deferred, because Node 20 may hang if a stream is closed during a read (nodejs/node#52952).
+        // Deferred, because Node.js may hang if a stream is closed during a read (nodejs/node#52952).
         realTimers.immediate(() => stream.close(constants.NGHTTP2_ENHANCE_YOUR_CALM));
       }
     };

@@ -67,7 +67,7 @@ export class RequestLedger {
     return connection;
   }
 
-  /** Most requests have been handled by then. Node 20 may also hang if a stream is closed during a read. */
+  /** Most requests have been handled by then. Node.js may also hang if a stream is closed during a read. */
   readonly #scheduleCheck = (): void => {
     if (this.#isCheckDue) return;
     this.#isCheckDue = true;

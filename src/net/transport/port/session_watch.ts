@@ -36,16 +36,14 @@ export function destroyWhenSilent(socket: Socket, session: ServerHttp2Session | 
   socket.once('close', () => timer.cancel());
 }
 
-const [nodeMajor = 0, nodeMinor = 0] = process.versions.node.split('.').map(Number);
-/** The options of an HTTP/2 server that limit the resets of a connection. Node.js 22.10 introduced them. */
-export const resetLimits: limits.ResetLimits =
-  nodeMajor > 22 || (nodeMajor === 22 && nodeMinor >= 10) ? limits.raisedResetLimits : limits.defaultResetLimits;
-
 /**
- * The options of every HTTP/2 server. Node.js 24 counts a reset stream until the end of the event loop iteration, so
+ * The options of every HTTP/2 server. Node.js counts a reset stream until the end of the event loop iteration, so
  * it may reject the streams that replace it. By default, 100 such rejections would fail the whole connection.
  */
-export const sessionOptions: ServerOptions = { ...resetLimits, maxSessionRejectedStreams: limits.concurrentStreamsMax };
+export const sessionOptions: ServerOptions = {
+  ...limits.resetLimits,
+  maxSessionRejectedStreams: limits.concurrentStreamsMax,
+};
 
 /**
  * A client ends a watch by resetting its stream. Above its limit on resets, nghttp2 fails the connection with
@@ -54,7 +52,7 @@ export const sessionOptions: ServerOptions = { ...resetLimits, maxSessionRejecte
  * the reset of a stream that the listeners of the session do not see.
  */
 export function retireBeforeResetLimit(session: ServerHttp2Session, runtime: Pick<Runtime, 'nowMs'>): () => void {
-  const { streamResetBurst, streamResetRate } = resetLimits;
+  const { streamResetBurst, streamResetRate } = limits.resetLimits;
   let allowance = streamResetBurst;
   let countedAtMs = runtime.nowMs();
   let isRetired = false;

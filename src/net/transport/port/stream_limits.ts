@@ -3,7 +3,7 @@ import { httpStreamsGrowth, httpStreamsMax } from '../limits.js';
 
 /**
  * Raises the limit on concurrent streams for HTTP/2 connections with many long-lived ones, behind which other requests
- * would wait forever. It also leaves room to replace all of them at once, because Node.js 24 still counts the
+ * would wait forever. It also leaves room to replace all of them at once, because Node.js still counts the
  * cancelled streams when it admits the new ones. Other connections keep the low limit, which paces their bursts.
  */
 export class StreamLimits {
