@@ -4,7 +4,7 @@ import { type HexSpan, toHexSpan, wholeKeyspace } from '../state/hex_spans.js';
 import type { ShardRecord } from '../state/state_records.js';
 import { isRemnant } from './copy_order.js';
 import { joinSpans, KeySegments } from './key_segments.js';
-import { type Copy, hasMajority, isAmong, listVoters, type SurveyedGroup } from './shard_groups.js';
+import { type Copy, hasMajority, isAmong, isQuarantined, listVoters, type SurveyedGroup } from './shard_groups.js';
 
 interface Segment extends HexSpan {
   /** Every known descriptor with these keys. */
@@ -221,8 +221,7 @@ export class KeyOwners {
     const hasCommitted = replica.commitIndex > initialPosition.index;
     return this.#listOccupants(shard).filter((other) => {
       if (isRemnant(other) && other.isOfDisplaced !== true) return false;
-      const isQuarantined = other.replica.unusable && other.replica.isWaiting !== true;
-      if (isQuarantined || this.#staysInTheWay(other, shard)) return true;
+      if (isQuarantined(other) || this.#staysInTheWay(other, shard)) return true;
       const own = this.findGroup(other.shard.shardId);
       if (own?.status === 'serving' && isAmong(own.shard.replicas, other)) return false;
       return !isRemnant(other) || !displacedAdmits(other.shard, shard, hasCommitted);

@@ -19,6 +19,7 @@ import {
   findRemnants,
   type GroupFacts,
   hasMajority,
+  isQuarantined,
   printMembers,
   type SurveyedGroup,
 } from './shard_groups.js';
@@ -300,12 +301,18 @@ class KeyspacePlanner {
   #reportGap(gap: HexSpan): void {
     const lost = this.#owners.listGroups(gap);
     const keys = describeSpan(gap, this.#keyspace.partitioning);
-    if (lost.length === 0) this.#giveUp(0, `no usable replica is left of ${keys}`);
+    // After a restore, all replicas of a key can contradict each other.
+    const stopped = this.#owners.listUnneeded(gap).find(isQuarantined);
+    const remedy = stopped
+      ? `, but store ${stopped.storeId} has a quarantined one: salvage it, or end its quarantine`
+      : '';
+    if (lost.length === 0) this.#giveUp(0, `no usable replica is left of ${keys}${remedy}`);
     for (const { shard, voters, votersLeft } of lost) {
       const isBeingCreated = this.#keyspace.phase === 'creating' && 2 * votersLeft > voters;
       const { start, end } = toHexSpan(shard);
       const isWhole = start >= gap.start && (gap.end === '' || (end !== '' && end <= gap.end));
-      if (!isBeingCreated) this.#giveUp(shard.shardId, `no usable replica is left${isWhole ? '' : ` of ${keys}`}`);
+      if (!isBeingCreated)
+        this.#giveUp(shard.shardId, `no usable replica is left${isWhole ? '' : ` of ${keys}`}${remedy}`);
     }
   }
 

@@ -177,6 +177,10 @@ export function toCopy(one: SurvivingReplica): Copy[] {
   return shard === null || shard.epoch.version === 0 ? [] : [{ ...one, shard }];
 }
 
+export function isQuarantined({ replica }: Copy): boolean {
+  return replica.unusable && replica.isWaiting !== true;
+}
+
 export function listVoters({ replicas }: ShardRecord): Replica[] {
   return replicas.filter(({ role }) => role !== ReplicaRole.LEARNER);
 }

@@ -448,6 +448,14 @@ t.test('names the keys of a hash keyspace by their slots', async (t) => {
   ]);
 });
 
+t.test('says where a quarantined replica has the keys of which no usable one is left', async (t) => {
+  const shard = createShard(1, '-', 1, [1, 2, 3]);
+  const replicas = [1, 2, 3].map((storeId) => held(storeId, shard, { unusable: true }));
+  t.strictSame(summarize(plan([shard], replicas)), [
+    '1: no usable replica is left, but store 1 has a quarantined one: salvage it, or end its quarantine',
+  ]);
+});
+
 t.test('names the keys of which nothing is left', async (t) => {
   const left = createShard(1, '-c', 1, [1, 2, 3]);
   t.strictSame(summarize(plan([left, createShard(2, 'c-', 1, [4, 5])], serving(left))), [

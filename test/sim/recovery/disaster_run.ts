@@ -40,7 +40,8 @@ const plansMax = 4;
  * - The recovery never makes two shards serve one key, and restarts no shard that serves alone, unless
  *   a restore has forked its members.
  * - Afterwards every key with a surviving copy is served by exactly one shard, which accepts writes. No
- *   store may delete the last copy while it waits for the plan.
+ *   store may delete the last copy while it waits for the plan. If a restore has quarantined all copies, the plan
+ *   must say so instead.
  * - The recovery gives up only what a confirmed plan names (plan_oracle.ts), even if shards are split, merged,
  *   moved or corrupted while it is applied.
  * - After a loss, a write that any usable replica or remnant had applied is still there. After a restore,
@@ -89,7 +90,9 @@ class DisasterRun {
       const copies = await this.#readCopies(disaster);
       await this.#recover(deadStoreIds);
       const kept = this.#keys.filter((key) => this.#mustSurvive(disaster, key, copies.get(key) ?? []));
-      await this.#checkService(covered, [...kept, ...accepted]);
+      const stopped = disaster === 'restore' ? await this.#listQuarantinedLetters() : [];
+      const isRunning = (key: string): boolean => !stopped.some((letter) => key.startsWith(letter));
+      await this.#checkService(covered.filter(isRunning), [...kept, ...accepted].filter(isRunning));
       if (disaster === 'loss') await this.#checkRepair();
       assert(cluster.failures.length === 0, 'no server fails');
       return { failure: null, plans: this.#plans, checkedWrites: kept.length, cluster };
@@ -216,6 +219,22 @@ class DisasterRun {
     return listHeld(this.#cluster).some(
       ({ isUsable, isRemnant, shard }) => isUsable && !isRemnant && hasKey(shard, key),
     );
+  }
+
+  /** Returns the letters of which all replicas have contradicted each other. The plan must say what to do. */
+  async #listQuarantinedLetters(): Promise<string[]> {
+    const held = listHeld(this.#cluster);
+    const stopped = letters.filter((letter) => {
+      const copies = held.filter(({ shard }) => hasKey(shard, letter));
+      return copies.length > 0 && copies.every(({ isUsable }) => !isUsable);
+    });
+    if (stopped.length === 0) return [];
+    const { unrecoverable } = await this.#cluster.plan([]);
+    assert(
+      unrecoverable.some(({ reason }) => reason.includes('end its quarantine')),
+      'the plan names a quarantined replica',
+    );
+    return stopped;
   }
 
   async #readCopies(disaster: Disaster): Promise<Map<string, Reading[]>> {
