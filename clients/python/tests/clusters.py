@@ -46,7 +46,7 @@ class Cluster:
         assert store is not None
         return list(self.settings["stores"]).index(store.address)
 
-    def __enter__(self) -> "Cluster":
+    def __enter__(self) -> Cluster:
         return self
 
     def __exit__(self, *_: object) -> None:

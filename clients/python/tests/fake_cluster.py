@@ -135,7 +135,7 @@ class FakeCluster:
         if not is_duplex or request.WhichOneof("request") in ("acquire", "start"):
             await self._calls.put(stream)
 
-    async def __aenter__(self) -> "FakeCluster":
+    async def __aenter__(self) -> FakeCluster:
         placement: dict[str, Callable[[bytes], Any]] = {
             "GetClusterInfo": lambda _: kv.GetClusterInfoResponse(
                 cluster_id=1, member_list=kv.MemberList(generation=self.generation)

@@ -137,11 +137,8 @@ async def measure(kv: skerry.AsyncClient, get: Get, request: dict[str, Any]) -> 
         started, running, loop = 0, set[asyncio.Task[None]](), asyncio.get_running_loop()
         while (current := time.perf_counter()) < end:
             while (due := first + started / rate) < current:
-                if sys.version_info >= (3, 12):
-                    # Scheduling a task costs several times as much as the refusal of its call.
-                    task = asyncio.Task(call(due), loop=loop, eager_start=True)
-                else:
-                    task = loop.create_task(call(due))
+                # Scheduling a task costs several times as much as the refusal of its call.
+                task = asyncio.Task(call(due), loop=loop, eager_start=True)
                 if task.done():
                     task.result()
                 else:

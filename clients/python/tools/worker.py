@@ -33,7 +33,7 @@ def to_key(key: Any) -> skerry.Key:
 class SteppedConsumer:
     """The handler of each message runs until the following next(), and then succeeds."""
 
-    def __init__(self, worker: "Worker", queue: Any, visibility_timeout: float) -> None:
+    def __init__(self, worker: Worker, queue: Any, visibility_timeout: float) -> None:
         self.loop = asyncio.get_running_loop()
         self.stop = threading.Event() if worker.is_blocking else asyncio.Event()
         self.deliveries: asyncio.Queue[tuple[object, threading.Event] | None] = asyncio.Queue()

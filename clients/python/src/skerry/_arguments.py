@@ -3,14 +3,13 @@
 import inspect
 import math
 from datetime import timedelta
-from typing import TypeAlias
 
 from skerry._errors import invalid_argument
 from skerry._keys import Key, encode_key, encode_prefix
 from skerry._limits import TIMEOUT_MAX, TTL_MAX
 from skerry._proto.gateway_pb2 import KeyRange
 
-Duration: TypeAlias = float | timedelta
+type Duration = float | timedelta
 
 
 def to_seconds(duration: Duration, field: str, most: float = TIMEOUT_MAX) -> float:

@@ -2,7 +2,7 @@
 
 import inspect
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterable, Sequence
-from typing import Any, TypeVar, overload
+from typing import Any, overload
 
 from skerry import _limits as limits
 from skerry._arguments import Duration, check_function, to_range, to_seconds, to_ttl_ms
@@ -26,8 +26,6 @@ from skerry._subscriptions import AsyncSubscription, Change, ChangeBatch, Feed, 
 from skerry._transaction import AsyncTransaction, run_transaction
 from skerry._transport import Tls, Transport, parse_addresses
 from skerry._values import Entry, decode_counter, encode_counter, encode_value, entry_from_row
-
-T = TypeVar("T")
 
 
 class AsyncClient:
@@ -74,7 +72,7 @@ class AsyncClient:
         finally:
             await self._cluster.close()
 
-    async def __aenter__(self) -> "AsyncClient":
+    async def __aenter__(self) -> AsyncClient:
         try:
             await self.connect()
         except BaseException:
@@ -197,7 +195,7 @@ class AsyncClient:
         reverse: bool,
         keys_only: bool,
         timeout: Duration | None,
-    ) -> AsyncGenerator[list[Entry], None]:
+    ) -> AsyncGenerator[list[Entry]]:
         async def read(request: pb.RangeRequest) -> pb.RangeResponse:
             request.keyspace = self._cluster.keyspace
             return await self._gateway.call("Range", request, pb.RangeResponse, self._gateway.to_timeout(timeout))
@@ -239,7 +237,7 @@ class AsyncClient:
         )
 
     @overload
-    async def transaction(
+    async def transaction[T](
         self,
         body: Callable[[AsyncTransaction], Awaitable[T]],
         *,
@@ -248,7 +246,7 @@ class AsyncClient:
     ) -> T: ...
 
     @overload
-    async def transaction(
+    async def transaction[T](
         self, body: Callable[[AsyncTransaction], T], *, read_only: bool = False, timeout: Duration | None = None
     ) -> T: ...
 

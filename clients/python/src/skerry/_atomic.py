@@ -3,7 +3,7 @@
 import uuid
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Protocol, TypeVar
+from typing import Protocol, Self
 
 from skerry._arguments import Duration, to_ttl_ms, to_whole_number
 from skerry._commit import Commit
@@ -23,8 +23,6 @@ from skerry._proto.gateway_pb2 import (
 from skerry._queue import BaseQueue, to_message
 from skerry._runtime import now
 from skerry._values import encode_counter, encode_value
-
-Builder = TypeVar("Builder", bound="AtomicBuilder")
 
 
 class HeldLock(Protocol):
@@ -62,43 +60,39 @@ class AtomicBuilder:
         self._messages: list[NewMessage] = []
         self._leases: dict[bytes, LeasedPut] = {}
 
-    def check(self: Builder, key: Key, revision: int | None) -> Builder:
+    def check(self, key: Key, revision: int | None) -> Self:
         """Requires that the entry has this revision, or with None that it does not exist."""
         expected = 0 if revision is None else to_whole_number(revision, "revision", 0)
         self._request.checks.add(key=encode_key(key), revision=expected)
         return self
 
-    def holding(self: Builder, lock: HeldLock) -> Builder:
+    def holding(self, lock: HeldLock) -> Self:
         """Requires that the lock is still held with its fencing token."""
         self._request.holding.add(name=encode_key(lock.name), token=to_whole_number(lock.token, "token", 1))
         return self
 
-    def put(
-        self: Builder, key: Key, value: object, *, ttl: Duration | None = None, lease: BaseLease | None = None
-    ) -> Builder:
+    def put(self, key: Key, value: object, *, ttl: Duration | None = None, lease: BaseLease | None = None) -> Self:
         encoded, (data, tag) = encode_key(key), encode_value(value)
         self._request.mutations.add(key=encoded, put=data, tag=tag, ttl_ms=to_expiry_ms(self._gateway, ttl, lease))
         if lease is not None:
             self._leases[encoded] = LeasedPut(lease, data, tag)
         return self
 
-    def delete(self: Builder, key: Key) -> Builder:
+    def delete(self, key: Key) -> Self:
         self._request.mutations.add(key=encode_key(key), delete=True)
         return self
 
-    def increment(
-        self: Builder, key: Key, by: int = 1, *, ttl: Duration | None = None, keep_expiry: bool = False
-    ) -> Builder:
+    def increment(self, key: Key, by: int = 1, *, ttl: Duration | None = None, keep_expiry: bool = False) -> Self:
         encode_counter(by, "by")
         self._request.mutations.add(key=encode_key(key), increment=by, ttl_ms=to_ttl_ms(ttl), keep_expiry=keep_expiry)
         return self
 
-    def touch(self: Builder, key: Key, ttl: Duration | None) -> Builder:
+    def touch(self, key: Key, ttl: Duration | None) -> Self:
         """Sets the TTL of an existing entry, or with None removes it. The revision does not change."""
         self._request.mutations.add(key=encode_key(key), touch=True, ttl_ms=to_ttl_ms(ttl))
         return self
 
-    def enqueue(self: Builder, queue: BaseQueue | Key, value: object, *, delay: Duration = 0) -> Builder:
+    def enqueue(self, queue: BaseQueue | Key, value: object, *, delay: Duration = 0) -> Self:
         """Adds a message to a queue, or to the queue with this name. A write can have up to 1,000."""
         self._messages.append(to_message(self._gateway, queue, value, delay))
         return self

@@ -9,7 +9,6 @@ function runs outside the event loop of the blocking client.
 import asyncio
 import uuid
 from collections import deque
-from typing import TypeAlias
 
 from skerry import _limits as limits
 from skerry._arguments import Duration
@@ -25,7 +24,7 @@ from skerry._reads import to_entry
 from skerry._runtime import now, shared_result
 from skerry._tickets import TICKET_EXPIRED
 
-_Stream: TypeAlias = Duplex[pb.TransactionResponse]
+type _Stream = Duplex[pb.TransactionResponse]
 
 
 def missing_await_error() -> SkerryError:
@@ -51,9 +50,7 @@ def _or_zero(revision: int | None) -> int:
 class Attempt:
     """One run of the function. Any thread may buffer a write."""
 
-    def __init__(
-        self, run: "Run", server: _Stream | LocalAttempt, reads: ReadSet, first: pb.TransactionAttempt
-    ) -> None:
+    def __init__(self, run: Run, server: _Stream | LocalAttempt, reads: ReadSet, first: pb.TransactionAttempt) -> None:
         self.gateway = run.gateway
         self.is_read_only = run.is_read_only
         self.server = server

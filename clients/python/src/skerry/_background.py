@@ -1,7 +1,6 @@
 """The background thread of the blocking client, and the callers that must not wait for it."""
 
 import asyncio
-import concurrent.futures
 import gc
 import sys
 import threading
@@ -9,13 +8,11 @@ from collections import OrderedDict
 from collections.abc import Coroutine
 from contextlib import suppress
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from skerry import _limits as limits
 from skerry._errors import SkerryError
 from skerry._runtime import Process, logger
-
-T = TypeVar("T")
 
 
 class Collections:
@@ -63,7 +60,7 @@ class Background:
                 self._thread_id, self.loop = thread.ident, loop
             return self.loop
 
-    def run(self, coroutine: Coroutine[Any, Any, T]) -> T:
+    def run[T](self, coroutine: Coroutine[Any, Any, T]) -> T:
         try:
             Process.check()
             if self._is_finalizing():
@@ -79,7 +76,7 @@ class Background:
         try:
             # Only the main thread handles a signal, and it is not woken if another thread receives it.
             while self._get_thread_id() == threading.main_thread().ident and not future.done():
-                with suppress(concurrent.futures.TimeoutError):
+                with suppress(TimeoutError):
                     future.exception(limits.SIGNAL_CHECK_INTERVAL)
             return future.result()
         finally:

@@ -5,7 +5,7 @@ import atexit
 import threading
 import weakref
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from skerry import _limits as limits
 from skerry._arguments import Duration, check_function, to_range
@@ -22,8 +22,6 @@ from skerry._runtime import Process
 from skerry._subscriptions import AsyncSubscription, Change, ChangeBatch
 from skerry._transport import Tls
 from skerry._values import Entry
-
-T = TypeVar("T")
 
 _run = _background.run
 _open_clients: set[AsyncClient] = set()
@@ -67,7 +65,7 @@ async def _close_after_locks(client: AsyncClient) -> None:
 
 
 class Atomic(AtomicBuilder):
-    def __init__(self, owner: "Client") -> None:
+    def __init__(self, owner: Client) -> None:
         super().__init__(owner._client._gateway)
         self._owner = owner
 
@@ -76,10 +74,10 @@ class Atomic(AtomicBuilder):
         return _run(self._commit(timeout))
 
 
-class Subscription(Generic[T]):
+class Subscription[T]:
     """An iterator over a watch or a change feed. `with` starts it and closes it. See AsyncSubscription."""
 
-    def __init__(self, owner: "Client", subscription: AsyncSubscription[T]) -> None:
+    def __init__(self, owner: Client, subscription: AsyncSubscription[T]) -> None:
         self._owner = owner
         self._subscription = subscription
 
@@ -91,7 +89,7 @@ class Subscription(Generic[T]):
         """Ends the iteration, also for a thread that is waiting for the next item."""
         _background.clean_up(self._subscription.aclose())
 
-    def __iter__(self) -> "Subscription[T]":
+    def __iter__(self) -> Subscription[T]:
         return self
 
     def __next__(self) -> T:
@@ -100,7 +98,7 @@ class Subscription(Generic[T]):
             raise StopIteration
         return item
 
-    def __enter__(self) -> "Subscription[T]":
+    def __enter__(self) -> Subscription[T]:
         _run(self._subscription.__aenter__())
         return self
 
@@ -111,7 +109,7 @@ class Subscription(Generic[T]):
 class Lock:
     """A lock that the background thread keeps alive. `with` acquires and releases it. See AsyncLock."""
 
-    def __init__(self, owner: "Client", lock: AsyncLock) -> None:
+    def __init__(self, owner: Client, lock: AsyncLock) -> None:
         self.name = lock.name
         self._owner = owner
         self._lock = lock
@@ -130,7 +128,7 @@ class Lock:
         """Waits for the lock. Without `wait`, it returns false if another caller holds the lock."""
         try:
             return _run(self._lock._acquire(wait, threading.current_thread()))
-        except (KeyboardInterrupt, SystemExit):
+        except KeyboardInterrupt, SystemExit:
             _run(self._lock._undo_acquire(threading.current_thread()))
             raise
 
@@ -142,7 +140,7 @@ class Lock:
         """Waits until the lock is lost or released. Returns false if `timeout` seconds pass first."""
         return _run(self._lock.wait_lost(timeout))
 
-    def __enter__(self) -> "Lock":
+    def __enter__(self) -> Lock:
         self.acquire()
         return self
 
@@ -178,7 +176,7 @@ class Client:
         """Releases the locks and leases, and fails the unfinished calls with CLIENT_CLOSED."""
         _close(self._client)
 
-    def __enter__(self) -> "Client":
+    def __enter__(self) -> Client:
         try:
             self.connect()
         except BaseException:
@@ -268,7 +266,7 @@ class Client:
         """Removes the entries of a range, which needs a prefix or a bound. It is atomic within each shard."""
         _run(self._client.delete_range(prefix, start=start, end=end, full_scan=full_scan, timeout=timeout))
 
-    def transaction(
+    def transaction[T](
         self, body: Callable[[Transaction], T], *, read_only: bool = False, timeout: Duration | None = None
     ) -> T:
         """Runs `body` in this thread as a strictly serializable transaction, and returns its result.
@@ -278,7 +276,7 @@ class Client:
         check_function(body, "body")
         return run_transaction(Run(self._client._gateway, timeout, read_only, []), body)
 
-    def transaction_with_revision(
+    def transaction_with_revision[T](
         self, body: Callable[[Transaction], T], *, timeout: Duration | None = None
     ) -> tuple[T, int]:
         """Like transaction(), and also returns the revision of the writes, or 0 if there were none."""

@@ -7,7 +7,6 @@ import queue
 import threading
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
-from typing import TypeVar
 
 from skerry import _limits as limits
 from skerry._arguments import Duration, check_function, to_range
@@ -25,10 +24,8 @@ from skerry._runtime import now, shared_result
 from skerry._transaction import BaseTransaction
 from skerry._values import Entry
 
-T = TypeVar("T")
 
-
-def reject_coroutine(result: T, field: str) -> T:
+def reject_coroutine[T](result: T, field: str) -> T:
     """Nothing would run the coroutine, so its function would seem to have succeeded."""
     if inspect.iscoroutine(result):
         result.close()
@@ -78,7 +75,7 @@ class Transaction(BaseTransaction):
         return background.run(self._count(to_range(prefix, start, end, full_scan)))
 
 
-def run_transaction(run: Run, body: Callable[[Transaction], T]) -> T:
+def run_transaction[T](run: Run, body: Callable[[Transaction], T]) -> T:
     async def close() -> None:
         run.close()
 
@@ -146,7 +143,7 @@ class Queue(BaseQueue):
         self._owner = owner
 
     @property
-    def dead_letters(self) -> "Queue":
+    def dead_letters(self) -> Queue:
         """The queue that by default receives the messages that have no attempts left."""
         return Queue(self._owner, self._gateway, self._name_dead_letters())
 
@@ -225,7 +222,7 @@ class Lease(BaseLease):
         """Waits until the lease is lost or released. Returns false if `timeout` seconds pass first."""
         return background.run(self._lease.wait_lost(timeout))
 
-    def __enter__(self) -> "Lease":
+    def __enter__(self) -> Lease:
         background.run(self._lease.__aenter__())
         return self
 

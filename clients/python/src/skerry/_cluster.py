@@ -33,7 +33,7 @@ class Cluster:
         self._missing: set[bytes] = set()
         self._last_fetch: asyncio.Task[None] | None = None
 
-    def shares_keyspace(self, other: "Cluster") -> bool:
+    def shares_keyspace(self, other: Cluster) -> bool:
         """A client that has not connected yet may belong to any cluster."""
         ids = {self.placement.cluster_id, other.placement.cluster_id} - {0}
         return self.keyspace == other.keyspace and len(ids) <= 1

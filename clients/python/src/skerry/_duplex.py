@@ -3,7 +3,6 @@
 import asyncio
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Generic, TypeVar
 
 import grpc
 from google.protobuf.message import Message
@@ -16,10 +15,8 @@ from skerry._runtime import now, wait_until
 from skerry._store import Store
 from skerry._transport import serialize
 
-Response = TypeVar("Response", LockResponse, TransactionResponse, ConsumeResponse)
 
-
-class Duplex(Generic[Response]):
+class Duplex[Response: (LockResponse, TransactionResponse, ConsumeResponse)]:
     """It is always being read, so that its end is noticed at once. It must be closed.
 
     The responses go to `on_response` if there is one, and otherwise to send(). Heartbeats are dropped.

@@ -35,7 +35,7 @@ ErrorCode = Literal[
 class SkerryError(Exception):
     """A failed call. The codes are those of the JavaScript client, and the common ones have subclasses."""
 
-    def __new__(cls, *args: Any, **options: Any) -> "SkerryError":
+    def __new__(cls, *args: Any, **options: Any) -> SkerryError:
         # Like OSError, the constructor chooses the subclass.
         if cls is not SkerryError:
             return super().__new__(cls, *args)

@@ -4,7 +4,7 @@ import math
 import random
 from collections.abc import AsyncGenerator
 from contextlib import AbstractAsyncContextManager, closing, nullcontext
-from typing import TypeVar, cast
+from typing import cast
 
 import grpc
 from google.protobuf.message import Message
@@ -26,8 +26,6 @@ from skerry._tickets import Tickets
 from skerry._transport import serialize
 from skerry._write_rounds import WriteRounds
 
-Response = TypeVar("Response", bound=Message)
-StreamResponse = TypeVar("StreamResponse", WatchResponse, ChangesResponse, WatchLockResponse)
 SERVICE = "/skerry.gateway.v1.Gateway/"
 # These calls keep or end earlier work, so they neither wait for others nor give up under overload.
 _URGENT_METHODS = frozenset({"RenewLease", "ReleaseLease", "RenewClaims", "SettleClaims", "ResolveTransaction"})
@@ -80,7 +78,7 @@ class Gateway:
     def entered(self, request: Message, deadline: float) -> AbstractAsyncContextManager[None]:
         return self.lanes.entered(deadline, dependencies=list_dependencies(self.cluster, request))
 
-    async def call(
+    async def call[Response: Message](
         self,
         method: str,
         request: Message,
@@ -121,9 +119,9 @@ class Gateway:
                 raise final_error(error, may_be_applied)
         raise timeout_error(failover.last_error, may_be_applied)
 
-    async def read_stream(
+    async def read_stream[StreamResponse: (WatchResponse, ChangesResponse, WatchLockResponse)](
         self, store: Store, method: str, request: Message, response_type: type[StreamResponse]
-    ) -> AsyncGenerator[StreamResponse, None]:
+    ) -> AsyncGenerator[StreamResponse]:
         """Yields the responses, but not the heartbeats, of a stream that only ends with an error."""
         with closing(GuardedCall(store.liveness, is_long=True)) as guard:
             stream = store.channel.unary_stream(SERVICE + method, serialize, bytes)(request, metadata=self.metadata)

@@ -7,7 +7,6 @@ same busy dependencies, and need none if they have none. A key is hot while anot
 from collections import Counter
 from collections.abc import AsyncIterator, Hashable, Iterable, Sequence
 from contextlib import asynccontextmanager
-from typing import TypeAlias
 
 from google.protobuf.message import Message
 
@@ -20,7 +19,7 @@ from skerry._load import CallGate, Refusals
 from skerry._proto import gateway_pb2 as pb
 from skerry._runtime import now
 
-Dependencies: TypeAlias = frozenset[Hashable]
+type Dependencies = frozenset[Hashable]
 
 
 class GatewayLanes:

@@ -17,8 +17,9 @@ class BigInt:
     value: int
 
 
-KeyPart: TypeAlias = str | bytes | bool | int | float | BigInt
-Key: TypeAlias = str | bytes | tuple[KeyPart, ...]
+# These two are public. A `type` statement would break isinstance() and typing.get_args() on them.
+KeyPart: TypeAlias = str | bytes | bool | int | float | BigInt  # noqa: UP040
+Key: TypeAlias = str | bytes | tuple[KeyPart, ...]  # noqa: UP040
 
 _EXACT_INTEGER_MAX = 2**53
 _SIGN_BIT = 1 << 63

@@ -40,7 +40,7 @@ class Window:
 class Lane:
     __slots__ = ("_budget", "_queue", "_running", "_running_bytes", "_window", "waiting_bytes")
 
-    def __init__(self, budget: "Budget", least: int, first: int) -> None:
+    def __init__(self, budget: Budget, least: int, first: int) -> None:
         self.waiting_bytes = self._running = self._running_bytes = 0
         self._budget, self._window = budget, Window(least, first)
         # Most lanes of a large keyspace never need a queue.

@@ -3,7 +3,7 @@
 import asyncio
 import math
 from collections.abc import Awaitable, Callable, Mapping
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from skerry import _limits as limits
 from skerry._arguments import Duration, to_seconds, to_ttl_ms, to_wait
@@ -13,13 +13,11 @@ from skerry._proto import gateway_pb2 as pb
 from skerry._rewrites import Rewrites
 from skerry._runtime import Holding, Process, logger, now, wait_until
 
-T = TypeVar("T")
-
 
 class LeasedPut(NamedTuple):
     """What a write stores under a lease."""
 
-    lease: "BaseLease"
+    lease: BaseLease
     data: bytes
     tag: int
 
@@ -262,7 +260,7 @@ class AsyncLease(BaseLease):
             await wait_until(deadline, self._keeper.task)
         return not self.held
 
-    async def __aenter__(self) -> "AsyncLease":
+    async def __aenter__(self) -> AsyncLease:
         await self._keeper.start(now() + self._keeper.gateway.cluster.timeout)
         return self
 
@@ -287,7 +285,7 @@ def to_expiry_ms(gateway: Gateway, ttl: Duration | None, lease: BaseLease | None
     return lease._keeper.ttl_ms
 
 
-async def write_leased(
+async def write_leased[T](
     puts: Mapping[bytes, LeasedPut], deadline: float, write: Callable[[], Awaitable[T]], revision: Callable[[T], int]
 ) -> T:
     """Adds keys to their leases if a write succeeds. A new entry that a failed write has created expires."""

@@ -7,7 +7,6 @@ large messages. gRPC does not report the progress of a message, so the last prob
 import asyncio
 import math
 from collections.abc import Awaitable, Callable
-from typing import TypeVar
 
 import grpc
 
@@ -15,8 +14,6 @@ from skerry import _limits as limits
 from skerry._errors import SkerryError
 from skerry._runtime import Tasks, now, wait_until
 from skerry._transport import Transport
-
-T = TypeVar("T")
 
 
 class Liveness:
@@ -95,7 +92,7 @@ class GuardedCall:
         liveness.calls.add(self)
         liveness.watch()
 
-    async def wait(self, response: Awaitable[T], is_write: bool = False) -> T:
+    async def wait[T](self, response: Awaitable[T], is_write: bool = False) -> T:
         task = asyncio.ensure_future(response)
         try:
             await wait_until(math.inf, task, self._abandoned)

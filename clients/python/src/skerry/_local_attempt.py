@@ -6,7 +6,6 @@ such as a range, a contended key or a key that the attempt has written, the atte
 
 import asyncio
 from collections.abc import Iterable, Sequence
-from typing import TypeAlias
 
 from skerry import _limits as limits
 from skerry._commit import Commit
@@ -17,7 +16,7 @@ from skerry._proto import gateway_pb2 as pb
 from skerry._runtime import now
 from skerry._values import message_from_row
 
-Write: TypeAlias = pb.Mutation | pb.NewMessage | pb.HeldLock
+type Write = pb.Mutation | pb.NewMessage | pb.HeldLock
 
 
 def conflict_error() -> SkerryError:

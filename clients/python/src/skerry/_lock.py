@@ -312,7 +312,7 @@ class AsyncLock:
             await wait_until(deadline, self._tenure.task)
         return not self.held
 
-    async def __aenter__(self) -> "AsyncLock":
+    async def __aenter__(self) -> AsyncLock:
         await self.acquire()
         return self
 

@@ -36,7 +36,7 @@ class HolderWatch:
         self._request = request
         self._last_token: int | None = None
 
-    async def read(self, store: Store) -> AsyncGenerator[LockHolder | None, None]:
+    async def read(self, store: Store) -> AsyncGenerator[LockHolder | None]:
         stream = self._gateway.read_stream(store, "WatchLock", self._request, pb.WatchLockResponse)
         async with aclosing(stream):
             async for response in stream:

@@ -21,7 +21,7 @@ def _contains(selection: KeyRange, key: bytes) -> bool:
 class ReadSet:
     """What an attempt has read. The store validates its own copy."""
 
-    def __init__(self, cluster: Cluster, previous: "ReadSet | None") -> None:
+    def __init__(self, cluster: Cluster, previous: ReadSet | None) -> None:
         self.keys: set[bytes] = set()
         self.ranges: list[KeyRange] = []
         self.cluster = cluster

@@ -1,7 +1,6 @@
 """Calls the placement service, at whichever member responds."""
 
 import asyncio
-from typing import TypeVar
 
 import grpc
 from google.protobuf.message import Message
@@ -13,12 +12,8 @@ from skerry._retry import RULES, classify
 from skerry._runtime import back_off, now
 from skerry._transport import Transport, serialize
 
-Response = TypeVar(
-    "Response",
-    kv_pb2.GetClusterInfoResponse,
-    kv_pb2.GetKeyspaceResponse,
-    kv_pb2.AllocateIdsResponse,
-    kv_pb2.ListRoutesResponse,
+type Response = (
+    kv_pb2.GetClusterInfoResponse | kv_pb2.GetKeyspaceResponse | kv_pb2.AllocateIdsResponse | kv_pb2.ListRoutesResponse
 )
 
 
@@ -80,7 +75,14 @@ class Placement:
         known = [*self._configured, *listed[: limits.PLACEMENT_MEMBERS_MAX]]
         self._addresses = list(dict.fromkeys([*(one for one in self._addresses if one in known), *known]))
 
-    async def _call(self, method: str, request: Message, response_type: type[Response], deadline: float) -> Response:
+    async def _call[
+        R: (
+            kv_pb2.GetClusterInfoResponse,
+            kv_pb2.GetKeyspaceResponse,
+            kv_pb2.AllocateIdsResponse,
+            kv_pb2.ListRoutesResponse,
+        )
+    ](self, method: str, request: Message, response_type: type[R], deadline: float) -> R:
         attempts = retry_after_ms = 0
         while (left := deadline - now()) > 0:
             address = self._addresses[0]

@@ -7,7 +7,7 @@ import math
 import uuid
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from functools import partial
-from typing import Literal, TypeAlias
+from typing import Literal
 
 from skerry import _limits as limits
 from skerry._arguments import Duration, check_function, to_delay_ms, to_seconds, to_whole_number
@@ -61,7 +61,7 @@ class BaseQueue:
         renew: bool,
         max_attempts: int,
         backoff: Sequence[Duration] | None,
-        dead_letters: "DeadLetters",
+        dead_letters: DeadLetters,
     ) -> pb.StartConsumer:
         if to_whole_number(concurrency, "concurrency", 1) > limits.CONCURRENCY_MAX:
             raise invalid_argument(
@@ -90,7 +90,7 @@ class BaseQueue:
         return start
 
 
-DeadLetters: TypeAlias = BaseQueue | Key | Literal[False] | None
+type DeadLetters = BaseQueue | Key | Literal[False] | None
 
 
 def _encode_name(gateway: Gateway, queue: BaseQueue | Key, field: str) -> bytes:
@@ -124,7 +124,7 @@ class AsyncQueue(BaseQueue):
     """A queue that is shared with the clients of all languages. It needs no setup."""
 
     @property
-    def dead_letters(self) -> "AsyncQueue":
+    def dead_letters(self) -> AsyncQueue:
         """The queue that by default receives the messages that have no attempts left."""
         return AsyncQueue(self._gateway, self._name_dead_letters())
 

@@ -40,7 +40,7 @@ async def read_pages(
     limit: int | None,
     reverse: bool,
     keys_only: bool,
-) -> AsyncGenerator[list[Entry], None]:
+) -> AsyncGenerator[list[Entry]]:
     left = float("inf") if limit is None else to_whole_number(limit, "limit", 0)
     request = RangeRequest(
         range=selection,

@@ -8,12 +8,10 @@ import sys
 import time
 from collections.abc import Coroutine
 from functools import partial
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 from skerry._errors import SkerryError, closed_error
 from skerry._limits import BACKOFF_FIRST, BACKOFF_MAX
-
-T = TypeVar("T")
 
 logger = logging.getLogger("skerry")
 logger.addHandler(logging.NullHandler())
@@ -100,7 +98,7 @@ class Tasks:
             )
             raise SkerryError("FAILED_PRECONDITION", message, details={"reason": "WRONG_EVENT_LOOP"})
 
-    def spawn(self, coroutine: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
+    def spawn[T](self, coroutine: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
         if self.is_closed:
             coroutine.close()
             raise closed_error()
@@ -116,7 +114,7 @@ class Tasks:
         if error is not None and not isinstance(error, SkerryError):
             task.get_loop().call_exception_handler({"message": "a task of skerry failed", "exception": error})
 
-    async def run(self, coroutine: Coroutine[Any, Any, T], is_write: bool = False) -> T:
+    async def run[T](self, coroutine: Coroutine[Any, Any, T], is_write: bool = False) -> T:
         """Runs a call so that close() fails it with CLIENT_CLOSED. gRPC would cancel the caller instead."""
         task = self.spawn(coroutine)
         try:
@@ -135,7 +133,7 @@ class Tasks:
             await asyncio.wait(self._running)
 
 
-def shared_result(task: asyncio.Task[T]) -> T:
+def shared_result[T](task: asyncio.Task[T]) -> T:
     """Returns the result of a finished task that several callers wait for. Each gets an error of its own."""
     if task.cancelled():
         raise closed_error()

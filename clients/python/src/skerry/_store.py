@@ -4,7 +4,6 @@ import asyncio
 import math
 from collections import deque
 from itertools import takewhile
-from typing import TypeAlias
 
 import grpc
 from google.protobuf.message import Message
@@ -19,8 +18,8 @@ from skerry._runtime import Tasks, logger, now, wait_until
 from skerry._transport import Transport
 
 _WIRE_VERSION = 2
-_Stream: TypeAlias = "grpc.aio.StreamStreamCall[Message, BatchResponse]"
-Outcome: TypeAlias = BatchResult | Failure
+type _Stream = grpc.aio.StreamStreamCall[Message, BatchResponse]
+type Outcome = BatchResult | Failure
 
 
 class Attempt:
@@ -198,7 +197,7 @@ class Store:
                 request = self._take_batch()
                 if request.ops:
                     await stream.write(request)
-        except (grpc.aio.AioRpcError, asyncio.InvalidStateError):
+        except grpc.aio.AioRpcError, asyncio.InvalidStateError:
             # The stream has ended, and its reader reports why.
             return
 

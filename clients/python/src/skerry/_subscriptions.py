@@ -5,7 +5,7 @@ import math
 from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing, suppress
 from dataclasses import dataclass
-from typing import Generic, Literal, TypeVar
+from typing import Literal
 
 import grpc
 
@@ -19,9 +19,8 @@ from skerry._runtime import Process, now, shared_result, wait_until
 from skerry._store import Store
 from skerry._values import Entry, entry_from_message
 
-T = TypeVar("T")
 # Opens a stream at a store. It yields None for a response that has nothing for the consumer.
-Source = Callable[[Store], AsyncGenerator[T | None, None]]
+type Source[T] = Callable[[Store], AsyncGenerator[T | None]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,7 +83,7 @@ class Watch:
         self._delivered: dict[bytes, tuple[int, int] | None] = {}
         self._has_initial_state = False
 
-    async def read(self, store: Store) -> AsyncGenerator[list[Change] | None, None]:
+    async def read(self, store: Store) -> AsyncGenerator[list[Change] | None]:
         unconfirmed = set(self._delivered)
         async with aclosing(self._gateway.read_stream(store, "Watch", self._request, pb.WatchResponse)) as responses:
             async for response in responses:
@@ -122,7 +121,7 @@ class Feed:
         self._gateway = gateway
         self._request = request
 
-    async def read(self, store: Store) -> AsyncGenerator[ChangeBatch | None, None]:
+    async def read(self, store: Store) -> AsyncGenerator[ChangeBatch | None]:
         changes: list[Change | RangeDeletion] = []
         is_hashed = self._gateway.cluster.is_hashed
         async with aclosing(self._gateway.read_stream(store, "Changes", self._request, pb.ChangesResponse)) as stream:
@@ -138,7 +137,7 @@ class Feed:
                     changes = []
 
 
-class _Pump(Generic[T]):
+class _Pump[T]:
     """Reads one item ahead of the consumer. A slow consumer therefore holds back the store."""
 
     def __init__(self, gateway: Gateway, source: Source[T]) -> None:
@@ -171,7 +170,7 @@ class _Pump(Generic[T]):
         return item
 
 
-class AsyncSubscription(Generic[T]):
+class AsyncSubscription[T]:
     """An iterator over a watch or a change feed. `async with` starts it and closes it.
 
     Once it has started, it waits for as long as the cluster is unavailable. Cancelling a wait for the next
@@ -221,7 +220,7 @@ class AsyncSubscription(Generic[T]):
             self._gateway.cluster.tasks.check_loop()
             self._pump.task.cancel()
 
-    def __aiter__(self) -> "AsyncSubscription[T]":
+    def __aiter__(self) -> AsyncSubscription[T]:
         return self
 
     async def __anext__(self) -> T:
@@ -230,7 +229,7 @@ class AsyncSubscription(Generic[T]):
             raise StopAsyncIteration
         return item
 
-    async def __aenter__(self) -> "AsyncSubscription[T]":
+    async def __aenter__(self) -> AsyncSubscription[T]:
         await self._start()
         return self
 

@@ -98,7 +98,7 @@ class BaseTransaction:
 
     def _read_pages(
         self, selection: pb.KeyRange, after: Key | None, limit: int | None, reverse: bool, keys_only: bool
-    ) -> AsyncGenerator[list[Entry], None]:
+    ) -> AsyncGenerator[list[Entry]]:
         async def read(request: pb.RangeRequest) -> pb.RangeResponse:
             page = (await self._attempt.read(pb.TransactionRequest(range=request))).range
             self._attempt.reads.add_page(request, page)

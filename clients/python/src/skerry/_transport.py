@@ -6,7 +6,6 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TypeAlias
 
 import grpc
 from google.protobuf.message import Message
@@ -15,7 +14,7 @@ from skerry import _limits as limits
 from skerry._errors import invalid_argument
 from skerry._runtime import Process
 
-Pem: TypeAlias = str | bytes | os.PathLike[str]
+type Pem = str | bytes | os.PathLike[str]
 
 
 @dataclass(frozen=True, kw_only=True)

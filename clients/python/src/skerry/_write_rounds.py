@@ -7,11 +7,9 @@ reasons are those of src/client/core/write_rounds.ts.
 import asyncio
 import math
 from collections.abc import Awaitable, Callable, Iterable, Sequence
-from typing import Literal, TypeVar
+from typing import Literal
 
 from skerry._proto.gateway_pb2 import Check
-
-T = TypeVar("T")
 
 _LOSSES_BEFORE_ROUND = 3
 _CONTENTION_MIN = 0.5
@@ -110,13 +108,13 @@ class WriteRounds:
         # The keys on which a check has recently failed, in the order of their last losses.
         self._keys: dict[bytes, _KeyRounds] = {}
 
-    def follow(
+    def follow[T](
         self, key: bytes, ttl_ms: int, timeout: float, write: Awaitable[T], to_revision: Callable[[T], int]
     ) -> Awaitable[T]:
         """Like run(), for a write of one key without a check."""
         return self.run((), [key], [ttl_ms], timeout, write, to_revision) if key in self._keys else write
 
-    async def run(
+    async def run[T](
         self,
         checks: Sequence[Check],
         changed: Sequence[bytes],
