@@ -61,7 +61,7 @@ func (c *Client) openKeyspace(ctx context.Context, known *keyspace) (*keyspace, 
 		known.isDropped.Store(false)
 		return known, nil
 	}
-	k := &keyspace{routeCache: routeCache{session: &c.session, routesMax: c.config.MaxCachedRoutes}, id: id, client: c}
+	k := &keyspace{session: &c.session, routesMax: c.config.MaxCachedRoutes, id: id, client: c}
 	k.lookups.isDue = make(chan struct{}, 1)
 	k.isHash = response.GetKeyspace().GetPartitioning() == kvpb.Partitioning_PARTITIONING_HASH
 	if _, e := k.listRoutes(ctx, &kvpb.ListRoutesRequest{Limit: k.listedShardsMax(), PartialLimit: initialRoutesMax}); e != nil {

@@ -84,7 +84,7 @@ func TestAShardRemembersEveryUnfinishedWrite(t *testing.T) {
 				if whole := new(shardWrites); shards[0] != shards[1] {
 					shards = [2]*shardWrites{whole, whole}
 				} else {
-					shards = [2]*shardWrites{{span: span{end: []byte("m")}}, {span: span{start: []byte("m")}}}
+					shards = [2]*shardWrites{{end: []byte("m")}, {start: []byte("m")}}
 				}
 			}
 			at, results, write := random.IntN(2), random.IntN(1000), new(ticket)
