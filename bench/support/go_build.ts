@@ -15,12 +15,12 @@ export function runGoBuild(module: string, args: readonly string[], settings: No
   const { status, error } = spawnSync('go', ['build', ...args], { cwd: module, env, stdio: 'inherit' });
   if (error !== undefined) {
     throw new UsageError(
-      `Go cannot be run (${error.message}). Install Go 1.26 or newer from https://go.dev/dl, or with ` +
+      `Go cannot be run (${error.message}). Install Go 1.27 or newer from https://go.dev/dl, or with ` +
         '"micromamba create -p DIR -c conda-forge go", and add its bin directory to the PATH.',
     );
   }
   if (status === 0) return;
   throw new UsageError(
-    `The programs in ${module} did not build. They need Go 1.26, a C compiler, and at first a Go module proxy.`,
+    `The programs in ${module} did not build. They need Go 1.27, a C compiler, and at first a Go module proxy.`,
   );
 }
