@@ -14,7 +14,7 @@ import { LoadBalancer } from './load_balancer.js';
 
 /**
  * Runs programs that were written for Redis against three store processes behind a load balancer.
- * It needs Go and Python 3.10 or newer with venv, and installs the programs' packages in .build/redis-programs.
+ * It needs Go 1.27 and Python 3.15 with venv, and installs the programs' packages in .build/redis-programs.
  *
  *     npm run redis-programs                             all programs
  *     npm run redis-programs -- rq celery --scale 0.1    two programs, with a tenth of the work
