@@ -68,7 +68,7 @@ function readClean(file) {
  */
 function compact(file, text) {
   const minify = (code) =>
-    transformSync(code, { minifyWhitespace: true, minifySyntax: true, lineLimit: 120, target: 'node20' }).code;
+    transformSync(code, { minifyWhitespace: true, minifySyntax: true, lineLimit: 120, target: 'node26' }).code;
   const tabbed = text.replace(/^(?: {4})+/gm, (indent) => '\t'.repeat(indent.length / 4));
   if (file.endsWith('.d.ts')) return tabbed;
   if (file.startsWith('dist/src/gen/')) return minify(text);

@@ -1,4 +1,4 @@
-import { type IntervalHistogram, monitorEventLoopDelay } from 'node:perf_hooks';
+import { type ELDHistogram, monitorEventLoopDelay } from 'node:perf_hooks';
 import { realNowMs } from '../src/base/real_time.js';
 
 /** Node.js records the time between two timers, so an idle event loop shows this interval as its delay. */
@@ -9,7 +9,7 @@ export interface LoopLag {
   readonly meanUs: number;
 }
 
-type Delays = Pick<IntervalHistogram, 'count' | 'enable' | 'mean' | 'percentile' | 'reset'>;
+type Delays = Pick<ELDHistogram, 'count' | 'enable' | 'mean' | 'percentile' | 'reset'>;
 
 /** Measures how late the timers of this thread run. */
 export class EventLoopLag {

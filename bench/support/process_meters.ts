@@ -1,7 +1,7 @@
 import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs';
 import { cpus, totalmem } from 'node:os';
 import { join } from 'node:path';
-import { type IntervalHistogram, monitorEventLoopDelay } from 'node:perf_hooks';
+import { type ELDHistogram, monitorEventLoopDelay } from 'node:perf_hooks';
 
 /** The unit of CPU times in /proc. */
 const ticksPerSecond = 100;
@@ -111,7 +111,7 @@ export interface Watched {
 
 /** Monitors the event loop and memory of this process from construction until stop(). */
 export class LoopAndMemory {
-  readonly #delays: IntervalHistogram = monitorEventLoopDelay({ resolution: resolutionMs });
+  readonly #delays: ELDHistogram = monitorEventLoopDelay({ resolution: resolutionMs });
   #rssMax = process.memoryUsage.rss();
   readonly #startCpuMs = ownCpuMs();
   readonly #startLoopMs = loopCpuMs();

@@ -7,7 +7,7 @@ export type FileRequest = readonly [name: keyof BlockingCalls, ...args: unknown[
 /** An Error would lose its code between threads. */
 export type FileReply = readonly [
   result: unknown,
-  failure?: Pick<NodeJS.ErrnoException, 'message' | 'code' | 'syscall'>,
+  failure?: { message: string; code: string | undefined; syscall: string | undefined },
 ];
 
 /**

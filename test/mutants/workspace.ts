@@ -67,7 +67,7 @@ export class Workspace {
     mkdirSync(dirname(path), { recursive: true });
     const compilerOptions = {
       module: ts.ModuleKind.ESNext,
-      target: ts.ScriptTarget.ES2023,
+      target: ts.ScriptTarget.ES2025,
       verbatimModuleSyntax: true,
     };
     writeFileSync(path, ts.transpileModule(text, { compilerOptions }).outputText);

@@ -30,7 +30,7 @@ t.test('the packed packages work with other runtimes and tools', { skip: await p
     projects.succeeds(t, directory, program, args, { SKERRY_PLACEMENT: placement, NO_COLOR: '1' });
   writeExamples(directory);
 
-  await projects.install(t, directory, ['npm', 'install', client, '@types/node@20', 'rolldown@1.5.1', ...testRunners]);
+  await projects.install(t, directory, ['npm', 'install', client, '@types/node@26', 'rolldown@1.5.1', ...testRunners]);
 
   await t.test('node:test, Vitest and Jest run a cluster', (t) => checkTestRunners(t, projects, directory));
 

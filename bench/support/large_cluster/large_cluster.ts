@@ -1,7 +1,7 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { cpSync, mkdtempSync } from 'node:fs';
-import { createServer, type Http2Server } from 'node:http2';
+import { createServer, type Http2Server, type ServerHttp2Stream } from 'node:http2';
 import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -127,7 +127,7 @@ export class LargeCluster implements Disposable {
 /** A member asks a silent store for its generation, so each store has a port that responds. */
 async function listen(): Promise<{ server: Http2Server; address: string }> {
   const reply = DescribeStoreResponse.encode(DescribeStoreResponse.fromPartial({ store: { clusterId } })).finish();
-  const server = createServer().on('stream', (stream) => {
+  const server = createServer().on('stream', (stream: ServerHttp2Stream) => {
     stream.on('error', () => stream.destroy()).respond({ ':status': 200 }, { waitForTrailers: true });
     stream.on('wantTrailers', () => stream.sendTrailers({ 'grpc-status': 0 })).resume();
     stream.end(frameMessage(Buffer.from(reply)));

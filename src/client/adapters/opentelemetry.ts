@@ -57,7 +57,7 @@ export class SkerryInstrumentation {
   readonly instrumentationName = 'skerry';
   /** The version of the spans and metrics that it produces. */
   readonly instrumentationVersion = '1.0.0';
-  readonly #channel = tracingChannel<unknown, TracedOperation>(tracingChannelName);
+  readonly #channel = tracingChannel<TracedOperation, unknown>(tracingChannelName);
   readonly #running = new WeakMap<TracedOperation, RunningOperation>();
   readonly #clock = libraryRuntime();
   readonly #subscribers = {

@@ -43,7 +43,7 @@ interface TraceSource {
   readonly address: string;
 }
 
-const channel = tracingChannel<unknown, TracedOperation>(tracingChannelName);
+const channel = tracingChannel<TracedOperation, unknown>(tracingChannelName);
 const { start, end, asyncStart, asyncEnd, error } = channel;
 
 /**

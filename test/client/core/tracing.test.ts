@@ -17,7 +17,7 @@ import { assertMatch, assertRejects } from '../../support/assertions.js';
 const cluster = await startCluster();
 t.teardown(() => cluster.stop());
 const kv = await cluster.connect();
-const channel = tracingChannel<unknown, TracedOperation>(tracingChannelName);
+const channel = tracingChannel<TracedOperation, unknown>(tracingChannelName);
 
 /** Subscribes to one event of the channel, and returns the list of its messages. */
 function listen(t: Test, event: 'start' | 'asyncEnd' | 'error', see = (): void => undefined): TracedOperation[] {

@@ -12,7 +12,7 @@ export class WireClient {
 
   constructor(port: number) {
     this.#socket = connect({ port, host: '127.0.0.1', noDelay: true });
-    this.#socket.on('data', (chunk) => this.#read(chunk));
+    this.#socket.on('data', (chunk: Buffer) => this.#read(chunk));
     // A test that waits for a missing reply fails by its timeout.
     this.#socket.on('error', () => undefined);
   }

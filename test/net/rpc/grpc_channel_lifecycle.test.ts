@@ -62,7 +62,7 @@ async function listen(test: Test, server: Server): Promise<number> {
 /** A channel to an HTTP/2 server that completes no call, through a relay that can stop forwarding. */
 async function setUp(test: Test, host = '127.0.0.1', isWorthWaiting?: IsWorthWaiting, callsMax?: number) {
   const server = createHttp2Server();
-  server.on('stream', (stream) => stream.on('error', () => undefined));
+  server.on('stream', (stream: ServerHttp2Stream) => stream.on('error', () => undefined));
   const serverPort = await listen(test, server);
   const relayed: Socket[] = [];
   const relay = createServer({ allowHalfOpen: true }, (near) => {
@@ -209,7 +209,7 @@ t.test('a stream keeps its place in the listen queue of a server that is worth w
   await eventually('the kernel has connected', () => sockets.every((s) => !s.connecting) || null, 10_000);
   for (let ms = 0; ms < slowAcceptMsMax; ms += pingTimeoutMs) timers.advance(pingTimeoutMs);
   createHttp2Server()
-    .on('stream', (stream) => stream.on('error', () => undefined))
+    .on('stream', (stream: ServerHttp2Stream) => stream.on('error', () => undefined))
     .emit('connection', socket);
   t.equal(await channel.connected(60_000), null);
   t.equal(sockets.length, 1);
@@ -243,7 +243,7 @@ const quickMethod = { ...echoMethod, path: '/test.Echo/Quick' };
 function serveQuickCalls(server: Http2Server): ServerHttp2Session[] {
   const sessions: ServerHttp2Session[] = [];
   server.on('session', (session) => sessions.push(session.on('error', () => undefined)));
-  server.on('stream', (stream, headers) => {
+  server.on('stream', (stream: ServerHttp2Stream, headers) => {
     if (headers[':path'] !== quickMethod.path) return;
     stream.resume().once('end', () => {
       stream.respond({ ':status': 200, 'content-type': 'application/grpc' }, { waitForTrailers: true });

@@ -46,7 +46,7 @@ t.test('one port serves hosts and clients, and each gets every byte from the fir
   const received: Buffer[] = [];
   const server = await start((socket, preamble) => {
     t.strictSame(preamble, encodePreamble('exchange'));
-    socket.on('data', (chunk) => received.push(chunk));
+    socket.on('data', (chunk: Buffer) => received.push(chunk));
     socket.on('end', () => socket.end('bye'));
     socket.resume();
   });

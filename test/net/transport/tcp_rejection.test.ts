@@ -144,7 +144,7 @@ t.test('a host with another framing version receives the local version and is re
   newer[newer.length - 2] = framingVersion + 1;
   const socket = dialRaw(b.address);
   const answer: Buffer[] = [];
-  socket.on('data', (chunk) => answer.push(chunk));
+  socket.on('data', (chunk: Buffer) => answer.push(chunk));
   socket.write(newer);
   await once(socket, 'close');
   t.strictSame(Buffer.concat(answer), preamble);

@@ -1,5 +1,6 @@
 import { Worker } from 'node:worker_threads';
 import type { Runtime, TimerHandle } from '../../../base/runtime.js';
+import { toError } from '../../../base/thrown.js';
 import {
   callWaitMs,
   callsWithoutYieldMax,
@@ -63,7 +64,7 @@ class ScriptThread {
       name: 'skerry-scripts',
     });
     this.#worker.on('message', (message: FromScript) => void this.#handle(message));
-    this.#worker.on('error', (error) => this.#end(`the script crashed the Lua interpreter: ${error.message}`));
+    this.#worker.on('error', (error) => this.#end(`the script crashed the Lua interpreter: ${toError(error).message}`));
     this.#worker.on('exit', () => this.#end('the script was terminated'));
   }
 

@@ -1,5 +1,5 @@
 import type { IncomingHttpHeaders } from 'node:http';
-import { createServer as createHttp2Server, type Http2Session } from 'node:http2';
+import { createServer as createHttp2Server, type Http2Session, type ServerHttp2Stream } from 'node:http2';
 import type { Socket } from 'node:net';
 import type { Readable, Writable } from 'node:stream';
 import { libraryRuntime } from '../../../base/node_runtime.js';
@@ -74,7 +74,7 @@ export function startHttpExchanges(
   });
   // The connection's 'close' event follows and does the cleanup.
   http2.on('sessionError', () => undefined);
-  http2.on('stream', (stream, headers) => {
+  http2.on('stream', (stream: ServerHttp2Stream, headers) => {
     const { ':method': method = '', ':path': url = '' } = headers;
     const { session } = stream;
     // The client's cancellation can arrive together with its request.

@@ -1,4 +1,4 @@
-import { createServer as createHttp2Server } from 'node:http2';
+import { createServer as createHttp2Server, type ServerHttp2Stream } from 'node:http2';
 import { createServer, type AddressInfo, type Server, type Socket } from 'node:net';
 import { status } from '@grpc/grpc-js';
 import type { Identity } from '../../../model/identity.js';
@@ -193,7 +193,7 @@ const tlsHandshake = 0x16;
 function rejectCalls(socket: Socket, reason: string, runtime: Runtime, guard: ConnectionGuard): void {
   const server = createHttp2Server();
   server.on('session', (session) => guard.guardSession(session));
-  server.on('stream', (stream) => {
+  server.on('stream', (stream: ServerHttp2Stream) => {
     const response = { 'grpc-status': String(status.UNAUTHENTICATED), 'grpc-message': encodeURI(reason) };
     stream.respond({ ':status': 200, 'content-type': 'application/grpc', ...response }, { endStream: true });
   });

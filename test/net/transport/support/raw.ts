@@ -109,7 +109,7 @@ export async function startRawServer(
   const server = createServer((socket) => {
     sockets.add(socket);
     // The stream kind must be known before the first keepalive is sent.
-    socket.once('data', (first) => {
+    socket.once('data', (first: Buffer) => {
       const kind = decodePreamble(first.subarray(0, preambleBytes));
       socket.pause();
       socket.unshift(first);
