@@ -120,6 +120,7 @@ export class LuaMachine {
     options: LuaMachineOptions = {},
   ): Promise<LuaMachine> {
     // The package is large, and most stores never run a script.
+    // Its version is pinned, because 1.18.13 no longer exports HEAPU8.
     const { LuaApi } = await import('wasmoon-lua5.1');
     const { module } = (await LuaApi.initialize()) as unknown as { readonly module: Lua51 };
     return new LuaMachine(module, libraries, limits, options);
