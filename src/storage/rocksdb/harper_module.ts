@@ -1,7 +1,7 @@
 import { createRequire } from 'node:module';
 
 /**
- * The part of @harperfast/rocksdb-js 2.15.0 that harper_binding.ts uses. The package's own types cannot be
+ * The part of @harperfast/rocksdb-js 2.18.0 that harper_binding.ts uses. The package's own types cannot be
  * imported, because npm does not install it under Node.js 20. Fields marked "internal" are not documented by
  * the package, which is why its version is pinned.
  */
@@ -25,6 +25,7 @@ interface HarperOpenOptions {
   readonly writeBufferSize: number;
   readonly maxWriteBufferNumber: number;
   readonly maxWriteBufferSizeToMaintain: number;
+  readonly minBlobSize: number;
   readonly parallelismThreads: number;
   readonly infoLogLevel: number;
   readonly maxLogFileSize: number;
