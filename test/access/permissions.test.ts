@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import t from 'tap';
 import { KeyCoverage, Permissions } from '../../src/access/permissions.js';
 import { Permission } from '../../src/gen/skerry/v1/access.js';
@@ -9,7 +9,7 @@ const prefixes = fc.array(key, { maxLength: 5 });
 const begins = (one: Buffer, prefix: Buffer): boolean => one.subarray(0, prefix.length).equals(prefix);
 
 t.test('a key is covered if it starts with one of the prefixes', async (t) => {
-  fc.assert(
+  await fc.assert(
     fc.property(prefixes, key, (granted, one) => {
       t.equal(
         new KeyCoverage(granted).has(one),
@@ -22,7 +22,7 @@ t.test('a key is covered if it starts with one of the prefixes', async (t) => {
 });
 
 t.test('a range is covered only if all of its keys are', async (t) => {
-  fc.assert(
+  await fc.assert(
     fc.property(prefixes, key, key, key, (granted, start, end, one) => {
       const reach = new KeyCoverage(granted);
       if (!reach.hasRange(start, end)) return;

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import t from 'tap';
 import { wheelSlots, wheelTickMs } from '../../src/base/limits.js';
 import { TimingWheel, type WheelEntry } from '../../src/base/timing_wheel.js';
@@ -13,7 +13,7 @@ function entry(dueMs: number): Entry {
 
 t.test('entries fire at the first advance past their time, never before it, whatever the steps', async () => {
   const longest = wheelSlots * wheelTickMs * 3;
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.array(fc.record({ due: fc.nat(longest), removed: fc.boolean() }), { maxLength: 50 }),
       fc.array(fc.integer({ min: 1, max: longest }), { minLength: 1, maxLength: 20 }),

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import t from 'tap';
 import { checkHistory } from './check_history.js';
 import type { Call, Operation } from './history.js';
@@ -19,7 +19,7 @@ void t.test('histories of an atomic register are linearizable', async () => {
     kinds: fc.constantFrom(allKinds, ['get', 'set'] as const, ['get', 'set', 'swap'] as const),
     lostResponses: fc.constantFrom(0, 0.05, 0.4),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(runs, (run) => {
       const { verdict } = checkHistory(runRegister(run));
       if (verdict.kind !== 'ok') throw new Error(JSON.stringify(verdict, null, 1));
@@ -30,7 +30,7 @@ void t.test('histories of an atomic register are linearizable', async () => {
 
 void t.test('the search agrees with the definition on small histories of every kind of operation', async (t) => {
   const seen = { ok: 0, violation: 0, unknown: 0 };
-  fc.assert(
+  await fc.assert(
     fc.property(smallHistories(allKinds, false), (history) => {
       const { verdict } = checkKey('k', history);
       seen[verdict.kind]++;
@@ -54,7 +54,7 @@ function withOtherRead(history: readonly Operation[], which: number, value: stri
 void t.test('a register history with one read changed gets the verdict that the definition gives', async (t) => {
   const seen = { ok: 0, violation: 0, unknown: 0 };
   const value = fc.constantFrom(null, 'v1', 'v2', 'v3', 'v4');
-  fc.assert(
+  await fc.assert(
     fc.property(fc.integer(), fc.nat(9), value, fc.boolean(), (seed, which, read, unique) => {
       const run = { seed, operations: 8, clients: 4, kinds: ['get', 'get', ...allKinds] as const, lostResponses: 0.2 };
       const history = withOtherRead(runRegister({ ...run, values: unique ? null : 3 }), which, read);
@@ -69,7 +69,7 @@ void t.test('a register history with one read changed gets the verdict that the 
 
 void t.test('zones, search and definition agree on registers of unique values', async (t) => {
   const seen = { ok: 0, violation: 0, unknown: 0 };
-  fc.assert(
+  await fc.assert(
     fc.property(smallHistories(['get', 'get', 'set'], true), (history) => {
       if (!zonesApply(history)) return false;
       const zones = checkZones('k', history).kind;
@@ -83,7 +83,7 @@ void t.test('zones, search and definition agree on registers of unique values', 
 
 void t.test('zones and search agree on long register histories with a read changed', async (t) => {
   const seen = { ok: 0, violation: 0, unknown: 0 };
-  fc.assert(
+  await fc.assert(
     fc.property(fc.integer(), fc.nat(99), fc.integer({ min: 1, max: 60 }), (seed, which, value) => {
       const run = {
         seed,

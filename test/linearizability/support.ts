@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { Prng } from '../../src/base/prng.js';
 import type { Answer, Call, Operation } from './history.js';
 

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import t from 'tap';
 import { BucketCounts } from '../../src/base/bucket_counts.js';
 import { addDelays, delayAtQuantile, delayBoundsMs } from '../../src/model/delay_buckets.js';
@@ -12,7 +12,7 @@ function bucketsOf(delaysMs: readonly number[]): number[] {
 
 t.test('a percentile across several stores is accurate to one bucket', async (t) => {
   const delays = fc.array(fc.double({ min: 0.2, max: 10_000, noNaN: true }), { minLength: 1 });
-  fc.assert(
+  await fc.assert(
     fc.property(delays, delays, fc.constantFrom(0.5, 0.99), (first, second, fraction) => {
       const sum: number[] = [];
       for (const own of [first, second]) addDelays(sum, bucketsOf(own));

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import t from 'tap';
 import { DelayWindow, type DelayWindowLimits } from '../../src/model/delay_window.js';
 
@@ -120,7 +120,7 @@ t.test('a server under threefold overload stays busy with a latency near the tar
 
 t.test('the window stays between its bounds after any history', async () => {
   const step = fc.record({ passMs: fc.nat(400), tookMs: fc.nat(3_000), enters: fc.nat(40) });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 200 }), (steps) => {
       const window = new DelayWindow(limits);
       let nowMs = 0;

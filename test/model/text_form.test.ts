@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import t from 'tap';
 import { formatKey, parseKey, parseKeyPrefix } from '../../src/model/text_form/keys.js';
 import { isPrintable } from '../../src/model/text_form/literals.js';
@@ -41,8 +41,8 @@ t.test('every key is one printable line that parses to the same bytes', async ()
   const key = fc.oneof(text.map(encode), tuple.map(encode), fc.uint8Array(), cutTuple, garbledTuple);
   const survives = (bytes: Uint8Array): boolean =>
     isPrintable(formatKey(bytes)) && Buffer.from(bytes).equals(parseKey(formatKey(bytes)));
-  fc.assert(fc.property(key, survives), runs);
-  fc.assert(
+  await fc.assert(fc.property(key, survives), runs);
+  await fc.assert(
     fc.property(tuple, (parts) => /^\[.*[^.]\]$/.test(formatKey(encode(parts)))),
     runs,
   );
@@ -102,5 +102,8 @@ t.test('every value is one printable line that parses to the same bytes', async 
     const parsed = parseValue(shown);
     return isPrintable(shown) && Buffer.from(bytes).equals(parsed.bytes) && (parsed.tag ?? tag) === tag;
   };
-  fc.assert(fc.property(value, fc.constantFrom(codecTags.bytes, codecTags.text, codecTags.v8, 200), survives), runs);
+  await fc.assert(
+    fc.property(value, fc.constantFrom(codecTags.bytes, codecTags.text, codecTags.v8, 200), survives),
+    runs,
+  );
 });

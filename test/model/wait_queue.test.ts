@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import t from 'tap';
 import { type Footprint, rangeContains } from '../../src/model/footprint.js';
 import { Claim, WaitQueue } from '../../src/model/wait_queue.js';
@@ -30,5 +30,5 @@ t.test('a claim is granted exactly when no earlier claim conflicts with it', asy
     }
     return queue.size === claims.length;
   });
-  fc.assert(property, { numRuns: 500 });
+  await fc.assert(property, { numRuns: 500 });
 });

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import t from 'tap';
 import assert from 'node:assert/strict';
 import { ClusterState } from '../../placement/state/cluster_state.js';
@@ -91,7 +91,7 @@ t.test('no descriptor aborts an open or committed merge, and a current one prove
       proofs++;
     }
   });
-  fc.assert(property, { numRuns: rounds(1_000) });
+  await fc.assert(property, { numRuns: rounds(1_000) });
   t.ok(proofs > 0);
 });
 
@@ -127,7 +127,7 @@ t.test('whatever the order of the reports, no key goes back, and placement ends 
     assert.deepEqual([...state.shards.in(1)].map(describe), live.map(describe));
     assert.equal(state.gaps.size, 0);
   });
-  fc.assert(property, { numRuns: rounds(500) });
+  await fc.assert(property, { numRuns: rounds(500) });
   t.ok(gaps > 0);
 });
 

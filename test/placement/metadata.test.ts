@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import type { MetaClient } from '../../src/client/meta_client.js';
@@ -83,10 +83,10 @@ t.test('at its size limit, the table accepts only writes that do not make it lar
   t.end();
 });
 
-t.test('the table behaves like a plain map, and its rows restore the same table', (t) => {
+t.test('the table behaves like a plain map, and its rows restore the same table', async (t) => {
   const key = fc.constantFrom('a', 'ab', 'abc', 'b', 'ba', 'ä', '\u{1f600}', '\uffff');
   const change = fc.record({ key, value: fc.option(fc.string({ maxLength: 4 })) });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(change, { maxLength: 40 }), key, key, (changes, prefix, after) => {
       const state = new ClusterState();
       const model = new Map<string, string>();
@@ -116,7 +116,6 @@ t.test('the table behaves like a plain map, and its rows restore the same table'
     }),
     { numRuns: 200 },
   );
-  t.end();
 });
 
 async function rejection(call: Promise<unknown>): Promise<string> {

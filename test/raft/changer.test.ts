@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import type { ChangeOutcome } from '../../src/raft/confchange/conf_state.js';
@@ -59,8 +59,8 @@ function quorums(conf: ConfState): number[] {
   return found;
 }
 
-void t.test('whatever changes are applied, old and new configurations have no disjoint quorums', (t) => {
-  fc.assert(
+void t.test('whatever changes are applied, old and new configurations have no disjoint quorums', async () => {
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 12 }), (steps) => {
       let conf = voters(1, 2, 3);
       for (const s of steps) {
@@ -78,11 +78,10 @@ void t.test('whatever changes are applied, old and new configurations have no di
     }),
     { numRuns: 300 },
   );
-  t.end();
 });
 
-void t.test('kept ids are members before and after a change, and include all members it does not name', (t) => {
-  fc.assert(
+void t.test('kept ids are members before and after a change, and include all members it does not name', async () => {
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 12 }), (steps) => {
       let conf = voters(1, 2, 3);
       for (const s of steps) {
@@ -98,7 +97,6 @@ void t.test('kept ids are members before and after a change, and include all mem
       return true;
     }),
   );
-  t.end();
 });
 
 void t.test('a replica that is removed and added in one change is new', (t) => {

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import t from 'tap';
 import {
   confChangesMax,
@@ -23,8 +23,8 @@ const anyChange = fc.record({
   context: fc.uint8Array({ maxLength: 20 }).map((bytes) => Buffer.from(bytes)),
 });
 
-void t.test('a membership change round-trips through its encoding', (t) => {
-  fc.assert(
+void t.test('a membership change round-trips through its encoding', async () => {
+  await fc.assert(
     fc.property(anyChange, (change) => {
       const decoded = decodeConfChange(encodeConfChange(change));
       return (
@@ -35,11 +35,10 @@ void t.test('a membership change round-trips through its encoding', (t) => {
       );
     }),
   );
-  t.end();
 });
 
-void t.test('decoding arbitrary bytes returns a change or null and never throws', (t) => {
-  fc.assert(
+void t.test('decoding arbitrary bytes returns a change or null and never throws', async (t) => {
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 64 }), (bytes) => {
       const decoded = decodeConfChange(Buffer.from(bytes));
       return decoded === null || decoded.changes.every((c) => Number.isSafeInteger(c.replicaId) && c.replicaId >= 0);
@@ -47,7 +46,6 @@ void t.test('decoding arbitrary bytes returns a change or null and never throws'
     { numRuns: 2000 },
   );
   t.equal(decodeConfChange(encodeConfChange({ ...leaveJoint, context: Buffer.from('x') }).subarray(0, 3)), null);
-  t.end();
 });
 
 void t.test('leaving a joint configuration is encoded as zero bytes', (t) => {

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import t from 'tap';
 import { ConfChangeTransition, ConfChangeType } from '../../src/raft/confchange/conf_change.js';
 import type { ConfChange } from '../../src/raft/confchange/conf_change.js';
@@ -51,7 +51,7 @@ function follower(conf: ConfState): LetteredNode {
 
 void t.test('consecutive configurations have overlapping quorums with every transition type', async (t) => {
   const seen = { joint: 0, left: 0, simple: 0, refused: 0 };
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(change, { minLength: 1, maxLength: 14 }), (changes) => {
       const node = follower(voters(1, 2, 3));
       for (const c of changes) {
@@ -80,7 +80,7 @@ void t.test('the overlap check detects configurations with disjoint quorums', as
 
 void t.test('a joint configuration is left automatically unless the transition is explicit', async (t) => {
   let joint = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(change, (c) => {
       const after = follower(voters(1, 2, 3)).applyConfChange(c);
       if (!isJoint(after)) return !after.autoLeave;
@@ -95,7 +95,7 @@ void t.test('a joint configuration is left automatically unless the transition i
 
 void t.test('entering and leaving a joint configuration gives each replica its requested role', async (t) => {
   let compared = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(change, (c) => {
       const node = follower({ ...voters(1, 2, 3), learners: [4] });
       const after = node.applyConfChange({ ...c, transition: ConfChangeTransition.JointImplicit });

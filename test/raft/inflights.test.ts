@@ -1,14 +1,14 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import t from 'tap';
 import { Inflights } from '../../src/raft/tracker/inflights.js';
 
-void t.test('the in-flight window behaves like a plain list', (t) => {
+void t.test('the in-flight window behaves like a plain list', async () => {
   const action = fc.oneof(
     fc.record({ add: fc.nat(50) }),
     fc.record({ free: fc.integer({ min: -3, max: 60 }) }),
     fc.record({ reset: fc.constant(true) }),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.integer({ min: 1, max: 9 }),
       fc.nat(120),
@@ -38,7 +38,6 @@ void t.test('the in-flight window behaves like a plain list', (t) => {
       },
     ),
   );
-  t.end();
 });
 
 void t.test('adding to a full window throws', (t) => {

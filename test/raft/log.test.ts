@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { AssertionError } from '../../src/base/assert.js';
 import t from 'tap';
 import { checkAgainstCommitted } from '../../src/raft/committed_conflict.js';
@@ -21,7 +21,7 @@ function run(...terms: number[]): LogEntry[] {
   return terms.map((term, i) => normal(term, i + 1, `e${String(i + 1)}`));
 }
 
-void t.test('append, truncate, stabilize and compact agree with a model', (t) => {
+void t.test('append, truncate, stabilize and compact agree with a model', async () => {
   const action = fc.oneof(
     fc.record({ kind: fc.constant('leader' as const), back: fc.nat(4), count: fc.nat(3), newTerm: fc.boolean() }),
     fc.record({ kind: fc.constant('write' as const) }),
@@ -29,7 +29,7 @@ void t.test('append, truncate, stabilize and compact agree with a model', (t) =>
     fc.record({ kind: fc.constant('commit' as const), by: fc.nat(3) }),
     fc.record({ kind: fc.constant('compact' as const), by: fc.nat(3) }),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(action, { maxLength: 60 }), (actions) => {
       const storage = new MemoryRaftStorage(voters(1));
       const log = new CoreLog(storage, Infinity, true);
@@ -90,7 +90,6 @@ void t.test('append, truncate, stabilize and compact agree with a model', (t) =>
     }),
     { numRuns: 500 },
   );
-  t.end();
 });
 
 void t.test('a page holds as many entries as fit, at least one, across storage and unstable entries', (t) => {

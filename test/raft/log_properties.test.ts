@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import t from 'tap';
 import { CoreLog } from '../../src/raft/log/core_log.js';
 import type { LogEntry } from '../../src/raft/message.js';
@@ -61,7 +61,7 @@ function probe(leader: CoreLog, follower: CoreLog): { at: number; probes: number
 
 void t.test('probing with hints finds the last common entry with about one probe per term', async (t) => {
   let rejections = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(pair, ({ leader, follower, shared }) => {
       const { at, probes } = probe(logOf(leader), logOf(follower));
       rejections += probes - 1;
@@ -74,7 +74,7 @@ void t.test('probing with hints finds the last common entry with about one probe
 });
 
 void t.test('appending after a successful probe makes the logs match, and is idempotent', async (t) => {
-  fc.assert(
+  await fc.assert(
     fc.property(pair, ({ leader, follower, shared }) => {
       const log = logOf(follower);
       const entries = leader.slice(shared);
@@ -92,7 +92,7 @@ void t.test('appending after a successful probe makes the logs match, and is ide
 });
 
 void t.test('a delayed append does not truncate a longer log from the same leader', async (t) => {
-  fc.assert(
+  await fc.assert(
     fc.property(growth, fc.nat(8), fc.nat(8), (steps, from, count) => {
       const entries = grow([], steps, (term) => term);
       const log = logOf(entries);

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import t from 'tap';
 import { jointIndex, jointVotes, majorityIndex, majoritySize, majorityVotes } from '../../src/raft/quorum/majority.js';
 
@@ -11,8 +11,8 @@ void t.test('a majority is more than half', (t) => {
   t.end();
 });
 
-void t.test('the majority index is the largest value that more than half have reached', (t) => {
-  fc.assert(
+void t.test('the majority index is the largest value that more than half have reached', async (t) => {
+  await fc.assert(
     fc.property(fc.array(fc.nat(20), { minLength: 1, maxLength: 9 }), (values) => {
       const found = majorityIndex([...values]);
       const reached = (v: number): boolean => values.filter((x) => x >= v).length * 2 > values.length;
@@ -21,11 +21,10 @@ void t.test('the majority index is the largest value that more than half have re
     }),
   );
   t.equal(majorityIndex([]), Infinity, 'no voters hold nothing back');
-  t.end();
 });
 
-void t.test('a joint index is what majorities of both halves have reached, and either half may be empty', (t) => {
-  fc.assert(
+void t.test('a joint index is what majorities of both halves have reached, and either half may be empty', async () => {
+  await fc.assert(
     fc.property(ids, ids, fc.array(fc.nat(9), { minLength: 13, maxLength: 13 }), (a, b, acked) => {
       const half = (voters: number[]): number => majorityIndex(voters.map((id) => acked[id] ?? 0));
       const joint = jointIndex(half(a), half(b));
@@ -38,12 +37,11 @@ void t.test('a joint index is what majorities of both halves have reached, and e
       );
     }),
   );
-  t.end();
 });
 
-void t.test('a vote is decided exactly when the missing votes cannot change the outcome', (t) => {
+void t.test('a vote is decided exactly when the missing votes cannot change the outcome', async (t) => {
   const voteOf = fc.constantFrom(true, false, undefined);
-  fc.assert(
+  await fc.assert(
     fc.property(ids, ids, fc.array(voteOf, { minLength: 13, maxLength: 13 }), (a, b, cast) => {
       const voters = [...new Set([...a, ...b])];
       const votes = new Map<number, boolean>();
@@ -61,5 +59,4 @@ void t.test('a vote is decided exactly when the missing votes cannot change the 
     }),
   );
   t.equal(majorityVotes([], new Map()), 'won');
-  t.end();
 });

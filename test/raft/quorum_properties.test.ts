@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import t from 'tap';
 import { emptyConfState } from '../../src/raft/confchange/conf_state.js';
 import { jointVotes } from '../../src/raft/quorum/majority.js';
@@ -26,7 +26,7 @@ const has = (set: number, id: number): boolean => (set & (1 << id)) !== 0;
 
 void t.test('a leader commits exactly what some quorum has stored', async (t) => {
   const matches = fc.array(fc.nat(9), { minLength: idMax + 1, maxLength: idMax + 1 });
-  fc.assert(
+  await fc.assert(
     fc.property(half, outgoing, matches, (voters, votersOutgoing, match) => {
       const sorted = (ids: readonly number[]): number[] => [...ids].sort((a, b) => a - b);
       const conf = { ...emptyConfState, voters: sorted(voters), votersOutgoing: sorted(votersOutgoing) };
@@ -46,7 +46,7 @@ void t.test('a leader commits exactly what some quorum has stored', async (t) =>
 void t.test('an election is won with a quorum, lost when none is possible, and otherwise pending', async (t) => {
   const seen = { won: 0, lost: 0, pending: 0 };
   const cast = fc.array(fc.constantFrom(true, false, undefined), { minLength: idMax + 1, maxLength: idMax + 1 });
-  fc.assert(
+  await fc.assert(
     fc.property(half, outgoing, cast, (voters, votersOutgoing, votes) => {
       const known = new Map<number, boolean>();
       for (const [id, vote] of votes.entries()) if (vote !== undefined) known.set(id, vote);
@@ -68,7 +68,7 @@ void t.test('an election is won with a quorum, lost when none is possible, and o
 void t.test('two elections cannot both be won when each voter votes once', async (t) => {
   let decided = 0;
   const choices = fc.array(fc.constantFrom('one', 'other', 'none'), { minLength: idMax + 1, maxLength: idMax + 1 });
-  fc.assert(
+  await fc.assert(
     fc.property(half, outgoing, choices, (voters, votersOutgoing, choice) => {
       const votesFor = (candidate: string): Map<number, boolean> =>
         new Map([...choice.entries()].map(([id, chosen]) => [id, chosen === candidate]));

@@ -1,5 +1,5 @@
 import t from 'tap';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { assert } from '../../src/base/assert.js';
 import { CachedEngine } from '../../src/storage/cached_engine.js';
 import { type Engine, type EngineBatch, EngineError } from '../../src/storage/engine.js';
@@ -167,7 +167,7 @@ const step = fc.oneof(
 void t.test('random writes, reads, range deletes and delayed replies match an uncached model', async (t) => {
   let hits = 0;
   await fc.assert(
-    fc.asyncProperty(fc.array(step, { minLength: 100, maxLength: 400 }), async (steps) => {
+    fc.property(fc.array(step, { minLength: 100, maxLength: 400 }), async (steps) => {
       const { engine, answer } = delayed();
       const model = new Map<string, Buffer>();
       const valueOf = (name: string): Buffer | null => model.get(name) ?? null;

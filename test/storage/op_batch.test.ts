@@ -1,5 +1,5 @@
 import t from 'tap';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { must } from '../../src/base/assert.js';
 import { deleteOp, OpBatch, putOp, RowSlabs, visitAll, type VisitOp, visitNewest } from '../../src/storage/op_batch.js';
 
@@ -29,8 +29,8 @@ const operation = fc.record({
   ends: fc.integer({ min: 0, max: 20 }).map((n) => n === 0),
 });
 
-void t.test('visiting a batch in key order gives the same rows, even when slabs are reused', (t) => {
-  fc.assert(
+void t.test('visiting a batch in key order gives the same rows, even when slabs are reused', async (t) => {
+  await fc.assert(
     fc.property(fc.array(operation, { maxLength: 400 }), (operations) => {
       const slabs = new RowSlabs(1024, false);
       const open = [0, 1, 2].map(() => ({ batch: new OpBatch(slabs), model: new Map<string, string>() }));
@@ -59,7 +59,6 @@ void t.test('visiting a batch in key order gives the same rows, even when slabs 
       for (const at of open.keys()) finish(at);
     }),
   );
-  t.end();
 });
 
 void t.test('visitNewest() skips the overwritten puts of a key', (t) => {

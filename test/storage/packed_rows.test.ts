@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import { EngineError } from '../../src/storage/engine.js';
@@ -36,8 +36,8 @@ function unpacked(chunks: readonly Buffer[]): Row[] {
   return rows;
 }
 
-void t.test('rows round-trip with any chunk size', (t) => {
-  fc.assert(
+void t.test('rows round-trip with any chunk size', async () => {
+  await fc.assert(
     fc.property(
       fc.array(fc.record({ key: bytes, value: bytes }), { maxLength: 20 }),
       fc.integer({ min: 1, max: 64 }),
@@ -53,11 +53,10 @@ void t.test('rows round-trip with any chunk size', (t) => {
       },
     ),
   );
-  t.end();
 });
 
-void t.test('arbitrary bytes are either parsed or rejected with an EngineError', (t) => {
-  fc.assert(
+void t.test('arbitrary bytes are either parsed or rejected with an EngineError', async () => {
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 60 }), fc.integer({ min: 1, max: 20 }), (array, chunkBytes) => {
       try {
         unpacked(cutChunks(Buffer.from(array), chunkBytes));
@@ -66,12 +65,11 @@ void t.test('arbitrary bytes are either parsed or rejected with an EngineError',
       }
     }),
   );
-  t.end();
 });
 
-void t.test('a row gets memory only as its bytes arrive, and little more than its size in all', (t) => {
+void t.test('a row gets memory only as its bytes arrive, and little more than its size in all', async (t) => {
   const allocations = t.capture(Buffer, 'allocUnsafe', Buffer.allocUnsafe.bind(Buffer));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.integer({ min: 1_000, max: 100_000 }), fc.integer({ min: 7, max: 20_000 }), (length, chunkBytes) => {
       const value = Buffer.alloc(length, 'abcdefg');
       let [arrived, allocated, isIntact] = [0, 0, false];
@@ -90,7 +88,6 @@ void t.test('a row gets memory only as its bytes arrive, and little more than it
       return isIntact && allocated <= 1.25 * length;
     }),
   );
-  t.end();
 });
 
 void t.test('a row above packedRowBytesMax is rejected as soon as its header arrives', (t) => {

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import t from 'tap';
 import { SortedMap } from '../../src/storage/memory/memory_engine.js';
 
@@ -26,8 +26,8 @@ function modelRows(model: ReadonlyMap<string, Buffer>): string[] {
   return [...model].map(([key, value]) => `${key}=${value.toString('hex')}`).sort();
 }
 
-void t.test('random operations match a plain map and do not affect copies', (t) => {
-  fc.assert(
+void t.test('random operations match a plain map and do not affect copies', async (t) => {
+  await fc.assert(
     fc.property(fc.array(anyOp, { minLength: 600, maxLength: 1_500 }), (ops) => {
       const map = new SortedMap();
       const model = new Map<string, Buffer>();
@@ -60,7 +60,6 @@ void t.test('random operations match a plain map and do not affect copies', (t) 
     { numRuns: 60, seed: 11 },
   );
   t.pass('every run agreed');
-  t.end();
 });
 
 void t.test('changing a copy does not change the original', (t) => {

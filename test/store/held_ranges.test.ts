@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import t from 'tap';
 import { inRange, rangesOverlap } from '../../src/model/encoded_key.js';
 import { LocalRanges } from '../../store/replicas/held_ranges.js';
@@ -47,7 +47,7 @@ t.test('a reverse scan begins in the last shard below its end', async (t) => {
 
 t.test('the index agrees with a linear search', async () => {
   const bound = fc.stringMatching(/^[a-e]{0,3}$/);
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.uniqueArray(bound, { minLength: 2, maxLength: 8 }),
       fc.array(fc.boolean()),

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { setImmediate } from 'node:timers/promises';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
@@ -117,7 +117,7 @@ for (const limits of [{ inFlightOps: 50 }, { inFlightBytes: 50 }]) {
 
 t.test('counts and limits hold for any sequence of events, and every operation finishes', async () => {
   const step = fc.tuple(fc.constantFrom('write', 'write', 'respond', 'abort'), fc.nat(60));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 200, size: 'max' }), (steps) => {
       const client = new Client({ inFlightOps: 5, inFlightBytes: 100, waitingBytes: capacityFor(20) }, 4, 2);
       let known: Operation[] = [];

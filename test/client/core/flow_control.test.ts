@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import t from 'tap';
 import { waitingOpBytes } from '../../../src/client/limits.js';
 import { FlowWorld, type Request } from '../support/flow_world.js';
@@ -116,7 +116,7 @@ t.test('calls that have started finish despite nested calls, and return every sl
   const unused = listVerdicts(new FlowWorld(shards, limits));
   t.match(unused, /start.*wait.*refuse/);
   const event = fc.tuple(fc.constantFrom('begin', 'begin', 'respond', 'respond', 'unlock', 'tick'), fc.nat(120));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(event, { maxLength: 300, size: 'max' }), (events) => {
       const calls = new Calls();
       const { world } = calls;

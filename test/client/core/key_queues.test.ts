@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import t from 'tap';
 import type { KeyNode, QueuedWrite } from '../../../src/client/core/router/key_queues.js';
 import { KeyQueueEntry, KeyQueues, prepareNodes, sharedChecksMax } from '../../../src/client/core/router/key_queues.js';
@@ -37,7 +37,7 @@ t.test('a write starts when no earlier write shares a key, in any order of compl
     pick: fc.nat(),
     names: fc.array(fc.nat(5), { minLength: 1, maxLength: 4 }),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 200 }), (steps) => {
       const queues = new KeyQueues<Write>();
       /** The writes in call order. Parts take the position of their original write. */
@@ -82,7 +82,7 @@ t.test('writes to ranges and writes to their keys start in call order, and none 
     pick: fc.nat(),
     names: fc.array(fc.nat(5).map(String), { minLength: 1, maxLength: 3 }),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 60, size: 'max' }), (steps) => {
       const queues = new KeyQueues<Write>();
       const model: Write[] = [];
@@ -108,7 +108,7 @@ t.test('writes to ranges and writes to their keys start in call order, and none 
   );
 });
 
-t.test('a write runs exactly when no earlier one conflicts with it, and checks do not conflict', (t) => {
+t.test('a write runs exactly when no earlier one conflicts with it, and checks do not conflict', async (t) => {
   const step = fc.record({
     keys: fc.array(fc.nat(3), { minLength: 1, maxLength: 3 }),
     changed: fc.nat(2),
@@ -137,8 +137,7 @@ t.test('a write runs exactly when no earlier one conflicts with it, and checks d
       );
     });
   });
-  t.doesNotThrow(() => fc.assert(property, { seed: 1 }));
-  t.end();
+  await t.resolves(fc.assert(property, { seed: 1 }));
 });
 
 t.test('a check above the limit starts when any running one has finished', (t) => {

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import t from 'tap';
 import { Session } from '../../../src/client/core/router/session.js';
 import type { SequencedWrite } from '../../../src/client/core/router/session.js';
@@ -142,7 +142,7 @@ t.test('watermarks match a reference model for any sequence of operations', asyn
     pick: fc.nat(),
     shard: fc.integer({ min: 1, max: 4 }),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 200 }), (steps) => {
       const session = new Session(noneGivenUp);
       const model = new Map<SequencedWrite, number>();

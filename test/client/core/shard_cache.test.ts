@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import t from 'tap';
 import { inRange } from '../../../src/model/encoded_key.js';
 import type { CachedShard } from '../../../src/client/core/router/shard_cache.js';
@@ -141,10 +141,10 @@ function historyOf(cuts: readonly number[]): Shard[] {
 }
 
 t.test('split updates converge in any order and with duplicates', async () => {
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.array(fc.integer({ min: 1, max: 255 }), { maxLength: 8 }),
-      fc.infiniteStream(fc.nat()),
+      fc.iterator(fc.nat(), { minLength: Infinity }),
       (cuts, picks) => {
         const history = historyOf(cuts);
         const cache = new ShardCache(keyspaceId);

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { inRange } from '../../../src/model/encoded_key.js';
@@ -331,7 +331,7 @@ class World {
 
 t.test('writes to a key are applied in call order, despite errors and delays', async (t) => {
   let followers = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(fc.integer(), (seed) => {
       const world = new World(seed);
       for (let i = 0; i < 600; i++) world.step();

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { deepStrictEqual } from 'node:assert';
 import t from 'tap';
 import { flattenPages } from '../../../src/client/kv/flatten_pages.js';
@@ -40,7 +40,8 @@ void t.test('behaves like an async generator, also with overlapping calls, error
   const pages = fc.array(fc.array(fc.integer({ min: 0, max: 30 }), { maxLength: 5 }), { maxLength: 5 });
   const name = fc.constantFrom('return', 'throw', ...Array<string>(14).fill('next'));
   const calls = fc.array(fc.tuple(name, fc.boolean()), { maxLength: 25, size: 'max' });
-  const property = fc.asyncProperty(pages, calls, async (...input) => {
+  const property = fc.property(pages, calls, async (pages, calls) => {
+    const input = [pages, calls] as const;
     deepStrictEqual(await observe(flattenPages, ...input), await observe(flattenPlainly, ...input));
   });
   await t.resolves(fc.assert(property, { numRuns: 500 }));

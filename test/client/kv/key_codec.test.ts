@@ -1,5 +1,5 @@
 import { deepStrictEqual } from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import t from 'tap';
 import { keyBytesMax } from '../../../src/base/limits.js';
 import { SkerryError } from '../../../src/client/errors.js';
@@ -83,7 +83,7 @@ function reasonOf(run: () => unknown): unknown {
 }
 
 t.test('keys round-trip, also in a subspace', async () => {
-  fc.assert(
+  await fc.assert(
     fc.property(key, fc.array(part, { maxLength: 2 }), tuple, (key, prefix, below) => {
       deepStrictEqual(whole.decode(whole.encode(key)), plain(key));
       const subspace = whole.at(prefix);
@@ -95,7 +95,7 @@ t.test('keys round-trip, also in a subspace', async () => {
 });
 
 t.test('tuples sort by their parts, after strings and bytes', async (t) => {
-  fc.assert(
+  await fc.assert(
     fc.property(tuple, tuple, fc.nat(3), text, bytes, (a, b, common, text, bytes) => {
       const other = [...a.slice(0, common), ...b];
       const order = Math.sign(whole.encode(a).compare(whole.encode(other)));
@@ -132,7 +132,7 @@ t.test('a tuple prefix matches exactly the longer tuples that begin with its par
     const bytes = codec.encodeRange({ prefix }).prefix;
     return codec.encode(key).subarray(0, bytes.length).equals(bytes);
   };
-  fc.assert(
+  await fc.assert(
     fc.property(tuple, tuple, (prefix, key) => {
       if (!has(whole, prefix, [...prefix, ...key])) throw new Error('a longer tuple is missing');
       const begins = key.length > prefix.length && compareTuples(key.slice(0, prefix.length), prefix) === 0;
@@ -189,7 +189,7 @@ t.test('an invalid key is rejected with a reason', async (t) => {
 });
 
 t.test('a key in a foreign encoding is rejected, whatever its bytes', async (t) => {
-  fc.assert(
+  await fc.assert(
     fc.property(fc.uint8Array({ minLength: 1 }), fc.boolean(), (bytes, asTuple) => {
       const key = Buffer.from(asTuple ? [0xf9, ...bytes] : bytes);
       const reason = reasonOf(() => whole.decode(key));

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import t from 'tap';
 import { SkerryLevel } from '../../../src/client/adapters/abstract_level.js';
 import { keyBytesMax } from '../../../src/base/limits.js';
@@ -86,7 +86,7 @@ await ordered.test(t, 'a list and a deletion cover exactly their range, for any 
     last: fc.constantFrom(...keys, '', 'zz'),
     reverse: fc.boolean(),
   });
-  for (const { last, reverse, ...range } of fc.sample(cases, { numRuns: rounds(150), seed: 1 })) {
+  for (const { last, reverse, ...range } of await fc.sample(cases, { numRuns: rounds(150), seed: 1 })) {
     await kv.raw.batchWrite(keys.map((key) => ({ type: 'set', key, value: '' })));
     const { prefix = '', start = '', end } = range;
     const inside = keys.filter((key) => key.startsWith(prefix) && key >= start && (end === undefined || key < end));

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import t from 'tap';
 import { silentLogger } from '../../../src/base/logger.js';
 import { Prng } from '../../../src/base/prng.js';
@@ -70,8 +70,8 @@ void t.test('an empty entry has a valid checksum even if its buffer has no addre
   t.end();
 });
 
-void t.test('varints hold every number below 2^53', (t) => {
-  fc.assert(
+void t.test('varints hold every number below 2^53', async (t) => {
+  await fc.assert(
     fc.property(safe, (value) => {
       const b = Buffer.alloc(9);
       const end = putVarint(b, 0, value);
@@ -86,10 +86,9 @@ void t.test('varints hold every number below 2^53', (t) => {
     }),
   );
   t.pass('one to eight bytes');
-  t.end();
 });
 
-void t.test('records round-trip through their encoding', (t) => {
+void t.test('records round-trip through their encoding', async (t) => {
   const state = fc.record({
     groupId: safe,
     hardState: fc.option(fc.record({ term: safe, vote: safe, commit: safe }), { nil: null }),
@@ -100,7 +99,7 @@ void t.test('records round-trip through their encoding', (t) => {
     entries: fc.array(fc.uint8Array({ maxLength: 200 }), { maxLength: 5 }),
     term: safe,
   });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(state, { maxLength: 6 }), (states) => {
       const out = new LogBuffer(1 << 20, 1 << 16);
       out.beginFrame(0, 1 << 15);
@@ -137,7 +136,6 @@ void t.test('records round-trip through their encoding', (t) => {
     }),
     { numRuns: 200 },
   );
-  t.end();
 });
 
 void t.test('arbitrary bytes are decoded or rejected without reading out of bounds', (t) => {

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import t from 'tap';
 import { KvU64, openKv } from '../../../src/frontends/deno_kv/adapter.js';
 import { startCluster } from '../../../src/testing/index.js';
@@ -142,7 +142,7 @@ t.test('writes, checks, lists and versionstamps match a model across shards', as
   const steps = fc.array(fc.oneof({ arbitrary: write, weight: 3 }, { arbitrary: listing, weight: 1 }), {
     maxLength: 30,
   });
-  await fc.assert(fc.asyncProperty(steps, run), { numRuns: 15, endOnFailure: true });
+  await fc.assert(fc.property(steps, run), { numRuns: 15, endOnFailure: true });
 });
 
 t.test('a later write has a greater versionstamp, regardless of the load on each shard', async (t) => {

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import t from 'tap';
 import { commandBytesMax } from '../../../src/base/limits.js';
 import { rowsInPlaceMax } from '../../../src/frontends/redis/limits.js';

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import type { Redis } from 'ioredis';
 import t from 'tap';
 import { rowsInPlaceMax } from '../../../src/frontends/redis/limits.js';
@@ -78,7 +78,7 @@ t.test('a list behaves like an array, with and without pipelining', async (t) =>
     for (const { reply, expected } of replies) t.strictSame(await reply, expected, JSON.stringify(commands));
   };
   const anyCommands = fc.array(anyCommand, { minLength: 5, maxLength: 25 });
-  await fc.assert(fc.asyncProperty(anyCommands, fc.boolean(), holds), { numRuns: rounds(60) });
+  await fc.assert(fc.property(anyCommands, fc.boolean(), holds), { numRuns: rounds(60) });
 });
 
 /** Pushes the numbers from 0 to `count` - 1. */

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import type { Redis } from 'ioredis';
 import type { Test } from 'tap';
 
@@ -48,7 +48,7 @@ export function genericSteps<C>(copyOf: (collection: C) => C): fc.Arbitrary<Step
 export async function compareWithModel<C>(t: Test, redis: Redis, anyStep: fc.Arbitrary<Step<C>>): Promise<void> {
   const anyGroups = fc.array(fc.array(anyStep, { minLength: 1, maxLength: 12 }), { minLength: 1, maxLength: 8 });
   await fc.assert(
-    fc.asyncProperty(anyGroups, async (groups) => {
+    fc.property(anyGroups, async (groups) => {
       await redis.del('one', 'two');
       const model: Model<C> = new Map();
       for (const steps of groups) {

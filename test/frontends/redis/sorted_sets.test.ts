@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import t from 'tap';
 import { encodeScore } from '../../../src/frontends/redis/data/sorted_set.js';
 import { rowsInPlaceMax } from '../../../src/frontends/redis/limits.js';
@@ -132,14 +132,13 @@ t.test('a sorted set behaves like a sorted map, including in batched commands', 
   await compareWithModel(t, redis, anyStep);
 });
 
-t.test('encoded scores sort in numeric order', (t) => {
+t.test('encoded scores sort in numeric order', async () => {
   const anyNumber = fc.double({ noNaN: true });
-  fc.assert(
+  await fc.assert(
     fc.property(anyNumber, anyNumber, (one, other) => {
       return Math.sign(encodeScore(one).compare(encodeScore(other))) === (one === other ? 0 : one < other ? -1 : 1);
     }),
   );
-  t.end();
 });
 
 t.test('ranges and ranks of a large set are correct from either end', async (t) => {

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import t from 'tap';
 import { MemoryAccount } from '../../../src/base/memory_account.js';
 import { frameBytesMax } from '../../../src/base/limits.js';
@@ -43,7 +43,7 @@ const kinds = fc.constantFrom<FrameKind>('data', 'alive', 'rejection');
 
 t.test('frames round-trip regardless of read boundaries', async () => {
   const frames = fc.array(fc.record({ kind: kinds, payload: fc.uint8Array({ maxLength: 300 }) }), { maxLength: 12 });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.constantFrom<StreamKind>('exchange', 'snapshot'), frames, fractions, (stream, sent, ends) => {
       const parts = sent.map(({ kind, payload }) => frame(Buffer.from(payload), kind));
       const taken = new Taken();
@@ -72,7 +72,7 @@ t.test('truncated input is incomplete unless it ends at a frame boundary', async
 t.test('arbitrary bytes are frames or a FramingError, never anything else', async () => {
   const bytes = fc.uint8Array({ maxLength: 400 }).map((array) => Buffer.from(array));
   const begun = fc.boolean();
-  fc.assert(
+  await fc.assert(
     fc.property(bytes, begun, fractions, (garbage, withPreamble, ends) => {
       const taken = new Taken();
       const all = withPreamble ? Buffer.concat([encodePreamble('exchange'), garbage]) : garbage;

@@ -1,5 +1,5 @@
 import { deepStrictEqual } from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 
 /** Numbers below 2^53, biased toward the boundaries of the varint encoding. */
 export const id: fc.Arbitrary<number> = fc.oneof(

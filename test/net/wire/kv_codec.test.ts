@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import * as gen from '../../../src/gen/skerry/v1/kv.js';
@@ -178,8 +178,8 @@ const op = record({
   theirs: { ...head, ...bound, op: genOp, followingWrites },
 }));
 
-t.test('batch requests are byte for byte those of the generated code, both ways', (t) => {
-  fc.assert(
+t.test('batch requests are byte for byte those of the generated code, both ways', async (t) => {
+  await fc.assert(
     fc.property(id, id, fc.array(op, { maxLength: 5 }), fc.option(fc.string()), (clusterId, storeId, ops, given) => {
       const ours = wire.encodeBatchRequest(
         clusterId,
@@ -201,22 +201,20 @@ t.test('batch requests are byte for byte those of the generated code, both ways'
     }),
   );
   t.pass();
-  t.end();
 });
 
-t.test('a single operation is encoded as a BatchOp', (t) => {
-  fc.assert(
+t.test('a single operation is encoded as a BatchOp', async (t) => {
+  await fc.assert(
     fc.property(op, ({ ours, theirs }) => {
       same(wire.encodeOp(ours), gen.BatchOp.encode(theirs).finish());
       alike(wire.decodeOp(wire.encodeOp(ours)), ours);
     }),
   );
   t.pass();
-  t.end();
 });
 
-t.test('write commands, key lists and scans read back as they were written', (t) => {
-  fc.assert(
+t.test('write commands, key lists and scans read back as they were written', async (t) => {
+  await fc.assert(
     fc.property(command, fc.array(bytes), scan, (c, keys, s) => {
       same(wire.encodeWriteCommand(c), gen.WriteCommand.encode(toGenCommand(c)).finish());
       alike(wire.decodeWriteCommand(wire.encodeWriteCommand(c)), c);
@@ -225,7 +223,6 @@ t.test('write commands, key lists and scans read back as they were written', (t)
     }),
   );
   t.pass();
-  t.end();
 });
 
 const stamps = record({ source: id, read: id, write: id });
@@ -317,8 +314,8 @@ const result = record({
   ),
 }).map(({ id, content: { kind, body, result } }) => ({ ours: { id, kind, body }, theirs: { id, result } }));
 
-t.test('batch responses are byte for byte those of the generated code, both ways', (t) => {
-  fc.assert(
+t.test('batch responses are byte for byte those of the generated code, both ways', async (t) => {
+  await fc.assert(
     fc.property(fc.array(result, { maxLength: 5 }), (results) => {
       const ours = wire.encodeBatchResponse(results.map((r) => r.ours));
       const theirs = gen.BatchResponse.encode({ results: results.map((r) => r.theirs), wireVersion: 0 }).finish();
@@ -331,7 +328,6 @@ t.test('batch responses are byte for byte those of the generated code, both ways
     }),
   );
   t.pass();
-  t.end();
 });
 
 t.test('the content of a copy page can be appended after the encoded frame', (t) => {
@@ -362,8 +358,8 @@ t.test('the content of a copy page can be appended after the encoded frame', (t)
   t.end();
 });
 
-t.test('the stamps of missing keys read back, and do not disturb the rows', (t) => {
-  fc.assert(
+t.test('the stamps of missing keys read back, and do not disturb the rows', async (t) => {
+  await fc.assert(
     fc.property(rows, stamps, (result, written) => {
       const body = wire.encodeRowsResult(result, written);
       alike(wire.decodeRowsResult(body), result);
@@ -371,11 +367,10 @@ t.test('the stamps of missing keys read back, and do not disturb the rows', (t) 
     }),
   );
   t.equal(wire.decodeAbsenceStamps(Buffer.alloc(0)), null, 'an earlier release sends none');
-  t.end();
 });
 
-t.test('bodies of results read back as they were written', (t) => {
-  fc.assert(
+t.test('bodies of results read back as they were written', async (t) => {
+  await fc.assert(
     fc.property(rows, writeResult, fc.option(bytes), flag, errorMessage, (r, w, value, exists, error) => {
       alike(wire.decodeRowsResult(wire.encodeRowsResult(r)), r);
       alike(wire.decodeWriteResult(wire.encodeWriteResult(w)), w);
@@ -384,17 +379,16 @@ t.test('bodies of results read back as they were written', (t) => {
       alike(wire.decodeErrorResult(wire.encodeErrorResult(error)), error);
     }),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(watchResult, uint32, (w, results) => {
       alike(wire.decodeWatchResult(wire.encodeWatchResult(w)), w);
       alike(wire.decodeWatchMore(wire.encodeWatchMore(results)), results);
     }),
   );
   t.pass();
-  t.end();
 });
 
-t.test('entries keep the common order of client and administrative commands', (t) => {
+t.test('entries keep the common order of client and administrative commands', async (t) => {
   const command = record({
     kind: fc.constantFrom('write' as const, 'admin' as const),
     bytes,
@@ -402,7 +396,7 @@ t.test('entries keep the common order of client and administrative commands', (t
   });
   const entry = fc.array(command);
   const stamps = record({ timeMs: id, clusterVersion: fc.constantFrom(1, 2), shardTimeMs: id, timeEpoch: uint32 });
-  fc.assert(
+  await fc.assert(
     fc.property(entry, stamps, (commands, stamp) => {
       const ours = wire.encodeEntryPayload(commands, stamp);
       alike(wire.decodeEntryStamp(ours), stamp);
@@ -421,7 +415,6 @@ t.test('entries keep the common order of client and administrative commands', (t
   );
   t.throws(() => wire.decodeEntryPayload(Buffer.from([9 << 3, 1])), /unknown field 9/);
   t.strictSame(wire.decodeEntryPayload(Buffer.alloc(0)), [], 'an entry without data has no commands');
-  t.end();
 });
 
 t.test('an operation that this version does not know is read as unknown, with its id', (t) => {

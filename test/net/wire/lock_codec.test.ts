@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import t from 'tap';
 import { KeyLocks } from '../../../src/gen/skerry/v1/kv.js';
 import { encodeKeyLocks } from '../../../src/net/wire/lock_codec.js';
@@ -19,7 +19,7 @@ const locks = fc.array(
 const records = fc.array(record({ id: name, revision: id, keys: fc.array(bytes, { maxLength: 3 }) }), { maxLength: 2 });
 
 t.test('locks are encoded as the generated code does it', async () => {
-  fc.assert(
+  await fc.assert(
     fc.property(record({ locks, records }), (row) =>
       same(encodeKeyLocks(row), KeyLocks.encode({ ...row, ranges: [] }).finish()),
     ),

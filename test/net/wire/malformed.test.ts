@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { tokenBytesMax } from '../../../src/base/limits.js';
@@ -21,16 +21,15 @@ function outcome(decode: (frame: Buffer) => unknown, frame: Buffer): 'value' | '
   }
 }
 
-t.test('arbitrary bytes give a value or a WireError, never anything else', (t) => {
+t.test('arbitrary bytes give a value or a WireError, never anything else', async (t) => {
   for (const [name, decode] of Object.entries(decoders)) {
-    fc.assert(
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 64 }), (array) => {
         outcome(decode, Buffer.from(array));
       }),
     );
     t.pass(name);
   }
-  t.end();
 });
 
 t.test('a frame with any one byte changed gives a value or a WireError', (t) => {
@@ -115,8 +114,8 @@ t.test('protobuf groups are rejected', (t) => {
   t.end();
 });
 
-t.test('numbers are read back exactly, in as few bytes as protobuf needs', (t) => {
-  fc.assert(
+t.test('numbers are read back exactly, in as few bytes as protobuf needs', async (t) => {
+  await fc.assert(
     fc.property(id, (value) => {
       const writer = new Writer(varintSize(value));
       writer.varint(value);
@@ -124,7 +123,6 @@ t.test('numbers are read back exactly, in as few bytes as protobuf needs', (t) =
     }),
   );
   t.pass();
-  t.end();
 });
 
 t.test('numbers beyond 2^53 - 1 or ten bytes are rejected, padded ones are read', (t) => {
@@ -155,8 +153,8 @@ t.test('a frame with more operations than the limit is rejected', (t) => {
   t.end();
 });
 
-t.test('finish() throws if the buffer is not full', (t) => {
-  fc.assert(
+t.test('finish() throws if the buffer is not full', async (t) => {
+  await fc.assert(
     fc.property(bytes, (value) => {
       const writer = new Writer(value.length + 1);
       writer.raw(value);
@@ -164,5 +162,4 @@ t.test('finish() throws if the buffer is not full', (t) => {
     }),
     { numRuns: 5 },
   );
-  t.end();
 });

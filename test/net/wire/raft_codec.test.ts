@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import t from 'tap';
 import { Shard } from '../../../src/gen/skerry/v1/meta.js';
 import * as gen from '../../../src/gen/skerry/v1/raft.js';
@@ -213,8 +213,8 @@ function toGenEnvelope(e: wire.Envelope): gen.Envelope {
   };
 }
 
-t.test('envelopes are compatible with the generated code in both directions', (t) => {
-  fc.assert(
+t.test('envelopes are compatible with the generated code in both directions', async (t) => {
+  await fc.assert(
     fc.property(envelope, (e) => {
       const ours = encodeEnvelope(e);
       const theirs = gen.Envelope.encode(toGenEnvelope(e)).finish();
@@ -226,11 +226,10 @@ t.test('envelopes are compatible with the generated code in both directions', (t
     }),
   );
   t.pass();
-  t.end();
 });
 
-t.test('messages without packed fields are byte for byte those of the generated code', (t) => {
-  fc.assert(
+t.test('messages without packed fields are byte for byte those of the generated code', async (t) => {
+  await fc.assert(
     fc.property(id, message, (groupId, m) => {
       const plain = { ...m, snapshot: null };
       const ours = encodeEnvelope({
@@ -246,7 +245,6 @@ t.test('messages without packed fields are byte for byte those of the generated 
     }),
   );
   t.pass();
-  t.end();
 });
 
 t.test('unpacked columns and lists are decoded', (t) => {
@@ -356,8 +354,8 @@ function genFrame(f: wire.SnapshotFrame): NonNullable<gen.SnapshotFrame['frame']
   }
 }
 
-t.test('snapshot frames are compatible with the generated code in both directions', (t) => {
-  fc.assert(
+t.test('snapshot frames are compatible with the generated code in both directions', async (t) => {
+  await fc.assert(
     fc.property(snapshotFrame, (f) => {
       const ours = encodeSnapshotFrame(f);
       const theirs = gen.SnapshotFrame.encode({ frame: genFrame(f) }).finish();
@@ -367,7 +365,6 @@ t.test('snapshot frames are compatible with the generated code in both direction
     }),
   );
   t.pass();
-  t.end();
 });
 
 t.test('a snapshot frame without content, or a header without its MsgSnap, is malformed', (t) => {

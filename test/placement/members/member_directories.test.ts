@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import type { MembersMeetRequest, MembersMeetResponse } from '../../../src/gen/skerry/v1/members.js';
@@ -239,7 +239,7 @@ t.test('a second directory never participates under an id while a majority of th
   let wiped = 0;
   let refused = 0;
   await fc.assert(
-    fc.asyncProperty(sizes, periods, async (size, given) => {
+    fc.property(sizes, periods, async (size, given) => {
       const group = new Group(size);
       const lost = new Set<number>();
       for (const { up, loses } of given) {
@@ -265,7 +265,7 @@ t.test('a second directory never participates under an id while a majority of th
 
 t.test('all members participate once all are running, regardless of the order of their first starts', async (t) => {
   await fc.assert(
-    fc.asyncProperty(sizes, periods, async (size, given) => {
+    fc.property(sizes, periods, async (size, given) => {
       const group = new Group(size);
       for (const { up } of given) await run(group, idsOf(size), up);
       for (let round = 0; round < size; round++) await run(group, idsOf(size), 31);

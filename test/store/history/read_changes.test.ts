@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import t from 'tap';
 import { hasPrefix, inRange, noKey, partitioningHash, tokenBytes } from '../../../src/model/encoded_key.js';
 import { Shard } from '../../../src/gen/skerry/v1/meta.js';
@@ -53,7 +53,7 @@ t.test('pages of any size have all changes of a span, and their positions name n
   });
   let positions = 0;
   await fc.assert(
-    fc.asyncProperty(input, async ({ rows, rowsPerScan, ends, prefix }) => {
+    fc.property(input, async ({ rows, rowsPerScan, ends, prefix }) => {
       const [startKey = noKey, last = noKey] = ends.toSorted((a, b) => a.compare(b));
       const span = { startKey, endKey: Buffer.of(...last, 0), prefix, upTo: lastRevision, pageBytes: 1 };
       const pages = await readPages(engineWith(rows, rowsPerScan), span);

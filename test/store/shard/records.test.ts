@@ -1,5 +1,5 @@
 import { isDeepStrictEqual } from 'node:util';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import t from 'tap';
 import {
   EvictionBound,
@@ -61,7 +61,7 @@ t.test('the session encoder writes every field exactly as the generated code doe
     }),
     keyWatermarks: fc.array(fc.record({ startKey: counter, ackedBelow: number }, plain), { maxLength: 1 }),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(record, (fields) => {
       const bytes = encodeSessionRecord(fields);
       if (!bytes.equals(SessionRecord.encode(fields).finish())) throw new Error('other bytes');
@@ -77,7 +77,7 @@ t.test('the session encoder writes every field exactly as the generated code doe
 t.test('the replica record encoder matches the generated code at any position', async () => {
   const shard = testShard();
   const head = encodeReplicaRecord({ replicaId: 11, state: ReplicaState.NORMAL, shard });
-  fc.assert(
+  await fc.assert(
     fc.property(number, number, (appliedIndex, appliedTerm) => {
       const record = { replicaId: 11, state: ReplicaState.NORMAL, shard, appliedIndex, appliedTerm };
       const bytes = recordAt(head, appliedIndex, appliedTerm);

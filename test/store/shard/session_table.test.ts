@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import t from 'tap';
 import { commandOpsMax } from '../../../src/base/limits.js';
 import { SessionRecord } from '../../../src/gen/skerry/v1/kv.js';
@@ -216,7 +216,7 @@ function applyStep(table: SessionTable, step: Step, index: number): string {
 }
 
 t.test('a table loaded from its rows gives the same verdicts as the one in memory', async () => {
-  fc.assert(
+  await fc.assert(
     fc.property(steps, fc.integer({ min: 1, max: 5 }), (script, batchSize) => {
       const rows = new Rows();
       const state = smallState();
@@ -235,7 +235,7 @@ t.test('a table loaded from its rows gives the same verdicts as the one in memor
 });
 
 t.test('a retry never takes effect twice, however sessions and sequences are forgotten', async () => {
-  fc.assert(
+  await fc.assert(
     fc.property(steps, (script) => {
       const table = new SessionTable(small);
       const effects = new Set<string>();
@@ -253,7 +253,7 @@ t.test('a retry never takes effect twice, however sessions and sequences are for
 });
 
 t.test('the table stays within its limits', async () => {
-  fc.assert(
+  await fc.assert(
     fc.property(steps, (script) => {
       const table = new SessionTable(small);
       script.forEach((step, at) => applyStep(table, step, at + 1));

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { Redis } from 'ioredis';
 import t from 'tap';
 import { openKv } from '../../../src/frontends/deno_kv/adapter.js';
@@ -187,7 +187,7 @@ t.test('a key counts as deleted if any later range deletion covers it, whatever 
       }
     },
   );
-  fc.assert(property, { numRuns: rounds(1_000) });
+  await fc.assert(property, { numRuns: rounds(1_000) });
 });
 
 t.test('a range deletion removes only the earlier mutations of its own write', async (t) => {

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import t from 'tap';
 import type { LogBatch, LoggedChange } from '../../../src/client/index.js';
 import { extendLineage, findFork, type SourceLog, startLineage } from '../../../src/tools/mirror/lineage.js';
@@ -31,24 +31,16 @@ t.test('a lineage finds and bounds every rollback, and no other fork', async (t)
   const upTo = 2_000;
   const revisions = fc.uniqueArray(fc.integer({ min: 1, max: upTo }), { maxLength: 60, size: 'max' });
   const point = fc.integer({ min: 0, max: upTo });
-  const property = fc.asyncProperty(
-    revisions,
-    point,
-    point,
-    point,
-    async (unsorted, copiedAt, rolledBackTo, trimmed) => {
-      const changes = unsorted.sort((a, b) => a - b).map(set);
-      let lineage = await startLineage(logOf(changes), copiedAt, false);
-      for await (const batch of logOf(changes).read(copiedAt, upTo)) lineage = extendLineage(lineage, batch);
-      if ((await findFork(logOf([...changes, set(upTo + 1)], trimmed), lineage)) !== null) return false;
-      const kept = changes.filter(({ revision }) => revision <= rolledBackTo);
-      const fork = await findFork(logOf([...kept, set(upTo + 1)], Math.min(trimmed, rolledBackTo)), lineage);
-      const firstLost = changes[kept.length]?.revision;
-      return firstLost === undefined
-        ? fork === null
-        : fork !== null && fork.after < firstLost && firstLost <= fork.upTo;
-    },
-  );
+  const property = fc.property(revisions, point, point, point, async (unsorted, copiedAt, rolledBackTo, trimmed) => {
+    const changes = unsorted.sort((a, b) => a - b).map(set);
+    let lineage = await startLineage(logOf(changes), copiedAt, false);
+    for await (const batch of logOf(changes).read(copiedAt, upTo)) lineage = extendLineage(lineage, batch);
+    if ((await findFork(logOf([...changes, set(upTo + 1)], trimmed), lineage)) !== null) return false;
+    const kept = changes.filter(({ revision }) => revision <= rolledBackTo);
+    const fork = await findFork(logOf([...kept, set(upTo + 1)], Math.min(trimmed, rolledBackTo)), lineage);
+    const firstLost = changes[kept.length]?.revision;
+    return firstLost === undefined ? fork === null : fork !== null && fork.after < firstLost && firstLost <= fork.upTo;
+  });
   await t.resolves(fc.assert(property, { numRuns: 300, seed: firstSeed }));
 });
 

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import t from 'tap';
 import { z } from 'zod';
 import { codecs, type Transaction } from '../../../../src/client/index.js';
@@ -14,7 +14,7 @@ t.test('lists and counts see the writes of the transaction, as a sorted map does
   const key = fc.constantFrom('a', 'b', 'g', 'h', 'n', 't', 'u');
   const writes = fc.array(fc.tuple(key, fc.option(fc.nat(9))), { maxLength: 6 });
   const query = fc.record({ reverse: fc.boolean(), limit: fc.integer({ min: 1, max: 8 }) });
-  const property = fc.asyncProperty(writes, query, async (changes, { reverse, limit }) => {
+  const property = fc.property(writes, query, async (changes, { reverse, limit }) => {
     const model = new Map((await collect(kv.list({}))).map((entry) => [entry.key as string, entry.value]));
     await kv.transaction(async (tx) => {
       for (const [name, value] of changes) {
