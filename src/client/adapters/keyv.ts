@@ -9,24 +9,27 @@ interface Instance {
 }
 
 /**
- * A store for Keyv, and therefore for cache-manager and other libraries that accept a Keyv.
+ * A store for Keyv 5 and 6, and therefore for cache-manager and other libraries that accept a Keyv.
  *
  *     import { Keyv } from 'keyv';
  *     import { KeyvSkerry } from 'skerry/adapters/keyv';
  *
- *     const cache = new Keyv({ store: new KeyvSkerry(kv.at('cache')), throwOnErrors: true });
+ *     const cache = new Keyv({ store: new KeyvSkerry(kv.at('cache')) }); // in Keyv 5, add throwOnErrors: true
  *     await cache.set('city', 'Oslo', 60_000);
  *
  * Limitations of the Keyv interface:
- * - Without `throwOnErrors`, a failed read looks like a miss. A failed write returns `false`, even if it was
- *   applied (UNDETERMINED).
+ * - Without `throwOnErrors` (Keyv 5), or with an `error` listener (Keyv 6), a failed read looks like a miss. A failed
+ *   write returns `false`, even if it was applied (UNDETERMINED).
  * - There are no revisions, so concurrent writers of a key overwrite each other.
  * - `clear()` deletes shard by shard, not atomically.
- * - Keyv does not tell the store which instance is calling. If instances with different namespaces share a
+ * - Keyv 5 does not tell the store which instance is calling. If instances with different namespaces share a
  *   KeyvSkerry, `clear()` therefore fails, and so does `iterator()` once one of them has changed its
  *   namespace. Give each its own.
  * - `useKeyPrefix: false` is not supported. Only this prefix separates namespaces. Without it they share
  *   their keys, and `clear()` and `iterator()` find nothing.
+ *
+ * Keyv 6 handles namespaces itself, with the prefix `namespace::`, and clears one key by key. It would leave them
+ * to a store that also had has(), hasMany(), setMany() and deleteMany(), so this class must not define all four.
  *
  * In a hash keyspace, pass `kv.at('{cache}')`, because `clear()` and `iterator()` need the keys to share a
  * hash tag.

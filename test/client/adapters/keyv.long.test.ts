@@ -1,6 +1,6 @@
 import * as suites from '@keyv/test-suite';
 import { createCache } from 'cache-manager';
-import { Keyv } from 'keyv';
+import { Keyv } from 'keyv5';
 import t, { type Test } from 'tap';
 import { KeyvSkerry } from '../../../src/client/adapters/keyv.js';
 import { assertRejects } from '../../support/assertions.js';
@@ -8,7 +8,8 @@ import { kvFor } from './support.js';
 
 /**
  * Runs the conformance suite of Keyv against real servers. The suite depends on large packages that it does not
- * use, so the `overrides` in package.json replace them with a tiny placeholder package.
+ * use, so the `overrides` in package.json replace them with a tiny placeholder package. The suite and cache-manager
+ * exist only for Keyv 5, which is installed as `keyv5`. keyv6.test.ts covers Keyv 6.
  */
 
 const kv = await kvFor(t);
@@ -53,7 +54,8 @@ for (const [name, suite] of Object.entries({
   iterator: suites.keyvIteratorTests,
 })) {
   t.test(name, async (t) => {
-    suite(vitestFor(t) as Parameters<typeof suite>[0], Keyv, store);
+    // The suite's types resolve to the installed `keyv`, which is version 6.
+    suite(vitestFor(t) as Parameters<typeof suite>[0], Keyv as unknown as Parameters<typeof suite>[1], store);
   });
 }
 

@@ -1,4 +1,4 @@
-import { Keyv } from 'keyv';
+import { Keyv } from 'keyv5';
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { KeyvSkerry } from '../../../src/client/adapters/keyv.js';
