@@ -74,7 +74,7 @@ export const run = workload('redis', specs, async (options, report) => {
 
 /** Waits until the stores know each other's addresses. */
 async function waitForAllNodes(port: number, stores: number): Promise<void> {
-  const client = new Redis(port, '127.0.0.1');
+  const client = new Redis(port, '127.0.0.1', { protocol: 2 });
   const nodes = async (): Promise<string[]> =>
     String(await client.cluster('NODES'))
       .trim()

@@ -5,7 +5,7 @@ export type CommandLine = readonly [name: string, ...args: (string | number)[]];
 
 /** Connects to the Redis port of a store. Stores are numbered from 0. */
 export function connectRedis(cluster: BenchCluster, store: number): Redis & Disposable {
-  const redis = new Redis(cluster.local.redisUrls[store] ?? '', { maxRetriesPerRequest: 0 });
+  const redis = new Redis(cluster.local.redisUrls[store] ?? '', { maxRetriesPerRequest: 0, protocol: 2 });
   return Object.assign(redis, { [Symbol.dispose]: () => redis.disconnect() });
 }
 

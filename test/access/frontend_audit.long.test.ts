@@ -24,7 +24,7 @@ t.test('the audit log names the user of each range deletion through the gateway 
   const fatal = (error: Error): void => void t.error(error);
   const store = new StoreServer({ config, network: tcpNetwork, logger: silentLogger, fatal });
   const admin = await AdminClient.connect({ placement });
-  const redis = new Redis(`redis://${redisAddress}`, { lazyConnect: true });
+  const redis = new Redis(`redis://${redisAddress}`, { lazyConnect: true, protocol: 2 });
   t.teardown(async () => {
     redis.disconnect();
     admin.close();

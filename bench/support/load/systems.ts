@@ -223,7 +223,7 @@ export class Systems implements AsyncDisposable {
 
   /** Starts a Go client of the Redis protocol. In cluster mode, it routes each command by its slot. */
   async startRedisClient(system: 'redis' | 'redis-cluster', port: number): Promise<LoadGenerator> {
-    const client = new Redis(port, '127.0.0.1');
+    const client = new Redis(port, '127.0.0.1', { protocol: 2 });
     this.#cleanups.push(() => {
       client.disconnect();
       return Promise.resolve();

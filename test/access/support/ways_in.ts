@@ -314,7 +314,7 @@ async function openRedis(t: Test, scene: Scene): Promise<Record<string, Row>> {
     accounts: [memory.redis_commands],
     deadlineMs: requestMsMax,
     send: (password, key) => {
-      const redis = new Redis({ host: '127.0.0.1', port: server.port, password, enableReadyCheck: false });
+      const redis = new Redis({ host: '127.0.0.1', port: server.port, password, enableReadyCheck: false, protocol: 2 });
       const outcome = run(redis, key).then(
         () => 'served',
         (error: unknown) => (String(error).includes('NOPERM') ? 'denied' : String(error)),

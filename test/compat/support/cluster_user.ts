@@ -64,7 +64,14 @@ export class ClusterUser {
   async redis(storeIndex: number): Promise<RedisCall> {
     const { hostname: host, port } = new URL(must(this.cluster.redisUrls.at(storeIndex), 'a Redis URL'));
     const tls = { ca: readFileSync(this.caFile) };
-    const client = new Redis({ host, port: Number(port), tls, password: this.options.token, lazyConnect: true });
+    const client = new Redis({
+      host,
+      port: Number(port),
+      tls,
+      password: this.options.token,
+      lazyConnect: true,
+      protocol: 2,
+    });
     this.#clients.push({ close: () => client.disconnect() });
     await client.connect();
     return (command, ...args) => client.call(command, ...args);

@@ -102,6 +102,7 @@ export class RedisDriver extends LocalWorker {
     const { address, token } = this.#target;
     const tls = readTls(this.#target);
     const connection = new Redis(Number(address.split(':')[1]), '127.0.0.1', {
+      protocol: 2,
       retryStrategy: null,
       enableReadyCheck: false,
       ...(tls && { tls }),

@@ -23,6 +23,7 @@ t.test('Redis clients use TLS, authenticate with a token, and get the permission
   const ca = readFileSync(certificatePaths(cluster.certificates, 'ca').cert);
   const connect = (password?: string, at = port): Redis => {
     const client = new Redis({
+      protocol: 2,
       host: 'localhost',
       port: at,
       tls: { ca },

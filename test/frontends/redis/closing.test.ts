@@ -18,7 +18,7 @@ t.test('a closing store finishes requests in progress and disconnects blocked cl
   };
   const server = await serveRedis(cluster, 1, { admit });
   const connect = (): Redis => {
-    const client = new Redis({ port: server.port, host: '127.0.0.1', maxRetriesPerRequest: 0 });
+    const client = new Redis({ port: server.port, host: '127.0.0.1', maxRetriesPerRequest: 0, protocol: 2 });
     client.on('error', () => undefined);
     t.teardown(() => client.disconnect());
     return client;

@@ -77,7 +77,7 @@ t.test('CLIENT KILL disconnects the matching clients of any store', async (t) =>
   const id = await self.client('ID');
   t.equal(await self.client('KILL', 'ID', id), 0);
   const closed = once(self, 'close');
-  t.equal(await self.client('KILL', 'ID', id, 'SKIPME', 'NO'), 1);
+  t.equal(await self.call('CLIENT', 'KILL', 'ID', id, 'SKIPME', 'NO'), 1);
   await closed;
   self.disconnect();
 });

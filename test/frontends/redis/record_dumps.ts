@@ -10,7 +10,7 @@ import { createSample, dumpSamples } from './dump_samples.js';
  *     node dist/test/frontends/redis/record_dumps.js 7777 test/frontends/redis/dumps/redis-7.0.txt
  */
 const [port, path = ''] = process.argv.slice(2);
-const redis = new Redis({ port: Number(port), host: '127.0.0.1' });
+const redis = new Redis({ port: Number(port), host: '127.0.0.1', protocol: 2 });
 await redis.flushall();
 const lines: string[] = [];
 for (const key of Object.keys(dumpSamples)) {

@@ -88,7 +88,8 @@ export async function redisFor(t: Test, options: Partial<RedisServerOptions> = {
   }
   const ports = servers.map(({ port }) => port);
   const connect = (port = ports[0] ?? 0): Redis => {
-    const client = new Redis({ port, host: '127.0.0.1', maxRetriesPerRequest: 0 });
+    // ioredis defaults to RESP3, but the tests that use this client check the replies of RESP2.
+    const client = new Redis({ port, host: '127.0.0.1', maxRetriesPerRequest: 0, protocol: 2 });
     clients.push(client);
     return client;
   };
