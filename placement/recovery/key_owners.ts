@@ -209,7 +209,7 @@ export class KeyOwners {
 
   /**
    * Returns the copies that block the snapshots of a group for good, if no step or election removes them. A
-   * replica is sure to make room only if its own leader brings it up to date. A displacement takes seconds, so a
+   * replica is sure to make room only if its own shard serves other keys by now. A displacement takes seconds, so a
    * replica that is still there counts.
    */
   #listStranded(group: SurveyedGroup): Copy[] {
@@ -217,13 +217,14 @@ export class KeyOwners {
     const sender = group.copies.find((copy) => isAmong(listVoters(copy.shard), copy));
     if (sender === undefined) return [];
     const { shard, replica } = sender;
-    if (this.listGroups(toHexSpan(shard)).some((other) => other !== group && other.status === 'electing')) return [];
+    const groups = this.listGroups(toHexSpan(shard));
+    if (groups.some((other) => other !== group && other.status === 'electing')) return [];
     const hasCommitted = replica.commitIndex > initialPosition.index;
     return this.#listOccupants(shard).filter((other) => {
       if (isRemnant(other) && other.isOfDisplaced !== true) return false;
       if (isQuarantined(other) || this.#staysInTheWay(other, shard)) return true;
       const own = this.findGroup(other.shard.shardId);
-      if (own?.status === 'serving' && isAmong(own.shard.replicas, other)) return false;
+      if (own?.status === 'serving' && isAmong(own.shard.replicas, other) && !groups.includes(own)) return false;
       return !isRemnant(other) || !displacedAdmits(other.shard, shard, hasCommitted);
     });
   }

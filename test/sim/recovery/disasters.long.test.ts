@@ -21,7 +21,7 @@ for (const disaster of ['loss', 'restore'] as const) {
 t.test('restores that once lost keys or stalled are recovered', async (t) => {
   for (const seed of [
     3064, 3151, 400_100, 500_012, 184_824_805, 610_000_126, 610_000_135, 610_000_230, 620_000_178, 620_000_373,
-    620_000_432, 630_000_200, 640_000_310, 640_000_344, 660_000_344, 670_000_324, 670_000_479,
+    620_000_432, 630_000_200, 640_000_310, 640_000_344, 660_000_344, 670_000_324, 670_000_479, 680_000_187,
   ])
     t.equal((await simulateDisaster('restore', seed)).failure, null, `seed ${seed}`);
 });
