@@ -2,7 +2,7 @@ import { createRequire } from 'node:module';
 
 /**
  * The part of @harperfast/rocksdb-js 2.18.0 that harper_binding.ts uses. The package's own types cannot be
- * imported, because npm does not install it under Node.js 20. Fields marked "internal" are not documented by
+ * imported, because it is an optional dependency. Fields marked "internal" are not documented by
  * the package, which is why its version is pinned.
  */
 export interface HarperModule {
