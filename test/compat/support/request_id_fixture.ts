@@ -1,10 +1,10 @@
 import { deepStrictEqual as same } from 'node:assert/strict';
-import { readFileSync } from 'node:fs';
-import { Client, credentials, Metadata, type MethodDefinition } from '@grpc/grpc-js';
+import { Client, Metadata, type MethodDefinition } from '@grpc/grpc-js';
 import { must } from '../../../src/base/assert.js';
 import { AdminService } from '../../../src/gen/skerry/v1/admin.js';
 import { requestIdKey } from '../../../src/net/rpc/member_rotation.js';
 import type { ClusterUser, Fixture } from './cluster_user.js';
+import { trustCa } from './grpc_tls.js';
 
 /** AdminClient gets a new id for each change, so only a gRPC client can repeat one after a restart. */
 function callAdmin<Request, Reply>(
@@ -14,7 +14,8 @@ function callAdmin<Request, Reply>(
   requestId?: string,
 ): Promise<Reply> {
   const address = must(cluster.placementAddresses[0], 'a placement member');
-  const client = new Client(address, credentials.createSsl(readFileSync(caFile)), { 'grpc.enable_http_proxy': 0 });
+  const { credentials, channel } = trustCa(caFile);
+  const client = new Client(address, credentials, { ...channel, 'grpc.enable_http_proxy': 0 });
   const metadata = new Metadata();
   metadata.set('authorization', `Bearer ${must(options.token, 'a token')}`);
   if (requestId !== undefined) metadata.set(requestIdKey, requestId);

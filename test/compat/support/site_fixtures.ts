@@ -1,7 +1,6 @@
 import assert, { deepStrictEqual as same } from 'node:assert/strict';
-import { readFileSync, writeFileSync } from 'node:fs';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { credentials } from '@grpc/grpc-js';
 import { must } from '../../../src/base/assert.js';
 import { Caller, incrementOf } from '../../frontends/gateway/support.js';
 import { ended } from '../../tools/cli/support/run_skerry.js';
@@ -9,6 +8,7 @@ import type { ClusterUser, Fixture } from './cluster_user.js';
 import { pollCommand } from './command.js';
 import { readManifest } from './releases.js';
 import { assertContains } from './service_fixtures.js';
+import { trustCa } from './grpc_tls.js';
 
 async function incrementOnce({ cluster, caFile, options }: ClusterUser): Promise<unknown> {
   const closers: (() => unknown)[] = [];
@@ -18,7 +18,7 @@ async function incrementOnce({ cluster, caFile, options }: ClusterUser): Promise
     {
       keyspace: 'idempotent',
       token: must(options.token, 'a token'),
-      credentials: credentials.createSsl(readFileSync(caFile)),
+      ...trustCa(caFile),
     },
   );
   try {

@@ -1,10 +1,9 @@
 import { deepStrictEqual as same, ok } from 'node:assert/strict';
-import { readFileSync } from 'node:fs';
-import { credentials } from '@grpc/grpc-js';
 import { must } from '../../../src/base/assert.js';
 import { bytes, Caller, incrementOf } from '../../frontends/gateway/support.js';
 import type { ClusterUser, Fixture } from './cluster_user.js';
 import { collect } from './command.js';
+import { trustCa } from './grpc_tls.js';
 
 const keyspace = 'writes';
 
@@ -13,7 +12,7 @@ function withGateway<T>({ cluster, caFile, options }: ClusterUser, run: (caller:
   const caller = new Caller({ teardown: (given) => (close = given) }, must(cluster.stores[0], 'a store').address, {
     keyspace,
     token: must(options.token, 'a token'),
-    credentials: credentials.createSsl(readFileSync(caFile)),
+    ...trustCa(caFile),
   });
   return run(caller).finally(close);
 }

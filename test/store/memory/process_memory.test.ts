@@ -33,5 +33,5 @@ t.test('a store gives up dead buffers only near its budget', async (t) => {
   t.strictSame([switches, collections], [[1_200], []]);
   residentBytes = 1_800 * MiB;
   await allocate(16);
-  t.strictSame(collections, [undefined], 'gc() without options is a major collection');
+  t.strictSame(collections, [{ type: 'major' }]);
 });
