@@ -65,6 +65,8 @@ try {
       {
         local: ['go', 'run', 'google.golang.org/protobuf/cmd/protoc-gen-go'],
         out: output,
+        // A file counts as an import if it has none of the listed types, but only those of their fields.
+        include_imports: true,
         opt: 'module=skerry/internal/pb',
       },
     ],
