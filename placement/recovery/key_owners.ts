@@ -1,4 +1,5 @@
-import { displacedAdmits, initialPosition, isPastEpoch, provesAbort } from '../../src/model/shard_lifecycle.js';
+import { initialPosition } from '../../src/model/initial_position.js';
+import { displacedAdmits, isPastEpoch, provesAbort } from '../../src/model/shard_lifecycle.js';
 import { mapInSteps, type Steps } from '../paced_work.js';
 import { type HexSpan, toHexSpan, wholeKeyspace } from '../state/hex_spans.js';
 import type { ShardRecord } from '../state/state_records.js';

@@ -12,9 +12,6 @@ import { isLeftNeighbour } from './shard_rules.js';
  * descriptors that share a key, the one with the higher version is therefore the later one.
  */
 
-/** The log position at which every initial replica of a shard starts. Lower positions are reserved. */
-export const initialPosition = Object.freeze({ index: 5, term: 5 });
-
 type Versioned = Pick<Shard, 'epoch'>;
 
 function versionOf({ epoch }: Versioned): number {

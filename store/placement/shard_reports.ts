@@ -17,7 +17,7 @@ import {
   replicaDownMs,
 } from '../limits.js';
 import type { Replicas } from '../replicas/replicas.js';
-import { initialPosition } from '../../src/model/shard_lifecycle.js';
+import { initialPosition } from '../../src/model/initial_position.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 import { clockProblemMs } from '../clock/limits.js';
 import { ShardLoads } from './shard_loads.js';

@@ -17,7 +17,7 @@ import { Shard } from '../../src/gen/skerry/v1/meta.js';
 import { openStagedSnapshot, StagedFileError } from '../../src/consensus/host/snapshots/staging.js';
 import type { LogRecord } from '../../src/consensus/log/raft_log.js';
 import { isOnlyCopy } from '../../src/model/shard_rules.js';
-import { initialPosition } from '../../src/model/shard_lifecycle.js';
+import { initialPosition } from '../../src/model/initial_position.js';
 import { startingGroupsMax } from '../limits.js';
 import { decodeReplicaRecord, encodeReplicaRecord } from '../shard/replica_records.js';
 import { rebuildTtlIndex } from '../expiry/ttl_index.js';

@@ -6,7 +6,7 @@ import { ReplicaState } from '../../src/gen/skerry/v1/kv.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import { timelineVersion } from '../../src/model/cluster_version.js';
 import { timelineIdEnd } from '../../src/model/timeline.js';
-import { initialPosition } from '../../src/model/shard_lifecycle.js';
+import { initialPosition } from '../../src/model/initial_position.js';
 import type { EngineBatch, Row } from '../../src/storage/engine.js';
 import { dataKey, keyedRanges, lockKey, replicaKey, sessionKey } from '../../src/storage/keys.js';
 import { rebuildTtlIndex } from '../expiry/ttl_index.js';

@@ -2,7 +2,7 @@ import type { EngineBatch } from '../../src/storage/engine.js';
 import { keyedRanges, replicaKey, sessionKey, sessionRange } from '../../src/storage/keys.js';
 import { ReplicaRecord, ReplicaState, SessionRecord } from '../../src/gen/skerry/v1/kv.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
-import { initialPosition } from '../../src/model/shard_lifecycle.js';
+import { initialPosition } from '../../src/model/initial_position.js';
 import { numberFieldSize, numbersFieldSize, Writer } from '../../src/net/wire/writer.js';
 
 /**

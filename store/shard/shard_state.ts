@@ -5,7 +5,7 @@ import type { SessionRecord } from '../../src/gen/skerry/v1/kv.js';
 import type { ShardMirror } from '../../src/gen/skerry/v1/mirror.js';
 import { noKey } from '../../src/model/encoded_key.js';
 import { clipTimelines } from '../../src/model/timeline.js';
-import { initialPosition } from '../../src/model/shard_lifecycle.js';
+import { initialPosition } from '../../src/model/initial_position.js';
 import { toEncodedKey } from '../../src/storage/keys.js';
 import { mergeTimelines, noTimelines } from '../history/shard_timelines.js';
 import { mergeMirrors } from '../mirror/shard_mirror.js';

@@ -6,7 +6,7 @@ import {
   supportedVersions,
 } from '../../src/model/cluster_version.js';
 import { noKey } from '../../src/model/encoded_key.js';
-import { initialPosition } from '../../src/model/shard_lifecycle.js';
+import { initialPosition } from '../../src/model/initial_position.js';
 import { cacheOf } from '../../src/storage/cached_engine.js';
 import { lockKey, replicaKey, sessionKey } from '../../src/storage/keys.js';
 import type { ChecksumCommand, CommitMergeCommand, SplitCommand } from '../../src/gen/skerry/v1/kv.js';

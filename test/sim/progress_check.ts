@@ -5,7 +5,7 @@ import type { SkerryClient } from '../../src/client/index.js';
 import { Partitioning, type Replica, type Shard } from '../../src/gen/skerry/v1/meta.js';
 import { encodeKey, inRange, keyAfter, rangesOverlap } from '../../src/model/encoded_key.js';
 import { replicaOn } from '../../src/model/shard_rules.js';
-import { initialPosition } from '../../src/model/shard_lifecycle.js';
+import { initialPosition } from '../../src/model/initial_position.js';
 import type { Machine } from '../../src/testing/machines/machine.js';
 import type { StoreMachine } from '../../src/testing/machines/store_machine.js';
 import { preparesMerge } from '../../store/replicas/displacements.js';

@@ -7,7 +7,7 @@ import { Peer } from '../../src/consensus/host/replica/peer.js';
 import { TurnWriter } from '../../src/consensus/host/turn/turn_writer.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import { rangesOverlap } from '../../src/model/encoded_key.js';
-import { initialPosition } from '../../src/model/shard_lifecycle.js';
+import { initialPosition } from '../../src/model/initial_position.js';
 import type { Ready } from '../../src/raft/ready.js';
 import { Machine } from '../../src/testing/machines/machine.js';
 import { type QuarantineKind, Quarantines } from '../../store/replicas/quarantines.js';

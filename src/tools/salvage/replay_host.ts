@@ -7,7 +7,7 @@ import { type LocalReplicaState, Merges } from '../../../store/replicas/merges.j
 import type { RepairHost, ShardHost, SplitChild } from '../../../store/shard/shard_host.js';
 import { ShardStateMachine } from '../../../store/shard/shard_state_machine.js';
 import { initialClusterVersion } from '../../model/cluster_version.js';
-import { initialPosition } from '../../model/shard_lifecycle.js';
+import { initialPosition } from '../../model/initial_position.js';
 import { silentLogger } from '../../base/logger.js';
 import type { Runtime } from '../../base/runtime.js';
 import { toError } from '../../base/thrown.js';

@@ -1,5 +1,5 @@
 import { decodeRemnantState, readRemnants, remnantRows, subtract } from '../../../store/replicas/remnants.js';
-import { initialPosition } from '../../model/shard_lifecycle.js';
+import { initialPosition } from '../../model/initial_position.js';
 import { ShardState } from '../../../store/shard/shard_state.js';
 import { ShardStateMachine } from '../../../store/shard/shard_state_machine.js';
 import { errorMessage } from '../../base/thrown.js';

@@ -23,7 +23,7 @@ import { decodeConfChange } from '../../raft/confchange/conf_change.js';
 import { type LogEntry, EntryType } from '../../raft/message.js';
 import type { Command } from '../../net/wire/entry_codec.js';
 import { isOnlyCopy, replicaOn } from '../../model/shard_rules.js';
-import { initialPosition } from '../../model/shard_lifecycle.js';
+import { initialPosition } from '../../model/initial_position.js';
 import type { DecodedPayload, StoreFormat } from './directory_format.js';
 import { closeEngineCopy, type EngineCopy, openEngineCopy } from './engine_copy.js';
 import { replayBacklogBytes } from './limits.js';

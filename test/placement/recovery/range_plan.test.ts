@@ -11,14 +11,8 @@ import type { Prng } from '../../../src/base/prng.js';
 import { Partitioning, ReplicaRole, Shard } from '../../../src/gen/skerry/v1/meta.js';
 import { SurveyedReplica } from '../../../src/gen/skerry/v1/placement.js';
 import { inRange } from '../../../src/model/encoded_key.js';
-import {
-  initialPosition,
-  isPastEpoch,
-  markMerge,
-  markSplit,
-  mergeVersion,
-  provesAbort,
-} from '../../../src/model/shard_lifecycle.js';
+import { initialPosition } from '../../../src/model/initial_position.js';
+import { isPastEpoch, markMerge, markSplit, mergeVersion, provesAbort } from '../../../src/model/shard_lifecycle.js';
 import { replicaOn } from '../../../src/model/shard_rules.js';
 import { printShard } from '../../support/print_shard.js';
 import { createRandom } from '../../support/random.js';

@@ -51,13 +51,13 @@ const counters: Readonly<Record<string, Counter>> = {
   },
   commandId: { file: 'placement/operators/controller.js', find: '#lastCommandId = 0', reach: 10 },
   raftIndex: {
-    file: 'src/model/shard_lifecycle.js',
+    file: 'src/model/initial_position.js',
     find: 'index: 5,',
     replace: 'get index() { return 5 + $start; },',
     reach: 200,
   },
   raftTerm: {
-    file: 'src/model/shard_lifecycle.js',
+    file: 'src/model/initial_position.js',
     find: 'term: 5 ',
     replace: 'get term() { return 5 + $start; } ',
     reach: 10,

@@ -7,7 +7,7 @@ import { AdminCommand } from '../../../src/gen/skerry/v1/kv.js';
 import type { ReplicaChecksum } from '../../../src/gen/skerry/v1/placement.js';
 import { sessionArchiveVersion } from '../../../src/model/cluster_version.js';
 import { toMapKey } from '../../../src/model/encoded_key.js';
-import { initialPosition } from '../../../src/model/shard_lifecycle.js';
+import { initialPosition } from '../../../src/model/initial_position.js';
 import { type Command, plainStamp } from '../../../src/net/wire/entry_codec.js';
 import { allArchives } from '../../../src/storage/keys.js';
 import { MemoryEngine } from '../../../src/storage/memory/memory_engine.js';

@@ -23,7 +23,7 @@ import { ShardStateMachine } from '../../../store/shard/shard_state_machine.js';
 import { LockTable } from '../../../store/transactions/lock_table.js';
 import type { WriteOutcome } from '../../../store/shard/write_outcome.js';
 import { supportedVersions } from '../../../src/model/cluster_version.js';
-import { initialPosition } from '../../../src/model/shard_lifecycle.js';
+import { initialPosition } from '../../../src/model/initial_position.js';
 
 /** Shard 1 of keyspace 1 by range ['', ''), with replicas 11, 12, 13 on stores 1, 2, 3. */
 export function testShard(change: Partial<Shard> = {}): Shard {

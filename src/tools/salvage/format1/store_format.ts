@@ -4,7 +4,7 @@ import type { ShardStateMachine } from '../../../../store/shard/shard_state_mach
 import { rowsIn } from '../../../../store/snapshots/shard_snapshot.js';
 import { must } from '../../../base/assert.js';
 import { isLeftNeighbour } from '../../../model/shard_rules.js';
-import { initialPosition } from '../../../model/shard_lifecycle.js';
+import { initialPosition } from '../../../model/initial_position.js';
 import type { Engine } from '../../../storage/engine.js';
 import { toEncodedKey, readSessionId, sessionRange } from '../../../storage/keys.js';
 import type { ApplyContext, StagedSnapshot } from '../../../consensus/host/host.js';
