@@ -18,7 +18,7 @@ function fuzzWith(
 ): { status: number | null; output: string } {
   const hook = import.meta.resolve('../sim/mutants/mutant_hook.js');
   const data = JSON.stringify({ name: only, ...fault });
-  const plant = `import { register } from 'node:module'; register(${JSON.stringify(hook)}, { data: ${data} });`;
+  const plant = `import { plant } from ${JSON.stringify(hook)}; plant(${data});`;
   const main = fileURLToPath(import.meta.resolve('./main.js'));
   const flags = ['--import', `data:text/javascript,${encodeURIComponent(plant)}`];
   const args = [...flags, main, '--only', only, '--inputs', '100000', '--hang-after', '3'];

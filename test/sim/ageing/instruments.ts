@@ -1,5 +1,6 @@
-import { register } from 'node:module';
+import { registerHooks } from 'node:module';
 import { Prng } from '../../../src/base/prng.js';
+import { load } from './load_hook.js';
 
 /*
  * Importing this module instruments the modules of the product that are loaded afterwards (load_hook.ts). A
@@ -28,7 +29,7 @@ const simulated = {
 };
 
 Object.assign(globalThis, { simulated });
-register('./load_hook.js', import.meta.url);
+registerHooks({ load });
 
 /** Returns a function that restores the product's own values. */
 export function applyInstruments({ seed, limits, starts }: Instruments): () => void {

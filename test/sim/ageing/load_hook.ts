@@ -1,8 +1,9 @@
+import type { LoadHookSync } from 'node:module';
 import { counterPatches, type Patch } from './old_counters.js';
 import { shortTimeouts, smallLimits } from './small_limits.js';
 
 /*
- * A loader hook (node:module register) that instruments the compiled product as the simulator loads it. The
+ * A loader hook that instruments the compiled product as the simulator loads it. The
  * product therefore has no switch for the simulator, and its limits are constants everywhere else.
  *
  * - The constants in small_limits.ts become variables.
@@ -11,12 +12,6 @@ import { shortTimeouts, smallLimits } from './small_limits.js';
  *
  * The instrumented code refers to the global `simulated` (instruments.ts).
  */
-
-interface Loaded {
-  readonly format: string;
-  readonly source?: string | Buffer | null;
-}
-type NextLoad = (url: string, context: object) => Promise<Loaded>;
 
 const root = new URL('../../../', import.meta.url).href;
 const serverFolders = /^(store|placement|src\/(consensus|raft|base|model))\//;
@@ -49,13 +44,13 @@ export const patches: readonly Patch[] = [
   { file: 'src/client/recipes/queue/queue_layout.js', find: ' randomBytes(', replace: ' simulated.randomBytes(' },
 ];
 
-export async function load(url: string, context: object, nextLoad: NextLoad): Promise<Loaded> {
-  const loaded = await nextLoad(url, context);
+export const load: LoadHookSync = (url, context, nextLoad) => {
+  const loaded = nextLoad(url, context);
   const file = url.startsWith(root) ? url.slice(root.length) : '';
   const own = patches.filter((patch) => patch.file === file);
   const isServer = serverFolders.test(file);
   if (own.length === 0 && !isServer) return loaded;
-  let source = String(loaded.source);
+  let source = Buffer.from(loaded.source as string).toString();
   for (const { find, replace } of own) {
     if (!source.includes(find)) throw new Error(`${file} does not contain "${find}": adapt test/sim/ageing`);
     source = source.replaceAll(find, () => replace);
@@ -63,4 +58,4 @@ export async function load(url: string, context: object, nextLoad: NextLoad): Pr
   // No patch adds a line, so that stack traces stay correct.
   if (isServer) source = source.replace(/^ {4}(#\w+)(?=;| =)/gm, "    get '$1'() { return this.$1; } $1");
   return { ...loaded, source };
-}
+};
