@@ -120,6 +120,11 @@ const unseeded = {
   message: 'Use createRandom() from test/support/random.ts, so that a failure can be repeated.',
 };
 
+const unawaitedProperty = {
+  selector: "ExpressionStatement > CallExpression[callee.object.name='fc'][callee.property.name='assert']",
+  message: 'Await fc.assert(), or the test ends before its property has run.',
+};
+
 const javaScript = '**/*.{js,mjs,cjs}';
 const javaScriptRules = [
   'eqeqeq',
@@ -202,6 +207,8 @@ export default tseslint.config(
       '@typescript-eslint/consistent-type-imports': 'error',
       '@typescript-eslint/no-invalid-void-type': 'off',
       '@typescript-eslint/unified-signatures': 'off',
+      // Exported constants and parameters state their types, even if the compiler could infer them.
+      '@typescript-eslint/no-unnecessary-type-annotations': 'off',
       'max-lines': ['error', { max: 600, skipBlankLines: true, skipComments: true }],
       'max-lines-per-function': ['error', { max: 90, skipBlankLines: true, skipComments: true }],
       eqeqeq: 'error',
@@ -248,7 +255,14 @@ export default tseslint.config(
       'max-lines-per-function': ['error', { max: 250, skipBlankLines: true, skipComments: true }],
     },
   },
-  { files: ['test/**/*.ts'], rules: { 'no-restricted-syntax': ['error', ...looseAssertions, plainTestdir, unseeded] } },
+  {
+    files: ['test/**/*.ts'],
+    rules: {
+      'no-restricted-syntax': ['error', ...looseAssertions, plainTestdir, unseeded, unawaitedProperty],
+      // The types of Node.js declare `process` as an interface, although it is an EventEmitter.
+      '@typescript-eslint/no-unsafe-class-instance-assignment': 'off',
+    },
+  },
   {
     files: ['src/**/*.ts', 'store/**/*.ts', 'placement/**/*.ts'],
     // Pure folders have stricter rules.

@@ -35,7 +35,9 @@ export function startThreadedCalls(onFailure: (error: Error) => void): FileCalls
     <Name extends keyof BlockingCalls>(name: Name) =>
     (...args: Parameters<BlockingCalls[Name]>): Promise<ReturnType<BlockingCalls[Name]>> =>
       new Promise((resolve, reject) =>
-        send([name, ...args], (error, result) => (error === null ? resolve(result) : reject(error))),
+        send([name, ...args], (error, result: ReturnType<BlockingCalls[Name]>) =>
+          error === null ? resolve(result) : reject(error),
+        ),
       );
   return {
     read: async (fd, into, position) => {

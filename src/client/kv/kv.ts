@@ -228,7 +228,7 @@ export class Kv<V = unknown, In = never> implements AsyncDisposable {
   in<Other>(tx: Transaction<Other>): Transaction<V, In>;
   in<Other>(tx: ReadOnlyTransaction<Other>): ReadOnlyTransaction<V>;
   in(joined: ReadOnlyTransaction | Atomic): ReadOnlyTransaction<V> | Atomic<V, In> {
-    if (!('view' in Object(joined))) {
+    if (!('view' in (Object(joined) as object))) {
       throw invalidArgument('transaction', 'WRONG_TYPE', 'in() takes a transaction, or the result of atomic()');
     }
     return joined.view(this.#scope);

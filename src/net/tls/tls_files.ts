@@ -155,7 +155,8 @@ function read(sources: TlsSources): SecureContextOptions {
   if ((cert === undefined) !== (key === undefined)) {
     throw new TlsFilesError('cert and key must be specified together');
   }
-  const passphrase: unknown = sources.passphrase ?? undefined;
+  // JavaScript callers may pass null.
+  const passphrase = (sources.passphrase as unknown) ?? undefined;
   // The type error of Node.js would quote the value.
   if (passphrase !== undefined && typeof passphrase !== 'string')
     throw new TlsFilesError('passphrase must be a string');

@@ -138,7 +138,7 @@ async function loadOrCreateKey(file: string, files: NewFiles): Promise<string> {
     return known;
   }
   const { privateKey } = await promisify(generateKeyPair)('rsa', { modulusLength: keyBits });
-  const key = privateKey.export({ type: 'pkcs1', format: 'pem' }).toString();
+  const key = privateKey.export({ type: 'pkcs1', format: 'pem' });
   files.set(file, { text: key, options: { mode: 0o600 } });
   return key;
 }
@@ -166,7 +166,7 @@ async function issueCertificate({ name, days, extensions, key, ca }: Request): P
   const { default: forge } = await import('node-forge');
   const { asn1, pki, util } = forge;
   const certificate = pki.createCertificate();
-  certificate.publicKey = pki.publicKeyFromPem(createPublicKey(key).export({ type: 'spki', format: 'pem' }).toString());
+  certificate.publicKey = pki.publicKeyFromPem(createPublicKey(key).export({ type: 'spki', format: 'pem' }));
   // A leading 1 keeps the number positive and its encoding minimal, as DER requires.
   certificate.serialNumber = `1${randomBytes(16).toString('hex').slice(1)}`;
   const endMs = realWallMs() + days * dayMs;

@@ -24,7 +24,8 @@ function compareParts(a: KeyPart, b: KeyPart): number {
   if (typeof a !== typeof b) return ranks.indexOf(typeof a) - ranks.indexOf(typeof b);
   if (typeof a === 'object' && typeof b === 'object') return Buffer.compare(a, b);
   if (typeof a === 'string' && typeof b === 'string') return Buffer.from(a).compare(Buffer.from(b));
-  return a < b ? -1 : a > b ? 1 : 0;
+  const [x, y] = [a, b] as [number, number];
+  return x < y ? -1 : x > y ? 1 : 0;
 }
 
 function compareTuples(a: readonly KeyPart[], b: readonly KeyPart[]): number {

@@ -262,13 +262,12 @@ await world.test(t, 'every call accepts a signal and a timeout', async (t, kv) =
 });
 
 await world.test(t, 'mistyped arguments are rejected with a clear message', async (t, kv) => {
-  const none = undefined as never;
   const any = (value: unknown): never => value as never;
   await kv.set('k', 1);
   const refused: [RegExp, () => Promise<unknown>][] = [
-    [/such as { placement }, not undefined/, () => connect(none)],
+    [/such as { placement }, not undefined/, () => connect(any(undefined))],
     [/such as { placement }, not a string/, () => connect(any('127.0.0.1:4000'))],
-    [/placement is empty.*127\.0\.0\.1:4000/, () => connect({ placement: none })],
+    [/placement is empty.*127\.0\.0\.1:4000/, () => connect({ placement: any(undefined) })],
     [/unknown option ttl; known: expireIn/, () => kv.set('k', 1, any({ ttl: 5 }))],
     [/such as { expireIn }, not a string/, () => kv.set('k', 1, any('EX'))],
     [
@@ -280,14 +279,14 @@ await world.test(t, 'mistyped arguments are rejected with a clear message', asyn
           .commit(),
     ],
     [/takes an array/, () => kv.getMany(any('k'))],
-    [/such as { prefix }, not undefined/, () => keysOf(kv, none)],
+    [/such as { prefix }, not undefined/, () => keysOf(kv, any(undefined))],
     [/such as { prefix }, not a string/, () => kv.deleteRange(any('k'))],
     [/unknown option limit; known: prefix/, () => keysOf(kv, any({ limit: 1 }))],
     [/unknown option prefix; known: limit/, () => keysOf(kv, {}, any({ prefix: 'k' }))],
     [/unknown option sinceRevision; known: since/, async () => kv.watch('k', any({ sinceRevision: 1 })).next()],
     [/an entry that get\(\) returned, not a string/, async () => kv.atomic().check(any('k')).commit()],
     [/unknown option ttlMs; known: ttl/, () => kv.lock('k', any({ ttlMs: 5_000 }))],
-    [/such as { ttl }, not/, () => kv.lease(none)],
+    [/such as { ttl }, not/, () => kv.lease(any(undefined))],
   ];
   for (const [message, call] of refused) {
     const error = await errorOf((async () => call())());

@@ -11,9 +11,7 @@ import { testDirectory } from '../../support/test_directory.js';
 
 const passphrase = 'correct horse';
 const encrypt = (file: string): string =>
-  createPrivateKey(readFileSync(file))
-    .export({ type: 'pkcs8', format: 'pem', cipher: 'aes-256-cbc', passphrase })
-    .toString();
+  createPrivateKey(readFileSync(file)).export({ type: 'pkcs8', format: 'pem', cipher: 'aes-256-cbc', passphrase });
 
 /** Writes through a new client, which reaches both placement and a store. */
 async function write(placement: string, tls: unknown, connectTimeoutMs = 60_000): Promise<void> {

@@ -11,7 +11,7 @@ import { assertMatch, assertRejects } from '../../support/assertions.js';
 import { testDirectory } from '../../support/test_directory.js';
 
 const { privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
-const pem = privateKey.export({ type: 'pkcs8', format: 'pem' }).toString();
+const pem = privateKey.export({ type: 'pkcs8', format: 'pem' });
 const der = privateKey.export({ type: 'pkcs8', format: 'der' });
 const jwk = privateKey.export({ format: 'jwk' });
 const base64 = Buffer.from(pem).toString('base64');

@@ -256,7 +256,7 @@ export class Collection<T, Id extends KeyPart = KeyPart, Indexes extends AnyInde
     tx: ReadOnlyTransaction<Other>,
   ): Omit<CollectionTransaction<T, Id, Indexes, In>, 'set' | 'update' | 'delete' | 'touch'>;
   in(tx: ReadOnlyTransaction): CollectionTransaction<T, Id, Indexes, In> {
-    if (!('state' in Object(tx))) {
+    if (!('state' in (Object(tx) as object))) {
       throw invalidArgument(
         'transaction',
         'WRONG_TYPE',

@@ -34,7 +34,7 @@ type Fields = Readonly<Record<string, unknown>>;
 /** Standard Schema cannot name a field. Zod has the fields in `shape`, and Valibot in `entries`. */
 export function findFieldSchema(schema: Schema<unknown> | null, field: string): Schema<unknown> | null {
   const found: unknown = Reflect.get(Object(findShape(schema)) as object, field);
-  return '~standard' in Object(found) ? (found as Schema<unknown>) : null;
+  return '~standard' in (Object(found) as object) ? (found as Schema<unknown>) : null;
 }
 
 function findShape(schema: Schema<unknown> | null): unknown {
@@ -112,7 +112,7 @@ function describeFunction(node: Fields): string[] {
 
 function describeProperties(node: Fields, visit: (value: unknown) => string): string[] {
   return Object.entries(Object.getOwnPropertyDescriptors(node)).flatMap(([name, property]) => {
-    if (!evaluatedNames.has(name) || '~standard' in Object(property.value)) {
+    if (!evaluatedNames.has(name) || '~standard' in (Object(property.value) as object)) {
       return property.enumerable === true && 'value' in property ? `${name} ${visit(property.value)}` : [];
     }
     const text = visit(evaluate(node, name));

@@ -95,7 +95,9 @@ class CallGate {
     const passOn = (): void => {
       writeTimeout(headers, deadline);
       const respond = stream.respond.bind(stream);
-      stream.respond = (sent, options) => respond({ ...sent, ...responseHeaders }, options);
+      // grpc-js passes an object, never the array form of headers.
+      stream.respond = (sent, options) =>
+        respond({ ...(sent as OutgoingHttpHeaders | undefined), ...responseHeaders }, options);
       this.#toGrpcJs(stream, headers);
     };
     if (direct === null || headers[':method'] !== 'POST' || headers['grpc-encoding'] !== undefined) passOn();
