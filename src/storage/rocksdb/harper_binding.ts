@@ -34,12 +34,6 @@ import {
 import { listBlobFiles, removeUnfinishedBlobs } from './unfinished_blobs.js';
 
 /**
- * Values of at least this size go into blob files. Existing directories were written with this threshold, which
- * the package once fixed. Without it, compactions would copy all their blobs into tables.
- */
-const blobBytesMin = 2048;
-
-/**
  * Implements RocksdbBinding with @harperfast/rocksdb-js. The adapter supplies what that package lacks:
  *
  * - Write batches. A batch is a list of operations that is committed as one transaction.
@@ -118,7 +112,6 @@ function connect(harper: HarperModule, settings: StorageSettings): HarperDatabas
     maxWriteBufferNumber: compression ? 4 : 2,
     // Keep as few flushed write buffers in memory as possible. The value 0 would select the maximum.
     maxWriteBufferSizeToMaintain: 1,
-    minBlobSize: blobBytesMin,
     parallelismThreads: backgroundJobs,
     infoLogLevel: infoLogLevelWarn,
     maxLogFileSize: infoLogBytesMax,

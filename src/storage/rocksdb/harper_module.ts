@@ -1,9 +1,10 @@
 import { createRequire } from 'node:module';
 
 /**
- * The part of @harperfast/rocksdb-js 2.18.0 that harper_binding.ts uses. The package's own types cannot be
+ * The part of @harperfast/rocksdb-js 2.15.0 that harper_binding.ts uses. The package's own types cannot be
  * imported, because it is an optional dependency. Fields marked "internal" are not documented by
- * the package, which is why its version is pinned.
+ * the package, which is why its version is pinned. Version 2.18.0 is unusable: if a close cannot flush, as after
+ * corruption or on a full disk, the same process can never open that directory again.
  */
 export interface HarperModule {
   readonly RocksDatabase: {
@@ -25,7 +26,6 @@ interface HarperOpenOptions {
   readonly writeBufferSize: number;
   readonly maxWriteBufferNumber: number;
   readonly maxWriteBufferSizeToMaintain: number;
-  readonly minBlobSize: number;
   readonly parallelismThreads: number;
   readonly infoLogLevel: number;
   readonly maxLogFileSize: number;
