@@ -32,7 +32,7 @@ export interface DecodedRequest {
  * A streamed message that stays undecoded while it waits. The port decodes it when its handler reads it, unless
  * the handler does so itself when it has the time. The usual bounds apply.
  */
-// eslint-disable-next-line @typescript-eslint/no-unnecessary-type-parameters -- The handler names the type of its stream.
+// eslint-disable-next-line @typescript-eslint/no-unnecessary-type-parameters -- A handler names its type.
 export class DeferredRequest<Request> {
   readonly byteLength: number;
   readonly isDecodedByHandler: boolean;
