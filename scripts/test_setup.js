@@ -18,7 +18,11 @@ if (isMainThread && process.env.SKERRY_TEST_RUNNER === String(process.ppid)) {
   process.on('exit', reportUsage);
   // Tap ends a file that has a teardown as soon as no test is running. It then prints an error for each later
   // assertion or test, but exits with 0.
+  const { NODE_OPTIONS } = process.env;
   const { default: root } = await import('tap');
+  // Tap adds --no-warnings, which would hide what the programs that a test starts print for their users.
+  if (NODE_OPTIONS === undefined) delete process.env.NODE_OPTIONS;
+  else process.env.NODE_OPTIONS = NODE_OPTIONS;
   process.on('exit', () => {
     if (!root.passing()) process.exitCode ||= 1;
   });

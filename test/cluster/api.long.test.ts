@@ -76,12 +76,7 @@ t.test('the read commands take a staleness bound and a locality', async (t) => {
   };
   for (const [line, text] of Object.entries(printed)) t.equal(String((await run(line)).stdout), text, line);
   assertMatch(t, (await run('get bounded --consistency follower')).stderr, /contradicts consistency 'follower'/);
-  // The warning needs the list of routes, for which a connect waits only briefly. A busy machine can miss it.
-  const warning = await eventually('a command gets the routes in time', async () => {
-    const { stderr } = await run('get bounded --locality host=typo');
-    return stderr === '' ? null : stderr;
-  });
-  assertMatch(t, warning, /the values of host are h1, h2, h3/);
+  assertMatch(t, (await run('get bounded --locality host=typo')).stderr, /the values of host are h1, h2, h3/);
 });
 
 t.test('batches, scans over all shards, prefixes and limits', async (t) => {
