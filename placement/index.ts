@@ -130,7 +130,8 @@
  * its plan. Usually the administrator names dead stores, with which shards have lost their majority. Without
  * any, it reconciles a restore of all machines, or ends a merge that nothing can decide. A shard that still
  * has a majority keeps its members and writes. If a lost history contradicts it, or it waits for such a merge,
- * it is renewed through its own log (recovery/range_plan.ts). The other keys are recovered as follows:
+ * it is renewed through its own log (recovery/range_plan.ts). It is restarted only if it cannot commit, or if its
+ * majority depends on a forked member. The other keys are recovered as follows:
  *
  * 1. Any dead stores must be disconnected. They first become tombstones in the log, so that their messages
  *    are ignored from then on. The administrator is responsible for confirming that they are no longer

@@ -209,7 +209,7 @@ export class KeyOwners {
   }
 
   /**
-   * Returns the copies that block the snapshots of a group for good, if no step or election removes them. A
+   * Returns the copies that block the snapshots of a group permanently, if no step or election removes them. A
    * replica is sure to make room only if its own shard serves other keys by now. A displacement takes seconds, so a
    * replica that is still there counts.
    */
