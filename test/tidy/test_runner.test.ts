@@ -142,7 +142,8 @@ furtherTest(t, 'the command that is printed with a failure repeats all its rando
     import { createRandom } from ${moduleUrl('test/support/random.js')};
     const clusters = [await startCluster({ stores: 1 }), await startCluster({ stores: 1 })];
     for (const cluster of clusters) await cluster.stop();
-    const drawn = [...clusters.map(({ seed }) => seed), createRandom().nextU32(), ...(await fc.sample(fc.nat(), { numRuns: 3 }))];`;
+    const sampled = await fc.sample(fc.nat(), { numRuns: 3 });
+    const drawn = [...clusters.map(({ seed }) => seed), createRandom().nextU32(), ...sampled];`;
   const code = { a: `${draw} t.pass();`, b: `${draw} t.fail('drew ' + drawn.join());`, c: 't.pass();' };
   const findDrawn = (stdout: string): string[] | undefined => /drew ([\d,]+)/.exec(stdout)?.[1]?.split(',');
   const { stdout } = runFiles(t, code, { ALL_ROUNDS: '' });
