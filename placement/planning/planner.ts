@@ -21,7 +21,7 @@ import { IdMap } from '../state/id_map.js';
 import { addInFlight } from '../view/store_loads.js';
 import type { ExplainContext } from './explain.js';
 import { toKeySpan } from '../state/hex_spans.js';
-import type { KeyspaceSpan } from '../state/state_records.js';
+import type { KeyspaceSpan, ShardRecord } from '../state/state_records.js';
 import { StorePools } from './store_pools.js';
 
 export interface PlannerOptions extends Omit<ControllerOptions, 'table'>, PlanningSettings {
@@ -214,16 +214,17 @@ export class Planner {
     if (this.table.onShard(shardId) !== undefined) return 1;
     const result = checkShard(context, shard);
     this.paused.delete(shardId);
-    this.#act(shardId, result, context);
+    this.#act(shard, result, context);
     // A pause can be long, and the shard needs its splits and its leader meanwhile.
-    if (this.paused.has(shardId)) this.#act(shardId, checkWithoutMoves(context, shard), context);
+    if (this.paused.has(shardId)) this.#act(shard, checkWithoutMoves(context, shard), context);
     return checkWork(result, loads.size);
   }
 
-  #act(shardId: number, result: CheckResult, context: PlanningContext): void {
+  #act(shard: ShardRecord, result: CheckResult, context: PlanningContext): void {
+    const { shardId } = shard;
     const { view, loads } = context;
     if (result.kind === 'blocked') {
-      this.blocked.set(shardId, result);
+      this.blocked.set(shardId, { ...result, policy: view.policyOf(shard) });
       return;
     }
     this.blocked.delete(shardId);

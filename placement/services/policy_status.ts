@@ -1,3 +1,4 @@
+import { isDeepStrictEqual } from 'node:util';
 import { authorizeCall } from '../../src/access/call_requirements.js';
 import { keyBytesMax } from '../../src/base/limits.js';
 import { getOrInsert } from '../../src/base/maps.js';
@@ -20,7 +21,7 @@ import { describeBlockingReason } from '../planning/blocking_reason.js';
 import { describeRules } from '../planning/rules/describe_rules.js';
 import { hasLeaderRules } from '../planning/rules/leader_rank.js';
 import { type ResolvedPolicy, resolvePolicy } from '../planning/rules/resolved_policy.js';
-import { findSpanPolicy, namePolicy } from '../planning/rules/shard_policy.js';
+import { findSpanPolicy, namePolicy, type ShardPolicy } from '../planning/rules/shard_policy.js';
 import { type HexSpan, toHexSpan, toKeySpan } from '../state/hex_spans.js';
 import type { KeyspaceRecord, RangeRecord, ShardRecord } from '../state/state_records.js';
 import { rejectArgument } from '../typed_failure.js';
@@ -145,11 +146,20 @@ function judgeShard({ view, planner: { blocked, paused, table } }: LeaderWork, s
   if (paused.has(shardId))
     return { state: PolicyState.PENDING, detail: `shard ${shardId}: ${problem}; its move is paused` };
   const stuck = blocked.stuck.has(shardId) ? blocked.get(shardId) : undefined;
-  if (stuck === undefined) return { state: PolicyState.PENDING, detail: `shard ${shardId}: ${problem}` };
+  if (stuck?.policy === undefined || !haveSameRequirements(stuck.policy, view.policyOf(shard)))
+    return { state: PolicyState.PENDING, detail: `shard ${shardId}: ${problem}` };
   if (stuck.shortage !== undefined)
     return { state: PolicyState.BLOCKED, detail: `shard ${shardId} ${stuck.shortage.text}` };
   const cause = describeBlockingReason(stuck.blocker, view.nowMs);
   return { state: PolicyState.BLOCKED, detail: `shard ${shardId}: ${stuck.desired.reason}; ${cause}` };
+}
+
+function haveSameRequirements(one: ShardPolicy, other: ShardPolicy): boolean {
+  return (
+    one.boundary === other.boundary &&
+    isDeepStrictEqual(one.rules, other.rules) &&
+    isDeepStrictEqual(one.override?.learnerStoreIds, other.override?.learnerStoreIds)
+  );
 }
 
 /** The voters meet the rules before a move has removed the old replica, whose store still has the keys. */

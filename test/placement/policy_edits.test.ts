@@ -1,6 +1,6 @@
 import t, { type Test } from 'tap';
 import { redactRequest } from '../../placement/audit_log.js';
-import { changesWaitingMax } from '../../placement/limits.js';
+import { changesWaitingMax, promptChecksMax } from '../../placement/limits.js';
 import { adminMethods } from '../../placement/services/encoded_ranges.js';
 import { must } from '../../src/base/assert.js';
 import { PolicyState } from '../../src/client/index.js';
@@ -117,6 +117,33 @@ t.test('the result, the status, the lookup and the event follow a range', async 
       details: { reason: 'POLICY_BLOCKED' },
     });
   });
+});
+
+t.test('a shard counts as blocked only by the rules that it has now', async (t) => {
+  const { clock, admin } = await setUp(t);
+  const impossible = { ...base, voters: 2 };
+  const successors = {
+    'another region': { voters: 1, on: eu },
+    'any two stores': { voters: 2 },
+    'a learner': { ...base, learners: [{ count: 1, on: eu }] },
+  };
+  // The planner checks the shards of a small keyspace at its next tick, and those of a large one from a backlog.
+  for (const shards of [1, promptChecksMax + 1]) {
+    const keyspace = `app${shards}`;
+    await admin((client) => client.createKeyspace(keyspace, { shards, policy: base, wait: true }));
+    const countBlockedAfter = (policy: typeof impossible | (typeof successors)[keyof typeof successors]) =>
+      admin(async (client) => {
+        await client.setKeyspacePolicy(keyspace, policy);
+        return (await client.getPolicyStatus(keyspace)).blockedShards;
+      });
+    for (const [title, policy] of Object.entries(successors)) {
+      await admin((client) => client.setKeyspacePolicy(keyspace, base, { wait: true }));
+      await countBlockedAfter(impossible);
+      await clock.advance(3000);
+      t.equal(await countBlockedAfter(impossible), shards, 'the same rules stay blocked');
+      t.equal(await countBlockedAfter(policy), 0, `${title}, with ${shards} shards`);
+    }
+  }
 });
 
 t.test('the status has every range of a long policy, whose revision follows its ranges on the wire', async (t) => {

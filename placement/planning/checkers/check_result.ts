@@ -1,5 +1,6 @@
 import type { BlockingReason } from '../blocking_reason.js';
 import type { OperatorPlan } from '../../operators/operator.js';
+import type { ShardPolicy } from '../rules/shard_policy.js';
 import type { ShardRecord } from '../../state/state_records.js';
 
 /** A desired change: the kind of operator that would make it, and the reason. */
@@ -14,6 +15,8 @@ export interface Blocked {
   readonly blocker: BlockingReason;
   /** Why the stores cannot meet the shard's policy, if that is the cause (rules/shortage.ts). */
   readonly shortage?: { readonly keyspaceId: number; readonly text: string };
+  /** The policy that the planner has checked. The shard may have another one before its next check. */
+  readonly policy?: ShardPolicy;
 }
 
 /** The result of checking one shard. The kind `healthy` means that the shard needs no change. */
