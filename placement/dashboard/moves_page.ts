@@ -45,7 +45,7 @@ export function buildOperatorRow(operator: Operator, view: ClusterView): Operato
     source: plan.user ?? plan.source,
     ...findEndpoints(plan),
     reason,
-    step: hasEnded || step === undefined ? '' : describeStep(step),
+    step: hasEnded || step === undefined ? '' : describeStep(step, operator),
     stepNumber: Math.min(currentStep + 1, plan.steps.length),
     steps: plan.steps.length,
     ageMs: Math.round(nowMs - createdAtMs),

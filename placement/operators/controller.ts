@@ -329,7 +329,7 @@ export class OperatorController {
     if (status?.sizeKnown === true) operator.stepShardBytes ??= status.approximateBytes;
     const timeoutMs = stepTimeoutMs(step, operator.stepShardBytes ?? 0);
     if (view.nowMs - operator.advancedAtMs <= timeoutMs) return;
-    const late = `${describeStep(step)} made no progress for ${timeoutMs} ms: ${reason}`;
+    const late = `${describeStep(step, operator)} made no progress for ${timeoutMs} ms: ${reason}`;
     if (this.#mayHaveStartedMerge(operator)) this.#rollBack(operator, { to: 'timeout', why: late });
     else this.#finish(operator, 'timeout', late);
   }

@@ -52,13 +52,13 @@ export function describeRemains(operator: Operator, shard: ShardRecord | undefin
   const isLasting = ({ kind }: Step): boolean => kind !== 'addLearner' && kind !== 'transferLeader';
   const step = plan.steps[currentStep];
   const last = plan.steps.slice(0, currentStep).findLast((one) => isLasting(one) && one.kind !== 'leaveJoint');
-  const remains = last === undefined ? [] : [`the step "${describeStep(last)}" has taken effect`];
+  const remains = last === undefined ? [] : [`the step "${describeStep(last, operator)}" has taken effect`];
   if (
     step !== undefined &&
     mayHaveSent &&
     (isLasting(step) || plan.steps.every(({ kind }) => kind === 'transferLeader'))
   )
-    remains.push(`the step "${describeStep(step)}" was sent, and may still take effect`);
+    remains.push(`the step "${describeStep(step, operator)}" was sent, and may still take effect`);
   const hasReason = listObjections(view, shard, operator).every(({ key }) => key !== lapsedKey);
   if (plan.source === 'checker' && hasReason) remains.push(`placement will try again (${plan.reason})`);
   return remains.map((text) => `; ${text}`).join('');

@@ -83,7 +83,7 @@ export interface StepEffect {
 
 /** Everything that depends on the kind of a step. */
 interface StepRules<K extends StepKind> {
-  readonly describe: (step: StepOf<K>) => string;
+  readonly describe: (step: StepOf<K>, hasOldReplica: boolean) => string;
   readonly evaluate: (step: StepOf<K>, shard: ShardRecord, view: ClusterView) => StepState;
   /** The time without progress after which the step of an empty shard times out. */
   readonly timeoutMs: number;
@@ -100,7 +100,7 @@ interface StepRules<K extends StepKind> {
 
 const stepRules: { readonly [K in StepKind]: StepRules<K> } = {
   addLearner: {
-    describe: ({ storeId }) => `add learner on store ${storeId}`,
+    describe: ({ storeId }, hasOldReplica) => `${hasOldReplica ? 'wait for' : 'add'} learner on store ${storeId}`,
     evaluate: addLearner,
     timeoutMs: stepTimeoutMsCopy,
     timeoutMsPerMib: stepCopyMsPerMib,
@@ -161,9 +161,20 @@ export function isKnownStep({ kind }: Pick<Step, 'kind'>): boolean {
   return Object.hasOwn(stepRules, kind);
 }
 
-/** Returns a human-readable description of a step. */
-export function describeStep<K extends StepKind>(step: StepOf<K>): string {
-  return stepRules[step.kind].describe(step);
+/** Returns a human-readable description of a step. `operator` is null for a plan that has not been admitted. */
+export function describeStep<K extends StepKind>(
+  step: StepOf<K>,
+  operator: { readonly operatorId: number } | null,
+): string {
+  const rules = stepRules[step.kind];
+  const hasOldReplica =
+    operator === null ? (rules.addedReplicaId?.(step) ?? 0) !== 0 : namesOldReplica(step, operator.operatorId);
+  return rules.describe(step, hasOldReplica);
+}
+
+/** Describes the steps of a plan that has not been admitted. */
+export function describePlannedSteps(steps: readonly Step[]): string[] {
+  return steps.map((step) => describeStep(step, null));
 }
 
 /** Evaluates a step against the shard's current state. */

@@ -5,7 +5,7 @@ import type { BlockingReason } from './blocking_reason.js';
 import { explainPolicy } from './explain_policy.js';
 import { checkLimitReached } from './move_limits.js';
 import { evaluateOperatorStep } from '../operators/operator_step.js';
-import { describeStep } from '../operators/step.js';
+import { describePlannedSteps, describeStep } from '../operators/step.js';
 import { allSchedulers, balanceSchedulers, repairSchedulers } from './schedulers/all_schedulers.js';
 import type { Explanation, Scheduler, SchedulerState } from './schedulers/scheduler.js';
 import type { ShardRecord, StoreRecord } from '../state/state_records.js';
@@ -35,7 +35,7 @@ export function explainShard(context: ExplainContext, shard: ShardRecord): Decis
     const step = plan.steps[running.currentStep];
     const at = step === undefined || rollback !== null ? null : evaluateOperatorStep(running, step, shard, view);
     const action =
-      (step === undefined ? 'finishing' : describeStep(step)) + (at?.state === 'wait' ? `: ${at.reason}` : '');
+      (step === undefined ? 'finishing' : describeStep(step, running)) + (at?.state === 'wait' ? `: ${at.reason}` : '');
     const purpose = rollback === null ? `${action}; ${plan.reason}` : `roll back: ${action}; ${rollback.why}`;
     const blocker: BlockingReason = { kind: 'operatorRunning', operatorId: running.operatorId };
     decisions.push({ by: 'operator', proposal: `${plan.kind}: ${purpose}`, blocker });
@@ -63,7 +63,7 @@ function toDecision(context: ExplainContext, by: string, result: CheckResult): D
   if (result.kind === 'healthy') return { by, proposal: '', blocker: null };
   if (result.kind !== 'plan')
     return { by, proposal: `${result.desired.kind}: ${result.desired.reason}`, blocker: result.blocker };
-  const proposal = `${result.plan.kind}: ${result.plan.steps.map(describeStep).join('; ')}; ${result.plan.reason}`;
+  const proposal = `${result.plan.kind}: ${describePlannedSteps(result.plan.steps).join('; ')}; ${result.plan.reason}`;
   return { by, proposal, blocker: checkLimitReached(result.plan, context.planning) };
 }
 

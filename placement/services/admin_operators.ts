@@ -15,7 +15,7 @@ import { addSteps, moveSteps, previewSteps, removeSteps } from '../operators/pla
 import { findQuorumLoss, findStopConflict, type QuorumLoss, type VoterChange } from '../operators/quorum_check.js';
 import {
   describeAbsentStores,
-  describeStep,
+  describePlannedSteps,
   ignoreMaintenance,
   mergeBlocker,
   type Step,
@@ -173,7 +173,7 @@ export async function planReplicaChange(
   const plan = checkChange(ctx, shard, changeFor, true);
   const needsForce = plan.isUndone === true || (plan.stopConflict !== undefined && force === false);
   const rejection = needsForce ? predictRejection(ctx, force) : [];
-  return { steps: plan.steps.map((step) => describeStep(step)), warnings: [...plan.warnings, ...rejection] };
+  return { steps: describePlannedSteps(plan.steps), warnings: [...plan.warnings, ...rejection] };
 }
 
 /** A dry run has no request id, so without `force` it does not show which release its client has. */

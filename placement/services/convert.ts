@@ -74,7 +74,7 @@ export function operatorToWire(operator: Operator, view: ClusterView): WireOpera
     shardId: operator.plan.shardId,
     kind: operator.plan.kind,
     state: operatorStates[operator.state],
-    steps: operator.plan.steps.map(describeStep),
+    steps: operator.plan.steps.map((step) => describeStep(step, operator)),
     currentStep: operator.currentStep,
     ageMs: Math.round(nowMs - operator.createdAtMs),
     reason: operator.reason,

@@ -13,7 +13,7 @@ export function findHangingOperators(table: OperatorTable, nowMs: number): Healt
     if (step === undefined || nowMs - advancedAtMs <= stepOverdueMs + stepCopyMs(step, stepShardBytes ?? 0)) continue;
     const name = `operator ${operatorId} (${plan.kind}) of shard ${plan.shardId}`;
     found.push({
-      problem: `${name} has been at the step "${describeStep(step)}" for ${Math.round(waitedMs / 1_000)} s`,
+      problem: `${name} has been at the step "${describeStep(step, { operatorId })}" for ${Math.round(waitedMs / 1_000)} s`,
       command: `skerry shard why ${plan.shardId}`,
     });
   }

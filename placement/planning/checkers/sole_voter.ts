@@ -22,7 +22,10 @@ export function planFirstVoters(layout: ShardLayout, desired: DesiredChange): Ch
   if (second !== undefined && layout.listSpareLearners().length === 0 && layout.keepsSpare(second))
     return planLayout(layout, desired, layout.with({ ...addition, role: 'learner' }, second));
   const withSecond = second === undefined ? layout : withVoter(layout, second);
-  return blocked(desired.kind, desired.reason, { kind: 'noCandidate', rejected: withSecond.listRejections(addition) });
+  const isWaiting = second !== undefined && layout.current.learners.includes(second);
+  const wait = isWaiting ? `, and the learner on store ${second.storeId} waits for a third store` : '';
+  const rejected = withSecond.listRejections(addition);
+  return blocked(desired.kind, desired.reason + wait, { kind: 'noCandidate', rejected });
 }
 
 function addTwoVoters(layout: ShardLayout, choose: (one: ShardLayout) => StoreRecord | undefined): Layout | null {

@@ -2,7 +2,7 @@ import { hotGainShareMin, overloadPatienceMs } from '../../limits.js';
 import type { OperatorPlan } from '../../operators/operator.js';
 import { moveSteps } from '../../operators/plans.js';
 import { isPolicyMove } from '../../operators/policy_moves.js';
-import { describeStep, type Step } from '../../operators/step.js';
+import { describePlannedSteps, type Step } from '../../operators/step.js';
 import { inOneStep } from '../../paced_work.js';
 import type { ShardRecord } from '../../state/state_records.js';
 import { hasSpace, type StoreLoad } from '../../view/store_loads.js';
@@ -102,7 +102,7 @@ function explainSource(
       : (findMoveBlocker(planning, shard) ?? findPatienceBlocker(planning, source));
   const paused: BlockingReason | null =
     planning.isPaused('policyMoves') && isPolicyMove(plan, view) ? { kind: 'paused', activity: 'policyMoves' } : null;
-  const proposal = `${plan.kind} of shard ${plan.shardId}: ${plan.steps.map(describeStep).join('; ')}; ${plan.reason}`;
+  const proposal = `${plan.kind} of shard ${plan.shardId}: ${describePlannedSteps(plan.steps).join('; ')}; ${plan.reason}`;
   return [{ proposal, blocker: balance ?? own ?? paused ?? limitReached(plan, loads, limits) }];
 }
 

@@ -81,7 +81,7 @@ cases:
     initialShards: 1
     rules: { voters: 3, learners: [{ count: 1 }] }
     shards: [{ replicas: '1 2 3 4l', bytes: 1 MiB }, { replicas: '1 2 3l 4', bytes: 1 MiB }]
-    finds: 'merge-shards: add learner on store 4; enter joint: promote store 4, remove store 3; leave joint; add learner on store 3; merge into shard 2'
+    finds: 'merge-shards: wait for learner on store 4; enter joint: promote store 4, remove store 3; leave joint; add learner on store 3; merge into shard 2'
   - name: a replica on a different store first moves to the neighbour's store
     stores: [up, up, up, up]
     initialShards: 1

@@ -35,16 +35,21 @@ cases:
     shards:
       - '1 2'
     finds: 'blocked: 2 of 3 voters; no store can accept the replica: store 1 already holds a replica, store 2 already holds a replica, store 3 has a full disk'
+  - name: the learner of an only voter says what it waits for
+    stores: [up, up]
+    shards:
+      - '1 2l'
+    finds: 'blocked: 1 of 3 voters, and the learner on store 2 waits for a third store; no store can accept the replica: store 1 already holds a replica, store 2 already holds a replica'
   - name: an orphaned learner becomes the missing voter
     stores: [up, up, up, up]
     shards:
       - '1 2 3l'
-    finds: 'promote-learner: add learner on store 3; promote learner on store 3'
+    finds: 'promote-learner: wait for learner on store 3; promote learner on store 3'
   - name: an orphaned learner replaces a voter on a store that is down
     stores: [up, down, up, up]
     shards:
       - '1 2 3 4l'
-    finds: 'promote-learner: add learner on store 4; enter joint: promote store 4, remove store 2; leave joint'
+    finds: 'promote-learner: wait for learner on store 4; enter joint: promote store 4, remove store 2; leave joint'
   - name: an orphaned learner on the same host as a voter is not promoted
     stores: [host=a, host=b, host=b, host=c]
     shards:
@@ -148,7 +153,7 @@ cases:
     stores: [up, up, up, up]
     shards:
       - '1 2x 3 4l'
-    finds: 'promote-learner: add learner on store 4; enter joint: promote store 4, remove store 2; leave joint'
+    finds: 'promote-learner: wait for learner on store 4; enter joint: promote store 4, remove store 2; leave joint'
   - name: a corrupt requested learner is recreated
     stores: [up, up, up, up]
     shards:
@@ -238,4 +243,4 @@ cases:
     stores: [up, down, up, up]
     shards:
       - { replicas: '1 2 3 4l', target: { voters: 3, learners: [4] } }
-    finds: 'replace-down-replica: add learner on store 4; enter joint: promote store 4, remove store 2; leave joint'
+    finds: 'replace-down-replica: wait for learner on store 4; enter joint: promote store 4, remove store 2; leave joint'

@@ -159,7 +159,7 @@ cases:
     stores: [zone=a, zone=b, zone=c, zone=d]
     rules: { voters: 3, on: { zone: [a, b, d] } }
     shards: ['1 2 3 4l']
-    finds: 'promote-learner: add learner on store 4; enter joint: promote store 4, remove store 3; leave joint'
+    finds: 'promote-learner: wait for learner on store 4; enter joint: promote store 4, remove store 3; leave joint'
   - name: a mistyped rule does not delete the learner
     stores: [zone=a, zone=b]
     rules: { voters: 1, learners: [{ count: 1, on: { zone: B } }] }

@@ -1,7 +1,7 @@
 import t from 'tap';
 import { keylessHistoryVersion } from '../../../src/model/cluster_version.js';
 import { fromRecord } from '../../../placement/operators/operator_record.js';
-import { describeStep } from '../../../placement/operators/step.js';
+import { describePlannedSteps } from '../../../placement/operators/step.js';
 import { ClusterState } from '../../../placement/state/cluster_state.js';
 import { type OperatorRecord, operatorRecordFormat } from '../../../placement/state/operator_records.js';
 import { changedRows } from '../../../placement/state/rows.js';
@@ -48,6 +48,10 @@ t.test('the history of operators keeps no keys, so none outlives its keyspace th
   state.apply({ kind: 'recordOperators', operators: [splitRecord(2, 2), splitRecord(3, 2, '')] });
   t.equal(countSecrets(), 0);
   const steps = state.operators.ended().flatMap((one) => fromRecord(one, { nowMs: 0, wallMs: 2 })?.plan.steps ?? []);
-  t.strictSame(steps.map(describeStep), ['split at the given key', 'split at the given key', 'split near the middle']);
+  t.strictSame(describePlannedSteps(steps), [
+    'split at the given key',
+    'split at the given key',
+    'split near the middle',
+  ]);
   t.end();
 });

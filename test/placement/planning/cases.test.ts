@@ -3,7 +3,7 @@ import { must } from '../../../src/base/assert.js';
 import type { CheckResult } from '../../../placement/planning/checkers/check_result.js';
 import { checkShard } from '../../../placement/planning/checkers/check_shard.js';
 import { describeBlockingReason } from '../../../placement/planning/blocking_reason.js';
-import { describeStep } from '../../../placement/operators/step.js';
+import { describePlannedSteps } from '../../../placement/operators/step.js';
 import { balanceLeaders } from '../../../placement/planning/schedulers/balance_leaders.js';
 import { balanceReplicas } from '../../../placement/planning/schedulers/balance_replicas.js';
 import { evictLeaders } from '../../../placement/planning/schedulers/evict_leaders.js';
@@ -26,7 +26,7 @@ const schedulers: Readonly<Record<string, Scheduler['plan']>> = {
 
 function described(result: CheckResult): string {
   if (result.kind === 'healthy') return 'healthy';
-  if (result.kind === 'plan') return `${result.plan.kind}: ${result.plan.steps.map(describeStep).join('; ')}`;
+  if (result.kind === 'plan') return `${result.plan.kind}: ${describePlannedSteps(result.plan.steps).join('; ')}`;
   return `${result.kind}: ${result.desired.reason}; ${describeBlockingReason(result.blocker, nowMs)}`;
 }
 
@@ -44,7 +44,7 @@ for (const { file, of, cases } of readCaseFiles()) {
       }
       const schedule = must(schedulers[of], `a scheduler named ${of}`);
       const round = schedule(fixedView(given.view).context(given.limits));
-      const plans = [...round].map((plan) => `${plan.shardId}: ${plan.steps.map(describeStep).join('; ')}`);
+      const plans = [...round].map((plan) => `${plan.shardId}: ${describePlannedSteps(plan.steps).join('; ')}`);
       t.strictSame(plans, given.plans, given.name);
     }
   });

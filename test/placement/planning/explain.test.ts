@@ -1,6 +1,9 @@
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { repairsPerStoreDefault } from '../../../placement/limits.js';
+import { layoutSteps } from '../../../placement/operators/plans.js';
+import { describePlannedSteps } from '../../../placement/operators/step.js';
+import { operatorToWire } from '../../../placement/services/convert.js';
 import { plainRules } from '../../../placement/planning/rules/placement_rules.js';
 import { finish } from '../../../placement/paced_work.js';
 import { planPolicy } from '../../../placement/planning/rules/policy_plan.js';
@@ -66,8 +69,23 @@ t.test('explains the current step of an operator and what it waits for', async (
   t.strictSame(unblocked, [], "no checker runs meanwhile, so none would remove the operator's learner");
   t.equal(
     first?.proposal,
-    "move-replica: add learner on store 4: the learner has not received the shard's data yet; asked for",
+    "move-replica: wait for learner on store 4: the learner has not received the shard's data yet; asked for",
   );
+});
+
+t.test('the steps of an operator add only the learners that the shard lacks', async (t) => {
+  for (const existing of [[], [2], [3], [2, 3]]) {
+    const learners = Object.fromEntries(existing.map((storeId) => [storeId, 'l!']));
+    const fixed = fixedView({ stores: [{}, {}, {}], shards: [{ replicas: { 1: 'v', ...learners }, leader: 1 }] });
+    const voters = [1, 2, 3].map((storeId) => ({ storeId }));
+    const shard = must(fixed.shards[0], 'a shard');
+    const steps = layoutSteps(fixed.view, shard, { voters, learners: [] }, fixed.context().loads);
+    const expected = [2, 3].map((id) => `${existing.includes(id) ? 'wait for' : 'add'} learner on store ${id}`);
+    t.strictSame(describePlannedSteps(steps).slice(0, 2), expected);
+    drive(fixed).controller.admit({ shardId: 1, kind: 'add-replica', source: 'admin', steps, reason: '' });
+    const operator = must(fixed.operators.onShard(1), 'the operator');
+    t.strictSame(operatorToWire(operator, fixed.view).steps.slice(0, 2), expected, 'after new replicas have got ids');
+  }
 });
 
 t.test('reports that a limit blocks a repair', async (t) => {
