@@ -14,6 +14,7 @@ import type {
   CancelMerge,
   ChangeReplicas,
   DestroyReplica,
+  DropKeyspace,
   MergeShard,
   ReplicaChange,
   ReplicaSurvey,
@@ -80,9 +81,7 @@ export class CommandExecutor {
       case 'destroyReplica':
         return this.#destroyReplica(command.value);
       case 'dropKeyspace':
-        await this.#helpers.staleReplicas.dropKeyspace(command.value.keyspaceId, command.value.shardIds);
-        await this.#helpers.readSnapshots.closeKeyspace(command.value.keyspaceId);
-        return null;
+        return this.#dropKeyspace(command.value);
       case 'replicaVerdicts':
         await this.#helpers.staleReplicas.applyVerdicts(command.value);
         return null;
@@ -172,6 +171,13 @@ export class CommandExecutor {
     if (!isLost && error.code !== 'busy' && error.code !== 'closed') throw error;
     if (isLost) this.#replicas.reportCorruption(shardId, replicaId);
     return failedPrecondition('SHARD_UNREADABLE', `the rows of shard ${shardId} cannot be read: ${error.message}`);
+  }
+
+  async #dropKeyspace({ keyspaceId, shardIds }: DropKeyspace): Promise<TypedError | null> {
+    const isGone = await this.#helpers.staleReplicas.dropKeyspace(keyspaceId, shardIds);
+    await this.#helpers.readSnapshots.closeKeyspace(keyspaceId);
+    if (isGone) return null;
+    return failedPrecondition('REPLICA_BUSY', `a replica of keyspace ${keyspaceId} cannot be destroyed right now`);
   }
 
   async #destroyReplica({ shardId, replicaId, epoch }: DestroyReplica): Promise<TypedError | null> {

@@ -30,7 +30,7 @@ interface DisplacementReplicas extends ShardHost<ShardStateMachine> {
   machine(shardId: number): ShardStateMachine | undefined;
   group(shardId: number): Group | undefined;
   isLeaderless(shardId: number, forMs: number): boolean;
-  reserve(shardId: number, replicaId: number): void;
+  reserve(shard: Shard, replicaId: number): void;
   stopCorrupt(shardId: number, replicaId: number): void;
   start(machine: ShardStateMachine, extra: Pick<GroupSpec, 'bootstrap'>): Promise<void>;
   readonly fail: (error: unknown) => void;
@@ -165,7 +165,7 @@ export class Displacements {
     );
     replicas.giveUp(machine, { kind: 'displaced', byShardId: by.shardId, version: getEpoch(by).version });
     const stopped = this.#options.multi.stopGroup(shardId);
-    replicas.reserve(shardId, replicaId);
+    replicas.reserve(shard, replicaId);
     this.add(shard);
     const batch = engine.newBatch();
     for (const part of tail.apply(batch)) giveUpRows(replicas, batch, part);

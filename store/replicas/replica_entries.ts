@@ -13,7 +13,7 @@ export type PresentEntry =
   /** A message from its group triggered its creation, and its record is being written. */
   | { readonly kind: 'arriving'; readonly replicaId: number }
   /** Reserved for a replica whose peer is about to be started. */
-  | { readonly kind: 'reserved'; readonly replicaId: number }
+  | { readonly kind: 'reserved'; readonly replicaId: number; readonly keyspaceId: number }
   /** It has lost votes, log entries or applied data, or was contradicted. It must neither vote nor serve. */
   | { readonly kind: 'quarantined'; readonly replicaId: number; readonly machine: ShardStateMachine };
 

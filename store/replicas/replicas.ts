@@ -198,6 +198,14 @@ export class Replicas implements ShardHost<ShardStateMachine> {
     return [...this.#entries.present.values()].some(({ kind }) => kind === 'reserved');
   }
 
+  /** Whether a restart would find a replica with keys of the keyspace. */
+  holdsKeyspace(keyspaceId: number): boolean {
+    return (
+      this.ranges.anyShard(keyspaceId) !== undefined ||
+      this.#entries.present.values().some((entry) => entry.kind === 'reserved' && entry.keyspaceId === keyspaceId)
+    );
+  }
+
   get quarantinedCount(): number {
     return [...this.impaired()].length;
   }
@@ -311,7 +319,7 @@ export class Replicas implements ShardHost<ShardStateMachine> {
         failure ??= failedPrecondition(reason, `shard ${shard.shardId}: ${reason}`);
         continue;
       }
-      this.reserve(shard.shardId, replicaId);
+      this.reserve(shard, replicaId);
       // Reserve the range now, so that two shards of one command cannot overlap either.
       this.ranges.set(shard);
       const spec = { replicaId, shard, applied: initialPosition, state: new ShardState() };
@@ -345,11 +353,11 @@ export class Replicas implements ShardHost<ShardStateMachine> {
   }
 
   /** Reserves a shard for a new replica, which replaces any uninitialized one when it starts. */
-  reserve(shardId: number, replicaId: number): void {
+  reserve({ shardId, keyspaceId }: Shard, replicaId: number): void {
     const entry = this.#entries.get(shardId);
     if (entry?.kind === 'running' && isUninitialized(entry)) this.giveUp(entry.machine, { kind: 'initialized' });
     this.arrivals.cancel(shardId);
-    this.#entries.set(shardId, { kind: 'reserved', replicaId });
+    this.#entries.set(shardId, { kind: 'reserved', replicaId, keyspaceId });
   }
 
   /**
@@ -434,11 +442,11 @@ export class Replicas implements ShardHost<ShardStateMachine> {
 
   // Calls from the shards' state machines.
 
-  reserveChild(shardId: number, replicaId: number): boolean {
+  reserveChild(shard: Shard, replicaId: number): boolean {
     // Messages from other replicas of the new shard may have arrived before the split was applied. In that
     // case an uninitialized replica exists already.
-    if (this.#occupant(shardId, replicaId) !== null) return false;
-    this.reserve(shardId, replicaId);
+    if (this.#occupant(shard.shardId, replicaId) !== null) return false;
+    this.reserve(shard, replicaId);
     return true;
   }
 
@@ -501,6 +509,7 @@ export class Replicas implements ShardHost<ShardStateMachine> {
     if (machine === undefined || machine.phase === 'removed') return false;
     if (this.fences.has(groupId)) return false;
     const shard = Shard.decode(head.descriptor);
+    if (this.droppedKeyspaces.has(shard.keyspaceId)) return false;
     const others = this.merges.findSnapshotBlockers(shard, machine.phase !== 'uninitialized');
     const hasCommitted = (head.message.snapshot?.index ?? 0) > initialPosition.index;
     others.push(...this.displacements.findSnapshotBlockers(shard, hasCommitted));

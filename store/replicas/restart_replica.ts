@@ -115,7 +115,7 @@ function addPart(
   };
   batch.put(replicaKey(shard.shardId), encodeReplicaRecord(record));
   for (const [id, row] of state.rows()) batch.put(sessionKey(shard.shardId, id), encodeSessionRecord(row));
-  replicas.reserve(shard.shardId, replicaId);
+  replicas.reserve(shard, replicaId);
   replicas.ranges.set(shard);
   return new ShardStateMachine(replicas, { replicaId, shard, phase: 'normal', applied, state });
 }

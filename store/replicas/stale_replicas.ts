@@ -40,8 +40,9 @@ interface StaleReplicasOptions extends RecordSource {
  * - the new half of a split;
  * - a replica created for a leader that has not learned of the drop.
  *
- * The list of dropped keyspaces does not survive a restart. Placement repeats the command when such a replica
- * is reported.
+ * The list of dropped keyspaces does not survive a restart, so the store confirms a drop only when none of its
+ * replicas has keys of that keyspace, and accepts no snapshot of it afterwards. Placement repeats the command until
+ * then, and whenever such a replica is reported.
  */
 export class StaleReplicas {
   readonly #options: StaleReplicasOptions;
@@ -121,10 +122,13 @@ export class StaleReplicas {
     return machine?.phase === 'uninitialized' && replicas.isLeaderless(shardId, staleReplicaMs) ? machine : undefined;
   }
 
-  dropKeyspace(keyspaceId: number, shardIds: readonly number[]): Promise<void> {
-    const { droppedKeyspaces } = this.#options.replicas;
+  /** Returns whether the keyspace is permanently gone from this store. It is out of service in either case. */
+  async dropKeyspace(keyspaceId: number, shardIds: readonly number[]): Promise<boolean> {
+    const { replicas } = this.#options;
+    const { droppedKeyspaces } = replicas;
     droppedKeyspaces.set(keyspaceId, new Set([...(droppedKeyspaces.get(keyspaceId) ?? []), ...shardIds]));
-    return this.#destroyDropped();
+    await this.#destroyDropped();
+    return !replicas.holdsKeyspace(keyspaceId);
   }
 
   /** Returns true if the replica has just been found to be stale. */

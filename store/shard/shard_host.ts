@@ -17,7 +17,7 @@ export interface ShardHost<Machine> extends SnapshotHost {
    * Reserves the right-hand replica of a split until splitDone(). Returns false if this store has or had a
    * later replica of that shard, in which case the caller gives up the rows.
    */
-  reserveChild(shardId: number, replicaId: number): boolean;
+  reserveChild(shard: Shard, replicaId: number): boolean;
   /** The batch with the child's record was handed to the engine. Starts the child's peer. */
   splitDone(child: SplitChild): void;
   /** Must precede every step that destroys or overwrites a replica. */

@@ -598,7 +598,7 @@ export class ShardStateMachine implements StateMachine<WriteOutcome>, Required<S
       this.changes.apply({ kind: 'internal', key: lockKey(key), value: row }, ctx.batch);
     const own = right.replicas.find((r) => r.storeId === this.#host.storeId);
     assert(own !== undefined, 'the new shard has a replica wherever the old one has one');
-    if (this.#host.reserveChild(right.shardId, own.replicaId)) {
+    if (this.#host.reserveChild(right, own.replicaId)) {
       addReplica(ctx.batch, right, own.replicaId, state.rows());
       if (boundaryRow !== null) ctx.batch.put(lockKey(this.shardKeys.end), boundaryRow);
       const child = { parentShardId: left.shardId, shard: right, replicaId: own.replicaId, state };

@@ -1,6 +1,7 @@
 import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import { Prng } from '../../src/base/prng.js';
+import { sleep } from '../../src/base/runtime.js';
 import type { AdminClient } from '../../src/client/index.js';
 import { connect, SkerryClient } from '../../src/client/index.js';
 import { dataRange } from '../../src/storage/keys.js';
@@ -315,6 +316,62 @@ t.test('after a drop under random faults, only the stores that it names can serv
     await assertRejects(t, clock.resolve(client.get('a')), { code: /^(DEADLINE_EXCEEDED|KEYSPACE_NOT_FOUND)$/ });
   }
   t.ok(confirmed > 0, 'some drops reach all stores');
+});
+
+t.test('a store that has confirmed a drop restarts without the replicas that it was creating', async (t) => {
+  for (const step of ['starting a half', 'staging a snapshot', 'installing a snapshot'] as const) {
+    for (const delayMs of [dropConfirmationMs / 4, 2 * dropConfirmationMs]) {
+      const stage = await Stage.begin();
+      const { clock, cluster, admin, client } = stage;
+      await clock.resolve(client.set('a', 'x'));
+      const { shardId, replicas } = must(cluster.shards()[0], 'a shard');
+      const fromStoreId = must(replicas[1], 'a second replica').storeId;
+      const free = cluster.stores.find((store) => !replicas.some((r) => r.storeId === store.storeId));
+      const slow = must(step === 'starting a half' ? cluster.stores.find((one) => one !== free) : free, 'a store');
+      const local = must(slow.store, 'a running store').replicas;
+      const runtime = new VirtualRuntime(clock, 9);
+      let isDelayed = false;
+      const delay = (): Promise<void> => ((isDelayed = true), sleep(runtime, delayMs));
+      // A new leader of placement does not know the shards of a dropped keyspace.
+      const remember = local.droppedKeyspaces.set.bind(local.droppedKeyspaces);
+      local.droppedKeyspaces.set = (keyspaceId) => remember(keyspaceId, new Set());
+      const start = local.start.bind(local);
+      local.start = async (machine, extra) => {
+        if (step === 'starting a half') await delay();
+        const wrap = machine.wrapStagingFile.bind(machine);
+        machine.wrapStagingFile = (descriptor, file) => {
+          const writer = wrap(descriptor, file);
+          const finish = writer.finish.bind(writer);
+          if (step === 'staging a snapshot') writer.finish = () => delay().then(finish);
+          return writer;
+        };
+        await start(machine, extra);
+      };
+      const sync = local.engine.sync.bind(local.engine);
+      local.engine.sync = async () => {
+        if (step === 'installing a snapshot' && local.machine(shardId)?.phase === 'installing' && !isDelayed)
+          await delay();
+        await sync();
+      };
+      await clock.resolve(
+        step === 'starting a half'
+          ? admin.splitShard({ shardId, splitKey: Buffer.from('c'), wait: false })
+          : admin.moveReplica({ shardId, fromStoreId, toStoreId: slow.storeId, wait: false }),
+      );
+      await clock.until(() => isDelayed, step);
+      const { unconfirmedStoreIds = [] } = await clock.resolve(admin.dropKeyspace(keyspaceName));
+      // From now on, nothing reminds the store of the drop, and its own periodic check comes too late.
+      stage.separate([slow.name], cluster.placements);
+      local.destroy = () => Promise.resolve(false);
+      await clock.advance(delayMs + 100);
+      slow.kill();
+      slow.boot();
+      await clock.until(() => slow.store !== null, 'the store is back');
+      const isNamed = delayMs > dropConfirmationMs && step !== 'staging a snapshot';
+      const expected = isNamed ? [slow.storeId] : [];
+      t.strictSame([unconfirmedStoreIds, stage.listServing()], [expected, expected], `${step} for ${delayMs} ms`);
+    }
+  }
 });
 
 t.test('a drop ends the open snapshots of its keyspace', async (t) => {

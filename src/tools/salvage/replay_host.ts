@@ -6,6 +6,7 @@ import { LocalRanges } from '../../../store/replicas/held_ranges.js';
 import { type LocalReplicaState, Merges } from '../../../store/replicas/merges.js';
 import type { RepairHost, ShardHost, SplitChild } from '../../../store/shard/shard_host.js';
 import { ShardStateMachine } from '../../../store/shard/shard_state_machine.js';
+import type { Shard } from '../../gen/skerry/v1/meta.js';
 import { initialClusterVersion } from '../../model/cluster_version.js';
 import { initialPosition } from '../../model/initial_position.js';
 import { silentLogger } from '../../base/logger.js';
@@ -104,7 +105,7 @@ export class ReplayHost implements ShardHost<ShardStateMachine> {
   /** Only a failed sync is reported here, and the engine then rejects every later call as well. */
   readonly fail = ignore;
 
-  reserveChild(shardId: number): boolean {
+  reserveChild({ shardId }: Shard): boolean {
     return !this.#machines.has(shardId);
   }
 
