@@ -41,8 +41,9 @@ import {
  * 3. A serving shard is *renewed* through its own log if a descriptor from a lost history contradicts it, or
  *    if it waits for a merge that nothing will decide. It keeps its members and writes. If its majority
  *    depends on a forked member, it is restarted instead.
- * 4. No step can be based on a shard that is electing a leader, or whose merge is open. If two shards may still
+ * 4. No step is based on a shard that is electing a leader, or whose merge is open. If two shards may still
  *    serve a key for that reason, the plan names one and asks for another plan, so an empty plan proves that none do.
+ *    An electing shard is restarted only if other replicas block a snapshot that it needs, and no other step is left.
  *
  * Both steps give a version above all known ones, so placement drops the records that contradict the result,
  * and the stores delete the replicas that were not chosen. A step could thus destroy the older replica that
