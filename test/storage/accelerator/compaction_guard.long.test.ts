@@ -18,6 +18,8 @@ import { skip } from './availability.js';
 t.setTimeout(180_000);
 
 const MiB = 2 ** 20;
+/** A flush that lags merges up to six write buffers into one file, whose compaction would exceed the room. */
+const flushBytes = 15 * MiB;
 const pool = randomBytes(MiB);
 const toKey = (row: number): Buffer => Buffer.from(`a/long/common/prefix/${String(row).padStart(7, '0')}`);
 
@@ -48,6 +50,10 @@ class FullDatabase {
       batch.put(toKey(row), pool.subarray(prng.int(0, MiB / 2)).subarray(0, this.#valueBytes));
       if (row % 16 === 15) batch.write(false);
       this.rows.add(row);
+      if (this.rows.size % Math.floor(flushBytes / this.#valueBytes) !== 0) continue;
+      batch.write(false);
+      await store.flush();
+      await this.#rest();
     }
     batch.write(false);
     await store.flush();
