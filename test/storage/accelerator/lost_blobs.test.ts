@@ -47,7 +47,11 @@ void t.test('the rows of a missing blob file are lost without a search for each'
     rows.filter(({ key }) => isLost({ start: key, end: keyAfter(key) }, lost)),
     lostRows,
   );
-  const cursorsPerRow = cursors().length / lostRows.length;
-  t.ok(cursorsPerRow < 12, `each lost row took ${cursorsPerRow.toFixed(1)} cursors`);
+  // A lost first or last row also makes the copy try each kind of row once, however few rows are lost.
+  const ranges = cursors().map(({ args: [range] }) => range);
+  const kinds = ranges.filter(({ start, end }) => start.length === 1 && end.length === 1);
+  t.equal(new Set(kinds.map(({ start }) => start[0])).size, kinds.length, 'no kind of row is tried twice');
+  const cursorsPerRow = (ranges.length - kinds.length) / lostRows.length;
+  t.ok(cursorsPerRow < 10, `each lost row took ${cursorsPerRow.toFixed(1)} cursors`);
   for (const db of [from, to]) await db.close();
 });
