@@ -513,6 +513,8 @@ export const metadataPageDefault: number = 256;
 export const metadataPageMax = 1_024;
 export const metadataPageBytesMax: number = 1024 * 1024;
 
+/** The users, including deleted ones, that own the hashed sessions of their name. Each adds 6 bytes to the rules. */
+export const hashedOwnersMax = 32_768;
 /** Maximum bytes of all roles, users and tokens (about ten thousand). Every change sends all to every store. */
 export const accessBytesMax: number = 1024 * 1024;
 /** How many milliseconds an access change waits to reach the stores. It is below the client's timeout. */

@@ -92,7 +92,8 @@ export class AccessTable {
         if (unknown !== undefined) throw notFound('ROLE', unknown);
         const number = findUserNumber(rules, user.name) || rules.lastUserNumber + 1;
         const lastUserNumber = Math.max(rules.lastUserNumber, number);
-        const sessions = rules.sessions && admitUser(rules.sessions, { ...user, number });
+        const isNew = users.every(({ name }) => name !== user.name);
+        const sessions = rules.sessions && admitUser(rules.sessions, { ...user, number }, isNew);
         return done({ users: [...without(users, user.name), { ...user, number }], lastUserNumber, sessions });
       }
       case 'deleteUser': {

@@ -1,7 +1,13 @@
-import { assignHashes, chooseStride, sessionIdCounts, type SessionKind } from '../../src/access/session_owner.js';
+import {
+  assignHashes,
+  chooseStride,
+  claimHashedIds,
+  sessionIdCounts,
+  type SessionKind,
+} from '../../src/access/session_owner.js';
 import type { AccessRules, SessionOwnership, User } from '../../src/gen/skerry/v1/access.js';
 import { hashedSessionVersion } from '../../src/model/cluster_version.js';
-import { recoveryCounterIncrements, sessionClockOriginMs, sessionClockStepMs } from '../limits.js';
+import { hashedOwnersMax, recoveryCounterIncrements, sessionClockOriginMs, sessionClockStepMs } from '../limits.js';
 
 /* The part of the access rules that gives each session id one user (src/access/session_owner.ts). */
 
@@ -47,12 +53,15 @@ export function expectUser(
 }
 
 /** Returns the ownership once a user exists. */
-export function admitUser(sessions: SessionOwnership, user: User): SessionOwnership {
-  const { expectedUsers, hashOwners } = sessions;
+export function admitUser(sessions: SessionOwnership, user: User, isNew: boolean): SessionOwnership {
+  const { expectedUsers, hashOwners, hasHashedIds, hashedOwners = { hashes: [], userNumbers: [] } } = sessions;
+  // An older user has no hashed session, and would only keep another name from its own.
+  const mayClaim = isNew && hasHashedIds === true && hashedOwners.hashes.length < hashedOwnersMax;
   return {
     ...sessions,
     expectedUsers: expectedUsers.filter(({ name }) => name !== user.name),
     hashOwners: hashOwners && assignHashes(hashOwners, [user]),
+    ...(mayClaim && { hashedOwners: claimHashedIds(hashedOwners, user) }),
   };
 }
 

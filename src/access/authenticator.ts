@@ -2,7 +2,7 @@ import type { Identity } from '../model/identity.js';
 import { type TypedError, unauthenticated } from '../model/wire_errors.js';
 import { AccessRules, type Token } from '../gen/skerry/v1/access.js';
 import { Permissions } from './permissions.js';
-import { findReservedIdEnd } from './session_owner.js';
+import { findReservedIdEnd, ownsHashedIds } from './session_owner.js';
 
 /** The built-in role that has all permissions. It always exists and cannot be changed. */
 export const adminRole = 'admin';
@@ -88,7 +88,11 @@ export class Authenticator {
     const user = users.find((one) => one.name === name) ?? { name, roles: [], number: 0 };
     const names = user.roles;
     const userRoles = roles.filter((role) => names.includes(role.name));
-    const ownSessions = [sessions?.eras ?? [], findReservedIdEnd(user, sessions?.hashOwners), sessions?.hasHashedIds];
+    const ownSessions = [
+      sessions?.eras ?? [],
+      findReservedIdEnd(user, sessions?.hashOwners),
+      ownsHashedIds(user, sessions?.hashedOwners),
+    ];
     const fingerprint = JSON.stringify([user.number, names.includes(adminRole), userRoles, ownSessions]);
     const isSame = cached?.fingerprint === fingerprint;
     const grants = userRoles.flatMap((role) => role.grants);

@@ -2,7 +2,7 @@ import { must } from '../base/assert.js';
 import { endOfPrefix, hasPrefix } from '../model/encoded_key.js';
 import { firstIndex } from '../base/first_index.js';
 import { Permission, type Grant, type SessionEra, type SessionOwnership, type User } from '../gen/skerry/v1/access.js';
-import { findReservedIdEnd } from './session_owner.js';
+import { findReservedIdEnd, ownsHashedIds } from './session_owner.js';
 
 /**
  * The permissions of one user. They are compiled once from the grants of the user's roles and checked on
@@ -15,7 +15,7 @@ export class Permissions {
   readonly userNumber: number;
   readonly sessionEras: readonly SessionEra[];
   readonly reservedIdEnd: number;
-  readonly hasHashedIds: boolean;
+  readonly ownsHashedIds: boolean;
   /** True if the user has the `admin` role, which allows everything. */
   readonly isAdmin: boolean;
   readonly #clusterPermissions = new Set<Permission>();
@@ -32,7 +32,7 @@ export class Permissions {
     this.userNumber = number;
     this.sessionEras = sessions?.eras ?? [];
     this.reservedIdEnd = findReservedIdEnd({ name, number }, sessions?.hashOwners);
-    this.hasHashedIds = sessions?.hasHashedIds === true;
+    this.ownsHashedIds = ownsHashedIds({ name, number }, sessions?.hashedOwners);
     this.isAdmin = isAdmin;
     for (const { permission } of grants) {
       this.#clusterPermissions.add(permission);

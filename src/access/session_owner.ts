@@ -1,5 +1,5 @@
 import { crc32 } from 'node:zlib';
-import type { HashOwners, SessionEra, User } from '../gen/skerry/v1/access.js';
+import type { HashedOwners, HashOwners, SessionEra, User } from '../gen/skerry/v1/access.js';
 
 /**
  * The number of distinct owner tags. A session id contains a tag that identifies the user who owns the
@@ -38,8 +38,8 @@ export const serverNumber = -1;
  * Stores of earlier releases see an ordinary session without an owner.
  *
  * From cluster version 13, the tag of a reserved session holds ten more bits of the hash. Such a **hashed**
- * session belongs to every user with that hash, so no client is rejected and placement keeps nothing per name.
- * Two given names share a hash with a probability of one in a million.
+ * session likewise belongs to the first new user with that hash, but two given names share one with a probability
+ * of only one in a million. Placement keeps nothing for a name until it becomes a user.
  */
 const reservedFrom = 2 ** 52;
 const nameHashes = 1_024;
@@ -112,7 +112,7 @@ interface SessionUser {
   readonly userNumber: number;
   readonly sessionEras: readonly SessionEra[];
   readonly reservedIdEnd: number;
-  readonly hasHashedIds: boolean;
+  readonly ownsHashedIds: boolean;
 }
 
 /** Gives each hash that has no owner to the first of these users whose name has it. */
@@ -128,6 +128,17 @@ export function findReservedIdEnd({ name, number }: Pick<User, 'name' | 'number'
   return reservedFrom + owners.firstId * nameHashes * ownerTags;
 }
 
+/** Gives a new user the hashed sessions of its name, unless an earlier user has had them. */
+export function claimHashedIds(owners: HashedOwners, { name, number }: User): HashedOwners {
+  const hash = findLongHash(name);
+  if (owners.hashes.includes(hash)) return owners;
+  return { hashes: [...owners.hashes, hash], userNumbers: [...owners.userNumbers, number] };
+}
+
+export function ownsHashedIds({ name, number }: Pick<User, 'name' | 'number'>, owners?: HashedOwners): boolean {
+  return owners?.userNumbers[owners.hashes.indexOf(findLongHash(name))] === number;
+}
+
 /** Any user may use a session that has no owner and is not reserved. */
 export function mayUseSession(sessionId: number, caller: SessionUser): boolean {
   if (ownerTag(sessionId) !== unownedTag) return isSessionOwner(sessionId, caller);
@@ -139,19 +150,21 @@ function hashName(name: string): number {
   return crc32(name) % nameHashes;
 }
 
+/** Returns the lowest 20 bits of the ids of a name's hashed sessions. */
+function findLongHash(name: string): number {
+  return hashName(name) * ownerTags + tagForName(name);
+}
+
 function tagForName(name: string): number {
   return 1 + (Math.floor(crc32(name) / nameHashes) % userTags);
 }
 
 /** Returns whether the user owns the session. It is false for unowned sessions and unknown or deleted users. */
-export function isSessionOwner(
-  sessionId: number,
-  { user, userNumber, sessionEras, hasHashedIds }: SessionUser,
-): boolean {
+export function isSessionOwner(sessionId: number, caller: SessionUser): boolean {
+  const { user, userNumber, sessionEras } = caller;
   if (isHashedSession(sessionId)) {
     // The tag of such an id never stands for a user number, because placement may begin to allocate them later.
-    const hasOwnHash = sessionId % (nameHashes * ownerTags) === hashName(user) * ownerTags + tagForName(user);
-    return hasHashedIds && userNumber !== 0 && hasOwnHash;
+    return caller.ownsHashedIds && sessionId % (nameHashes * ownerTags) === findLongHash(user);
   }
   if (userNumber === 0 || ownerTag(sessionId) !== tagForUser(userNumber)) return false;
   if (sessionEras.length === 0) return true;

@@ -1,14 +1,22 @@
 import { crc32 } from 'node:zlib';
 import t from 'tap';
 import type { PlacementMember } from '../../placement/group/placement_member.js';
+import { accessBytesMax, hashedOwnersMax } from '../../placement/limits.js';
 import type { KnownCaller } from '../../placement/services/call_guard.js';
 import { allocateSession } from '../../placement/services/session_ids.js';
 import { ClusterState } from '../../placement/state/cluster_state.js';
 import type { PlacementCommand } from '../../placement/state/commands.js';
 import { Authenticator } from '../../src/access/authenticator.js';
-import { findSessionOwner, mayUseSession } from '../../src/access/session_owner.js';
+import {
+  findSessionOwner,
+  isHashedSession,
+  mayUseSession,
+  sessionIdFor,
+  toHashedSession,
+} from '../../src/access/session_owner.js';
 import { must } from '../../src/base/assert.js';
 import { AccessRules } from '../../src/gen/skerry/v1/access.js';
+import { createRandom } from '../support/random.js';
 
 const wallMs = Date.parse('2026-01-01');
 const userTags = 1_022;
@@ -151,22 +159,91 @@ t.test('beyond that limit, no two users ever write in one session', async (t) =>
   t.strictSame(cluster.listAllowed(released), ['second']);
 });
 
-t.test('from version 13, no number of names denies a client, and the rules stop growing', async (t) => {
+t.test(
+  'from version 13, names with the same short hash keep their sessions, and connections add no rule',
+  async (t) => {
+    const cluster = new Cluster(13);
+    for (let n = 0; n < 1_024; n++) await cluster.connect(`app${n}`);
+    const names = ['first', findLookalike('first'), 'second'];
+    cluster.addUser(findLookalike('second'));
+    const ids: number[] = [];
+    for (const name of names) ids.push(await cluster.connect(name));
+    const { rules } = cluster.state.access;
+    await cluster.connect('third');
+    t.equal(cluster.state.access.rules, rules);
+    for (const name of names) cluster.addUser(name);
+    cluster.addUser('same-tag', (must(ids[0], 'an id') % 1_024) - 1 + 2 * userTags);
+    t.strictSame(
+      ids.map((id) => cluster.listAllowed(id)),
+      names.map((name) => [name]),
+    );
+  },
+);
+
+/** Returns names whose hashed sessions cannot be told apart, in groups of three. */
+function findCollidingNames(groups: number): string[][] {
+  const byHash = new Map<number, string[]>();
+  const found: string[][] = [];
+  for (let n = 0; found.length < groups; n++) {
+    const name = `pod-${n.toString(36)}`;
+    const names = byHash.getOrInsert(toHashedSession(sessionIdFor(0, 0, name), name), []);
+    if (names.push(name) === 3) found.push(names);
+  }
+  return found;
+}
+
+t.test('in any order of connections, new users and deletions, a hashed session has at most one user', async (t) => {
+  const random = createRandom();
+  const groups = findCollidingNames(30);
+  const cluster = new Cluster(13);
+  // These users have never needed a hashed session, so they keep nobody from one.
+  const early = groups.slice(0, 10).flatMap((group) => group.slice(0, 1));
+  for (const name of early) cluster.addUser(name);
+  for (let n = 0; n < 1_024; n++) await cluster.connect(`app${n}`);
+  const sessions: { id: number; name: string; userNumbers: Set<number> }[] = [];
+  const findNumber = (name: string) => cluster.state.access.rules.users.find((user) => user.name === name)?.number;
+  for (const group of groups) {
+    const opened = sessions.length;
+    let firstUser: { name: string; number: number | undefined } | undefined;
+    for (const name of group.filter((one) => !early.includes(one)))
+      sessions.push({ id: await cluster.connect(name), name, userNumbers: new Set() });
+    for (let step = 0; step < 8; step++) {
+      const name = must(group[random.int(0, 2)], 'a name');
+      const isNew = findNumber(name) === undefined;
+      const action = random.int(0, 3);
+      if (action === 0) sessions.push({ id: await cluster.connect(name), name, userNumbers: new Set() });
+      else if (action === 1) cluster.deleteUser(name);
+      else cluster.addUser(name);
+      if (action > 1 && isNew) firstUser ??= { name, number: findNumber(name) };
+      for (const { id, userNumbers } of sessions.slice(opened))
+        for (const user of cluster.listAllowed(id)) userNumbers.add(must(findNumber(user), 'a user'));
+    }
+    const hashed = sessions.slice(opened).filter(({ id }) => isHashedSession(id));
+    const own = hashed.find(({ name }) => name === firstUser?.name);
+    if (own !== undefined && !early.includes(own.name))
+      t.strictSame([...own.userNumbers], [firstUser?.number], 'the first new user keeps its session');
+  }
+  t.strictSame(
+    sessions.filter(({ userNumbers }) => userNumbers.size > 1),
+    [],
+  );
+});
+
+t.test('a limited number of users own a hash, and the clients of later ones work after a reconnect', async (t) => {
   const cluster = new Cluster(13);
   for (let n = 0; n < 1_024; n++) await cluster.connect(`app${n}`);
-  const names = ['first', findLookalike('first'), 'second'];
-  cluster.addUser(findLookalike('second'));
-  const ids: number[] = [];
-  for (const name of names) ids.push(await cluster.connect(name));
+  const [last, beyond] = [await cluster.connect('last'), await cluster.connect('beyond')];
   const { rules } = cluster.state.access;
-  await cluster.connect('third');
-  t.equal(cluster.state.access.rules, rules);
-  for (const name of names) cluster.addUser(name);
-  cluster.addUser('same-tag', (must(ids[0], 'an id') % 1_024) - 1 + 2 * userTags);
+  // These deleted users have hashes that no name has.
+  const taken = Array.from({ length: hashedOwnersMax - 1 }, (_, at) => 2 ** 20 + at);
+  const sessions = { ...must(rules.sessions, 'sessions'), hashedOwners: { hashes: taken, userNumbers: taken } };
+  cluster.state.access.restore({ ...rules, sessions });
+  for (const name of ['last', 'beyond']) cluster.addUser(name);
   t.strictSame(
-    ids.map((id) => cluster.listAllowed(id)),
-    names.map((name) => [name]),
+    [last, beyond, await cluster.connect('beyond')].map((id) => cluster.listAllowed(id)),
+    [['last'], [], ['beyond']],
   );
+  t.ok(AccessRules.encode(cluster.state.access.rules).finish().length < accessBytesMax / 4);
 });
 
 t.test('a user cannot write in the future sessions of other names, or pose as many owners', async (t) => {

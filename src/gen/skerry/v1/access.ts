@@ -111,6 +111,15 @@ export interface SessionOwnership {
   hashOwners?: HashOwners | undefined;
   /** Set instead from cluster version 13. The session ids of such names then end in a hash of the name. */
   hasHashedIds?: boolean | undefined;
+  /** The users that were created since then. Cluster version 13. */
+  hashedOwners?: HashedOwners | undefined;
+}
+
+/** HashedOwners gives the session ids that end in a hash to the first new user whose name has that hash. */
+export interface HashedOwners {
+  hashes: number[];
+  /** The owner of the hash at the same position. A deleted user keeps its hash. */
+  userNumbers: number[];
 }
 
 /** HashOwners gives the sessions that are reserved for the hash of a name to the first user with that hash. */
@@ -666,7 +675,7 @@ export const AccessRules: MessageFns<AccessRules> = {
 };
 
 function createBaseSessionOwnership(): SessionOwnership {
-  return { eras: [], expectedUsers: [], hashOwners: undefined, hasHashedIds: undefined };
+  return { eras: [], expectedUsers: [], hashOwners: undefined, hasHashedIds: undefined, hashedOwners: undefined };
 }
 
 export const SessionOwnership: MessageFns<SessionOwnership> = {
@@ -682,6 +691,9 @@ export const SessionOwnership: MessageFns<SessionOwnership> = {
     }
     if (message.hasHashedIds !== undefined) {
       writer.uint32(32).bool(message.hasHashedIds);
+    }
+    if (message.hashedOwners !== undefined) {
+      HashedOwners.encode(message.hashedOwners, writer.uint32(42).fork()).join();
     }
     return writer;
   },
@@ -731,6 +743,14 @@ export const SessionOwnership: MessageFns<SessionOwnership> = {
             message.hasHashedIds = reader.bool();
             continue;
           }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.hashedOwners = HashedOwners.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -755,6 +775,105 @@ export const SessionOwnership: MessageFns<SessionOwnership> = {
         ? HashOwners.fromPartial(object.hashOwners)
         : undefined;
     message.hasHashedIds = object.hasHashedIds ?? undefined;
+    message.hashedOwners =
+      object.hashedOwners !== undefined && object.hashedOwners !== null
+        ? HashedOwners.fromPartial(object.hashedOwners)
+        : undefined;
+    return message;
+  },
+};
+
+function createBaseHashedOwners(): HashedOwners {
+  return { hashes: [], userNumbers: [] };
+}
+
+export const HashedOwners: MessageFns<HashedOwners> = {
+  encode(message: HashedOwners, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.hashes.length !== 0) {
+      writer.uint32(10).fork();
+      for (const v of message.hashes) {
+        writer.uint32(v);
+      }
+      writer.join();
+    }
+    if (message.userNumbers.length !== 0) {
+      writer.uint32(18).fork();
+      for (const v of message.userNumbers) {
+        writer.uint32(v);
+      }
+      writer.join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): HashedOwners {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseHashedOwners();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag === 8) {
+              message.hashes.push(reader.uint32());
+
+              continue;
+            }
+
+            if (tag === 10) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.hashes.push(reader.uint32());
+              }
+
+              continue;
+            }
+
+            break;
+          }
+          case 2: {
+            if (tag === 16) {
+              message.userNumbers.push(reader.uint32());
+
+              continue;
+            }
+
+            if (tag === 18) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.userNumbers.push(reader.uint32());
+              }
+
+              continue;
+            }
+
+            break;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<HashedOwners>): HashedOwners {
+    return HashedOwners.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<HashedOwners>): HashedOwners {
+    const message = createBaseHashedOwners();
+    message.hashes = object.hashes?.map((e) => e) || [];
+    message.userNumbers = object.userNumbers?.map((e) => e) || [];
     return message;
   },
 };
