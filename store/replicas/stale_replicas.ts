@@ -41,8 +41,8 @@ interface StaleReplicasOptions extends RecordSource {
  * - a replica created for a leader that has not learned of the drop.
  *
  * The list of dropped keyspaces does not survive a restart, so the store confirms a drop only when none of its
- * replicas has keys of that keyspace, and accepts no snapshot of it afterwards. Placement repeats the command until
- * then, and whenever such a replica is reported.
+ * replicas has keys of that keyspace, and accepts no snapshot of it afterwards. Placement repeats the command while
+ * the drop waits for confirmations, and later whenever such a replica is reported.
  */
 export class StaleReplicas {
   readonly #options: StaleReplicasOptions;
