@@ -294,9 +294,7 @@ export class LeaderWork {
       this.planner.shardReported(shardId, isFirst && isCaughtUp && !descriptorNewer);
     }
     for (const keyspaceId of dropped) this.announceDrop(storeId, keyspaceId);
-    for (const shardId of frame.noLongerLed) {
-      if (this.view.noLongerLed(storeId, shardId)) this.#leaderChanged(shardId);
-    }
+    this.#forgetLeaders(storeId, frame.noLongerLed);
     const { logger } = this.#options;
     for (const { commandId, error } of frame.results) {
       this.planner.controller.commandResult(commandId, error);
@@ -345,6 +343,8 @@ export class LeaderWork {
     this.#readClock();
     for (const storeId of changes.stores) {
       this.view.trackStore(storeId);
+      // A removed store cannot report that it no longer leads.
+      if (state.wasRemoved(storeId)) this.#forgetLeaders(storeId, this.view.leaders.ledBy(storeId));
       this.sessions.storeChanged(storeId);
       this.planner.storeChanged(storeId);
     }
@@ -463,6 +463,10 @@ export class LeaderWork {
   #checkSlowStores(): void {
     this.view.areEvictionsPaused = this.settings.isPaused('evictions');
     this.#slowStoreWatch.check(this.planner.table.running());
+  }
+
+  #forgetLeaders(storeId: number, shardIds: Iterable<number>): void {
+    for (const shardId of shardIds) if (this.view.noLongerLed(storeId, shardId)) this.#leaderChanged(shardId);
   }
 
   #leaderChanged(shardId: number): void {

@@ -38,8 +38,7 @@ const plainTexts = {
  */
 export type BlockingReason =
   | { readonly kind: keyof typeof plainTexts }
-  /** If the shard has also lost its majority, `missingStoreIds` are the stores of the voters that cannot vote. */
-  | { readonly kind: 'noLeader'; readonly missingStoreIds?: readonly number[] }
+  | ({ readonly kind: 'noLeader' } & LostMajority)
   /** A cluster setting pauses this kind of change. */
   | { readonly kind: 'paused'; readonly activity: 'balancing' | 'splits' | 'merges' | 'policyMoves' }
   /** No store can accept the replica. */
@@ -59,6 +58,14 @@ export type BlockingReason =
   /** The shard is in its cooldown. The names of all kinds are part of the output of `skerry shard why`. */
   | { readonly kind: 'resting'; readonly untilMs: number }
   | { readonly kind: 'operatorRunning'; readonly operatorId: number };
+
+/** Empty if a shard without a leader has a majority. */
+interface LostMajority {
+  /** The stores of the voters that cannot vote now. */
+  readonly missingStoreIds?: readonly number[];
+  /** Set instead if the voters on the stores that remain in the cluster are too few. */
+  readonly removedStoreIds?: readonly number[];
+}
 
 /** Why a store cannot accept a replica of a shard. */
 export const rejectionTexts = {
@@ -123,7 +130,7 @@ const namedStoresMax = 8;
 export function describeBlockingReason(blocker: BlockingReason, nowMs: number): string {
   switch (blocker.kind) {
     case 'noLeader':
-      return `the shard has no reachable leader${describeLostMajority(blocker.missingStoreIds)}`;
+      return `the shard has no reachable leader${describeLostMajority(blocker)}`;
     case 'paused': {
       const command = `skerry cluster settings reset pause.${snakeCase(blocker.activity)}`;
       return `an administrator has paused this (to resume: \`${command}\`)`;
@@ -157,9 +164,14 @@ export function describeBlockingReason(blocker: BlockingReason, nowMs: number): 
   }
 }
 
-function describeLostMajority(storeIds: readonly number[] | undefined): string {
+function describeLostMajority({ missingStoreIds, removedStoreIds }: LostMajority): string {
+  const storeIds = removedStoreIds ?? missingStoreIds;
   if (storeIds === undefined) return '';
   const stores = `store${storeIds.length === 1 ? '' : 's'} ${storeIds.join(', ')}`;
+  if (removedStoreIds !== undefined) {
+    const removed = `${stores} ${storeIds.length === 1 ? 'has' : 'have'} been removed`;
+    return `, and has lost its majority, because ${removed}: see \`skerry recover status\` and \`skerry recover plan\``;
+  }
   const remedy = 'start the stopped stores, or see `skerry recover plan` if they are lost';
   return `, and has lost its majority, because the voters on ${stores} are unreachable or have lost data: ${remedy}`;
 }

@@ -1,5 +1,5 @@
 import type { Blocked, CheckResult } from './checkers/check_result.js';
-import { leaderless, selectCheckers } from './checkers/check_shard.js';
+import { checkElection, selectCheckers } from './checkers/check_shard.js';
 import type { Steps } from '../paced_work.js';
 import type { BlockingReason } from './blocking_reason.js';
 import { explainPolicy } from './explain_policy.js';
@@ -9,7 +9,6 @@ import { describePlannedSteps, describeStep } from '../operators/step.js';
 import { allSchedulers, balanceSchedulers, repairSchedulers } from './schedulers/all_schedulers.js';
 import type { Explanation, Scheduler, SchedulerState } from './schedulers/scheduler.js';
 import type { ShardRecord, StoreRecord } from '../state/state_records.js';
-import { hasLiveMajority, listMissingVoters } from '../view/live_majority.js';
 import type { StoreLoad } from '../view/store_loads.js';
 import { plural } from '../../src/base/plural.js';
 import { ShardLayout } from './shard_layout.js';
@@ -41,7 +40,8 @@ export function explainShard(context: ExplainContext, shard: ShardRecord): Decis
     decisions.push({ by: 'operator', proposal: `${plan.kind}: ${purpose}`, blocker });
   }
   decisions.push(...explainPolicy(context.planning, shard).map((decision) => ({ ...decision, blocker: null })));
-  if (view.findLiveLeader(shard.shardId) === undefined) return [...decisions, explainElection(context, shard)];
+  if (view.findLiveLeader(shard.shardId) === undefined)
+    return [...decisions, toDecision(context, 'leader', checkElection(context.planning, shard))];
   const layout = new ShardLayout(context.planning, shard);
   // The planner checks no shard that has an operator. A checker would take its unfinished steps for faults.
   const checkers = running === undefined ? selectCheckers(context.planning, shard) : [];
@@ -49,14 +49,6 @@ export function explainShard(context: ExplainContext, shard: ShardRecord): Decis
   for (const scheduler of allSchedulers)
     for (const found of scheduler.explainShard(context, shard)) decisions.push({ by: scheduler.name, ...found });
   return decisions;
-}
-
-function explainElection(context: ExplainContext, shard: ShardRecord): Decision {
-  const { view } = context.planning;
-  const decision = toDecision(context, 'leader', leaderless);
-  // A new placement leader has not heard from all stores yet.
-  if (!view.isWarmedUp() || hasLiveMajority(view, shard)) return decision;
-  return { ...decision, blocker: { kind: 'noLeader', missingStoreIds: listMissingVoters(view, shard) } };
 }
 
 function toDecision(context: ExplainContext, by: string, result: CheckResult): Decision {

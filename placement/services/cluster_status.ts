@@ -236,11 +236,11 @@ function describeUnderReplication(count: number, work: LeaderWork | null): Healt
   return { problem: `${problem}: the repair starts in ${delay}, unless ${stores}`, command: 'skerry store list' };
 }
 
-/** Suggests the list of operators only if it has something to show. */
-function suggestRepairCommand({ planner: { table, blocked } }: LeaderWork): string {
-  if (table.size > 0) return 'skerry operator list';
-  const [shardId] = blocked.keys();
-  return shardId === undefined ? 'skerry shard list' : `skerry shard why ${shardId}`;
+/** Suggests a command that shows a shard with too few voters. Other shards may be blocked or moving too. */
+function suggestRepairCommand({ view, planner: { table } }: LeaderWork): string {
+  const shardId = view.census.firstUnderReplicated;
+  if (shardId === undefined) return 'skerry shard list';
+  return table.onShard(shardId) === undefined ? `skerry shard why ${shardId}` : 'skerry operator list';
 }
 
 /** Names the first few shards whose replicas differ or whose changes are blocked, and counts the others. */

@@ -12,8 +12,9 @@ export function findHangingOperators(table: OperatorTable, nowMs: number): Healt
     const waitedMs = nowMs - stepStartedAtMs;
     if (step === undefined || nowMs - advancedAtMs <= stepOverdueMs + stepCopyMs(step, stepShardBytes ?? 0)) continue;
     const name = `operator ${operatorId} (${plan.kind}) of shard ${plan.shardId}`;
+    const seconds = Math.round(waitedMs / 1_000);
     found.push({
-      problem: `${name} has been at the step "${describeStep(step, { operatorId })}" for ${Math.round(waitedMs / 1_000)} s`,
+      problem: `${name} has been at the step "${describeStep(step, { operatorId })}" for ${seconds} s`,
       command: `skerry shard why ${plan.shardId}`,
     });
   }

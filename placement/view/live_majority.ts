@@ -3,17 +3,31 @@ import type { ShardRecord } from '../state/state_records.js';
 import type { ClusterView } from './cluster_view.js';
 
 /** Whether the shard can commit a change at all. A missing leader alone is no obstacle, because elections end. */
-export function hasLiveMajority(view: ClusterView, { replicas }: ShardRecord): boolean {
-  return [ReplicaRole.INCOMING_VOTER, ReplicaRole.OUTGOING_VOTER].every((jointRole) => {
-    const voters = replicas.filter(({ role }) => role === ReplicaRole.VOTER || role === jointRole);
-    return 2 * voters.filter((voter) => canVote(view, voter)).length > voters.length;
-  });
+export function hasLiveMajority(view: ClusterView, shard: ShardRecord): boolean {
+  return hasMajority(shard, (voter) => canVote(view, voter));
+}
+
+/** Returns the removed stores of the voters, if the others are no majority. Only a recovery helps then. */
+export function findRemovedMajority({ state }: ClusterView, shard: ShardRecord): number[] | undefined {
+  const remains = ({ storeId }: Replica): boolean => !state.wasRemoved(storeId);
+  return hasMajority(shard, remains) ? undefined : listVotersExcept(shard, remains);
 }
 
 /** Returns the stores of the voters that are unreachable or quarantined. */
-export function listMissingVoters(view: ClusterView, { replicas }: ShardRecord): number[] {
+export function listMissingVoters(view: ClusterView, shard: ShardRecord): number[] {
+  return listVotersExcept(shard, (voter) => canVote(view, voter));
+}
+
+function hasMajority({ replicas }: ShardRecord, counts: (voter: Replica) => boolean): boolean {
+  return [ReplicaRole.INCOMING_VOTER, ReplicaRole.OUTGOING_VOTER].every((jointRole) => {
+    const voters = replicas.filter(({ role }) => role === ReplicaRole.VOTER || role === jointRole);
+    return 2 * voters.filter(counts).length > voters.length;
+  });
+}
+
+function listVotersExcept({ replicas }: ShardRecord, counts: (voter: Replica) => boolean): number[] {
   return replicas
-    .filter((replica) => replica.role !== ReplicaRole.LEARNER && !canVote(view, replica))
+    .filter((replica) => replica.role !== ReplicaRole.LEARNER && !counts(replica))
     .map(({ storeId }) => storeId)
     .sort((a, b) => a - b);
 }

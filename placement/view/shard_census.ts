@@ -106,6 +106,8 @@ export class ShardCensus {
   readonly #view: CountedView;
   readonly #entries = new IdMap<Entry>();
   readonly #unhealthy: UnhealthyShards = { withoutLeader: 0, underReplicated: 0 };
+  /** A shard keeps its position, so that health names the same one each time. */
+  readonly #underReplicated = new Set<number>();
   readonly #machines = new Map<string, number>();
   readonly #stores = new Map<number, StoreFacts>();
   readonly #keyspaces = new Map<number, KeyspaceTotals>();
@@ -130,6 +132,11 @@ export class ShardCensus {
 
   get unhealthy(): Readonly<UnhealthyShards> {
     return this.#unhealthy;
+  }
+
+  /** The shard that has lacked a healthy voter for the longest time. */
+  get firstUnderReplicated(): number | undefined {
+    return this.#underReplicated.values().next().value;
   }
 
   /** The number of shards whose leader has reported to this view. */
@@ -159,11 +166,13 @@ export class ShardCensus {
     if (before !== undefined) this.#add(shardId, before, -1);
     if (shard === undefined) {
       this.#entries.delete(shardId);
+      this.#underReplicated.delete(shardId);
       return;
     }
     const entry = this.#examine(shard);
     this.#entries.set(shardId, entry);
     this.#add(shardId, entry, 1);
+    mark(this.#underReplicated, shardId, entry.isUnderReplicated ? 1 : -1);
   }
 
   /** Counts all shards of a keyspace again, in slices. */

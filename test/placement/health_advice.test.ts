@@ -1,6 +1,7 @@
 import t from 'tap';
 import { EventLog } from '../../placement/leader/event_log.js';
 import { EventWatch } from '../../placement/leader/event_watch.js';
+import { must } from '../../src/base/assert.js';
 import { ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
 import { supportedVersions } from '../../src/model/cluster_version.js';
 import { fixedView } from './support/fixed_view.js';
@@ -35,6 +36,63 @@ t.test('health promises no repair for a stopped store that has only learners', a
     ['1 shard has fewer healthy voters than required'],
   );
   t.strictSame(await copy.finish(), []);
+});
+
+t.test('health suggests a shard that lacks voters, whichever others are blocked', async (t) => {
+  const shape = { stores: 3, placements: 1 };
+  const policies = { 'lacks a voter': { voters: 5 }, 'lacks a learner': { voters: 3, learners: [{ count: 1 }] } };
+  for (const order of [Object.values(policies), Object.values(policies).reverse()]) {
+    const { clock, admin } = await startWholeCluster(t, shape, { splitKeys: [] });
+    let lacking = 0;
+    for (const [at, policy] of order.entries()) {
+      await admin(async (client) => {
+        await client.createKeyspace(`app${at}`, { shards: 1, wait: true });
+        await client.setKeyspacePolicy(`app${at}`, policy);
+        for await (const { route } of client.listShards(`app${at}`))
+          if (policy.voters === 5) lacking = must(route?.shard, 'a shard').shardId;
+      });
+      await clock.advance(5_000);
+    }
+    const { findings, cures } = await admin((client) => client.clusterStatus());
+    t.equal(cures[findings.indexOf('1 shard has fewer healthy voters than required')], `skerry shard why ${lacking}`);
+  }
+});
+
+t.test('health, `shard why` and the store list agree on a shard with any number of lost stores', async (t) => {
+  for (let stopped = 2; stopped <= 3; stopped++) {
+    for (let removed = 0; removed <= stopped; removed++) {
+      const { cluster, clock, admin } = await startWholeCluster(t, { stores: 3, placements: 1 }, { splitKeys: [] });
+      const { shardId } = must(cluster.shards()[0], 'a shard');
+      const storeIds = (await admin((client) => client.listStores()))
+        .sort((a, b) => b.leaderCount - a.leaderCount)
+        .map(({ storeId }) => storeId);
+      for (const store of cluster.stores) if (storeIds.slice(0, stopped).includes(store.storeId)) store.kill();
+      await clock.advance(60_000);
+      // A recovery removes the lost stores first, and can leave a shard without a replacement.
+      const { proposer } = must(cluster.placementLeader(), 'a leader');
+      await clock.resolve(proposer.propose({ kind: 'buryStores', storeIds: storeIds.slice(0, removed) }));
+      await clock.advance(5_000);
+      const { findings, stores } = await admin((client) => client.clusterStatus());
+      const why = must((await admin((client) => client.whyShard(shardId))).at(-1), 'a decision');
+      const title = `${stopped} stopped and ${removed} removed`;
+      const expected =
+        removed < 2
+          ? /has to elect a leader.* has lost its majority, .* start the stopped stores/
+          : /cannot elect a leader.* stores \d(, \d)+ have been removed: see .*`skerry recover plan`$/;
+      t.match(
+        findings.find((finding) => finding.startsWith(`shard ${shardId}:`)),
+        expected,
+        title,
+      );
+      t.match(`${why.wants} ${why.detail}`, expected, title);
+      const gone = stores.filter(({ storeId }) => storeIds.slice(0, removed).includes(storeId));
+      t.strictSame(
+        gone.map(({ leaderCount }) => leaderCount),
+        Array(removed).fill(0),
+        title,
+      );
+    }
+  }
 });
 
 for (const [cluster, isNew, hasUpgradedStore, expected] of [

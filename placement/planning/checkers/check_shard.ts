@@ -1,6 +1,7 @@
 import { isJointShard } from '../../../src/model/shard_rules.js';
 import type { ShardRecord } from '../../state/state_records.js';
 import type { PlanningContext } from '../planning_context.js';
+import { findRemovedMajority, hasLiveMajority, listMissingVoters } from '../../view/live_majority.js';
 import { blocked, type CheckResult, chooseResult, repair, healthy } from './check_result.js';
 import { checkLabels, checkLeaderLocation } from './label_checker.js';
 import { checkDrainingLearners, checkLearnerRules, checkLearners } from './learner_checker.js';
@@ -62,7 +63,7 @@ function named(...names: string[]): NamedChecker[] {
 
 /** Checks one shard. A shard without a leader cannot be repaired: its group must elect one first. */
 export function checkShard(context: PlanningContext, shard: ShardRecord): CheckResult {
-  if (context.view.findLiveLeader(shard.shardId) === undefined) return leaderless;
+  if (context.view.findLiveLeader(shard.shardId) === undefined) return checkElection(context, shard);
   // The stores reject any change until the merge has completed or been rolled back.
   if (shard.merge?.into !== undefined) return blocked('merge-shards', 'a merge is in progress', { kind: 'merging' });
   const layout = new ShardLayout(context, shard);
@@ -96,8 +97,18 @@ function* run(some: readonly NamedChecker[], layout: ShardLayout): Iterable<Chec
   }
 }
 
-/** The result for every shard without a leader. */
-export const leaderless: CheckResult = blocked('elect-leader', 'its group has to elect a leader', { kind: 'noLeader' });
+/** Says whether a shard without a leader can elect one. */
+export function checkElection({ view }: PlanningContext, shard: ShardRecord): CheckResult {
+  const removedStoreIds = findRemovedMajority(view, shard);
+  if (removedStoreIds !== undefined)
+    return blocked('elect-leader', 'its group cannot elect a leader', { kind: 'noLeader', removedStoreIds });
+  // A new placement leader has not heard from all stores yet.
+  const isMajorityLost = view.isWarmedUp() && !hasLiveMajority(view, shard);
+  return blocked('elect-leader', 'its group has to elect a leader', {
+    kind: 'noLeader',
+    ...(isMajorityLost && { missingStoreIds: listMissingVoters(view, shard) }),
+  });
+}
 
 function checkContradiction({ context: { view }, shard }: ShardLayout): CheckResult {
   const replica = view.findContradicted(shard);

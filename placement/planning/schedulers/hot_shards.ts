@@ -102,7 +102,8 @@ function explainSource(
       : (findMoveBlocker(planning, shard) ?? findPatienceBlocker(planning, source));
   const paused: BlockingReason | null =
     planning.isPaused('policyMoves') && isPolicyMove(plan, view) ? { kind: 'paused', activity: 'policyMoves' } : null;
-  const proposal = `${plan.kind} of shard ${plan.shardId}: ${describePlannedSteps(plan.steps).join('; ')}; ${plan.reason}`;
+  const steps = describePlannedSteps(plan.steps).join('; ');
+  const proposal = `${plan.kind} of shard ${plan.shardId}: ${steps}; ${plan.reason}`;
   return [{ proposal, blocker: balance ?? own ?? paused ?? limitReached(plan, loads, limits) }];
 }
 
