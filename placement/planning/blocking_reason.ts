@@ -61,7 +61,7 @@ export type BlockingReason =
 
 /** Empty if a shard without a leader has a majority. */
 interface LostMajority {
-  /** The stores of the voters that cannot vote now. */
+  /** The stores of the voters that cannot vote now, but can return. */
   readonly missingStoreIds?: readonly number[];
   /** Set instead if the voters on the stores that remain in the cluster are too few. */
   readonly removedStoreIds?: readonly number[];
@@ -167,13 +167,16 @@ export function describeBlockingReason(blocker: BlockingReason, nowMs: number): 
 function describeLostMajority({ missingStoreIds, removedStoreIds }: LostMajority): string {
   const storeIds = removedStoreIds ?? missingStoreIds;
   if (storeIds === undefined) return '';
-  const stores = `store${storeIds.length === 1 ? '' : 's'} ${storeIds.join(', ')}`;
+  const [stores, have] =
+    storeIds.length === 1 ? [`store ${storeIds[0]}`, 'has'] : [`stores ${storeIds.join(', ')}`, 'have'];
+  const lost = ', and has lost its majority, because';
   if (removedStoreIds !== undefined) {
-    const removed = `${stores} ${storeIds.length === 1 ? 'has' : 'have'} been removed`;
-    return `, and has lost its majority, because ${removed}: see \`skerry recover status\` and \`skerry recover plan\``;
+    const remedy = 'see `skerry recover status` and `skerry recover plan`, and restore a backup if no replica is left';
+    return `${lost} ${stores} ${have} been removed: ${remedy}`;
   }
+  const voters = storeIds.length === 1 ? `the voter on ${stores} is` : `the voters on ${stores} are`;
   const remedy = 'start the stopped stores, or see `skerry recover plan` if they are lost';
-  return `, and has lost its majority, because the voters on ${stores} are unreachable or have lost data: ${remedy}`;
+  return `${lost} ${voters} unreachable or ${have} lost data: ${remedy}`;
 }
 
 function describeNeighbours(rejected: readonly NeighbourRejection[]): string {

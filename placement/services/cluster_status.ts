@@ -4,13 +4,14 @@ import { ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
 import { replicaOn } from '../../src/model/shard_rules.js';
 import { findSingleCopyWarnings } from '../leader/growth.js';
 import type { LeaderWork } from '../leader/leader_work.js';
-import { listedIssuesMax } from '../limits.js';
+import { listedIssuesMax, sliceWorkMax } from '../limits.js';
 import type { Steps } from '../paced_work.js';
 import type { PlacementMember } from '../group/placement_member.js';
 import { differenceLine } from '../scrub/verdict.js';
 import { describeSlowMark, type SlowMark } from '../state/slow_marks.js';
 import { backupReports } from '../view/backup_reports.js';
 import { findDependentMachines, findSharedMachine } from '../view/failure_domains.js';
+import { hasLiveMajority } from '../view/live_majority.js';
 import { findFrozenIssues, findMirrorWarnings, listMirrors, type NamedMirror } from '../view/mirror_reports.js';
 import type { UnhealthyShards } from '../view/shard_census.js';
 import { keyspaceToWire, storeToWire } from './convert.js';
@@ -221,14 +222,21 @@ function describeUnderReplication(count: number, work: LeaderWork | null): Healt
   if (work === null) return { problem, command: 'skerry store list' };
   const { view } = work;
   const { shards: records, stores: known } = view.state;
-  const hasVoter = (storeId: number): boolean =>
-    [...records.idsOn(storeId)].some((id) => replicaOn(records.find(id), storeId)?.role !== ReplicaRole.LEARNER);
-  const silent = known
+  const awaited = known
     .withoutTombstones()
     .filter(({ state }) => state !== 'draining')
     .map(({ storeId }) => storeId)
-    .filter((storeId) => view.isWarmedUp() && !view.isReachable(storeId) && !view.isDown(storeId) && hasVoter(storeId));
-  if (silent.length === 0) return { problem, command: suggestRepairCommand(work) };
+    .filter((storeId) => view.isWarmedUp() && !view.isReachable(storeId) && !view.isDown(storeId));
+  // A sample suffices, and keeps an outage of all stores from costing a pass over all shards.
+  const silent = awaited.filter((storeId) =>
+    records
+      .idsOn(storeId)
+      .values()
+      .take(Math.ceil(sliceWorkMax / awaited.length))
+      .map((id) => records.find(id))
+      .some((shard) => replicaOn(shard, storeId)?.role !== ReplicaRole.LEARNER && hasLiveMajority(view, shard)),
+  );
+  if (silent.length === 0) return { problem, command: suggestRepairCommand(work, view.census.firstUnderReplicated) };
   const seconds = Math.ceil(Math.min(...silent.map((storeId) => view.msUntilDown(storeId))) / 1_000);
   const delay = seconds < 120 ? `${seconds} s` : `${Math.ceil(seconds / 60)} min`;
   const named = silent.slice(0, listedIssuesMax).join(', ') + (silent.length > listedIssuesMax ? ', ...' : '');
@@ -236,9 +244,8 @@ function describeUnderReplication(count: number, work: LeaderWork | null): Healt
   return { problem: `${problem}: the repair starts in ${delay}, unless ${stores}`, command: 'skerry store list' };
 }
 
-/** Suggests a command that shows a shard with too few voters. Other shards may be blocked or moving too. */
-function suggestRepairCommand({ view, planner: { table } }: LeaderWork): string {
-  const shardId = view.census.firstUnderReplicated;
+/** Suggests a command that shows the repair of this shard. Other shards may be blocked or moving too. */
+function suggestRepairCommand({ planner: { table } }: LeaderWork, shardId: number | undefined): string {
   if (shardId === undefined) return 'skerry shard list';
   return table.onShard(shardId) === undefined ? `skerry shard why ${shardId}` : 'skerry operator list';
 }
@@ -381,11 +388,15 @@ function findStoreIssues(work: LeaderWork): HealthWarning[] {
     }
     if (report.certificateExpiresAtMs !== 0) found.push(expiry(`store ${storeId}`, report.certificateExpiresAtMs));
     const lostCount = report.quarantinedCount - report.contradicted.length;
-    if (lostCount > 0) add(`has ${plural(lostCount, 'replica')} that lost data`, suggestRepairCommand(work));
+    if (lostCount > 0)
+      add(
+        `has ${plural(lostCount, 'replica')} that lost data`,
+        suggestRepairCommand(work, report.quarantined[0]?.shardId),
+      );
     const { displacedCount = 0 } = report;
     if (displacedCount > 0 && view.isConnected(storeId)) {
       const remedy = 'start the other stores of the shards that have no leader, or recover those shards';
-      add(`has ${plural(displacedCount, 'displaced replica')} without rows: ${remedy}`, suggestRepairCommand(work));
+      add(`has ${plural(displacedCount, 'displaced replica')} without rows: ${remedy}`, 'skerry shard list');
     }
     const [first] = report.contradicted;
     if (first !== undefined) {

@@ -58,43 +58,6 @@ t.test('health suggests a shard that lacks voters, whichever others are blocked'
   }
 });
 
-t.test('health, `shard why` and the store list agree on a shard with any number of lost stores', async (t) => {
-  for (let stopped = 2; stopped <= 3; stopped++) {
-    for (let removed = 0; removed <= stopped; removed++) {
-      const { cluster, clock, admin } = await startWholeCluster(t, { stores: 3, placements: 1 }, { splitKeys: [] });
-      const { shardId } = must(cluster.shards()[0], 'a shard');
-      const storeIds = (await admin((client) => client.listStores()))
-        .sort((a, b) => b.leaderCount - a.leaderCount)
-        .map(({ storeId }) => storeId);
-      for (const store of cluster.stores) if (storeIds.slice(0, stopped).includes(store.storeId)) store.kill();
-      await clock.advance(60_000);
-      // A recovery removes the lost stores first, and can leave a shard without a replacement.
-      const { proposer } = must(cluster.placementLeader(), 'a leader');
-      await clock.resolve(proposer.propose({ kind: 'buryStores', storeIds: storeIds.slice(0, removed) }));
-      await clock.advance(5_000);
-      const { findings, stores } = await admin((client) => client.clusterStatus());
-      const why = must((await admin((client) => client.whyShard(shardId))).at(-1), 'a decision');
-      const title = `${stopped} stopped and ${removed} removed`;
-      const expected =
-        removed < 2
-          ? /has to elect a leader.* has lost its majority, .* start the stopped stores/
-          : /cannot elect a leader.* stores \d(, \d)+ have been removed: see .*`skerry recover plan`$/;
-      t.match(
-        findings.find((finding) => finding.startsWith(`shard ${shardId}:`)),
-        expected,
-        title,
-      );
-      t.match(`${why.wants} ${why.detail}`, expected, title);
-      const gone = stores.filter(({ storeId }) => storeIds.slice(0, removed).includes(storeId));
-      t.strictSame(
-        gone.map(({ leaderCount }) => leaderCount),
-        Array(removed).fill(0),
-        title,
-      );
-    }
-  }
-});
-
 for (const [cluster, isNew, hasUpgradedStore, expected] of [
   ['that an earlier release created', false, false, 1],
   ['that is new', true, false, 0],

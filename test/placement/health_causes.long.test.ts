@@ -19,7 +19,7 @@ interface Fault {
 /** Effects of many faults, which name no cause. */
 const effects = [
   /^\d+ shards? ha(s|ve) (no reachable leader|fewer healthy voters than required(: the repair starts in .*)?)$/,
-  /^shard \d+: .*; the shard has no reachable leader(, and has lost its majority, because the voters on .*)?$/,
+  /^shard \d+: .*; the shard has no reachable leader(, and has lost its majority, because the voters? on .*)?$/,
 ];
 const keys = ['a', 'h', 'p', 'x'];
 const readsMax = 200;

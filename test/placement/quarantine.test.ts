@@ -27,6 +27,8 @@ t.test('a replica that its store reports as corrupt is replaced, and its store i
     return now !== undefined && now.replicaId !== replicaId && now.role === ReplicaRole.VOTER;
   });
   assertMatch(t, (await status()).findings, [`store ${damaged.storeId} has 1 replica that lost data`]);
+  await cluster.until('the operator has ended', async () => (await status()).operatorsRunning === 0);
+  t.strictSame((await status()).cures, [`skerry shard why ${shardId}`]);
   const destroys = (): unknown[] =>
     damaged.commands.flatMap(({ command }) => (command?.$case === 'destroyReplica' ? [command.value] : []));
   await cluster.until('the store gets the command', () => destroys().length > 0);

@@ -102,12 +102,11 @@ export function checkElection({ view }: PlanningContext, shard: ShardRecord): Ch
   const removedStoreIds = findRemovedMajority(view, shard);
   if (removedStoreIds !== undefined)
     return blocked('elect-leader', 'its group cannot elect a leader', { kind: 'noLeader', removedStoreIds });
+  const reason = 'its group has to elect a leader';
   // A new placement leader has not heard from all stores yet.
-  const isMajorityLost = view.isWarmedUp() && !hasLiveMajority(view, shard);
-  return blocked('elect-leader', 'its group has to elect a leader', {
-    kind: 'noLeader',
-    ...(isMajorityLost && { missingStoreIds: listMissingVoters(view, shard) }),
-  });
+  if (!view.isWarmedUp() || hasLiveMajority(view, shard)) return blocked('elect-leader', reason, { kind: 'noLeader' });
+  const missingStoreIds = listMissingVoters(view, shard).filter((storeId) => !view.state.wasRemoved(storeId));
+  return blocked('elect-leader', reason, { kind: 'noLeader', missingStoreIds });
 }
 
 function checkContradiction({ context: { view }, shard }: ShardLayout): CheckResult {
