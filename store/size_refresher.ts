@@ -99,6 +99,7 @@ export class SizeRefresher {
         const beganMs = runtime.nowMs();
         const size = await engine.approximateSize(start, end);
         if (!size.complete) this.#countingMs += runtime.nowMs() - beganMs;
+        machine.measuredBytes = size.complete ? size.bytes : Infinity;
         if (size.complete || size.bytes >= partialSizeMin) {
           if (this.#isLed(machine) && machine.shard === shard) measured(shardId, size);
           return;

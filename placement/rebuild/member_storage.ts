@@ -40,12 +40,7 @@ export async function readSurvivor({ engine, log }: MemberStorage): Promise<Surv
     if (groupLog === undefined || position().index >= lastIndex) return;
     if (groupLog.term(position().index) !== position().term) return;
     while (position().index < lastIndex) {
-      const range = [position().index + 1, lastIndex + 1, survivorLogBytesMax] as const;
-      await groupLog.load(...range);
-      const entries = groupLog.entries(...range);
-      // The rest of the log is corrupt. The member is then merely further behind.
-      if (typeof entries === 'string') return;
-      for (const entry of entries) {
+      for (const entry of await groupLog.load(position().index + 1, lastIndex + 1, survivorLogBytesMax)) {
         machine.apply(
           entry.index,
           entry.term,

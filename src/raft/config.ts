@@ -1,5 +1,6 @@
 import { assert } from '../base/assert.js';
 import { electionPriorityMax } from './limits.js';
+import type { Progress } from './tracker/progress.js';
 
 /**
  * With `safe`, each batch of reads needs a round of heartbeats. With `leaseBased`, no round is needed while
@@ -45,6 +46,11 @@ export interface ReplicaStart {
    * up to electionPriorityMax election timeouts (INV-14).
    */
   readonly candidacy?: { delayTicks(): number };
+  /**
+   * With this, a leader leaves a member's backlog to its host: the committed entries that it has not sent yet. It
+   * reports the member whenever it would have sent them, and the host later calls RawNode.sendBacklog().
+   */
+  readonly catchUp?: { fellBehind(member: Progress): void };
 }
 
 /** Raft settings. Replicas with the same settings share one object. */

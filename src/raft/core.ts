@@ -68,6 +68,7 @@ export class Core {
   votes: Map<number, boolean> | null = null;
   electionPriority: number;
   readonly candidacy: ReplicaStart['candidacy'];
+  readonly catchUp: ReplicaStart['catchUp'];
   /** When this replica last heard from a leader of any term, in lease time. Leader leases depend on it. */
   leaderContactAt: number;
 
@@ -94,6 +95,7 @@ export class Core {
     if (config.leaseClock !== undefined) this.leaderContactAt = start.promisedAtMs ?? config.leaseClock.stampMs;
     this.electionPriority = start.electionPriority ?? 0;
     this.candidacy = start.candidacy;
+    this.catchUp = start.catchUp;
     this.drawElectionTimeout();
   }
 

@@ -2,7 +2,15 @@ import { checkConfig, type RaftSettings, type ReplicaStart } from './config.js';
 import { encodeConfChange, type ConfChange } from './confchange/conf_change.js';
 import { Core } from './core.js';
 import { maybeCampaign, leaderLeaseLeft } from './election.js';
-import { broadcastAppend, broadcastHeartbeat, fillWindows } from './replication.js';
+import {
+  backlogEnd,
+  broadcastAppend,
+  broadcastHeartbeat,
+  fillWindows,
+  maybeSendSnapshot,
+  sendBacklog,
+  takesBacklog,
+} from './replication.js';
 import { isJoint } from './confchange/conf_state.js';
 import { applyConfChange, onApplied } from './confchange/apply_conf_change.js';
 import { EntryType, MsgType, newMessage, none } from './message.js';
@@ -291,6 +299,30 @@ export class RawNode {
     if (core.leadership === null) return;
     for (const peer of core.leadership.peers.all) peer.loading = false;
     fillWindows(core, core.leadership);
+  }
+
+  /** Returns the last index of a member's backlog, or 0 if the member can take none of it now. */
+  findBacklogEnd(member: Progress): number {
+    return takesBacklog(this.#core, member) ? backlogEnd(this.#core) : 0;
+  }
+
+  /** Sends the first entries of a backlog. If they are outdated or none, the member is reported again. */
+  sendBacklog(member: Progress, entries: readonly LogEntry[]): void {
+    sendBacklog(this.#core, member, entries);
+  }
+
+  /** Sends a snapshot in place of a backlog. Returns false if none can be sent now. */
+  skipBacklog(member: Progress): boolean {
+    return takesBacklog(this.#core, member) && maybeSendSnapshot(this.#core, member);
+  }
+
+  /** Returns true if writes wait for this member, because it is to lead or the current ones are no quorum. */
+  waitsFor(id: number): boolean {
+    const core = this.#core;
+    if (core.leadership === null) return false;
+    const isCurrent = (peer: Progress): boolean =>
+      peer.id === core.id || (peer.id !== id && peer.state === 'replicate' && peer.next > backlogEnd(core));
+    return id === core.leadership.transferee || !core.leadership.peers.hasQuorum(isCurrent);
   }
 
   /** Invalidates the read lease until the next round, for example after an event loop stall. */

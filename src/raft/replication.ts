@@ -1,7 +1,7 @@
 import { assert } from '../base/assert.js';
 import { isMember } from './confchange/conf_state.js';
 import type { Core, Leadership } from './core.js';
-import { entriesBytes, MsgType } from './message.js';
+import { entriesBytes, MsgType, type LogEntry } from './message.js';
 import type { Progress } from './tracker/progress.js';
 
 /* Log replication from the leader to its followers, and the commit rule (Raft §5.3, §5.4.2, §7). */
@@ -16,21 +16,59 @@ export function maybeSendAppend(core: Core, peer: Progress, evenIfEmpty: boolean
   const previous = peer.next - 1;
   const previousTerm = log.term(previous);
   if (previousTerm === null) return maybeSendSnapshot(core, peer);
+  if (open && lacksCommitted(core, peer)) {
+    // A probe without entries finds where the logs match just as well, and is cheap to repeat.
+    if (peer.state === 'probe') peer.flowPaused = true;
+    else {
+      core.catchUp?.fellBehind(peer);
+      if (!evenIfEmpty) return false;
+    }
+    sendAppend(core, peer, previousTerm, []);
+    return true;
+  }
   const entries = open ? log.slice(peer.next, last + 1, config.maxSizePerMsg) : [];
   if (entries === 'compacted') return maybeSendSnapshot(core, peer);
   if (entries === 'pending') {
     peer.loading = true;
     return false;
   }
+  if (open && peer.state === 'replicate') peer.hadSnapshot = false;
+  sendAppend(core, peer, previousTerm, entries);
+  return true;
+}
+
+function sendAppend(core: Core, peer: Progress, previousTerm: number, entries: readonly LogEntry[]): void {
   const m = core.message(MsgType.MsgApp, peer.id, peer.session);
-  m.index = previous;
+  m.index = peer.next - 1;
   m.logTerm = previousTerm;
   m.entries = entries;
-  m.commit = log.commit;
+  m.commit = core.log.commit;
   core.send(m);
   peer.sentEntries(entries.length, entriesBytes(entries));
-  peer.sentCommit = log.commit;
-  return true;
+  peer.sentCommit = core.log.commit;
+}
+
+/** The last entry that can be in a backlog, which the host sends from storage (ReplicaStart.catchUp). */
+export function backlogEnd({ catchUp, log }: Core): number {
+  return catchUp === undefined ? 0 : Math.min(log.commit, log.stableIndex);
+}
+
+function lacksCommitted(core: Core, peer: Progress): boolean {
+  return peer.next <= backlogEnd(core);
+}
+
+/** Returns true if this leader's member can take a part of its backlog now. */
+export function takesBacklog(core: Core, peer: Progress): boolean {
+  if (core.leadership?.peers.find(peer.id) !== peer) return false;
+  return peer.state === 'replicate' && !peer.inflights.full() && lacksCommitted(core, peer);
+}
+
+/** Sends committed entries if the member still lacks just these, and whatever may follow them. */
+export function sendBacklog(core: Core, peer: Progress, entries: readonly LogEntry[]): void {
+  if (!takesBacklog(core, peer)) return;
+  const previousTerm = core.log.term(peer.next - 1);
+  if (previousTerm !== null && entries[0]?.index === peer.next) sendAppend(core, peer, previousTerm, entries);
+  fillWindow(core, peer);
 }
 
 /** Sends a snapshot to a follower that needs compacted entries (INV-13), if it was recently active. */

@@ -259,10 +259,15 @@ export class ShardReports {
   }
 
   #listProgress(status: GroupStatus): MeasuredProgress[] {
-    return status.progress.map(({ replicaId, match, state, recentActive, snapshot }) => ({
+    return status.progress.map(({ replicaId, match, next, state, recentActive, snapshot }) => ({
       replicaId,
       down: this.#silenceMs(status.groupId, replicaId, recentActive || replicaId === status.replicaId) >= replicaDownMs,
-      pending: match === 0 || state === 'snapshot' || status.lastIndex - match > pendingEntries,
+      pending:
+        match === 0 ||
+        state === 'snapshot' ||
+        status.lastIndex - match > pendingEntries ||
+        // A backlog of few entries can still be large.
+        (state === 'replicate' && next <= status.commit),
       matchIndex: match,
       ...(snapshot && { snapshot }),
     }));

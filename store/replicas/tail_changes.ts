@@ -1,3 +1,4 @@
+import { ignoreCodes } from '../../src/base/thrown.js';
 import type { GroupLog } from '../../src/consensus/log/segmented_group.js';
 import { hasAdminCommand } from '../../src/net/wire/entry_codec.js';
 import { EntryType, type LogEntry } from '../../src/raft/message.js';
@@ -17,12 +18,9 @@ export async function readTail(
   const tail: LogEntry[] = [];
   const end = log.lastIndex() + 1;
   for (let at = afterIndex + 1; at < end;) {
-    await log.load(at, end, pageBytesMax);
-    const entries = log.entries(at, end, pageBytesMax);
-    if (typeof entries === 'string') return null;
-    // The copy lets the page be freed.
-    for (const { index, term, type, data } of entries.filter(isWanted))
-      tail.push({ index, term, type, data: Buffer.from(data) });
+    const entries = await log.load(at, end, pageBytesMax).catch(ignoreCodes('entriesGone'));
+    if (entries === undefined) return null;
+    for (const entry of entries) if (isWanted(entry)) tail.push(entry);
     at += entries.length;
   }
   return tail;

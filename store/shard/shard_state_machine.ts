@@ -112,6 +112,8 @@ export class ShardStateMachine implements StateMachine<WriteOutcome>, Required<S
   /** Reads served and writes applied since the start. */
   readCount = 0;
   writeCount = 0;
+  /** The size of the rows when it was last measured (store/size_refresher.ts). */
+  measuredBytes = Infinity;
   /** Every change to this replica's rows passes through here. */
   readonly changes = new AppliedChanges();
   /** True while the leader blocks new transactions, so that it can repair the shard's time. */
@@ -368,6 +370,11 @@ export class ShardStateMachine implements StateMachine<WriteOutcome>, Required<S
   leaderRank(replicaId: number): number {
     if (this.needsSnapshot) return replicaId === this.replicaId ? Infinity : 0;
     return this.#host.leaderRanks.rank(this.#current.keyspaceId, this.findHost(replicaId), this.#current.startKey);
+  }
+
+  /** A change log is part of the snapshot, and has the same writes as the Raft log. */
+  get snapshotBytes(): number {
+    return this.#state.history === null ? this.measuredBytes : Infinity;
   }
 
   openSnapshot(): Promise<StateSnapshot> {

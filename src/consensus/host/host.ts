@@ -126,7 +126,7 @@ export interface GroupStatus extends Omit<RaftStatus, 'progress'> {
   readonly progress: readonly MemberStatus[];
 }
 
-interface MemberStatus extends Pick<PeerStatus, 'replicaId' | 'match' | 'state' | 'recentActive' | 'learner'> {
+interface MemberStatus extends Pick<PeerStatus, 'replicaId' | 'match' | 'next' | 'state' | 'recentActive' | 'learner'> {
   /** See StateMachineHooks.leaderRank(). */
   readonly leaderRank?: number;
   /** The last snapshot for the member in this term. */
@@ -246,6 +246,8 @@ export interface StateMachineHooks {
    * voter completes that change by itself (replica/succession.ts).
    */
   leaveContext?(): Buffer;
+  /** The approximate size of a snapshot. Without it, a lagging follower gets the log whenever that has its entries. */
+  readonly snapshotBytes?: number;
   /** Lets the state machine stage an incoming snapshot in its own way, on top of the host's file. */
   wrapStagingFile?(descriptor: Buffer, file: StagingFile): StagingWriter;
   /** Called when the group hibernates, to release caches. A host may have ten thousand idle groups. */

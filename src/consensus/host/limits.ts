@@ -23,7 +23,7 @@ export const hostLimits = Object.freeze({
   groupReadRounds: 4,
   /** Bytes of entries per apply pass, which blocks the event loop. The rest waits for the next pass. */
   applyBatchBytes: 8 * 1024 * 1024,
-  /** Entries per apply pass, for the same reason. */
+  /** Entries per apply pass, for the same reason. An entry counts once for each of its commands. */
   applyBatchEntries: 8_192,
   /** Bytes of values that one apply pass reads. Above it, the pass evaluates fewer entries. */
   applyReadBytes: 64 * 1024 * 1024,
@@ -48,6 +48,12 @@ export const hostLimits = Object.freeze({
   applyAheadBytes: 128 * 1024 * 1024,
   /** Unsynced bytes in the log. Above it, appends from other hosts are dropped, which slows their leaders. */
   unsyncedBytes: 256 * 1024 * 1024,
+  /** The cost of the slices that a turn sends to one host for its lagging replicas, in bytes (turn/catch_up.ts). */
+  catchUpSliceBytes: 512 * 1024,
+  /** The window of such a host, in slices. At the limit, the leaders wait until it has applied one. */
+  catchUpSlices: 8,
+  /** What a snapshot costs beyond its rows, in bytes: a connection, several syncs and a range deletion. */
+  snapshotCostBytes: 8 * 1024 * 1024,
   /**
    * Bytes of writes that a critically full disk still accepts, because deletes may follow them in the log.
    * Further writes are dropped. The limit is a quarter of the default reserve that such a disk has left.
@@ -86,8 +92,14 @@ export const hostLimits = Object.freeze({
 
 export type HostLimits = Readonly<Record<keyof typeof hostLimits, number>>;
 
-/** Bytes of entries in flight to one follower. At the limit, the leader waits for acknowledgements. */
+/** Bytes of entries in flight to one follower, and of all backlogs to one host. At the limit, the leader waits. */
 export const inflightBytesMax = 32 * 1024 * 1024;
+/** What sending and applying an entry costs beyond its data, in bytes of data. */
+export const entryCostBytes = 2 * 1024;
+/** Slices grow with the pending proposals up to this cost. */
+export const catchUpSliceBytesMax = 4 * 1024 * 1024;
+/** A slice leaves the window after this many election timeouts, because its replica may never respond. */
+export const catchUpSliceElections = 3;
 /** Bytes of committed entries that a core delivers before it waits for them to be applied. */
 export const applyingBytesMax = 4 * 1024 * 1024;
 /** The size of a peer's cache of hosts for replicas that its state machine does not know. */
@@ -100,8 +112,6 @@ export const prefetchKeysMax = 4_096;
 export const readAheadTicks = 10;
 /** The backoff before retrying a read that the engine rejected as busy. */
 export const prefetchRetryMs = 5;
-/** Ranges of one group's log being loaded from disk for slow followers. Further loads wait. */
-export const groupLogLoadsMax = 4;
 /** The maximum size of a chunk in a staged file. A file with a larger chunk is rejected. */
 export const stagedChunkBytesMax = 32 * 1024 * 1024;
 /** Bytes of a staged file that are received but not yet written. Above it, the sender waits. */
@@ -112,6 +122,8 @@ export const stagedSyncBytes = 16 * 1024 * 1024;
 export const stagedReadBytes = 1024 * 1024 + 4 * 1024;
 /** Leadership transfers attempted per tick for a stalled or full disk. Each one scans a group's members. */
 export const transfersPerTickMax = 256;
+/** While its disk is nearly full, a host retains entries for a disconnected follower for at most this long. */
+export const shortSpaceGraceMs = 300_000;
 /** The number of groups that compaction checks before it yields to the event loop. */
 export const compactionSliceGroupsMax = 256;
 

@@ -20,6 +20,7 @@ import { Compactor } from './snapshots/compactor.js';
 import { SnapshotReceiver } from './snapshots/snapshot_receiver.js';
 import { SnapshotSender } from './snapshots/snapshot_sender.js';
 import { ApplyLoop } from './turn/apply_loop.js';
+import { CatchUp } from './turn/catch_up.js';
 import { Forwarding } from './turn/forwarding.js';
 import { Inbound } from './turn/inbound.js';
 import { Outbox } from './turn/outbox.js';
@@ -62,10 +63,24 @@ export class MultiRaft<Result = unknown> {
       (hostId) => this.#campaigns.hostRecovered(hostId),
     );
     const outbox = new Outbox(host, liveness);
-    const turn = new Turn(host, writer, outbox, apply);
+    const catchUp = new CatchUp(host, (peer) => turn.markDirty(peer));
+    const turn: Turn = new Turn(host, { writer, outbox, apply, catchUp });
     const awake = new Set<Replica>();
     const settings = coreSettings(host, () => config.runtime.random());
-    this.#parts = { host, settings, turn, writer, outbox, apply, sender, receiver, awake, liveness, nextReadContext };
+    this.#parts = {
+      host,
+      settings,
+      turn,
+      writer,
+      outbox,
+      apply,
+      catchUp,
+      sender,
+      receiver,
+      awake,
+      liveness,
+      nextReadContext,
+    };
     const diskMonitor = new DiskHealthMonitor(host, writer, this.#peers, liveness);
     const campaigns = (this.#campaigns = new EarlyCampaigns(host, liveness, this.#peers));
     const forwarding = (this.#forwarding = new Forwarding(host));

@@ -20,8 +20,8 @@ const defaultCompaction = {
   idleTailEntries: 16,
   /** The most applied entries that are retained for a follower. A slower follower gets a snapshot. */
   followerEntriesMax: 65_536,
-  /** How long entries are retained for a disconnected follower, so that a restart needs no snapshot. */
-  followerGraceMs: 300_000,
+  /** How long entries are retained for a disconnected follower, which placement by default replaces after this time. */
+  followerGraceMs: 30 * 60_000,
   /** Above this log size for one group, nothing beyond the horizon is retained for followers or snapshots. */
   groupBytesMax: 256 * 1024 * 1024,
   /** Above this log size for all groups together, nothing beyond the horizon is retained. */

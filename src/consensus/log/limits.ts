@@ -20,16 +20,16 @@ export const arenaBytesMax = 1 * MiB;
 export const firstArenaBytes = 64 * KiB;
 /** The maximum number of free arenas kept for reuse. More are freed together only after a disk stall. */
 export const spareArenasMax = 4;
-/** The size of the cache of entries loaded from disk. Above it, the oldest entries are evicted. */
-export const loadedBytesMax = 32 * MiB;
 /** The maximum size of one write() call. It keeps a batch well within a segment's 32-bit offsets. */
 export const writeBytesMax = 1024 * MiB;
-/** The maximum size of one read when loading or relocating entries. It bounds the memory per load. */
-export const readBytesMax = 4 * MiB;
+/** The maximum size of one read when loading or relocating entries. A larger entry is read alone. */
+export const readBytesMax = 256 * KiB;
+/** The concurrent reads of all loads. Further ones wait, because writes of the log need the same threads. */
+export const loadReadsMax = 16;
 /** The maximum number of entries per load. The cost of small entries depends on their count, not their size. */
 export const loadEntriesMax = 16_384;
 /** Reads of two entries are merged across a gap of up to this size, which is cheaper than a second read. */
-export const readGapBytesMax = 16 * KiB;
+export const readGapBytesMax = 64 * KiB;
 /** The maximum number of recycled segment files kept for reuse. Additional ones are deleted. */
 export const spareSegmentsMax = 2;
 /** Above this size garbage collection no longer waits until half of the log is garbage. */
@@ -87,4 +87,3 @@ assert(logBytesMaxDefault < logBytesHardMaxDefault * pressureShare, 'garbage is 
 assert(pressureShare < nearlyFullShare, 'compaction is forced before entries are rejected');
 assert(arenaBytesMax * 4 <= cacheBytesMaxDefault, 'the cache can evict in small steps');
 assert(arenaBytesMax < (batchBytesBounds.at(-1) ?? 0), 'the batch size limits are ordered');
-assert(commandBytesMax <= loadedBytesMax, 'the largest entry can be loaded');

@@ -263,7 +263,7 @@ export class RaftLog {
 
   stats() {
     const writer = this.#writer;
-    const { table, buffer, loaded } = this.#host;
+    const { table, buffer } = this.#host;
     return {
       groups: this.#groups.size,
       segments: table.list.length,
@@ -274,7 +274,7 @@ export class RaftLog {
       underPressure: table.sizeBytes > this.#entriesMaxBytes * pressureShare,
       /** Bytes of the entries that groups keep. Only compaction shrinks the log below this. */
       liveBytes: table.liveBytes,
-      cacheBytes: buffer.bytes + loaded.bytes,
+      cacheBytes: buffer.bytes,
       /** The number of batches written and synced since the log was opened. */
       syncs: writer.batchBytes.cumulative.at(-1) ?? 0,
       entries: this.#entriesWritten,

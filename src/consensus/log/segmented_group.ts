@@ -1,7 +1,8 @@
+import pLimit from 'p-limit';
 import { assert, must } from '../../base/assert.js';
 import type { LogEntry, HardState } from '../../raft/message.js';
 import type { EntriesUnavailable } from '../../raft/storage.js';
-import { arenaBytesMax, loadedBytesMax, loadEntriesMax, readBytesMax, readGapBytesMax } from './limits.js';
+import { arenaBytesMax, loadEntriesMax, loadReadsMax, readBytesMax, readGapBytesMax } from './limits.js';
 import { RaftLogError } from './log_error.js';
 import { checkEntry, copyEntry, entryHeaderBytes } from './record_codec.js';
 import { LogBuffer } from './segments/log_buffer.js';
@@ -48,70 +49,29 @@ export function planReads(requested: readonly EntryLocation[], table: SegmentTab
   return runs;
 }
 
-/** Reads one run. The entries' data are views into one buffer, which holds little else. */
-export async function readRun(run: readonly EntryLocation[], table: SegmentTable): Promise<FoundEntry[]> {
+/** Reads one run, into `spare` if it fits. The entries' data are views into one buffer. */
+export async function readRun(
+  run: readonly EntryLocation[],
+  table: SegmentTable,
+  spare?: Buffer,
+): Promise<FoundEntry[]> {
   const first = must(run[0], 'first entry of a run');
   const segment = must(table.find(first.address), 'segment of a wanted entry');
-  const bytes = await segment.read(first.address, endAddress(must(run.at(-1), 'last entry of a run')) - first.address);
-  return run.map((w) => ({
-    ...w,
-    entry: checkEntry(bytes, w.address - first.address, w.group.groupId, w.index, w.length),
-  }));
+  const length = endAddress(must(run.at(-1), 'last entry of a run')) - first.address;
+  const bytes = await segment.read(first.address, length, length <= (spare?.length ?? 0) ? spare : undefined);
+  return run.map(({ group, index, address, length }) => {
+    const entry = checkEntry(bytes, address - first.address, group.groupId, index, length);
+    return { group, index, address, length, entry };
+  });
 }
 
-interface LoadedRange {
-  readonly groupId: number;
-  readonly first: number;
-  readonly addresses: readonly number[];
-  readonly entries: readonly LogEntry[];
-  readonly bytes: number;
+function detach(found: FoundEntry): FoundEntry {
+  const { entry } = found;
+  return entry === null ? found : { ...found, entry: { ...entry, data: Buffer.from(entry.data) } };
 }
 
-/**
- * A size-limited cache of entries loaded from disk. It evicts the oldest range first and always keeps the
- * newest. A cached entry is valid only while its address matches the group's index.
- */
-export class LoadedEntries {
-  readonly #bytesMax: number;
-  readonly #ranges: LoadedRange[] = [];
-  readonly #byGroup = new Map<number, LoadedRange[]>();
-  bytes = 0;
-
-  constructor(bytesMax: number) {
-    this.#bytesMax = bytesMax;
-  }
-
-  find(groupId: number, index: number, address: number): LogEntry | null {
-    const ranges = this.#byGroup.get(groupId);
-    if (ranges === undefined) return null;
-    for (const range of ranges) {
-      const at = index - range.first;
-      if (range.addresses[at] === address) return range.entries[at] ?? null;
-    }
-    return null;
-  }
-
-  /** Adds consecutive entries, with the addresses from which they were read. */
-  add(groupId: number, entries: readonly LogEntry[], addresses: readonly number[]): void {
-    const first = must(entries[0], 'first loaded entry').index;
-    let bytes = 0;
-    for (const entry of entries) bytes += entry.data.length;
-    const range: LoadedRange = { groupId, first, addresses, entries, bytes };
-    this.#ranges.push(range);
-    const groupRanges = this.#byGroup.get(groupId);
-    if (groupRanges === undefined) this.#byGroup.set(groupId, [range]);
-    else groupRanges.unshift(range);
-    this.bytes += bytes;
-    while (this.bytes > this.#bytesMax && this.#ranges.length > 1) this.#forgetOldest();
-  }
-
-  #forgetOldest(): void {
-    const range = must(this.#ranges.shift(), 'oldest range');
-    this.bytes -= range.bytes;
-    const groupRanges = must(this.#byGroup.get(range.groupId), 'ranges of a group');
-    if (groupRanges.length === 1) this.#byGroup.delete(range.groupId);
-    else groupRanges.splice(groupRanges.indexOf(range), 1);
-  }
+function isCurrent({ group, index, address }: EntryLocation): boolean {
+  return group.entryAddress(index) === address;
 }
 
 /** The state that all groups of a log share. */
@@ -122,18 +82,32 @@ export class EntryAccess {
   /** Tracks the live bytes of each segment. */
   readonly table = new SegmentTable();
   readonly buffer: LogBuffer;
-  readonly loaded: LoadedEntries;
+  readonly #limitReads = pLimit(loadReadsMax);
+  readonly #spares: Buffer[] = [];
 
   constructor(cacheBytesMax: number) {
     this.buffer = new LogBuffer(cacheBytesMax, arenaBytesMax);
-    this.loaded = new LoadedEntries(Math.min(loadedBytesMax, cacheBytesMax));
   }
 
   /** Returns an entry if it is in memory, otherwise null. */
-  cachedEntry(group: SegmentedGroup, index: number, address: number): LogEntry | null {
+  cachedEntry(index: number, address: number): LogEntry | null {
     const piece = this.buffer.find(address);
-    if (piece !== null) return copyEntry(piece.buffer, address - piece.shift, index);
-    return this.loaded.find(group.groupId, index, address);
+    return piece === null ? null : copyEntry(piece.buffer, address - piece.shift, index);
+  }
+
+  /**
+   * Reads those entries of a run that are still at their addresses when its turn comes. They are copied, because most
+   * of a run can belong to other groups.
+   */
+  loadRun(run: readonly EntryLocation[]): Promise<FoundEntry[]> {
+    return this.#limitReads(async () => {
+      const current = run.filter(isCurrent);
+      if (current.length === 0 || this.failure() !== null) return [];
+      const spare = this.#spares.pop() ?? Buffer.allocUnsafeSlow(readBytesMax);
+      const copies = (await readRun(current, this.table, spare)).map(detach);
+      this.#spares.push(spare);
+      return copies;
+    });
   }
 }
 
@@ -197,31 +171,28 @@ export class SegmentedGroup {
       const slot = this.#slotAt(index);
       bytes += this.#slots.length(slot);
       if (bytes > maxBytes && out.length > 0) break;
-      const entry = this.#host.cachedEntry(this, index, this.#slots.address(slot));
+      const entry = this.#host.cachedEntry(index, this.#slots.address(slot));
       if (entry === null) return out.length > 0 ? out : 'pending';
       out.push(entry);
     }
     return out;
   }
 
-  /** Loads entries [lo, hi) into memory, as many as fit into maxBytes, but at least one. */
-  async load(lo: number, hi: number, maxBytes: number): Promise<void> {
-    const failure = this.#host.failure();
-    if (failure !== null) throw failure;
-    const requested: EntryLocation[] = [];
-    let bytes = 0;
-    for (let index = lo; index < hi; index++) {
-      const address = this.entryAddress(index);
-      if (address === undefined) throw new RaftLogError('entriesGone', `entry ${index} is not in the log`);
-      const length = this.dataLength(index);
-      bytes += length;
-      if (requested.length > 0 && bytes > Math.min(maxBytes, loadedBytesMax)) break;
-      if (requested.length >= loadEntriesMax) break;
-      if (this.#host.cachedEntry(this, index, address) === null)
-        requested.push({ group: this, index, address, length });
-      else if (requested.length > 0) break;
+  /**
+   * Returns the first entries of [lo, hi) from memory or disk: at least one, and no more than fit into maxBytes.
+   * @throws RaftLogError entriesGone, entryDamaged, failed, closed
+   */
+  async load(lo: number, hi: number, maxBytes: number): Promise<readonly LogEntry[]> {
+    // A further round is needed only if the first entry was relocated or replaced during its read.
+    for (;;) {
+      const failure = this.#host.failure();
+      if (failure !== null) throw failure;
+      const cached = this.entries(lo, hi, maxBytes);
+      if (typeof cached !== 'string') return cached;
+      if (cached !== 'pending') throw new RaftLogError('entriesGone', `entries ${lo} to ${hi - 1} are not in the log`);
+      const entries = await this.#read(lo, this.#locateUncached(lo, hi, maxBytes));
+      if (entries.length > 0) return entries;
     }
-    for (const run of planReads(requested, this.#host.table)) await this.#loadRun(run);
   }
 
   /** Returns the entry's address, or undefined if the log has no such entry. */
@@ -332,22 +303,33 @@ export class SegmentedGroup {
     }
   }
 
-  async #loadRun(run: readonly EntryLocation[]): Promise<void> {
-    // The group may have changed while the previous run was being read.
-    const current = run.filter((w) => this.entryAddress(w.index) === w.address);
-    if (current.length === 0) return;
-    const found = await readRun(current, this.#host.table);
+  #locateUncached(lo: number, hi: number, maxBytes: number): EntryLocation[] {
+    const locations: EntryLocation[] = [];
+    let bytes = 0;
+    for (let index = lo; index < Math.min(hi, lo + loadEntriesMax); index++) {
+      const address = this.#slots.address(this.#slotAt(index));
+      const length = this.dataLength(index);
+      bytes += length;
+      if (index > lo && (bytes > maxBytes || this.#host.buffer.find(address) !== null)) break;
+      locations.push({ group: this, index, address, length });
+    }
+    return locations;
+  }
+
+  /** Returns the entries up to the first one that has moved meanwhile. */
+  async #read(lo: number, locations: readonly EntryLocation[]): Promise<LogEntry[]> {
+    const runs = await Promise.all(planReads(locations, this.#host.table).map((run) => this.#host.loadRun(run)));
     const entries: LogEntry[] = [];
-    for (const { index, address, entry } of found) {
-      if (entry === null && this.entryAddress(index) === address) {
+    for (const found of runs.flat()) {
+      const { index, entry } = found;
+      if (index !== lo + entries.length || !isCurrent(found)) break;
+      if (entry === null) {
         this.#host.onDamagedEntry(this, index);
         throw new RaftLogError('entryDamaged', `group ${this.groupId}: entry ${index} failed its checksum`);
       }
-      if (entry === null) return;
       entries.push(entry);
     }
-    const addresses = found.map((f) => f.address);
-    this.#host.loaded.add(this.groupId, entries, addresses);
+    return entries;
   }
 
   #slotAt(index: number): number {
@@ -391,6 +373,6 @@ export class SegmentedGroup {
 export type GroupLog = Readonly<
   Pick<
     SegmentedGroup,
-    'hardState' | 'firstIndex' | 'lastIndex' | 'term' | 'entries' | 'load' | 'bytes' | 'lastIndexBefore'
+    'hardState' | 'firstIndex' | 'lastIndex' | 'term' | 'entries' | 'load' | 'bytes' | 'dataLength' | 'lastIndexBefore'
   >
 >;

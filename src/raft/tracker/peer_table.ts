@@ -99,9 +99,13 @@ export class PeerTable {
     return majorityIndex(values);
   }
 
+  hasQuorum(counts: (peer: Progress) => boolean): boolean {
+    return hasMajority(this.#incoming, counts) && hasMajority(this.#outgoing, counts);
+  }
+
   /** True when a quorum was heard from since the last forgetActivity(). */
   quorumActive(): boolean {
-    return majorityActive(this.#incoming) && majorityActive(this.#outgoing);
+    return this.hasQuorum((peer) => peer.recentActive);
   }
 
   forgetActivity(selfId: number): void {
@@ -109,7 +113,7 @@ export class PeerTable {
   }
 }
 
-/** Returns true if a majority is active. An empty half of a joint quorum counts as active. */
-function majorityActive(half: readonly Progress[]): boolean {
-  return half.length === 0 || half.filter((peer) => peer.recentActive).length >= majoritySize(half.length);
+/** An empty half of a joint quorum has its majority. */
+function hasMajority(half: readonly Progress[], counts: (peer: Progress) => boolean): boolean {
+  return half.length === 0 || half.filter(counts).length >= majoritySize(half.length);
 }

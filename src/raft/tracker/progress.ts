@@ -33,6 +33,8 @@ export class Progress {
   loading = false;
   /** In `snapshot`: the index of the snapshot in flight, 0 once its transfer has failed. */
   pendingSnapshot = 0;
+  /** True from the start of a snapshot until the member has no backlog. */
+  hadSnapshot = false;
   /** The commit index that was last sent to the member. */
   sentCommit = 0;
   /** The highest read round that the member has acknowledged. */
@@ -69,6 +71,7 @@ export class Progress {
   becomeSnapshot(index: number): void {
     this.#enter('snapshot');
     this.pendingSnapshot = index;
+    this.hadSnapshot = true;
     this.next = index + 1;
     this.sentCommit = index;
   }

@@ -6,6 +6,7 @@ import { Cluster } from './cluster.js';
 
 const options: MultiRaftOptionsInput = {
   compaction: { checkMs: 1_000, entriesMin: 10, tailEntries: 3, idleTailEntries: 1, followerEntriesMax: 20 },
+  limits: { catchUpSliceBytes: 5_000, catchUpSlices: 2 },
 };
 const groups = [1, 2, 3];
 
@@ -22,7 +23,7 @@ class Register {
 /** Random partitions, power cuts and lossy links over three hosts; seeds make each run repeatable. */
 async function run(seed: number): Promise<{ writes: number; reads: number; cuts: number }> {
   const prng = new Prng(seed);
-  const cluster = await Cluster.start({ seed, options });
+  const cluster = await Cluster.start({ seed, options, logCacheBytes: 4_096 });
   for (const groupId of groups) await cluster.addGroup(groupId, [1, 2, 3], groupId);
   for (const groupId of groups) await cluster.waitForLeader(groupId);
   const registers = new Map(groups.map((groupId) => [groupId, new Register()]));

@@ -95,13 +95,13 @@ t.test('reads above the group’s limit fail as busy', async (t) => {
 });
 
 t.test('committed entries above the batch limit are applied in the next batch', async (t) => {
-  const cluster = await loneGroup({ applyBatchEntries: 3, applyBatchesInFlight: 1 }, 8);
+  const cluster = await loneGroup({ applyBatchEntries: 6, applyBatchesInFlight: 1 }, 8);
   const before = cluster.host(1).multiRaft.stats();
   const outcomes = await proposeMany(cluster, [1, 2, 3, 4, 5, 6, 7, 8], 2);
   t.equal(countOf(outcomes, 'applied'), 16);
   const after = cluster.host(1).multiRaft.stats();
   t.equal(after.entriesApplied - before.entriesApplied, 8);
-  t.equal(after.applyBatches - before.applyBatches, 3, 'of three, three and two entries');
+  t.equal(after.applyBatches - before.applyBatches, 3, 'of three, three and two entries with two commands each');
   await cluster.close();
 });
 

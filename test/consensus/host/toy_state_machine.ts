@@ -79,6 +79,7 @@ export class ToyStateMachine implements StateMachine {
   installs = 0;
   /** The format version of the snapshots that it writes and reads. */
   snapshotFormatVersion = 1;
+  snapshotBytes = Infinity;
   readonly snapshotChunkRows: number;
   /** True while the replica is being destroyed. It then applies and writes nothing. */
   isDestroyed = false;

@@ -168,9 +168,7 @@ t.test('a load of tiny entries is bounded by their number', async (t) => {
   await log.close();
   const again = await openLog(disk, { segmentBytes: 4 << 20 });
   const group = must(again.group(1), 'group');
-  await group.load(1, 40_001, 1 << 30);
-  const got = group.entries(1, 40_001, 1 << 30);
-  t.equal(typeof got === 'string' ? got : got.length, 16_384);
+  t.equal((await group.load(1, 40_001, 1 << 30)).length, 16_384);
   t.equal((await readAll(again, 1)).length, 40_000);
   await again.close();
 });

@@ -2,7 +2,7 @@ import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import type { LogEntry } from '../../../src/raft/message.js';
 import { LogBuffer } from '../../../src/consensus/log/segments/log_buffer.js';
-import { LoadedEntries } from '../../../src/consensus/log/segmented_group.js';
+import { loadReadsMax, readGapBytesMax } from '../../../src/consensus/log/limits.js';
 import { MemoryDisk } from '../../../src/testing/simulated/memory_disk.js';
 import { assertRejects } from '../../support/assertions.js';
 import { append, create, entry, openLog, readAll } from './support.js';
@@ -19,12 +19,13 @@ void t.test('the entry cache stays within its limit, and evicted entries are loa
   const group = must(log.group(1), 'group');
   t.type(group.entries(1000, 1001, 1), Array, 'the newest entry is in memory');
   t.equal(group.entries(1, 10, 1000), 'pending');
-  await group.load(1, 10, 1000);
-  const got = group.entries(1, 10, 1000);
-  t.strictSame(typeof got === 'string' ? got : got.map((e) => e.index), [1, 2, 3, 4, 5, 6, 7, 8, 9]);
+  t.strictSame(
+    (await group.load(1, 10, 1000)).map((e) => e.index),
+    [1, 2, 3, 4, 5, 6, 7, 8, 9],
+  );
   t.equal((await readAll(log, 1)).length, 1000);
   t.equal((await readAll(log, 2))[499], '3:two 500');
-  t.ok(log.stats().cacheBytes <= 32_768 * 2 + 8192, 'loaded entries have a bound of their own');
+  t.ok(log.stats().cacheBytes <= 32_768 + 8192, 'loaded entries are not kept');
   await log.close();
 });
 
@@ -51,7 +52,7 @@ void t.test('entries() returns as many as fit, at least one, or the reason why i
   await log.close();
 });
 
-void t.test('a load that races with a truncation does not cache replaced entries', async (t) => {
+void t.test('a load that races with a truncation does not return replaced entries', async (t) => {
   const disk = new MemoryDisk();
   const log = await openLog(disk);
   await log.write([create(1)]);
@@ -67,9 +68,13 @@ void t.test('a load that races with a truncation does not cache replaced entries
     return new Promise<void>((resolve) => (release = resolve));
   };
   const loading = group.load(1, 4, 100);
+  await new Promise(setImmediate);
   await again.write([append(1, entry(2, 2, 'new'))]);
   release();
-  await loading;
+  t.strictSame(
+    (await loading).map((e) => e.data.toString()),
+    ['a'],
+  );
   t.strictSame(await readAll(again, 1), ['1:a', '2:new']);
   await again.close();
 });
@@ -87,7 +92,8 @@ void t.test('a segment is not recycled while it is being read', async (t) => {
     disk.intercept = null;
     return new Promise<void>((resolve) => (release = resolve));
   };
-  const loading = group.load(1, 2, 1);
+  const loading = assertRejects(t, group.load(1, 2, 1), { code: 'entriesGone' });
+  await new Promise(setImmediate);
   const before = disk.counts.get('rename') ?? 0;
   await log.write([{ kind: 'compact', groupId: 1, index: 299, term: 1 }]);
   for (let i = 301; i <= 310; i++) await log.write([append(1, entry(i, 1, 'x'))]);
@@ -168,21 +174,31 @@ void t.test('LogBuffer finds bytes by address across arenas, and evicts only wri
   t.end();
 });
 
-void t.test('LoadedEntries evicts the oldest range above its limit, but never the newest', (t) => {
-  const loaded = new LoadedEntries(100);
-  const range = (groupId: number, first: number): void =>
-    loaded.add(
-      groupId,
-      [entry(first, 1, 'x'.repeat(40)), entry(first + 1, 1, 'y'.repeat(40))],
-      [first * 10, first * 10 + 5],
-    );
-  range(1, 1);
-  t.equal(loaded.find(1, 2, 15)?.index, 2);
-  t.equal(loaded.find(1, 2, 16), null, 'another address: another entry');
-  t.equal(loaded.find(2, 2, 15), null);
-  range(2, 7);
-  t.equal(loaded.bytes, 80);
-  t.equal(loaded.find(1, 1, 10), null);
-  t.equal(loaded.find(2, 7, 70)?.index, 7);
-  t.end();
+void t.test('small entries between large ones are read a few at a time, and keep no read buffer alive', async (t) => {
+  const disk = new MemoryDisk();
+  const log = await openLog(disk, { segmentBytes: 1 << 20, cacheBytesMax: 16_384 });
+  await log.write([create(1), create(2)]);
+  const count = 4 * loadReadsMax;
+  for (let i = 1; i <= count + 2; i++) {
+    const gap = 'x'.repeat(i % 2 === 0 ? readGapBytesMax + 1 : readGapBytesMax / 2);
+    await log.write([append(1, entry(i, 1, `small ${i}`)), append(2, entry(i, 1, gap))]);
+  }
+  const gate = Promise.withResolvers<undefined>();
+  let reads = 0;
+  disk.intercept = (operation) => {
+    if (operation !== 'read') return undefined;
+    reads++;
+    return gate.promise;
+  };
+  const loading = must(log.group(1), 'group').load(1, count + 1, Infinity);
+  await new Promise(setImmediate);
+  t.equal(reads, loadReadsMax);
+  gate.resolve(undefined);
+  const entries = await loading;
+  t.strictSame(
+    entries.map((e) => e.data.toString()),
+    Array.from({ length: count }, (_, i) => `small ${i + 1}`),
+  );
+  t.ok(entries.every((e) => e.data.buffer.byteLength <= Buffer.poolSize + 64));
+  await log.close();
 });

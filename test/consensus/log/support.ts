@@ -47,14 +47,7 @@ export async function readAll(log: RaftLog, groupId: number): Promise<string[]> 
   const group = must(log.group(groupId), 'group');
   const out: string[] = [];
   for (let index = group.firstIndex(); index <= group.lastIndex();) {
-    const got = group.entries(index, group.lastIndex() + 1, 1 << 20);
-    if (got === 'pending') {
-      // Loop, because garbage collection may relocate the entries during the load.
-      await group.load(index, group.lastIndex() + 1, 1 << 20);
-      continue;
-    }
-    if (typeof got === 'string') throw new Error(`entries of group ${groupId} from ${index}: ${got}`);
-    for (const e of got) {
+    for (const e of await group.load(index, group.lastIndex() + 1, 1 << 20)) {
       if (e.index !== index) throw new Error(`entry ${e.index} in place of ${index}`);
       if (e.term !== group.term(index)) throw new Error(`entry ${e.index} has another term than the index says`);
       out.push(`${e.term}:${e.data.toString()}`);

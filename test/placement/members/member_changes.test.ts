@@ -141,6 +141,7 @@ function changeOf(given: Case): string {
     return {
       replicaId,
       match: state === 'slow' ? lastIndex - memberLagMax - 1 : lastIndex,
+      next: lastIndex + 1,
       state: state === 'snapshot' ? ('snapshot' as const) : ('replicate' as const),
       recentActive: state !== 'silent',
       learner: learners.includes(replicaId),

@@ -34,7 +34,6 @@ const lastingTables: readonly string[] = [
   'OperatorRecords.#endedById',
   'SlowRequestLog.#kept',
   'SlowRequests.#logs',
-  'LoadedEntries.#byGroup',
   'Replicas.droppedKeyspaces',
   'RepeatFilter.#loggedAtMs',
   // It has the ids of keyspaces, which can equal those of shards if both counters start near 2^31.

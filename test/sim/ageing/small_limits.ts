@@ -94,6 +94,9 @@ export const smallLimits: Readonly<Record<string, Readonly<Record<string, Range>
     'hostLimits.applyBatchEntries': tiny,
     'hostLimits.applyBatchesInFlight': tiny,
     'hostLimits.applyAheadEntries': few,
+    'hostLimits.catchUpSlices': tiny,
+    'hostLimits.snapshotCostBytes': fewBytes,
+    'hostLimits.catchUpSliceBytes': fewBytes,
     'hostLimits.suspendedPasses': tiny,
     'hostLimits.snapshotsSending': tiny,
     'hostLimits.snapshotsReceiving': tiny,
@@ -101,9 +104,8 @@ export const smallLimits: Readonly<Record<string, Readonly<Record<string, Range>
     'hostLimits.wakesPerTick': tiny,
     prefetchKeysMax: tiny,
     compactionSliceGroupsMax: tiny,
-    groupLogLoadsMax: tiny,
   },
-  'src/consensus/log/limits.js': { loadEntriesMax: few },
+  'src/consensus/log/limits.js': { loadEntriesMax: few, loadReadsMax: tiny },
 };
 
 /** The timeouts that a profile may shorten (lifecycle/profiles.ts). Most defaults are longer than its run. */

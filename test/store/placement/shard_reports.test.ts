@@ -37,7 +37,14 @@ class LedShards {
     const group = (shardId: number): unknown => ({
       isLeader: () => true,
       isMembershipCommitted: () => true,
-      status: () => ({ groupId: shardId, replicaId: 1, term: 1, lastIndex: 9, progress: this.#progress(shardId) }),
+      status: () => ({
+        groupId: shardId,
+        replicaId: 1,
+        term: 1,
+        commit: 9,
+        lastIndex: 9,
+        progress: this.#progress(shardId),
+      }),
     });
     return { machine, group, quarantined: () => [].values(), machines: () => ids.map(machine).values() } as never;
   }
@@ -46,6 +53,7 @@ class LedShards {
     const of = (replicaId: number, match: number): Progress => ({
       replicaId,
       match,
+      next: match + 1,
       state: match === 0 ? 'snapshot' : 'replicate',
       recentActive: replicaId !== 2 || this.isFollowerActive,
       learner: replicaId === 3,
@@ -70,6 +78,17 @@ t.test('a new leader reports a changed membership only after an entry of its own
   t.strictSame(pendingOf(reports), []);
   led.appliedTerm = 1;
   t.strictSame(pendingOf(reports), [[1, true]]);
+});
+
+t.test('a replica that is still to be sent committed entries is pending, however few they are', async (t) => {
+  const led = new LedShards(2);
+  led.learnerMatch.set(1, 8).set(2, 9);
+  const reports = new ShardReports(led.replicas(), runtime);
+  reports.reset();
+  t.strictSame(pendingOf(reports), [
+    [1, true],
+    [2, false],
+  ]);
 });
 
 t.test('a replica that caught up is reported once, at the next short interval', (t) => {

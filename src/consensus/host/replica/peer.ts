@@ -14,6 +14,7 @@ import {
 } from '../../../raft/message.js';
 import { RawNode } from '../../../raft/raw_node.js';
 import type { Ready, Role } from '../../../raft/ready.js';
+import type { Progress } from '../../../raft/tracker/progress.js';
 import type { GroupLog } from '../../log/segmented_group.js';
 import { HeartbeatFlag, type GroupHeartbeat } from '../../../net/wire/heartbeat_codec.js';
 import { Stopwatch } from '../turn/stopwatch.js';
@@ -24,6 +25,7 @@ import type { Command } from '../../../net/wire/entry_codec.js';
 import { followerCacheTicks, learnedHostsMax } from '../limits.js';
 import { Hibernation } from '../liveness/hibernation.js';
 import { LeaderPreference } from '../liveness/leader_preference.js';
+import { HeldAcks } from './held_acks.js';
 import type { ProposalDone } from './proposal_waiters.js';
 import { listFirstPromotions, PromotionGate, reportApplied } from './promotion.js';
 import { Proposals } from './proposals.js';
@@ -79,6 +81,8 @@ export class Peer<Result> implements Group<Result>, Replica {
   /** These exist only during a change of the voters or of the leader. */
   #promotion: PromotionGate | null = null;
   #succession: Succession | null = null;
+  /** Exists while this replica receives a backlog. */
+  #heldAcks: HeldAcks | null = null;
   /**
    * The hosts of replicas that the state machine does not know yet, learned from their messages. It is
    * allocated on demand, because a map for each of ten thousand groups would waste memory.
@@ -110,6 +114,7 @@ export class Peer<Result> implements Group<Result>, Replica {
       // timeout.
       electionPriority: spec.bootstrap !== undefined && spec.campaign !== true ? 1 : 0,
       candidacy: this.preference,
+      catchUp: this,
     };
     this.core = new RawNode(parts.settings, start, this.storage);
     this.#lastTerm = this.core.term;
@@ -283,6 +288,10 @@ export class Peer<Result> implements Group<Result>, Replica {
     if (this.stopped) return;
     this.#stayAwake(message.from !== this.core.leaderId);
     this.preference.onMessage(message);
+    const first = message.entries[0];
+    if (first !== undefined && first.index <= message.commit) this.#heldAcks ??= new HeldAcks(this, this.#parts);
+    // The leader may wait for new entries, and their acknowledgement supersedes the held ones.
+    else if (first !== undefined) this.#heldAcks = null;
     this.#step(fromHost, message);
     if (this.#promotion !== null) {
       this.#promotion.onMessage(message);
@@ -386,6 +395,7 @@ export class Peer<Result> implements Group<Result>, Replica {
     if (this.core.isOrphaned()) this.forgetLeader();
     this.#proposals?.expire();
     this.#reads?.tick();
+    this.#heldAcks?.release();
     if (this.#promotion !== null) {
       this.#promotion.tick();
       this.#use();
@@ -417,7 +427,8 @@ export class Peer<Result> implements Group<Result>, Replica {
   }
 
   get hasWaiters(): boolean {
-    return this.isLeader() || this.#reads?.isEmpty === false || (this.#proposals?.pendingCount ?? 0) > 0;
+    if (this.isLeader() || this.#heldAcks?.isEmpty === false) return true;
+    return this.#reads?.isEmpty === false || (this.#proposals?.pendingCount ?? 0) > 0;
   }
 
   isIdle(isDisconnected: (replicaId: number) => boolean): boolean {
@@ -443,6 +454,10 @@ export class Peer<Result> implements Group<Result>, Replica {
   unreachable(replicaId: number): void {
     this.core.reportUnreachable(replicaId);
     this.#markDirty();
+  }
+
+  fellBehind(member: Progress): void {
+    this.#parts.catchUp.add(this, member);
   }
 
   snapshotReported(replicaId: number, ok: boolean): void {
@@ -475,6 +490,7 @@ export class Peer<Result> implements Group<Result>, Replica {
     this.hibernation.hibernateIfRequested();
     if (this.core.hasReady()) this.#handle(this.core.ready());
     this.storage.discardIfUnaccepted(offered);
+    this.storage.releaseLoaded();
     this.#checkLeadershipChange();
     if (this.core.hasReady() || this.#reads?.canStart === true) this.#markDirty();
   }
@@ -503,7 +519,7 @@ export class Peer<Result> implements Group<Result>, Replica {
     for (const message of messagesAfterSync) {
       if (isLearner) reportApplied(this.#host, message, this.appliedIndex);
       if (message.to === this.replicaId) this.core.step(message);
-      else this.#parts.outbox.send(this, message);
+      else if (this.#heldAcks?.hold(message) !== true) this.#parts.outbox.send(this, message);
     }
     if (mark !== null) {
       this.#proposals?.synced(mark.index);
@@ -548,6 +564,7 @@ export class Peer<Result> implements Group<Result>, Replica {
   appliedAdvanced(): void {
     if (this.stopped) return;
     this.#reads?.appliedTo(this.appliedIndex);
+    this.#heldAcks?.release();
     this.#advanceSuccession();
     // Usually there is no further work.
     if (this.storage.hasSnapshot || this.core.hasReady()) this.#markDirty();

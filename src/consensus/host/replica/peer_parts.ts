@@ -5,6 +5,7 @@ import type { HostLiveness } from '../liveness/host_liveness.js';
 import type { SnapshotReceiver } from '../snapshots/snapshot_receiver.js';
 import type { SnapshotSender } from '../snapshots/snapshot_sender.js';
 import type { ApplyLoop } from '../turn/apply_loop.js';
+import type { CatchUp } from '../turn/catch_up.js';
 import type { Outbox } from '../turn/outbox.js';
 import type { Turn } from '../turn/turn.js';
 import type { TurnWriter } from '../turn/turn_writer.js';
@@ -21,6 +22,7 @@ export interface PeerParts {
   readonly writer: TurnWriter;
   readonly outbox: Outbox;
   readonly apply: ApplyLoop;
+  readonly catchUp: CatchUp;
   readonly sender: SnapshotSender;
   readonly receiver: SnapshotReceiver;
   /** The peers that are not hibernating. */

@@ -3,6 +3,7 @@ import type { RawNode } from '../../../raft/raw_node.js';
 import type { Ready } from '../../../raft/ready.js';
 import type { HeartbeatFlag } from '../../../net/wire/heartbeat_codec.js';
 import type { Command } from '../../../net/wire/entry_codec.js';
+import type { GroupLog } from '../../log/segmented_group.js';
 import type { Group, GroupSpec, StagedForInstall } from '../host.js';
 import type { SnapshotPins } from '../snapshots/snapshot_pins.js';
 import type { Stopwatch } from '../turn/stopwatch.js';
@@ -15,7 +16,11 @@ export interface Replica extends Pick<Group, 'groupId' | 'replicaId' | 'stateMac
   /** The log entries that followers still need after a snapshot. */
   readonly pins: SnapshotPins;
   readonly hibernation: { heartbeatFlagFor(message: Message): HeartbeatFlag };
-  readonly storage: { readonly hasSnapshot: boolean };
+  readonly log: GroupLog;
+  readonly storage: {
+    readonly hasSnapshot: boolean;
+    load(lo: number, hi: number, maxBytes: number, done: (entries: readonly LogEntry[]) => void): void;
+  };
   /** The membership at appliedIndex. */
   readonly confState: GroupSpec['confState'];
   readonly appliedIndex: number;
@@ -34,7 +39,7 @@ export interface Replica extends Pick<Group, 'groupId' | 'replicaId' | 'stateMac
   backlog: LogEntry[];
   /** True if the open engine batch has entries of this group and finishBatch() is still to be called. */
   inOpenBatch: boolean;
-  /** True if a caller may be waiting for this replica to apply entries. */
+  /** True if a caller or the leader may be waiting for this replica to apply entries. */
   readonly hasWaiters: boolean;
   /** True on a leader, and on a follower that has recently been read. */
   readonly servesReads: boolean;

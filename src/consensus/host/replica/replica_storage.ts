@@ -1,6 +1,6 @@
 import { assert } from '../../../base/assert.js';
 import { appendCompact } from '../../../base/short_list.js';
-import { MsgType } from '../../../raft/message.js';
+import { MsgType, noEntries } from '../../../raft/message.js';
 import type { ConfState, LogEntry, HardState, Message, SnapshotMeta } from '../../../raft/message.js';
 import type { Ready } from '../../../raft/ready.js';
 import type { EntriesUnavailable, RaftStorage } from '../../../raft/storage.js';
@@ -9,15 +9,14 @@ import type { LogRecord } from '../../log/raft_log.js';
 import type { GroupLog } from '../../log/segmented_group.js';
 import type { StagedForInstall } from '../host.js';
 import { isRunning } from '../host_context.js';
-import { groupLogLoadsMax } from '../limits.js';
 import type { PeerParts } from './peer_parts.js';
 import type { Replica } from './replica.js';
 
 /**
  * One group's part of the shared log, exposed to the core as RaftStorage.
  *
- * Entries that are only on disk are loaded asynchronously, a few ranges at a time. After each load, the core
- * retries all of its reads.
+ * Entries that are only on disk are loaded asynchronously, one range at a time. After each load, the core
+ * retries all of its reads, and the range is kept until the end of that turn.
  *
  * This class also turns the group's Readys into log records, in order, and installs snapshots between them:
  *
@@ -29,8 +28,8 @@ export class ReplicaStorage implements RaftStorage {
   readonly #peer: Replica;
   readonly #parts: PeerParts;
   readonly #log: GroupLog;
-  /** The first indexes of the ranges being loaded. Allocated on first use. */
-  #loading: Set<number> | null = null;
+  #isLoading = false;
+  #loaded: readonly LogEntry[] = noEntries;
   /** The latest hard state. Only its commit index may be newer than what was written to the log. */
   #hardState: HardState;
   #commitUnwritten = false;
@@ -73,8 +72,15 @@ export class ReplicaStorage implements RaftStorage {
 
   entries(lo: number, hi: number, maxBytes: number): readonly LogEntry[] | EntriesUnavailable {
     const found = this.#log.entries(lo, hi, maxBytes);
-    if (found === 'pending') this.#load(lo, hi, maxBytes);
-    return found;
+    if (found !== 'pending') return found;
+    // The log may have been truncated since the load.
+    const loaded = this.#loaded.filter(({ index, term }) => index >= lo && index < hi && this.term(index) === term);
+    if (loaded[0]?.index === lo) return loaded;
+    if (!this.#isLoading) {
+      this.#isLoading = true;
+      this.load(lo, hi, maxBytes, (entries) => this.#retryReads(entries));
+    }
+    return 'pending';
   }
 
   /** Describes a snapshot of the current state, or returns null if none can be sent now. */
@@ -91,27 +97,34 @@ export class ReplicaStorage implements RaftStorage {
     return this.#peer.stateMachine.needsSnapshot === true;
   }
 
-  #load(lo: number, hi: number, maxBytes: number): void {
-    this.#loading ??= new Set();
-    if (this.#loading.has(lo) || this.#loading.size >= groupLogLoadsMax) return;
-    this.#loading.add(lo);
-    this.#log.load(lo, hi, maxBytes).then(
-      () => this.#loaded(lo),
-      (error: unknown) => {
+  /** Calls `done` with the first entries of [lo, hi), or with none if they are gone or unreadable. */
+  load(lo: number, hi: number, maxBytes: number, done: (entries: readonly LogEntry[]) => void): void {
+    const { host } = this.#parts;
+    this.#log
+      .load(lo, hi, maxBytes)
+      .catch((error: unknown) => {
         const code = error instanceof RaftLogError ? error.code : null;
-        // The entries were compacted or replaced during the read. The core finds that out when it retries.
-        if (code === 'entriesGone') this.#loaded(lo);
-        else if (code === 'entryDamaged') this.#peer.reportCorruption();
-        else if (!this.#peer.stopped) this.#parts.host.fail(error);
-      },
-    );
+        if (code === 'entryDamaged') this.#peer.reportCorruption();
+        else if (code !== 'entriesGone' && !this.#peer.stopped) throw error;
+        return noEntries;
+      })
+      .then((entries) => {
+        if (isRunning(host)) done(entries);
+      })
+      .catch((error: unknown) => host.fail(error));
   }
 
-  #loaded(lo: number): void {
-    this.#loading?.delete(lo);
-    if (this.#peer.stopped || !isRunning(this.#parts.host)) return;
+  #retryReads(loaded: readonly LogEntry[]): void {
+    if (this.#peer.stopped) return;
+    this.#isLoading = false;
+    this.#loaded = loaded;
     this.#peer.core.entriesLoaded();
     this.#parts.turn.markDirty(this.#peer);
+  }
+
+  /** Called after the core has produced its Ready. */
+  releaseLoaded(): void {
+    this.#loaded = noEntries;
   }
 
   /** True while a snapshot is staged for this group or being installed. The group then accepts no other. */

@@ -1,8 +1,9 @@
 import type { LogRecord, RaftLogStats } from '../../log/raft_log.js';
 import type { HostLiveness } from '../liveness/host_liveness.js';
 import { isRunning, type HostContext } from '../host_context.js';
-import { compactionSliceGroupsMax } from '../limits.js';
+import { compactionSliceGroupsMax, shortSpaceGraceMs } from '../limits.js';
 import type { AnyPeer } from '../replica/peer.js';
+import { isSnapshotCheaper } from '../turn/catch_up.js';
 
 /**
  * Compacts the Raft log by discarding entries whose effects are durable in the engine (INV-22).
@@ -15,7 +16,8 @@ import type { AnyPeer } from '../replica/peer.js';
  *   keeps there must be copied. All groups therefore discard their entries beyond a common horizon.
  * - The number of a group's entries bounds the memory of the index. A tail stays for lagging followers.
  *
- * Within limits, both retain the entries that a follower lacks, and those after a snapshot in flight.
+ * Within limits, both retain the entries that a follower lacks, and those after a snapshot in flight. For an absent
+ * follower they do so only while its entries cost less than a snapshot.
  */
 export class Compactor {
   readonly #host: HostContext;
@@ -121,17 +123,21 @@ export class Compactor {
   /** Returns the highest index that can be compacted without discarding entries that a follower needs. */
   #neededByFollowers(peer: AnyPeer, nowMs: number): number {
     const { followerEntriesMax, followerGraceMs } = this.#host.options.compaction;
+    const hasSpace = this.#host.diskSpaceLevel === 'enough';
+    const graceMs = Math.min(followerGraceMs, hasSpace ? Infinity : shortSpaceGraceMs);
     const progress = peer.isLeader() ? peer.core.status().progress : undefined;
     let needed = peer.pins.lowest(nowMs, (replicaId, index) => (progress?.get(replicaId)?.match ?? Infinity) >= index);
     const { voters, votersOutgoing, learners } = peer.confState;
     for (const replicaId of [...voters, ...votersOutgoing, ...learners]) {
       const hostId = peer.findHost(replicaId);
-      if (replicaId === peer.replicaId || !this.#liveness.wasUpWithin(hostId, followerGraceMs)) continue;
+      if (replicaId === peer.replicaId || !this.#liveness.wasUpWithin(hostId, graceMs)) continue;
       const match = progress?.get(replicaId)?.match ?? 0;
       // A new leader does not know where an absent member stopped, and any follower may become that leader.
-      const mayLackAll = progress !== undefined || !this.#liveness.isAlive(hostId);
-      if (match === 0 && (!mayLackAll || this.#host.diskSpaceLevel !== 'enough')) continue;
+      const isAbsent = !this.#liveness.isAlive(hostId);
+      const mayLackAll = progress !== undefined || isAbsent;
+      if (match === 0 && (!mayLackAll || !hasSpace)) continue;
       const position = match === 0 ? peer.log.firstIndex() - 1 : match;
+      if (isAbsent && isSnapshotCheaper(this.#host, peer, position)) continue;
       if (peer.appliedIndex - position <= followerEntriesMax) needed = Math.min(needed, position);
     }
     return needed;

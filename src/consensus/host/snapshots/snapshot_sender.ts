@@ -13,6 +13,7 @@ interface SendJob {
   readonly key: string;
   readonly peer: Replica;
   readonly message: Message;
+  readonly requestedAtMs: number;
 }
 
 /**
@@ -25,8 +26,9 @@ interface SendJob {
  * follower next responds. A job ends when its follower leaves the group, as after a canceled move, because the
  * receiver may not learn of its removal for a long time.
  *
- * The snapshot for a move yields to callers if placement allows that. It stops yielding as soon as the group lacks a
- * voter, or if it has taken too long. Any other snapshot is a repair, which never waits for one that yields.
+ * The snapshot for a move yields to callers if placement allows that, and so does the one for a lagging voter while no
+ * write waits for it. Both stop yielding as soon as the group lacks a voter, or if they have taken too long. Any other
+ * snapshot is a repair, which never waits for one that yields.
  */
 export class SnapshotSender {
   readonly #host: HostContext;
@@ -64,7 +66,7 @@ export class SnapshotSender {
     this.#active.add(key);
     // Pin the entries after this index, which the follower will need to catch up.
     peer.pins.pin(message.to, peer.appliedIndex);
-    this.#queue.push({ key, peer, message });
+    this.#queue.push({ key, peer, message, requestedAtMs: this.#host.runtime.nowMs() });
     this.#startNext();
   }
 
@@ -100,15 +102,17 @@ export class SnapshotSender {
     return this.#running.size < snapshotsSending ? this.#queue.shift() : undefined;
   }
 
-  #yields({ peer, message: { to } }: SendJob): boolean {
-    const move = this.#moves.get(peer);
-    if (move?.learnerId !== to || move.term !== peer.term()) return false;
+  #yields({ peer, message: { to }, requestedAtMs }: SendJob): boolean {
     const { runtime, transport, options } = this.#host;
     const { voters, learners } = peer.confState;
+    const move = this.#moves.get(peer);
+    const isMove = move?.learnerId === to && move.term === peer.term() && learners.includes(to);
+    if (!isMove && (!voters.includes(to) || peer.core.waitsFor(to))) return false;
     const isUp = (voter: number): boolean => voter === peer.replicaId || transport.isConnected(peer.findHost(voter));
-    if (!learners.includes(to) || !voters.every(isUp)) return false;
+    if (!voters.every(isUp)) return false;
     const arrivedMib = (this.findStatus(peer, to)?.bytes ?? 0) / 2 ** 20;
-    return runtime.nowMs() - move.atMs < options.limits.yieldingMsMax + arrivedMib * options.limits.yieldingMsPerMib;
+    const elapsedMs = runtime.nowMs() - (isMove ? move.atMs : requestedAtMs);
+    return elapsedMs < options.limits.yieldingMsMax + arrivedMib * options.limits.yieldingMsPerMib;
   }
 
   async #run(job: SendJob): Promise<void> {

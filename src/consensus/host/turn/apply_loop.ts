@@ -268,7 +268,7 @@ function decodeJob(peer: Replica, capacity: PassCapacity): ApplyJob | 'later' | 
     commands = appendCompact(commands, decoded);
     isClientOnly &&= entry.type === EntryType.EntryNormal && areClientCommands(decoded);
     capacity.bytes -= entry.data.length;
-    capacity.entries--;
+    capacity.entries -= Math.max(1, decoded.length);
     if (isUsedUp(capacity)) break;
   }
   return { peer, commands, isClientOnly, needsOwnPass: false };

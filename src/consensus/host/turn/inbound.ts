@@ -68,6 +68,8 @@ export class Inbound implements TransportHandlers {
           this.#host.counters.messagesDropped++;
         else if (networkMessageTypes.has(message.type)) this.#take(fromHost, groupId, message);
       }
+      // An acknowledgement may have opened the window for other groups.
+      if (this.#parts.catchUp.isActive(fromHost)) this.#host.wake();
     } catch (error) {
       this.#host.fail(error);
     }

@@ -1,8 +1,16 @@
 import type { ApplyLoop } from './apply_loop.js';
+import type { CatchUp } from './catch_up.js';
 import { isRunning, type HostContext } from '../host_context.js';
 import type { Outbox } from './outbox.js';
 import type { TurnWriter } from './turn_writer.js';
 import type { Replica } from '../replica/replica.js';
+
+interface TurnParts {
+  readonly writer: TurnWriter;
+  readonly outbox: Outbox;
+  readonly apply: ApplyLoop;
+  readonly catchUp: CatchUp;
+}
 
 /** Schedules and runs turns, one at a time (see ../index.ts). Work that arises in a turn waits for the next. */
 export class Turn {
@@ -10,15 +18,17 @@ export class Turn {
   readonly #writer: TurnWriter;
   readonly #outbox: Outbox;
   readonly #apply: ApplyLoop;
+  readonly #catchUp: CatchUp;
   #dirty: Replica[] = [];
   #scheduled = false;
   #started = false;
 
-  constructor(host: HostContext, writer: TurnWriter, outbox: Outbox, apply: ApplyLoop) {
+  constructor(host: HostContext, { writer, outbox, apply, catchUp }: TurnParts) {
     this.#host = host;
     this.#writer = writer;
     this.#outbox = outbox;
     this.#apply = apply;
+    this.#catchUp = catchUp;
   }
 
   /** Enables turns. The first one handles the groups that are already dirty. */
@@ -56,6 +66,7 @@ export class Turn {
     // Release the acknowledgements, votes and vote requests whose writes were synced since the last turn.
     // This comes first so that any entries it commits are applied in this turn.
     this.#writer.deliver();
+    this.#catchUp.run();
     // Each group batches its proposals and produces a Ready. Appends and heartbeats do not wait for the sync.
     const dirty = this.#dirty;
     this.#dirty = [];
