@@ -34,7 +34,7 @@
  *     roles/             leader and follower handlers; only transitions.ts changes roles and terms
  *                        lost_state.ts covers a replica that has its log, but no state to apply it to
  *     election.ts        campaigns, votes, PreVote, CheckQuorum, and the promise not to vote during a lease
- *     replication.ts     appends, snapshots, heartbeats and the commit rule
+ *     replication.ts     appends, backlogs, snapshots, heartbeats and the commit rule
  *     tracker/           the leader's replication progress for each member
  *     propose.ts         validates proposals and appends them to the leader's log
  *     confchange/        encodes, computes and applies membership changes

@@ -33,8 +33,8 @@
  *
  * - turn/ does the work of a turn for all groups: the dirty set and the order of steps (turn.ts), the write
  *   to the shared log (turn_writer.ts), outgoing and incoming messages (outbox.ts, inbound.ts), applying
- *   entries (apply_loop.ts, apply_state.ts), and request forwarding (forwarding.ts). Each replica stores its
- *   own state, and a turn never waits for a promise.
+ *   entries (apply_loop.ts, apply_state.ts), the backlogs of lagging followers (catch_up.ts), and request
+ *   forwarding (forwarding.ts). Each replica stores its own state, and a turn never waits for a promise.
  * - replica/ implements one group's local replica: the driver of the core (peer.ts), its interface to the
  *   other components (replica.ts), its pending proposals and reads, its part of the log (replica_storage.ts),
  *   and the reconciliation of log and engine at startup (prepare_log.ts). A peer has no timers, files or

@@ -28,7 +28,7 @@ interface Link {
 
 /**
  * Sends backlogs: the committed entries that followers lack, as after an outage. A host that returns lacks entries of
- * all its groups at once, so the limits are per host and not per group.
+ * all its groups at once, so the limits are per host and not per group (INV-66).
  *
  *     core reports a follower ─▶ queue of its host ─▶ slice, from memory or disk ─▶ window ─▶ applied (held_acks.ts)
  *                                       ▲    └─▶ snapshot, if that is cheaper          │
