@@ -88,7 +88,6 @@ t.test('a backlog is sent once, in turns of a limited cost', async (t) => {
 t.test('all groups share one window, whatever the number of heartbeats', async (t) => {
   const { cluster, waitForAll, sent } = await missWrites(t, { groups: 20 });
   await cluster.startHost(away);
-  await cluster.clock.until(() => sent.length > 0, 'the first slice');
   const release = cluster.holdSyncs(away);
   await cluster.clock.advance(1_500);
   const unacknowledged = sent.filter(({ groupId, entry }) => entry.index > matchOf(cluster, groupId));
@@ -96,6 +95,14 @@ t.test('all groups share one window, whatever the number of heartbeats', async (
   t.ok(costOf(unacknowledged) <= limits.catchUpSlices * sliceBytes + turnBytesMax, `${costOf(unacknowledged)} bytes`);
   release();
   await waitForAll();
+});
+
+t.test('the next groups start as soon as the window opens', async (t) => {
+  const { cluster, groupIds, sent } = await missWrites(t, { groups: 40, writes: 3 });
+  await cluster.startHost(away);
+  await cluster.clock.until(() => sent.length > 0, 'the first slice');
+  await cluster.clock.advance(400);
+  t.equal(sent.length, 3 * groupIds.length);
 });
 
 t.test('a follower that cannot apply its backlog does not look current', async (t) => {
@@ -112,11 +119,11 @@ t.test('a follower that cannot apply its backlog does not look current', async (
 });
 
 t.test('a group can commit with a follower that cannot apply its backlog', async (t) => {
-  const { cluster, write } = await missWrites(t, { writes: 4 });
+  const { cluster, write } = await missWrites(t, { groups: 1, writes: 20, options: { inflightMessagesMax: 1 } });
   const release = await startWithHungEngine(cluster);
   await cluster.clock.advance(500);
   await cluster.stopHost(2);
-  t.equal((await cluster.clock.resolve(write(6, 0))).status, 'applied');
+  t.equal((await cluster.clock.resolve(write(1, 0))).status, 'applied');
   release();
 });
 
@@ -137,13 +144,14 @@ t.test('a follower for which writes wait passes the others', async (t) => {
 });
 
 t.test('a backlog ends although more than a window is written in each round trip', async (t) => {
-  const { cluster } = await missWrites(t, { groups: 1 });
+  const { cluster } = await missWrites(t, { groups: 1, writes: 100 });
+  cluster.network.setPolicy(away, 1, { ...healthyLink, delayMinMs: 60, delayMaxMs: 60 });
   await cluster.startHost(away);
   const lag = (): number => cluster.group(1, 1).status().commit - cluster.group(away, 1).status().lastIndex;
   await cluster.clock.until(() => cluster.group(away, 1).leaderId() !== 0, 'the follower is connected');
-  for (let writes = 0; writes < 600 && lag() > 0; writes++) {
-    await cluster.clock.resolve(cluster.set(cluster.group(1, 1), 'k', 'v'.repeat(sliceBytes)));
-    await cluster.clock.advance(2);
+  for (let writes = 0; writes < 1_500 && lag() > 0; writes++) {
+    await cluster.clock.resolve(cluster.set(cluster.group(1, 1), 'k', 'v'));
+    await cluster.clock.advance(0.1);
   }
   t.ok(lag() <= 0, `the follower lacks ${lag()} entries`);
   t.equal(cluster.host(away).multiRaft.stats().snapshotsReceived, 0);
