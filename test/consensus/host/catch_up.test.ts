@@ -149,11 +149,13 @@ t.test('a backlog ends although more than a window is written in each round trip
   await cluster.startHost(away);
   const lag = (): number => cluster.group(1, 1).status().commit - cluster.group(away, 1).status().lastIndex;
   await cluster.clock.until(() => cluster.group(away, 1).leaderId() !== 0, 'the follower is connected');
-  for (let writes = 0; writes < 1_500 && lag() > 0; writes++) {
-    await cluster.clock.resolve(cluster.set(cluster.group(1, 1), 'k', 'v'));
-    await cluster.clock.advance(0.1);
+  const writes = [];
+  while (writes.length < 1_000 && lag() > 0) {
+    writes.push(cluster.set(cluster.group(1, 1), 'k', 'v'));
+    await cluster.clock.advance(2);
   }
   t.ok(lag() <= 0, `the follower lacks ${lag()} entries`);
+  await cluster.clock.resolve(Promise.all(writes));
   t.equal(cluster.host(away).multiRaft.stats().snapshotsReceived, 0);
 });
 
