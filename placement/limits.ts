@@ -326,6 +326,10 @@ export const healthyAfterMsMax = 60 * 60_000;
 /** A store that reconnects `flapsMax` times within `flapsWithinMs` is flapping, and gets no leaders. */
 export const flapsMax = 3;
 export const flapsWithinMs = 10 * 60_000;
+/** A store that was away gets leaders this long after it has caught up. Its code is cold, and its engine still flushes. */
+export const returnSettleMs = 5_000;
+/** It gets them this long after its return in any case, because one replica may never catch up. */
+export const returnHoldMsMax = 5 * 60_000;
 /** How many milliseconds a former leader's load still counts. The new leader's average takes time to build. */
 export const formerLeaderLoadMs = 30_000;
 /** A shard is hot if it has at least this many operations per second and this share of its store's load. */

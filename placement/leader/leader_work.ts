@@ -462,6 +462,7 @@ export class LeaderWork {
 
   #checkSlowStores(): void {
     this.view.areEvictionsPaused = this.settings.isPaused('evictions');
+    this.view.trackReturns();
     this.#slowStoreWatch.check(this.planner.table.running());
   }
 

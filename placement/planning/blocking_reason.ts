@@ -93,6 +93,7 @@ const storeTexts = {
   slow: 'is marked as slow',
   stalled: 'has a disk that does not sync',
   flapping: 'has disconnected repeatedly',
+  returning: 'has just returned, and gets leaders once it has caught up',
   wrongClock: 'has a wrong clock',
   lagging: 'has a replica that is not up to date',
 } as const;

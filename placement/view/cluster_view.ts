@@ -1,4 +1,4 @@
-import { StoreState } from '../../src/gen/skerry/v1/meta.js';
+import { ReplicaRole, StoreState } from '../../src/gen/skerry/v1/meta.js';
 import type { ReplicaProgress, ShardReport, StoreReport } from '../../src/gen/skerry/v1/placement.js';
 import type { LeaderTable, ShardLeader } from './leader_table.js';
 import {
@@ -28,6 +28,7 @@ import { StoreUsage } from './store_use.js';
 import { DiskPressure } from './disk_pressure.js';
 import { InstallTimes } from './install_times.js';
 import { FlappingStores } from './flapping_stores.js';
+import { ReturningStores } from './returning_stores.js';
 
 /** The times without a heartbeat after which a store counts as disconnected and as down. */
 export interface StoreTimes {
@@ -119,6 +120,7 @@ export class ClusterView {
   readonly disks = new DiskPressure();
   readonly installs = new InstallTimes();
   readonly #flapping = new FlappingStores();
+  readonly returning = new ReturningStores();
   /** The policy that a dry run tries out. */
   #dryRun: { readonly keyspaceId: number; readonly policy: ResolvedPolicy } | null = null;
   readonly #heldLoads = new Map<number, HeldLoad>();
@@ -176,6 +178,7 @@ export class ClusterView {
       this.slowStores.forget(storeId);
       this.disks.forget(storeId);
       this.#clocks.forget(storeId);
+      this.returning.forget(storeId);
     }
     if (!this.#firstSeenMs.has(storeId)) this.#firstSeenMs.set(storeId, this.#now);
   }
@@ -536,7 +539,7 @@ export class ClusterView {
   }
 
   /**
-   * Whether the store can accept leaders: it accepts replicas, is neither slow nor flapping, and has a
+   * Whether the store can accept leaders: it accepts replicas, is not slow, flapping or catching up, and has a
    * healthy disk and clock.
    */
   acceptsLeaders(store: StoreRecord): boolean {
@@ -544,10 +547,11 @@ export class ClusterView {
   }
 
   /** Returns why a store that accepts replicas accepts no leaders, or null if it does. */
-  findLeaderHandicap(storeId: number): 'stalled' | 'slow' | 'flapping' | 'wrongClock' | null {
+  findLeaderHandicap(storeId: number): 'stalled' | 'slow' | 'flapping' | 'returning' | 'wrongClock' | null {
     if (this.isStalled(storeId)) return 'stalled';
     if (this.isTooSlowToLead(storeId)) return 'slow';
     if (this.isFlapping(storeId)) return 'flapping';
+    if (this.returning.has(storeId)) return 'returning';
     return this.#clocks.estimateError(storeId) === 0 ? null : 'wrongClock';
   }
 
@@ -586,6 +590,25 @@ export class ClusterView {
   judgeSlowStores(): void {
     const storeIds = this.state.stores.withoutTombstones().map(({ storeId }) => storeId);
     this.slowStores.judge(storeIds, (storeId) => this.isConnected(storeId), this.#now);
+  }
+
+  trackReturns(): void {
+    for (const { storeId } of this.state.stores.withoutTombstones()) {
+      const lags = (): boolean => this.#hasLaggingVoter(storeId);
+      // Without a report, the store may be new, or this view may be.
+      const isAbsent = this.#observations.has(storeId) ? !this.isPresent(storeId) : lags();
+      this.returning.observe(storeId, { isAbsent, lags }, this.#now);
+    }
+  }
+
+  #hasLaggingVoter(storeId: number): boolean {
+    for (const shardId of this.state.shards.idsOn(storeId)) {
+      const replica = this.state.shards.get(shardId)?.replicas.find((one) => one.storeId === storeId);
+      if (replica?.role !== ReplicaRole.VOTER || this.isQuarantined(replica.replicaId)) continue;
+      const progress = this.findProgress(shardId, replica.replicaId);
+      if (progress?.pending === true || progress?.down === true) return true;
+    }
+    return false;
   }
 
   storeState(store: StoreRecord): StoreState {

@@ -51,7 +51,7 @@ export const hostLimits = Object.freeze({
   /** The cost of the slices that a turn sends to one host for its lagging replicas, in bytes (turn/catch_up.ts). */
   catchUpSliceBytes: 512 * 1024,
   /** The window of such a host, in slices. At the limit, the leaders wait until it has applied one. */
-  catchUpSlices: 8,
+  catchUpSlices: 4,
   /** What a snapshot costs beyond its rows, in bytes: a connection, several syncs and a range deletion. */
   snapshotCostBytes: 8 * 1024 * 1024,
   /**

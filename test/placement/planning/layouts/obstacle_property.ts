@@ -59,6 +59,7 @@ function isTrue(cluster: SimCluster, decision: Decision): boolean {
   const { storeId, cause } = blocker;
   if (shardId !== 0 && !ends.includes(storeId)) return false;
   if (cause === 'unreachable') return isDead(storeId);
+  if (cause === 'returning') return cluster.view.returning.has(storeId);
   if (cause === 'flapping') return cluster.view.isFlapping(storeId);
   const { capacityBytes, baseBytes = 0 } = must(cluster.stores.get(storeId), 'the store');
   const usedBytes = baseBytes + cluster.view.usage.on(storeId).bytes + (cluster.shards.get(shardId)?.bytes ?? 0);
