@@ -326,7 +326,7 @@ export const healthyAfterMsMax = 60 * 60_000;
 /** A store that reconnects `flapsMax` times within `flapsWithinMs` is flapping, and gets no leaders. */
 export const flapsMax = 3;
 export const flapsWithinMs = 10 * 60_000;
-/** A store that was away gets leaders this long after it has caught up. Its code is cold, and its engine still flushes. */
+/** A store that was away gets leaders this long after it has caught up, because its engine is still busy. */
 export const returnSettleMs = 5_000;
 /** It gets them this long after its return in any case, because one replica may never catch up. */
 export const returnHoldMsMax = 5 * 60_000;

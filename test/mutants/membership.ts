@@ -180,8 +180,8 @@ const quorumFaults: readonly Mutant[] = [
     'thesis §4.3, §6.2',
     'membership',
     'tracker/peer_table',
-    'majorityActive(this.#incoming) && majorityActive(this.#outgoing)',
-    'majorityActive(this.#incoming)',
+    'hasMajority(this.#incoming, counts) && hasMajority(this.#outgoing, counts)',
+    'hasMajority(this.#incoming, counts)',
   ),
 ];
 
