@@ -240,6 +240,11 @@ export const jobs = {
       SEED=$S MINUTES=10 node dist/test/cluster/network_partitions.long.test.js`,
     covers: 'src/net src/client/core/connections test/cluster',
   },
+  outages: {
+    subject: 'Servers that return under load after up to 10 minutes; it needs an idle machine',
+    command: 'node dist/test/outages/main.js',
+    covers: `${servers} src/client test/outages`,
+  },
   'long-soak': {
     subject: 'The job `soak` for 25 minutes',
     command: 'node dist/test/release/soak.js --minutes 25 --changes 30',

@@ -53,6 +53,11 @@ export function cutOff(server: FilteredServer, peers: readonly FilteredServer[])
   return dropMarked(peers.flatMap((peer) => [connection(server, peer), connection(peer, server)]));
 }
 
+/** Drops all packets between some servers and every other process. Returns a function that ends the fault. */
+export function isolate(servers: readonly FilteredServer[]): () => void {
+  return dropMarked(servers.flatMap(({ groupId, port }) => [`meta skgid ${groupId}`, `tcp dport ${port}`]));
+}
+
 function dropMarked(connections: readonly string[], condition = ''): () => void {
   if (!hasPrivateNetwork()) throw new Error("packets must not be dropped on the machine's own network");
   const commands = [
