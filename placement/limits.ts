@@ -310,7 +310,7 @@ export const storeWarmUpMs = 10_000;
  * serve clients well even as a follower.
  */
 export const receiverLagMs = 100;
-/** Balancing gives no leaders to a lagging receiver, but only for this many milliseconds after its copies began. */
+/** Balancing gives no leaders to a receiver, but only for this many milliseconds after its copies began. */
 export const receiverHoldMsMax = 60_000;
 /** The interval at which stores are compared, in milliseconds. */
 export const slowCheckMs = 500;

@@ -87,12 +87,14 @@ export class StoreDelays {
     this.#receptions.set(storeId, { fromMs, toMs: nowMs });
   }
 
-  /** Whether the store is not slow, but would serve new leaders badly because of the snapshots that it receives. */
+  /**
+   * Whether new leaders should wait for the store's snapshots to end. The store would serve them badly, and the
+   * snapshots would yield to their callers.
+   */
   isBusyReceiving(storeId: number, nowMs: number): boolean {
     const reception = this.#receptions.get(storeId);
     if (reception === undefined || nowMs - reception.toMs > 2 * slowCheckMs) return false;
-    if (nowMs - reception.fromMs >= receiverHoldMsMax) return false;
-    return this.#since(storeId, nowMs - slowAfterMs).some(({ cpu = 0 }) => cpu >= slowLoopLagMs);
+    return nowMs - reception.fromMs < receiverHoldMsMax;
   }
 
   record(storeId: number, activity: StoreActivity, load: StoreLoad | undefined, nowMs: number): void {

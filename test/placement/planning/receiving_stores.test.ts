@@ -3,8 +3,7 @@ import { EventLog } from '../../../placement/leader/event_log.js';
 import { SlowStoreWatch } from '../../../placement/leader/slow_store_watch.js';
 import { newOperator } from '../../../placement/operators/operator.js';
 import { balanceLeaders } from '../../../placement/planning/schedulers/balance_leaders.js';
-import { StoreActivity } from '../../../src/gen/skerry/v1/activity.js';
-import { ShardReport, StoreLoad } from '../../../src/gen/skerry/v1/placement.js';
+import { ShardReport } from '../../../src/gen/skerry/v1/placement.js';
 import { fixedView, nowMs, type ShardSpec } from '../support/fixed_view.js';
 
 const toLog = { propose: () => new Promise<never>(() => undefined), failed: () => undefined };
@@ -22,24 +21,22 @@ function addLearner(watch: SlowStoreWatch): void {
 }
 
 /** Whether store 2, which leads nothing, is given leaders. */
-function getsLeaders(lagMs: number, begin: (watch: SlowStoreWatch) => void): boolean {
+function getsLeaders(begin: (watch: SlowStoreWatch) => void): boolean {
   const shard: ShardSpec = { replicas: { 1: 'v', 2: 'v' }, leader: 1 };
   const fixed = fixedView({ stores: [{}, {}], shards: Array.from({ length: 6 }, () => shard) });
   begin(new SlowStoreWatch(fixed.view, new EventLog(fixed.state.metadata, () => nowMs, toLog), toLog));
-  const activity = StoreActivity.create({ intervalMs: 1_000, uptimeMs: nowMs, delays: {} });
-  fixed.view.slowStores.delays.record(2, activity, StoreLoad.create({ eventLoopLagMeanUs: lagMs * 1_000 }), nowMs);
   return [...balanceLeaders(fixed.context())].length > 0;
 }
 
-t.test('balancing gives leaders to a receiver unless its copies make it lag', async (t) => {
-  t.ok(getsLeaders(2, addLearner));
-  t.notOk(getsLeaders(30, addLearner), 'a move');
+t.test('balancing gives a store no leaders while it receives copies', async (t) => {
+  t.ok(getsLeaders(() => undefined));
+  t.notOk(getsLeaders(addLearner), 'a move');
   t.notOk(
-    getsLeaders(30, (watch) => reportSnapshot(watch, false)),
+    getsLeaders((watch) => reportSnapshot(watch, false)),
     'a follower that was far behind',
   );
   t.ok(
-    getsLeaders(30, (watch) => reportSnapshot(watch, true)),
+    getsLeaders((watch) => reportSnapshot(watch, true)),
     'a stalled snapshot is no work',
   );
 });

@@ -183,26 +183,28 @@ t.test('a slow store that was removed does not keep the next one from being mark
   t.strictSame(cluster.run(5, { 2: slowDisk }), ['2 disk']);
 });
 
-t.test('a receiver is never marked for its copies, and waits for leaders only while it lags', async (t) => {
-  const random = createRandom();
-  for (let round = 0; round < rounds(40); round++) {
-    const cluster = new Cluster(3 + random.int(0, 3));
-    const copySeconds = 1 + random.int(0, 150);
-    const lagShare = [0, 0.2, 1][round % 3] ?? 0;
-    let [calmSeconds, mistakes] = [Infinity, 0];
-    for (let second = 0; second < copySeconds; second++) {
-      const lags = random.chance(lagShare);
-      const lagMs = lags ? random.int(slowLoopLagMs, receiverLagMs) : random.int(0, slowLoopLagMs - 1);
-      calmSeconds = lags ? 0 : calmSeconds + 1;
-      mistakes += cluster.run(1, { 2: { lagMs, syncMs: 2 + lagMs, isReceiving: true } }).length;
-      const shouldWait = calmSeconds < 3 && second * 1_000 < receiverHoldMsMax;
-      if (cluster.isBusyReceiving(2) !== shouldWait || cluster.isBusyReceiving(1)) mistakes++;
+t.test(
+  'a receiver is never marked for its copies, and waits for leaders until they end or take too long',
+  async (t) => {
+    const random = createRandom();
+    for (let round = 0; round < rounds(40); round++) {
+      const cluster = new Cluster(3 + random.int(0, 3));
+      const copySeconds = 1 + random.int(0, 150);
+      const lagShare = [0, 0.2, 1][round % 3] ?? 0;
+      let mistakes = 0;
+      for (let second = 0; second < copySeconds; second++) {
+        const lags = random.chance(lagShare);
+        const lagMs = lags ? random.int(slowLoopLagMs, receiverLagMs) : random.int(0, slowLoopLagMs - 1);
+        mistakes += cluster.run(1, { 2: { lagMs, syncMs: 2 + lagMs, isReceiving: true } }).length;
+        const shouldWait = second * 1_000 < receiverHoldMsMax;
+        if (cluster.isBusyReceiving(2) !== shouldWait || cluster.isBusyReceiving(1)) mistakes++;
+      }
+      t.equal(mistakes, 0, `${copySeconds} s of copies`);
+      t.strictSame(cluster.run(2, { 2: { lagMs: 50 } }), [], 'the last installations');
+      t.notOk(cluster.isBusyReceiving(2));
     }
-    t.equal(mistakes, 0, `${copySeconds} s of copies`);
-    t.strictSame(cluster.run(2, { 2: { lagMs: 50 } }), [], 'the last installations');
-    t.notOk(cluster.isBusyReceiving(2));
-  }
-});
+  },
+);
 
 t.test('a slow store is found while it receives, and a lag that outlasts the copies afterwards', async (t) => {
   const random = createRandom();
