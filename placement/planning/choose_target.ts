@@ -54,7 +54,10 @@ function candidates(view: ClusterView, shard: ShardRecord, fromStoreId: number, 
   });
 }
 
-/** The best-ranked candidates for leadership, unless they should never lead or rank below the leader. */
+/**
+ * The best-ranked candidates for a leader that may also stay, unless they should never lead, rank below the leader or
+ * have just returned.
+ */
 export function eligibleSuccessors(
   { view, loads }: { readonly view: ClusterView; readonly loads: StoreLoads },
   shard: ShardRecord,
@@ -65,7 +68,7 @@ export function eligibleSuccessors(
   const fromRank = from === undefined ? neverRank : leaderRank(rules, from);
   return selectBestRanked(rules, candidates(view, shard, fromStoreId, loads)).filter(({ store }) => {
     const rank = leaderRank(rules, store);
-    return rank !== neverRank && rank <= fromRank;
+    return rank !== neverRank && rank <= fromRank && !view.returning.has(store.storeId);
   });
 }
 

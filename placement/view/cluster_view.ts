@@ -539,7 +539,7 @@ export class ClusterView {
   }
 
   /**
-   * Whether the store can accept leaders: it accepts replicas, is not slow, flapping or catching up, and has a
+   * Whether the store can accept leaders: it accepts replicas, is neither slow nor flapping, and has a
    * healthy disk and clock.
    */
   acceptsLeaders(store: StoreRecord): boolean {
@@ -547,11 +547,10 @@ export class ClusterView {
   }
 
   /** Returns why a store that accepts replicas accepts no leaders, or null if it does. */
-  findLeaderHandicap(storeId: number): 'stalled' | 'slow' | 'flapping' | 'returning' | 'wrongClock' | null {
+  findLeaderHandicap(storeId: number): 'stalled' | 'slow' | 'flapping' | 'wrongClock' | null {
     if (this.isStalled(storeId)) return 'stalled';
     if (this.isTooSlowToLead(storeId)) return 'slow';
     if (this.isFlapping(storeId)) return 'flapping';
-    if (this.returning.has(storeId)) return 'returning';
     return this.#clocks.estimateError(storeId) === 0 ? null : 'wrongClock';
   }
 

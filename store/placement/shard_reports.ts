@@ -267,7 +267,7 @@ export class ShardReports {
         state === 'snapshot' ||
         status.lastIndex - match > pendingEntries ||
         // A backlog of few entries can still be large.
-        (state === 'replicate' && next <= status.commit),
+        (state === 'replicate' ? next <= status.commit : match < status.commit),
       matchIndex: match,
       ...(snapshot && { snapshot }),
     }));

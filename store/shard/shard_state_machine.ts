@@ -133,6 +133,8 @@ export class ShardStateMachine implements StateMachine<WriteOutcome>, Required<S
   #recordHead: Buffer | null = null;
   #appliedIndex = 0;
   #appliedTerm = 0;
+  /** The applied index at the latest split since the start. */
+  #splitIndex = -1;
   /** The unapplied entries whose writes are rejected if they need rows, because some of those are unreadable. */
   #rejectedIndexes: Set<number> | null = null;
   /** The current batch's changes to rows and sessions. Tracked only if the batch has a checksum command. */
@@ -372,9 +374,9 @@ export class ShardStateMachine implements StateMachine<WriteOutcome>, Required<S
     return this.#host.leaderRanks.rank(this.#current.keyspaceId, this.findHost(replicaId), this.#current.startKey);
   }
 
-  /** A change log is part of the snapshot, and has the same writes as the Raft log. */
-  get snapshotBytes(): number {
-    return this.#state.history === null ? this.measuredBytes : Infinity;
+  /** A change log has the same writes as the Raft log, and a follower that skips a split must copy both halves. */
+  estimateSnapshotBytes(afterIndex: number): number {
+    return this.#state.history === null && afterIndex > this.#splitIndex ? this.measuredBytes : Infinity;
   }
 
   openSnapshot(): Promise<StateSnapshot> {
@@ -596,6 +598,7 @@ export class ShardStateMachine implements StateMachine<WriteOutcome>, Required<S
     if (split.kind === 'refused') return split;
     const { left, right } = split;
     this.#setShard(left);
+    this.#splitIndex = this.#appliedIndex;
     const {
       right: state,
       leftRows,

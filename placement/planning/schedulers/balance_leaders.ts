@@ -82,6 +82,7 @@ function decideTransfers(context: PlanningContext, shard: ShardRecord, source: S
     if (wouldUnbalanceLoad(context, plan, source, target)) return decline({ kind: 'hot' });
     const blocker = findStoreBlocker(context, target) ?? findStoreBlocker(context, source);
     if (blocker !== null) return block(blocker);
+    if (view.returning.has(storeId)) return block({ kind: 'store', storeId, cause: 'returning' });
     if (!eligible.includes(target)) return block({ kind: 'store', storeId, cause: 'lagging' });
     if (view.slowStores.delays.isBusyReceiving(storeId, view.nowMs)) return block({ kind: 'receiving' });
     return planUnless(transferBlocker(context, shard), plan);

@@ -246,8 +246,11 @@ export interface StateMachineHooks {
    * voter completes that change by itself (replica/succession.ts).
    */
   leaveContext?(): Buffer;
-  /** The approximate size of a snapshot. Without it, a lagging follower gets the log whenever that has its entries. */
-  readonly snapshotBytes?: number;
+  /**
+   * Returns the bytes that a follower must copy to skip the entries after an index. By default they are Infinity, and
+   * it gets the log whenever that has its entries.
+   */
+  estimateSnapshotBytes?(afterIndex: number): number;
   /** Lets the state machine stage an incoming snapshot in its own way, on top of the host's file. */
   wrapStagingFile?(descriptor: Buffer, file: StagingFile): StagingWriter;
   /** Called when the group hibernates, to release caches. A host may have ten thousand idle groups. */

@@ -122,8 +122,10 @@ export const stagedSyncBytes = 16 * 1024 * 1024;
 export const stagedReadBytes = 1024 * 1024 + 4 * 1024;
 /** Leadership transfers attempted per tick for a stalled or full disk. Each one scans a group's members. */
 export const transfersPerTickMax = 256;
-/** While its disk is nearly full, a host retains entries for a disconnected follower for at most this long. */
+/** If its disk was nearly full recently, a host retains entries for a disconnected follower for at most this long. */
 export const shortSpaceGraceMs = 300_000;
+/** A snapshot stops yielding once the entries after it cost this share of the log that its group may retain. */
+export const yieldingLogShare = 1 / 4;
 /** The number of groups that compaction checks before it yields to the event loop. */
 export const compactionSliceGroupsMax = 256;
 

@@ -51,7 +51,6 @@ export class MultiRaft<Result = unknown> {
     const host = (this.#host = this.#makeContext(config));
     const writer = new TurnWriter(host);
     const apply = new ApplyLoop(host);
-    const sender = new SnapshotSender(host);
     const receiver = new SnapshotReceiver(host, this.#peerFor);
     const nextReadContext = readContexts(config.runtime);
     const liveness = new HostLiveness(
@@ -62,6 +61,7 @@ export class MultiRaft<Result = unknown> {
       },
       (hostId) => this.#campaigns.hostRecovered(hostId),
     );
+    const sender = new SnapshotSender(host, liveness);
     const outbox = new Outbox(host, liveness);
     const catchUp = new CatchUp(host, (peer) => turn.markDirty(peer));
     const turn: Turn = new Turn(host, { writer, outbox, apply, catchUp });

@@ -1,6 +1,6 @@
 import t, { type Test } from 'tap';
 import { must } from '../../../src/base/assert.js';
-import { entryCostBytes } from '../../../src/consensus/host/limits.js';
+import { entryCostBytes, shortSpaceGraceMs } from '../../../src/consensus/host/limits.js';
 import type { MultiRaftOptionsInput } from '../../../src/consensus/host/options.js';
 import { type LogEntry, MsgType } from '../../../src/raft/message.js';
 import { healthyLink } from '../../../src/testing/simulated/memory_network/memory_network.js';
@@ -172,6 +172,54 @@ t.test('a follower gets whichever is cheaper, the log or a snapshot', async (t) 
     'the entries of group 2 are larger',
   );
   t.strictSame(new Set(sent.map(({ groupId }) => groupId)), new Set([3]));
+});
+
+t.test('a snapshot that becomes cheaper during a catch-up ends the sending of the log', async (t) => {
+  const { cluster, waitForAll, sent } = await missWrites(t, { groups: 1, writes: 100 });
+  cluster.host(1).transport.snapshotPace.take = () => 100;
+  await cluster.startHost(away);
+  await cluster.clock.until(() => sent.length > 0, 'the first slice');
+  cluster.machine(1, 1).snapshotBytes = 0;
+  await waitForAll();
+  t.equal(cluster.machine(away, 1).installs, 1);
+  t.ok(sent.length < 50, `${sent.length} entries were sent`);
+});
+
+t.test('a snapshot stops yielding before the log can outgrow it', async (t) => {
+  const options = { compaction: { groupBytesMax: 40 * entryCostBytes } };
+  const { cluster, write } = await missWrites(t, { groups: 1, options });
+  cluster.machine(1, 1).snapshotBytes = 0;
+  cluster.host(1).transport.snapshotPace.take = () => 500;
+  await cluster.startHost(away);
+  await cluster.clock.advance(1_000);
+  t.equal(cluster.machine(away, 1).installs, 0);
+  for (let n = 0; n < 10; n++) await cluster.clock.resolve(write(1, n));
+  await cluster.clock.advance(1_000);
+  t.equal(cluster.machine(away, 1).installs, 1);
+});
+
+t.test('a snapshot stops yielding when the disk of the other follower hangs', async (t) => {
+  const { cluster, write } = await missWrites(t, { groups: 1 });
+  cluster.machine(1, 1).snapshotBytes = 0;
+  cluster.host(1).transport.snapshotPace.take = () => 1_000;
+  await cluster.startHost(away);
+  await cluster.clock.advance(1_000);
+  const release = cluster.holdSyncs(2);
+  const written = write(1, 0);
+  await cluster.clock.advance(3_000);
+  t.equal(cluster.machine(away, 1).installs, 1);
+  t.equal((await cluster.clock.resolve(written)).status, 'applied');
+  release();
+});
+
+t.test('a host whose disk was nearly full retains entries only briefly', async (t) => {
+  const { cluster } = await missWrites(t, { groups: 1 });
+  cluster.host(1).multiRaft.setDiskSpaceLevel('full');
+  await cluster.clock.advance(10_000);
+  cluster.host(1).multiRaft.setDiskSpaceLevel('enough');
+  await cluster.clock.advance(shortSpaceGraceMs);
+  const { firstIndex, lastIndex } = cluster.group(1, 1).status();
+  t.ok(lastIndex - firstIndex < 20);
 });
 
 t.test('a follower that rejects the cheaper snapshot gets the log', async (t) => {

@@ -90,6 +90,10 @@ export class ToyStateMachine implements StateMachine {
     this.snapshotChunkRows = snapshotChunkRows;
   }
 
+  estimateSnapshotBytes(): number {
+    return this.snapshotBytes;
+  }
+
   mayApplyUnsynced(): boolean {
     return true;
   }

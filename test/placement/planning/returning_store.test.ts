@@ -1,6 +1,7 @@
 import t from 'tap';
 import { returnHoldMsMax, returnSettleMs } from '../../../placement/limits.js';
 import { balanceLeaders } from '../../../placement/planning/schedulers/balance_leaders.js';
+import { chooseSuccessor } from '../../../placement/planning/choose_target.js';
 import { must } from '../../../src/base/assert.js';
 import { fixedView, nowMs } from '../support/fixed_view.js';
 
@@ -38,4 +39,15 @@ t.test('one replica that never catches up does not keep the leaders away for eve
 
 t.test('a lagging replica does not hold back a store that was never away', async (t) => {
   t.ok(start('up')(500, { lags: true }) > 0);
+});
+
+t.test('a store that has just returned takes a leader that has to go', async (t) => {
+  const { view, shards, loads } = fixedView({
+    stores: [{}, { state: 'lost' }],
+    shards: [{ replicas: { 1: 'v', 2: 'v' }, leader: 1 }],
+  });
+  view.trackReturns();
+  view.storeHeartbeat(2, must(view.report(2), 'a report'));
+  t.ok(view.returning.has(2));
+  t.equal(chooseSuccessor(view, must(shards[0], 'a shard'), 1, loads())?.storeId, 2);
 });

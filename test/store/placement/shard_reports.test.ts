@@ -17,6 +17,7 @@ class LedShards {
   version = 1;
   appliedTerm = 1;
   isFollowerActive = true;
+  learnerState: Progress['state'] = 'replicate';
 
   constructor(count: number) {
     for (let shardId = 1; shardId <= count; shardId++) this.learnerMatch.set(shardId, 0);
@@ -54,7 +55,7 @@ class LedShards {
       replicaId,
       match,
       next: match + 1,
-      state: match === 0 ? 'snapshot' : 'replicate',
+      state: match === 0 ? 'snapshot' : replicaId === 3 ? this.learnerState : 'replicate',
       recentActive: replicaId !== 2 || this.isFollowerActive,
       learner: replicaId === 3,
     });
@@ -80,16 +81,19 @@ t.test('a new leader reports a changed membership only after an entry of its own
   t.strictSame(pendingOf(reports), [[1, true]]);
 });
 
-t.test('a replica that is still to be sent committed entries is pending, however few they are', async (t) => {
-  const led = new LedShards(2);
-  led.learnerMatch.set(1, 8).set(2, 9);
-  const reports = new ShardReports(led.replicas(), runtime);
-  reports.reset();
-  t.strictSame(pendingOf(reports), [
-    [1, true],
-    [2, false],
-  ]);
-});
+for (const state of ['replicate', 'probe'] as const) {
+  t.test(`a replica that lacks committed entries is pending in the state ${state}, however few they are`, async (t) => {
+    const led = new LedShards(2);
+    led.learnerState = state;
+    led.learnerMatch.set(1, 8).set(2, 9);
+    const reports = new ShardReports(led.replicas(), runtime);
+    reports.reset();
+    t.strictSame(pendingOf(reports), [
+      [1, true],
+      [2, false],
+    ]);
+  });
+}
 
 t.test('a replica that caught up is reported once, at the next short interval', (t) => {
   const led = new LedShards(3);

@@ -231,6 +231,20 @@ t.test(
   },
 );
 
+t.test('a snapshot has a known cost only if it skips no split', async (t) => {
+  const driver = new MachineDriver(new MemoryEngine(), testShard({ startKey: Buffer.from('c') }));
+  const { machine } = driver;
+  await driver.entry(write([set('d', '1')]));
+  const beforeSplit = machine.applied.index;
+  t.equal(machine.estimateSnapshotBytes(beforeSplit), Infinity, 'the shard was not measured');
+  machine.measuredBytes = 100;
+  t.equal(machine.estimateSnapshotBytes(beforeSplit), 100);
+  await driver.entry(split(splitAtM));
+  await driver.entry(write([set('d', '2')]));
+  t.equal(machine.estimateSnapshotBytes(beforeSplit), Infinity);
+  t.equal(machine.estimateSnapshotBytes(machine.applied.index), 100);
+});
+
 t.test('a split is rejected at another epoch, outside of the range, and without an id for every replica', async (t) => {
   const driver = new MachineDriver(new MemoryEngine(), testShard({ startKey: Buffer.from('c') }));
   const refused = async (change: object): Promise<unknown> =>

@@ -26,6 +26,7 @@ export class Compactor {
   readonly #checkTicks: number;
   #running: Promise<void> | null = null;
   #checkedAddress: number;
+  #shortOfSpaceAtMs = -Infinity;
 
   constructor(host: HostContext, liveness: HostLiveness, peers: ReadonlyMap<number, AnyPeer>) {
     this.#host = host;
@@ -52,7 +53,10 @@ export class Compactor {
   }
 
   async #run(): Promise<void> {
-    if (this.#host.diskSpaceLevel !== 'enough') await this.#host.log.trim();
+    if (this.#host.diskSpaceLevel !== 'enough') {
+      this.#shortOfSpaceAtMs = this.#host.runtime.nowMs();
+      await this.#host.log.trim();
+    }
     const candidates = await this.#candidates();
     if (candidates.size === 0 || !isRunning(this.#host)) return;
     await this.#host.engine.sync();
@@ -124,14 +128,18 @@ export class Compactor {
   #neededByFollowers(peer: AnyPeer, nowMs: number): number {
     const { followerEntriesMax, followerGraceMs } = this.#host.options.compaction;
     const hasSpace = this.#host.diskSpaceLevel === 'enough';
-    const graceMs = Math.min(followerGraceMs, hasSpace ? Infinity : shortSpaceGraceMs);
+    // The retained entries may have filled the disk, and would do so again.
+    const wasShort = nowMs - this.#shortOfSpaceAtMs < followerGraceMs;
+    const graceMs = Math.min(followerGraceMs, wasShort ? shortSpaceGraceMs : Infinity);
     const progress = peer.isLeader() ? peer.core.status().progress : undefined;
     let needed = peer.pins.lowest(nowMs, (replicaId, index) => (progress?.get(replicaId)?.match ?? Infinity) >= index);
     const { voters, votersOutgoing, learners } = peer.confState;
     for (const replicaId of [...voters, ...votersOutgoing, ...learners]) {
       const hostId = peer.findHost(replicaId);
       if (replicaId === peer.replicaId || !this.#liveness.wasUpWithin(hostId, graceMs)) continue;
-      const match = progress?.get(replicaId)?.match ?? 0;
+      const { match = 0, state } = progress?.get(replicaId) ?? {};
+      // Its pin covers a member that gets a snapshot.
+      if (state === 'snapshot') continue;
       // A new leader does not know where an absent member stopped, and any follower may become that leader.
       const isAbsent = !this.#liveness.isAlive(hostId);
       const mayLackAll = progress !== undefined || isAbsent;

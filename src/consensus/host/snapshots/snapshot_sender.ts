@@ -5,7 +5,10 @@ import { isCorruptionError } from '../../../storage/engine.js';
 import { isMember } from '../../../raft/confchange/conf_state.js';
 import type { Message } from '../../../raft/message.js';
 import { isRunning, type HostContext } from '../host_context.js';
+import { yieldingLogShare } from '../limits.js';
+import type { HostLiveness } from '../liveness/host_liveness.js';
 import type { Replica } from '../replica/replica.js';
+import { estimateLogCost } from '../turn/catch_up.js';
 import { SnapshotMeter, type SnapshotStatus } from './snapshot_meter.js';
 
 interface SendJob {
@@ -27,11 +30,12 @@ interface SendJob {
  * receiver may not learn of its removal for a long time.
  *
  * The snapshot for a move yields to callers if placement allows that, and so does the one for a lagging voter while no
- * write waits for it. Both stop yielding as soon as the group lacks a voter, or if they have taken too long. Any other
- * snapshot is a repair, which never waits for one that yields.
+ * write waits for it. Both stop yielding as soon as the group lacks a voter, if they have taken too long, or if much
+ * was written meanwhile. Any other snapshot is a repair, which never waits for one that yields.
  */
 export class SnapshotSender {
   readonly #host: HostContext;
+  readonly #liveness: HostLiveness;
   readonly #active = new Set<string>();
   readonly #failures = new RepeatFilter();
   readonly #queue: SendJob[] = [];
@@ -44,8 +48,9 @@ export class SnapshotSender {
   /** The last snapshot of each follower, by its replica id. */
   readonly #meters = new WeakMap<Replica, Map<number, SnapshotMeter>>();
 
-  constructor(host: HostContext) {
+  constructor(host: HostContext, liveness: HostLiveness) {
     this.#host = host;
+    this.#liveness = liveness;
   }
 
   /** False if the queue is full and the core should not start another snapshot. */
@@ -102,14 +107,17 @@ export class SnapshotSender {
     return this.#running.size < snapshotsSending ? this.#queue.shift() : undefined;
   }
 
-  #yields({ peer, message: { to }, requestedAtMs }: SendJob): boolean {
+  #yields({ peer, message: { to, snapshot }, requestedAtMs }: SendJob): boolean {
     const { runtime, transport, options } = this.#host;
     const { voters, learners } = peer.confState;
     const move = this.#moves.get(peer);
     const isMove = move?.learnerId === to && move.term === peer.term() && learners.includes(to);
     if (!isMove && (!voters.includes(to) || peer.core.waitsFor(to))) return false;
-    const isUp = (voter: number): boolean => voter === peer.replicaId || transport.isConnected(peer.findHost(voter));
-    if (!voters.every(isUp)) return false;
+    const isUp = (hostId: number): boolean => transport.isConnected(hostId) && !this.#liveness.stalled.has(hostId);
+    if (!voters.every((voter) => voter === peer.replicaId || isUp(peer.findHost(voter)))) return false;
+    // If the log dropped the entries after this snapshot, the follower would need one snapshot after another.
+    if (estimateLogCost(peer, snapshot?.index ?? 0) >= options.compaction.groupBytesMax * yieldingLogShare)
+      return false;
     const arrivedMib = (this.findStatus(peer, to)?.bytes ?? 0) / 2 ** 20;
     const elapsedMs = runtime.nowMs() - (isMove ? move.atMs : requestedAtMs);
     return elapsedMs < options.limits.yieldingMsMax + arrivedMib * options.limits.yieldingMsPerMib;

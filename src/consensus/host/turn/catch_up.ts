@@ -107,6 +107,8 @@ export class CatchUp {
     const { next } = member;
     // One snapshot is enough. The receiver may reject it, or the writes during it may again cost more than another.
     const prefersSnapshot = !member.hadSnapshot && isSnapshotCheaper(this.#host, peer, next - 1);
+    // An acknowledgement would make the core return to the log. The last one reports the follower again.
+    if (prefersSnapshot && member.inflights.count > 0) return entryCostBytes;
     const isCompacted = next < peer.log.firstIndex();
     this.#markDirty(peer);
     if ((prefersSnapshot || isCompacted) && peer.core.skipBacklog(member)) return entryCostBytes;
@@ -143,10 +145,13 @@ function createLink(): Link {
   return { urgent: new Map(), others: new Map(), reading: new Set(), window: [] };
 }
 
-/** Returns true if a snapshot costs less than the applied entries after an index, assuming their average size. */
-export function isSnapshotCheaper({ options }: HostContext, peer: Replica, afterIndex: number): boolean {
-  const { log, appliedIndex, stateMachine } = peer;
+/** Returns the cost of the applied entries after an index, assuming that they have the average size. */
+export function estimateLogCost({ log, appliedIndex }: Replica, afterIndex: number): number {
   const averageBytes = log.bytes() / Math.max(1, log.lastIndex() - log.firstIndex() + 1);
-  const logBytes = (appliedIndex - afterIndex) * (entryCostBytes + averageBytes);
-  return logBytes > options.limits.snapshotCostBytes + (stateMachine.snapshotBytes ?? Infinity);
+  return (appliedIndex - afterIndex) * (entryCostBytes + averageBytes);
+}
+
+export function isSnapshotCheaper({ options }: HostContext, peer: Replica, afterIndex: number): boolean {
+  const snapshotBytes = peer.stateMachine.estimateSnapshotBytes?.(afterIndex) ?? Infinity;
+  return options.limits.snapshotCostBytes + snapshotBytes < estimateLogCost(peer, afterIndex);
 }
