@@ -56,6 +56,8 @@ export interface GroupFacts {
   readonly liveStoreIds: ReadonlySet<number>;
   /** Whether placement would reject a descriptor, because it knows a later version of its keys. */
   readonly isSuperseded: (shard: ShardRecord) => boolean;
+  /** Whether a replica contradicts its group. Its store then keeps it, and creates no other of that shard. */
+  readonly isContradicted: (replicaId: number) => boolean;
 }
 
 /** Sorts the result of a survey into groups, in the order of their ids. */
@@ -77,7 +79,7 @@ export function findRemnants({ replicas }: GroupFacts): Copy[] {
 }
 
 function describeGroup(
-  { liveStoreIds, isSuperseded }: GroupFacts,
+  { liveStoreIds, isSuperseded, isContradicted }: GroupFacts,
   record: ShardRecord | undefined,
   surveyed: readonly SurvivingReplica[],
 ): SurveyedGroup | undefined {
@@ -91,6 +93,7 @@ function describeGroup(
 
   const canVote = ({ storeId, replicaId }: Replica): boolean => {
     const found = surveyed.find((one) => one.storeId === storeId)?.replica;
+    if (found !== undefined && isContradicted(found.replicaId)) return false;
     // A vote request creates a missing replica, unless it was removed and its tombstone has been deleted.
     if (found === undefined || found.replicaId < replicaId) {
       const isMember = latest.replicas.some((member) => member.replicaId === replicaId);

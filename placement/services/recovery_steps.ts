@@ -115,6 +115,7 @@ async function planByRange(ctx: LeaderCall, deadStoreIds: readonly number[], ful
     replicas,
     liveStoreIds: new Set(liveStoreIds),
     isSuperseded: (shard) => state.wasMergedOrDropped(shard) || gaps.hasLaterGap(shard),
+    isContradicted: (replicaId) => ctx.work.view.isContradicted(replicaId),
     lastKnown: (shardId) => findLastKnown(ctx, shardId),
   });
   const plan = await ctx.member.paced.run(steps);

@@ -270,9 +270,13 @@ export class ClusterView {
     return this.#quarantined.has(replicaId);
   }
 
+  isContradicted(replicaId: number): boolean {
+    return this.#quarantined.get(replicaId)?.isContradicted === true;
+  }
+
   /** Returns a replica that may have the only copy of some writes. Only an administrator may remove it. */
   findContradicted({ replicas }: ShardRecord): ShardRecord['replicas'][number] | undefined {
-    return replicas.find(({ replicaId }) => this.#quarantined.get(replicaId)?.isContradicted === true);
+    return replicas.find(({ replicaId }) => this.isContradicted(replicaId));
   }
 
   /** Records a shard report. Returns whether the route changed, and whether the descriptor must be logged. */

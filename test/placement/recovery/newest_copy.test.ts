@@ -176,6 +176,7 @@ function plan(copies: readonly ModelCopy[]): RangePlan {
       pending: [],
       liveStoreIds: new Set(liveStoreIds),
       isSuperseded: () => false,
+      isContradicted: () => false,
       lastKnown: () => ({ term: 0, index: 0 }),
     }),
   );

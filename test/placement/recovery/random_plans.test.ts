@@ -127,7 +127,9 @@ function checkPlan({
     ({ shardId }) => !ended.includes(shardId) && steps.every(({ from }) => from.shardId !== shardId),
   );
   const results = steps.flatMap((step) => step.results);
-  const groups = finish(findGroups({ records, replicas, liveStoreIds, isSuperseded: () => false }));
+  const groups = finish(
+    findGroups({ records, replicas, liveStoreIds, isSuperseded: () => false, isContradicted: () => false }),
+  );
   const isOpen = ({ merge }: Shard): boolean =>
     groups.some(
       ({ shard, status }) =>

@@ -159,6 +159,15 @@ t.test('deletes the replicas that have other members than their serving shard', 
   t.strictSame(summarize(plan([shard], [...members, held(4, later, { lastTerm: 9 })], facts)), ['restart 1@1 as 1:-']);
 });
 
+t.test('a voter cannot be created on a store that keeps a contradicted replica of its shard', async (t) => {
+  const shard = createShard(1, '-', 1, [1, 2, 3]);
+  const former = held(3, shard, { replicaId: 9, unusable: true });
+  const replicas = [held(1, shard), held(2, shard, { unusable: true }), former];
+  t.strictSame(summarize(plan([shard], replicas)), [], 'a corrupt one makes way');
+  const isContradicted = (replicaId: number): boolean => replicaId === 9;
+  t.strictSame(summarize(plan([shard], replicas, { isContradicted })), ['restart 1@1 as 1:-']);
+});
+
 t.test('a leader whose other voters are empty or quarantined cannot be renewed', async (t) => {
   const [shard, rival] = [createShard(1, 'c-', 3, [1, 2, 3]), createShard(2, 'c-e', 2, [3, 4, 5])];
   const replicas = [held(1, shard, { isServing: true }), held(2, shard, { unusable: true }), ...serving(rival)];

@@ -52,6 +52,7 @@ export function plan(
       pending: [],
       liveStoreIds: new Set([1, 2, 3]),
       isSuperseded: () => false,
+      isContradicted: () => false,
       lastKnown: () => ({ term: 0, index: 0 }),
       ...facts,
     }),
