@@ -266,8 +266,8 @@ export class ShardReports {
         match === 0 ||
         state === 'snapshot' ||
         status.lastIndex - match > pendingEntries ||
-        // A backlog of few entries can still be large.
-        (state === 'replicate' ? next <= status.commit : match < status.commit),
+        // A backlog of few entries can still be large. The leader has them all, even if it has not synced them yet.
+        (replicaId !== status.replicaId && (state === 'replicate' ? next - 1 : match) < status.commit),
       matchIndex: match,
       ...(snapshot && { snapshot }),
     }));

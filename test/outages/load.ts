@@ -105,7 +105,9 @@ export class Load {
     this.#writers.set(writer.name, writer);
     await writer.write();
     this.#repeat(`set of ${writer.name}`, periodsMs.write, () => writer.write());
-    this.#repeat(`get of ${writer.name}`, periodsMs.read, () => writer.read());
+    this.#repeat(`get of ${writer.name}`, periodsMs.read, (round) =>
+      writer.read(0, round % 2 === 0 ? 'linearizable' : 'follower'),
+    );
   }
 
   #repeat(name: string, alonePeriodMs: number, call: (round: number) => Promise<unknown>): void {

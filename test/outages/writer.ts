@@ -52,9 +52,9 @@ export class Writer {
   }
 
   /** Reads an acknowledged write, which is the latest one unless `age` names an earlier one. */
-  async read(age = 0): Promise<void> {
+  async read(age = 0, consistency: 'linearizable' | 'follower' = 'linearizable'): Promise<void> {
     const sequence = this.#written - 1 - age;
-    const { value } = await this.#kv.get<Version>(this.#toKey(sequence));
+    const { value } = await this.#kv.get<Version>(this.#toKey(sequence), { consistency });
     assert.ok(value !== null && value.sequence >= sequence, `write ${sequence} is lost: ${value?.sequence} was read`);
     this.#checkContent(value);
   }

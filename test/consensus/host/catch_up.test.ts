@@ -118,6 +118,15 @@ t.test('a follower that cannot apply its backlog does not look current', async (
   await waitForAll();
 });
 
+t.test('a follower refers reads to its leader until it has its backlog', async (t) => {
+  const { cluster, waitForAll, sent } = await missWrites(t, { groups: 1, writes: 200 });
+  await cluster.startHost(away);
+  await cluster.clock.until(() => sent.length > 0, 'the first slice');
+  t.strictSame(await cluster.clock.resolve(cluster.read(away, 1, 'k0')), { reason: 'notLeader', leaderId: 11 });
+  await waitForAll();
+  t.equal(await cluster.clock.resolve(cluster.read(away, 1, 'k0')), 'v');
+});
+
 t.test('a group can commit with a follower that cannot apply its backlog', async (t) => {
   const { cluster, write } = await missWrites(t, { groups: 1, writes: 20, options: { inflightMessagesMax: 1 } });
   const release = await startWithHungEngine(cluster);
@@ -213,13 +222,17 @@ t.test('a snapshot stops yielding when the disk of the other follower hangs', as
 });
 
 t.test('a host whose disk was nearly full retains entries only briefly', async (t) => {
-  const { cluster } = await missWrites(t, { groups: 1 });
-  cluster.host(1).multiRaft.setDiskSpaceLevel('full');
+  const { cluster } = await missWrites(t, { groups: 1, writes: 0 });
+  cluster.host(2).multiRaft.setDiskSpaceLevel('full');
   await cluster.clock.advance(10_000);
-  cluster.host(1).multiRaft.setDiskSpaceLevel('enough');
+  cluster.host(2).multiRaft.setDiskSpaceLevel('enough');
+  for (let n = 0; n < 40; n++) await cluster.clock.resolve(cluster.set(cluster.leaderGroup(1), 'k', 'v'));
   await cluster.clock.advance(shortSpaceGraceMs);
-  const { firstIndex, lastIndex } = cluster.group(1, 1).status();
-  t.ok(lastIndex - firstIndex < 20);
+  const retainsAll = (hostId: number): boolean => {
+    const { firstIndex, lastIndex } = cluster.group(hostId, 1).status();
+    return lastIndex - firstIndex + 1 >= 40;
+  };
+  t.strictSame([1, 2].map(retainsAll), [true, false]);
 });
 
 t.test('a follower that rejects the cheaper snapshot gets the log', async (t) => {

@@ -106,7 +106,7 @@ t.test('the Reads queue', async (t) => {
   const take = (): string[] => settled.splice(0);
   /** The test supplies the core's results. Rounds get the contexts 1, 2 and so on. */
   const make = () => {
-    const peer = { appliedIndex: 0, core: { leaderId: 0, readIndex: () => false } };
+    const peer = { appliedIndex: 0, core: { leaderId: 0, lastIndex: Infinity, readIndex: () => false } };
     const host = { tick: 0, options: completeOptions({ readTimeoutTicks: 10 }), counters: { ...noCounts } };
     let context = 0;
     return { peer, host, reads: new Reads(peer, host, () => ++context) };

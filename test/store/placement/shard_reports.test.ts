@@ -59,7 +59,8 @@ class LedShards {
       recentActive: replicaId !== 2 || this.isFollowerActive,
       learner: replicaId === 3,
     });
-    return [of(1, 9), of(2, 9), of(3, this.learnerMatch.get(shardId) ?? 0)];
+    // The leader's own sync is behind the commit.
+    return [of(1, 8), of(2, 9), of(3, this.learnerMatch.get(shardId) ?? 0)];
   }
 }
 

@@ -17,7 +17,7 @@ interface IndexedRound extends Round {
 }
 
 interface ReadingPeer {
-  readonly core: Pick<RawNode, 'readIndex' | 'leaderId'>;
+  readonly core: Pick<RawNode, 'readIndex' | 'leaderId' | 'lastIndex'>;
   readonly appliedIndex: number;
 }
 
@@ -90,7 +90,9 @@ export class Reads {
     const round = this.#inFlight[at];
     if (round === undefined) return;
     this.#inFlight.splice(at, 1);
-    if (index === readFailedIndex) this.#complete(round.callbacks, this.#failure('notLeader'));
+    // A leader sends an entry before it commits it, so a follower that lacks it is catching up, which can take long.
+    if (index === readFailedIndex || index > this.#peer.core.lastIndex)
+      this.#complete(round.callbacks, this.#failure('notLeader'));
     else if (index <= this.#peer.appliedIndex) this.#complete(round.callbacks, null);
     else this.#indexed.push({ index, ...round });
   }

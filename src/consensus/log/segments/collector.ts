@@ -69,7 +69,11 @@ export class Collector {
     if (!first.needed) return true;
     const { sealedBytes: sealed, liveBytes: needed, addedBytes } = this.#log.table;
     const above = sealed > this.#log.logBytesMax;
-    if (above && !this.#loggedFull) this.#log.logger.warn({ sealed, needed }, 'raft log exceeds its size limit');
+    if (above && !this.#loggedFull)
+      this.#log.logger.info(
+        { sealed, needed },
+        'the Raft log is large, as when it retains entries for an absent store',
+      );
     this.#loggedFull = above;
     const cost = first.liveBytes + first.lastRecordCount * groupRecordBytes;
     // A mostly dead segment that a few groups pin is cheap to free, but not worth it in a small log.
