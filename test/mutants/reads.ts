@@ -198,8 +198,8 @@ const answerFaults: readonly Mutant[] = [
     edits: [
       {
         file: 'src/consensus/host/replica/reads.ts',
-        find: "if (index === readFailedIndex) this.#complete(round.callbacks, this.#failure('notLeader'));",
-        replace: 'if (index === readFailedIndex) return;',
+        find: "if (hasFailed) this.#complete(round.callbacks, this.#failure('notLeader'));",
+        replace: 'if (hasFailed) return;',
       },
     ],
     killedBy: ['consensus/host/reads'],

@@ -91,8 +91,8 @@ export class Reads {
     if (round === undefined) return;
     this.#inFlight.splice(at, 1);
     // A leader sends an entry before it commits it, so a follower that lacks it is catching up, which can take long.
-    if (index === readFailedIndex || index > this.#peer.core.lastIndex)
-      this.#complete(round.callbacks, this.#failure('notLeader'));
+    const hasFailed = index === readFailedIndex || index > this.#peer.core.lastIndex;
+    if (hasFailed) this.#complete(round.callbacks, this.#failure('notLeader'));
     else if (index <= this.#peer.appliedIndex) this.#complete(round.callbacks, null);
     else this.#indexed.push({ index, ...round });
   }
