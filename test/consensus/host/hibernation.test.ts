@@ -430,3 +430,18 @@ t.test('hibernation loses no write under lost, delayed and duplicated messages',
   t.ok(checkedReads >= 48, `${String(checkedReads)} of 72 reads were checked`);
   t.ok(wakes > 20, `${String(wakes)} replicas woke`);
 });
+
+t.test('a follower that hibernates before its leader wakes even if it misses its own removal', async (t) => {
+  const cluster = await grown();
+  await cluster.clock.until(() => hibernating(cluster, 3) === 1, 'the follower hibernates');
+  t.equal(hibernating(cluster, 1), 0);
+  const { transport } = cluster.host(1);
+  const sendMessage = transport.sendMessage.bind(transport);
+  transport.sendMessage = (hostId, groupId, message) => hostId === 3 || sendMessage(hostId, groupId, message);
+  const changes = [{ type: ConfChangeType.RemoveNode, replicaId: 13 }];
+  const change = { transition: ConfChangeTransition.Auto, changes, context: toyContext({}) };
+  await cluster.clock.resolve(new Promise((resolve) => cluster.group(1, 1).proposeConfChange(change, resolve)));
+  await cluster.clock.advance(3 * electionTicks * tickMs);
+  t.equal(cluster.group(3, 1).leaderId(), 0, 'so its store finds out that it is stale');
+  await cluster.close();
+});

@@ -103,6 +103,14 @@ export class Hibernation {
     parts.turn.markDirty(peer);
   }
 
+  /**
+   * Called before a membership change. Followers hibernate before their leader does. One that is removed gets no
+   * later heartbeat, so if its append were lost, it would never wake.
+   */
+  wakeFollowers(): void {
+    if (!this.isHibernating && this.#peer.isLeader() && this.#isUnused()) this.#peer.core.wake(false);
+  }
+
   #hibernate(): void {
     this.isHibernating = true;
     this.#hibernateRequest = null;

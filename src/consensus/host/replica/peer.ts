@@ -155,6 +155,7 @@ export class Peer<Result> implements Group<Result>, Replica {
   }
 
   proposeConfChange(change: ConfChange, done: ProposalDone<Result>): void {
+    this.hibernation.wakeFollowers();
     const proposals = this.#proposalsFor(done);
     if (proposals === null) return;
     const learnerIds = this.isLeader() ? listFirstPromotions(this.confState, change) : [];
