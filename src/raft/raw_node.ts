@@ -105,6 +105,11 @@ export class RawNode {
     if (this.role === 'leader') broadcastAppend(this.#core, this.#core.leading());
   }
 
+  /** On the leader, sends a heartbeat now. It restarts no timer, so a transfer still times out. */
+  sendHeartbeats(): void {
+    if (this.role === 'leader') broadcastHeartbeat(this.#core, this.#core.leading());
+  }
+
   /** Advances time by one tick. Returns true if a timer fired, in which case there may be a Ready. */
   tick(): boolean {
     return tick(this.#core);

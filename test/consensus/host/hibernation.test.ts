@@ -445,3 +445,19 @@ t.test('a follower that hibernates before its leader wakes even if it misses its
   t.equal(cluster.group(3, 1).leaderId(), 0, 'so its store finds out that it is stale');
   await cluster.close();
 });
+
+t.test('repeated membership changes do not prolong a lost leadership transfer', async (t) => {
+  const cluster = await grown();
+  const { transport } = cluster.host(1);
+  transport.sendMessage = () => true;
+  const leader = cluster.group(1, 1);
+  t.ok(leader.transferLeader(12));
+  const changes = [{ type: ConfChangeType.RemoveNode, replicaId: 13 }];
+  const change = { transition: ConfChangeTransition.Auto, changes, context: toyContext({}) };
+  for (let round = 0; round < 4; round++) {
+    await cluster.clock.advance((quietTicks + 1) * tickMs);
+    leader.proposeConfChange(change, () => undefined);
+  }
+  t.equal(leader.status().leadTransferee, 0);
+  await cluster.close();
+});

@@ -108,7 +108,7 @@ export class Hibernation {
    * later heartbeat, so if its append were lost, it would never wake.
    */
   wakeFollowers(): void {
-    if (!this.isHibernating && this.#peer.isLeader() && this.#isUnused()) this.#peer.core.wake(false);
+    if (!this.isHibernating && this.#isUnused()) this.#peer.core.sendHeartbeats();
   }
 
   #hibernate(): void {
