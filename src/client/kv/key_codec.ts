@@ -75,16 +75,20 @@ export class KeyCodec {
   /** See `flat`. */
   readonly isFlat: boolean;
 
-  private constructor(root: Buffer, isFlat = false) {
+  /** False for a whole keyspace, and for the result of at() without parts, which selects as much as its parent. */
+  readonly isNarrowed: boolean;
+
+  private constructor(root: Buffer, { isFlat = false, isNarrowed = true } = {}) {
     this.#root = root;
     this.isFlat = isFlat;
+    this.isNarrowed = isNarrowed;
   }
 
-  static readonly whole: KeyCodec = new KeyCodec(noBytes);
+  static readonly whole: KeyCodec = new KeyCodec(noBytes, { isNarrowed: false });
 
   /** This subspace without its nested ones: has() is true only for keys of one part. */
   get flat(): KeyCodec {
-    return new KeyCodec(this.#root, true);
+    return new KeyCodec(this.#root, { isFlat: true });
   }
 
   /** The codec for the names of this subspace's locks. */
@@ -168,7 +172,7 @@ export class KeyCodec {
 
   /** The subspace of the keys that begin with these parts. */
   at(parts: readonly KeyPart[]): KeyCodec {
-    return new KeyCodec(copyScratch(this.#write(parts)));
+    return new KeyCodec(copyScratch(this.#write(parts)), { isNarrowed: parts.length > 0 });
   }
 
   /** @throws SkerryError INVALID_ARGUMENT */

@@ -35,7 +35,7 @@ import { type ChangeBatch, type ChangesOptions, type Feed, followChanges, type T
 import { type CloseOptions, closeScope } from './close.js';
 import { codecs, type Codec } from './codecs.js';
 import { decodeMaybeEntry, noEntry, type MaybeEntry, type Revision, type Scope } from './entry.js';
-import { isInRange, KeyCodec, type Key, type KeyPart, type KeyRange } from './key_codec.js';
+import { type EncodedRange, isInRange, KeyCodec, type Key, type KeyPart, type KeyRange } from './key_codec.js';
 import { countRange, List, type ListOptions } from './list.js';
 import { type Snapshot, type SnapshotOptions, takeSnapshot } from './snapshot.js';
 import { ValueCodec, type SchemaWithInput } from './value_codec.js';
@@ -280,10 +280,26 @@ export class Kv<V = unknown, In = never> implements AsyncDisposable {
    * applied after this client's earlier writes to the range, and its later ones wait for it.
    */
   async deleteRange(range: KeyRange, options?: OperationOptions): Promise<void> {
-    const { client, keys, leases } = this.#scope;
-    const encoded = keys.encodeRange(range);
+    const encoded = this.#scope.keys.encodeRange(range);
     // encodeRange() adds an end that protects the locks. That end does not count as a bound from the caller.
     if (encoded.prefix.length === 0 && encoded.start?.length === 0 && range.end === undefined) throw unboundedError();
+    return this.#deleteRange(encoded, options);
+  }
+
+  /**
+   * Deletes all entries of a view from at(), like deleteRange(). Its locks and queues remain. In a hash keyspace
+   * it scans all keys, unless the prefix has a hash tag.
+   * @throws SkerryError INVALID_ARGUMENT RANGE_UNBOUNDED for a whole keyspace, or after at() without parts
+   */
+  async clear(options?: OperationOptions): Promise<void> {
+    const { keys } = this.#scope;
+    if (keys.isNarrowed) return this.#deleteRange(keys.encodeRange({ fullScan: true }), options);
+    const message = 'clear() needs a view from at() with at least one part; to delete all keys, drop the keyspace';
+    throw invalidArgument('range', 'RANGE_UNBOUNDED', message);
+  }
+
+  async #deleteRange(encoded: EncodedRange, options: OperationOptions | undefined): Promise<void> {
+    const { client, leases } = this.#scope;
     const deleted = leases.beginDeletion((key) => isInRange(key, encoded));
     await client.deleteRange(encoded, options);
     deleted();
