@@ -197,6 +197,7 @@ export class SkerryClient {
   /**
    * Deletes all keys with a prefix or between bounds. `timeoutMs` applies to the whole call.
    *
+   * - A prefix or bound that is present but undefined is refused, and so is a range without any.
    * - The cost does not depend on the number of keys. Shards are processed one at a time, each atomically and
    *   at most once. After an error, some keys may have been deleted, so call it again.
    * - It is applied after this client's earlier writes to these keys, and its later ones wait for it.

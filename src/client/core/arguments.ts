@@ -194,9 +194,11 @@ export interface KeyBounds {
 
 /** Rejects objects such as a promise or an empty byte array, which would be taken for the unbounded `{}`. */
 export function checkRange(range: object): void {
+  if (!isObject(range)) checkIsObject(range, '{ prefix }');
+  if (Object.prototype.toString.call(range) !== '[object Object]') {
+    throw invalidArgument('range', 'WRONG_TYPE', 'a range must be a plain object such as { prefix } or { start, end }');
+  }
   checkOptionNames(range, rangeOptionNames);
-  if (Object.prototype.toString.call(range) === '[object Object]') return;
-  throw invalidArgument('range', 'WRONG_TYPE', 'a range must be a plain object such as { prefix } or { start, end }');
 }
 
 /** For reads, null counts as an absent bound. */
@@ -210,19 +212,40 @@ export function parseBounds(range: UserKeyRange): KeyBounds {
   return { start: bound('start'), end, prefix: bound('prefix'), fullScan: range.fullScan ?? false };
 }
 
-/** A deletion rejects null, which is more likely a missing value than a request for an open range. */
-export function parseDeletionBounds(range: UserKeyRange): KeyBounds {
+/**
+ * Checks the range of a deletion as its caller has written it, in keys of any kind. Only an absent property
+ * leaves a side open, because a missing value must not widen the deletion.
+ */
+export function checkDeletionRange(range: { readonly [Field in 'prefix' | 'start' | 'end']?: unknown }): void {
   checkRange(range);
-  for (const field of ['start', 'end', 'prefix'] as const) {
-    if (range[field] !== undefined) toKeyBytes(range[field], field);
+  for (const field of ['prefix', 'start', 'end'] as const) {
+    const value = range[field];
+    if (!(field in range) || (value !== undefined && value !== null)) continue;
+    const message = `the ${field} of a deletion is ${String(value)}: pass a key, or leave the property out`;
+    throw invalidArgument(field, value === null ? 'WRONG_TYPE' : 'RANGE_UNBOUNDED', message);
   }
+  const { prefix = noBytes, start = noBytes, end } = range;
+  if (!isEmptyKey(prefix)) return;
+  // Empty bytes still select one kind of key, so they are valid beside a bound.
+  if (!(prefix instanceof Uint8Array) || (isEmptyKey(start) && end === undefined)) throw unboundedError();
+}
+
+const noBytes = new Uint8Array();
+
+function isEmptyKey(key: unknown): boolean {
+  return key === '' || ((key instanceof Uint8Array || Array.isArray(key)) && key.length === 0);
+}
+
+export function parseDeletionBounds(range: UserKeyRange): KeyBounds {
   const bounds = parseBounds(range);
   if (bounds.start.length + bounds.end.length + bounds.prefix.length === 0) throw unboundedError();
   return bounds;
 }
 
 export function unboundedError(): SkerryError {
-  const message = 'specify a non-empty prefix, start or end; to delete all keys, drop the keyspace';
+  const message =
+    'a deletion needs a non-empty prefix, start or end; ' +
+    'to empty a view, call its clear(); to delete all keys, drop the keyspace';
   return invalidArgument('range', 'RANGE_UNBOUNDED', message);
 }
 

@@ -217,7 +217,10 @@ export const deleteRangeCall: Call<UserKeyRange, OperationOptions, KeyBounds, Pr
   optionNames: check.writeOptionNames,
   isRefusable: true,
   describe: () => ({ operation: 'deleteRange', keys: [] }),
-  parse: check.parseDeletionBounds,
+  parse: (range) => {
+    check.checkDeletionRange(range);
+    return check.parseDeletionBounds(range);
+  },
   run: async ({ core }, bounds, options) => {
     await deleteRange(toBatchContext(core, options), bounds);
   },
@@ -225,6 +228,8 @@ export const deleteRangeCall: Call<UserKeyRange, OperationOptions, KeyBounds, Pr
 
 export const deleteRangeByShardCall: typeof deleteRangeCall = {
   ...deleteRangeCall,
+  // The protocols of the frontends do not distinguish an absent bound from an empty one.
+  parse: check.parseDeletionBounds,
   run: async ({ core }, bounds, options) => {
     await deleteRangeByShard(toBatchContext(core, options), bounds);
   },

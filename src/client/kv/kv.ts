@@ -2,9 +2,9 @@ import { assert, must } from '../../base/assert.js';
 import type { Runtime } from '../../base/runtime.js';
 import { revisionText } from '../../net/wire/row_codec.js';
 import {
+  checkDeletionRange,
   checkOptionNames,
   noOptions,
-  unboundedError,
   writeOptionNames,
   type OperationOptions,
   type ReadOptions,
@@ -278,12 +278,11 @@ export class Kv<V = unknown, In = never> implements AsyncDisposable {
   /**
    * Deletes a range, shard by shard. The deletion is atomic within each shard, and returns no count. It is
    * applied after this client's earlier writes to the range, and its later ones wait for it.
+   * @throws SkerryError INVALID_ARGUMENT RANGE_UNBOUNDED if the range is `{}`, or has a property that is undefined
    */
   async deleteRange(range: KeyRange, options?: OperationOptions): Promise<void> {
-    const encoded = this.#scope.keys.encodeRange(range);
-    // encodeRange() adds an end that protects the locks. That end does not count as a bound from the caller.
-    if (encoded.prefix.length === 0 && encoded.start?.length === 0 && range.end === undefined) throw unboundedError();
-    return this.#deleteRange(encoded, options);
+    checkDeletionRange(range);
+    return this.#deleteRange(this.#scope.keys.encodeRange(range), options);
   }
 
   /**

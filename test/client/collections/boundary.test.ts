@@ -67,13 +67,13 @@ await world.test(t, 'an open collection survives the deletion of all its keys', 
     () => kv.transaction((tx) => Promise.all([1, 2].map((id) => users.in(tx).set({ id })))),
   ];
   for (const call of calls) {
-    await view.deleteRange({});
+    await view.clear();
     await call();
     await users.set({ id: 8, name: 'a' });
     await assertRejects(t, users.set({ id: 9, name: 'a' }), { code: 'ALREADY_EXISTS' });
     t.strictSame(await users.verify(), clean);
   }
-  await view.deleteRange({});
+  await view.clear();
   t.strictSame([await users.index('byTeam').count(), await view.count({})], [0, 0], 'a read writes nothing');
 });
 

@@ -250,7 +250,7 @@ await world.test(t, 'every call notices that the collection was created again wi
     () => users.verify(),
   ];
   for (const call of calls) {
-    await view.deleteRange({});
+    await view.clear();
     const other = await view.collection('users', { key: 'id', indexes: { byAge: { on: ['age'] } } });
     await other.set({ id: 1, name: 'Ada' });
     await call();

@@ -178,7 +178,7 @@ await world.test(t, 'a list returns the entries of its range in order', async (t
   t.strictSame(await keysOf(kv.at('item'), { end: [2] }), [[-1], [1]]);
   await kv.deleteRange({ prefix, end: ['item', 5] });
   t.strictSame(await keysOf(kv, { prefix }), all.slice(4));
-  await kv.at('item').deleteRange({});
+  await kv.at('item').clear();
   t.strictSame(await keysOf(kv, { prefix }), []);
   t.equal((await kv.get(['item'])).value, 'above', 'a subspace is below its name');
   t.equal((await kv.get(['items', 3])).value, 'beside');

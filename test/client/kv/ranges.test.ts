@@ -95,7 +95,7 @@ await ordered.test(t, 'a list and a deletion cover exactly their range, for any 
     const name = JSON.stringify({ ...range, last, reverse });
     t.strictSame(await all(kv.list(range, { after, reverse }).keys()), reverse ? rest.toReversed() : rest, name);
     if (prefix === '' && start === '' && end === undefined) continue;
-    await kv.deleteRange(range);
+    await kv.deleteRange(Object.fromEntries(Object.entries(range).filter(([, key]) => key !== undefined)));
     t.strictSame(
       await all(kv.list({}).keys()),
       keys.filter((key) => !inside.includes(key)),

@@ -53,7 +53,13 @@ t.test('skerry kv', async (t) => {
     t.equal((await kv(['delete', '--prefix', 'gone/', '--full-scan'])).code, exitCodes.ok);
     t.equal((await kv(['exists', 'gone/1'])).code, exitCodes.notFound);
     t.equal((await kv(['exists', 'stays'])).code, exitCodes.ok);
-    for (const wrong of [[], ['a', '--prefix', 'b'], ['--prefix', ''], ['a', '--dry-run']]) {
+    const emptyPrefixes = [
+      ['--prefix', ''],
+      ['stays', '--prefix', ''],
+      ['--prefix', 'text("")', '--dry-run'],
+      ['--prefix', 'bytes(0x)', '--full-scan'],
+    ];
+    for (const wrong of [[], ['a', '--prefix', 'b'], ['a', '--dry-run'], ...emptyPrefixes]) {
       t.equal((await kv(['delete', ...wrong])).code, exitCodes.usage, wrong.join(' '));
     }
   });

@@ -181,6 +181,14 @@ interface DeleteFlags extends SyntaxFlags, ConditionFlags {
   readonly stdin?: boolean;
 }
 
+/** A shell turns an unset variable into nothing, as in `--prefix "$UNSET"` or `--prefix "bytes(0x$UNSET)"`. */
+function parseDeletedPrefix(text: string, flags: SyntaxFlags): Buffer {
+  const prefix = parsePrefixArgument(text, flags);
+  if (prefix.length > 0 && !prefix.equals(KeyCodec.whole.encode(new Uint8Array()))) return prefix;
+  const remedy = 'name the keys to delete; to delete all keys, drop the keyspace';
+  throw new CommandError(exitCodes.usage, `--prefix is empty: ${remedy}`);
+}
+
 async function deleteListed(client: SkerryClient, flags: DeleteFlags): Promise<void> {
   let keys = 0;
   await forEachBounded(standardInputLines('keys'), transferInFlightMax, async (line) => {
@@ -264,23 +272,24 @@ export function kvCommand(): Command {
     .option('--dry-run', 'with --prefix: only count the keys')
     .option('--stdin', 'delete the keys on the lines of standard input, as kv scan --keys-only prints them')
     .action((key: string | undefined, flags: DeleteFlags, command: Command) => {
-      const { prefix = '', stdin = false } = flags;
-      if ([key !== undefined, prefix !== '', stdin].filter(Boolean).length !== 1) {
+      const { stdin = false } = flags;
+      const prefix = flags.prefix === undefined ? null : parseDeletedPrefix(flags.prefix, flags);
+      if ([key !== undefined, prefix !== null, stdin].filter(Boolean).length !== 1) {
         throw new CommandError(exitCodes.usage, 'specify either a key or --prefix or --stdin');
       }
-      if (flags.dryRun === true && prefix === '') {
+      if (flags.dryRun === true && prefix === null) {
         throw new CommandError(exitCodes.usage, '--dry-run requires --prefix');
       }
       if (key === undefined && (flags.ifRevision !== undefined || flags.holding === true)) {
         throw new CommandError(exitCodes.usage, 'conditions can only be used with a single key');
       }
       return withClient(command, async (client) => {
-        const range = { prefix: parsePrefixArgument(prefix, flags), fullScan: flags.fullScan };
+        const { fullScan } = flags;
         if (key !== undefined)
           await writeIf(client, { type: 'delete', key: await resolveKey(client, key, flags) }, flags);
-        else if (stdin) await deleteListed(client, flags);
-        else if (flags.dryRun === true) await countDeletions(client, range);
-        else await deletePrefix(client, range);
+        else if (prefix === null) await deleteListed(client, flags);
+        else if (flags.dryRun === true) await countDeletions(client, { prefix, fullScan });
+        else await deletePrefix(client, { prefix, fullScan });
       });
     });
   const exists = withReadOptions(

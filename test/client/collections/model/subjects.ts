@@ -125,7 +125,7 @@ export function wrapView(view: Kv<User>): Subject {
       case 'delete':
         return view.delete([call.id]);
       case 'clear':
-        return view.deleteRange({});
+        return view.clear();
       case 'find':
         return unsupported(call);
     }
