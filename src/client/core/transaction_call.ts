@@ -10,7 +10,7 @@ export interface TransactionCallOptions<T = unknown>
   extends
     BaseTransactionOptions,
     SilentShardOptions,
-    Pick<TransactionRequest<T>, 'allowUnlockedRanges' | 'requestTimeoutMs' | 'isIndependent'> {
+    Pick<TransactionRequest<T>, 'allowUnlockedRanges' | 'requestTimeoutMs' | 'isIndependent' | 'onConflict'> {
   /** With `mutations`, the write takes part in the rounds of a client whose callers have no writer ids. */
   readonly checked?: (CheckedWrite<T> & Partial<Pick<RoundWrite, 'mutations'>>) | undefined;
 }
@@ -24,6 +24,7 @@ export const transactionCall: Call<Body, TransactionCallOptions, Parsed, Promise
     'keys',
     'requestTimeoutMs',
     'isIndependent',
+    'onConflict',
     'checked',
     'onSilentShard',
     'report',
@@ -51,6 +52,7 @@ export const transactionCall: Call<Body, TransactionCallOptions, Parsed, Promise
         allowUnlockedRanges: options.allowUnlockedRanges,
         requestTimeoutMs: options.requestTimeoutMs,
         isIndependent: options.isIndependent,
+        onConflict: options.onConflict,
         checked,
       });
     if (checked?.mutations === undefined) return run();

@@ -10,8 +10,7 @@ import {
   validatePositiveInteger,
 } from '../core/arguments.js';
 import { invalidArgument } from '../errors.js';
-import type { EndLeaseWrite, Lease } from '../recipes/locks/lease.js';
-import { findUnconfirmed, type Fingerprints } from '../recipes/locks/unconfirmed_writes.js';
+import type { Lease } from '../recipes/locks/lease.js';
 import type { ClientMutation } from '../core/mutations.js';
 import { enqueueMutations, type Queue } from '../recipes/queue/queue.js';
 import type { EnqueueOptions } from '../recipes/queue/types.js';
@@ -20,14 +19,18 @@ import { findCheckedTargets, type NamedKey } from './checked_keys.js';
 import { explainCounterError } from './counter_errors.js';
 import { findOrigin, revisionNumber, type Revision, type Scope } from './entry.js';
 import { KeyCodec, type Key } from './key_codec.js';
+import { sendWrite } from './leased_write.js';
 
 /** The expiry options of a write. */
 export interface Expiry {
-  /** The entry's TTL in milliseconds. Without it, a set value never expires and a counter keeps its expiry. */
-  readonly expireIn?: number | undefined;
   /**
-   * Attaches the entry to a lease, instead of `expireIn`. Pass the lease with every write to the entry,
-   * because a write without it detaches the entry.
+   * The entry's TTL in milliseconds, or null for none. Without it, a set value never expires, whereas an update
+   * and a counter operation keep the expiry. A counter operation refuses null.
+   */
+  readonly expireIn?: number | null | undefined;
+  /**
+   * Attaches the entry to a lease, instead of `expireIn`. It stays there through this client's writes that keep
+   * its expiry. Any other write without the lease detaches it.
    */
   readonly lease?: Lease | undefined;
 }
@@ -35,8 +38,8 @@ export interface Expiry {
 /** The expiry options of a write that can keep the expiry of an existing entry. */
 export interface CounterExpiry extends Expiry {
   /**
-   * If true, an existing entry keeps its expiry, and `expireIn` applies only when the entry is created.
-   * For a counter, this gives a fixed window, as in a rate limit.
+   * If true, an existing entry keeps its expiry and its lease, and `expireIn` applies only when the entry is
+   * created. For a counter, this gives a fixed window, as in a rate limit.
    */
   readonly keepExpiry?: boolean | undefined;
 }
@@ -137,14 +140,11 @@ export class Atomic<V = unknown, In = never> {
 
   /** Sets the TTL of an existing entry without changing its revision. Null removes the expiry. */
   touch(key: Key, expireIn: number | null): this {
-    const { expireInMs = null } = toExpiryOptions(expireIn ?? undefined);
+    const { expireInMs = null } = toExpiryOptions(expireIn);
     return this.#add({ type: 'touch', key: this.#encode(key), expireInMs });
   }
 
-  /**
-   * Adds to a counter. If the entry does not exist, sum(), min() and max() set it to the operand. If the
-   * counter has a lease, pass the lease to each of them, or the counter expires within the lease's `ttl`.
-   */
+  /** Adds to a counter. If the entry does not exist, sum(), min() and max() set it to the operand. */
   sum(key: Key, by: number | bigint, expiry?: CounterExpiry): this {
     return this.#fold('sum', key, by, expiry);
   }
@@ -173,6 +173,10 @@ export class Atomic<V = unknown, In = never> {
   #fold(by: 'sum' | 'min' | 'max', key: Key, operand: number | bigint, expiry?: CounterExpiry): this {
     if (typeof operand === 'number' && !Number.isSafeInteger(operand)) {
       throw invalidArgument('operand', 'OUT_OF_RANGE', 'the operand must be a whole number; use a bigint beyond 2^53');
+    }
+    if (expiry?.expireIn === null && expiry.keepExpiry !== true) {
+      const message = 'a counter operation cannot remove the expiry: omit expireIn, and call touch(key, null)';
+      throw invalidArgument('expireIn', 'WRONG_TYPE', message);
     }
     const encoded = this.#encode(key);
     const ttl = this.#resolveTtl(encoded, expiry);
@@ -238,21 +242,10 @@ export class Atomic<V = unknown, In = never> {
   /** Like commit(), but returns the byte-level result. With `report`, it includes each mutation's result. */
   async write(report: boolean, options?: OperationOptions): Promise<WriteAnswer> {
     const { mutations, leased } = this.#isShared || this.#checksOtherView ? this.#resolveCheckedKeys() : this.content;
-    const started: EndLeaseWrite[] = [];
-    let revision: number | null = null;
-    let unconfirmed: Fingerprints | undefined;
     try {
-      for (const [lease, keys] of leased) started.push(lease.begin(keys));
-      const response = await this.#scope.client.write({ checks: this.#checks, mutations, report }, options);
-      if (!response.ok) return response;
-      ({ revision } = response);
-      for (const { type, key } of mutations) if (type !== 'touch') this.#scope.leases.replaced(key, revision);
-      return response;
+      return await sendWrite(this.#scope, { checks: this.#checks, mutations, leased, report }, options);
     } catch (error) {
-      if (started.length > 0) unconfirmed = findUnconfirmed(mutations);
       throw explainCounterError(error, this.#isShared ? KeyCodec.whole : this.#scope.keys, mutations);
-    } finally {
-      for (const end of started) end(revision, unconfirmed);
     }
   }
 }
@@ -273,7 +266,7 @@ export function checkExpiry(expiry: CounterExpiry): void {
     throw invalidArgument('expireIn', 'WITH_LEASE', 'lease and expireIn cannot be used together');
 }
 
-export function toExpiryOptions(expireIn: number | undefined): { readonly expireInMs?: number } {
-  if (expireIn === undefined) return {};
+export function toExpiryOptions(expireIn: number | null | undefined): { readonly expireInMs?: number } {
+  if (expireIn === undefined || expireIn === null) return {};
   return { expireInMs: validatePositiveInteger(expireIn, 'expireIn', expireInMsMax) };
 }

@@ -35,7 +35,8 @@ import { type ChangeBatch, type ChangesOptions, type Feed, followChanges, type T
 import { type CloseOptions, closeScope } from './close.js';
 import { codecs, type Codec } from './codecs.js';
 import { decodeMaybeEntry, noEntry, type MaybeEntry, type Revision, type Scope } from './entry.js';
-import { type EncodedRange, isInRange, KeyCodec, type Key, type KeyPart, type KeyRange } from './key_codec.js';
+import { KeyCodec, type Key, type KeyPart, type KeyRange } from './key_codec.js';
+import { sendDeletion } from './leased_write.js';
 import { countRange, List, type ListOptions } from './list.js';
 import { type Snapshot, type SnapshotOptions, takeSnapshot } from './snapshot.js';
 import { ValueCodec, type SchemaWithInput } from './value_codec.js';
@@ -58,12 +59,6 @@ const entryOptionNames: ReadonlySet<string> = new Set([...expiryNames, ...writeO
 const incrementOptionNames: ReadonlySet<string> = new Set([...counterExpiryNames, ...writeOptionNames]);
 const transactionOptionNames: ReadonlySet<string> = new Set([...writeOptionNames, 'readOnly']);
 const leaseOptionNames: ReadonlySet<string> = new Set(['ttl']);
-
-/** Validates the options of a write. @throws SkerryError INVALID_ARGUMENT */
-function entryOptions(options: WriteOptions): WriteOptions {
-  checkOptionNames(options, entryOptionNames);
-  return options;
-}
 
 /**
  * Connects to a cluster, and resolves once the keyspace is found. The connection keeps the process alive
@@ -149,17 +144,18 @@ export class Kv<V = unknown, In = never> implements AsyncDisposable {
 
   /**
    * Writes a value, and resolves with its revision once it is durable on a majority of the replicas. Without
-   * `expireIn` or `lease`, the entry never expires.
+   * `expireIn`, `lease` or `keepExpiry`, the entry never expires.
    */
-  set(key: Key, value: V | In, options: WriteOptions = noOptions): Promise<Revision> {
+  set(key: Key, value: V | In, options: IncrementOptions = noOptions): Promise<Revision> {
     return this.#scope.client.refuseIfOverloaded(options) ?? this.#set(key, value, options);
   }
 
-  async #set(key: Key, value: V | In, options: WriteOptions): Promise<Revision> {
-    const { expireIn, lease, timeoutMs, deadline, signal } = entryOptions(options);
-    const { client, keys, values } = this.#scope;
-    if (lease !== undefined) {
-      const write = this.atomic().set(key, value, { expireIn, lease });
+  async #set(key: Key, value: V | In, options: IncrementOptions): Promise<Revision> {
+    checkOptionNames(options, incrementOptionNames);
+    const { expireIn, lease, keepExpiry, timeoutMs, deadline, signal } = options;
+    const { client, keys, values, leases } = this.#scope;
+    if (lease !== undefined || keepExpiry === true || !leases.queue.isEmpty) {
+      const write = this.atomic().set(key, value, { expireIn, lease, keepExpiry });
       const { revision } = await this.#write(write, { timeoutMs, deadline, signal });
       return revisionText(revision);
     }
@@ -167,7 +163,7 @@ export class Kv<V = unknown, In = never> implements AsyncDisposable {
     const encoded = keys.encode(key);
     const { expireInMs } = toExpiryOptions(expireIn);
     const revision = await client.set(encoded, bytes, { timeoutMs, deadline, signal, tag, expireInMs });
-    this.#scope.leases.replaced(encoded, revision);
+    leases.replaced(encoded, revision);
     return revisionText(revision);
   }
 
@@ -175,7 +171,8 @@ export class Kv<V = unknown, In = never> implements AsyncDisposable {
   async create(key: Key, value: V | In, options: WriteOptions = noOptions): Promise<Revision | null> {
     const refusal = this.#scope.client.refuseIfOverloaded(options);
     if (refusal !== null) return refusal;
-    const { expireIn, lease, ...call } = entryOptions(options);
+    checkOptionNames(options, entryOptionNames);
+    const { expireIn, lease, ...call } = options;
     const result = await this.atomic().check(noEntry(key)).set(key, value, { expireIn, lease }).commit(call);
     return result.ok ? result.revision : null;
   }
@@ -185,7 +182,8 @@ export class Kv<V = unknown, In = never> implements AsyncDisposable {
    * there is none, and returns the new value, or null to delete the entry. Concurrent updates of a key are
    * queued, and `change` is called again after a conflict. A counter stays a counter if the new value is a
    * whole number. With a schema, what `change` has not changed stays as it is stored. The call resolves with
-   * what get() would return. Without `expireIn`, `lease` or `keepExpiry`, the new entry never expires.
+   * what get() would return. The entry keeps its expiry and its lease, unless `expireIn` or `lease` is given.
+   * `expireIn: null` removes them.
    */
   async update<T extends V = V>(
     key: Key,
@@ -236,8 +234,8 @@ export class Kv<V = unknown, In = never> implements AsyncDisposable {
 
   /**
    * Atomically adds to a counter and returns the new value. A missing counter starts at 0. The counter keeps
-   * its expiry unless a new one is given. With `keepExpiry`, only the call that creates it sets the expiry.
-   * If it has a lease, pass the lease each time, or the counter is detached and expires within its `ttl`.
+   * its expiry and its lease unless new ones are given. With `keepExpiry`, only the call that creates it sets
+   * the expiry.
    */
   increment(key: Key, by: number | bigint = 1, options: IncrementOptions = noOptions): Promise<bigint> {
     return this.#scope.client.refuseIfOverloaded(options) ?? this.#increment(key, by, options);
@@ -282,7 +280,7 @@ export class Kv<V = unknown, In = never> implements AsyncDisposable {
    */
   async deleteRange(range: KeyRange, options?: OperationOptions): Promise<void> {
     checkDeletionRange(range);
-    return this.#deleteRange(this.#scope.keys.encodeRange(range), options);
+    return sendDeletion(this.#scope, this.#scope.keys.encodeRange(range), options);
   }
 
   /**
@@ -292,16 +290,9 @@ export class Kv<V = unknown, In = never> implements AsyncDisposable {
    */
   async clear(options?: OperationOptions): Promise<void> {
     const { keys } = this.#scope;
-    if (keys.isNarrowed) return this.#deleteRange(keys.encodeRange({ fullScan: true }), options);
+    if (keys.isNarrowed) return sendDeletion(this.#scope, keys.encodeRange({ fullScan: true }), options);
     const message = 'clear() needs a view from at() with at least one part; to delete all keys, drop the keyspace';
     throw invalidArgument('range', 'RANGE_UNBOUNDED', message);
-  }
-
-  async #deleteRange(encoded: EncodedRange, options: OperationOptions | undefined): Promise<void> {
-    const { client, leases } = this.#scope;
-    const deleted = leases.beginDeletion((key) => isInRange(key, encoded));
-    await client.deleteRange(encoded, options);
-    deleted();
   }
 
   /** Lists the entries of a range in key order. `{}` selects all. Pages are fetched as you iterate. */

@@ -1,3 +1,4 @@
+import { toMapKey } from '../../model/encoded_key.js';
 import type { DecodedRow } from '../../net/wire/row_codec.js';
 import { checkOptionNames, noOptions, type OperationOptions, rejectMaxStaleness } from '../core/arguments.js';
 import { invalidArgument, SkerryError } from '../errors.js';
@@ -15,6 +16,7 @@ import { explainCounterError } from './counter_errors.js';
 import { decodeMaybeEntry, type MaybeEntry, type Scope } from './entry.js';
 import { type Key, KeyCodec, type KeyPart, type KeyRange } from './key_codec.js';
 import { type Span, toKeySpan, toPrefixSpan } from './key_spans.js';
+import { keepsExpiry } from './leased_write.js';
 import { List, type ListOptions } from './list.js';
 import type { Schema, SchemaWithInput } from './value_codec.js';
 import type { Queue } from '../recipes/queue/queue.js';
@@ -36,8 +38,14 @@ export interface AttemptState {
   readonly raw: RawTransaction;
   readonly order: CallOrder;
   readonly mutations: (ClientMutation & { readonly key: Buffer })[];
-  /** The keys whose last write attaches them to a lease, by their bytes as a latin1 string. */
-  readonly leased: Map<string, Lease>;
+  /** The keys that will have a lease after the commit, by their bytes as a latin1 string. */
+  readonly leased: Map<string, LeaseUse>;
+}
+
+export interface LeaseUse {
+  readonly lease: Lease;
+  /** True if the caller has not named the lease, but the entry already had it. */
+  readonly isKept: boolean;
 }
 
 /**
@@ -204,7 +212,11 @@ export function readInOrder({ raw, order }: AttemptState, keys: readonly Buffer[
 }
 
 /** Buffers all mutations of a write, or none if they exceed a limit. The caller must have its turn. */
-export function bufferWrite(state: AttemptState, { content: { mutations, leased } }: Atomic): void {
+export function bufferWrite(
+  state: AttemptState,
+  { content: { mutations, leased } }: Atomic,
+  { isKept = false } = {},
+): void {
   const { raw } = state;
   const savepoint = raw.savepoint();
   try {
@@ -217,9 +229,30 @@ export function bufferWrite(state: AttemptState, { content: { mutations, leased 
   }
   for (const mutation of mutations) {
     state.mutations.push(mutation);
-    if (state.leased.size > 0 && mutation.type !== 'touch') state.leased.delete(mutation.key.toString('latin1'));
+    if (state.leased.size > 0 && replacesExpiry(mutation)) state.leased.delete(mutation.key.toString('latin1'));
   }
-  for (const [lease, keys] of leased) for (const key of keys) state.leased.set(key.toString('latin1'), lease);
+  for (const [lease, keys] of leased) for (const key of keys) state.leased.set(toMapKey(key), { lease, isKept });
+}
+
+function replacesExpiry(mutation: ClientMutation): boolean {
+  return mutation.type !== 'touch' && !keepsExpiry(mutation);
+}
+
+/** Renews the leased entries whose expiry the attempt has kept. leased_write.ts gives the reasons. */
+async function keepLeases({ client, leases }: Scope, { raw, mutations, leased }: AttemptState): Promise<void> {
+  const replaced = new Set(mutations.filter(replacesExpiry).map(({ key }) => toMapKey(key)));
+  const kept = new Map(mutations.filter(keepsExpiry).map(({ key }) => [toMapKey(key), key]));
+  const keys = [...kept].flatMap(([name, key]) => (replaced.has(name) || leases.find(key) === undefined ? [] : [key]));
+  if (keys.length === 0) return;
+  // The attempt's own read hides the stored revisions, but lets it commit only if the second read has the same.
+  await raw.getEntries(keys);
+  const rows = await client.getEntriesUrgently(keys);
+  for (const [at, key] of keys.entries()) {
+    const lease = await leases.findHolder(key, rows[at] ?? null);
+    if (lease === undefined) continue;
+    raw.add({ type: 'touch', key, expireInMs: lease.ttl });
+    leased.set(toMapKey(key), { lease, isKept: true });
+  }
 }
 
 export function lockNotHeldError(name: Key): SkerryError {
@@ -238,7 +271,6 @@ export async function runTransaction<V, T>(
   const endLeaseWrites: EndLeaseWrite = (...outcome) => leaseWrites.splice(0).forEach((end) => end(...outcome));
   let hasFailed = false;
   const attempt = async (raw: RawTransaction): Promise<T> => {
-    endLeaseWrites(null);
     const order = new CallOrder();
     const state: AttemptState = { client: scope.client, raw, order, mutations: (mutations = []), leased: new Map() };
     const View = readOnly ? ReadOnlyTransaction : Transaction;
@@ -248,13 +280,16 @@ export async function runTransaction<V, T>(
       raw.abandon();
       throw missingAwaitError();
     }
+    if (scope.leases.holdsKeys && !hasFailed) await keepLeases(scope, state);
     // A callback can return after its transaction has timed out.
     if (hasFailed) return value;
-    for (const [name, lease] of state.leased) leaseWrites.push(lease.begin([Buffer.from(name, 'latin1')]));
+    for (const [name, { lease, isKept }] of state.leased) {
+      leaseWrites.push(lease.begin([Buffer.from(name, 'latin1')], { isKept }));
+    }
     return value;
   };
   try {
-    const committed = await scope.client.transaction(attempt, options);
+    const committed = await scope.client.transaction(attempt, { ...options, onConflict: () => endLeaseWrites(null) });
     for (const { type, key } of mutations) if (type !== 'touch') scope.leases.replaced(key, committed.revision);
     endLeaseWrites(committed.revision);
     return committed;

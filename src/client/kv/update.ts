@@ -1,11 +1,12 @@
+import { toMapKey } from '../../model/encoded_key.js';
 import { type DecodedRow, revisionText } from '../../net/wire/row_codec.js';
 import type { OperationOptions } from '../core/arguments.js';
 import { invalidArgument } from '../errors.js';
-import type { CounterExpiry } from './atomic.js';
+import { checkExpiry, type CounterExpiry } from './atomic.js';
 import { codecs } from './codecs.js';
 import { decodeEntry, decodeMaybeEntry, type MaybeEntry, type Scope, withOrigin } from './entry.js';
 import { copyKey, type Key } from './key_codec.js';
-import { runTransaction, type Transaction } from './transaction.js';
+import { type AttemptState, runTransaction, type Transaction } from './transaction.js';
 import type { EncodedValue } from './value_codec.js';
 
 /** The output of a schema, in which any part can be an input instead. */
@@ -23,12 +24,21 @@ export type Updater<T, In = never> = (old: T | null) => Updated<T, In> | null | 
 export interface UpdateResult<T> {
   readonly key: Key;
   readonly value: T | null;
+  /** The entry that the update has replaced. */
+  readonly old: DecodedRow | null;
 }
 
 type AnyChange = (old: never) => unknown;
 
 export function checkChange(change: unknown): void {
   if (typeof change !== 'function') throw invalidArgument('change', 'WRONG_TYPE', 'update() takes a function');
+}
+
+/** An update keeps the expiry unless its options name another. */
+export function withUpdateDefaults(expiry: CounterExpiry): CounterExpiry {
+  checkExpiry(expiry);
+  const { expireIn, lease, keepExpiry = expireIn === undefined && lease === undefined } = expiry;
+  return { expireIn, lease, keepExpiry };
 }
 
 /** Calls `change` with a read of `stored`, and returns what is to be stored, or null for a deletion. */
@@ -57,9 +67,11 @@ export function update<T>(
   return commitUpdate(scope, callersKey, options, async (transaction, key, expiry) => {
     const stored = await transaction.state.raw.getEntry(scope.keys.encode(key));
     const next = await encodeUpdate(scope, key, stored, change);
-    if (next !== null) transaction.typed({ ...codecs.bytes, tag: next.tag }).set(key, next.value, expiry);
+    // Even an entry that was read as permanent needs `keepExpiry`, because a touch() causes no conflict.
+    const options = stored === null ? { ...expiry, keepExpiry: false } : expiry;
+    if (next !== null) transaction.typed({ ...codecs.bytes, tag: next.tag }).set(key, next.value, options);
     else if (stored !== null) transaction.delete(key);
-    return { key: callersKey, value: next && (scope.values.decode(next, true) as T) };
+    return { key: callersKey, value: next && (scope.values.decode(next, true) as T), old: stored };
   });
 }
 
@@ -71,20 +83,23 @@ export async function commitUpdate<T>(
   write: (transaction: Transaction, key: Key, expiry: CounterExpiry) => Promise<UpdateResult<T>>,
 ): Promise<MaybeEntry<T>> {
   const key = copyKey(callersKey);
-  const ttlMs = expireIn ?? lease?.ttl;
-  const report = ttlMs !== undefined || keepExpiry === true;
-  const {
-    value: result,
-    revision,
-    findings,
-  } = await runTransaction(scope, (transaction) => write(transaction, key, { expireIn, lease, keepExpiry }), {
-    ...call,
-    keys: [scope.keys.encode(key)],
-    report,
-  });
+  const expiry = withUpdateDefaults({ expireIn, lease, keepExpiry });
+  let leased: AttemptState['leased'] | undefined;
+  const attempt = (transaction: Transaction): Promise<UpdateResult<T>> => {
+    ({ leased } = transaction.state);
+    return write(transaction, key, expiry);
+  };
+  const options = { ...call, keys: [scope.keys.encode(key)], report: true };
+  const { value: result, revision, findings } = await runTransaction(scope, attempt, options);
   if (result.value === null) return decodeMaybeEntry(scope, result.key, null);
-  // Stores at cluster version 1 do not report the expiry, so it is derived from the revision.
-  const derived = ttlMs === undefined || keepExpiry === true ? null : Math.floor(revision / 1000) + ttlMs;
-  const expiresAt = findings[0]?.expiresAtMs ?? derived;
+  const leaseTtlMs = leased?.size ? leased.get(toMapKey(scope.keys.encode(result.key)))?.lease.ttl : undefined;
+  const kept = leaseTtlMs === undefined && expiry.keepExpiry === true ? result.old : null;
+  // A commit across shards does not report the expiry.
+  const expiresAt = findings[0]?.expiresAtMs ?? deriveExpiry(kept, leaseTtlMs ?? expireIn ?? null, revision);
   return withOrigin(scope.keys, { key: result.key, value: result.value, revision: revisionText(revision), expiresAt });
+}
+
+function deriveExpiry(kept: DecodedRow | null, ttlMs: number | null, revision: number): number | null {
+  if (kept !== null) return kept.expiresAtMs === 0 ? null : kept.expiresAtMs;
+  return ttlMs === null ? null : Math.floor(revision / 1000) + ttlMs;
 }

@@ -47,6 +47,8 @@ export interface TransactionRequest<T> extends Pick<CommitRequest, 'report' | 'a
    * expire, and it is not checked for the mistakes of applications.
    */
   readonly isIndependent?: boolean | undefined;
+  /** Called after each attempt that has certainly not committed, before the next one waits for its keys. */
+  readonly onConflict?: (() => void) | undefined;
   /** Set if the callback verifies the checks of a frontend's caller, who retries if they fail. */
   readonly checked?: CheckedWrite<T> | undefined;
 }
@@ -146,6 +148,7 @@ export class TransactionRunner {
         transaction.reads.assumeCounts(counts);
         const committed = await this.#attempt(transaction, progress, request, context);
         if (committed !== null) return committed;
+        request.onConflict?.();
         if (runtime.nowMs() >= context.deadlineMs) throw contentionError();
         if (isHeld) progress.heldAttempts--;
         if (transaction.reads.lane === 'continued') progress.lane = 'continued';
@@ -251,7 +254,9 @@ export class TransactionRunner {
     ) {
       progress.reservation.forget();
     }
-    const isHandedOver = reservation === 0 && this.#policy?.handOver(transaction, mutations, revision) === true;
+    const isReported = report === true && mutations.length === 1 && checks.length === 1 && reads.ranges.length === 0;
+    const written = isReported && isSameKey(checks[0], mutations[0]) ? withKnownExpiry(mutations, findings) : mutations;
+    const isHandedOver = reservation === 0 && this.#policy?.handOver(transaction, written, revision) === true;
     if (isHandedOver && checks.length > 1 && !reads.isOneShard([...checks, ...mutations])) {
       // The requests that resolve this commit's locks are sent on the next tick. The successor needs no read,
       // so its commit would otherwise overtake them and hit the locks.
@@ -334,6 +339,13 @@ function withRequestTimeout(context: BatchContext, timeoutMs: number | undefined
       return Math.min(context.deadlineMs, core.runtime.nowMs() + timeoutMs);
     },
   };
+}
+
+/** A write in one shard reports the expiry that it has kept. Without one, it equals a plain set. */
+function withKnownExpiry(mutations: BufferedMutation[], findings: readonly MutationResult[]): BufferedMutation[] {
+  return mutations.map((one, at) =>
+    one.kind === 'set' && findings[at]?.expiresAtMs === undefined ? { ...one, keepExpiry: false } : one,
+  );
 }
 
 function isSameKey(one?: { readonly key: Buffer }, other?: { readonly key: Buffer }): boolean {

@@ -21,7 +21,7 @@ import {
   Transaction,
   type TransactionListOptions,
 } from '../../kv/transaction.js';
-import { checkChange, commitUpdate, type Updater } from '../../kv/update.js';
+import { checkChange, commitUpdate, type Updater, withUpdateDefaults } from '../../kv/update.js';
 import { type Changes, type KeyList, type KvWatchOptions, watch } from '../../kv/watch.js';
 import { CollectionCatalog } from './catalog.js';
 import { catchUp, commitCaughtUp } from './catch_up.js';
@@ -363,7 +363,8 @@ export class CollectionTransaction<
   update(id: DocumentId<Id>, change: Updater<T, In>, expiry?: CounterExpiry): Promise<T | null>;
   update<Given extends Key>(key: EntryKey<Given>, change: Updater<T, In>, expiry?: CounterExpiry): Promise<T | null>;
   async update(id: DocumentId<Id>, change: Updater<T, In>, expiry: CounterExpiry = noOptions): Promise<T | null> {
-    return (await updateDocument<T>(this.#catalog, this.#writable, { key: toDocumentKey(id), change }, expiry)).value;
+    const update = { key: toDocumentKey(id), change };
+    return (await updateDocument<T>(this.#catalog, this.#writable, update, withUpdateDefaults(expiry))).value;
   }
 
   delete(id: DocumentId<Id>): Promise<boolean>;

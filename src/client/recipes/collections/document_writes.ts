@@ -1,12 +1,13 @@
+import { toMapKey } from '../../../model/encoded_key.js';
 import type { DecodedRow } from '../../../net/wire/row_codec.js';
 import type { RawTransaction } from '../../core/transactions/raw_transaction.js';
 import { hasErrorCode, invalidArgument, SkerryError } from '../../errors.js';
-import { Atomic, type CounterExpiry } from '../../kv/atomic.js';
+import { Atomic, checkExpiry, type CounterExpiry } from '../../kv/atomic.js';
 import type { RunCallback } from '../../kv/call_order.js';
 import { codecs } from '../../kv/codecs.js';
 import type { Key, KeyCodec, KeyPart } from '../../kv/key_codec.js';
 import { toKeySpan, toPrefixSpan } from '../../kv/key_spans.js';
-import { bufferWrite, type Transaction } from '../../kv/transaction.js';
+import { type AttemptState, bufferWrite, type LeaseUse, type Transaction } from '../../kv/transaction.js';
 import { checkChange, encodeUpdate, type UpdateResult } from '../../kv/update.js';
 import type { EncodedValue } from '../../kv/value_codec.js';
 import type { CollectionCatalog } from './catalog.js';
@@ -118,9 +119,9 @@ export function writeDocument(
   write: DocumentWrite,
   expiry: CounterExpiry,
 ): Promise<boolean> {
-  return runInTurn(catalog, transaction, write, (key) =>
-    replaceDocument(catalog, transaction, { ...write, key }, expiry),
-  );
+  return runInTurn(catalog, transaction, write, async (key) => {
+    return (await replaceDocument(catalog, transaction, { ...write, key }, expiry)) !== null;
+  });
 }
 
 /** Like writeDocument() with the result of `change`. Resolves with a read of the new document. */
@@ -137,8 +138,8 @@ export function updateDocument<T>(
     const next = await encodeUpdate(documents, key, old, (value) => runCallback(() => change(value)));
     const document = next && toDocument(catalog, next);
     if (document !== null) checkKeyIsKept(catalog, document, key, old);
-    await replaceDocument(catalog, transaction, { key, row: document?.row ?? null }, expiry);
-    return { key, value: next && (documents.values.decode(next, true) as T) };
+    const replaced = await replaceDocument(catalog, transaction, { key, row: document?.row ?? null }, expiry);
+    return { key, value: next && (documents.values.decode(next, true) as T), old: replaced };
   });
 }
 
@@ -151,12 +152,13 @@ function checkKeyIsKept(catalog: CollectionCatalog, next: EncodedDocument, key: 
   throw invalidArgument('value', 'BAD_DOCUMENT_KEY', message);
 }
 
+/** Resolves with the old document. */
 async function replaceDocument(
   catalog: CollectionCatalog,
   { state }: Transaction,
   write: DocumentWrite,
-  expiry: CounterExpiry,
-): Promise<boolean> {
+  callersExpiry: CounterExpiry,
+): Promise<DecodedRow | null> {
   const { layout } = catalog;
   const { raw } = state;
   const [stored = null, old = null] = await raw.getEntries([catalog.key, layout.documents.keys.encode(write.key)]);
@@ -165,6 +167,11 @@ async function replaceDocument(
   if (!isDeleted) restartAtGap(catalog, found, raw);
   const lost = isDeleted ? [] : catalog.listLost(found);
   const definition = lost.length === 0 ? found : catalog.withMissing(found, lost);
+  checkExpiry(callersExpiry);
+  const mayKeepLease = callersExpiry.keepExpiry === true && !isDeleted && old !== null && old.expiresAtMs !== 0;
+  const use = mayKeepLease ? await findLeaseUse(layout, state, write.key, old) : undefined;
+  // The marker and the index entries need the lease too.
+  const expiry = use === undefined ? callersExpiry : { lease: use.lease };
   const current = expiry.keepExpiry === true ? await confirmExpiry(layout, raw, write.key, old) : old;
   const marks = new PendingMarks(catalog, definition);
   const changes: EntryChange[] = [];
@@ -173,9 +180,22 @@ async function replaceDocument(
     if (!isDeleted) marks.markChanged(index, write.key, findEntryTtlMs(current, expiry));
     changes.push(await planEntry({ catalog, raw, definition, marks }, index, write, old));
   }
-  bufferWrite(state, toAtomicWrite(layout, { ...write, old: current, changes }, expiry));
+  bufferWrite(state, toAtomicWrite(layout, { ...write, old: current, changes }, expiry), use);
   marks.addTo(raw, stored === null && !isDeleted ? null : found);
-  return old !== null;
+  return current;
+}
+
+/** Returns the lease that a document has, or that the transaction has given it. */
+async function findLeaseUse(
+  { documents: { keys, leases } }: CollectionLayout,
+  { leased }: AttemptState,
+  key: Key,
+  row: DecodedRow,
+): Promise<LeaseUse | undefined> {
+  const encoded = keys.encode(key);
+  if (row.revision === 0) return leased.get(toMapKey(encoded));
+  const lease = await leases.findHolder(encoded, row);
+  return lease && { lease, isKept: true };
 }
 
 /** Returns the document with an expiry that no touch() can extend without making this transaction conflict. */
@@ -247,7 +267,7 @@ function duplicateError(layout: CollectionLayout, index: StoredIndex, other: Key
 }
 
 function findEntryTtlMs(old: DecodedRow | null, { keepExpiry, expireIn }: CounterExpiry): number | undefined {
-  return toEntryTtlMs(keepExpiry === true && old !== null ? findTtlMs(old) : expireIn);
+  return toEntryTtlMs(keepExpiry === true && old !== null ? findTtlMs(old) : (expireIn ?? undefined));
 }
 
 function toAtomicWrite(

@@ -23,7 +23,7 @@ export async function touchDocument(
   expireIn: number | null,
 ): Promise<boolean> {
   const { layout } = catalog;
-  const { expireInMs } = toExpiryOptions(expireIn ?? undefined);
+  const { expireInMs } = toExpiryOptions(expireIn);
   const [encoded, marker] = [layout.documents.keys.encode(key), layout.keys.encode(leaseMarker(key))];
   const [stored = null, row = null, leased = null] = await raw.getEntries([catalog.key, encoded, marker]);
   if (row === null) return false;

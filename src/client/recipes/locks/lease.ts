@@ -16,6 +16,7 @@ import {
 } from '../../limits.js';
 import type { KeyspaceClient } from '../../core/keyspace_client.js';
 import { type Fingerprints, UnconfirmedWrites } from './unconfirmed_writes.js';
+import { WriteQueue } from './write_queue.js';
 
 /** A reading of both clocks. The monotonic clock stops during a suspend, and the wall clock can be set. */
 interface ClockReading {
@@ -43,6 +44,49 @@ export class OpenLeases extends Set<Lease> {
   failure: SkerryError | null = null;
   /** The lease of each leased key. Locks are not listed, because deleting a lock must abort its holder. */
   readonly byKey = new Map<string, Lease>();
+  readonly queue = new WriteQueue();
+  /** For each key with leased writes in flight, the lease of the last one, and the end of all of them. */
+  readonly #writes = new Map<string, { readonly lease: Lease; readonly ended: Promise<void> }>();
+
+  get holdsKeys(): boolean {
+    return this.byKey.size + this.#writes.size > 0;
+  }
+
+  /** Returns the lease that a key has, or is about to get. Another client may have replaced the entry. */
+  find(key: Buffer): Lease | undefined {
+    const name = toMapKey(key);
+    return this.#writes.get(name)?.lease ?? this.byKey.get(name);
+  }
+
+  /** Returns a promise for the end of the leased writes of a key that are in flight, if there are any. */
+  findWrites(key: Buffer): Promise<void> | undefined {
+    return this.#writes.get(toMapKey(key))?.ended;
+  }
+
+  /** Returns the lease of a key with the last revision that it has confirmed. */
+  findEntry(key: Buffer): (Check & { readonly lease: Lease }) | undefined {
+    const name = toMapKey(key);
+    const lease = this.byKey.get(name);
+    const revision = lease?.findRevision(name);
+    return lease === undefined || revision === undefined ? undefined : { key, revision, lease };
+  }
+
+  /** Returns the lease that has written this row. The response to that write may still be on its way. */
+  async findHolder(key: Buffer, row: DecodedRow | null): Promise<Lease | undefined> {
+    if (row === null) return undefined;
+    const name = toMapKey(key);
+    if (this.byKey.get(name)?.hasWritten(name, row) !== true) await this.findWrites(key);
+    const lease = this.byKey.get(name);
+    return lease?.hasWritten(name, row) === true ? lease : undefined;
+  }
+
+  trackWrite(name: string, lease: Lease, end: Promise<void>): void {
+    const ended = this.#writes.get(name)?.ended.then(() => end) ?? end;
+    this.#writes.set(name, { lease, ended });
+    void ended.then(() => {
+      if (this.#writes.get(name)?.ended === ended) this.#writes.delete(name);
+    });
+  }
 
   /** Ends every lease, because nothing can renew them any more. */
   fail(error: SkerryError): void {
@@ -150,12 +194,13 @@ export class Lease implements AsyncDisposable {
   /**
    * Registers a write that attaches these keys to the lease. When the write finishes, call the returned
    * function. A new entry that a failed write created anyway expires by itself. An entry whose write
-   * completes after the lease has ended is deleted, and the client's close() waits for that.
+   * completes after the lease has ended is deleted, and the client's close() waits for that. A write that has
+   * only kept the lease (`isKept`) is treated in that way too if the lease has just ended.
    * @throws SkerryError FAILED_PRECONDITION if the lease has ended; INVALID_ARGUMENT if it is full
    */
-  begin(keys: readonly Buffer[]): EndLeaseWrite {
+  begin(keys: readonly Buffer[], { isKept = false } = {}): EndLeaseWrite {
     const title = this.#title;
-    if (this.#checkDeadline()) {
+    if (this.#checkDeadline() && !isKept) {
       const message = `${title} has ended: create a new one and write its entries again`;
       throw new SkerryError('FAILED_PRECONDITION', message, { details: { reason: 'LEASE_OVER' } });
     }
@@ -172,7 +217,9 @@ export class Lease implements AsyncDisposable {
     for (const name of names) this.#countWrite(name, 1);
     const sent = this.#readClocks();
     let end = (): void => undefined;
-    void this.#host.client.track(new Promise<void>((resolve) => (end = resolve)));
+    const ended = new Promise<void>((resolve) => (end = resolve));
+    void this.#host.client.track(ended);
+    if (!this.#endsWithEntry) for (const name of names) this.#host.leases.trackWrite(name, this, ended);
     return (revision, unconfirmed) => {
       if (revision !== null) for (const key of keys) this.#retain({ key, revision, sent });
       for (const name of names) {
@@ -192,6 +239,17 @@ export class Lease implements AsyncDisposable {
   /** @internal */
   get entries(): readonly { readonly key: Buffer; readonly revision: number }[] {
     return [...this.#entries.values()];
+  }
+
+  /** @internal The last confirmed revision of a key, unless the lease has ended. */
+  findRevision(name: string): number | undefined {
+    return this.#checkDeadline() ? undefined : this.#entries.get(name)?.revision;
+  }
+
+  /** @internal A row that a failed write may have stored counts too, so that its repetition keeps the lease. */
+  hasWritten(name: string, row: DecodedRow): boolean {
+    const revision = this.findRevision(name);
+    return revision === row.revision || (revision !== undefined && this.#unconfirmed.get(name)?.includes(row) === true);
   }
 
   /** @internal The milliseconds until the lease ends unless it is renewed, or 0 if it has ended. */
