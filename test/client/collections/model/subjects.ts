@@ -27,6 +27,10 @@ function toOptions(expiry: Expiry): { expireIn?: number; keepExpiry?: boolean } 
   return expiry === 'keep' ? { keepExpiry: true } : { expireIn: toTtlMs(expiry) };
 }
 
+function toUpdateOptions(expiry: Expiry): { expireIn?: number | null } {
+  return expiry === 'keep' ? {} : { expireIn: toTouchMs(expiry) };
+}
+
 function toCallback({ user, edit, style }: Extract<Call, { name: 'update' }>) {
   const change = (old: User | null): User | null => {
     if (edit === null) return null;
@@ -63,7 +67,7 @@ export function wrapCollection(users: Collection<User, Id, { byEmail: { on: read
       case 'create':
         return (await users.create(call.user, toOptions(call.expiry))) !== null;
       case 'update':
-        return (await users.update(call.user.id, toCallback(call), toOptions(call.expiry))).value;
+        return (await users.update(call.user.id, toCallback(call), toUpdateOptions(call.expiry))).value;
       case 'touch':
         return users.touch(call.id, toTouchMs(call.hours));
       case 'delete':
@@ -86,7 +90,7 @@ export function wrapCollection(users: Collection<User, Id, { byEmail: { on: read
       case 'set':
         return joined.set(call.user, toOptions(call.expiry));
       case 'update':
-        return joined.update(call.user.id, toCallback(call), toOptions(call.expiry));
+        return joined.update(call.user.id, toCallback(call), toUpdateOptions(call.expiry));
       case 'touch':
         return joined.touch(call.id, toTouchMs(call.hours));
       case 'delete':
@@ -119,7 +123,7 @@ export function wrapView(view: Kv<User>): Subject {
       case 'create':
         return (await view.create([call.user.id], call.user, toOptions(call.expiry))) !== null;
       case 'update':
-        return (await view.update([call.user.id], toCallback(call), toOptions(call.expiry))).value;
+        return (await view.update([call.user.id], toCallback(call), toUpdateOptions(call.expiry))).value;
       case 'touch':
         return view.touch([call.id], toTouchMs(call.hours));
       case 'delete':
