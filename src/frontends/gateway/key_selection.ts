@@ -43,6 +43,25 @@ export function selectRange(
   };
 }
 
+/** The encodings of empty bytes and of the empty tuple, which are only the tags of these kinds of keys. */
+const emptyKeys = [Buffer.of(0xf8), Buffer.of(0xf9)];
+
+/**
+ * Refuses a deletion that a missing or empty key may have widened. The wire cannot tell an empty string from an
+ * omitted field, so that counts as an open side. @throws SkerryError INVALID_ARGUMENT
+ */
+export function checkDeletedRange({ prefix, start, end }: KeyRange = KeyRange.create()): void {
+  if (prefix.length + start.length + end.length === 0) {
+    const message = 'a deletion needs a non-empty prefix, start or end; to delete all keys, drop the keyspace';
+    throw invalidArgument('range', 'RANGE_UNBOUNDED', message);
+  }
+  for (const [field, key] of Object.entries({ prefix, start, end })) {
+    if (!emptyKeys.some((empty) => empty.equals(key))) continue;
+    const message = `${field} is an empty binary key or tuple, which would widen the deletion: pass a longer key, or omit it`;
+    throw invalidArgument(field, 'RANGE_UNBOUNDED', message);
+  }
+}
+
 export function toEntry(key: Buffer, { value, tag, revision, expiresAtMs }: DecodedRow): Entry {
   return { key, value, tag, revision, expiresAtMs };
 }

@@ -171,7 +171,7 @@ class RemoteTransaction {
       throw invalidArgument('mutations', 'READ_ONLY', 'the transaction is read-only: omit read_only to write');
     }
     const mutations = message.mutations.map((one): PlannedMutation => {
-      const mutation = toClientMutation(one, true);
+      const mutation = toClientMutation(one);
       if (!reservedKeys && isReserved(mutation.key)) throw reservedKeyError('key');
       return mutation;
     });

@@ -40,10 +40,7 @@ export function* planWrite(request: WriteRequest, enqueued: readonly PlannedMuta
     revision: validateRevision(revision),
   }));
   yield* mapSliced(request.holding, (held) => checks.push(toHeldCheck(held)));
-  const isInTransaction = request.ticket !== undefined && request.isTransaction === true;
-  const mutations = yield* mapSliced(request.mutations, (one) =>
-    markNotification(toClientMutation(one, isInTransaction), request),
-  );
+  const mutations = yield* mapSliced(request.mutations, (one) => markNotification(toClientMutation(one), request));
   if (checks.length + mutations.length + enqueued.length === 0) {
     throw invalidArgument('mutations', 'BATCH_EMPTY', 'a write needs a mutation or a check');
   }
@@ -110,17 +107,14 @@ export function toRejection(request: WriteRequest, failed: readonly number[]): W
 }
 
 /** @throws SkerryError INVALID_ARGUMENT */
-export function toClientMutation(
-  { key: bytes, op, tag, ttlMs, keepExpiry }: Mutation,
-  isInTransaction: boolean,
-): PlannedMutation {
+export function toClientMutation({ key: bytes, op, tag, ttlMs, keepExpiry }: Mutation): PlannedMutation {
   const key = validateKey(bytes);
   if (op === undefined || op.value === false) {
     throw invalidArgument('mutations', 'UNKNOWN_VALUE', 'a mutation needs put, delete, increment or touch');
   }
   switch (op.$case) {
     case 'put':
-      return { type: 'set', key, value: op.value, tag, expireInMs: ttlMs, keepExpiry: isInTransaction && keepExpiry };
+      return { type: 'set', key, value: op.value, tag, expireInMs: ttlMs, keepExpiry };
     case 'delete':
       return { type: 'delete', key };
     case 'increment':

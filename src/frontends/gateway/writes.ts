@@ -1,6 +1,6 @@
 import { must } from '../../base/assert.js';
 import { mapSliced, Pacer, runSliced, type Sliced, sliceWorkMax } from '../../base/slices.js';
-import { unboundedError, validateKey } from '../../client/core/arguments.js';
+import { validateKey } from '../../client/core/arguments.js';
 import { invalidArgument } from '../../client/errors.js';
 import { codecs } from '../../client/kv/codecs.js';
 import { toMapKey } from '../../model/encoded_key.js';
@@ -8,7 +8,7 @@ import type * as wire from '../../gen/skerry/gateway/v1/gateway.js';
 import { counterBytes, type WriteResult } from '../../net/wire/kv_codec.js';
 import type { GatewayCall } from './gateway_call.js';
 import { type OnceOptions, toWriterId, writeOnce } from './idempotency.js';
-import { isReserved, reservedKeyError, selectRange } from './key_selection.js';
+import { checkDeletedRange, isReserved, reservedKeyError, selectRange } from './key_selection.js';
 import { requestWritesMax } from './limits.js';
 import { toEnqueueMutations } from './queues.js';
 import { acceptTicket } from './tickets.js';
@@ -112,9 +112,7 @@ export async function deleteRange(
   const { client } = await call.open(request.keyspace);
   await call.auditDeletion(() => {
     const { range } = selectRange((need) => call.check({ ...need, grant: 'write' }), client.isOrdered, request);
-    // The end that protects the reserved keys does not count as a bound from the caller.
-    const { prefix = [], start = [], end = [] } = request.range ?? {};
-    if (prefix.length + start.length + end.length === 0) throw unboundedError();
+    checkDeletedRange(request.range);
     return client.deleteRangeByShard(range, call.operationOptions());
   });
   return {};

@@ -192,6 +192,30 @@ t.test('a multi-get returns as many results as fit into a response', async (t) =
   await assertRejects(t, first.getMany(Array<string>(limits.requestKeysMax + 1).fill('a')), invalid('BATCH_TOO_LARGE'));
 });
 
+t.test('a range deletion is refused if its prefix or a bound is an empty binary key or tuple', async (t) => {
+  await first.put('a', 'v');
+  for (const field of ['prefix', 'start', 'end']) {
+    for (const empty of [Buffer.of(0xf8), Buffer.of(0xf9)]) {
+      const range = { start: bytes('a'), [field]: empty };
+      await assertRejects(t, first.deleteRange({ range }), invalid('RANGE_UNBOUNDED', field));
+    }
+  }
+  t.equal(await valueOf('a'), 'v');
+});
+
+t.test('a put of an atomic write keeps the expiry if it asks for that', async (t) => {
+  for (const keys of [['a'], ['b', 'q']]) {
+    for (const idempotencyKey of ['', keys.join()]) {
+      const readExpiries = (): Promise<unknown[]> =>
+        Promise.all(keys.map(async (key) => (await first.get(key)).entry?.expiresAtMs));
+      await first.write({ mutations: keys.map((key) => ({ ...putOf(key, 'old'), ttlMs: 3_600_000 })) });
+      const before = await readExpiries();
+      await first.write({ idempotencyKey, mutations: keys.map((key) => ({ ...putOf(key, 'new'), keepExpiry: true })) });
+      t.strictSame(await readExpiries(), before);
+    }
+  }
+});
+
 t.test('counts, ranges of transactions and range deletions leave out the reserved keys', async (t) => {
   for (const caller of [first, hashed]) {
     await caller.write({ mutations: [putOf('a', 'v'), putOf('i', 'v'), putOf('q', 'v')] });
