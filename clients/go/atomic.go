@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"maps"
+	"slices"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -108,10 +110,28 @@ func (a *Atomic) Commit(ctx context.Context) (AtomicResult, error) {
 	if a.err != nil {
 		return AtomicResult{}, a.err
 	}
+	if len(a.mutations)+len(a.messages) > 0 {
+		if err := a.client.checkNestedWrite(ctx); err != nil {
+			return AtomicResult{}, err
+		}
+	}
 	ctx, cancel := a.client.withTimeout(ctx)
 	defer cancel()
 	ctx, cancelRetries := context.WithTimeout(ctx, atomicRetryMax)
 	defer cancelRetries()
+	if indexes := a.listInheriting(); len(indexes) > 0 {
+		return a.commitInheriting(ctx, indexes)
+	}
+	return a.send(ctx)
+}
+
+func (a *Atomic) clone() *Atomic {
+	cloned := *a
+	cloned.checks, cloned.mutations, cloned.leased = slices.Clone(a.checks), slices.Clone(a.mutations), maps.Clone(a.leased)
+	return &cloned
+}
+
+func (a *Atomic) send(ctx context.Context) (AtomicResult, error) {
 	request := &gatewaypb.WriteRequest{
 		Keyspace:  a.client.config.Keyspace,
 		Checks:    a.checks,
@@ -121,11 +141,6 @@ func (a *Atomic) Commit(ctx context.Context) (AtomicResult, error) {
 	withMessages := &gatewaypb.WriteAndEnqueueRequest{Write: request, Messages: a.messages}
 	if size := proto.Size(withMessages); size > messageBytesMax {
 		return AtomicResult{}, invalidArgument("request", "BATCH_TOO_LARGE", "the write has %d bytes: divide it into several", size)
-	}
-	for _, mutation := range a.mutations {
-		if err := a.client.checkNestedWrite(ctx, mutation.Key); err != nil {
-			return AtomicResult{}, err
-		}
 	}
 	finish, err := a.leased.beginWrite(a.client)
 	if err != nil {

@@ -84,6 +84,8 @@ type Client struct {
 	locks sync.Map
 	// leases has a *Lease as a key for each lease that is open.
 	leases sync.Map
+	// inheriting maps a leased key to a channel that is closed when the last write in its queue has ended.
+	inheriting sync.Map
 }
 
 // Connect finds the cluster and the keyspace. ctx limits only this call.

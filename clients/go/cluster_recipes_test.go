@@ -31,7 +31,7 @@ func TestClusterTransactions(t *testing.T) {
 		return nil
 	}))
 	expect(t, must(db.Count(ctx, rows)), count-1)
-	check(t, db.DeleteRange(ctx, rows))
+	check(t, db.DeleteRange(ctx, Prefix(rows.Prefix)))
 
 	failure := errors.New("sold out")
 	expect(t, db.Transaction(ctx, func(_ context.Context, tx *Tx) error { tx.Put(Tuple{"tx", 0}, 1); return failure }), failure)
@@ -134,7 +134,7 @@ func TestClusterUpdateKeepsEncodingAndExpiry(t *testing.T) {
 	for _, value := range []any{Text("a"), []byte("a"), "a"} {
 		must(db.Put(ctx, "encoded", value, TTL(time.Hour)))
 		before := must(db.Get(ctx, "encoded"))
-		updated, revision, err := UpdateWithRevision(ctx, db, "encoded", extend, KeepTTL())
+		updated, revision, err := UpdateWithRevision(ctx, db, "encoded", extend)
 		check(t, err)
 		after := must(db.Get(ctx, "encoded"))
 		expect(t, []any{updated, after.Value.Tag, after.ExpiresAt, after.Revision}, []any{"ab", before.Value.Tag, before.ExpiresAt, revision})

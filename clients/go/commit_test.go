@@ -139,7 +139,7 @@ func TestUpdateMovesToAGatewayAfterAConflict(t *testing.T) {
 	result := start(func() error { _, err := Update(t.Context(), db, "a", addOne); return err })
 	cluster.nextOp().find(5)
 	op := cluster.nextOp()
-	expect(t, []any{op.GetWrite().Checks[0].Revision, string(op.GetWrite().Mutations[0].GetSet())}, []any{uint64(5), "2"})
+	expect(t, []any{op.GetWrite().Checks[0].Revision, string(op.GetWrite().Mutations[0].GetSetKeepingExpiry())}, []any{uint64(5), "2"})
 	op.failCheck()
 	call, _ := cluster.nextTransaction()
 	issued := call.nextRequest(t).Ticket

@@ -135,3 +135,20 @@ func TestLeaseTakesNoErrorAsProofThatAWriteWasNotApplied(t *testing.T) {
 		expect(t, cluster.renew(lease, 0), 7)
 	}
 }
+
+func TestLeaseIsInheritedFromAWriteWhoseOutcomeIsUnknown(t *testing.T) {
+	_, lease, interrupt := startRewrite(t)
+	holds := func(value string) bool {
+		entry := Entry{Value: Value{TagBytes, []byte(value)}, Revision: 9, ExpiresAt: time.Now()}
+		return must(lease.holds(t.Context(), "a", entry))
+	}
+	result := make(chan bool)
+	go func() { result <- holds("new") }()
+	eventually(t, func() bool {
+		lease.mu.Lock()
+		defer lease.mu.Unlock()
+		return lease.rewrites["a"].ended != nil
+	})
+	interrupt()
+	expect(t, []bool{receive(t, result), holds("other")}, []bool{true, false})
+}

@@ -28,6 +28,8 @@ func (v Value) fingerprint() fingerprint {
 // entry stays in the lease, and its time keeps running, until none of them can be the cause.
 type rewrites struct {
 	inFlight int
+	// ended is closed when the next write ends. It is nil unless a caller waits for that.
+	ended chan struct{}
 	// unconfirmed has the values of the writes that ended with an error, and when the last of each failed.
 	unconfirmed map[fingerprint]time.Time
 }
@@ -37,6 +39,13 @@ type rewrites struct {
 func (r *rewrites) supersede(sentAt time.Time) {
 	sentAt = sentAt.Add(-attemptTimeoutMax)
 	maps.DeleteFunc(r.unconfirmed, func(_ fingerprint, failedAt time.Time) bool { return !failedAt.After(sentAt) })
+}
+
+func (r *rewrites) endOne() {
+	if r.inFlight--; r.ended != nil {
+		close(r.ended)
+		r.ended = nil
+	}
 }
 
 func (r *rewrites) mayHaveWritten(value Value) bool {
@@ -85,7 +94,7 @@ func (l *Lease) beginWrite(values map[string]Value) (endWrite, error) {
 			l.addUnconfirmedLocked(values)
 		}
 		for key := range values {
-			l.rewrites[key].inFlight--
+			l.rewrites[key].endOne()
 			if l.settleLocked(key) {
 				l.renewSoon()
 			}
@@ -188,8 +197,9 @@ func (l *Lease) dropReplaced() {
 
 // leasedValue is what a write stores under a lease. An increment stores any counter.
 type leasedValue struct {
-	lease *Lease
-	value Value
+	lease       *Lease
+	value       Value
+	isInherited bool
 }
 
 // leasedKeys has each encoded key that a write attaches to a lease.
@@ -199,15 +209,15 @@ func (k leasedKeys) record(m mutation) {
 	if m.lease == nil {
 		delete(k, string(m.Key))
 	} else if put, isPut := m.Op.(*gatewaypb.Mutation_Put); isPut {
-		k[string(m.Key)] = leasedValue{m.lease, Value{Tag(m.Tag), put.Put}}
+		k[string(m.Key)] = leasedValue{m.lease, Value{Tag(m.Tag), put.Put}, m.isInherited}
 	} else {
-		k[string(m.Key)] = leasedValue{m.lease, Value{Tag: TagCounter}}
+		k[string(m.Key)] = leasedValue{m.lease, Value{Tag: TagCounter}, m.isInherited}
 	}
 }
 
 // beginWrite calls [Lease.beginWrite] for each of the leases.
 func (k leasedKeys) beginWrite(c *Client) (endWrite, error) {
-	byLease := map[*Lease]map[string]Value{}
+	byLease, isNamed := map[*Lease]map[string]Value{}, map[*Lease]bool{}
 	for key, one := range k {
 		if one.lease.client != c {
 			return nil, invalidArgument("lease", "OTHER_CLIENT", "a write can use only the leases of its own client")
@@ -216,6 +226,7 @@ func (k leasedKeys) beginWrite(c *Client) (endWrite, error) {
 			byLease[one.lease] = map[string]Value{}
 		}
 		byLease[one.lease][key] = one.value
+		isNamed[one.lease] = isNamed[one.lease] || !one.isInherited
 	}
 	var begun []endWrite
 	end := func(revision Revision, err error) {
@@ -225,7 +236,10 @@ func (k leasedKeys) beginWrite(c *Client) (endWrite, error) {
 	}
 	for lease, values := range byLease {
 		endOne, err := lease.beginWrite(values)
-		if err != nil {
+		if err != nil && !isNamed[lease] && lease.ctx.Err() != nil {
+			// The caller did not ask for the lease that has just ended. The entries expire within its TTL.
+			continue
+		} else if err != nil {
 			end(0, nil)
 			return nil, err
 		}

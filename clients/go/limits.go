@@ -172,8 +172,8 @@ const (
 	// ticketRequestInterval, because the cluster may have been upgraded.
 	ticketWaitMax         = time.Second
 	ticketRequestInterval = 30 * time.Second
-	// inspectedDepthMax ends the inspection of a JSON value that has a cycle in a field that is not encoded.
-	inspectedDepthMax = 1000
+	// jsonDepthMax is the limit of the JSON encoder. It ends the inspection of a cycle that the encoder has omitted.
+	jsonDepthMax = 10_000
 	// listPageEntries is about one message of small entries.
 	listPageEntries = 1000
 

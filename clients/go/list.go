@@ -1,7 +1,6 @@
 package skerry
 
 import (
-	"cmp"
 	"context"
 	"iter"
 	"reflect"
@@ -104,37 +103,6 @@ func (c *Client) Count(ctx context.Context, r Range) (int64, error) {
 		return 0, e
 	}
 	return int64(response.Count), nil
-}
-
-// DeleteRange removes the entries of a range, which needs a prefix or a bound. It is atomic within each shard.
-// After [ErrUndetermined], a part of the range may be deleted, now or later.
-func (c *Client) DeleteRange(ctx context.Context, r Range) error {
-	keyRange, err := r.encode()
-	if err != nil {
-		return err
-	}
-	if err := c.checkNested(ctx, func(reads *readSet) bool { return reads.hasKeyIn(keyRange) }); err != nil {
-		return err
-	}
-	ctx, cancel := c.withTimeout(ctx)
-	defer cancel()
-	request := &gatewaypb.DeleteRangeRequest{Keyspace: c.config.Keyspace, Range: keyRange}
-	var uncertain *Error
-	e, _ := c.failOverQueued(ctx, c.listDependencies(request), nil, func(_ *store, conn *connection, _ func(bool)) error {
-		ctx, cancel := context.WithTimeout(ctx, gatewayAttemptMax)
-		defer cancel()
-		err := conn.Invoke(ctx, gatewayService+"DeleteRange", request, new(gatewaypb.DeleteRangeResponse))
-		// After a retry had returned, this attempt could still delete what the caller writes next.
-		if err != nil && gatewayError(err).MayBeApplied {
-			uncertain = afterUncertainAttempt(gatewayError(err))
-			return nil
-		}
-		return err
-	})
-	if e = cmp.Or(uncertain, e); e != nil {
-		return e
-	}
-	return nil
 }
 
 func failedIterator[T any](err error) iter.Seq2[T, error] {

@@ -12,6 +12,8 @@ type mutation struct {
 	*gatewaypb.Mutation
 	// lease is nil unless the change attaches the entry to one.
 	lease *Lease
+	// isInherited says that the caller did not name the lease.
+	isInherited bool
 }
 
 func putMutation(key Key, value any, options []WriteOption, isInTransaction bool) (mutation, error) {
@@ -28,7 +30,7 @@ func deleteMutation(key Key) (mutation, error) {
 }
 
 func incrementMutation(key Key, by int64, options []WriteOption) (mutation, error) {
-	expiry, err := collectExpiry(options)
+	expiry, err := collectCounterExpiry(options)
 	if err != nil {
 		return mutation{}, err
 	}
@@ -38,7 +40,7 @@ func incrementMutation(key Key, by int64, options []WriteOption) (mutation, erro
 func newMutation(key Key, m *gatewaypb.Mutation, e expiry) (_ mutation, err error) {
 	m.TtlMs, m.KeepExpiry = e.ttlMs, e.keepsExisting
 	m.Key, err = appendKey(nil, key)
-	return mutation{m, e.lease}, err
+	return mutation{Mutation: m, lease: e.lease}, err
 }
 
 // toStoreMutation converts a mutation to the form that the batch stream has.

@@ -59,6 +59,9 @@ func (q *Queue) EnqueueMany(ctx context.Context, values []any, options ...Enqueu
 	if len(values) == 0 {
 		return nil, q.err
 	}
+	if err := q.client.checkNestedWrite(ctx); err != nil {
+		return nil, err
+	}
 	request := &gatewaypb.EnqueueRequest{Keyspace: q.client.config.Keyspace}
 	for _, value := range values {
 		message, err := q.newMessage(value, options)

@@ -45,11 +45,14 @@ func (c *Client) Delete(ctx context.Context, key Key) error {
 }
 
 // Increment adds to a counter, which starts at 0, and returns its new value. Without a [TTL], the counter keeps
-// its expiry. It fails with [ErrFailedPrecondition] if the entry is not a counter or if the sum overflows.
+// its expiry and its lease. It fails with [ErrFailedPrecondition] if the entry is not a counter or if the sum overflows.
 func (c *Client) Increment(ctx context.Context, key Key, by int64, options ...WriteOption) (int64, error) {
-	expiry, err := collectExpiry(options)
+	expiry, err := collectCounterExpiry(options)
 	if err != nil {
 		return 0, err
+	}
+	if (expiry.keepsExisting || expiry.ttlMs == 0) && c.mayBeLeased(key) {
+		return c.incrementLeased(ctx, key, by, options)
 	}
 	mutation := keyMutation{kind: mutationFold, content: encodeSum(by), ttlMs: expiry.ttlMs}
 	if expiry.keepsExisting && expiry.ttlMs > 0 {
@@ -60,9 +63,33 @@ func (c *Client) Increment(ctx context.Context, key Key, by int64, options ...Wr
 		return 0, err
 	}
 	if len(findings) != 1 || len(findings[0].Counter) != 8 {
-		return 0, &Error{Code: ErrInternal, Message: "the store did not return the new value", MayBeApplied: true}
+		return 0, missingCounterError()
 	}
 	return int64(binary.BigEndian.Uint64(findings[0].Counter)), nil
+}
+
+func (c *Client) mayBeLeased(key Key) bool {
+	// A client without leases does not encode the key.
+	for range c.leases.Range {
+		encoded, err := appendKey(nil, key)
+		return err == nil && len(c.listLeases(encoded)) > 0
+	}
+	return false
+}
+
+func (c *Client) incrementLeased(ctx context.Context, key Key, by int64, options []WriteOption) (int64, error) {
+	result, err := c.Atomic().Increment(key, by, options...).Commit(ctx)
+	if err != nil {
+		return 0, err
+	}
+	if len(result.Results) != 1 {
+		return 0, missingCounterError()
+	}
+	return result.Results[0].Counter, nil
+}
+
+func missingCounterError() *Error {
+	return &Error{Code: ErrInternal, Message: "the store did not return the new value", MayBeApplied: true}
 }
 
 // write keeps its stack frame small. A call that outgrows the first 4 KiB of a new goroutine's stack costs several
@@ -73,7 +100,7 @@ func (c *Client) write(ctx context.Context, key Key, mutation *keyMutation, leas
 		return 0, nil, err
 	}
 	defer op.recycle()
-	if err := c.checkNestedWrite(ctx, op.key[hashBytes:]); err != nil {
+	if err := c.checkNestedWrite(ctx); err != nil {
 		return 0, nil, err
 	}
 	op.setMutation(mutation)
@@ -106,7 +133,7 @@ func (c *Client) executeTracked(ctx context.Context, op *operation, mutation *ke
 		if mutation.kind == mutationSet {
 			value = Value{mutation.tag, mutation.content}
 		}
-		finish, err := leasedKeys{string(key): {lease, value}}.beginWrite(c)
+		finish, err := leasedKeys{string(key): {lease: lease, value: value}}.beginWrite(c)
 		if err != nil {
 			return err
 		}
@@ -127,14 +154,19 @@ type WriteOption struct {
 // TTL makes the entry expire this long after the write.
 func TTL(ttl time.Duration) WriteOption { return WriteOption{ttl: ttl} }
 
-// KeepTTL makes [Update] or [Tx.Put] keep the expiry of an existing entry. A new entry never expires.
+// NoTTL makes [Update] remove the expiry of the entry, and detach it from its lease.
+func NoTTL() WriteOption { return WriteOption{hasNoTTL: true} }
+
+// KeepTTL makes [Tx.Put] keep the expiry and the lease of an existing entry, as [Update] does by default. A new entry
+// never expires.
 func KeepTTL() WriteOption { return WriteOption{keepsExisting: true, hasNoTTL: true} }
 
 // InitialTTL makes an entry expire this long after the write that creates it, as in a rate limit with fixed
-// windows. An existing entry keeps its expiry. It applies to increments, [Update] and [Tx.Put].
+// windows. An existing entry keeps its expiry and its lease. It applies to increments, [Update] and [Tx.Put].
 func InitialTTL(ttl time.Duration) WriteOption { return WriteOption{ttl: ttl, keepsExisting: true} }
 
-// WithLease makes the entry live for as long as the lease. A later write without it detaches the entry.
+// WithLease makes the entry live for as long as the lease. A later write of this client that keeps the expiry
+// also keeps the lease. Any other write detaches the entry.
 func WithLease(lease *Lease) WriteOption { return WriteOption{hasLease: true, lease: lease} }
 
 type expiry struct {
@@ -159,6 +191,14 @@ func collectExpiry(options []WriteOption) (e expiry, _ error) {
 		e = expiry{uint64(option.ttl.Milliseconds()), option.keepsExisting, option.lease}
 	}
 	return e, nil
+}
+
+func collectCounterExpiry(options []WriteOption) (expiry, error) {
+	e, err := collectExpiry(options)
+	if err == nil && len(options) > 0 && e == (expiry{}) {
+		return e, invalidArgument("ttl", "CONTRADICTORY", "an increment cannot remove an expiry: pass NoTTL to Update")
+	}
+	return e, err
 }
 
 func encodePut(value any, options []WriteOption, isInTransaction bool) (Value, expiry, error) {

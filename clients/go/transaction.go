@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
-	"sync/atomic"
 	"time"
 
 	"skerry/internal/pb/gatewaypb"
@@ -16,8 +15,9 @@ import (
 // or panics, nothing is written, and Transaction returns that error or continues the panic. It does so only if the
 // reads of that attempt were consistent, and otherwise runs body again.
 //
-// The deadline covers all attempts, and is at most 30 minutes. body should use the context that it receives. It ends
-// with the attempt, and lets the client detect writes that bypass tx.
+// The deadline covers all attempts, and is at most 30 minutes. body must use the context that it receives. A write
+// through c with that context fails the transaction with the reason NESTED_WRITE. The context ends with the attempt, so
+// give [context.WithoutCancel] of it to work that runs later.
 func (c *Client) Transaction(ctx context.Context, body func(ctx context.Context, tx *Tx) error) error {
 	_, err := c.transact(ctx, nil, body)
 	return err
@@ -45,8 +45,6 @@ type transaction struct {
 	body   func(context.Context, *Tx) error
 	// declared is nil, or the key that the transaction is known to read and write.
 	declared []byte
-	// selfConflict is the first attempt that wrote, through the client, a key that it had read.
-	selfConflict atomic.Pointer[ReadTx]
 	// needsRecord is set once a shard has rejected a ticket.
 	needsRecord bool
 	// revision and result are what the call returns, once runAt has returned nil.

@@ -26,6 +26,8 @@ type ReadTx struct {
 	declared Entry
 	// parent is the attempt in whose function this transaction runs, or nil.
 	parent *ReadTx
+	// ctx is that of the function.
+	ctx context.Context
 	// requesting is held from a request to its response.
 	requesting sync.Mutex
 
@@ -39,7 +41,6 @@ type ReadTx struct {
 	failure, misuse error
 	// invalidWrite counts as the function's error, because it too may be the result of inconsistent reads.
 	invalidWrite error
-	reads        readSet
 	// unsent has the writes that go with the next request.
 	unsent      *gatewaypb.TransactionRequest
 	unsentBytes int
@@ -59,7 +60,6 @@ func newTx(t *transaction, stream *transactionStream, attempt *gatewaypb.Transac
 	tx := &Tx{ReadTx{transaction: t, stream: stream, unsent: new(gatewaypb.TransactionRequest), leased: leasedKeys{}}}
 	for _, result := range attempt.GetResults() {
 		tx.declared = decodeEntry(result.Entry)
-		tx.reads.addKeys(t.declared)
 	}
 	return tx
 }
@@ -69,6 +69,7 @@ func (tx *Tx) run(ctx context.Context, body func(context.Context, *Tx) error) er
 	tx.parent, _ = ctx.Value(attemptKey{}).(*ReadTx)
 	ctx, cancel := context.WithCancel(context.WithValue(ctx, attemptKey{}, &tx.ReadTx))
 	defer cancel()
+	tx.ctx = ctx
 	defer func() {
 		tx.mu.Lock()
 		defer tx.mu.Unlock()
@@ -97,7 +98,6 @@ func (tx *ReadTx) GetMany(keys ...Key) ([]Entry, error) {
 	return getMany(keys, func(encoded [][]byte) ([]*gatewaypb.GetResponse, error) {
 		response, err := tx.call(func(request *gatewaypb.TransactionRequest) {
 			request.Request = &gatewaypb.TransactionRequest_GetMany{GetMany: &gatewaypb.GetManyRequest{Keys: encoded}}
-			tx.reads.addKeys(encoded...)
 		})
 		return response.GetGetMany().GetResults(), err
 	})
@@ -113,9 +113,6 @@ func (tx *ReadTx) List(r Range, options ListOptions) iter.Seq2[Entry, error] {
 		if err != nil {
 			return nil, err
 		}
-		tx.mu.Lock()
-		defer tx.mu.Unlock()
-		tx.reads.addPage(page, response.GetRange())
 		return cmp.Or(response.GetRange(), new(gatewaypb.RangeResponse)), nil
 	})
 }
@@ -128,7 +125,6 @@ func (tx *ReadTx) Count(r Range) (int64, error) {
 	}
 	response, err := tx.call(func(request *gatewaypb.TransactionRequest) {
 		request.Request = &gatewaypb.TransactionRequest_Count{Count: &gatewaypb.CountRequest{Range: keyRange}}
-		tx.reads.ranges = append(tx.reads.ranges, keyRange)
 	})
 	return int64(response.GetCount().GetCount()), err
 }
@@ -142,7 +138,7 @@ func (tx *Tx) Put(key Key, value any, options ...WriteOption) error {
 func (tx *Tx) Delete(key Key) error { return tx.mutate(deleteMutation(key)) }
 
 // Increment adds to a counter without reading it, so concurrent transactions do not conflict on it. A later Get
-// returns the new value.
+// returns the new value. Only a counter that is in a lease of this client is read.
 func (tx *Tx) Increment(key Key, by int64, options ...WriteOption) error {
 	return tx.mutate(incrementMutation(key, by, options))
 }
@@ -151,6 +147,9 @@ func (tx *Tx) Increment(key Key, by int64, options ...WriteOption) error {
 func (tx *Tx) Enqueue(queue *Queue, value any, options ...EnqueueOption) error {
 	var message *gatewaypb.NewMessage
 	err := queue.checkClient(tx.transaction.client, "queue")
+	if err == nil {
+		err = tx.transaction.client.failRunningAttempts(tx.parent)
+	}
 	if err == nil {
 		message, err = queue.newMessage(value, options)
 	}
@@ -166,7 +165,10 @@ func (tx *Tx) Holding(lock *Lock) error {
 
 func (tx *Tx) mutate(m mutation, err error) error {
 	if err == nil {
-		err = tx.transaction.client.checkAttempts(tx.parent, func(reads *readSet) bool { return reads.has(m.Key) })
+		err = tx.transaction.client.failRunningAttempts(tx.parent)
+	}
+	if err == nil {
+		m, err = tx.inheritLease(m)
 	}
 	return tx.buffer(m.Mutation, err, func() {
 		tx.unsent.Mutations, tx.hasWritten = append(tx.unsent.Mutations, m.Mutation), true

@@ -4,7 +4,10 @@ import (
 	"bytes"
 	"encoding/binary"
 	"encoding/json"
+	"encoding/json/jsontext"
+	jsonv2 "encoding/json/v2"
 	"fmt"
+	"reflect"
 	"strconv"
 	"time"
 	"unicode/utf8"
@@ -79,21 +82,28 @@ func encodeValue(value any) (stored Value, err error) {
 	return stored, nil
 }
 
+var (
+	// lenientJSONOptions produce the text of encoding/json, without its escapes for HTML.
+	lenientJSONOptions = jsonv2.JoinOptions(json.DefaultOptionsV1(), jsontext.EscapeForHTML(false))
+	jsonOptions        = jsonv2.JoinOptions(lenientJSONOptions, jsontext.AllowInvalidUTF8(false), jsontext.AllowDuplicateNames(false))
+)
+
 func encodeJSON(value any) (Value, error) {
-	var buffer bytes.Buffer
-	encoder := json.NewEncoder(&buffer)
-	encoder.SetEscapeHTML(false)
-	if err := encoder.Encode(value); err != nil {
+	text, err := jsonv2.Marshal(value, jsonOptions)
+	if err != nil {
 		e := invalidArgument("value", "CODEC", "the value cannot be encoded as JSON: %v", err)
+		// The encoder has no error value for invalid UTF-8.
+		if _, other := jsonv2.Marshal(value, jsonOptions, jsontext.AllowInvalidUTF8(true)); other == nil {
+			e = invalidArgument("value", "NOT_UNICODE", "a string in a JSON value must be valid UTF-8: use a []byte")
+		}
 		e.cause = err
 		return Value{}, e
 	}
-	text := bytes.TrimSuffix(buffer.Bytes(), []byte("\n"))
 	// The JavaScript client could not tell null from a missing entry.
 	if string(text) == "null" {
 		return Value{}, invalidArgument("value", "VALUE_MISSING", "nil cannot be stored: to remove an entry, call Delete")
 	}
-	if e := checkLossless(value, text); e != nil {
+	if e := findLoss(reflect.ValueOf(value), 0); e != nil {
 		return Value{}, e
 	}
 	return Value{TagJSON, text}, nil
@@ -104,10 +114,13 @@ func encodeCounter(n int64) []byte {
 }
 
 // Decode stores the value in the variable that target points to. JSON is decoded by [json.Unmarshal]. Bytes
-// and text need a *[]byte or a *string, and a counter needs a pointer to a number. An *any accepts them all.
+// and text need a *[]byte or a *string, and a counter needs a pointer to a number. An *any accepts them all, and a
+// *Value accepts any tag.
 func (v Value) Decode(target any) error {
 	var err error
-	switch {
+	switch raw, isRaw := target.(*Value); {
+	case isRaw:
+		*raw = Value{v.Tag, bytes.Clone(v.Bytes)}
 	case v.Tag == TagJSON:
 		err = json.Unmarshal(v.Bytes, target)
 	case v.Tag == TagCounter && len(v.Bytes) == 8:

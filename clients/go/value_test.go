@@ -2,11 +2,19 @@ package skerry
 
 import (
 	"bytes"
+	"container/list"
 	"encoding/json"
 	"errors"
+	"fmt"
+	"io"
 	"math"
 	"math/big"
+	"math/rand/v2"
+	"net/netip"
+	"reflect"
+	"slices"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -63,10 +71,11 @@ func TestValuesThatJSONWouldChangeAreRejected(t *testing.T) {
 		At      time.Time
 		Skipped string `json:"-"`
 		private string
+		cache   string `json:"-"`
 	}
 	for _, value := range []any{
 		"\ufffd", `\ufffd`, json.RawMessage(`"\ufffd"`), struct{}{}, map[string]struct{}{"a": {}}, []any{big.NewInt(1), "{}", nil},
-		&record{At: time.Now(), Skipped: "\xff", private: "\xff"},
+		&record{At: time.Now(), Skipped: "\xff", cache: "\xff"},
 	} {
 		_, err := encodeValue(value)
 		check(t, err)
@@ -113,4 +122,104 @@ func TestNilSlicesDoNotRestrictARange(t *testing.T) {
 		expect(t, len(encoded.Prefix)+len(encoded.Start)+len(encoded.End), 0)
 	}
 	expect(t, must(Range{Prefix: []byte{}}.encode()).Prefix, []byte{bytesKeyTag})
+}
+
+func TestValuesReadBackEqualOrAreRefused(t *testing.T) {
+	type Left struct{ Name string }
+	type Right struct{ Name string }
+	type private struct {
+		Name   string
+		secret int
+	}
+	type shadowing struct {
+		Left
+		Name string
+	}
+	type colliding struct {
+		*Left
+		*Right
+	}
+	type stamped struct {
+		time.Time
+		Name string
+	}
+	type tree struct {
+		Children []tree
+		note     string
+	}
+	at := time.Date(2027, 1, 2, 3, 4, 5, 6, time.UTC)
+	allowed := []any{
+		"<é\u2028>", int64(math.MaxInt64), uint64(math.MaxUint64), 0.1, time.Second, at, new(big.NewInt(7)), [2]byte{1, 2}, map[int]bool{1: true},
+		netip.MustParseAddr("127.0.0.1"), private{Name: "a"}, shadowing{Name: "a"}, stamped{Time: at}, tree{Children: []tree{{}}},
+	}
+	refused := []any{
+		"\xff", math.Inf(1), 1i, private{"a", 1}, shadowing{Left{"a"}, "b"}, colliding{Left: &Left{"a"}}, stamped{at, "a"},
+		tree{Children: []tree{{note: "a"}}}, errors.New("a"), fmt.Errorf("%w", io.EOF), struct{ Err error }{syscall.EINVAL},
+		json.RawMessage(`{"a":1,"a":2}`), bytes.NewBufferString("a"), list.New().PushBack(1), func() {},
+	}
+	random := rand.New(rand.NewPCG(1, 2))
+	for i, leaf := range slices.Repeat(slices.Concat(allowed, refused), 20) {
+		value := reflect.ValueOf(leaf)
+		for range random.IntN(4) {
+			inner := value
+			switch random.IntN(4) {
+			case 0:
+				value = reflect.Append(reflect.Zero(reflect.SliceOf(inner.Type())), inner)
+			case 1:
+				value = reflect.MakeMap(reflect.MapOf(reflect.TypeFor[string](), inner.Type()))
+				value.SetMapIndex(reflect.ValueOf("a"), inner)
+			case 2:
+				value = reflect.New(inner.Type())
+				value.Elem().Set(inner)
+			default:
+				value = reflect.New(reflect.StructOf([]reflect.StructField{{Name: "A", Type: inner.Type()}})).Elem()
+				value.Field(0).Set(inner)
+			}
+		}
+		stored, err := encodeValue(value.Interface())
+		if i%(len(allowed)+len(refused)) >= len(allowed) {
+			expectError(t, err, ErrInvalidArgument)
+			_, err = encodeValue(map[string]any{"a": []any{value.Interface()}})
+			expectError(t, err, ErrInvalidArgument)
+			continue
+		}
+		check(t, err)
+		decoded := reflect.New(value.Type())
+		check(t, stored.Decode(decoded.Interface()))
+		expect(t, decoded.Elem().Interface(), value.Interface())
+		// Earlier releases have stored the text of this encoder.
+		var earlier bytes.Buffer
+		encoder := json.NewEncoder(&earlier)
+		encoder.SetEscapeHTML(false)
+		check(t, encoder.Encode(value.Interface()))
+		expect(t, string(stored.Bytes)+"\n", earlier.String())
+	}
+}
+
+func TestDeletionIsRefusedWithoutARangeOrWithAnEmptyBound(t *testing.T) {
+	type name string
+	keys := []Key{"a", []byte{0}, Tuple{""}, name("a")}
+	slips := []Key{nil, "", name(""), []byte(nil), []byte{}, Tuple(nil), Tuple{}, []any{}, RawKey{}}
+	random := rand.New(rand.NewPCG(1, 3))
+	for range 500 {
+		bounds, hasSlip := []Bound{FullScan()}, false
+		var isGiven [3]bool
+		for i, create := range []func(Key) Bound{Prefix, Start, End} {
+			switch random.IntN(3) {
+			case 0:
+				bounds, isGiven[i] = append(bounds, create(keys[random.IntN(len(keys))])), true
+			case 1:
+				bounds, hasSlip = append(bounds, create(slips[random.IntN(len(slips))])), true
+			}
+		}
+		if r, err := encodeBounds(bounds); hasSlip || len(bounds) == 1 {
+			expect(t, expectError(t, err, ErrInvalidArgument).Details["reason"], "RANGE_UNBOUNDED")
+		} else {
+			expect(t, [3]bool{r.GetPrefix() != nil, r.GetStart() != nil, r.GetEnd() != nil}, isGiven)
+		}
+	}
+	for _, bounds := range [][]Bound{{Prefix("a"), {}}, {Prefix("a"), Prefix("b")}} {
+		_, err := encodeBounds(bounds)
+		expectError(t, err, ErrInvalidArgument)
+	}
 }
