@@ -21,6 +21,13 @@ async def kv(cluster: Cluster) -> AsyncIterator[skerry.AsyncClient]:
 
 
 @pytest.fixture
+async def other(cluster: Cluster) -> AsyncIterator[skerry.AsyncClient]:
+    """A second client of the keyspace of `kv`."""
+    async with skerry.AsyncClient(cluster.placement, timeout=TIMEOUT) as client:
+        yield client
+
+
+@pytest.fixture
 async def ordered(cluster: Cluster) -> AsyncIterator[skerry.AsyncClient]:
     async with skerry.AsyncClient(cluster.placement, keyspace="ordered", timeout=TIMEOUT) as client:
         yield client

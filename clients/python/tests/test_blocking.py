@@ -259,7 +259,7 @@ def test_functions_run_in_the_thread_of_their_caller(cluster: Cluster) -> None:
     """
     keys = "['shop/order', 'shop/stock']"
     handled = [f"{keys} 1 None", f"{keys} 2 ValueError: again", "True 0"]
-    assert run_program(cluster, code) == ["5 2", *handled, "NESTED_WRITE", "WRONG_TYPE", "WRONG_TYPE", "1 [None, 6]"]
+    assert run_program(cluster, code) == ["5 2", *handled, "NESTED_WRITE", "WRONG_TYPE", "WRONG_TYPE", "1 [None, 5]"]
 
 
 def test_an_interrupt_ends_a_transaction_and_a_consumer_and_an_exit_releases_a_lease(cluster: Cluster) -> None:

@@ -22,8 +22,9 @@ def test_keys_that_json_would_merge_are_rejected(value: object) -> None:
         encode_value(value)
 
 
-def test_keys_that_stay_distinct_are_stored_as_strings() -> None:
-    assert encode_value({200: 3, None: {1.5: 1}, "a": 2})[0] == b'{"200":3,"null":{"1.5":1},"a":2}'
+def test_keys_that_would_become_strings_are_rejected() -> None:
+    with pytest.raises(skerry.InvalidArgumentError, match="the key 200"):
+        encode_value({"a": {200: 3}})
 
 
 @pytest.mark.parametrize(

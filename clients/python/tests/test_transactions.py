@@ -50,20 +50,22 @@ async def test_update(kv: skerry.AsyncClient) -> None:
         await kv.update("updated", lambda _: None)
     assert await kv.update("updated", lambda _: skerry.DELETE) is None
     await kv.increment("updated", ttl=3600)
-    assert await kv.update("updated", lambda old: asyncio.sleep(0, old * 5), keep_expiry=True) == 5
+    assert await kv.update("updated", lambda old: asyncio.sleep(0, old * 5)) == 5
     assert await kv.increment("updated") == 6
     assert (entry := await kv.get("updated"))
     assert entry.expires_at is not None
 
 
-async def test_an_exception_is_final_only_after_consistent_reads(kv: skerry.AsyncClient) -> None:
+async def test_an_exception_is_final_only_after_consistent_reads(
+    kv: skerry.AsyncClient, other: skerry.AsyncClient
+) -> None:
     seen = []
 
     async def body(tx: Tx) -> None:
         entry = await tx.get("raising/a")
         seen.append(entry and entry.value)
         if entry is None:
-            await kv.atomic().put("raising/a", 1).put("raising/b", 1).commit()
+            await other.atomic().put("raising/a", 1).put("raising/b", 1).commit()
         await tx.get("raising/b")
         tx.put("raising/c", 1)
         raise KeyError(len(seen))
@@ -109,7 +111,7 @@ async def test_misuse_is_detected(kv: skerry.AsyncClient) -> None:
         (await kv.transaction(lambda tx: tx)).put("misuse", 1)
     with raises("INVALID_ARGUMENT", "READ_ONLY"):
         await kv.transaction(write_later, read_only=True)
-    assert (await kv.get("misuse"), await read(kv, "misuse/nested")) == (None, 2)
+    assert await kv.get_many(["misuse", "misuse/nested"]) == [None, None]
 
 
 async def test_a_cancelled_read_does_not_shift_the_responses(kv: skerry.AsyncClient) -> None:
@@ -161,13 +163,15 @@ async def increment_at_gateway(tx: Tx, key: skerry.Key) -> None:
 
 
 @pytest.mark.parametrize("is_changed", [False, True])
-async def test_an_attempt_keeps_its_reads_when_it_moves_to_a_gateway(kv: skerry.AsyncClient, is_changed: bool) -> None:
+async def test_an_attempt_keeps_its_reads_when_it_moves_to_a_gateway(
+    kv: skerry.AsyncClient, other: skerry.AsyncClient, is_changed: bool
+) -> None:
     key, seen = ("moving", is_changed), list[object]()
 
     async def body(tx: Tx) -> None:
         seen.append((entry := await tx.get(key)) and entry.value)
         if is_changed and entry is None:
-            await kv.put(key, 1)
+            await other.put(key, 1)
         await increment_at_gateway(tx, (*key, "count"))
 
     await kv.transaction(body)

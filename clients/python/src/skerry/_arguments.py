@@ -1,8 +1,10 @@
 """Validates the arguments that several calls share."""
 
+import enum
 import inspect
 import math
 from datetime import timedelta
+from typing import Final
 
 from skerry._errors import invalid_argument
 from skerry._keys import Key, encode_key, encode_prefix
@@ -10,6 +12,15 @@ from skerry._limits import TIMEOUT_MAX, TTL_MAX
 from skerry._proto.gateway_pb2 import KeyRange
 
 type Duration = float | timedelta
+
+
+class Omitted(enum.Enum):
+    """The default of an argument for which None is a mistake."""
+
+    OMITTED = enum.auto()
+
+
+OMITTED: Final = Omitted.OMITTED
 
 
 def to_seconds(duration: Duration, field: str, most: float = TIMEOUT_MAX) -> float:
@@ -59,3 +70,15 @@ def to_range(prefix: Key | None, start: Key | None, end: Key | None, full_scan: 
         end=b"" if end is None else encode_key(end),
         full_scan=full_scan,
     )
+
+
+def to_deleted_range(prefix: Key | Omitted, start: Key | Omitted, end: Key | Omitted, full_scan: bool) -> KeyRange:
+    given = {name: key for name, key in (("prefix", prefix), ("start", start), ("end", end)) if key is not OMITTED}
+    if not given:
+        message = "pass a prefix, start or end; to delete all keys, drop the keyspace"
+        raise invalid_argument("range", "RANGE_UNBOUNDED", message)
+    for name, key in given.items():
+        if key is None or (isinstance(key, (str, bytes, tuple)) and not key):
+            message = f"{name} is {key!r}, which would widen the deletion: pass a key, or omit the argument"
+            raise invalid_argument(name, "RANGE_UNBOUNDED", message)
+    return to_range(given.get("prefix"), given.get("start"), given.get("end"), full_scan)

@@ -5,17 +5,28 @@ from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, 
 from typing import Any, overload
 
 from skerry import _limits as limits
-from skerry._arguments import Duration, check_function, to_range, to_seconds, to_ttl_ms
+from skerry._arguments import (
+    OMITTED,
+    Duration,
+    Omitted,
+    check_function,
+    to_deleted_range,
+    to_range,
+    to_seconds,
+    to_ttl_ms,
+)
 from skerry._atomic import AsyncAtomic
 from skerry._attempts import Run
+from skerry._change import ValueChange
 from skerry._cluster import Cluster
 from skerry._errors import invalid_argument
 from skerry._gateway import Gateway
 from skerry._keys import Key, encode_key
 from skerry._lease import AsyncLease, BaseLease, Keeper, LeasedPut, to_expiry_ms, write_leased
+from skerry._lease_inheritance import may_be_leased
 from skerry._lock import AsyncLock
 from skerry._lock_holders import HolderWatch, LockHolder, to_holder
-from skerry._nested_writes import check_range_deletion, check_write
+from skerry._nested_writes import check_write
 from skerry._proto import gateway_pb2 as pb
 from skerry._proto.kv_pb2 import FOLDING_SUM, BatchResult, WriteCommand
 from skerry._queue import AsyncQueue
@@ -111,12 +122,12 @@ class AsyncClient:
         timeout: Duration | None = None,
     ) -> int:
         """Writes a value and returns its revision. Bytes are stored as they are, and other values as JSON."""
+        check_write(self._gateway)
         if (seconds := self._gateway.to_timeout(timeout)) <= self._router.write_refusals.timeout:
             await self._router.write_refusals.refuse()
         encoded, (data, tag) = encode_key(key), encode_value(value)
         write = WriteCommand()
         write.mutations.add(key=encoded, set=data, tag=tag, expire_in_ms=to_expiry_ms(self._gateway, ttl, lease))
-        check_write(self._cluster, [encoded])
         if lease is None:
             return (await self._write_key(encoded, write, len(data), seconds)).write.revision
         deadline = now() + seconds
@@ -133,11 +144,11 @@ class AsyncClient:
 
     async def delete(self, key: Key, *, timeout: Duration | None = None) -> bool:
         """Removes an entry, and returns whether it existed."""
+        check_write(self._gateway)
         if (seconds := self._gateway.to_timeout(timeout)) <= self._router.write_refusals.timeout:
             await self._router.write_refusals.refuse()
         encoded, write = encode_key(key), WriteCommand(report=True)
         write.mutations.add(key=encoded, delete=True)
-        check_write(self._cluster, [encoded])
         return (await self._write_key(encoded, write, 0, seconds)).write.findings[0].found
 
     async def increment(
@@ -151,15 +162,20 @@ class AsyncClient:
     ) -> int:
         """Adds to a counter, which starts at 0, and returns its new value.
 
+        Without `ttl`, the counter keeps its expiry and its lease.
         With `keep_expiry`, the TTL applies only if the counter is created, as for the window of a rate limit.
         """
+        check_write(self._gateway)
         if (seconds := self._gateway.to_timeout(timeout)) <= self._router.write_refusals.timeout:
             await self._router.write_refusals.refuse()
         encoded, write = encode_key(key), WriteCommand(report=True)
+        if self._gateway.keepers and (keep_expiry or ttl is None) and may_be_leased(self._gateway, encoded):
+            leased = self.atomic().increment(key, by, ttl=ttl, keep_expiry=keep_expiry)
+            (count,) = (await leased.commit(timeout=seconds)).counters.values()
+            return count
         mutation = write.mutations.add(key=encoded, expire_in_ms=to_ttl_ms(ttl))
         fold = mutation.fold_keeping_expiry if keep_expiry else mutation.fold
         fold.by, fold.operand = FOLDING_SUM, encode_counter(by, "by")
-        check_write(self._cluster, [encoded])
         result = await self._write_key(encoded, write, 0, seconds)
         return decode_counter(result.write.findings[0].counter)
 
@@ -217,19 +233,21 @@ class AsyncClient:
 
     async def delete_range(
         self,
-        prefix: Key | None = None,
+        prefix: Key | Omitted = OMITTED,
         *,
-        start: Key | None = None,
-        end: Key | None = None,
+        start: Key | Omitted = OMITTED,
+        end: Key | Omitted = OMITTED,
         full_scan: bool = False,
         timeout: Duration | None = None,
     ) -> None:
         """Removes the entries of a range, which needs a prefix or a bound. It is atomic within each shard.
 
+        Omit a bound to leave that side open. A prefix or bound that is None or empty is rejected.
         After UndeterminedError, a part of the range may be deleted, now or later.
         """
-        request = pb.DeleteRangeRequest(keyspace=self._cluster.keyspace, range=to_range(prefix, start, end, full_scan))
-        check_range_deletion(self._cluster, request.range)
+        check_write(self._gateway)
+        selection = to_deleted_range(prefix, start, end, full_scan)
+        request = pb.DeleteRangeRequest(keyspace=self._cluster.keyspace, range=selection)
         seconds = self._gateway.to_timeout(timeout)
         # After a retry had returned, an uncertain attempt could still delete what the caller writes next.
         await self._gateway.call(
@@ -276,15 +294,17 @@ class AsyncClient:
         change: Callable[[Any], Any],
         *,
         ttl: Duration | None = None,
-        keep_expiry: bool = False,
+        keep_expiry: bool | None = None,
         lease: BaseLease | None = None,
         timeout: Duration | None = None,
     ) -> Any:
         """Reads and writes one key in a transaction, and returns the new value.
 
         `change` receives the value, or None if the key does not exist. It returns the new value, or
-        skerry.DELETE. It may be async, and is called again after a conflict. A counter stays a counter.
-        Without `ttl`, `keep_expiry` or `lease`, the entry no longer expires.
+        skerry.DELETE. It may be async, and is called again after a conflict.
+
+        The entry keeps its encoding, its expiry and its lease. `ttl` or `lease` replaces the expiry, and
+        `keep_expiry=False` removes it. With `keep_expiry=True`, `ttl` applies only if the entry is created.
         """
         updating = self.update_with_revision(
             key, change, ttl=ttl, keep_expiry=keep_expiry, lease=lease, timeout=timeout
@@ -297,20 +317,22 @@ class AsyncClient:
         change: Callable[[Any], Any],
         *,
         ttl: Duration | None = None,
-        keep_expiry: bool = False,
+        keep_expiry: bool | None = None,
         lease: BaseLease | None = None,
         timeout: Duration | None = None,
     ) -> tuple[Any, int]:
         """Like update(), and also returns the revision of the write."""
 
-        async def replace_later(tx: AsyncTransaction, value: Awaitable[Any]) -> Any:
-            return tx._replace(key, await value, ttl, keep_expiry, lease)
+        async def replace_later(tx: AsyncTransaction, begun: ValueChange, value: Awaitable[Any]) -> Any:
+            return tx._replace(key, begun, await value, ttl, keep_expiry, lease)
 
         def body(tx: AsyncTransaction) -> Any:
-            if inspect.isawaitable(value := change(tx._get_old_value())):
-                return replace_later(tx, value)
-            return tx._replace(key, value, ttl, keep_expiry, lease)
+            begun = tx._begin_change()
+            if inspect.isawaitable(value := change(begun.old)):
+                return replace_later(tx, begun, value)
+            return tx._replace(key, begun, value, ttl, keep_expiry, lease)
 
+        check_write(self._gateway)
         if self._gateway.to_timeout(timeout) <= self._router.read_refusals.timeout:
             await self._router.read_refusals.refuse()
         run = self._begin_update(key, change, timeout)
@@ -318,9 +340,7 @@ class AsyncClient:
 
     def _begin_update(self, key: Key, change: object, timeout: Duration | None) -> Run:
         check_function(change, "change")
-        keys = [encode_key(key)]
-        check_write(self._cluster, keys)
-        return Run(self._gateway, timeout, False, keys)
+        return Run(self._gateway, timeout, False, [encode_key(key)])
 
     def queue(self, name: Key) -> AsyncQueue:
         """Returns a queue. Queues have their own namespace, in which "a" and ("a",) are the same name."""

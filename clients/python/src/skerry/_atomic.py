@@ -1,5 +1,6 @@
 """Atomic writes with checks, in any number of shards."""
 
+import asyncio
 import uuid
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -7,13 +8,15 @@ from typing import Protocol, Self
 
 from skerry._arguments import Duration, to_ttl_ms, to_whole_number
 from skerry._commit import Commit
-from skerry._errors import invalid_argument
+from skerry._errors import invalid_argument, timeout_error
 from skerry._gateway import Gateway
 from skerry._keys import Key, decode_key, encode_key
 from skerry._lease import BaseLease, LeasedPut, to_expiry_ms, write_leased
+from skerry._lease_inheritance import find_lease, inherit, keeps_expiry, may_be_leased
 from skerry._limits import ATOMIC_TIMEOUT_MAX, MESSAGE_BYTES_MAX
 from skerry._nested_writes import check_write
 from skerry._proto.gateway_pb2 import (
+    Entry,
     NewMessage,
     WriteAndEnqueueRequest,
     WriteAndEnqueueResponse,
@@ -22,7 +25,7 @@ from skerry._proto.gateway_pb2 import (
 )
 from skerry._queue import BaseQueue, to_message
 from skerry._runtime import now
-from skerry._values import encode_counter, encode_value
+from skerry._values import encode_counter, encode_value, message_from_row
 
 
 class HeldLock(Protocol):
@@ -101,6 +104,8 @@ class AtomicBuilder:
         raise invalid_argument("atomic", "NOT_COMMITTED", "an atomic write has no outcome until you call commit()")
 
     async def _commit(self, timeout: Duration | None) -> AtomicResult:
+        if self._request.mutations or self._messages:
+            check_write(self._gateway)
         if (seconds := self._gateway.to_timeout(timeout)) <= self._gateway.router.write_refusals.timeout:
             await self._gateway.router.write_refusals.refuse()
         deadline = now() + min(seconds, ATOMIC_TIMEOUT_MAX)
@@ -110,9 +115,56 @@ class AtomicBuilder:
         if request.ByteSize() + sum(one.ByteSize() for one in messages) > MESSAGE_BYTES_MAX:
             message = f"an atomic write can have at most {MESSAGE_BYTES_MAX} bytes: divide it into several"
             raise invalid_argument("mutations", "BATCH_TOO_LARGE", message)
-        check_write(self._gateway.cluster, (one.key for one in request.mutations))
+        if self._gateway.keepers and (inheriting := self._list_inheriting(request)):
+            response = await self._write_inheriting(request, messages, inheriting, deadline)
+        else:
+            response = await self._write(request, messages, self._leases, deadline)
+        results = zip(request.mutations, response.results, strict=False)
+        return AtomicResult(
+            response.applied,
+            response.revision,
+            {decode_key(one.key): result.counter for one, result in results if one.HasField("increment")},
+            tuple(decode_key(request.checks[at].key) for at in response.failed_checks),
+            tuple(decode_key(request.holding[at].name) for at in response.lost_locks),
+        )
+
+    def _list_inheriting(self, request: WriteRequest) -> list[int]:
+        """Returns the indexes of the mutations that may inherit a lease."""
+        mutations = enumerate(request.mutations)
+        return [at for at, one in mutations if keeps_expiry(one) and may_be_leased(self._gateway, one.key)]
+
+    async def _write_inheriting(
+        self, request: WriteRequest, messages: list[NewMessage], indexes: list[int], deadline: float
+    ) -> WriteResponse:
+        """Adds a check for each of these mutations, and repeats the write until those checks pass."""
+        turn = self._gateway.inheriting.setdefault(request.mutations[indexes[0]].key, asyncio.Lock())
+        try:
+            await asyncio.wait_for(turn.acquire(), deadline - now())
+        except TimeoutError:
+            raise timeout_error(None, may_be_applied=False) from None
+        try:
+            while True:
+                checked, leases = WriteRequest(), dict(self._leases)
+                checked.MergeFrom(request)
+                for at in indexes:
+                    key = checked.mutations[at].key
+                    row = (await self._gateway.router.execute(key, None, 0, deadline - now())).get.row
+                    entry = message_from_row(key, row) if row else Entry()
+                    if (lease := await find_lease(self._gateway, key, entry, deadline)) is not None:
+                        leases[key] = inherit(checked.mutations[at], lease)
+                    checked.checks.add(key=key, revision=entry.revision)
+                response = await self._write(checked, messages, leases, deadline)
+                response.failed_checks[:] = [at for at in response.failed_checks if at < len(request.checks)]
+                if response.applied or response.failed_checks or response.lost_locks:
+                    return response
+        finally:
+            turn.release()
+
+    async def _write(
+        self, request: WriteRequest, messages: list[NewMessage], leases: Mapping[bytes, LeasedPut], deadline: float
+    ) -> WriteResponse:
         write = write_leased(
-            self._leases,
+            leases,
             deadline,
             lambda: self._send(request, messages, deadline),
             lambda written: written.revision if written.applied else 0,
@@ -126,14 +178,7 @@ class AtomicBuilder:
             lambda written: written.revision if written.applied else written.failed_checks,
         )
         self._gateway.contention.record_failures(request.checks, response.failed_checks)
-        results = zip(request.mutations, response.results, strict=False)
-        return AtomicResult(
-            response.applied,
-            response.revision,
-            {decode_key(one.key): result.counter for one, result in results if one.HasField("increment")},
-            tuple(decode_key(request.checks[at].key) for at in response.failed_checks),
-            tuple(decode_key(request.holding[at].name) for at in response.lost_locks),
-        )
+        return response
 
     async def _send(self, write: WriteRequest, messages: list[NewMessage], deadline: float) -> WriteResponse:
         if (written := await Commit(self._gateway, write, messages).send(deadline)) is not None:

@@ -16,9 +16,10 @@ from skerry._duplex import Duplex
 from skerry._errors import SkerryError, closed_error, final_error, invalid_argument, timeout_error
 from skerry._gateway import Failover, Gateway
 from skerry._gateway_lanes import find_shards
-from skerry._lease import LeasedPut, write_leased
+from skerry._lease import BaseLease, LeasedPut, write_leased
+from skerry._lease_inheritance import find_lease, inherit, keeps_expiry, may_be_leased
 from skerry._local_attempt import LocalAttempt, Write, conflict_error
-from skerry._nested_writes import ReadSet
+from skerry._nested_writes import Callback, nested_write_error
 from skerry._proto import gateway_pb2 as pb
 from skerry._reads import to_entry
 from skerry._runtime import now, shared_result
@@ -50,14 +51,14 @@ def _or_zero(revision: int | None) -> int:
 class Attempt:
     """One run of the function. Any thread may buffer a write."""
 
-    def __init__(self, run: Run, server: _Stream | LocalAttempt, reads: ReadSet, first: pb.TransactionAttempt) -> None:
+    def __init__(self, run: Run, server: _Stream | LocalAttempt, first: pb.TransactionAttempt) -> None:
         self.gateway = run.gateway
         self.is_read_only = run.is_read_only
         self.server = server
         self.written_key: bytes | None = None
         self.counters: list[bytes] = []
         """The keys of the first increments, which are the candidates for the key of a ticket."""
-        self.reads = reads
+        self.callback = Callback(run.gateway)
         self.declared = to_entry(first.results[0]) if first.results else None
         """The entry of the key of update()."""
         self.leases: dict[bytes, LeasedPut] = {}
@@ -69,6 +70,9 @@ class Attempt:
         self._deadline = run.deadline
         self._open_stream = run.open_stream
         self._unsent: deque[Write] = deque()
+        # The unsent mutations that may inherit a lease, and the keys whose expiry the attempt has replaced.
+        self._inheriting: dict[bytes, list[pb.Mutation]] = {}
+        self._replaced: set[bytes] = set()
         self._requesting = asyncio.Lock()
 
     def check_open(self) -> None:
@@ -77,22 +81,52 @@ class Attempt:
             raise invalid_argument("transaction", "TRANSACTION_ENDED", message)
         if self.next is not None:
             raise conflict_error()
-        if (error := self.reads.misuse or self.failure) is not None:
+        if self.callback.has_nested_write:
+            raise nested_write_error()
+        if (error := self.failure) is not None:
             raise SkerryError(error.code, error.message, retryable=error.retryable, details=error.details)
 
-    def buffer(self, write: Write) -> None:
+    def buffer(self, write: Write, lease: BaseLease | None = None) -> None:
         self.check_open()
         if not isinstance(write, pb.HeldLock):
             if self.is_read_only:
                 raise invalid_argument(
                     "read_only", "READ_ONLY", "the transaction is read-only: omit read_only to write"
                 )
+            self.callback.check_own_write()
             self.has_written = True
         if isinstance(write, pb.Mutation):
+            self._record_expiry(write, lease)
             self.written_key = write.key
             if write.HasField("increment") and len(self.counters) < limits.COUNTED_KEYS_MAX:
                 self.counters.append(write.key)
         self._unsent.append(write)
+
+    def _record_expiry(self, mutation: pb.Mutation, lease: BaseLease | None) -> None:
+        key = mutation.key
+        if not keeps_expiry(mutation):
+            self._replaced.add(key)
+            self._inheriting.pop(key, None)
+            self.leases.pop(key, None)
+            if lease is not None:
+                self.leases[key] = LeasedPut(lease, mutation.put, mutation.tag)
+        elif (earlier := self.leases.get(key)) is not None:
+            self.leases[key] = inherit(mutation, earlier.lease, earlier.is_inherited)
+        elif self.gateway.keepers and key not in self._replaced:
+            self._inheriting.setdefault(key, []).append(mutation)
+
+    async def inherit_leases(self) -> None:
+        """Must precede the sending of writes. It reads through the transaction, whose commit validates the entries."""
+        while self._inheriting:
+            key = next(iter(self._inheriting))
+            lease = None
+            if may_be_leased(self.gateway, key):
+                request = pb.TransactionRequest(get_many=pb.GetManyRequest(keys=[key]))
+                for result in (await self._exchange(request, has_writes=False)).get_many.results:
+                    lease = await find_lease(self.gateway, key, result.entry, self._deadline)
+            for mutation in self._inheriting.pop(key, ()):
+                if lease is not None:
+                    self.leases[key] = inherit(mutation, lease)
 
     async def read(self, request: pb.TransactionRequest) -> pb.TransactionResponse:
         self.gateway.cluster.tasks.check_loop()
@@ -108,13 +142,15 @@ class Attempt:
         self.check_open()
         return response
 
-    async def serve_locally(self, request: pb.TransactionRequest) -> pb.TransactionResponse | None:
+    async def serve_locally(
+        self, request: pb.TransactionRequest, has_writes: bool = True
+    ) -> pb.TransactionResponse | None:
         """Returns None if the attempt has failed, or if the request is for the stream, which is then open."""
         async with self._requesting:
             if self.failure is not None or not isinstance(local := self.server, LocalAttempt):
                 return None
             try:
-                if (response := await local.serve(request, list(self._unsent))) is not None:
+                if (response := await local.serve(request, list(self._unsent) if has_writes else [])) is not None:
                     return response
                 self.server, _ = await self.gateway.cluster.tasks.run(self._open_stream())
                 await local.repeat_reads(self.server)
@@ -126,12 +162,17 @@ class Attempt:
 
     async def exchange(self, request: pb.TransactionRequest) -> pb.TransactionResponse:
         """Sends the buffered writes and a request. The response is empty if the attempt has ended."""
-        if (served := await self.serve_locally(request)) is not None:
+        if not request.rollback:
+            await self.inherit_leases()
+        return await self._exchange(request, has_writes=not request.rollback)
+
+    async def _exchange(self, request: pb.TransactionRequest, has_writes: bool) -> pb.TransactionResponse:
+        if (served := await self.serve_locally(request, has_writes)) is not None:
             return served
         async with self._requesting:
             while self.next is None and self.failure is None and isinstance(stream := self.server, Duplex):
-                message = pb.TransactionRequest() if request.rollback else self._take_writes()
-                is_last = request.rollback or not self._unsent
+                message = self._take_writes() if has_writes else pb.TransactionRequest()
+                is_last = not has_writes or not self._unsent or self._is_undecided(self._unsent[0])
                 message.MergeFrom(request if is_last else pb.TransactionRequest(flush=True))
                 try:
                     if stream.ended.done() or now() >= self._deadline:
@@ -147,9 +188,15 @@ class Attempt:
                     return response
         return pb.TransactionResponse()
 
+    def _is_undecided(self, write: Write) -> bool:
+        """A write that was buffered while a read was in flight waits for the next request, and so for its lease."""
+        return isinstance(write, pb.Mutation) and any(write is one for one in self._inheriting.get(write.key, ()))
+
     def _take_writes(self) -> pb.TransactionRequest:
         request, size = pb.TransactionRequest(), 0
         for _ in range(min(len(self._unsent), limits.REQUEST_WRITES_MAX)):
+            if self._is_undecided(self._unsent[0]):
+                break
             write = self._unsent.popleft()
             if isinstance(write, pb.Mutation):
                 request.mutations.append(write)
@@ -195,9 +242,7 @@ class Run:
                 first = pb.TransactionAttempt(results=await server.read(self._keys))
             else:
                 server, first = await self.gateway.cluster.tasks.run(self.open_stream())
-        reads = ReadSet(self.gateway.cluster, None if last is None else last.reads)
-        reads.keys.update(self._keys)
-        self._last = Attempt(self, server, reads, first)
+        self._last = Attempt(self, server, first)
         return self._last
 
     async def _begin_locally(self) -> bool:
@@ -252,8 +297,8 @@ class Run:
     async def finish_attempt(self, attempt: Attempt, has_raised: bool) -> bool:
         """Returns true if the function's result or exception is final, and false if it must run again."""
         attempt.is_ended = True
-        if attempt.reads.misuse is not None:
-            raise attempt.reads.misuse
+        if attempt.callback.has_nested_write:
+            raise nested_write_error()
         if attempt.calls and not has_raised:
             raise missing_await_error()
         if self.gateway.cluster.tasks.is_closed:
@@ -271,6 +316,7 @@ class Run:
             # The exception may be the result of inconsistent reads. The store then asks for another attempt.
             is_final = (await attempt.exchange(pb.TransactionRequest(rollback=True))).rolled_back
         else:
+            await attempt.inherit_leases()
             revision = await write_leased(attempt.leases, self.deadline, lambda: self._commit(attempt), _or_zero)
             is_final, self.revision = revision is not None, revision or 0
         if is_final:
@@ -329,7 +375,7 @@ class Run:
     def close(self) -> None:
         """Ends the stream, so that the store holds nothing for this transaction."""
         if self._last is not None:
-            self._last.is_ended = True
+            self._last.is_ended, self._last.callback.is_running = True, False
         for key in self._counted:
             self.gateway.contention.count_updates(key, -1)
             if self._is_local_update:

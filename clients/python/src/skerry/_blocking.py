@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any
 
 from skerry import _limits as limits
-from skerry._arguments import Duration, check_function, to_range
+from skerry._arguments import OMITTED, Duration, Omitted, check_function, to_range
 from skerry._async_client import AsyncClient
 from skerry._atomic import AtomicBuilder, AtomicResult
 from skerry._attempts import Run
@@ -18,6 +18,7 @@ from skerry._keys import Key
 from skerry._lease import BaseLease
 from skerry._lock import AsyncLock
 from skerry._lock_holders import LockHolder
+from skerry._nested_writes import check_write
 from skerry._runtime import Process
 from skerry._subscriptions import AsyncSubscription, Change, ChangeBatch
 from skerry._transport import Tls
@@ -256,10 +257,10 @@ class Client:
 
     def delete_range(
         self,
-        prefix: Key | None = None,
+        prefix: Key | Omitted = OMITTED,
         *,
-        start: Key | None = None,
-        end: Key | None = None,
+        start: Key | Omitted = OMITTED,
+        end: Key | Omitted = OMITTED,
         full_scan: bool = False,
         timeout: Duration | None = None,
     ) -> None:
@@ -290,7 +291,7 @@ class Client:
         change: Callable[[Any], Any],
         *,
         ttl: Duration | None = None,
-        keep_expiry: bool = False,
+        keep_expiry: bool | None = None,
         lease: BaseLease | None = None,
         timeout: Duration | None = None,
     ) -> Any:
@@ -303,15 +304,17 @@ class Client:
         change: Callable[[Any], Any],
         *,
         ttl: Duration | None = None,
-        keep_expiry: bool = False,
+        keep_expiry: bool | None = None,
         lease: BaseLease | None = None,
         timeout: Duration | None = None,
     ) -> tuple[Any, int]:
         """Like update(), and also returns the revision of the write."""
 
         def body(tx: Transaction) -> Any:
-            return tx._replace(key, reject_coroutine(change(tx._get_old_value()), "change"), ttl, keep_expiry, lease)
+            begun = tx._begin_change()
+            return tx._replace(key, begun, reject_coroutine(change(begun.old), "change"), ttl, keep_expiry, lease)
 
+        check_write(self._client._gateway)
         run = self._client._begin_update(key, change, timeout)
         return run_transaction(run, body), run.revision
 

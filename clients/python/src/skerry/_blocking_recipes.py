@@ -83,7 +83,7 @@ def run_transaction[T](run: Run, body: Callable[[Transaction], T]) -> T:
         while True:
             attempt = background.run(run.begin_attempt())
             try:
-                with attempt.reads.running():
+                with attempt.callback.running():
                     result = reject_coroutine(body(Transaction(attempt)), "body")
             except Exception:
                 if background.run(run.finish_attempt(attempt, has_raised=True)):

@@ -1,10 +1,12 @@
 """Calls the Gateway service, and fails over between the stores."""
 
+import asyncio
 import math
 import random
 from collections.abc import AsyncGenerator
 from contextlib import AbstractAsyncContextManager, closing, nullcontext
-from typing import cast
+from typing import TYPE_CHECKING, cast
+from weakref import WeakValueDictionary
 
 import grpc
 from google.protobuf.message import Message
@@ -26,6 +28,9 @@ from skerry._tickets import Tickets
 from skerry._transport import serialize
 from skerry._write_rounds import WriteRounds
 
+if TYPE_CHECKING:
+    from skerry._lease import Keeper
+
 SERVICE = "/skerry.gateway.v1.Gateway/"
 # These calls keep or end earlier work, so they neither wait for others nor give up under overload.
 _URGENT_METHODS = frozenset({"RenewLease", "ReleaseLease", "RenewClaims", "SettleClaims", "ResolveTransaction"})
@@ -39,6 +44,10 @@ class Gateway:
         self.tickets = Tickets(cluster)
         self.contention = Contention()
         self.rounds = WriteRounds()
+        self.keepers: set[Keeper] = set()
+        """The leases that are being renewed."""
+        self.inheriting: WeakValueDictionary[bytes, asyncio.Lock] = WeakValueDictionary()
+        """It queues the writes that inherit the lease of a key, which would otherwise fail each other's checks."""
         self.lanes = GatewayLanes(Refusals())
         # Clients start at different stores, and each stays at its store until a call fails there.
         self._position = random.getrandbits(32)

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from skerry import _limits as limits
 from skerry._arguments import Duration, to_seconds, to_ttl_ms, to_wait
-from skerry._errors import SkerryError, invalid_argument
+from skerry._errors import SkerryError, invalid_argument, timeout_error
 from skerry._gateway import Gateway
 from skerry._proto import gateway_pb2 as pb
 from skerry._rewrites import Rewrites
@@ -20,6 +20,8 @@ class LeasedPut(NamedTuple):
     lease: BaseLease
     data: bytes
     tag: int
+    is_inherited: bool = False
+    """The caller did not name the lease."""
 
 
 class Keeper:
@@ -67,7 +69,9 @@ class Keeper:
             self.finished.add_done_callback(lambda _: self._holdings.discard(self))
             self.task = self.gateway.cluster.tasks.spawn(self._run())
             self.task.add_done_callback(self._on_task_done)
+            self.task.add_done_callback(lambda _: self.gateway.keepers.discard(self))
             self._holdings.add(self)
+            self.gateway.keepers.add(self)
         if not self.is_held():
             await self.gateway.cluster.open(deadline)
             message = "the lease has ended: create a new one and write its entries again"
@@ -162,6 +166,21 @@ class Keeper:
         if self._wake_up is not None and not self._wake_up.done():
             self._wake_up.set_result(None)
 
+    def may_hold(self, key: bytes) -> bool:
+        return (key in self._entries or key in self._rewrites) and self.is_held()
+
+    async def holds(self, key: bytes, entry: pb.Entry, deadline: float) -> bool:
+        """Waits for the writes in flight, if one of them may have produced the entry."""
+        while (known := self._entries.get(key, (0,))[0]) < entry.revision and (rewrites := self._rewrites.get(key)):
+            if not rewrites.in_flight:
+                # This write repeats one whose outcome is unknown.
+                return rewrites.may_have_written(entry)
+            if now() >= deadline:
+                raise timeout_error(None, may_be_applied=False)
+            rewrites.ended = rewrites.ended or asyncio.get_running_loop().create_future()
+            await wait_until(deadline, rewrites.ended)
+        return known == entry.revision
+
     def reserve(self, puts: Mapping[bytes, LeasedPut]) -> Callable[[int | None], None]:
         """Precedes a write. Call the result with its revision, 0 after a conflict, or None after an error."""
         added, sent_at = sum(key not in self._entries for key in puts), now()
@@ -182,7 +201,7 @@ class Keeper:
             elif revision:
                 self._retain(list(puts), revision, sent_at)
             for key in puts:
-                self._rewrites[key].in_flight -= 1
+                self._rewrites[key].end_one()
                 self._settle(key)
             if was_outdated:
                 self._update_safe_until()
@@ -292,8 +311,10 @@ async def write_leased[T](
     by_keeper: dict[Keeper, dict[bytes, LeasedPut]] = {}
     for key, put in puts.items():
         by_keeper.setdefault(put.lease._keeper, {})[key] = put
-    for keeper in by_keeper:
-        await keeper.start(deadline)
+    for keeper, own in by_keeper.items():
+        # The end of a lease fails only the writes that have named it.
+        if not all(put.is_inherited for put in own.values()):
+            await keeper.start(deadline)
     finishes = []
     written: int | None = None
     try:

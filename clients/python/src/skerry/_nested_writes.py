@@ -1,88 +1,69 @@
-"""Detects a transaction whose function writes through the client a key that it has read.
+"""Refuses the writes that the function of a transaction makes through its client.
 
-Such a function conflicts with itself. Once is harmless, as when it creates a missing entry. If a retry does
-so again, no attempt would ever commit. A context variable tells which attempt a write belongs to. It follows
-a call of the blocking client into the background thread.
+Such a write would survive a failure of the transaction, and be repeated with each attempt. A context variable tells
+which functions a write belongs to. It follows a call into tasks, asyncio.to_thread() and the background thread.
 """
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
 
-from skerry._cluster import Cluster
 from skerry._errors import SkerryError, invalid_argument
-from skerry._proto.gateway_pb2 import KeyRange, RangeRequest, RangeResponse
+from skerry._gateway import Gateway
 
 
-def _contains(selection: KeyRange, key: bytes) -> bool:
-    return key.startswith(selection.prefix) and selection.start <= key and (key < selection.end or not selection.end)
+class Callback:
+    """One run of the function of a transaction. The tasks that it starts may write once it has ended."""
 
-
-class ReadSet:
-    """What an attempt has read. The store validates its own copy."""
-
-    def __init__(self, cluster: Cluster, previous: ReadSet | None) -> None:
-        self.keys: set[bytes] = set()
-        self.ranges: list[KeyRange] = []
-        self.cluster = cluster
-        self.parent: ReadSet | None = None
-        self.is_running = False
-        self.misuse: SkerryError | None = None
-        self._has_conflict = False
-        self._had_conflict: bool = previous is not None and (previous._has_conflict or previous._had_conflict)
-
-    def add_page(self, request: RangeRequest, page: RangeResponse) -> None:
-        covered = KeyRange(prefix=request.range.prefix, start=request.range.start, end=request.range.end)
-        if page.next_page_token and page.entries:
-            if request.reverse:
-                covered.start = page.entries[-1].key
-            else:
-                covered.end = page.entries[-1].key + b"\0"
-        self.ranges.append(covered)
-
-    def has(self, key: bytes) -> bool:
-        return key in self.keys or any(_contains(selection, key) for selection in self.ranges)
-
-    def report_conflict(self) -> None:
-        self._has_conflict = True
-        if self._had_conflict:
-            message = (
-                "the function writes a key that it has read through the client or a nested transaction, so it "
-                "conflicts with itself in every attempt: write through its tx instead. The transaction was not "
-                "committed, but such writes of its first attempt were applied"
-            )
-            self.misuse = invalid_argument("body", "NESTED_WRITE", message)
-            raise self.misuse
+    def __init__(self, gateway: Gateway) -> None:
+        self.gateway = gateway
+        self.enclosing: tuple[Callback, ...] = ()
+        self.is_running = True
+        self.has_nested_write = False
 
     @contextmanager
-    def running(self) -> Iterator[None]:
-        """Attributes the writes of the current context, and of the tasks that it starts, to this attempt."""
-        self.parent, self.is_running = _innermost.get(), True
-        token = _innermost.set(self)
+    def entered(self) -> Iterator[None]:
+        """Attributes the writes of the current context, and of the tasks that it starts, to this function."""
+        self.enclosing = tuple(one for one in _callbacks.get() if one.is_running)
+        token = _callbacks.set((*self.enclosing, self))
         try:
             yield
         finally:
-            self.parent, self.is_running = None, False
-            _innermost.reset(token)
+            _callbacks.reset(token)
+
+    @contextmanager
+    def running(self) -> Iterator[None]:
+        """Like entered(), for a block with which the function ends."""
+        try:
+            with self.entered():
+                yield
+        finally:
+            self.is_running = False
+
+    def check_own_write(self) -> None:
+        """Must be called before the function's own transaction buffers a write."""
+        _refuse(self.gateway, self.enclosing)
 
 
-_innermost: ContextVar[ReadSet | None] = ContextVar("skerry_attempt", default=None)
+_callbacks: ContextVar[tuple[Callback, ...]] = ContextVar("skerry_callbacks", default=())
 
 
-def _check(cluster: Cluster, conflicts: Callable[[ReadSet], bool], own: ReadSet | None = None) -> None:
-    reads = _innermost.get()
-    while reads is not None:
-        if reads is not own and reads.is_running and reads.cluster.shares_keyspace(cluster) and conflicts(reads):
-            reads.report_conflict()
-        reads = reads.parent
+def nested_write_error() -> SkerryError:
+    message = (
+        "the function of a transaction or update wrote through the client or a nested transaction, so nothing was "
+        "written: write through its tx, or after it has returned"
+    )
+    return invalid_argument("body", "NESTED_WRITE", message)
 
 
-def check_write(cluster: Cluster, keys: Iterable[bytes], own: ReadSet | None = None) -> None:
-    """Must be called before a write is sent. `own` is the attempt that buffers the write, if any."""
-    if _innermost.get() is not None:
-        written = list(keys)
-        _check(cluster, lambda reads: any(map(reads.has, written)), own)
+def _refuse(gateway: Gateway, callbacks: tuple[Callback, ...]) -> None:
+    if callbacks and (bypassed := [one for one in callbacks if one.is_running and one.gateway is gateway]):
+        for callback in bypassed:
+            callback.has_nested_write = True
+        raise nested_write_error()
 
 
-def check_range_deletion(cluster: Cluster, selection: KeyRange) -> None:
-    _check(cluster, lambda reads: any(_contains(selection, key) for key in list(reads.keys)))
+def check_write(gateway: Gateway) -> None:
+    """Must be called before a write through the client has any effect."""
+    if callbacks := _callbacks.get():
+        _refuse(gateway, callbacks)

@@ -16,6 +16,7 @@ from skerry._consumer import Consumer, Delivery, Message, describe_failure, reje
 from skerry._errors import SkerryError, invalid_argument
 from skerry._gateway import Gateway
 from skerry._keys import Key, encode_key
+from skerry._nested_writes import check_write
 from skerry._proto import gateway_pb2 as pb
 from skerry._runtime import now, shared_result, wait_until
 from skerry._values import encode_value
@@ -33,6 +34,8 @@ class BaseQueue:
         return (*self.name, "dead") if isinstance(self.name, tuple) else (self.name, "dead")
 
     async def _enqueue(self, values: list[object], delay: Duration, timeout: Duration | None) -> list[str]:
+        if values:
+            check_write(self._gateway)
         request = pb.EnqueueRequest(
             keyspace=self._gateway.cluster.keyspace,
             messages=[to_message(self._gateway, self, value, delay) for value in values],

@@ -11,15 +11,15 @@ from typing import Any, Final
 from skerry._arguments import Duration, to_range, to_ttl_ms, to_whole_number
 from skerry._atomic import HeldLock
 from skerry._attempts import Attempt, Run, callback_timeout_error, missing_await_error
+from skerry._change import ValueChange
 from skerry._errors import closed_error, invalid_argument, timeout_error
 from skerry._keys import Key, encode_key
-from skerry._lease import BaseLease, LeasedPut, to_expiry_ms
-from skerry._nested_writes import check_write
+from skerry._lease import BaseLease, to_expiry_ms
 from skerry._proto import gateway_pb2 as pb
 from skerry._queue import BaseQueue, to_message
 from skerry._reads import encode_keys, read_many, read_pages
 from skerry._runtime import now, wait_until
-from skerry._values import Entry, encode_counter, encode_value, keep_encoding
+from skerry._values import Entry, encode_counter, encode_value
 
 
 class _Deletion(enum.Enum):
@@ -45,17 +45,24 @@ class BaseTransaction:
         keep_expiry: bool = False,
         lease: BaseLease | None = None,
     ) -> None:
-        """Writes a value. With `keep_expiry`, the TTL applies only if the entry is created."""
+        """Writes a value. With `keep_expiry`, an existing entry keeps its expiry and its lease."""
         (data, tag), ttl_ms = encode_value(value), to_expiry_ms(self._attempt.gateway, ttl, lease, keep_expiry)
-        self._mutate(pb.Mutation(key=encode_key(key), put=data, tag=tag, ttl_ms=ttl_ms, keep_expiry=keep_expiry), lease)
+        self._attempt.buffer(
+            pb.Mutation(key=encode_key(key), put=data, tag=tag, ttl_ms=ttl_ms, keep_expiry=keep_expiry), lease
+        )
 
     def delete(self, key: Key) -> None:
-        self._mutate(pb.Mutation(key=encode_key(key), delete=True))
+        self._attempt.buffer(pb.Mutation(key=encode_key(key), delete=True))
 
     def increment(self, key: Key, by: int = 1, *, ttl: Duration | None = None, keep_expiry: bool = False) -> None:
-        """Adds to a counter without reading it, so concurrent transactions do not conflict on it."""
+        """Adds to a counter without reading it, so concurrent transactions do not conflict on it.
+
+        Only a counter that is in a lease of this client is read.
+        """
         encode_counter(by, "by")
-        self._mutate(pb.Mutation(key=encode_key(key), increment=by, ttl_ms=to_ttl_ms(ttl), keep_expiry=keep_expiry))
+        self._attempt.buffer(
+            pb.Mutation(key=encode_key(key), increment=by, ttl_ms=to_ttl_ms(ttl), keep_expiry=keep_expiry)
+        )
 
     def enqueue(self, queue: BaseQueue | Key, value: object, *, delay: Duration = 0) -> None:
         """Adds a message to a queue, or to the queue with this name, if the transaction commits."""
@@ -65,19 +72,17 @@ class BaseTransaction:
         """Commits only if the lock is still held. Otherwise the transaction raises LockLostError."""
         self._attempt.buffer(pb.HeldLock(name=encode_key(lock.name), token=to_whole_number(lock.token, "token", 1)))
 
-    def _mutate(self, mutation: pb.Mutation, lease: BaseLease | None = None) -> None:
-        check_write(self._attempt.gateway.cluster, [mutation.key], self._attempt.reads)
-        self._attempt.buffer(mutation)
-        if lease is None:
-            self._attempt.leases.pop(mutation.key, None)
-        else:
-            self._attempt.leases[mutation.key] = LeasedPut(lease, mutation.put, mutation.tag)
-
-    def _get_old_value(self) -> Any:
-        return None if self._attempt.declared is None else self._attempt.declared.value
+    def _begin_change(self) -> ValueChange:
+        return ValueChange(self._attempt.declared)
 
     def _replace(
-        self, key: Key, value: object, ttl: Duration | None, keep_expiry: bool, lease: BaseLease | None
+        self,
+        key: Key,
+        change: ValueChange,
+        value: object,
+        ttl: Duration | None,
+        keep_expiry: bool | None,
+        lease: BaseLease | None,
     ) -> Any:
         """Writes what the function of update() has returned, and returns the result of update()."""
         if value is DELETE:
@@ -86,12 +91,13 @@ class BaseTransaction:
         if value is None:
             message = "the function of update() returned None: return the new value, or skerry.DELETE"
             raise invalid_argument("change", "VALUE_MISSING", message)
-        self.put(key, keep_encoding(self._attempt.declared, value), ttl=ttl, keep_expiry=keep_expiry, lease=lease)
+        if keep_expiry is None:
+            keep_expiry = ttl is None and lease is None
+        self.put(key, change.encode(value), ttl=ttl, keep_expiry=keep_expiry, lease=lease)
         return value
 
     async def _get_many(self, keys: list[bytes]) -> list[Entry | None]:
         async def read(some: list[bytes]) -> pb.GetManyResponse:
-            self._attempt.reads.keys.update(some)
             return (await self._attempt.read(pb.TransactionRequest(get_many=pb.GetManyRequest(keys=some)))).get_many
 
         return await read_many(read, keys)
@@ -100,14 +106,11 @@ class BaseTransaction:
         self, selection: pb.KeyRange, after: Key | None, limit: int | None, reverse: bool, keys_only: bool
     ) -> AsyncGenerator[list[Entry]]:
         async def read(request: pb.RangeRequest) -> pb.RangeResponse:
-            page = (await self._attempt.read(pb.TransactionRequest(range=request))).range
-            self._attempt.reads.add_page(request, page)
-            return page
+            return (await self._attempt.read(pb.TransactionRequest(range=request))).range
 
         return read_pages(read, selection, after, limit, reverse, keys_only)
 
     async def _count(self, selection: pb.KeyRange) -> int:
-        self._attempt.reads.ranges.append(selection)
         return (await self._attempt.read(pb.TransactionRequest(count=pb.CountRequest(range=selection)))).count.count
 
 
@@ -167,14 +170,15 @@ async def _run_change(run: Run, attempt: Attempt, body: Callable[[AsyncTransacti
     """The function of update() makes no calls of its transaction, so it needs a task only if it is async."""
     outcome = asyncio.get_running_loop().create_future()
     try:
-        with attempt.reads.running():
+        with attempt.callback.entered():
             result = body(AsyncTransaction(attempt))
     except Exception as error:
         outcome.set_exception(error)
-        return outcome
-    if inspect.isawaitable(result):
-        return await _run_function(run, attempt, lambda _: result)
-    outcome.set_result(result)
+    else:
+        if inspect.isawaitable(result):
+            return await _run_function(run, attempt, lambda _: result)
+        outcome.set_result(result)
+    attempt.callback.is_running = False
     return outcome
 
 
@@ -182,7 +186,7 @@ async def _run_function(run: Run, attempt: Attempt, body: Callable[[AsyncTransac
     """Returns the finished task of the function, or cancels it at the deadline and when the client closes."""
 
     async def call() -> Any:
-        with attempt.reads.running():
+        with attempt.callback.running():
             result = body(AsyncTransaction(attempt))
             return await result if inspect.isawaitable(result) else result
 

@@ -1,7 +1,10 @@
 """Entries, and the encoding of their values. A tag that is stored with each value names its encoding."""
 
+import enum
 import json
+import re
 import struct
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
@@ -10,14 +13,16 @@ from skerry._keys import Key, decode_key
 from skerry._limits import VALUE_BYTES_MAX
 from skerry._proto import gateway_pb2
 
-_BYTES, _JSON, _TEXT, _COUNTER = 0, 1, 2, 4
+BYTES_TAG, JSON_TAG, TEXT_TAG, COUNTER_TAG = 0, 1, 2, 4
 _ROW = struct.Struct(">xBQ")
 _EXPIRING_ROW = struct.Struct(">xBQQ")
 _INT64 = struct.Struct(">q")
 # Unlike a plain object, this stays the same in a copy or a pickle of an entry. No value decodes to it.
 _UNDECODED: Any = Ellipsis
-_CONTAINERS = (dict, list, tuple)
-_encode_json = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode
+_SCALARS = frozenset({str, int, float, bool, type(None)})
+_CONTAINERS = frozenset({dict, list, tuple})
+_SURROGATE_PAIR = re.compile("[\ud800-\udbff][\udc00-\udfff]")
+dump_json = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode
 
 
 @dataclass(frozen=True, slots=True)
@@ -121,12 +126,12 @@ def decode_counter(data: bytes) -> int:
     return value
 
 
-def encode_value(value: object) -> tuple[bytes, int]:
+def encode_value(value: object, dump: Callable[[object], str] = dump_json) -> tuple[bytes, int]:
     """Returns the stored bytes and the tag."""
     try:
-        data, tag = _encode(value)
+        data, tag = _encode(value, dump)
     except (TypeError, ValueError, RecursionError) as cause:
-        message = f"the value cannot be encoded: {cause}; pass bytes, or a value that json.dumps() accepts"
+        message = f"the value cannot be encoded: {cause}; pass bytes, or convert it to the types of JSON"
         raise invalid_argument("value", "CODEC", message) from cause
     if len(data) > VALUE_BYTES_MAX:
         message = f"the value has {len(data)} bytes, and at most {VALUE_BYTES_MAX} are allowed: divide it among keys"
@@ -134,66 +139,80 @@ def encode_value(value: object) -> tuple[bytes, int]:
     return data, tag
 
 
-def keep_encoding(old: Entry | None, value: object) -> object:
-    """A counter or a text stays one, although it was read as a plain int or str."""
-    if old is not None and old._tag == _COUNTER and isinstance(value, int) and not isinstance(value, bool):
-        return Counter(value)
-    return Text(value) if old is not None and old._tag == _TEXT and isinstance(value, str) else value
-
-
 def encode_json(value: object) -> str:
     data, tag = encode_value(value)
-    if tag != _JSON:
+    if tag != JSON_TAG:
         raise invalid_argument("value", "CODEC", "the value of a lock must be one that json.dumps() accepts")
     return data.decode()
 
 
-def _encode(value: object) -> tuple[bytes, int]:
+def _encode(value: object, dump: Callable[[object], str]) -> tuple[bytes, int]:
     if isinstance(value, (bytes, bytearray, memoryview)):
-        return bytes(value), _BYTES
+        if type(value) is not bytes:
+            _check_subclass(value)
+        return bytes(value), BYTES_TAG
     if isinstance(value, Text):
-        return str.encode(value.value), _TEXT
+        _check_complete(value.value)
+        return str.encode(value.value), TEXT_TAG
     if isinstance(value, Counter):
-        return encode_counter(value.value, "value"), _COUNTER
+        return encode_counter(value.value, "value"), COUNTER_TAG
     if isinstance(value, Raw):
         if not isinstance(value.data, bytes) or not isinstance(value.tag, int) or not 0 <= value.tag <= 255:
             raise invalid_argument("value", "OUT_OF_RANGE", "a Raw value needs bytes and a tag from 0 to 255")
         return value.data, value.tag
     if value is None:
         raise invalid_argument("value", "VALUE_MISSING", "None cannot be stored: call delete() to remove an entry")
-    # JavaScript strings can contain unpaired surrogates, which become JSON escapes here too.
-    data = _encode_json(value).encode(errors="backslashreplace")
-    _check_keys(value)
-    return data, _JSON
+    text = dump(value)
+    _check_complete(value)
+    try:
+        return text.encode(), JSON_TAG
+    except UnicodeEncodeError:
+        if _SURROGATE_PAIR.search(text):
+            raise ValueError("a str has two surrogates that would be read back as one character") from None
+        # JavaScript strings can contain unpaired surrogates, which become JSON escapes here too.
+        return text.encode(errors="backslashreplace"), JSON_TAG
 
 
-def _check_keys(value: object) -> None:
-    """JSON would turn the key 1 into "1", which can overwrite another item. `value` has no cycle."""
-    unvisited = [value] if isinstance(value, _CONTAINERS) else []
+def _check_complete(value: object) -> None:
+    """Raises TypeError if JSON holds only a part of a value that the encoder has accepted, and so has no cycle."""
+    unvisited = [] if type(value) in _SCALARS else [value]
     while unvisited:
-        container = unvisited.pop()
-        if isinstance(container, dict) and _has_colliding_keys(container):
-            message = 'JSON would merge two keys of a dict, such as 1 and "1": use distinct strings'
-            raise invalid_argument("value", "CODEC", message)
-        items = container.values() if isinstance(container, dict) else container
-        unvisited += [item for item in items if isinstance(item, _CONTAINERS)]
+        part = unvisited.pop()
+        if type(part) not in _CONTAINERS:
+            _check_subclass(part)
+        if isinstance(part, dict):
+            for key in part:
+                if type(key) is not str:
+                    if not isinstance(key, str):
+                        raise TypeError(f"the key {key!r} of a dict would be read back as a str")
+                    _check_subclass(key)
+            unvisited += [item for item in part.values() if type(item) not in _SCALARS]
+        elif isinstance(part, (list, tuple)):
+            unvisited += [item for item in part if type(item) not in _SCALARS]
 
 
-def _has_colliding_keys(items: dict[object, object]) -> bool:
-    if all(isinstance(key, str) for key in items):
-        return False
-    return len(json.loads(_encode_json(dict.fromkeys(items)))) < len(items)
+def _check_subclass(value: object) -> None:
+    """An instance is stored as its base class, so it must have no other state. An enum declares its value."""
+    kind = type(value)
+    if not isinstance(value, enum.Enum) and (
+        object.__getstate__(value) is not None
+        # A tuple such as time.struct_time has more fields than items.
+        or getattr(kind, "n_fields", 0) != getattr(kind, "n_sequence_fields", 0)
+        # A dict with several values for a key shows only one of them.
+        or (isinstance(value, dict) and dict(value.items()) != dict(dict.items(value)))
+    ):
+        raise TypeError(f"a {kind.__name__} has attributes or items that would be lost")
 
 
 def decode_value(data: bytes, tag: int) -> object:
-    if tag == _BYTES:
+    if tag == BYTES_TAG:
         return data
     try:
-        if tag == _JSON:
+        if tag == JSON_TAG:
             return json.loads(data.decode())
-        if tag == _TEXT:
+        if tag == TEXT_TAG:
             return data.decode(errors="replace")
-        if tag == _COUNTER:
+        if tag == COUNTER_TAG:
             return decode_counter(data)
     except (ValueError, RecursionError, struct.error) as cause:
         raise SkerryError("UNREADABLE", f"the value is not valid for its tag {tag}: read entry.raw") from cause
