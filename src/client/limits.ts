@@ -183,10 +183,6 @@ export const localHoldMsMax = 1_000;
 export const transactionCheckMs = 50;
 /** How long after its deadline a callback may wait for a read, which normally fails with a better error. */
 export const callbackGraceMs = 1_000;
-/** With more paused callbacks than this, a stack trace costs less than searching their reads for a key. */
-export const pausedCallbacksCheckedMax = 64;
-/** The depth of calls to which a call is traced back to a callback of the application. */
-export const callerFramesMax = 64;
 /** Maximum transactions that may wait for keys in one client. */
 export const waitingTransactionsMax = 250_000;
 /** A transaction also backs off after this many conflicts with other clients despite its reservations. */

@@ -17,6 +17,7 @@ import type { ConnectOptions } from './core/connect_options.js';
 import { KeyspaceClient } from './core/keyspace_client.js';
 import type { KeyspaceHistory } from './core/history/keyspace_history.js';
 import type { ClientMutation } from './core/mutations.js';
+import { guardTransaction, refuseIfNested, runCallback } from './core/nested_writes.js';
 import type { KeyEntry, RawTransactionOptions, SwapResult, WriteAnswer, WriteRequest } from './core/raw_types.js';
 import type { RawTransaction } from './core/transactions/raw_transaction.js';
 import type { Committed } from './core/transactions/runner.js';
@@ -68,12 +69,12 @@ export class SkerryClient {
 
   /** Writes a value, and resolves with its revision once it is durable on a majority of the replicas. */
   set(key: KeyLike, value: ValueLike, options?: SetOptions): Promise<number> {
-    return this.#client.set(key, value, options);
+    return refuseIfNested(this.#client) ?? this.#client.set(key, value, options);
   }
 
   /** Deletes a key, whether or not it exists. Resolves with the revision of the write. */
   delete(key: KeyLike, options?: OperationOptions): Promise<number> {
-    return this.#client.delete(key, options);
+    return refuseIfNested(this.#client) ?? this.#client.delete(key, options);
   }
 
   /** Replaces a value if it equals `expected`. In both `expected` and `value`, null means "no value". */
@@ -83,7 +84,7 @@ export class SkerryClient {
     value: ValueLike | null,
     options?: OperationOptions,
   ): Promise<SwapResult> {
-    return this.#client.compareAndSwap(key, expected, value, options);
+    return refuseIfNested(this.#client) ?? this.#client.compareAndSwap(key, expected, value, options);
   }
 
   /** Returns the value of a key, or null if the key does not exist. */
@@ -120,7 +121,7 @@ export class SkerryClient {
    * compareAndSwap failed.
    */
   batchWrite(mutations: readonly ClientMutation[], options?: BatchWriteOptions): Promise<{ applied: boolean }> {
-    return this.#client.batchWrite(mutations, options);
+    return refuseIfNested(this.#client) ?? this.#client.batchWrite(mutations, options);
   }
 
   /**
@@ -133,7 +134,9 @@ export class SkerryClient {
    * applied
    */
   write(request: WriteRequest, options?: OperationOptions): Promise<WriteAnswer> {
-    return this.#client.write(request, options);
+    // Invalid input must reach the call, which rejects it.
+    const isCheck = !(request as WriteRequest | undefined)?.mutations?.length;
+    return (isCheck ? null : refuseIfNested(this.#client)) ?? this.#client.write(request, options);
   }
 
   /**
@@ -144,7 +147,11 @@ export class SkerryClient {
     body: (transaction: RawTransaction) => T | Promise<T>,
     options?: RawTransactionOptions,
   ): Promise<Committed<T>> {
-    return this.#client.transaction(body, options);
+    const client = this.#client;
+    if (options?.isIndependent === true) return client.transaction(body, options);
+    return guardTransaction(client, (guard) =>
+      client.transaction((raw) => guard(raw, () => runCallback(client, () => body(raw))), options),
+    );
   }
 
   /**
@@ -205,7 +212,7 @@ export class SkerryClient {
    *   `fullScan`, which scans the whole keyspace and deletes the keys individually.
    */
   deleteRange(range: UserKeyRange, options?: OperationOptions): Promise<void> {
-    return this.#client.deleteRange(range, options);
+    return refuseIfNested(this.#client) ?? this.#client.deleteRange(range, options);
   }
 
   /**

@@ -1,4 +1,3 @@
-import type { Mutation } from '../../net/wire/kv_codec.js';
 import {
   computeDeadlineMs,
   type OperationOptions,
@@ -39,8 +38,6 @@ export interface Call<Input, Options, Request, Result> {
    * @throws SkerryError INVALID_ARGUMENT
    */
   readonly parse: (input: Input, options: Options) => Request;
-  /** Returns what the request writes, which may conflict with a transaction that surrounds the call. */
-  readonly listMutations?: (request: Request) => readonly Mutation[];
   /** Starts the call. A write must be submitted before this returns, or a later write could overtake it. */
   readonly run: (target: CallTarget, request: Request, options: Options) => Result;
 }

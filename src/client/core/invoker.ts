@@ -1,5 +1,4 @@
 import { toError } from '../../base/thrown.js';
-import type { Mutation } from '../../net/wire/kv_codec.js';
 import { checkOptionNames } from './arguments.js';
 import type { ClientCore } from './client_core.js';
 import { isTracing, trace, type TraceSubject } from './tracing.js';
@@ -11,7 +10,7 @@ import { PendingCalls } from './pending_calls.js';
 /**
  * Runs calls, with the steps that they all share:
  *
- *     trace ─▶ refuse under overload ─▶ check the options ─▶ parse ─▶ detect a nested write
+ *     trace ─▶ refuse under overload ─▶ check the options ─▶ parse
  *           ─▶ follow a recreated keyspace ─▶ run ─▶ track until it ends
  *
  * Tracing and rebinding are rare and need closures. They have their own methods, because V8 allocates the
@@ -89,16 +88,10 @@ export class Invoker implements CallTarget {
 
   #check<I, O extends object, R>(call: Call<I, O, R, unknown>, input: I, options: O): R {
     checkOptionNames(options, call.optionNames);
-    const request = call.parse(input, options);
-    if (call.listMutations !== undefined) this.#runner?.callbacks.checkWrite(call.listMutations(request), keyOf);
-    return request;
+    return call.parse(input, options);
   }
 
   #runAfterRebind<I, O, R, T>(call: Call<I, O, R, Promise<T>>, request: R, options: O): Promise<T> {
     return this.#binding.rebind().then(() => call.run(this, request, options));
   }
-}
-
-function keyOf({ key }: Mutation): Buffer {
-  return key;
 }

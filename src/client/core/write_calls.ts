@@ -41,7 +41,6 @@ function declareKeyWrite<Input extends { readonly key: KeyLike }, Options extend
     isRefusable: true,
     describe: ({ key }) => ({ operation, keys: [key] }),
     parse: (input, options) => [toMutation(input, options)],
-    listMutations: (mutations) => mutations,
     tracksItself: true,
     run: ({ core, pending }, mutations, options) => {
       const mutation = mutations[0];
@@ -115,7 +114,6 @@ export const batchWriteCall: Call<
     check.checkBatchSize(mutations.length, 'mutations', atomic ? commandOpsMax : batchKeysMax);
     return mutations.map((mutation) => toBatchMutation(mutation, atomic));
   },
-  listMutations: (mutations) => mutations,
   run: async ({ core }, mutations, options) => {
     const atomic = options.atomic ?? false;
     const all = mutations.map((mutation) => toBatchItem(core, mutation.key, mutation, mutationBytes(mutation)));
@@ -144,7 +142,6 @@ function declareWrite(lane: Lane): Call<WriteRequest, OperationOptions, CallerWr
       keys: listKeys(request?.mutations),
     }),
     parse: (request) => parseWrite(request, clientOwner),
-    listMutations: ({ mutations }) => mutations,
     run: async (target, request, options) => {
       const context = toBatchContext(target.core, options, lane);
       const isChecked = lane === 'queued' && request.checks.length > 0 && request.mutations.length > 0;
@@ -207,7 +204,6 @@ export const parsedWriteCall: Call<CallerWrite, OperationOptions, CallerWrite, P
   optionNames: writeCall.optionNames,
   isRefusable: true,
   parse: (request) => request,
-  listMutations: ({ mutations }) => mutations,
   run: writeCall.run,
 };
 export const releaseCall: typeof writeCall = { ...writeCall, isRefusable: false };

@@ -12,6 +12,7 @@ import {
 import { invalidArgument } from '../errors.js';
 import type { Lease } from '../recipes/locks/lease.js';
 import type { ClientMutation } from '../core/mutations.js';
+import { refuseIfNested } from '../core/nested_writes.js';
 import { enqueueMutations, type Queue } from '../recipes/queue/queue.js';
 import type { EnqueueOptions } from '../recipes/queue/types.js';
 import type { WriteAnswer } from '../core/raw_types.js';
@@ -229,9 +230,13 @@ export class Atomic<V = unknown, In = never> {
   }
 
   /** Sends the write. A failed check resolves with `ok: false` instead of throwing. */
-  async commit(options?: OperationOptions): Promise<CommitResult> {
-    const refusal = this.#scope.client.refuseIfOverloaded(options);
-    if (refusal !== null) return refusal;
+  commit(options?: OperationOptions): Promise<CommitResult> {
+    const { client } = this.#scope;
+    const refusal = this.#mutations.length === 0 ? null : refuseIfNested(client);
+    return refusal ?? client.refuseIfOverloaded(options) ?? this.#commit(options);
+  }
+
+  async #commit(options: OperationOptions | undefined): Promise<CommitResult> {
     const response = await this.write(false, options);
     if (response.ok) return { ok: true, revision: revisionText(response.revision) };
     const failed = new Set(response.conflicts.map(toMapKey));

@@ -1,5 +1,5 @@
 import { drainMicrotasks } from '../../base/real_time.js';
-import { findCallerFrames, nameFrame } from '../core/caller_frames.js';
+import { CallbackContext } from '../core/callback_context.js';
 import { overlaps, type Span, SpanSet } from './key_spans.js';
 
 /*
@@ -23,6 +23,7 @@ export interface Access {
 export type RunCallback = <T>(callback: () => T | Promise<T>) => Promise<T>;
 
 interface Call extends Access {
+  readonly order: CallOrder;
   /** The call whose callback has made this one. */
   readonly parent: Call | undefined;
   readonly finished: Promise<void>;
@@ -32,13 +33,13 @@ interface Call extends Access {
   later: Call | undefined;
 }
 
+const callbacks = new CallbackContext<Call>();
+
 export class CallOrder {
   /** The last of the pending calls, which are linked in the order in which they take effect. */
   #last: Call | undefined;
   /** The keys of all calls since the last moment without a pending one, or null at such a moment. */
   #used: { readonly reads: SpanSet; readonly writes: SpanSet } | null = null;
-  /** The calls whose callbacks are running, by the name of their stack frame. The innermost is the last. */
-  readonly #callbacks = new Map<string, Call>();
   /** The first error of a write whose caller had already returned. */
   #failure: { readonly error: unknown } | null = null;
 
@@ -105,9 +106,9 @@ export class CallOrder {
   #enter(access: Access): { readonly call: Call; readonly finish: () => void } {
     let resolve: () => void;
     const finished = new Promise<void>((done) => (resolve = done));
-    const parent = this.#findParent(access);
+    const parent = callbacks.list().findLast(({ order }) => order === this);
     const earlier = parent === undefined ? this.#last : parent.earlier;
-    const call: Call = { ...access, parent, finished, hasStarted: false, earlier, later: parent };
+    const call: Call = { ...access, order: this, parent, finished, hasStarted: false, earlier, later: parent };
     this.#link(earlier, call);
     this.#link(call, parent);
     this.#used ??= { reads: new SpanSet(), writes: new SpanSet() };
@@ -125,20 +126,6 @@ export class CallOrder {
     if (earlier !== undefined) earlier.later = later;
     if (later === undefined) this.#last = earlier;
     else later.earlier = earlier;
-  }
-
-  #findParent({ writes: [target] = [] }: Access): Call | undefined {
-    if (this.#callbacks.size === 0) return undefined;
-    const [frame] = findCallerFrames();
-    if (frame !== undefined) return this.#callbacks.get(frame);
-    // Nothing awaits the caller yet. If the callback is going to, waiting for it would be a deadlock. But a
-    // callback has no reason to write the key that its result replaces.
-    let parent: Call | undefined;
-    for (const call of this.#callbacks.values()) {
-      if (target !== undefined && call.writes?.some(({ start }) => start === target.start) === true) break;
-      parent = call;
-    }
-    return parent;
   }
 
   #findBlocker(call: Call): Call | undefined {
@@ -161,16 +148,9 @@ export class CallOrder {
   }
 
   async #runCallback<T>(call: Call, callback: () => T | Promise<T>): Promise<T> {
-    const frame = async (): Promise<T> => {
-      const result = await callback();
-      return result;
-    };
-    const name = nameFrame(frame);
-    this.#callbacks.set(name, call);
     try {
-      return await frame();
+      return await callbacks.run(call, callback);
     } finally {
-      this.#callbacks.delete(name);
       // The callback may not have awaited all of its calls.
       await this.#waitForTurn(call);
     }

@@ -11,6 +11,7 @@ import {
 } from '../core/arguments.js';
 import { rejectGenerator } from '../core/callbacks.js';
 import { KeyspaceClient } from '../core/keyspace_client.js';
+import { guardTransaction, guardWrite, refuseIfNested, runCallback } from '../core/nested_writes.js';
 import { invalidArgument } from '../errors.js';
 import { type Collection, openCollection } from '../recipes/collections/collection.js';
 import type { CollectionOptions, FieldsOfType, FieldValue, IndexDefinitions } from '../recipes/collections/types.js';
@@ -147,7 +148,12 @@ export class Kv<V = unknown, In = never> implements AsyncDisposable {
    * `expireIn`, `lease` or `keepExpiry`, the entry never expires.
    */
   set(key: Key, value: V | In, options: IncrementOptions = noOptions): Promise<Revision> {
-    return this.#scope.client.refuseIfOverloaded(options) ?? this.#set(key, value, options);
+    return this.#refuseWrite(options) ?? this.#set(key, value, options);
+  }
+
+  #refuseWrite(options: OperationOptions | undefined): Promise<never> | null {
+    const { client } = this.#scope;
+    return refuseIfNested(client) ?? client.refuseIfOverloaded(options);
   }
 
   async #set(key: Key, value: V | In, options: IncrementOptions): Promise<Revision> {
@@ -168,9 +174,11 @@ export class Kv<V = unknown, In = never> implements AsyncDisposable {
   }
 
   /** Writes a value only if the key does not exist. Resolves with the revision, or with null if it exists. */
-  async create(key: Key, value: V | In, options: WriteOptions = noOptions): Promise<Revision | null> {
-    const refusal = this.#scope.client.refuseIfOverloaded(options);
-    if (refusal !== null) return refusal;
+  create(key: Key, value: V | In, options: WriteOptions = noOptions): Promise<Revision | null> {
+    return this.#refuseWrite(options) ?? this.#create(key, value, options);
+  }
+
+  async #create(key: Key, value: V | In, options: WriteOptions): Promise<Revision | null> {
     checkOptionNames(options, entryOptionNames);
     const { expireIn, lease, ...call } = options;
     const result = await this.atomic().check(noEntry(key)).set(key, value, { expireIn, lease }).commit(call);
@@ -185,13 +193,15 @@ export class Kv<V = unknown, In = never> implements AsyncDisposable {
    * what get() would return. The entry keeps its expiry and its lease, unless `expireIn` or `lease` is given.
    * `expireIn: null` removes them.
    */
-  async update<T extends V = V>(
+  update<T extends V = V>(
     key: Key,
     change: Updater<T, In>,
     options: IncrementOptions = noOptions,
   ): Promise<MaybeEntry<T>> {
-    const refusal = this.#scope.client.refuseIfOverloaded(options);
-    if (refusal !== null) return refusal;
+    return this.#refuseWrite(options) ?? this.#update(key, change, options);
+  }
+
+  async #update<T>(key: Key, change: Updater<T, In>, options: IncrementOptions): Promise<MaybeEntry<T>> {
     checkOptionNames(options, incrementOptionNames);
     return update(this.#scope, key, change, options);
   }
@@ -199,7 +209,8 @@ export class Kv<V = unknown, In = never> implements AsyncDisposable {
   /**
    * Runs `body` as a strictly serializable transaction, and resolves with its result once the writes are
    * durable. After a conflict, `body` runs again, so it must have no other effects. If it throws, nothing is
-   * written. `timeoutMs` covers all attempts. See docs/transactions.md.
+   * written. A write that `body` makes through the client instead of `tx` fails the transaction with
+   * NESTED_WRITE. `timeoutMs` covers all attempts. See docs/transactions.md.
    */
   transaction<T>(
     body: (tx: Transaction<V, In>) => T | Promise<T>,
@@ -207,17 +218,21 @@ export class Kv<V = unknown, In = never> implements AsyncDisposable {
   ): Promise<T>;
   /** With `readOnly: true`, the transaction has no write methods. */
   transaction<T>(body: (tx: ReadOnlyTransaction<V>) => T | Promise<T>, options: TransactionOptions): Promise<T>;
-  async transaction<T>(
+  transaction<T>(
     body: (tx: Transaction<V, In>) => T | Promise<T>,
     options: TransactionOptions = noOptions,
   ): Promise<T> {
-    const refusal = this.#scope.client.refuseIfOverloaded(options);
-    if (refusal !== null) return refusal;
-    checkOptionNames(options, transactionOptionNames);
-    const isFunction: boolean = typeof body === 'function';
-    if (!isFunction) throw invalidArgument('body', 'WRONG_TYPE', 'transaction() takes a function');
-    rejectGenerator(body, 'body');
-    return (await runTransaction(this.#scope, body, options)).value;
+    const { client } = this.#scope;
+    return guardTransaction(client, async (guard) => {
+      const refusal = client.refuseIfOverloaded(options);
+      if (refusal !== null) return refusal;
+      checkOptionNames(options, transactionOptionNames);
+      const isFunction: boolean = typeof body === 'function';
+      if (!isFunction) throw invalidArgument('body', 'WRONG_TYPE', 'transaction() takes a function');
+      rejectGenerator(body, 'body');
+      const run = (tx: Transaction<V>): Promise<T> => runCallback(client, () => body(tx as Transaction<V, In>));
+      return (await runTransaction(this.#scope, run, options, guard)).value;
+    });
   }
 
   /** Returns a builder that adds to an atomic write with the subspace, schema and codec of this view. */
@@ -238,7 +253,7 @@ export class Kv<V = unknown, In = never> implements AsyncDisposable {
    * the expiry.
    */
   increment(key: Key, by: number | bigint = 1, options: IncrementOptions = noOptions): Promise<bigint> {
-    return this.#scope.client.refuseIfOverloaded(options) ?? this.#increment(key, by, options);
+    return this.#refuseWrite(options) ?? this.#increment(key, by, options);
   }
 
   async #increment(key: Key, by: number | bigint, options: IncrementOptions): Promise<bigint> {
@@ -252,14 +267,18 @@ export class Kv<V = unknown, In = never> implements AsyncDisposable {
    * Sets an entry to expire `expireIn` milliseconds from now, or never if that is null. Resolves with false
    * if the entry does not exist.
    */
-  async touch(key: Key, expireIn: number | null, options?: OperationOptions): Promise<boolean> {
-    return this.#writeAndCheckFound(this.atomic().touch(key, expireIn), options);
+  touch(key: Key, expireIn: number | null, options?: OperationOptions): Promise<boolean> {
+    return guardWrite(this.#scope.client, async () => {
+      return this.#writeAndCheckFound(this.atomic().touch(key, expireIn), options);
+    });
   }
 
   /** Deletes an entry. Resolves with false if it did not exist. */
-  async delete(key: Key, options?: OperationOptions): Promise<boolean> {
-    const refusal = this.#scope.client.refuseIfOverloaded(options);
-    if (refusal !== null) return refusal;
+  delete(key: Key, options?: OperationOptions): Promise<boolean> {
+    return this.#refuseWrite(options) ?? this.#delete(key, options);
+  }
+
+  async #delete(key: Key, options: OperationOptions | undefined): Promise<boolean> {
     return this.#writeAndCheckFound(this.atomic().delete(key), options);
   }
 
@@ -278,9 +297,11 @@ export class Kv<V = unknown, In = never> implements AsyncDisposable {
    * applied after this client's earlier writes to the range, and its later ones wait for it.
    * @throws SkerryError INVALID_ARGUMENT RANGE_UNBOUNDED if the range is `{}`, or has a property that is undefined
    */
-  async deleteRange(range: KeyRange, options?: OperationOptions): Promise<void> {
-    checkDeletionRange(range);
-    return sendDeletion(this.#scope, this.#scope.keys.encodeRange(range), options);
+  deleteRange(range: KeyRange, options?: OperationOptions): Promise<void> {
+    return guardWrite(this.#scope.client, async () => {
+      checkDeletionRange(range);
+      return sendDeletion(this.#scope, this.#scope.keys.encodeRange(range), options);
+    });
   }
 
   /**
@@ -288,11 +309,13 @@ export class Kv<V = unknown, In = never> implements AsyncDisposable {
    * it scans all keys, unless the prefix has a hash tag.
    * @throws SkerryError INVALID_ARGUMENT RANGE_UNBOUNDED for a whole keyspace, or after at() without parts
    */
-  async clear(options?: OperationOptions): Promise<void> {
-    const { keys } = this.#scope;
-    if (keys.isNarrowed) return sendDeletion(this.#scope, keys.encodeRange({ fullScan: true }), options);
-    const message = 'clear() needs a view from at() with at least one part; to delete all keys, drop the keyspace';
-    throw invalidArgument('range', 'RANGE_UNBOUNDED', message);
+  clear(options?: OperationOptions): Promise<void> {
+    return guardWrite(this.#scope.client, async () => {
+      const { keys } = this.#scope;
+      if (keys.isNarrowed) return sendDeletion(this.#scope, keys.encodeRange({ fullScan: true }), options);
+      const message = 'clear() needs a view from at() with at least one part; to delete all keys, drop the keyspace';
+      throw invalidArgument('range', 'RANGE_UNBOUNDED', message);
+    });
   }
 
   /** Lists the entries of a range in key order. `{}` selects all. Pages are fetched as you iterate. */
@@ -386,8 +409,10 @@ export class Kv<V = unknown, In = never> implements AsyncDisposable {
   }
 
   /** Adds a message to a queue, and resolves with its id. It is short for `queue(name).enqueue()`. */
-  async enqueue(name: Key, message: V | In, options?: EnqueueOptions & OperationOptions): Promise<string> {
-    return this.queue(name).enqueue(message, options);
+  enqueue(name: Key, message: V | In, options?: EnqueueOptions & OperationOptions): Promise<string> {
+    return guardWrite(this.#scope.client, async () => {
+      return this.queue(name).enqueue(message, options);
+    });
   }
 
   /**

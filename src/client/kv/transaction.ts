@@ -5,6 +5,7 @@ import { invalidArgument, SkerryError } from '../errors.js';
 import type { EndLeaseWrite, Lease } from '../recipes/locks/lease.js';
 import { findUnconfirmed } from '../recipes/locks/unconfirmed_writes.js';
 import type { ClientMutation } from '../core/mutations.js';
+import type { AttemptGuard } from '../core/nested_writes.js';
 import type { BaseTransactionOptions } from '../core/raw_types.js';
 import type { RawTransaction } from '../core/transactions/raw_transaction.js';
 import type { Committed } from '../core/transactions/runner.js';
@@ -265,6 +266,7 @@ export async function runTransaction<V, T>(
   scope: Scope,
   body: (transaction: Transaction<V>) => T | Promise<T>,
   { readOnly = false, ...options }: TransactionOptions & BaseTransactionOptions = noOptions,
+  guard?: AttemptGuard,
 ): Promise<Committed<T>> {
   let mutations: AttemptState['mutations'] = [];
   const leaseWrites: EndLeaseWrite[] = [];
@@ -289,7 +291,8 @@ export async function runTransaction<V, T>(
     return value;
   };
   try {
-    const committed = await scope.client.transaction(attempt, { ...options, onConflict: () => endLeaseWrites(null) });
+    const guarded = guard === undefined ? attempt : (raw: RawTransaction): Promise<T> => guard(raw, () => attempt(raw));
+    const committed = await scope.client.transaction(guarded, { ...options, onConflict: () => endLeaseWrites(null) });
     for (const { type, key } of mutations) if (type !== 'touch') scope.leases.replaced(key, committed.revision);
     endLeaseWrites(committed.revision);
     return committed;

@@ -1,6 +1,7 @@
 import { toMapKey } from '../../model/encoded_key.js';
 import { type DecodedRow, revisionText } from '../../net/wire/row_codec.js';
 import type { OperationOptions } from '../core/arguments.js';
+import { runCallback } from '../core/nested_writes.js';
 import { invalidArgument } from '../errors.js';
 import { checkExpiry, type CounterExpiry } from './atomic.js';
 import { codecs } from './codecs.js';
@@ -66,7 +67,7 @@ export function update<T>(
   checkChange(change);
   return commitUpdate(scope, callersKey, options, async (transaction, key, expiry) => {
     const stored = await transaction.state.raw.getEntry(scope.keys.encode(key));
-    const next = await encodeUpdate(scope, key, stored, change);
+    const next = await encodeUpdate(scope, key, stored, (old) => runCallback(scope.client, () => change(old)));
     // Even an entry that was read as permanent needs `keepExpiry`, because a touch() causes no conflict.
     const options = stored === null ? { ...expiry, keepExpiry: false } : expiry;
     if (next !== null) transaction.typed({ ...codecs.bytes, tag: next.tag }).set(key, next.value, options);

@@ -1,3 +1,4 @@
+import { AsyncLocalStorage } from 'node:async_hooks';
 import { isDeepStrictEqual } from 'node:util';
 import t from 'tap';
 import type { Kv, Transaction } from '../../../src/client/index.js';
@@ -70,8 +71,9 @@ await world.test(t, 'the calls of a callback are a part of its update', async (t
       from.in(tx).update('lamp', async (old) => {
         t.strictSame((await from.in(tx).get('lamp')).value, old);
         await Promise.all([to.in(tx).update('lamp', take(-1)), from.in(tx).update('vase', take(1))]);
-        // No stack trace leads from this call to the callback.
-        await new Promise((resolve) => kv.runtime.nextTurn(() => resolve(from.in(tx).update('vase', take(1)))));
+        // A real timer keeps the context of its caller, but a simulated one does not.
+        const takeVase = AsyncLocalStorage.bind(() => from.in(tx).update('vase', take(1)));
+        await new Promise((resolve) => kv.runtime.nextTurn(() => resolve(takeVase())));
         return take(1)(old);
       });
     return Promise.all([move(stock, shop), move(shop, stock), move(stock, shop)]);

@@ -2,6 +2,7 @@ import t, { type Test } from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { wholeKeyspace } from '../../../src/client/core/history/history_calls.js';
 import { KeyspaceClient } from '../../../src/client/core/keyspace_client.js';
+import { outsideCallbacks } from '../../../src/client/core/nested_writes.js';
 import { connect, type ConnectOptions } from '../../../src/client/index.js';
 import { serverIsBusy } from '../../../src/model/wire_errors.js';
 import { ListRoutesRequest, PlacementService, WatchRoutesResponse } from '../../../src/gen/skerry/v1/placement.js';
@@ -89,7 +90,7 @@ test('a transaction locks a range with more shards than the cache holds', async 
   await kv.transaction(async (transaction) => {
     let count = 0;
     for await (const entry of transaction.list({})) count += Number(entry.value);
-    if (++runs === 1) await kv.set('e', 5);
+    if (++runs === 1) await outsideCallbacks(() => kv.set('e', 5));
     transaction.set('a', count);
   });
   t.strictSame([runs, (await kv.get('a')).value], [2, 5]);

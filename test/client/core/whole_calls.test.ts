@@ -1,4 +1,5 @@
 import t, { type Test } from 'tap';
+import { outsideCallbacks } from '../../../src/client/core/nested_writes.js';
 import { connect, type Kv, type KvOptions } from '../../../src/client/index.js';
 import { waitingOpBytes } from '../../../src/client/limits.js';
 import { SimWorld } from '../support/sim_world.js';
@@ -34,7 +35,7 @@ test('a transaction that has begun is not refused for lack of memory', small, as
   let burst: Promise<PromiseSettledResult<unknown>[]> = Promise.resolve([]);
   await kv.transaction(async (tx) => {
     await tx.get('begun');
-    burst = Promise.allSettled(Array.from({ length: 200 }, (_, at) => kv.set(`burst ${at}`, at)));
+    burst = Promise.allSettled(Array.from({ length: 200 }, (_, at) => outsideCallbacks(() => kv.set(`burst ${at}`, at))));
     await tx.get('begun too');
     tx.set('begun', 1);
   });
@@ -42,11 +43,12 @@ test('a transaction that has begun is not refused for lack of memory', small, as
   t.ok(countRejected(await burst) > 100);
 });
 
-test('callbacks that make nested calls do not hold the slots that those need', { inFlightOps: 1 }, async (t, kv) => {
+test('callbacks that wait for other calls do not hold the slots that those need', { inFlightOps: 1 }, async (t, kv) => {
   await times(20, (at) =>
     kv.transaction(async (tx) => {
       await tx.get(`outer ${at}`);
-      await kv.update(`inner ${at}`, async () => (await kv.set(`innermost ${at}`, at), at));
+      const innermost = (): Promise<unknown> => outsideCallbacks(() => kv.set(`innermost ${at}`, at));
+      await outsideCallbacks(() => kv.update(`inner ${at}`, () => innermost().then(() => at)));
       tx.set(`outer ${at}`, at);
     }),
   );

@@ -88,13 +88,13 @@ interface Progress extends CallbackHistory {
 export class TransactionRunner {
   readonly core: ClientCore;
   readonly #local: LocalQueue;
-  readonly callbacks: RunningCallbacks;
+  readonly #callbacks: RunningCallbacks;
   readonly #policy: ContentionPolicy | null;
 
   constructor(core: ClientCore, { usesContentionPolicy = true }: RunnerOptions) {
     this.core = core;
     this.#local = new LocalQueue(core.runtime, core.shedsLoad);
-    this.callbacks = new RunningCallbacks(core);
+    this.#callbacks = new RunningCallbacks(core);
     this.#policy = usesContentionPolicy ? new ContentionPolicy(core.runtime, this.#local) : null;
   }
 
@@ -129,10 +129,8 @@ export class TransactionRunner {
       remoteConflicts: 0,
       lane: 'queued',
       counts: [],
-      selfConflict: null,
       longestCallbackMs: 0,
     };
-    this.callbacks.checkWrite(request.keys, (key) => key);
     try {
       for (;;) {
         const isHeld = progress.heldAttempts > 0;
@@ -169,7 +167,7 @@ export class TransactionRunner {
 
   close(message?: string): void {
     this.#local.close(message);
-    this.callbacks.close(message);
+    this.#callbacks.close(message);
   }
 
   async #waitForKeys<T>(progress: Progress, { context, isIndependent = false }: TransactionRequest<T>): Promise<void> {
@@ -218,7 +216,7 @@ export class TransactionRunner {
     try {
       value = await (request.isIndependent === true
         ? body(transaction)
-        : this.callbacks.run(body, transaction, progress, context));
+        : this.#callbacks.run(body, transaction, progress, context));
       transaction.end();
       mutations = await transaction.mutations();
     } catch (error) {
@@ -231,7 +229,6 @@ export class TransactionRunner {
     if (mutations.length + requirements.length === 0) {
       return (await validate()) ? { value, revision: 0, findings: [] } : null;
     }
-    this.callbacks.checkWrite(mutations, ({ key }) => key);
     const hasWaited = progress.footprint !== null || progress.heldAttempts > 0;
     if (!hasWaited && !this.#mayCommitFirstAttempt(transaction, progress)) return null;
     const checks = [...requirements, ...reads.checks()];

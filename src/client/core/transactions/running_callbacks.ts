@@ -1,10 +1,9 @@
 import { drainMicrotasks } from '../../../base/real_time.js';
 import type { Runtime, TimerHandle } from '../../../base/runtime.js';
 import { Signals } from '../abort_signals.js';
-import { findCallerFrames, nameFrame } from '../caller_frames.js';
 import { abortedError, closedError, invalidArgument, SkerryError } from '../../errors.js';
 import { withoutStack } from '../load/overloaded_error.js';
-import { callbackGraceMs, pausedCallbacksCheckedMax, transactionCheckMs } from '../../limits.js';
+import { callbackGraceMs, transactionCheckMs } from '../../limits.js';
 import type { BatchContext } from '../router/batch.js';
 import type { TransactionAttempt } from './raw_transaction.js';
 import type { Reservation } from './reservation.js';
@@ -14,22 +13,17 @@ const deadlockSuspicionMs = 500;
 
 interface CallbackHost {
   readonly runtime: Runtime;
-  encodedKey(userKey: Buffer): Buffer;
   hasWriteOlderThan(ageMs: number): boolean;
 }
 
 /** What a transaction remembers of its callbacks from one attempt to the next. */
 export interface CallbackHistory {
-  /** The first attempt whose callback wrote, outside the transaction, a key that the attempt had read. */
-  selfConflict: TransactionAttempt | null;
   longestCallbackMs: number;
   /** It is taken from a callback that may be deadlocked. */
   reservation: Reservation | null;
 }
 
 interface Callback {
-  /** The name under which the callback's caller appears in a stack trace. */
-  readonly frameName: string;
   readonly attempt: TransactionAttempt;
   readonly history: CallbackHistory;
   readonly beganMs: number;
@@ -39,22 +33,15 @@ interface Callback {
 }
 
 /**
- * Runs the transaction callbacks of an application, and keeps three mistakes from doing harm:
+ * Runs the transaction callbacks of an application, and keeps two mistakes from doing harm:
  *
  * - A callback that never returns ends at the deadline, at its signal, or when the client is closed.
  * - A callback that returns while one of its reads is in flight has lost an `await`, and the writes that
  *   follow the read would be missing from the commit.
- * - A callback that writes through the client instead of the transaction conflicts with itself. Once is
- *   harmless, as when it creates a missing entry. If a retry does so again, no attempt would ever commit.
- *
- * A write is attributed to a callback by a stack trace, which is taken only if a paused callback has read its
- * key.
  */
 export class RunningCallbacks {
   readonly #host: CallbackHost;
-  readonly #running = new Map<string, Callback>();
-  /** The callbacks that have read something and are not waiting for another read. */
-  readonly #paused = new Set<Callback>();
+  readonly #running = new Set<Callback>();
   readonly #signals = new Signals<Callback>((callback, cause) => callback.reject(abortedError(cause)));
   /** Runs only while there are callbacks. */
   #timer: TimerHandle | null = null;
@@ -86,53 +73,27 @@ export class RunningCallbacks {
       attempt.abandon();
       throw missingAwaitError();
     };
-    const frameName = nameFrame(call);
     const beganMs = this.#host.runtime.nowMs();
+    const { promise, resolve, reject } = Promise.withResolvers<T>();
+    const callback: Callback = { attempt, history, beganMs, deadlineMs, reject, detach: null };
+    this.#add(callback, signal);
+    call().then(resolve, reject);
     try {
-      return await new Promise<T>((resolve, reject) => {
-        const callback: Callback = { frameName, attempt, history, beganMs, deadlineMs, reject, detach: null };
-        this.#add(callback, signal);
-        call().then(resolve, reject);
-      });
+      return await promise;
     } finally {
       history.longestCallbackMs = Math.max(history.longestCallbackMs, this.#host.runtime.nowMs() - beganMs);
-      this.#remove(frameName);
-    }
-  }
-
-  /**
-   * Must be called before a write of these keys is sent, in the call chain of the write's caller.
-   * @throws SkerryError INVALID_ARGUMENT NESTED_WRITE
-   */
-  checkWrite<T>(writes: readonly T[], keyOf: (write: T) => Buffer): void {
-    if (this.#paused.size === 0) return;
-    const names = writes.map((write) => this.#host.encodedKey(keyOf(write)).toString('latin1'));
-    const conflicts = ({ attempt }: Callback): boolean => attempt.reads.includesAny(names);
-    if (this.#paused.size <= pausedCallbacksCheckedMax && ![...this.#paused].some(conflicts)) return;
-    for (const frameName of findCallerFrames()) {
-      const callback = this.#running.get(frameName);
-      if (callback === undefined || !conflicts(callback)) continue;
-      callback.history.selfConflict ??= callback.attempt;
-      if (callback.history.selfConflict === callback.attempt) continue;
-      const error = nestedWriteError();
-      // The transaction fails even if its callback does not await the write.
-      callback.reject(error);
-      throw error;
+      this.#remove(callback);
     }
   }
 
   close(message?: string): void {
     this.#isClosed = true;
     this.#closeMessage = message;
-    for (const callback of this.#running.values()) callback.reject(closedError(message));
+    for (const callback of this.#running) callback.reject(closedError(message));
   }
 
   #add(callback: Callback, signal: AbortSignal | undefined): void {
-    this.#running.set(callback.frameName, callback);
-    callback.attempt.onReadsInFlight = (count) => {
-      if (count === 0) this.#paused.add(callback);
-      else this.#paused.delete(callback);
-    };
+    this.#running.add(callback);
     if (signal !== undefined) this.#signals.register(callback, signal);
     this.#timer ??= this.#host.runtime.every(transactionCheckMs, () => {
       this.#checkDeadlines();
@@ -140,13 +101,9 @@ export class RunningCallbacks {
     });
   }
 
-  #remove(frameName: string): void {
-    const callback = this.#running.get(frameName);
-    if (callback === undefined) return;
+  #remove(callback: Callback): void {
     callback.detach?.();
-    callback.attempt.onReadsInFlight = null;
-    this.#running.delete(frameName);
-    this.#paused.delete(callback);
+    this.#running.delete(callback);
     if (this.#running.size > 0) return;
     this.#timer?.cancel();
     this.#timer = null;
@@ -160,7 +117,7 @@ export class RunningCallbacks {
   #breakDeadlocks(): void {
     const nowMs = this.#host.runtime.nowMs();
     let hasStalledWrite: boolean | undefined;
-    for (const { attempt, history, beganMs } of this.#running.values()) {
+    for (const { attempt, history, beganMs } of this.#running) {
       if (history.reservation === null || attempt.readsInFlight > 0) continue;
       if (nowMs - beganMs < Math.max(deadlockSuspicionMs, 2 * history.longestCallbackMs)) continue;
       hasStalledWrite ??= this.#host.hasWriteOlderThan(deadlockSuspicionMs);
@@ -172,7 +129,7 @@ export class RunningCallbacks {
 
   #checkDeadlines(): void {
     const nowMs = this.#host.runtime.nowMs();
-    for (const { attempt, deadlineMs, reject } of this.#running.values()) {
+    for (const { attempt, deadlineMs, reject } of this.#running) {
       // A read fails at the deadline by itself, and its error names the cause.
       if (nowMs >= deadlineMs + (attempt.readsInFlight > 0 ? callbackGraceMs : 0)) reject(callbackTimeoutError());
     }
@@ -184,14 +141,6 @@ export function missingAwaitError(): SkerryError {
     'the callback returned while a call of its transaction was in flight, so nothing was written: ' +
     'await every call, and use for...of or Promise.all() instead of forEach(async ...)';
   return invalidArgument('body', 'MISSING_AWAIT', message);
-}
-
-function nestedWriteError(): SkerryError {
-  const message =
-    'the callback writes a key that it has read through the client or a nested transaction, so it conflicts ' +
-    'with itself in every attempt: write through its `tx` instead. The transaction was not committed, but ' +
-    'such writes of its first attempt were applied';
-  return invalidArgument('body', 'NESTED_WRITE', message);
 }
 
 function callbackTimeoutError(): SkerryError {

@@ -7,6 +7,7 @@ import {
   readOptionNames,
   writeOptionNames,
 } from '../../core/arguments.js';
+import { guardWrite, refuseIfNested } from '../../core/nested_writes.js';
 import type { Committed } from '../../core/transactions/runner.js';
 import { invalidArgument } from '../../errors.js';
 import { checkExpiry, type CounterExpiry, counterExpiryNames, type Expiry, expiryNames } from '../../kv/atomic.js';
@@ -112,7 +113,8 @@ export class Collection<T, Id extends KeyPart = KeyPart, Indexes extends AnyInde
 
   /** Creates or replaces a document. @throws SkerryError ALREADY_EXISTS if a unique value is taken */
   set(document: T | In, options: OperationOptions & CounterExpiry = noOptions): Promise<Revision> {
-    return this.#scope.client.refuseIfOverloaded(options) ?? this.#set(document, options);
+    const { client } = this.#scope;
+    return refuseIfNested(client) ?? client.refuseIfOverloaded(options) ?? this.#set(document, options);
   }
 
   async #set(document: T | In, options: OperationOptions & CounterExpiry): Promise<Revision> {
@@ -124,21 +126,23 @@ export class Collection<T, Id extends KeyPart = KeyPart, Indexes extends AnyInde
    * Writes a document only if its id is free. Resolves with the revision, or with null if it exists.
    * @throws SkerryError ALREADY_EXISTS if the id is free, but a unique value is taken
    */
-  async create(document: T | In, options: OperationOptions & Expiry = noOptions): Promise<Revision | null> {
-    checkOptionNames(options, createOptionNames);
-    const { expireIn, lease, ...call } = options;
-    const write = encodeDocument(this.#catalog, document);
-    // Invalid options fail whether or not the document exists.
-    checkExpiry({ expireIn, lease });
-    const { value: isNew, revision } = await this.#commitDocument(write.key, call, async (transaction) => {
-      const { raw } = transaction.state;
-      const encoded = this.#scope.keys.encode(write.key);
-      await raw.prefetch([this.#catalog.key, encoded]);
-      if ((await raw.getEntry(encoded)) !== null) return false;
-      await writeDocument(this.#catalog, transaction, write, { expireIn, lease });
-      return true;
+  create(document: T | In, options: OperationOptions & Expiry = noOptions): Promise<Revision | null> {
+    return guardWrite(this.#scope.client, async () => {
+      checkOptionNames(options, createOptionNames);
+      const { expireIn, lease, ...call } = options;
+      const write = encodeDocument(this.#catalog, document);
+      // Invalid options fail whether or not the document exists.
+      checkExpiry({ expireIn, lease });
+      const { value: isNew, revision } = await this.#commitDocument(write.key, call, async (transaction) => {
+        const { raw } = transaction.state;
+        const encoded = this.#scope.keys.encode(write.key);
+        await raw.prefetch([this.#catalog.key, encoded]);
+        if ((await raw.getEntry(encoded)) !== null) return false;
+        await writeDocument(this.#catalog, transaction, write, { expireIn, lease });
+        return true;
+      });
+      return isNew ? revisionText(revision) : null;
     });
-    return isNew ? revisionText(revision) : null;
   }
 
   /** Like Kv.update(). The new document must have the same key. */
@@ -152,47 +156,55 @@ export class Collection<T, Id extends KeyPart = KeyPart, Indexes extends AnyInde
     change: Updater<T, In>,
     options?: OperationOptions & CounterExpiry,
   ): Promise<MaybeEntry<T>>;
-  async update(
+  update(
     id: DocumentId<Id>,
     change: Updater<T, In>,
     options: OperationOptions & CounterExpiry = noOptions,
   ): Promise<MaybeEntry<T>> {
-    checkOptionNames(options, documentOptionNames);
-    checkChange(change);
-    const [callersKey, call] = [toDocumentKey(id), { ...options }];
-    return commitCaughtUp(this.#catalog, call, (begin) =>
-      commitUpdate(this.#scope, callersKey, call, (transaction, key, expiry) => {
-        begin(transaction.state.raw);
-        return updateDocument<T>(this.#catalog, transaction, { key, change }, expiry);
-      }),
-    );
+    return guardWrite(this.#scope.client, async () => {
+      checkOptionNames(options, documentOptionNames);
+      checkChange(change);
+      const [callersKey, call] = [toDocumentKey(id), { ...options }];
+      return commitCaughtUp(this.#catalog, call, (begin) =>
+        commitUpdate(this.#scope, callersKey, call, (transaction, key, expiry) => {
+          begin(transaction.state.raw);
+          return updateDocument<T>(this.#catalog, transaction, { key, change }, expiry);
+        }),
+      );
+    });
   }
 
   /** Resolves with false if the document did not exist. */
   delete(id: DocumentId<Id>, options?: OperationOptions): Promise<boolean>;
   delete<Given extends Key>(key: EntryKey<Given>, options?: OperationOptions): Promise<boolean>;
-  async delete(id: DocumentId<Id>, options: OperationOptions = noOptions): Promise<boolean> {
-    checkOptionNames(options, writeOptionNames);
-    return (await this.#write({ key: toDocumentKey(id), row: null }, options)).value;
+  delete(id: DocumentId<Id>, options: OperationOptions = noOptions): Promise<boolean> {
+    return guardWrite(this.#scope.client, async () => {
+      checkOptionNames(options, writeOptionNames);
+      return (await this.#write({ key: toDocumentKey(id), row: null }, options)).value;
+    });
   }
 
   /** Like Kv.touch(). The index entries follow the new expiry. */
   touch(id: DocumentId<Id>, expireIn: number | null, options?: OperationOptions): Promise<boolean>;
   touch<Given extends Key>(key: EntryKey<Given>, expireIn: number | null, options?: OperationOptions): Promise<boolean>;
-  async touch(id: DocumentId<Id>, expireIn: number | null, options: OperationOptions = noOptions): Promise<boolean> {
-    checkOptionNames(options, writeOptionNames);
-    const key = toDocumentKey(id);
-    return (await this.#commit(key, options, (transaction) => touchInTurn(this.#catalog, transaction, key, expireIn)))
-      .value;
+  touch(id: DocumentId<Id>, expireIn: number | null, options: OperationOptions = noOptions): Promise<boolean> {
+    return guardWrite(this.#scope.client, async () => {
+      checkOptionNames(options, writeOptionNames);
+      const key = toDocumentKey(id);
+      return (await this.#commit(key, options, (transaction) => touchInTurn(this.#catalog, transaction, key, expireIn)))
+        .value;
+    });
   }
 
   /**
    * Deletes all documents in batches, and keeps the definitions of the indexes. Documents that are written meanwhile
    * may remain. `timeoutMs` applies to each of three attempts of a batch, and `deadline` and `signal` to the call.
    */
-  async clear(options: OperationOptions = noOptions): Promise<void> {
-    checkOptionNames(options, writeOptionNames);
-    await clearDocuments(this.#catalog, options);
+  clear(options: OperationOptions = noOptions): Promise<void> {
+    return guardWrite(this.#scope.client, async () => {
+      checkOptionNames(options, writeOptionNames);
+      await clearDocuments(this.#catalog, options);
+    });
   }
 
   #write(
@@ -303,9 +315,11 @@ export class Collection<T, Id extends KeyPart = KeyPart, Indexes extends AnyInde
   }
 
   /** Deletes an index, and resolves with false if it did not exist. No program may declare it any more. */
-  async dropIndex(name: string, options: OperationOptions = noOptions): Promise<boolean> {
-    checkOptionNames(options, writeOptionNames);
-    return this.#catalog.dropIndex(name, options);
+  dropIndex(name: string, options: OperationOptions = noOptions): Promise<boolean> {
+    return guardWrite(this.#scope.client, async () => {
+      checkOptionNames(options, writeOptionNames);
+      return this.#catalog.dropIndex(name, options);
+    });
   }
 
   /** Compares the complete indexes with the documents, and repairs them. Writes can continue meanwhile. */

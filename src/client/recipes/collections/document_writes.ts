@@ -1,5 +1,6 @@
 import { toMapKey } from '../../../model/encoded_key.js';
 import type { DecodedRow } from '../../../net/wire/row_codec.js';
+import { runCallback } from '../../core/nested_writes.js';
 import type { RawTransaction } from '../../core/transactions/raw_transaction.js';
 import { hasErrorCode, invalidArgument, SkerryError } from '../../errors.js';
 import { Atomic, checkExpiry, type CounterExpiry } from '../../kv/atomic.js';
@@ -89,7 +90,7 @@ export async function runInTurn<T>(
   catalog: CollectionCatalog,
   { state: { raw, order } }: Transaction,
   { key, row = null, hasCallback = false }: { key: Key; row?: DecodedRow | null; hasCallback?: boolean },
-  steps: (key: Key, runCallback: RunCallback) => Promise<T>,
+  steps: (key: Key, runInOrder: RunCallback) => Promise<T>,
 ): Promise<T> {
   const { layout } = catalog;
   const candidates = row === null ? listCandidateKeys(catalog, key) : [key];
@@ -105,10 +106,10 @@ export async function runInTurn<T>(
   // The writes take turns, but their reads share a round trip. Each error is thrown in its turn.
   const fetched = raw.prefetch([catalog.key, ...encoded, ...claims]);
   fetched.catch(() => undefined);
-  return order.run(access, async (runCallback) => {
+  return order.run(access, async (runInOrder) => {
     await fetched;
     const [found] = candidates.length === 1 ? [] : await findDocuments(catalog, [key], (keys) => raw.getEntries(keys));
-    return steps(found?.key ?? key, runCallback);
+    return steps(found?.key ?? key, runInOrder);
   });
 }
 
@@ -133,9 +134,9 @@ export function updateDocument<T>(
 ): Promise<UpdateResult<T>> {
   checkChange(change);
   const { documents } = catalog.layout;
-  return runInTurn(catalog, transaction, { key: callersKey, hasCallback: true }, async (key, runCallback) => {
+  return runInTurn(catalog, transaction, { key: callersKey, hasCallback: true }, async (key, runInOrder) => {
     const old = await transaction.state.raw.getEntry(documents.keys.encode(key));
-    const next = await encodeUpdate(documents, key, old, (value) => runCallback(() => change(value)));
+    const next = await encodeUpdate(documents, key, old, (value) => runInOrder(() => runCallback(documents.client, () => change(value))));
     const document = next && toDocument(catalog, next);
     if (document !== null) checkKeyIsKept(catalog, document, key, old);
     const replaced = await replaceDocument(catalog, transaction, { key, row: document?.row ?? null }, expiry);

@@ -15,6 +15,7 @@ import {
   timeoutMsMax,
 } from '../../limits.js';
 import type { KeyspaceClient } from '../../core/keyspace_client.js';
+import { outsideCallbacks } from '../../core/nested_writes.js';
 import { type Fingerprints, UnconfirmedWrites } from './unconfirmed_writes.js';
 import { WriteQueue } from './write_queue.js';
 
@@ -437,7 +438,9 @@ export class Lease implements AsyncDisposable {
     this.#renewals.cancel();
     this.#end?.cancel();
     for (const name of this.#entries.keys()) this.forget(name);
-    this.#controller.abort(new SkerryError('ABORTED', `${this.#title} ${how}`, { cause: this.#failure }));
+    const reason = new SkerryError('ABORTED', `${this.#title} ${how}`, { cause: this.#failure });
+    // Any code can be the first to notice the end, and the listeners are no part of it.
+    outsideCallbacks(() => this.#controller.abort(reason));
   }
 
   #armDeadline(): void {

@@ -3,6 +3,7 @@ import { backoffMs } from '../../../base/backoff.js';
 import { randomInt, sleep } from '../../../base/runtime.js';
 import { Signals } from '../../core/abort_signals.js';
 import { checkOptionNames, noOptions, validateTimeoutMs, type OperationOptions } from '../../core/arguments.js';
+import { outsideCallbacks } from '../../core/nested_writes.js';
 import { abortedError, SkerryError } from '../../errors.js';
 import { Atomic, type Held, toLockCheck } from '../../kv/atomic.js';
 import { codecs } from '../../kv/codecs.js';
@@ -116,7 +117,7 @@ export async function takeLock(scope: Scope, name: Key, options: LockOptions = n
       candidate.leave();
     }
   };
-  return scope.client.track(run());
+  return scope.client.track(outsideCallbacks(run));
 }
 
 /**

@@ -10,6 +10,7 @@ import {
   writeOptionNames,
 } from '../../core/arguments.js';
 import { rejectGenerator } from '../../core/callbacks.js';
+import { guardWrite, outsideCallbacks } from '../../core/nested_writes.js';
 import { closedError, hasErrorCode, invalidArgument, SkerryError } from '../../errors.js';
 import type { Scope } from '../../kv/entry.js';
 import { copyKey, type Key, KeyCodec, type KeyPart, toParts } from '../../kv/key_codec.js';
@@ -71,12 +72,14 @@ export class Queue<T = unknown, In = never> {
   }
 
   /** Adds a message, and resolves with its id once it is durable on a majority of the replicas. */
-  async enqueue(value: T | In, options: EnqueueOptions & OperationOptions = noOptions): Promise<string> {
-    checkOptionNames(options, enqueueOptionNames);
-    const { delay, ...call } = options;
-    const id = newMessageId();
-    await this.#scope.client.write({ mutations: this.toMutations(value, { delay }, id) }, call);
-    return id.toString('hex');
+  enqueue(value: T | In, options: EnqueueOptions & OperationOptions = noOptions): Promise<string> {
+    return guardWrite(this.#scope.client, async () => {
+      checkOptionNames(options, enqueueOptionNames);
+      const { delay, ...call } = options;
+      const id = newMessageId();
+      await this.#scope.client.write({ mutations: this.toMutations(value, { delay }, id) }, call);
+      return id.toString('hex');
+    });
   }
 
   /** @internal Returns the mutations that enqueue a message, without sending anything. */
@@ -143,7 +146,7 @@ export class Queue<T = unknown, In = never> {
       },
     };
     consumers.add(entry);
-    const done = consumer.run().finally(() => consumers.delete(entry));
+    const done = outsideCallbacks(() => consumer.run()).finally(() => consumers.delete(entry));
     const stop = (): Promise<void> => {
       consumer.stop();
       return consumer.isCalledByHandler() ? Promise.race([done, consumer.waitForOtherHandlers()]) : done;
@@ -201,9 +204,12 @@ export class Queue<T = unknown, In = never> {
   }
 
   /** Deletes all messages and everything else that the queue stores, except for its dead letters. */
-  async clear(options?: OperationOptions): Promise<void> {
-    const { messagePrefix, notificationPrefix } = this.#layout;
-    for (const prefix of [messagePrefix, notificationPrefix]) await this.#scope.client.deleteRange({ prefix }, options);
+  clear(options?: OperationOptions): Promise<void> {
+    return guardWrite(this.#scope.client, async () => {
+      const { messagePrefix, notificationPrefix } = this.#layout;
+      for (const prefix of [messagePrefix, notificationPrefix])
+        await this.#scope.client.deleteRange({ prefix }, options);
+    });
   }
 
   #deadLetterLayout(name: Key | null | undefined): QueueLayout | null {

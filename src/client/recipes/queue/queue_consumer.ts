@@ -1,7 +1,7 @@
 import { backoffMs } from '../../../base/backoff.js';
 import { type Runtime, sleep, type TimerHandle } from '../../../base/runtime.js';
 import type { DecodedRow } from '../../../net/wire/row_codec.js';
-import { findCallerFrames, nameFrame } from '../../core/caller_frames.js';
+import { CallbackContext } from '../../core/callback_context.js';
 import { closedError, SkerryError, type SkerryErrorCode } from '../../errors.js';
 import type { ClientMutation } from '../../core/mutations.js';
 import type { KeyspaceClient } from '../../core/keyspace_client.js';
@@ -73,6 +73,9 @@ const fatalCodes: ReadonlySet<SkerryErrorCode> = new Set([
   'UNREADABLE',
 ]);
 
+/** The consumers whose handlers are running. */
+const handlers = new CallbackContext<object>();
+
 /**
  * Claims the due messages of a queue and passes them to a handler. Delivery is at least once.
  *
@@ -105,11 +108,6 @@ export class QueueConsumer<M> {
   #lastDeferredKey: Buffer | undefined;
   /** The functions that resolve the stop() of a handler, once only such handlers are left. */
   readonly #stoppingHandlers: (() => void)[] = [];
-  /** Calls a handler from a frame that isCalledByHandler() recognizes. */
-  readonly #callHandler = async (handle: Handle<M>, ...delivery: Parameters<Handle<M>>): Promise<void> => {
-    await handle(...delivery);
-  };
-  readonly #handlerFrame = nameFrame(this.#callHandler);
   #failure: { readonly error: unknown } | null = null;
   #isAborted = false;
   /** True if there may be work that the last poll has not seen. */
@@ -171,7 +169,7 @@ export class QueueConsumer<M> {
   }
 
   isCalledByHandler(): boolean {
-    return findCallerFrames().includes(this.#handlerFrame);
+    return handlers.list().includes(this);
   }
 
   /** For a handler that has called stop(), and would otherwise wait for itself. */
@@ -375,7 +373,7 @@ export class QueueConsumer<M> {
 
   /** If the outcome cannot be written, the message is redelivered when its lease expires. */
   async #deliver(handle: Handle<M>, row: MessageRow, message: M, lease: MessageLease): Promise<void> {
-    const [outcome] = await Promise.allSettled([this.#callHandler(handle, message, row.id, lease.signal)]);
+    const [outcome] = await Promise.allSettled([handlers.run(this, () => handle(message, row.id, lease.signal))]);
     await lease.end();
     if (this.#isAborted) return;
     if (outcome.status === 'fulfilled') await row.remove();

@@ -1,5 +1,6 @@
 import t, { type Test } from 'tap';
 import { reservationMs } from '../../../../src/base/limits.js';
+import { outsideCallbacks } from '../../../../src/client/core/nested_writes.js';
 import { connect, type Kv } from '../../../../src/client/index.js';
 import { assertMatch, assertRejects } from '../../../support/assertions.js';
 import { errorOf } from '../../support/set_up.js';
@@ -182,8 +183,8 @@ test('a transaction is not starved by the plain writes of its own client', async
   await t.resolves(beside((at) => kv.set('a', at), copy));
 });
 
-test('an update inside an update of the same key does not deadlock', async (t) => {
-  const nested = once(() => kv.update('a', () => 10));
+test('an update that waits for another update of the same key does not deadlock', async (t) => {
+  const nested = once(() => outsideCallbacks(() => kv.update('a', () => 10)));
   t.equal((await kv.update('a', (old) => nested().then(() => (old ?? 0) + 1))).value, 11);
 });
 

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { codecs, type Kv, type Transaction } from '../../../../src/client/index.js';
+import { type Kv, type Transaction } from '../../../../src/client/index.js';
 import { startCluster } from '../../../../src/testing/index.js';
 import { assertRejects, assertThrows } from '../../../support/assertions.js';
 import { collect, times } from './support.js';
@@ -52,52 +52,6 @@ t.test('a list that is left early and a failed read are not in flight', async (t
     tx.set('ann', 1);
   });
   t.strictSame(await balances(), [100, 1, 0]);
-});
-
-const nestedWrites: Record<string, () => Promise<unknown>> = {
-  set: () => kv.set('payer', 90),
-  'an atomic write': () => kv.atomic().set('payer', 90).commit(),
-  'a batch': () => kv.raw.batchWrite([{ type: 'set', key: 'payer', value: '90', tag: codecs.json.tag }]),
-  update: () => kv.update('payer', (old) => (old ?? 0) - 10),
-  'a transaction': () => kv.transaction(async (tx) => void tx.set('payer', (await balanceOf(tx, 'payer')) - 10)),
-};
-for (const [name, charge] of Object.entries(nestedWrites)) {
-  t.test(`${name} of a key that the surrounding callback has read is not repeated`, async (t) => {
-    let attempts = 0;
-    const order = kv.transaction(async (tx) => {
-      attempts++;
-      await (name === 'set' ? collect(tx.list({ prefix: 'p' })) : tx.get('payer'));
-      // Catching the error must not let the rest commit.
-      await charge().catch(() => undefined);
-      tx.set('ann', 10);
-    });
-    await assertRejects(t, order, { details: { reason: 'NESTED_WRITE' }, message: /through its `tx`/ });
-    t.strictSame([attempts, await balances()], [2, [90, 0, 0]]);
-  });
-}
-
-t.test('writes that are not nested, or not in conflict, are never taken for that mistake', async (t) => {
-  let attempts = 0;
-  let resume = (): void => undefined;
-  let onPause = (): void => undefined;
-  const paused = (): Promise<void> => new Promise((resolve) => (onPause = resolve));
-  const transfer = kv.transaction(async (tx) => {
-    const payer = await balanceOf(tx, 'payer');
-    await kv.set('bob', ++attempts);
-    if (attempts <= 2)
-      await new Promise<void>((resolve) => {
-        resume = resolve;
-        onPause();
-      });
-    tx.set('ann', payer);
-  });
-  for (const payer of [80, 60]) {
-    await paused();
-    await kv.set('payer', payer);
-    resume();
-  }
-  await transfer;
-  t.strictSame(await balances(), [60, 60, 3]);
 });
 
 t.test('200 callbacks that pause on one key all commit', async (t) => {

@@ -1,12 +1,13 @@
 import t from 'tap';
 import { reservationMs } from '../../../../src/base/limits.js';
 import { Prng } from '../../../../src/base/prng.js';
+import { outsideCallbacks } from '../../../../src/client/core/nested_writes.js';
 import { connect, type Kv } from '../../../../src/client/index.js';
 import { rounds } from '../../../support/rounds.js';
 import { SimWorld } from '../../support/sim_world.js';
 import { times } from './support.js';
 
-/* A callback may await a write outside of its transaction, which waits for the transaction's reservation. */
+/* A callback may await the write of another caller, which waits for the transaction's reservation. */
 
 const world = await SimWorld.startSingle({ splitKeys: ['m'] });
 const rival = await world.resolve(connect(world.options()));
@@ -17,7 +18,7 @@ function whileReserved(kv: Kv, key: string, wait: () => Promise<unknown>): Promi
   return kv.transaction(async (tx) => {
     await tx.get(key);
     if (++attempts <= 2) await rival.set(key, attempts);
-    else if (attempts === 3) await wait();
+    else if (attempts === 3) await outsideCallbacks(wait);
     tx.set(`${key} done`, true);
   });
 }
@@ -33,8 +34,7 @@ await world.test(t, 'a callback that is always slow keeps its reservation', asyn
   const writes: Promise<unknown>[] = [];
   await kv.transaction(async (tx) => {
     await tx.get('slow');
-    // The timer keeps the write from counting as one of the callback.
-    writes.push(world.pass(1).then(() => kv.set('slow', 0)));
+    writes.push(outsideCallbacks(() => world.pass(1).then(() => kv.set('slow', 0))));
     await world.pass(2 * reservationMs);
     tx.set('slow', 1);
   });
