@@ -16,11 +16,11 @@ import { refuseIfNested } from '../core/nested_writes.js';
 import { enqueueMutations, type Queue } from '../recipes/queue/queue.js';
 import type { EnqueueOptions } from '../recipes/queue/types.js';
 import type { WriteAnswer } from '../core/raw_types.js';
-import { findCheckedTargets, type NamedKey } from './checked_keys.js';
 import { explainCounterError } from './counter_errors.js';
-import { findOrigin, revisionNumber, type Revision, type Scope } from './entry.js';
+import { revisionNumber, type Revision, type Scope } from './entry.js';
 import { KeyCodec, type Key } from './key_codec.js';
 import { sendWrite } from './leased_write.js';
+import { findOrigin } from './origin.js';
 
 /** The expiry options of a write. */
 export interface Expiry {
@@ -69,14 +69,11 @@ export type CommitResult =
  */
 export class Atomic<V = unknown, In = never> {
   readonly #scope: Scope;
-  readonly #checks: { key: Buffer; revision: number; named: Key; isEntry?: boolean }[];
+  readonly #checks: { key: Buffer; revision: number; named: Key }[];
   readonly #mutations: (ClientMutation & { readonly key: Buffer })[];
   readonly #leased: Map<Lease, Buffer[]>;
-  readonly #written: NamedKey[];
   /** True if several views add to the write, so that its keys may be outside this view's subspace. */
   #isShared: boolean;
-  /** True if this builder has checked an entry of another view. */
-  #checksOtherView = false;
 
   /** With `joined`, this builder adds to the write of that one. */
   constructor(scope: Scope, joined?: Atomic<V, In>) {
@@ -84,7 +81,6 @@ export class Atomic<V = unknown, In = never> {
     this.#checks = joined === undefined ? [] : joined.#checks;
     this.#mutations = joined === undefined ? [] : joined.#mutations;
     this.#leased = joined === undefined ? new Map<Lease, Buffer[]>() : joined.#leased;
-    this.#written = joined === undefined ? [] : joined.#written;
     this.#isShared = joined !== undefined;
   }
 
@@ -99,22 +95,15 @@ export class Atomic<V = unknown, In = never> {
 
   /**
    * Commits only if these keys still have these revisions. A null revision requires that the key does not
-   * exist. An entry that a read has returned guards its own key, whichever view it came from, and that key
-   * names the entry in this write's mutations too, if their view contains it. The key of any other object,
-   * including a copy of an entry, is relative to this builder's view.
+   * exist. An entry that a read has returned guards its own key, whichever view it came from. The key of any
+   * other object, including a copy of an entry, is treated as in get().
    */
   check(...seen: readonly { readonly key: Key; readonly revision: Revision | null }[]): this {
     for (const entry of seen) {
       checkIsObject(entry, 'an entry that get() returned');
       const { key, revision } = entry;
-      const origin = findOrigin(entry);
-      if (origin !== null && origin !== this.#scope.keys) this.#checksOtherView = true;
-      this.#checks.push({
-        key: (origin ?? this.#scope.keys).encode(key),
-        revision: revisionNumber(revision),
-        named: key,
-        isEntry: origin !== null,
-      });
+      const keys = findOrigin(entry) ?? this.#scope.keys;
+      this.#checks.push({ key: keys.encode(key), revision: revisionNumber(revision), named: key });
     }
     return this;
   }
@@ -129,20 +118,20 @@ export class Atomic<V = unknown, In = never> {
   }
 
   set(key: Key, value: V | In, expiry?: CounterExpiry): this {
-    const encoded = this.#encode(key);
+    const encoded = this.#scope.keys.encodeTarget(key);
     const { tag, value: bytes } = this.#scope.values.encode(value);
     const mutation = { type: 'set', key: encoded, tag, value: bytes } as const;
     return this.#add(expiry === undefined ? mutation : { ...mutation, ...this.#resolveTtl(encoded, expiry) });
   }
 
   delete(key: Key): this {
-    return this.#add({ type: 'delete', key: this.#encode(key) });
+    return this.#add({ type: 'delete', key: this.#scope.keys.encodeTarget(key) });
   }
 
   /** Sets the TTL of an existing entry without changing its revision. Null removes the expiry. */
   touch(key: Key, expireIn: number | null): this {
     const { expireInMs = null } = toExpiryOptions(expireIn);
-    return this.#add({ type: 'touch', key: this.#encode(key), expireInMs });
+    return this.#add({ type: 'touch', key: this.#scope.keys.encodeTarget(key), expireInMs });
   }
 
   /** Adds to a counter. If the entry does not exist, sum(), min() and max() set it to the operand. */
@@ -179,16 +168,9 @@ export class Atomic<V = unknown, In = never> {
       const message = 'a counter operation cannot remove the expiry: omit expireIn, and call touch(key, null)';
       throw invalidArgument('expireIn', 'WRONG_TYPE', message);
     }
-    const encoded = this.#encode(key);
+    const encoded = this.#scope.keys.encodeTarget(key);
     const ttl = this.#resolveTtl(encoded, expiry);
     return this.#add({ type: 'fold', key: encoded, by, operand: BigInt(operand), ...ttl });
-  }
-
-  #encode(named: Key): Buffer {
-    const { keys } = this.#scope;
-    const key = keys.encode(named);
-    this.#written.push({ named, keys, key });
-    return key;
   }
 
   #resolveTtl(
@@ -216,19 +198,6 @@ export class Atomic<V = unknown, In = never> {
     return { mutations: this.#mutations, leased: this.#leased };
   }
 
-  /** It runs at the commit, so that the order of the builder's calls does not matter. */
-  #resolveCheckedKeys(): Atomic['content'] {
-    const entries = this.#checks.filter(({ isEntry }) => isEntry === true);
-    if (entries.length === 0) return this.content;
-    const targets = findCheckedTargets(this.#checks, entries, this.#written);
-    if (targets.size === 0) return this.content;
-    const resolve = (key: Buffer): Buffer => targets.get(key) ?? key;
-    return {
-      mutations: this.#mutations.map((mutation) => ({ ...mutation, key: resolve(mutation.key) })),
-      leased: new Map([...this.#leased].map(([lease, keys]) => [lease, keys.map(resolve)])),
-    };
-  }
-
   /** Sends the write. A failed check resolves with `ok: false` instead of throwing. */
   commit(options?: OperationOptions): Promise<CommitResult> {
     const { client } = this.#scope;
@@ -246,7 +215,7 @@ export class Atomic<V = unknown, In = never> {
 
   /** Like commit(), but returns the byte-level result. With `report`, it includes each mutation's result. */
   async write(report: boolean, options?: OperationOptions): Promise<WriteAnswer> {
-    const { mutations, leased } = this.#isShared || this.#checksOtherView ? this.#resolveCheckedKeys() : this.content;
+    const { mutations, leased } = this.content;
     try {
       return await sendWrite(this.#scope, { checks: this.#checks, mutations, leased, report }, options);
     } catch (error) {

@@ -3,8 +3,9 @@ import { decodeRow, revisionText } from '../../net/wire/row_codec.js';
 import { parseBounds, checkOptionNames, noOptions, validateFlag, validateTimeoutMs } from '../core/arguments.js';
 import { SkerryError } from '../errors.js';
 import type { LoggedChange } from '../core/history/change_reader.js';
-import { type Entry, decodeEntry, type Revision, type Scope, withOrigin } from './entry.js';
+import { type Entry, decodeEntry, type Revision, type Scope } from './entry.js';
 import type { Key, KeyRange } from './key_codec.js';
+import { withOrigin } from './origin.js';
 import { checkOnUnreadable, decodeReadable, explainHowToSkip, type UnreadableOptions } from './unreadable.js';
 
 /**
@@ -165,7 +166,7 @@ function decodeChange<T>(scope: Scope, change: LoggedChange): FeedChange<T> | nu
     const contains = (key: Key): boolean => inRange(encodeKey(partitioning, keys.encode(key)), sortKey, endKey);
     return { type: 'deleteRange', revision, start: sortKey, end: endKey.length === 0 ? null : endKey, contains };
   }
-  const key = keys.decode(userKey);
+  const key = keys.decodeForCaller(userKey);
   if (change.type === 'delete') return withOrigin(keys, { type: 'delete', key, revision, sortKey });
   const entry = decodeEntry<T>(scope, key, decodeRow(change.row));
   return withOrigin(keys, { type: 'set', key, entry, revision, sortKey });

@@ -1,9 +1,9 @@
-import { sharedClass } from '../../base/shared_class.js';
 import { parseRevision, revisionText, type DecodedRow as StoredEntry } from '../../net/wire/row_codec.js';
 import { hasErrorCode, invalidArgument } from '../errors.js';
 import type { LeaseHost } from '../recipes/locks/lease.js';
 import type { SkerryClient } from '../skerry_client.js';
 import type { Key, KeyCodec } from './key_codec.js';
+import { withOrigin } from './origin.js';
 import { nameUnreadableKey } from './unreadable.js';
 import type { ValueCodec } from './value_codec.js';
 
@@ -14,6 +14,7 @@ import type { ValueCodec } from './value_codec.js';
 export type Revision = string;
 
 export interface Entry<T> {
+  /** It is relative to the view that has read the entry, and the writes of other views refuse it. */
   readonly key: Key;
   readonly value: T;
   readonly revision: Revision;
@@ -43,42 +44,6 @@ export interface Scope extends LeaseHost {
   readonly consumers: Set<{ abort(): void; fail(error: unknown): void }>;
 }
 
-/** Its constructor returns the argument, so a subclass adds its private fields to that object. */
-// eslint-disable-next-line @typescript-eslint/no-extraneous-class -- only a constructor can do this
-class Existing {
-  constructor(target: object) {
-    return target;
-  }
-}
-
-/** Unlike a property, a private field is invisible to comparisons and copies. A WeakMap is much slower. */
-const Origin = sharedClass(
-  'EntryOrigin',
-  class extends Existing {
-    readonly #keys: Pick<KeyCodec, 'encode'>;
-
-    constructor(entry: object, keys: KeyCodec) {
-      super(entry);
-      this.#keys = keys;
-    }
-
-    static find(entry: object): Pick<KeyCodec, 'encode'> | null {
-      return #keys in entry ? entry.#keys : null;
-    }
-  },
-);
-
-/** Records the subspace to which the key of a new entry is relative. */
-export function withOrigin<const T extends { readonly key: Key }>(keys: KeyCodec, entry: T): T {
-  new Origin(entry, keys);
-  return entry;
-}
-
-/** Returns the subspace to which the key of an entry is relative, or null if no read has returned the object. */
-export function findOrigin(entry: object): Pick<KeyCodec, 'encode'> | null {
-  return Origin.find(entry);
-}
-
 /** Decodes an entry. The cast to T is unchecked unless there is a schema. See ValueCodec for `isBorrowed`. */
 export function decodeEntry<T>({ keys, values }: Scope, key: Key, stored: StoredEntry, isBorrowed = false): Entry<T> {
   const { expiresAtMs, revision } = stored;
@@ -92,7 +57,8 @@ export function decodeEntry<T>({ keys, values }: Scope, key: Key, stored: Stored
 }
 
 export function decodeMaybeEntry<T>(scope: Scope, key: Key, stored: StoredEntry | null): MaybeEntry<T> {
-  return stored === null ? withOrigin(scope.keys, noEntry(key)) : decodeEntry<T>(scope, key, stored);
+  const own = scope.keys.adopt(key);
+  return stored === null ? withOrigin(scope.keys, noEntry(own)) : decodeEntry<T>(scope, own, stored);
 }
 
 export function noEntry(key: Key): NoEntry {

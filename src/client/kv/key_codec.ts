@@ -1,7 +1,8 @@
 import { keyBytesMax } from '../../base/limits.js';
 import { lockTag, queueTag, waiterTag } from '../../net/wire/client_rows.js';
-import { checkRange } from '../core/arguments.js';
+import { checkDeletionRange, checkRange } from '../core/arguments.js';
 import { invalidArgument, nullOn, SkerryError } from '../errors.js';
+import { findOrigin, withOrigin } from './origin.js';
 
 /** A part of a tuple key. A number may be fractional or infinite, but not NaN. A bigint has at most 127 bytes. */
 export type KeyPart = string | number | bigint | boolean | Uint8Array;
@@ -107,7 +108,7 @@ export class KeyCodec {
    */
   queuePrefix(name: Key): Buffer {
     // Encoding the name by itself validates it.
-    const whole = KeyCodec.whole.decode(this.encode(toParts(name)));
+    const whole = KeyCodec.whole.decode(this.#encode(toParts(name)));
     return KeyCodec.#queues.at([...toParts(whole), '}']).#root;
   }
 
@@ -175,8 +176,51 @@ export class KeyCodec {
     return new KeyCodec(copyScratch(this.#write(parts)), { isNarrowed: parts.length > 0 });
   }
 
-  /** @throws SkerryError INVALID_ARGUMENT */
+  /**
+   * Encodes the key of a read. A key of another view is relative to this one, unless this one also contains its
+   * entry, so that the key could mean either of the two.
+   * @throws SkerryError INVALID_ARGUMENT
+   */
   encode(key: Key): Buffer {
+    const encoded = this.#encode(key);
+    const other = this.#findOtherMeaning(key, encoded);
+    if (other !== null && other.subarray(0, this.#root.length).equals(this.#root) && this.has(other)) {
+      throw otherViewError();
+    }
+    return encoded;
+  }
+
+  /** Encodes the key of a write, which refuses every key of another view. @throws SkerryError INVALID_ARGUMENT */
+  encodeTarget(key: Key): Buffer {
+    const encoded = this.#encode(key);
+    if (this.#findOtherMeaning(key, encoded) !== null) throw otherViewError();
+    return encoded;
+  }
+
+  /** Returns the full key of the entry with which a read has returned `key`, if that is not `encoded`. */
+  #findOtherMeaning(key: Key, encoded: Buffer): Buffer | null {
+    const origin = findOrigin(key);
+    if (origin === null || origin === this) return null;
+    const full = origin.encode(key);
+    return full.equals(encoded) ? null : full;
+  }
+
+  /** Returns a valid key as a read of this view returns it. The caller's own array or buffer is left alone. */
+  adopt(key: Key): Key {
+    if (findOrigin(key) === this) return key;
+    return this.#withOrigin(copyKey(this.#root.length > 0 ? toParts(key) : key));
+  }
+
+  /** Like decode(), for a key that the application gets. */
+  decodeForCaller(encoded: Buffer): Key {
+    return this.#withOrigin(this.decode(encoded));
+  }
+
+  #withOrigin(key: Key): Key {
+    return typeof key === 'string' ? key : withOrigin(this, key);
+  }
+
+  #encode(key: Key): Buffer {
     if (this.#root.length > 0) return this.#tuple(toParts(key));
     if (typeof key === 'string') return Buffer.from(requireWellFormed(key), 'utf8');
     if (key instanceof Uint8Array) return Buffer.concat([Buffer.of(bytesTag), key]);
@@ -221,7 +265,18 @@ export class KeyCodec {
     };
   }
 
+  /** Encodes the range of a deletion. @throws SkerryError INVALID_ARGUMENT */
+  encodeTargetRange(range: KeyRange): EncodedRange {
+    checkDeletionRange(range);
+    for (const key of [range.prefix, range.start, range.end]) {
+      if (key !== undefined && findOrigin(key) !== null) this.encodeTarget(key);
+    }
+    return this.encodeRange(range);
+  }
+
   encodePrefix(prefix: Key): Buffer {
+    // A prefix obeys the rule of encode() for the keys of other views.
+    if (findOrigin(prefix) !== null) this.encode(prefix);
     if (prefix === '')
       throw invalidArgument('prefix', 'KEY_EMPTY', 'prefix must not be empty: omit it to select all keys');
     if (typeof prefix !== 'string' && !(prefix instanceof Uint8Array)) return copyScratch(this.#write(prefix));
@@ -441,6 +496,14 @@ function decodeText(bytes: Buffer, key: Buffer): string {
 function requireWellFormed(text: string): string {
   if (!loneSurrogate.test(text)) return text;
   throw invalidArgument('key', 'NOT_UNICODE', 'a string in a key contains an unpaired surrogate: use a Uint8Array');
+}
+
+function otherViewError(): SkerryError {
+  const message =
+    'the key was read through a view with another prefix, and would name another entry here: use the view of ' +
+    'its entry, or view.in(write) in an atomic write or transaction; to mean the other entry, copy the key ' +
+    'with [...entry.key]';
+  return invalidArgument('key', 'OTHER_VIEW', message);
 }
 
 function keyTooLargeError(): SkerryError {

@@ -2,7 +2,6 @@ import { assert, must } from '../../base/assert.js';
 import type { Runtime } from '../../base/runtime.js';
 import { revisionText } from '../../net/wire/row_codec.js';
 import {
-  checkDeletionRange,
   checkOptionNames,
   noOptions,
   writeOptionNames,
@@ -125,7 +124,8 @@ export class Kv<V = unknown, In = never> implements AsyncDisposable {
 
   async #get<T>(key: Key, options?: ReadOptions): Promise<MaybeEntry<T>> {
     const { client, keys } = this.#scope;
-    return decodeMaybeEntry(this.#scope, key, await client.getEntry(keys.encode(key), options));
+    const encoded = keys.encode(key);
+    return decodeMaybeEntry(this.#scope, keys.adopt(key), await client.getEntry(encoded, options));
   }
 
   /**
@@ -139,8 +139,9 @@ export class Kv<V = unknown, In = never> implements AsyncDisposable {
     if (!isList) throw invalidArgument('keys', 'WRONG_TYPE', 'getMany() takes an array of keys');
     const { client, keys } = this.#scope;
     const encoded = keyList.map((key) => keys.encode(key));
+    const adopted = keyList.map((key) => keys.adopt(key));
     const found = await client.getEntries(encoded, options);
-    return keyList.map((key, i) => decodeMaybeEntry(this.#scope, key, found[i] ?? null));
+    return adopted.map((key, i) => decodeMaybeEntry(this.#scope, key, found[i] ?? null));
   }
 
   /**
@@ -166,7 +167,7 @@ export class Kv<V = unknown, In = never> implements AsyncDisposable {
       return revisionText(revision);
     }
     const { tag, value: bytes } = values.encode(value);
-    const encoded = keys.encode(key);
+    const encoded = keys.encodeTarget(key);
     const { expireInMs } = toExpiryOptions(expireIn);
     const revision = await client.set(encoded, bytes, { timeoutMs, deadline, signal, tag, expireInMs });
     leases.replaced(encoded, revision);
@@ -299,8 +300,7 @@ export class Kv<V = unknown, In = never> implements AsyncDisposable {
    */
   deleteRange(range: KeyRange, options?: OperationOptions): Promise<void> {
     return guardWrite(this.#scope.client, async () => {
-      checkDeletionRange(range);
-      return sendDeletion(this.#scope, this.#scope.keys.encodeRange(range), options);
+      return sendDeletion(this.#scope, this.#scope.keys.encodeTargetRange(range), options);
     });
   }
 
@@ -418,7 +418,8 @@ export class Kv<V = unknown, In = never> implements AsyncDisposable {
   /**
    * Returns the subspace of the tuples with this prefix. Its keys are relative to the prefix, so
    * `kv.at('user').get([7])` equals `kv.get(['user', 7])`. All keys in a subspace are tuples. A string or
-   * bytes key is treated as a one-part tuple, and is returned as a tuple.
+   * bytes key is treated as a one-part tuple, and is returned as a tuple. A key that a read has returned knows
+   * its view, and a write of a view with another prefix refuses it.
    */
   at(...prefix: KeyPart[]): Kv<V, In> {
     return new Kv({ ...this.#scope, keys: this.#scope.keys.at(prefix) });

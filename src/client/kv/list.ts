@@ -75,13 +75,13 @@ export class List<T> implements AsyncIterable<Entry<T>> {
     const scope = this.#scope;
     // A row is decoded only when it is needed, so that its garbage does not survive a collection.
     const decode = (row: ListedRow): Entry<T> =>
-      decodeEntry(scope, scope.keys.decode(row.key), 'row' in row ? decodeRowInPlace(row.row) : row, true);
+      decodeEntry(scope, scope.keys.decodeForCaller(row.key), 'row' in row ? decodeRowInPlace(row.row) : row, true);
     return flattenPages(this.#readPages(false, decode));
   }
 
   /** Iterates over the keys only, without transferring the values. */
   keys(): AsyncGenerator<Key, void, undefined> {
-    return flattenPages(this.#readPages(true, (row) => this.#scope.keys.decode(row.key)));
+    return flattenPages(this.#readPages(true, (row) => this.#scope.keys.decodeForCaller(row.key)));
   }
 
   /** Each page must be consumed before the next is requested. */

@@ -5,8 +5,9 @@ import { runCallback } from '../core/nested_writes.js';
 import { invalidArgument } from '../errors.js';
 import { checkExpiry, type CounterExpiry } from './atomic.js';
 import { codecs } from './codecs.js';
-import { decodeEntry, decodeMaybeEntry, type MaybeEntry, type Scope, withOrigin } from './entry.js';
+import { decodeEntry, decodeMaybeEntry, type MaybeEntry, type Scope } from './entry.js';
 import { copyKey, type Key } from './key_codec.js';
+import { withOrigin } from './origin.js';
 import { type AttemptState, runTransaction, type Transaction } from './transaction.js';
 import type { EncodedValue } from './value_codec.js';
 
@@ -72,7 +73,7 @@ export function update<T>(
     const options = stored === null ? { ...expiry, keepExpiry: false } : expiry;
     if (next !== null) transaction.typed({ ...codecs.bytes, tag: next.tag }).set(key, next.value, options);
     else if (stored !== null) transaction.delete(key);
-    return { key: callersKey, value: next && (scope.values.decode(next, true) as T), old: stored };
+    return { key, value: next && (scope.values.decode(next, true) as T), old: stored };
   });
 }
 
@@ -83,6 +84,7 @@ export async function commitUpdate<T>(
   { expireIn, lease, keepExpiry, ...call }: OperationOptions & CounterExpiry,
   write: (transaction: Transaction, key: Key, expiry: CounterExpiry) => Promise<UpdateResult<T>>,
 ): Promise<MaybeEntry<T>> {
+  const keys = [scope.keys.encodeTarget(callersKey)];
   const key = copyKey(callersKey);
   const expiry = withUpdateDefaults({ expireIn, lease, keepExpiry });
   let leased: AttemptState['leased'] | undefined;
@@ -90,14 +92,19 @@ export async function commitUpdate<T>(
     ({ leased } = transaction.state);
     return write(transaction, key, expiry);
   };
-  const options = { ...call, keys: [scope.keys.encode(key)], report: true };
+  const options = { ...call, keys, report: true };
   const { value: result, revision, findings } = await runTransaction(scope, attempt, options);
   if (result.value === null) return decodeMaybeEntry(scope, result.key, null);
   const leaseTtlMs = leased?.size ? leased.get(toMapKey(scope.keys.encode(result.key)))?.lease.ttl : undefined;
   const kept = leaseTtlMs === undefined && expiry.keepExpiry === true ? result.old : null;
   // A commit across shards does not report the expiry.
   const expiresAt = findings[0]?.expiresAtMs ?? deriveExpiry(kept, leaseTtlMs ?? expireIn ?? null, revision);
-  return withOrigin(scope.keys, { key: result.key, value: result.value, revision: revisionText(revision), expiresAt });
+  return withOrigin(scope.keys, {
+    key: scope.keys.adopt(result.key),
+    value: result.value,
+    revision: revisionText(revision),
+    expiresAt,
+  });
 }
 
 function deriveExpiry(kept: DecodedRow | null, ttlMs: number | null, revision: number): number | null {

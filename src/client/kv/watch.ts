@@ -9,8 +9,9 @@ import {
 } from '../core/arguments.js';
 import { invalidArgument, type SkerryError } from '../errors.js';
 import type { KeyChange } from '../core/watch/watch_part.js';
-import { decodeEntry, revisionNumber, type Entry, type Revision, type Scope, withOrigin } from './entry.js';
+import { decodeEntry, revisionNumber, type Entry, type Revision, type Scope } from './entry.js';
 import type { Key, KeyRange } from './key_codec.js';
+import { withOrigin } from './origin.js';
 import { checkOnUnreadable, decodeReadable, explainHowToSkip, type UnreadableOptions } from './unreadable.js';
 
 /** A watch event for one key. */
@@ -89,7 +90,7 @@ function isTuple(what: object): what is Extract<Key, readonly unknown[]> {
 }
 
 function decodeChange<T>(scope: Scope, change: KeyChange): Change<T> {
-  const key = scope.keys.decode(change.key);
+  const key = scope.keys.decodeForCaller(change.key);
   if (change.type === 'set') return { type: 'set', entry: decodeEntry(scope, key, change) };
   return withOrigin(scope.keys, { type: change.type, key, revision: revisionText(change.revision) });
 }

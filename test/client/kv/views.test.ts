@@ -2,7 +2,8 @@ import { deepStrictEqual } from 'node:assert';
 import t from 'tap';
 import { z } from 'zod';
 import { must } from '../../../src/base/assert.js';
-import { codecs, type Kv, type MaybeEntry, type Schema } from '../../../src/client/index.js';
+import { codecs, type Key, type Kv, type MaybeEntry, type Schema } from '../../../src/client/index.js';
+import { toParts } from '../../../src/client/kv/key_codec.js';
 import { startCluster } from '../../../src/testing/index.js';
 import { assertRejects, assertThrows } from '../../support/assertions.js';
 
@@ -46,53 +47,96 @@ for (const [name, read] of Object.entries(readers)) {
   });
 }
 
-t.test('the key of a checked entry names that entry in every view that contains it', async (t) => {
-  const [outer, inner] = [kv.at('outer'), kv.at('outer', 'inner')];
-  await using lease = await kv.lease({ ttl: 60_000 });
-  const sources = [
-    () => inner.get(['x']),
-    () => inner.get('x'),
-    () => outer.get(['inner', 'x']),
-    () => kv.get(['outer', 'inner', 'x']),
-  ];
-  for (const read of sources) {
-    for (const view of [kv, outer, inner]) {
-      const before = await kv.count({});
-      let entry = await read();
-      await view.atomic().check(entry).set(entry.key, 1, { lease }).commit();
-      t.equal((await inner.get('x')).value, 1);
-      entry = await read();
-      await view.atomic().touch(entry.key, null).check(entry).commit();
-      t.equal((await inner.get('x')).expiresAt, null);
-      await inner.delete('x');
-      entry = await read();
-      const write = kv.at('sibling').atomic().check(entry);
-      await view.in(write).sum(entry.key, 2).commit();
-      t.equal((await inner.get('x')).value, 2n);
-      entry = await read();
-      await view.atomic().check(entry).delete(entry.key).commit();
-      t.equal(await kv.count({}), before);
+const otherView = { code: 'INVALID_ARGUMENT', details: { reason: 'OTHER_VIEW' }, message: /\[\.\.\.entry\.key\]/ };
+
+const keyReaders: Record<string, (view: Kv) => Promise<Key | undefined>> = {
+  ...Object.fromEntries(
+    Object.entries(readers).map(([name, read]) => [name, async (view: Kv) => (await read(view))?.key]),
+  ),
+  connection: async () => (await other.at('key from', 'connection').get([1])).key,
+  keys: (view) => first(view.list({}).keys()),
+  'watch of a missing key': async (view) => (await first(view.watch([2]))).find((change) => change.type !== 'set')?.key,
+  changes: async (view) => {
+    await kv.raw.history.setRetention(3_600_000);
+    return (await first(view.changes({}, { snapshot: true }))).changes.find((change) => change.type === 'set')?.key;
+  },
+  conflicts: async (view) => {
+    const entry = await view.get([1]);
+    await view.set([1], 'newer');
+    const result = await kv.atomic().check(entry).commit();
+    return result.ok ? undefined : result.conflicts[0];
+  },
+  collection: async (view) => (await (await view.collection('c', { key: 'id' })).get(1)).key,
+};
+
+const keyWrites: ((view: Kv, key: Key) => unknown)[] = [
+  (view, key) => view.set(key, 1),
+  (view, key) => view.create(key, 1),
+  (view, key) => view.update(key, () => 1),
+  (view, key) => view.increment(key),
+  (view, key) => view.touch(key, 1),
+  (view, key) => view.delete(key),
+  (view, key) => view.deleteRange({ prefix: key, fullScan: true }),
+  (view, key) => view.deleteRange({ start: key }),
+  (view, key) => view.atomic().max(key, 1),
+  (view, key) => view.transaction((tx) => tx.set(key, 1)),
+  async (view, key) => (await view.collection('documents', { key: 'id' })).delete(key),
+  async (view, key) => (await view.collection('documents', { key: 'id' })).update(key, () => null),
+];
+
+const keyReads: ((view: Kv, key: Key) => Promise<unknown>)[] = [
+  (view, key) => view.get(key),
+  (view, key) => view.getMany([key]),
+  (view, key) => view.count({ prefix: key, fullScan: true }),
+  async (view, key) => first(view.watch(key)),
+  (view, key) => view.transaction((tx) => tx.get(key)),
+  async (view, key) => view.atomic().check({ key, revision: null }).commit(),
+];
+
+for (const [name, read] of Object.entries(keyReaders)) {
+  t.test(`a key knows its view: ${name}`, async (t) => {
+    const view = kv.at('key from', name);
+    await view.set([1], 'old');
+    const key = must(await read(view), 'the key');
+    const [containing, sibling] = [[kv, kv.at('key from')], kv.at('sibling')];
+    for (const wrong of [...containing, sibling]) {
+      for (const write of keyWrites) await assertRejects(t, (async () => await write(wrong, key))(), otherView);
     }
-  }
+    for (const read of keyReads) {
+      for (const wrong of containing) await assertRejects(t, read(wrong, key), otherView);
+      await t.resolves(read(sibling, key));
+    }
+    const own = name === 'collection' ? [name, 'c'] : [name];
+    await other
+      .at('key from', ...own)
+      .typed(z.string())
+      .set(key, 'same view');
+    await sibling.set([...toParts(key)], 'copy');
+    const entries = [await kv.get(['key from', ...own, ...toParts(key)]), await sibling.get(key)];
+    t.strictSame(
+      entries.map(({ value }) => value),
+      ['same view', 'copy'],
+    );
+    await (await kv.lock(key)).release();
+    t.equal(await kv.queue(key).count(), 0);
+  });
+}
+
+t.test('a read returns a key of its own, and leaves that of its caller alone', async (t) => {
+  const key = ['mine'];
+  const view = kv.at('own keys');
+  t.strictSame([(await view.get('a')).key, (await kv.get('a')).key], [['a'], 'a']);
+  const reading = view.get(key);
+  key[0] = 'reused';
+  t.strictSame((await reading).key, ['mine']);
+  await t.resolves(kv.set(key, 1));
+  for (const whole of [key, Buffer.of(1)]) await assertRejects(t, view.delete((await kv.get(whole)).key), otherView);
 });
 
-t.test('a checked entry can be copied and moved under its key', async (t) => {
-  const drafts = kv.at('drafts');
-  for (const id of ['copied', 'created', 'moved']) await drafts.set([id], id);
-  const [copied, created, moved] = [
-    await drafts.get(['copied']),
-    await drafts.get(['created']),
-    await drafts.get(['moved']),
-  ];
-  await kv.at('archive').atomic().check(copied).set(copied.key, 1).commit();
-  await kv.atomic().check(created, { key: created.key, revision: null }).set(created.key, 2).commit();
-  await drafts.in(kv.atomic().check(moved).set(moved.key, 3)).delete(moved.key).commit();
-  const found = [...(await kv.getMany([['archive', 'copied'], ['created'], ['moved']]))];
-  found.push(...(await drafts.getMany(['copied', 'created', 'moved'])));
-  t.strictSame(
-    found.map(({ value }) => value),
-    [1, 2, 3, 'copied', 'created', null],
-  );
+t.test('an entry with a string key guards that key in the atomic write of a view', async (t) => {
+  await kv.set('guard', 1);
+  const entry = await kv.get('guard');
+  t.equal((await kv.at('guarded').atomic().check(entry).set('x', 1).commit()).ok, true);
 });
 
 t.test('the key of a copy is relative to the view that checks it', async (t) => {

@@ -56,11 +56,11 @@ export const collectionMutants: readonly SimMutant[] = [
   },
   {
     ...byModel,
-    name: 'checked-key-stays-relative',
-    file: 'src/client/kv/checked_keys.js',
-    find: 'targets.set(key, full);',
-    replace: ';',
-    about: 'a checked write with the key of an entry from a view goes to another key',
+    name: 'key-of-other-view-is-written',
+    file: 'src/client/kv/key_codec.js',
+    find: 'origin === null || origin === this',
+    replace: 'true',
+    about: 'a write with the key of an entry from a view goes to another key',
   },
   {
     ...byModel,

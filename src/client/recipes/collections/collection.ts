@@ -33,6 +33,7 @@ import {
   type EntryKey,
   toDocumentKey,
   toDocumentKeys,
+  toTargetKey,
   toWatchedKeys,
   type WatchedDocuments,
 } from './ids.js';
@@ -99,7 +100,7 @@ export class Collection<T, Id extends KeyPart = KeyPart, Indexes extends AnyInde
   get<Given extends Key>(key: EntryKey<Given>, options?: ReadOptions): Promise<MaybeEntry<T>>;
   async get(id: DocumentId<Id>, options?: ReadOptions): Promise<MaybeEntry<T>> {
     const { client } = this.#scope;
-    return getDocument(this.#catalog, toDocumentKey(id), (keys) =>
+    return getDocument(this.#catalog, toDocumentKey(this.#catalog, id), (keys) =>
       Promise.all(keys.map((key) => client.getEntry(key, options))),
     );
   }
@@ -108,7 +109,9 @@ export class Collection<T, Id extends KeyPart = KeyPart, Indexes extends AnyInde
   getMany(ids: readonly DocumentId<Id>[], options?: ReadOptions): Promise<MaybeEntry<T>[]>;
   getMany<Given extends Key>(keys: readonly EntryKey<Given>[], options?: ReadOptions): Promise<MaybeEntry<T>[]>;
   async getMany(ids: readonly DocumentId<Id>[], options?: ReadOptions): Promise<MaybeEntry<T>[]> {
-    return getDocuments(this.#catalog, toDocumentKeys(ids), (keys) => this.#scope.client.getEntries(keys, options));
+    return getDocuments(this.#catalog, toDocumentKeys(this.#catalog, ids), (keys) =>
+      this.#scope.client.getEntries(keys, options),
+    );
   }
 
   /** Creates or replaces a document. @throws SkerryError ALREADY_EXISTS if a unique value is taken */
@@ -164,7 +167,7 @@ export class Collection<T, Id extends KeyPart = KeyPart, Indexes extends AnyInde
     return guardWrite(this.#scope.client, async () => {
       checkOptionNames(options, documentOptionNames);
       checkChange(change);
-      const [callersKey, call] = [toDocumentKey(id), { ...options }];
+      const [callersKey, call] = [toTargetKey(this.#catalog, id), { ...options }];
       return commitCaughtUp(this.#catalog, call, (begin) =>
         commitUpdate(this.#scope, callersKey, call, (transaction, key, expiry) => {
           begin(transaction.state.raw);
@@ -180,7 +183,7 @@ export class Collection<T, Id extends KeyPart = KeyPart, Indexes extends AnyInde
   delete(id: DocumentId<Id>, options: OperationOptions = noOptions): Promise<boolean> {
     return guardWrite(this.#scope.client, async () => {
       checkOptionNames(options, writeOptionNames);
-      return (await this.#write({ key: toDocumentKey(id), row: null }, options)).value;
+      return (await this.#write({ key: toTargetKey(this.#catalog, id), row: null }, options)).value;
     });
   }
 
@@ -190,7 +193,7 @@ export class Collection<T, Id extends KeyPart = KeyPart, Indexes extends AnyInde
   touch(id: DocumentId<Id>, expireIn: number | null, options: OperationOptions = noOptions): Promise<boolean> {
     return guardWrite(this.#scope.client, async () => {
       checkOptionNames(options, writeOptionNames);
-      const key = toDocumentKey(id);
+      const key = toTargetKey(this.#catalog, id);
       return (await this.#commit(key, options, (transaction) => touchInTurn(this.#catalog, transaction, key, expireIn)))
         .value;
     });
@@ -360,13 +363,15 @@ export class CollectionTransaction<
   get(id: DocumentId<Id>): Promise<MaybeEntry<T>>;
   get<Given extends Key>(key: EntryKey<Given>): Promise<MaybeEntry<T>>;
   async get(id: DocumentId<Id>): Promise<MaybeEntry<T>> {
-    return getDocument(this.#catalog, toDocumentKey(id), (keys) => readInOrder(this.#view.state, keys));
+    return getDocument(this.#catalog, toDocumentKey(this.#catalog, id), (keys) => readInOrder(this.#view.state, keys));
   }
 
   getMany(ids: readonly DocumentId<Id>[]): Promise<MaybeEntry<T>[]>;
   getMany<Given extends Key>(keys: readonly EntryKey<Given>[]): Promise<MaybeEntry<T>[]>;
   async getMany(ids: readonly DocumentId<Id>[]): Promise<MaybeEntry<T>[]> {
-    return getDocuments(this.#catalog, toDocumentKeys(ids), (keys) => readInOrder(this.#view.state, keys));
+    return getDocuments(this.#catalog, toDocumentKeys(this.#catalog, ids), (keys) =>
+      readInOrder(this.#view.state, keys),
+    );
   }
 
   async set(document: T | In, expiry: CounterExpiry = noOptions): Promise<void> {
@@ -377,21 +382,21 @@ export class CollectionTransaction<
   update(id: DocumentId<Id>, change: Updater<T, In>, expiry?: CounterExpiry): Promise<T | null>;
   update<Given extends Key>(key: EntryKey<Given>, change: Updater<T, In>, expiry?: CounterExpiry): Promise<T | null>;
   async update(id: DocumentId<Id>, change: Updater<T, In>, expiry: CounterExpiry = noOptions): Promise<T | null> {
-    const update = { key: toDocumentKey(id), change };
+    const update = { key: toTargetKey(this.#catalog, id), change };
     return (await updateDocument<T>(this.#catalog, this.#writable, update, withUpdateDefaults(expiry))).value;
   }
 
   delete(id: DocumentId<Id>): Promise<boolean>;
   delete<Given extends Key>(key: EntryKey<Given>): Promise<boolean>;
   async delete(id: DocumentId<Id>): Promise<boolean> {
-    return this.#write({ key: toDocumentKey(id), row: null }, noOptions);
+    return this.#write({ key: toTargetKey(this.#catalog, id), row: null }, noOptions);
   }
 
   /** Resolves with false if the document does not exist. */
   touch(id: DocumentId<Id>, expireIn: number | null): Promise<boolean>;
   touch<Given extends Key>(key: EntryKey<Given>, expireIn: number | null): Promise<boolean>;
   async touch(id: DocumentId<Id>, expireIn: number | null): Promise<boolean> {
-    return touchInTurn(this.#catalog, this.#writable, toDocumentKey(id), expireIn);
+    return touchInTurn(this.#catalog, this.#writable, toTargetKey(this.#catalog, id), expireIn);
   }
 
   #write(write: DocumentWrite, expiry: CounterExpiry): Promise<boolean> {

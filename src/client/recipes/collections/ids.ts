@@ -22,29 +22,41 @@ export type WatchedDocuments<Id extends KeyPart> =
 
 const keyListNames: ReadonlySet<string> = new Set(['keys']);
 
-/** The key codec rejects what is not an id. */
-export function toDocumentKey(id: DocumentId<KeyPart>): Key {
-  const isKey = Array.isArray(id) && id.length === 1;
-  return copyKey((isKey ? id : [id]) as readonly KeyPart[]);
+/** Returns the key of a read. @throws SkerryError INVALID_ARGUMENT */
+export function toDocumentKey({ layout }: CollectionCatalog, id: DocumentId<KeyPart>): Key {
+  const key = toTuple(id);
+  // The copy no longer knows its view.
+  layout.documents.keys.encode(key);
+  return copyKey(key);
 }
 
-export function toDocumentKeys(ids: readonly DocumentId<KeyPart>[]): Key[] {
+/** Returns the key of a write. @throws SkerryError INVALID_ARGUMENT */
+export function toTargetKey({ layout }: CollectionCatalog, id: DocumentId<KeyPart>): Key {
+  const key = toTuple(id);
+  layout.documents.keys.encodeTarget(key);
+  return copyKey(key);
+}
+
+/** The key codec rejects what is not an id. */
+function toTuple(id: DocumentId<KeyPart>): Key {
+  return (Array.isArray(id) && id.length === 1 ? id : [id]) as readonly KeyPart[];
+}
+
+export function toDocumentKeys(catalog: CollectionCatalog, ids: readonly DocumentId<KeyPart>[]): Key[] {
   const isList: boolean = Array.isArray(ids);
-  if (isList) return ids.map(toDocumentKey);
+  if (isList) return ids.map((id) => toDocumentKey(catalog, id));
   throw invalidArgument('keys', 'WRONG_TYPE', 'the documents must be given as an array of ids');
 }
 
 /** A watch cannot try two keys like get(), so it normalizes every id, and takes the key of an entry as it is. */
-export function toWatchedKeys(
-  { layout, keyField }: CollectionCatalog,
-  what: WatchedDocuments<KeyPart>,
-): Key | KeyList | KeyRange {
+export function toWatchedKeys(catalog: CollectionCatalog, what: WatchedDocuments<KeyPart>): Key | KeyList | KeyRange {
+  const { layout, keyField } = catalog;
   const normalize = (id: DocumentId<KeyPart>): DocumentId<KeyPart> => normalizeValue(layout, keyField, id);
   const isObject = Object(what) === what && !Array.isArray(what) && !(what instanceof Uint8Array);
-  if (!isObject) return toDocumentKey(normalize(what as DocumentId<KeyPart>));
+  if (!isObject) return toDocumentKey(catalog, normalize(what as DocumentId<KeyPart>));
   if (!Object.hasOwn(what as object, 'keys')) return what as KeyRange;
   const list = what as { readonly keys: readonly DocumentId<KeyPart>[] };
   checkOptionNames(list, keyListNames);
   const isList: boolean = Array.isArray(list.keys);
-  return { keys: toDocumentKeys(isList ? list.keys.map(normalize) : list.keys) };
+  return { keys: toDocumentKeys(catalog, isList ? list.keys.map(normalize) : list.keys) };
 }

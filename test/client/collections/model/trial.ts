@@ -1,4 +1,4 @@
-import { deepStrictEqual } from 'node:assert/strict';
+import { deepStrictEqual, throws } from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { inspect, isDeepStrictEqual } from 'node:util';
 import { must } from '../../../../src/base/assert.js';
@@ -209,7 +209,7 @@ export class Trial {
     if (leavesEntries && this.features.defaults) deepStrictEqual((await this.#newest.collection.verify()).missing, 0);
   }
 
-  /** Hands the key of an entry back to its source, and to a checked write of a view that contains the entry. */
+  /** Hands the key of an entry back to its source, and to a checked write of its own or another view. */
   async #useKey(): Promise<void> {
     const [draws, kv] = [this.#draws, this.#kv];
     const [program, place] = [draws.pick(this.#programs), draws.pick(places)];
@@ -227,10 +227,12 @@ export class Trial {
       return;
     }
     const user = draws.user(program.version, id);
-    const write = other
+    const begun = other.atomic().check(entry);
+    if (other === kv) throws(() => begun.delete(entry.key), /another prefix/);
+    const write = kv
+      .at(place)
       .typed(createSchema(this.#library, this.features, program.version))
-      .atomic()
-      .check(entry);
+      .in(begun);
     const deletes = draws.chance(0.3);
     deepStrictEqual((await (deletes ? write.delete(entry.key) : write.set(entry.key, user)).commit()).ok, true);
     this.#apply(place, deletes ? { name: 'delete', version, id } : { name: 'set', version, user, expiry: null });
