@@ -2,16 +2,20 @@ package skerry
 
 import (
 	"context"
+	"errors"
 
 	"skerry/internal/pb/gatewaypb"
 )
 
 // GetMany returns an entry for each key, in the order of the keys. [Entry.Exists] is false for a missing one.
-// The entries are not a snapshot: use [Client.View] for that.
-func (c *Client) GetMany(ctx context.Context, keys ...Key) ([]Entry, error) {
+// All entries are those of one instant.
+func (c *Client) GetMany(ctx context.Context, keys ...Key) (entries []Entry, err error) {
 	ctx, cancel := c.withTimeout(ctx)
 	defer cancel()
-	return getMany(keys, func(encoded [][]byte) ([]*gatewaypb.GetResponse, error) {
+	entries, err = getMany(keys, func(encoded [][]byte) ([]*gatewaypb.GetResponse, error) {
+		if len(encoded) < len(keys) {
+			return nil, errSeveralResponses
+		}
 		var response gatewaypb.GetManyResponse
 		request := &gatewaypb.GetManyRequest{Keyspace: c.config.Keyspace, Keys: encoded}
 		if e, _ := c.callGateway(ctx, "GetMany", request, &response); e != nil {
@@ -19,7 +23,21 @@ func (c *Client) GetMany(ctx context.Context, keys ...Key) ([]Entry, error) {
 		}
 		return response.Results, nil
 	})
+	if !errors.Is(err, errSeveralResponses) {
+		return entries, err
+	}
+	err = c.View(ctx, func(_ context.Context, tx *ReadTx) (err error) {
+		entries, err = tx.GetMany(keys...)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	return entries, nil
 }
+
+// errSeveralResponses means that the entries do not fit into one response, so only a transaction reads one instant.
+var errSeveralResponses = errors.New("skerry: the entries need several responses")
 
 // getMany calls read until it has all entries. read returns the results of the first of its keys.
 func getMany(keys []Key, read func(encoded [][]byte) ([]*gatewaypb.GetResponse, error)) (_ []Entry, err error) {

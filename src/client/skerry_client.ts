@@ -102,10 +102,7 @@ export class SkerryClient {
     return this.#client.exists(key, options);
   }
 
-  /**
-   * Returns the values in the order of `keys`, with null for missing keys. The keys of one shard are read
-   * from a consistent snapshot, up to 16 MiB.
-   */
+  /** Returns the values of one instant in the order of `keys`, with null for missing keys. */
   batchGet(keys: readonly KeyLike[], options?: ReadOptions): Promise<(Buffer | null)[]> {
     return this.#client.batchGet(keys, options);
   }
@@ -128,8 +125,8 @@ export class SkerryClient {
    * Applies the mutations atomically and at most once, if all checks pass. It takes one round trip if the
    * keys are in one shard, and two (two-phase commit) otherwise.
    *
-   * A write without mutations verifies that all checked revisions were current at one point in time. After
-   * getEntries(), this gives a consistent read. With `report`, `findings` has one result per mutation.
+   * A write without mutations verifies that all checked revisions were current at one point in time. With
+   * `report`, `findings` has one result per mutation.
    * @throws SkerryError FAILED_PRECONDITION NOT_A_COUNTER or COUNTER_OVERFLOW, in which case nothing was
    * applied
    */
@@ -166,7 +163,7 @@ export class SkerryClient {
   }
 
   /**
-   * Counts the keys that scan() would return. The stores count them, in pages of bounded size. `timeoutMs`
+   * Counts the keys of a range at one instant. The stores count them, in pages of bounded size. `timeoutMs`
    * applies to each page, and `deadline` to the whole count.
    */
   count(options?: CountOptions): Promise<number> {
@@ -231,11 +228,6 @@ export class SkerryClient {
   /** @deprecated Use getEntry(). This method works only inside the process of a store. */
   getEntryNow(key: Buffer): DecodedRow | null | undefined {
     return this.#client.getEntryNow(key);
-  }
-
-  /** @deprecated Read the keys in a transaction(), which is also consistent across shards. */
-  getLocked(keys: readonly KeyLike[], options?: OperationOptions): Promise<(DecodedRow | null)[]> {
-    return this.#client.getLocked(keys, options);
   }
 
   /** @deprecated Use scan(). */

@@ -115,7 +115,7 @@ export class ReadSnapshots implements KeyspaceOperation<SnapshotRequest> {
 
   async #dispatch(
     name: string,
-    { request, keyspaceId, keysOnly }: ReadSnapshotOp,
+    { request, keyspaceId, keysOnly, countBelow }: ReadSnapshotOp,
     span: SnapshotRequest['span'],
     caller: Caller,
     permissions: Permissions | null,
@@ -141,7 +141,7 @@ export class ReadSnapshots implements KeyspaceOperation<SnapshotRequest> {
     if (request.$case === 'seal') return this.#seal(snapshot, request.value);
     if (request.$case !== 'read') return { revision: snapshot.revision };
     const limit = Math.max(1, Math.min(request.value, scanRowsMax));
-    return this.#read(snapshot, { ...span, limit, keysOnly }, caller, permissions);
+    return this.#read(snapshot, { ...span, limit, keysOnly, countBelow }, caller, permissions);
   }
 
   #begin(name: string, keyspaceId: number, span: KeySpan): void {

@@ -7,7 +7,7 @@ import { toEncodedKey, type RowRange } from '../../src/storage/keys.js';
 import { nextStart } from '../../src/storage/packed_rows.js';
 import type { ReadSnapshotResult, SnapshotRow } from '../../src/gen/skerry/v1/history.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
-import { isExpired, sliceRowHeader } from '../../src/net/wire/row_codec.js';
+import { isExpired, rowHeaderBytesMax, sliceRowHeader } from '../../src/net/wire/row_codec.js';
 import { pageBytesMax } from '../limits.js';
 import type { AppliedChange, ChangeListener } from '../shard/applied_changes.js';
 import { getEpoch } from '../shard/descriptor.js';
@@ -31,6 +31,8 @@ export interface PageRequest extends KeySpan {
   readonly prefix: Buffer;
   readonly limit: number;
   readonly keysOnly: boolean;
+  /** See ReadSnapshotOp. */
+  readonly countBelow?: Uint8Array | undefined;
 }
 
 /**
@@ -115,30 +117,36 @@ export class SnapshotPart implements ChangeListener {
   }
 
   /** Reads a page from the start of a span, which must lie in this part. The page may be empty. */
-  async read(view: EngineView, request: PageRequest): Promise<Pick<ReadSnapshotResult, 'rows' | 'nextKey'>> {
+  async read(view: EngineView, request: PageRequest): Promise<Pick<ReadSnapshotResult, 'rows' | 'nextKey' | 'count'>> {
     assert(this.state === 'sealed', 'INV-70: a part is read only once its revision is resolved');
-    const { prefix, limit, keysOnly } = request;
+    const { prefix, limit, keysOnly, countBelow } = request;
     const requested = this.#keys.scanRange({ startKey: request.startKey, endKey: request.endKey });
     const { start } = requested;
     const end = requested.end.compare(this.#range.end) < 0 ? requested.end : this.#range.end;
     const overlay = this.#overlay;
-    const page = await view.scan({ start, end, limit, maxBytes: pageBytesMax });
+    const headers = keysOnly ? { valueBytesMax: rowHeaderBytesMax } : {};
+    const page = await view.scan({ start, end, limit, maxBytes: pageBytesMax, ...headers });
     let next = nextStart(page) ?? end;
     const indexOf = (key: Buffer): number =>
       firstIndex(overlay.length, (at) => (overlay[at]?.key ?? key).compare(key) >= 0);
     const newer = overlay.slice(indexOf(start), indexOf(next));
     const rows: SnapshotRow[] = [];
     let bytes = 0;
+    let count = 0;
     for (const { key, value } of this.#merge(page.rows, newer)) {
       if (value === null || isExpired(value, this.#timeUs)) continue;
       if (prefix.length > 0 && !hasPrefix(key.subarray(this.#keys.userKeyAt), prefix)) continue;
+      if (countBelow !== undefined) {
+        if (countBelow.length === 0 || key.compare(countBelow, 0, undefined, this.#keys.userKeyAt) < 0) count++;
+        continue;
+      }
       rows.push({ key: toEncodedKey(key), row: keysOnly ? sliceRowHeader(value) : value });
       bytes += key.length + value.length;
       if (rows.length < limit && bytes < 2 * pageBytesMax) continue;
       if (page.more || newer.length > 0) next = keyAfter(key);
       break;
     }
-    return { rows, nextKey: toEncodedKey(next) };
+    return { rows, nextKey: toEncodedKey(next), count };
   }
 
   #merge(stored: readonly OverlayRow[], newer: readonly OverlayRow[]): readonly OverlayRow[] {

@@ -4,13 +4,14 @@ import type { Runtime } from '../../src/base/runtime.js';
 import { Consistency } from '../../src/gen/skerry/v1/kv.js';
 import type { Group } from '../../src/consensus/host/host.js';
 import { endOfPrefix, isBelow, noKey } from '../../src/model/encoded_key.js';
-import type { AbsenceStamps, CopyOp, RowsResult, ScanOp, WireOp } from '../../src/net/wire/kv_codec.js';
+import type { ReadStamps, CopyOp, RowsResult, ScanOp, WireOp } from '../../src/net/wire/kv_codec.js';
 import {
   encodeExistsResult,
   encodeRowsResult,
   encodeValueResult,
   OpKind,
   ResultKind,
+  withShardRevision,
 } from '../../src/net/wire/kv_codec.js';
 import { cacheOf } from '../../src/storage/cached_engine.js';
 import type { ClusterClock } from '../clock/cluster_clock.js';
@@ -95,7 +96,7 @@ export class KvReads {
     else if (op.kind === OpKind.exists)
       caller.respond(op, ResultKind.exists, this.#finishExists({ caller, machine }, engineKeys, first));
     else {
-      const stamps = this.#stampMissingKeys(engineKeys, values, cacheOf(this.#replicas.engine).writeStamp);
+      const stamps = this.#stampKeys(machine, engineKeys, values, cacheOf(this.#replicas.engine).writeStamp);
       caller.respond(op, ResultKind.rows, encodeRowsResult(toRowsResult(userKeys, values), stamps));
     }
     return true;
@@ -140,7 +141,7 @@ export class KvReads {
       else if (kind === OpKind.get) call.complete(ResultKind.get, encodeValueResult(first));
       else if (kind === OpKind.exists) call.complete(ResultKind.exists, this.#finishExists(call, engineKeys, first));
       else {
-        const stamps = this.#stampMissingKeys(engineKeys, values, readStamp);
+        const stamps = this.#stampKeys(call.machine, engineKeys, values, readStamp);
         call.complete(ResultKind.rows, encodeRowsResult(toRowsResult(userKeys, values), stamps));
       }
     });
@@ -157,13 +158,26 @@ export class KvReads {
   }
 
   /** `read` is the engine's stamp from before the rows were read. */
-  #stampMissingKeys(engineKeys: readonly Buffer[], values: Rows, read: number): AbsenceStamps | undefined {
-    const { engine } = this.#replicas;
-    let write = -Infinity;
+  #stampKeys(
+    machine: ShardStateMachine,
+    engineKeys: readonly Buffer[],
+    values: Rows,
+    read: number,
+  ): ReadStamps | undefined {
+    const cache = cacheOf(this.#replicas.engine);
+    let write = 0;
+    let change = 1;
+    let hasMissing = false;
     for (const [at, key] of engineKeys.entries()) {
-      if (values[at] === null) write = Math.max(write, cacheOf(engine).findLastWriteStamp(key));
+      const stamp = cache.findLastWriteStamp(key);
+      change = Math.max(change, stamp);
+      if (values[at] !== null) continue;
+      write = Math.max(write, stamp);
+      hasMissing = true;
     }
-    return Number.isFinite(write) ? { source: this.#stampSource, read, write } : undefined;
+    if (change === Infinity) return undefined;
+    // An entry expires without a write, so the time since which a key is missing is then unknown.
+    return { source: this.#stampSource, read, write, change: hasMissing && machine.state.mayExpire ? 0 : change };
   }
 
   /** The shard's range and time epoch must not change while the page is read, or rows could be missing. */
@@ -183,6 +197,7 @@ export class KvReads {
       [],
       async (_found, filter, retry) => {
         const request = { shard, scan, expiry: filter, locks, inOrder, lockHorizon: read.lockHorizon ?? Infinity };
+        const { revision } = machine;
         const result = unchanged() ? await scanShardEncoded(this.#replicas.engine, request) : null;
         if (filter.isClockBehind) retry();
         else if (result === null || !unchanged()) call.fail(epochError(this.#replicas, machine));
@@ -192,7 +207,9 @@ export class KvReads {
           this.#batcher.run(read);
         } else if (Buffer.isBuffer(result)) {
           this.#context.meter.keys.scan(machine, scan, result);
-          call.complete(ResultKind.rows, result);
+          const hasRevision = scan.wantsRevision === true && machine.revision === revision;
+          // A shard without any write has the revision 0, which stands for a change.
+          call.complete(ResultKind.rows, hasRevision ? withShardRevision(result, Math.max(1, revision)) : result);
         } else retry(result);
       },
       range,

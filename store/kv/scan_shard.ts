@@ -76,6 +76,8 @@ export async function scanShard(engine: Engine, request: ShardScan): Promise<Row
   let { start, end } = keys.scanRange(scan);
   const limit = pageRows(scan);
   const filter = keys.hashed && scan.prefix.length > 0 ? scan.prefix : null;
+  // A page is a consistent snapshot only if it is read in a single step.
+  const isOneStep = filter === null || scan.wantsRevision === true;
   const rows: KeyRow[] = [];
   let bytes = 0;
   let visited = 0;
@@ -83,7 +85,7 @@ export async function scanShard(engine: Engine, request: ShardScan): Promise<Row
   let more = Buffer.compare(start, end) < 0;
   while (more && rows.length < limit && bytes < scanBytesMax && visited < scanVisitedRowsMax) {
     const rowLimit = filter === null ? limit : Math.min(Math.max(limit, visited), scanVisitedRowsMax - visited);
-    const rowsMax = Math.min(rowLimit, scanStepRowsMax);
+    const rowsMax = filter !== null && isOneStep ? scanStepRowsMax : Math.min(rowLimit, scanStepRowsMax);
     // Capture the locks at the same point in time as the rows.
     const lockSnapshot = locks === null || locks.isEmpty ? null : locks.snapshot();
     const lockPuts = locks?.putCount;
@@ -127,8 +129,7 @@ export async function scanShard(engine: Engine, request: ShardScan): Promise<Row
       );
       if (conflict !== null) return conflict;
     }
-    // An unfiltered page must be a consistent snapshot, so it is read in a single step.
-    if (last === null || filter === null) break;
+    if (last === null || isOneStep) break;
     if (scan.reverse) end = last;
     else start = keyAfter(last);
   }

@@ -52,10 +52,6 @@ t.test('the methods that SkerryClient had for the frontends still work', async (
   await raw.track(raw.batchWrite(keys.map((key) => ({ type: 'set', key, value: key }))));
   t.ok(new Set(keys.map((key) => raw.shardOf(key))).size > 1);
   t.ok(keys.every((key) => raw.leaderOf(key) > 0));
-  t.strictSame(
-    (await raw.getLocked(keys)).map((entry) => entry?.value.toString()),
-    keys,
-  );
   t.equal(raw.getEntryNow(Buffer.from('old/0')), undefined, 'there is no local store');
   let rows = 0;
   for await (const page of raw.scanPages({ prefix: 'old/' })) rows += page.length;

@@ -33,6 +33,7 @@ import type { FailureKind } from './verdict.js';
 import { classifyFailure, LivenessError, SafetyError, UndecidedError } from './verdict.js';
 import { VoterOracle } from './voter_oracle.js';
 import { Transactors } from './transactors.js';
+import { Transfers } from './transfers.js';
 import { HistoryReaders } from './history_readers.js';
 import { Lockers } from './lockers.js';
 import { RedisFrontends } from './redis_frontends.js';
@@ -60,6 +61,7 @@ import { keyspaceOf, Workload } from './workload.js';
  *   workload.ts           the key-value clients and their history
  *   watchers.ts           clients that watch for changes
  *   transactors.ts        clients that run cross-shard transactions
+ *   transfers.ts          clients that check multi-key reads and counts against transfers
  *   expiring.ts           clients that write expiring entries while clocks jump
  *   history_readers.ts    clients that check snapshots and feeds against the change log
  *   bounded_readers.ts    clients that check the staleness bound of their reads
@@ -188,6 +190,7 @@ class Simulation {
   readonly #workload: Workload;
   readonly #watchers: Watchers;
   readonly #transactors: Transactors;
+  readonly #transfers: Transfers;
   readonly #expiring: ExpiringKeys;
   readonly #lockers: Lockers;
   readonly #historyReaders: HistoryReaders;
@@ -228,6 +231,7 @@ class Simulation {
     this.#workload = new Workload(this.#cluster.environment, plan, this.#prng.nextU32());
     this.#watchers = new Watchers(this.#cluster.environment, plan, this.#workload.keys());
     this.#transactors = new Transactors(this.#cluster.environment, plan);
+    this.#transfers = new Transfers(this.#cluster.environment, plan);
     this.#clocks = new ClockFaults(this.#cluster, plan);
     this.#expiring = new ExpiringKeys(this.#cluster, plan, this.#clocks);
     this.#rangeRules = new RangeRules(this.#cluster, plan, seed, options.focus === undefined);
@@ -258,6 +262,7 @@ class Simulation {
     this.#workload.start();
     this.#watchers.start();
     this.#transactors.start();
+    this.#transfers.start();
     this.#expiring.start();
     this.#lockers.start();
     this.#rangeRules.start();
@@ -377,6 +382,7 @@ class Simulation {
     this.#faults.end();
     this.#workload.stop();
     this.#transactors.stop();
+    this.#transfers.stop();
     this.#expiring.stop();
     this.#redis.stop();
     this.#boundedReaders.stop();
@@ -389,6 +395,7 @@ class Simulation {
     const clients = [
       this.#workload,
       this.#transactors,
+      this.#transfers,
       this.#expiring,
       this.#lockers,
       this.#redis,

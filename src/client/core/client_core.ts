@@ -79,6 +79,8 @@ export class ClientCore implements RouterPort, TransactionPort {
   readonly locks = new LockReleaser(this);
   readonly rounds: WriteRounds;
   readonly sharedReads: SharedReads;
+  /** The latest read stamp of each store process (instant/instant_keys.ts). It is replaced, never modified. */
+  knownStamps: ReadonlyMap<number, number> = new Map();
   #lastTransactionNumber = 0;
   readonly #signals = new Signals<Operation>((operation, reason) => this.#router.abort(operation, reason));
   #timer: TimerHandle | null = null;

@@ -22,6 +22,7 @@ import type { ClientCore, ClientStats, KnownShard } from './client_core.js';
 import { type ConnectOptions, toCoreOptions } from './connect_options.js';
 import { KeyspaceHistory } from './history/keyspace_history.js';
 import { MirrorAccess } from './history/mirror_access.js';
+import type { RangeReader } from './instant/instant_range.js';
 import type { ClientMutation } from './mutations.js';
 import type { BufferMeter, KeyEntry, SwapResult, WriteAnswer, WriteRequest } from './raw_types.js';
 import type { RawTransaction } from './transactions/raw_transaction.js';
@@ -151,26 +152,31 @@ export class KeyspaceClient {
     return this.#calls.invoke(reads.getEntriesCall, keys, options);
   }
 
-  /** Like getEntries(), for the reads of a renewal. See writeUrgently(). */
+  /** Like getEntries(), but gives up with null once the responses exceed `bytesMax`. */
+  getEntriesWithin(
+    keys: readonly KeyLike[],
+    options: ReadOptions & { readonly bytesMax: number },
+  ): Promise<(DecodedRow | null)[] | null> {
+    return this.#calls.invoke(reads.getEntriesWithinCall, keys, options);
+  }
+
+  /** Like getEntries(), but each shard is read at an instant of its own. */
+  getEntriesByShard(keys: readonly KeyLike[], options: ReadOptions = noOptions): Promise<(DecodedRow | null)[]> {
+    return this.#calls.invoke(reads.getEntriesByShardCall, keys, options);
+  }
+
+  /** Like getEntriesByShard(), for the reads of a renewal. See writeUrgently(). */
   getEntriesUrgently(keys: readonly KeyLike[], options: ReadOptions = noOptions): Promise<(DecodedRow | null)[]> {
     return this.#calls.invoke(reads.urgentGetEntriesCall, keys, options);
   }
 
-  /** Like getEntries(), but fails with KEY_LOCKED once a store has waited briefly for a transaction. */
+  /** Like getEntriesByShard(), but fails with KEY_LOCKED once a store has waited briefly for a transaction. */
   getEntriesUnlessLocked(keys: readonly KeyLike[]): Promise<(DecodedRow | null)[]> {
     return this.#calls.invoke(reads.getEntriesUnlessLockedCall, keys, noOptions);
   }
 
   async batchGet(keys: readonly KeyLike[], options: ReadOptions = noOptions): Promise<(Buffer | null)[]> {
     return (await this.getEntries(keys, options)).map((entry) => entry?.value ?? null);
-  }
-
-  /**
-   * Like getEntries(), but reads a consistent snapshot across shards. It locks the keys, which blocks writers
-   * for three round trips.
-   */
-  getLocked(keys: readonly KeyLike[], options: OperationOptions = noOptions): Promise<(DecodedRow | null)[]> {
-    return this.#calls.invoke(reads.getLockedCall, keys, options);
   }
 
   /** Reads the first of these keys, as many as it can prove to be in order (ordered_reads.ts). */
@@ -200,6 +206,12 @@ export class KeyspaceClient {
 
   count(options: CountOptions = noOptions): Promise<number> {
     return this.#calls.invoke(reads.countCall, options, options);
+  }
+
+  /** Returns what `read` makes of a range at one instant. It may be called twice (instant/instant_range.ts). */
+  aggregate<T>(range: UserKeyRange, options: ReadOptions, read: (reader: RangeReader) => Promise<T>): Promise<T> {
+    // A constant declaration cannot be generic.
+    return this.#calls.invoke(reads.aggregateCall, { range, read }, options) as Promise<T>;
   }
 
   /**

@@ -1,5 +1,5 @@
 import { toMapKey } from '../../model/encoded_key.js';
-import { type AbsenceStamps, decodeAbsenceStamps } from '../../net/wire/kv_codec.js';
+import { type ReadStamps, decodeReadStamps } from '../../net/wire/kv_codec.js';
 import { decodeRow, type DecodedRow } from '../../net/wire/row_codec.js';
 import { orderedReadBytesMax } from '../limits.js';
 import type { BatchContext } from './router/batch.js';
@@ -9,7 +9,7 @@ import { isUnwritten } from './transactions/read_set.js';
 /** One read of a key. The reads with the same `response` are a snapshot. */
 interface Reading {
   readonly row: DecodedRow | null;
-  readonly response: { readonly stamps: AbsenceStamps | undefined };
+  readonly response: { readonly stamps: ReadStamps | undefined };
 }
 
 /** The size of the rows that the call may still retain. */
@@ -125,7 +125,7 @@ function readShard(
     const [key = Buffer.alloc(0), ...moreKeys] = keys.map((one) => core.encodedKey(one));
     const init = { key, consistency, deadlineMs, bytes: keys.reduce((sum, { length }) => sum + length, 0), reject };
     const operation = batchGetOperation(init, keys, (rows, keysRead, body) => {
-      const response = { stamps: (rows.length < keysRead ? decodeAbsenceStamps(body) : null) ?? undefined };
+      const response = { stamps: (rows.length < keysRead ? decodeReadStamps(body) : null) ?? undefined };
       let next = 0;
       for (const one of group.slice(0, keysRead)) {
         const row = rows[next]?.key.equals(one.key) === true ? rows[next++]?.row : undefined;

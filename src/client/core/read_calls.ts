@@ -1,21 +1,29 @@
-import { toMapKey } from '../../model/encoded_key.js';
-import { commandOpsMax, scanRowsDefault, scanRowsMax } from '../../base/limits.js';
-import { anyRevision, type CopyOp, type CopyPage, type KeyRow } from '../../net/wire/kv_codec.js';
+import { must } from '../../base/assert.js';
+import type { CopyOp, CopyPage, KeyRow } from '../../net/wire/kv_codec.js';
 import { decodeRow, type DecodedRow } from '../../net/wire/row_codec.js';
-import type { CountOptions, KeyBounds, KeyLike, OperationOptions, ReadOptions, ScanOptions } from './arguments.js';
+import { partitioningHash } from '../../model/encoded_key.js';
+import type {
+  CountOptions,
+  KeyBounds,
+  KeyLike,
+  OperationOptions,
+  ReadOptions,
+  ScanOptions,
+  UserKeyRange,
+} from './arguments.js';
 import * as check from './arguments.js';
 import type { SkerryError } from '../errors.js';
 import { batchKeysMax } from '../limits.js';
-import { batchGet, toBatchItem } from './router/batch.js';
+import { wholeKeyspace } from './history/history_calls.js';
+import { readKeysAtInstant, readKeysByShard } from './instant/instant_keys.js';
+import { type RangeReader, readRangeAtInstant } from './instant/instant_range.js';
 import { consistencyStale } from './router/consistency.js';
 import type { Lane } from './router/operation.js';
-import { countRows } from './router/range_count.js';
-import { scanPages } from './router/range_scan.js';
+import { encodedRange, scanPages, toScanRequest } from './router/range_scan.js';
 import { copyOperation, existsOperation, getOperation } from './router/repeatable_operations.js';
-import { atomicWrite } from './transactions/commit_operation.js';
 import { readInOrder } from './ordered_reads.js';
 import { AbsenceWatch } from './watch/absence_watch.js';
-import { allowSilentShardOption, type Call, toBatchContext, toOperationInit, toTimeLimits } from './call.js';
+import { allowSilentShardOption, type Call, toBatchContext, toOperationInit } from './call.js';
 
 /** The calls that only read. KeyspaceClient has a method for each. */
 
@@ -59,34 +67,42 @@ export const existsCall: KeyRead<boolean> = {
     }),
 };
 
-function parseKeys(keys: readonly KeyLike[], max: number): Buffer[] {
-  check.checkBatchSize(keys.length, 'keys', max);
-  return keys.map((key) => check.validateKey(key));
-}
+const keysCall: Omit<Call<readonly KeyLike[], ReadOptions, readonly Buffer[], never>, 'run'> = {
+  optionNames: check.readOptionNames,
+  isRefusable: true,
+  describe: (keys) => ({ operation: 'getMany', keys }),
+  parse: (keys) => {
+    check.checkBatchSize(keys.length, 'keys', batchKeysMax);
+    return keys.map((key) => check.validateKey(key));
+  },
+};
 
-function declareGetEntries(
-  lane: Lane,
-  onLockedKey: 'wait' | 'fail' = 'wait',
-): Call<readonly KeyLike[], ReadOptions, readonly Buffer[], Promise<Entries>> {
+type KeysRead<Options, T> = Call<readonly KeyLike[], Options, readonly Buffer[], Promise<T>>;
+
+export const getEntriesCall: KeysRead<ReadOptions, Entries> = {
+  ...keysCall,
+  run: async (target, keys, options) =>
+    must(await readKeysAtInstant(target, toBatchContext(target.core, options), keys, Infinity), 'unlimited rows'),
+};
+
+export const getEntriesWithinCall: KeysRead<ReadOptions & { readonly bytesMax: number }, Entries | null> = {
+  ...keysCall,
+  optionNames: new Set([...check.readOptionNames, 'bytesMax']),
+  run: (target, keys, options) =>
+    readKeysAtInstant(target, toBatchContext(target.core, options), keys, options.bytesMax),
+};
+
+function declareGetByShard(lane: Lane, onLockedKey: 'wait' | 'fail' = 'wait'): KeysRead<ReadOptions, Entries> {
   return {
-    optionNames: check.readOptionNames,
+    ...keysCall,
     isRefusable: lane !== 'direct',
-    describe: (keys) => ({ operation: 'getMany', keys }),
-    parse: (keys) => parseKeys(keys, batchKeysMax),
-    run: async ({ core }, keys, options) => {
-      const context = toBatchContext(core, options, lane, onLockedKey);
-      const distinct = new Map(keys.map((key) => [toMapKey(key), key]));
-      const items = [...distinct.values()].map((key) => toBatchItem(core, key, key));
-      const found = new Map<string, DecodedRow>();
-      for (const { key, row } of await batchGet(context, items)) found.set(toMapKey(key), decodeRow(Buffer.from(row)));
-      return keys.map((key) => found.get(toMapKey(key)) ?? null);
-    },
+    run: ({ core }, keys, options) => readKeysByShard(toBatchContext(core, options, lane, onLockedKey), keys),
   };
 }
 
-export const getEntriesCall = declareGetEntries('queued');
-export const urgentGetEntriesCall = declareGetEntries('direct');
-export const getEntriesUnlessLockedCall = declareGetEntries('queued', 'fail');
+export const getEntriesByShardCall = declareGetByShard('queued');
+export const urgentGetEntriesCall = declareGetByShard('direct');
+export const getEntriesUnlessLockedCall = declareGetByShard('queued', 'fail');
 
 /** The caller must not change the keys meanwhile, because they are not copied. */
 export const getInOrderCall: Call<readonly Buffer[], OperationOptions, readonly Buffer[], Promise<Entries>> = {
@@ -104,30 +120,6 @@ export const watchAbsenceCall: Call<readonly KeyLike[], OperationOptions, Buffer
   run: ({ core }, keys, options) => AbsenceWatch.open(toBatchContext(core, options), keys),
 };
 
-export const getLockedCall: Call<readonly KeyLike[], OperationOptions, readonly Buffer[], Promise<Entries>> = {
-  optionNames: check.writeOptionNames,
-  isRefusable: true,
-  describe: (keys) => ({ operation: 'getMany', keys }),
-  parse: (keys) => parseKeys(keys, commandOpsMax),
-  run: async (target, keys, options) => {
-    const { core } = target;
-    const items = keys.map((key) => toBatchItem(core, key, null));
-    const checks = keys.map((key) => ({ key, revision: anyRevision }));
-    const context = toBatchContext(core, options);
-    const read = (): Promise<Entries> => getEntriesCall.run(target, keys, options);
-    for (;;) {
-      const found: Entries[] = [];
-      await atomicWrite(context, items, { checks }, { whileLocked: async () => void found.push(await read()) });
-      const last = found.at(-1);
-      const shard = core.findCommonShard(keys);
-      if (last !== undefined && shard === null) return last;
-      // Keys in one shard are read atomically, unless the shard has just split.
-      const entries = await read();
-      if (keys.length <= 1 || (shard !== null && core.findCommonShard(keys) === shard)) return entries;
-    }
-  },
-};
-
 /**
  * What a scan does about a key that a transaction has locked.
  *
@@ -143,24 +135,12 @@ function declareScan(locks: LockHandling): Call<ScanOptions, ScanOptions, KeyBou
     optionNames: check.scanOptionNames,
     isRefusable: true,
     parse: check.parseBounds,
-    run: ({ core }, { start, end, prefix }, options) =>
-      scanPages(core, {
-        start,
-        end,
-        prefix,
-        fullScan: options.fullScan ?? true,
-        after: options.after === undefined ? undefined : check.toKeyBytes(options.after, 'after'),
-        limit: options.limit === undefined ? Infinity : check.validatePositiveInteger(options.limit, 'limit'),
-        reverse: options.reverse ?? false,
-        keysOnly: options.keysOnly ?? false,
-        pageSize: check.validatePositiveInteger(options.pageSize ?? scanRowsDefault, 'pageSize', scanRowsMax),
-        consistency: locks === 'ignore' ? consistencyStale : check.parseConsistency(options),
-        prefersLeader: locks === 'ignore',
-        onLockedKey: locks === 'fail' ? 'fail' : 'wait',
-        maxStalenessMs: check.parseMaxStaleness(options),
-        time: toTimeLimits(core, options),
-        signal: options.signal,
-      }),
+    run: ({ core }, bounds, options) => {
+      const request = toScanRequest(core, bounds, options);
+      if (locks === 'ignore')
+        return scanPages(core, { ...request, consistency: consistencyStale, prefersLeader: true });
+      return scanPages(core, { ...request, onLockedKey: locks });
+    },
   };
 }
 
@@ -175,14 +155,32 @@ export const countCall: Call<CountOptions, CountOptions, KeyBounds & { readonly 
     fullScan: range.fullScan ?? true,
     below: check.toKeyBytes(range.below ?? '', 'below'),
   }),
-  run: async ({ core }, bounds, options) =>
-    countRows(core, {
-      ...bounds,
-      consistency: check.parseConsistency(options),
-      maxStalenessMs: check.parseMaxStaleness(options),
-      time: toTimeLimits(core, options),
-      signal: options.signal,
-    }),
+  run: async ({ core }, bounds, options) => {
+    const { partitioning } = core.keyspace;
+    const { prefix, below } = bounds;
+    // In an ordered keyspace, the keys above the bound need not be read at all.
+    const end = bounds.end.length === 0 && partitioning !== partitioningHash ? below : bounds.end;
+    const span = encodedRange(partitioning, { ...bounds, end });
+    if (span === null) return 0;
+    return readRangeAtInstant(core, span, options, (reader) => reader.count({ ...span, prefix }, below));
+  },
+};
+
+/** Reads that combine the scans of a range into one result. */
+export interface RangeAggregate {
+  readonly range: UserKeyRange;
+  readonly read: (reader: RangeReader) => Promise<unknown>;
+}
+
+export const aggregateCall: Call<RangeAggregate, ReadOptions, RangeAggregate, Promise<unknown>> = {
+  optionNames: check.readOptionNames,
+  isRefusable: true,
+  describe: () => ({ operation: 'count', keys: [] }),
+  parse: (aggregate) => aggregate,
+  run: ({ core }, { range, read }, options) => {
+    const span = encodedRange(core.keyspace.partitioning, { ...check.parseBounds(range), fullScan: true });
+    return readRangeAtInstant(core, span ?? wholeKeyspace, options, read);
+  },
 };
 
 export const copyPageCall: Call<CopyOp, OperationOptions, CopyOp, Promise<CopyPage>> = {

@@ -49,7 +49,7 @@ export const renewalWaitMsMax = 1_000;
  */
 export const regularConfirmations = { count: 3, spanShare: 0.25, gapShare: 0.5 } as const;
 
-/** The keys of a multi-get. They are read in steps, which bounds the memory that large values can take. */
+/** The keys of a multi-get. Large values are read in steps, which bounds the memory that they can take. */
 export const requestKeysMax = 10_000;
 export const readStepKeysMax = 64;
 /**

@@ -19,6 +19,8 @@ import { isReserved, selectRange, toEntry } from './key_selection.js';
 import { entryOverheadBytes, readStepKeysMax, requestKeysMax, responseBytesMax } from './limits.js';
 import { checkElementCount } from './write_plan.js';
 
+type ReadRows = (keys: Buffer[]) => Promise<(DecodedRow | null)[]>;
+
 export async function get(call: GatewayCall, request: wire.GetRequest): Promise<wire.GetResponse> {
   const { client } = await call.open(request.keyspace);
   const key = asBuffer(request.key);
@@ -37,22 +39,44 @@ export async function get(call: GatewayCall, request: wire.GetRequest): Promise<
 export async function getMany(call: GatewayCall, request: wire.GetManyRequest): Promise<wire.GetManyResponse> {
   const { client } = await call.open(request.keyspace);
   const options = toReadOptions(request);
-  return readMany(call, request.keys, (keys) => client.getEntries(keys, { ...call.operationOptions(), ...options }));
+  const keys = selectKeys(call, request.keys);
+  const rows = await client.getEntriesWithin(keys, {
+    ...call.operationOptions(),
+    ...options,
+    bytesMax: responseBytesMax,
+  });
+  if (rows !== null) return fillResponse(keys, keys.length, () => Promise.resolve(rows));
+  if (options.consistency === 'stale' || options.maxStaleness !== undefined) {
+    return fillResponse(keys, readStepKeysMax, (step) =>
+      client.getEntries(step, { ...call.operationOptions(), ...options }),
+    );
+  }
+  const read = (attempt: RawTransaction): Promise<wire.GetManyResponse> =>
+    fillResponse(keys, readStepKeysMax, (step) => attempt.getEntries(step));
+  return (await client.transaction(read, { ...call.operationOptions(), isIndependent: true })).value;
 }
 
 /** Reads keys in steps until the response is full, because the sizes of their values are unknown. */
 export async function readMany(
   call: GatewayCall,
-  requested: readonly Uint8Array[],
-  read: (keys: Buffer[]) => Promise<(DecodedRow | null)[]>,
+  keys: readonly Uint8Array[],
+  read: ReadRows,
 ): Promise<wire.GetManyResponse> {
+  return fillResponse(selectKeys(call, keys), readStepKeysMax, read);
+}
+
+function selectKeys(call: GatewayCall, requested: readonly Uint8Array[]): Buffer[] {
   checkElementCount('keys', requested.length, requestKeysMax);
   const keys = requested.map((key) => validateKey(key));
   call.check({ of: 'keys', grant: 'read', keys });
+  return keys;
+}
+
+async function fillResponse(keys: readonly Buffer[], stepKeys: number, read: ReadRows): Promise<wire.GetManyResponse> {
   const results: wire.GetResponse[] = [];
   let bytes = 0;
   while (results.length < keys.length) {
-    const step = keys.slice(results.length, results.length + readStepKeysMax);
+    const step = keys.slice(results.length, results.length + stepKeys);
     const rows = await read(step);
     for (const [at, key] of step.entries()) {
       const row = rows[at] ?? null;

@@ -124,7 +124,7 @@ export async function sweepStep(
   const { collections, next } = await scanCollections(client, start);
   if (collections.length === 0) return next;
   // A generation is never reused, so it is enough to read the metadata after the elements.
-  const keyRows = await client.getEntries(collections.map((one) => one.keyRow));
+  const keyRows = await client.getEntriesByShard(collections.map((one) => one.keyRow));
   const deleted = collections.filter(({ elements, generation, rows: [first] }, at) => {
     const metadata = keyRows[at] ?? null;
     // A marker row means that this collection is still being written (data/write_ahead.ts).

@@ -23,6 +23,7 @@ export interface ScanOp {
   readonly countBelow?: Buffer;
   /** If this list is not empty, a watch covers these user keys instead of the range. */
   readonly watchedKeys?: readonly Buffer[];
+  readonly wantsRevision?: boolean;
 }
 
 export interface KeyRow {
@@ -38,13 +39,18 @@ export interface RowsResult {
   readonly nextKey: Buffer;
   /** The number of rows that were counted instead of returned. */
   readonly count?: number;
+  /** If the scan has asked for it, the shard's revision, provided that it has not changed during the scan. */
+  readonly shardRevision?: number | undefined;
 }
 
-/** Lets two batched reads prove that a key was missing in between. See RowsResult in kv.proto. */
-export interface AbsenceStamps {
+/** Lets batched reads prove since when their keys are unchanged. See RowsResult in kv.proto. */
+export interface ReadStamps {
   readonly source: number;
   readonly read: number;
+  /** The last write of a missing key. */
   readonly write: number;
+  /** The last change of any key, or 0 if it is unknown. */
+  readonly change: number;
 }
 
 /** Returns the number of rows whose user key is below `below`. An empty bound excludes none. */
@@ -121,9 +127,10 @@ const scanPrefixTag = (6 << 3) | 2;
 const scanCountOnlyTag = (7 << 3) | 0;
 const scanCountBelowTag = (8 << 3) | 2;
 const scanWatchedKeysTag = (9 << 3) | 2;
+const scanWantsRevisionTag = (10 << 3) | 0;
 
 export function encodeScanOp(scan: ScanOp): Buffer {
-  const { countOnly = false, countBelow = emptyBytes, watchedKeys = [] } = scan;
+  const { countOnly = false, countBelow = emptyBytes, watchedKeys = [], wantsRevision = false } = scan;
   const writer = new Writer(
     plainBytesFieldSize(scan.startKey) +
       plainBytesFieldSize(scan.endKey) +
@@ -133,6 +140,7 @@ export function encodeScanOp(scan: ScanOp): Buffer {
       plainBytesFieldSize(scan.prefix) +
       (countOnly ? 2 : 0) +
       plainBytesFieldSize(countBelow) +
+      (wantsRevision ? 2 : 0) +
       watchedKeys.reduce((size, key) => size + bytesFieldSize(key.length), 0),
   );
   writer.plainBytesField(scanStartTag, scan.startKey);
@@ -144,6 +152,7 @@ export function encodeScanOp(scan: ScanOp): Buffer {
   writer.boolField(scanCountOnlyTag, countOnly);
   writer.plainBytesField(scanCountBelowTag, countBelow);
   for (const key of watchedKeys) writer.bytesField(scanWatchedKeysTag, key);
+  writer.boolField(scanWantsRevisionTag, wantsRevision);
   return writer.finish();
 }
 
@@ -158,6 +167,7 @@ export function decodeScanOp(body: Buffer): ScanOp {
   let prefix = emptyBytes;
   let countOnly = false;
   let countBelow = emptyBytes;
+  let wantsRevision = false;
   const watchedKeys: Buffer[] = [];
   while (reader.more()) {
     const tag = reader.tag();
@@ -169,12 +179,13 @@ export function decodeScanOp(body: Buffer): ScanOp {
     else if (tag === scanPrefixTag) prefix = reader.bytes();
     else if (tag === scanCountOnlyTag) countOnly = reader.bool();
     else if (tag === scanCountBelowTag) countBelow = reader.bytes();
+    else if (tag === scanWantsRevisionTag) wantsRevision = reader.bool();
     else if (tag === scanWatchedKeysTag) {
       reader.countItem();
       watchedKeys.push(reader.bytes());
     } else reader.skip(tag);
   }
-  return { startKey, endKey, limit, reverse, keysOnly, prefix, countOnly, countBelow, watchedKeys };
+  return { startKey, endKey, limit, reverse, keysOnly, prefix, countOnly, countBelow, watchedKeys, wantsRevision };
 }
 
 const rowsTag = (1 << 3) | 2;
@@ -184,6 +195,8 @@ const rowsCountTag = (4 << 3) | 0;
 const stampSourceTag = (5 << 3) | 0;
 const readStampTag = (6 << 3) | 0;
 const writeStampTag = (7 << 3) | 0;
+const changeStampTag = (8 << 3) | 0;
+const shardRevisionTag = (9 << 3) | 0;
 const rowKeyTag = (1 << 3) | 2;
 const rowValueTag = (2 << 3) | 2;
 
@@ -206,11 +219,12 @@ export function writeKeyRows(writer: Writer, rows: readonly KeyRow[]): void {
   }
 }
 
-const noStamps: AbsenceStamps = { source: 0, read: 0, write: 0 };
+const noStamps: ReadStamps = { source: 0, read: 0, write: 0, change: 0 };
 
-export function encodeRowsResult(result: RowsResult, { source, read, write } = noStamps): Buffer {
-  const { count = 0 } = result;
-  const numbersSize = numberFieldSize(count) + numberFieldSize(source) + numberFieldSize(read) + numberFieldSize(write);
+export function encodeRowsResult(result: RowsResult, { source, read, write, change } = noStamps): Buffer {
+  const { count = 0, shardRevision = 0 } = result;
+  const stampsSize = numberFieldSize(source) + numberFieldSize(read) + numberFieldSize(write) + numberFieldSize(change);
+  const numbersSize = numberFieldSize(count) + stampsSize + numberFieldSize(shardRevision);
   const writer = new Writer(
     keyRowsSize(result.rows) + (result.more ? 2 : 0) + plainBytesFieldSize(result.nextKey) + numbersSize,
   );
@@ -221,11 +235,18 @@ export function encodeRowsResult(result: RowsResult, { source, read, write } = n
   writer.numberField(stampSourceTag, source);
   writer.numberField(readStampTag, read);
   writer.numberField(writeStampTag, write);
+  writer.numberField(changeStampTag, change);
+  writer.numberField(shardRevisionTag, shardRevision);
   return writer.finish();
 }
 
+/** Returns an encoded RowsResult with a shard revision added. */
+export function withShardRevision(body: Buffer, shardRevision: number): Buffer {
+  return Buffer.concat([body, encodeRowsResult({ rows: [], more: false, nextKey: emptyBytes, shardRevision })]);
+}
+
 /** Returns the stamps of a RowsResult, or null if it has none. @throws WireError */
-export function decodeAbsenceStamps(body: Buffer): AbsenceStamps | null {
+export function decodeReadStamps(body: Buffer): ReadStamps | null {
   const reader = new Reader(body);
   const stamps = { ...noStamps };
   while (reader.more()) {
@@ -233,6 +254,7 @@ export function decodeAbsenceStamps(body: Buffer): AbsenceStamps | null {
     if (tag === stampSourceTag) stamps.source = reader.varint();
     else if (tag === readStampTag) stamps.read = reader.varint();
     else if (tag === writeStampTag) stamps.write = reader.varint();
+    else if (tag === changeStampTag) stamps.change = reader.varint();
     else reader.skip(tag);
   }
   return stamps.source === 0 ? null : stamps;
@@ -256,14 +278,17 @@ export function decodeRowsResult(body: Buffer): RowsResult {
   let more = false;
   let nextKey = emptyBytes;
   let count = 0;
+  let shardRevision = 0;
   while (reader.more()) {
     const tag = reader.tag();
     if (tag === rowsTag) rows.push(reader.nested(readKeyRow));
     else if (tag === rowsMoreTag) more = reader.bool();
     else if (tag === rowsNextKeyTag) nextKey = reader.bytes();
     else if (tag === rowsCountTag) count = reader.uint32();
+    else if (tag === shardRevisionTag) shardRevision = reader.varint();
     else reader.skip(tag);
   }
+  if (shardRevision !== 0) return { rows, more, nextKey, count, shardRevision };
   return count === 0 ? { rows, more, nextKey } : { rows, more, nextKey, count };
 }
 

@@ -47,7 +47,7 @@ async function read(prng: Prng, keys: readonly string[], faultChance: number, va
       const write = Math.max(...asked.map(({ key, row }) => (row === null ? (lastWrites.get(String(key)) ?? 0) : 0)));
       const body = encodeRowsResult(
         { rows, more: false, nextKey: Buffer.alloc(0) },
-        { source: 1, read: states.length, write },
+        { source: 1, read: states.length, write, change: 0 },
       );
       if (prng.chance(faultChance / 20)) operation.reject(new SkerryError('DEADLINE_EXCEEDED', 'timed out'));
       else operation.accept(ResultKind.rows, body);

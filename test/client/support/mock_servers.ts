@@ -2,18 +2,16 @@ import type { sendUnaryData, ServerUnaryCall, ServerWritableStream, UntypedServi
 import { encodeRowHeader } from '../../../src/net/wire/row_codec.js';
 import { Server, ServerCredentials } from '@grpc/grpc-js';
 import { must } from '../../../src/base/assert.js';
-import { encodeKey, hashSplitKeys, inRange, lastKeyBelow } from '../../../src/model/encoded_key.js';
+import { decodeKey, encodeKey, hashSplitKeys, inRange, lastKeyBelow } from '../../../src/model/encoded_key.js';
 import type { Error as ErrorReply } from '../../../src/gen/skerry/v1/error.js';
-import type { BatchOp, BatchRequest, BatchResult, WriteCommand } from '../../../src/gen/skerry/v1/kv.js';
+import { HistoryResult, type ReadSnapshotOp } from '../../../src/gen/skerry/v1/history.js';
+import type { BatchOp, BatchRequest, BatchResult, RowsResult, WriteCommand } from '../../../src/gen/skerry/v1/kv.js';
 import type { Shard, ShardRoute, Store } from '../../../src/gen/skerry/v1/meta.js';
 import { KeyspaceState, Partitioning, ReplicaRole, StoreState } from '../../../src/gen/skerry/v1/meta.js';
 import type { WatchRoutesRequest, WatchRoutesResponse } from '../../../src/gen/skerry/v1/placement.js';
 import { PlacementService } from '../../../src/gen/skerry/v1/placement.js';
 import { FakePort, type FakeStream } from './fake_port.js';
 import { fenceRevision } from '../../../src/net/wire/kv_codec.js';
-
-/** Like a store of release 317fdd80, the fake does not stamp missing keys. */
-const noStamps = { stampSource: 0, readStamp: 0, writeStamp: 0 };
 
 export const clusterId = 77;
 export const keyspaceId = 3;
@@ -320,6 +318,7 @@ export class MockServers {
 
   /** Checks the shard, leader, epoch and range as a store does, and then serves the operation. */
   #answer(op: BatchOp, storeId: number): Result {
+    if (op.op?.$case === 'readSnapshot') return this.#readSnapshot(op.op.value);
     const held = this.shards.get(op.shardId);
     if (held === undefined || !held.shard.replicas.some((r) => r.storeId === storeId)) {
       return errorResult('not here', { $case: 'shardNotFound', value: { shardId: op.shardId } });
@@ -357,19 +356,37 @@ export class MockServers {
         const nextKey = keys[this.#pageRows];
         return {
           $case: 'rows',
-          value: { rows, more: nextKey !== undefined, nextKey: nextKey ?? Buffer.alloc(0), count: 0, ...noStamps },
+          value: { rows, more: nextKey !== undefined, nextKey: nextKey ?? Buffer.alloc(0), count: 0, ...this.#stamp() },
         };
       }
       case 'scan':
         return this.#scan(kind.value, shard);
+      case 'history':
+        return { $case: 'history', value: HistoryResult.create({ endKey: shard.endKey, revision: 1 }) };
+      case 'readSnapshot':
       case 'watch':
       case 'watchMore':
       case 'copy':
-      case 'history':
-      case 'readSnapshot':
       case undefined:
         return errorResult('no operation', { $case: 'invalidArgument', value: { field: 'op', reason: 'EMPTY' } });
     }
+  }
+
+  /** A snapshot has the current values, and one page. */
+  #readSnapshot({ startKey, endKey, prefix, request }: ReadSnapshotOp): Result {
+    const rows = [...this.values]
+      .map(([name, value]) => ({ key: Buffer.from(name, 'latin1'), row: must(rowOf(value), 'a row') }))
+      .filter(({ key }) => request?.$case === 'read' && inRange(key, startKey, endKey))
+      .filter(({ key }) => decodeKey(this.partitioning, key).subarray(0, prefix.length).equals(prefix))
+      .sort((a, b) => a.key.compare(b.key));
+    const value = { revision: 1, spans: [{ startKey, endKey }], rows, nextKey: endKey, count: 0 };
+    return { $case: 'readSnapshot', value };
+  }
+
+  /** Every write counts as a change of every key. */
+  #stamp(): Omit<RowsResult, 'rows' | 'more' | 'nextKey' | 'count'> {
+    const stamp = this.writes.length + 1;
+    return { stampSource: 1, readStamp: stamp, writeStamp: stamp, changeStamp: stamp, shardRevision: stamp };
   }
 
   #read(key: Uint8Array): Buffer | undefined {
@@ -448,7 +465,7 @@ export class MockServers {
       value: {
         // Like a store of release 4643a14e, the fake ignores count_only and returns the rows.
         count: 0,
-        ...noStamps,
+        ...this.#stamp(),
         rows: page.map(({ encoded, value }) => ({
           key: encoded.subarray(tokenBytes),
           row: must(rowOf(value), 'a row'),

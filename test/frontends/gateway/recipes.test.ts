@@ -216,6 +216,28 @@ t.test('a put of an atomic write keeps the expiry if it asks for that', async (t
   }
 });
 
+t.test('a multi-get and a count see whole transfers, also if the values exceed a response', async (t) => {
+  for (const key of ['large', 'wide']) await first.put(key, Buffer.alloc(limits.responseBytesMax / 2));
+  const move = (from: string, to: string) => second.write({ mutations: [deleteOf(from), putOf(to, 'v')] });
+  await move('z', 'a');
+  const state = { isDone: false };
+  const moving = (async () => {
+    while (!state.isDone) await move('a', 'z').then(() => move('z', 'a'));
+  })();
+  const keys = ['a', ...Array<string>(limits.readStepKeysMax).fill('none'), 'z'];
+  const seen = new Set<number>();
+  for (let round = 0; round < 10; round++) {
+    for (const more of [[], ['large', 'wide']]) {
+      const { results } = await first.getMany([...keys, ...more]);
+      seen.add(results.slice(0, keys.length).filter(({ entry }) => entry !== undefined).length);
+    }
+    seen.add((await first.count()) - 2);
+  }
+  state.isDone = true;
+  await moving;
+  t.strictSame([...seen], [1]);
+});
+
 t.test('counts, ranges of transactions and range deletions leave out the reserved keys', async (t) => {
   for (const caller of [first, hashed]) {
     await caller.write({ mutations: [putOf('a', 'v'), putOf('i', 'v'), putOf('q', 'v')] });

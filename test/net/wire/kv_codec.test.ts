@@ -121,6 +121,7 @@ const scan: fc.Arbitrary<Required<wire.ScanOp> & gen.ScanOp> = record({
   countOnly: flag,
   countBelow: bytes,
   watchedKeys: fc.array(bytes),
+  wantsRevision: flag,
 });
 
 type GenOp = NonNullable<gen.BatchOp['op']>;
@@ -225,7 +226,7 @@ t.test('write commands, key lists and scans read back as they were written', asy
   t.pass();
 });
 
-const stamps = record({ source: id, read: id, write: id });
+const stamps = record({ source: id, read: id, write: id, change: id });
 const row = record({ key: bytes, row: bytes });
 const rows: fc.Arbitrary<wire.RowsResult> = record({
   rows: fc.array(row),
@@ -291,9 +292,9 @@ const result = record({
       body: wire.encodeExistsResult(value),
       result: { $case: 'exists' as const, value },
     })),
-    fc.tuple(rows, stamps).map(([value, { source, read, write }]) => ({
+    fc.tuple(rows, stamps).map(([value, { source, read, write, change }]) => ({
       kind: wire.ResultKind.rows,
-      body: wire.encodeRowsResult(value, { source, read, write }),
+      body: wire.encodeRowsResult(value, { source, read, write, change }),
       result: {
         $case: 'rows' as const,
         value: {
@@ -303,6 +304,8 @@ const result = record({
           stampSource: source,
           readStamp: read,
           writeStamp: write,
+          changeStamp: change,
+          shardRevision: value.shardRevision ?? 0,
         },
       },
     })),
@@ -358,15 +361,16 @@ t.test('the content of a copy page can be appended after the encoded frame', (t)
   t.end();
 });
 
-t.test('the stamps of missing keys read back, and do not disturb the rows', async (t) => {
+t.test('stamps and revisions read back, and do not disturb the rows', async (t) => {
   await fc.assert(
     fc.property(rows, stamps, (result, written) => {
       const body = wire.encodeRowsResult(result, written);
       alike(wire.decodeRowsResult(body), result);
-      alike(wire.decodeAbsenceStamps(body), written.source === 0 ? null : written);
+      alike(wire.decodeReadStamps(body), written.source === 0 ? null : written);
+      alike(wire.decodeRowsResult(wire.withShardRevision(body, 7)), { count: 0, ...result, shardRevision: 7 });
     }),
   );
-  t.equal(wire.decodeAbsenceStamps(Buffer.alloc(0)), null, 'an earlier release sends none');
+  t.equal(wire.decodeReadStamps(Buffer.alloc(0)), null, 'an earlier release sends none');
 });
 
 t.test('bodies of results read back as they were written', async (t) => {

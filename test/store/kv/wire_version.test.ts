@@ -88,11 +88,14 @@ t.test('version 1 gets partial results for a scan, and an error for a partial ba
   const partial = wire.encodeRowsResult({ rows: [{ key, row: expiringRow }], more: true, nextKey: key });
   const scan = await exchange(
     version1,
-    { $case: 'scan', value: { ...span, countOnly: false, countBelow: Buffer.alloc(0), watchedKeys: [] } },
+    {
+      $case: 'scan',
+      value: { ...span, countOnly: false, countBelow: Buffer.alloc(0), watchedKeys: [], wantsRevision: false },
+    },
     wire.ResultKind.rows,
     partial,
   );
-  const defaults = { count: 0, stampSource: 0, readStamp: 0, writeStamp: 0 };
+  const defaults = { count: 0, stampSource: 0, readStamp: 0, writeStamp: 0, changeStamp: 0, shardRevision: 0 };
   t.strictSame(scan.result?.value, { rows: [{ key, row: value }], more: true, nextKey: key, ...defaults });
   const batch = await exchange(version1, { $case: 'batchGet', value: { keys: [key] } }, wire.ResultKind.rows, partial);
   assertMatch(t, batch.result?.value, {
@@ -116,7 +119,10 @@ t.test('version 1 gets only errors that it knows', async (t) => {
 t.test('version 1 cannot open a watch', async (t) => {
   const { result } = await exchange(
     version1,
-    { $case: 'watch', value: { ...span, countOnly: false, countBelow: Buffer.alloc(0), watchedKeys: [] } },
+    {
+      $case: 'watch',
+      value: { ...span, countOnly: false, countBelow: Buffer.alloc(0), watchedKeys: [], wantsRevision: false },
+    },
     wire.ResultKind.watch,
     Buffer.alloc(0),
   );

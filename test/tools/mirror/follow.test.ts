@@ -55,7 +55,8 @@ t.test('a standby serves every kind of read, and rejects every kind of write', a
   t.strictSame((await raw.batchGet(['a0', 'z0'])).map(String), ['v', 'v']);
   const read = await raw.transaction(async (tx) => [await tx.getEntry('a0'), await tx.getEntry('z0')].length);
   t.equal(read.value, 2);
-  t.equal((await pair.with(standby, (client) => client.getLocked(['a0', 'z0']))).length, 2);
+  const locked = await raw.transaction(async (tx) => [await tx.getEntry('a0'), await tx.count({ prefix: 'z' })]);
+  t.equal(locked.value[1], 1, 'a transaction can take read locks');
   for (const write of [
     () => raw.set('a0', 'w'),
     () => Promise.all([raw.set('a0', 'w'), raw.set('a0', 'x'), raw.set('a0', 'y')]),

@@ -30,7 +30,7 @@ from skerry._nested_writes import check_write
 from skerry._proto import gateway_pb2 as pb
 from skerry._proto.kv_pb2 import FOLDING_SUM, BatchResult, WriteCommand
 from skerry._queue import AsyncQueue
-from skerry._reads import encode_keys, read_many, read_pages
+from skerry._reads import encode_keys, read_pages, to_entry
 from skerry._router import Router
 from skerry._runtime import Holding, Process, now, wait_until
 from skerry._subscriptions import AsyncSubscription, Change, ChangeBatch, Feed, Watch
@@ -103,14 +103,18 @@ class AsyncClient:
         return entry_from_row(encoded, row) if row else None
 
     async def get_many(self, keys: Iterable[Key], *, timeout: Duration | None = None) -> list[Entry | None]:
-        """Returns an entry or None for each key. They are not a snapshot: a transaction provides one."""
+        """Returns an entry or None for each key. All are those of one instant."""
         deadline = now() + self._gateway.to_timeout(timeout)
-
-        async def read(some: list[bytes]) -> pb.GetManyResponse:
-            request = pb.GetManyRequest(keyspace=self._cluster.keyspace, keys=some)
-            return await self._gateway.call("GetMany", request, pb.GetManyResponse, deadline - now())
-
-        return await read_many(read, encode_keys(keys))
+        encoded = encode_keys(keys)
+        if len(encoded) <= limits.REQUEST_KEYS_MAX:
+            request = pb.GetManyRequest(keyspace=self._cluster.keyspace, keys=encoded)
+            response = await self._gateway.call("GetMany", request, pb.GetManyResponse, deadline - now())
+            if len(response.results) == len(encoded):
+                return [to_entry(result) for result in response.results]
+        # The entries need several responses.
+        run = Run(self._gateway, max(deadline - now(), 0.001), True, [])
+        entries: list[Entry | None] = await run_transaction(run, lambda tx: tx._get_many(encoded))
+        return entries
 
     async def put(
         self,

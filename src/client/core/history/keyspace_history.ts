@@ -2,6 +2,8 @@ import { type KeySpan, noKey } from '../../../model/encoded_key.js';
 import { timelineIdEnd } from '../../../model/timeline.js';
 import { holdTtlMsMax, retainMsMax, retainMsMin } from '../../../base/limits.js';
 import type { HistoryResult } from '../../../gen/skerry/v1/history.js';
+import { decodeRow } from '../../../net/wire/row_codec.js';
+import type { KeyEntry } from '../raw_types.js';
 import * as check from '../arguments.js';
 import type { KeyBounds, OperationOptions, WaitLimits } from '../arguments.js';
 import type { ClientCore } from '../client_core.js';
@@ -183,6 +185,20 @@ export class KeyspaceHistory {
   /** @internal See Kv.snapshot. */
   openSnapshot(span: KeySpan, options: OperationOptions, { waitsForRoom = true } = {}): Promise<ReadSnapshot> {
     return ReadSnapshot.open(this.#core, span, this.#limits(options), this.#snapshots, waitsForRoom);
+  }
+
+  /** @internal Scans a snapshot of a range. The keys and values are views of their page. */
+  async *scanSnapshot(scan: check.ScanOptions): AsyncGenerator<KeyEntry, void, undefined> {
+    const core = this.#core;
+    const limits = { time: check.resolveTimeLimits(scan, core.timeoutMs, core.runtime), signal: scan.signal };
+    const snapshot = await ReadSnapshot.open(core, this.spanFor(check.parseBounds(scan)), limits, this.#snapshots);
+    try {
+      for await (const rows of snapshot.scanPages(scan, limits)) {
+        for (const { key, row } of rows) yield { key, ...decodeRow(row) };
+      }
+    } finally {
+      await snapshot.close();
+    }
   }
 
   /** @internal See Kv.changes. */

@@ -1,14 +1,18 @@
 import { backoffMs } from '../../../base/backoff.js';
-import { viewIdleMs } from '../../../base/limits.js';
-import { inRange, type KeySpan, noKey, spanFrom } from '../../../model/encoded_key.js';
+import { scanRowsDefault, scanRowsMax, viewIdleMs } from '../../../base/limits.js';
+import { decodeKey, encodeKey, inRange, type KeySpan, noKey, spanFrom } from '../../../model/encoded_key.js';
 import { sleep, type TimerHandle, within } from '../../../base/runtime.js';
 import type { ReadSnapshotOp, ReadSnapshotResult, SnapshotRow } from '../../../gen/skerry/v1/history.js';
 import { asBuffer } from '../../../net/wire/generated_messages.js';
+import { countRowsBelow, type KeyRow } from '../../../net/wire/kv_codec.js';
 import { decodeRow } from '../../../net/wire/row_codec.js';
-import { computeDeadlineMs, type WaitLimits } from '../arguments.js';
+import { computeDeadlineMs, parseBounds, type ScanOptions, toKeyBytes, type WaitLimits } from '../arguments.js';
 import type { ClientCore } from '../client_core.js';
 import type { KeyEntry } from '../raw_types.js';
+import { encodedRange, rangeAfterKey } from '../router/range_scan.js';
+import { stepThroughSpan } from '../router/span_steps.js';
 import { invalidArgument, SkerryError } from '../../errors.js';
+import { countedShardsMax } from '../../limits.js';
 import { callShards, callStore, hasReason, highest, isTransient, type Selection } from './history_calls.js';
 import { snapshotRetryDelays, snapshotStoreTimeoutMs, snapshotUnusedMsMax, slowStoreWaitMs } from './limits.js';
 
@@ -16,6 +20,8 @@ export interface SnapshotScan extends Selection {
   readonly limit: number;
   readonly pageSize: number;
   readonly keysOnly: boolean;
+  /** See ReadSnapshotOp. */
+  readonly countBelow?: Buffer;
 }
 
 /** One store's part of the snapshot. */
@@ -175,6 +181,39 @@ export class ReadSnapshot {
     }
   }
 
+  /** Like pages(), but the range and the rows have user keys. It reads forwards only. */
+  async *scanPages(options: ScanOptions, limits: WaitLimits): AsyncGenerator<readonly KeyRow[], void, undefined> {
+    const { partitioning } = this.#core.keyspace;
+    const bounds = parseBounds(options);
+    const { after, limit = Infinity, pageSize = scanRowsDefault, keysOnly = false } = options;
+    let span = encodedRange(partitioning, bounds);
+    if (span !== null && after !== undefined) {
+      span = rangeAfterKey(span, encodeKey(partitioning, toKeyBytes(after, 'after')), false);
+    }
+    if (span === null) return;
+    for await (const rows of this.pages({ ...span, prefix: bounds.prefix, limit, pageSize, keysOnly }, limits)) {
+      yield this.#toUserRows(rows);
+    }
+  }
+
+  /** Counts the entries whose user keys are below `countBelow`, or all if that is empty. */
+  async count(selection: Selection, countBelow: Buffer, limits: WaitLimits): Promise<number> {
+    const { prefix } = selection;
+    let total = 0;
+    await stepThroughSpan(this.#core, selection, limits, countedShardsMax, async (rest, time) => {
+      const scan = { ...rest, prefix, limit: Infinity, pageSize: scanRowsMax, keysOnly: true, countBelow };
+      const { count, rows, nextKey } = await this.#readPage(scan, scanRowsMax, { ...limits, time });
+      total += count + countRowsBelow(this.#toUserRows(rows), countBelow);
+      return spanFrom(asBuffer(nextKey), rest);
+    });
+    return total;
+  }
+
+  #toUserRows(rows: readonly SnapshotRow[]): KeyRow[] {
+    const { partitioning } = this.#core.keyspace;
+    return rows.map(({ key, row }) => ({ key: decodeKey(partitioning, asBuffer(key)), row: asBuffer(row) }));
+  }
+
   async #readPage(scan: SnapshotScan, rows: number, limits: WaitLimits): Promise<ReadSnapshotResult> {
     const { runtime } = this.#core;
     const endMs = computeDeadlineMs(limits.time, runtime);
@@ -231,7 +270,16 @@ export class ReadSnapshot {
   ): Promise<ReadSnapshotResult> {
     const { startKey, endKey, prefix, keysOnly } = scan ?? { ...this.#span, prefix: noKey, keysOnly: false };
     const { keyspaceId } = this.#core.keyspace;
-    const op = { snapshotId: this.#id, keyspaceId, startKey, endKey, prefix, keysOnly, request };
+    const op = {
+      snapshotId: this.#id,
+      keyspaceId,
+      startKey,
+      endKey,
+      prefix,
+      keysOnly,
+      countBelow: scan?.countBelow,
+      request,
+    };
     return callStore(this.#core, storeId, op, limits);
   }
 }

@@ -1,13 +1,7 @@
 import { must } from '../../../base/assert.js';
 import { divideBySize } from '../../../base/chunks.js';
 import { commandBytesMax, commandOpsMax } from '../../../base/limits.js';
-import {
-  type AbsenceStamps,
-  decodeAbsenceStamps,
-  type Mutation,
-  type KeyRow,
-  type WriteResult,
-} from '../../../net/wire/kv_codec.js';
+import type { KeyRow, Mutation, WriteResult } from '../../../net/wire/kv_codec.js';
 import type { ClientCore } from '../client_core.js';
 import { SkerryError } from '../../errors.js';
 import {
@@ -34,8 +28,17 @@ export interface BatchContext extends Pick<SubmitOptions, 'onLockedKey'> {
   /** A transaction changes it after its first response. */
   lane: Lane;
   readonly owner?: WriteOwner;
-  /** Receives the keys of each response to a read that has missed some of them. */
-  readonly onStamps?: (keys: readonly Buffer[], stamps: AbsenceStamps) => void;
+  /** Receives each response to a read. If it returns false, the read drops the rows and requests no more. */
+  onResponse?: ((response: KeysResponse) => boolean) | undefined;
+}
+
+/** A response to a batched read, which is a consistent snapshot of its keys. */
+export interface KeysResponse {
+  readonly keys: readonly Buffer[];
+  /** The rows of the keys that exist, in the same order. */
+  readonly rows: readonly KeyRow[];
+  /** The encoded RowsResult. */
+  readonly body: Buffer;
 }
 
 /** One key of a batched read, or one mutation. */
@@ -106,9 +109,10 @@ function startRead(context: BatchContext, items: readonly BatchItem<Buffer>[]): 
     (resolve, reject) => {
       const userKeys = items.map((i) => i.content);
       const operation = batchGetOperation(createInit(context, items, reject), userKeys, (rows, keysRead, body) => {
-        const stamps = context.onStamps !== undefined && rows.length < keysRead ? decodeAbsenceStamps(body) : null;
-        if (stamps !== null) context.onStamps?.(userKeys.slice(0, keysRead), stamps);
-        resolve(keysRead === items.length ? rows : readRemaining(rows, keysRead));
+        const isComplete = keysRead === items.length;
+        const keys = isComplete ? userKeys : userKeys.slice(0, keysRead);
+        if (context.onResponse?.({ keys, rows, body }) === false) resolve([]);
+        else resolve(isComplete ? rows : readRemaining(rows, keysRead));
       });
       operation.moreKeys = additionalKeys(items);
       return operation;

@@ -2,3 +2,11 @@
 export const consistencyLinearizable = 1;
 export const consistencyFollower = 2;
 export const consistencyStale = 3;
+
+/** Whether a read is stale or has a staleness bound. Its replicas then answer independently of each other. */
+export function acceptsOldData(read: {
+  readonly consistency: number;
+  readonly maxStalenessMs?: number | undefined;
+}): boolean {
+  return read.consistency === consistencyStale || read.maxStalenessMs !== undefined;
+}

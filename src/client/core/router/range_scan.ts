@@ -1,7 +1,9 @@
 import { assert } from '../../../base/assert.js';
+import { scanRowsDefault, scanRowsMax } from '../../../base/limits.js';
 import { encodeKey, endOfPrefix, type KeySpan, noKey, partitioningHash, keyAfter } from '../../../model/encoded_key.js';
 import type { KeyRow } from '../../../net/wire/kv_codec.js';
-import { computeDeadlineMs, type KeyBounds, type TimeLimits } from '../arguments.js';
+import * as check from '../arguments.js';
+import { computeDeadlineMs, type KeyBounds, type ScanOptions, type TimeLimits } from '../arguments.js';
 import type { ClientCore } from '../client_core.js';
 import { invalidArgument } from '../../errors.js';
 import { isTracing, trace } from '../tracing.js';
@@ -28,6 +30,27 @@ interface ScanRequest extends KeyBounds {
   readonly call?: CallAdmission | undefined;
   readonly onLockedKey?: 'wait' | 'fail';
   readonly prefersLeader?: boolean;
+  /** Receives each page, with its shard's revision, and the span that was requested. It may throw. */
+  readonly onPage?: ((page: ScanPage, span: KeySpan) => void) | undefined;
+}
+
+/** @throws SkerryError INVALID_ARGUMENT */
+export function toScanRequest(core: ClientCore, { start, end, prefix }: KeyBounds, options: ScanOptions): ScanRequest {
+  return {
+    start,
+    end,
+    prefix,
+    fullScan: options.fullScan ?? true,
+    after: options.after === undefined ? undefined : check.toKeyBytes(options.after, 'after'),
+    limit: options.limit === undefined ? Infinity : check.validatePositiveInteger(options.limit, 'limit'),
+    reverse: options.reverse ?? false,
+    keysOnly: options.keysOnly ?? false,
+    pageSize: check.validatePositiveInteger(options.pageSize ?? scanRowsDefault, 'pageSize', scanRowsMax),
+    consistency: check.parseConsistency(options),
+    maxStalenessMs: check.parseMaxStaleness(options),
+    time: check.resolveTimeLimits(options, core.timeoutMs, core.runtime),
+    signal: options.signal,
+  };
 }
 
 /**
@@ -126,18 +149,21 @@ export function fetchPage(
   range: KeySpan,
   remaining: number,
 ): Promise<ScanPage> {
-  const { prefix, reverse, keysOnly, pageSize, consistency, maxStalenessMs, time, countBelow } = request;
+  const { prefix, reverse, keysOnly, pageSize, consistency, maxStalenessMs, time, countBelow, onPage } = request;
   const counting = countBelow === undefined ? {} : { countOnly: true, countBelow };
   const { startKey, endKey } = range;
-  const bounds = { startKey, endKey, prefix, reverse, keysOnly, limit: Math.min(pageSize, remaining), ...counting };
+  const limit = Math.min(pageSize, remaining);
+  const wantsRevision = onPage !== undefined;
+  const bounds = { startKey, endKey, prefix, reverse, keysOnly, limit, wantsRevision, ...counting };
   const key = reverse ? noKey : startKey;
   const bytes = startKey.length + endKey.length;
-  return new Promise((resolve, reject) => {
+  const fetched = new Promise<ScanPage>((resolve, reject) => {
     const init = { key, consistency, maxStalenessMs, deadlineMs: computeDeadlineMs(time, core.runtime), bytes, reject };
     const operation = new ScanOperation(init, bounds, resolve);
     operation.prefersLeader = request.prefersLeader ?? false;
     core.submit(operation, request);
   });
+  return onPage === undefined ? fetched : fetched.then((page) => (onPage(page, range), page));
 }
 
 /** Returns the part of the range that remains after a page, or null if the scan is complete. */

@@ -114,7 +114,7 @@ export class CommitAttempt {
   }
 
   async run(): Promise<AttemptOutcome> {
-    const { checkVersion, rangeLocks, whileLocked } = this.#content;
+    const { checkVersion, rangeLocks } = this.#content;
     const { primary } = this.#plan;
     try {
       if (checkVersion !== undefined) await checkVersion();
@@ -127,7 +127,6 @@ export class CommitAttempt {
       if (rejected.length > 0) return await this.#rollBack(conflict(rejected));
       if (this.#callers.done || this.#callers.hasLostMember) return await this.#rollBack(retry);
       if (primary === null) {
-        await whileLocked?.();
         // No lock resolver can have removed a lock of a transaction that may still commit.
         const { kind } = await this.#status(this.#callers.deadlineMs);
         return await this.#rollBack(kind === 'pending' ? applied(this.#earliest, []) : retry);

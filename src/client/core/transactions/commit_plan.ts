@@ -47,8 +47,6 @@ export interface CommitExtras {
   readonly checkVersion?: () => Promise<void>;
   /** One item for each write of the group that has read ranges. */
   readonly rangeLocks?: readonly RangeLocks[] | undefined;
-  /** The read of a read-only transaction, which runs while its keys are locked. */
-  readonly whileLocked?: () => Promise<void>;
 }
 
 /** The content of a write. The operation's [key, ...moreKeys] lists the mutations' keys, then the checks'. */
@@ -112,7 +110,6 @@ export function* planCommit(content: WriteContent, groups: readonly (readonly nu
     return part.mutations.length > best.mutations.length ? part : best;
   });
   const primaryKey = shortestKey(primary);
-  if (content.whileLocked !== undefined) return { primary: null, primaryKey, secondaries: parts };
   return { primary, primaryKey, secondaries: parts.filter((part) => part !== primary) };
 }
 

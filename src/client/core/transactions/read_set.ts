@@ -1,7 +1,7 @@
 import { type FootprintRange, rangeContains } from '../../../model/footprint.js';
 import { commandOpsMax, scanBytesMax } from '../../../base/limits.js';
 import { isIdempotencyKey } from '../../../net/wire/client_rows.js';
-import type { AbsenceStamps, Check } from '../../../net/wire/kv_codec.js';
+import { type ReadStamps, type Check, decodeReadStamps } from '../../../net/wire/kv_codec.js';
 import { decodeRow, type DecodedRow } from '../../../net/wire/row_codec.js';
 import { invalidArgument, type SkerryError } from '../../errors.js';
 import { transactionKeysMax, transactionRangesMax, transactionReadBytesMax } from '../../limits.js';
@@ -14,13 +14,13 @@ import { CountedRange, type RangeRead } from './range_reads.js';
 interface FetchedKey {
   readonly key: Buffer;
   readonly row: DecodedRow | null;
-  readonly stamps?: AbsenceStamps | undefined;
+  readonly stamps?: ReadStamps | undefined;
 }
 
 interface FetchedRows {
   readonly rows: (DecodedRow | null)[];
   /** The stamps of the response that had each key. They are meaningful only for a missing key. */
-  readonly stamps?: readonly (AbsenceStamps | undefined)[] | undefined;
+  readonly stamps?: readonly (ReadStamps | undefined)[] | undefined;
 }
 
 /** The read set of a transaction. Keys are indexed by their encoded form as latin1 strings. */
@@ -197,7 +197,7 @@ export class ReadSet {
 }
 
 /** Whether the keys that two reads have missed were also missing between them. */
-export function isUnwritten(first: AbsenceStamps | undefined, second: AbsenceStamps | undefined): boolean {
+export function isUnwritten(first: ReadStamps | undefined, second: ReadStamps | undefined): boolean {
   return first !== undefined && first.source === second?.source && second.write <= first.read;
 }
 
@@ -225,12 +225,14 @@ async function fetchRows(context: BatchContext, keys: readonly Buffer[]): Promis
   const names = keys.map((key) => key.toString('latin1'));
   const distinct = new Map(keys.map((key, at) => [names[at], toBatchItem(core, key, key)]));
   const found = new Map<string, DecodedRow>();
-  const stamped = new Map<string, AbsenceStamps>();
-  const onStamps: BatchContext['onStamps'] = (covered, stamps) => {
-    for (const key of covered) stamped.set(key.toString('latin1'), stamps);
+  const stamped = new Map<string, ReadStamps>();
+  const onResponse: BatchContext['onResponse'] = ({ keys: covered, rows, body }) => {
+    const stamps = rows.length < covered.length ? decodeReadStamps(body) : null;
+    if (stamps !== null) for (const key of covered) stamped.set(key.toString('latin1'), stamps);
+    return true;
   };
   // Spreading `context` into an object with another property would take a slow path of V8.
-  const stamping = { core, consistency, maxStalenessMs, deadlineMs, signal, onSilentShard, lane, call, onStamps };
+  const stamping = { core, consistency, maxStalenessMs, deadlineMs, signal, onSilentShard, lane, call, onResponse };
   for (const { key, row } of await batchGet(stamping, [...distinct.values()])) {
     found.set(key.toString('latin1'), decodeRow(Buffer.from(row)));
   }

@@ -147,6 +147,11 @@ export interface ReadSnapshotOp {
     | undefined;
   /** With `read`: return only the row headers. */
   keysOnly: boolean;
+  /**
+   * With `read`: count the entries instead of returning them. Unless it is empty, only the user keys below it are
+   * counted. A store that does not know this field returns them.
+   */
+  countBelow?: Uint8Array | undefined;
 }
 
 /** ReadSnapshotResult answers a ReadSnapshotOp. */
@@ -158,6 +163,8 @@ export interface ReadSnapshotResult {
   /** For `read`, the entries, and the key at which the next page starts. */
   rows: SnapshotRow[];
   nextKey: Uint8Array;
+  /** With count_below, the number of entries that were counted instead of returned. */
+  count: number;
 }
 
 /** SealedSpan is the key range of one replica in a read snapshot. */
@@ -1126,6 +1133,7 @@ function createBaseReadSnapshotOp(): ReadSnapshotOp {
     prefix: new Uint8Array(0),
     request: undefined,
     keysOnly: false,
+    countBelow: undefined,
   };
 }
 
@@ -1165,6 +1173,9 @@ export const ReadSnapshotOp: MessageFns<ReadSnapshotOp> = {
     }
     if (message.keysOnly !== false) {
       writer.uint32(88).bool(message.keysOnly);
+    }
+    if (message.countBelow !== undefined) {
+      writer.uint32(98).bytes(message.countBelow);
     }
     return writer;
   },
@@ -1270,6 +1281,14 @@ export const ReadSnapshotOp: MessageFns<ReadSnapshotOp> = {
             message.keysOnly = reader.bool();
             continue;
           }
+          case 12: {
+            if (tag !== 98) {
+              break;
+            }
+
+            message.countBelow = reader.bytes();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1325,12 +1344,13 @@ export const ReadSnapshotOp: MessageFns<ReadSnapshotOp> = {
       }
     }
     message.keysOnly = object.keysOnly ?? false;
+    message.countBelow = object.countBelow ?? undefined;
     return message;
   },
 };
 
 function createBaseReadSnapshotResult(): ReadSnapshotResult {
-  return { revision: 0, spans: [], rows: [], nextKey: new Uint8Array(0) };
+  return { revision: 0, spans: [], rows: [], nextKey: new Uint8Array(0), count: 0 };
 }
 
 export const ReadSnapshotResult: MessageFns<ReadSnapshotResult> = {
@@ -1346,6 +1366,9 @@ export const ReadSnapshotResult: MessageFns<ReadSnapshotResult> = {
     }
     if (message.nextKey.length !== 0) {
       writer.uint32(34).bytes(message.nextKey);
+    }
+    if (message.count !== 0) {
+      writer.uint32(40).uint32(message.count);
     }
     return writer;
   },
@@ -1395,6 +1418,14 @@ export const ReadSnapshotResult: MessageFns<ReadSnapshotResult> = {
             message.nextKey = reader.bytes();
             continue;
           }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.count = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1416,6 +1447,7 @@ export const ReadSnapshotResult: MessageFns<ReadSnapshotResult> = {
     message.spans = object.spans?.map((e) => SealedSpan.fromPartial(e)) || [];
     message.rows = object.rows?.map((e) => SnapshotRow.fromPartial(e)) || [];
     message.nextKey = object.nextKey ?? new Uint8Array(0);
+    message.count = object.count ?? 0;
     return message;
   },
 };

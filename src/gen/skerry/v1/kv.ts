@@ -1124,6 +1124,8 @@ export interface ScanOp {
    * range. All must be in the shard.
    */
   watchedKeys: Uint8Array[];
+  /** Requests RowsResult.shard_revision. The page is then a consistent snapshot even if a prefix filters it. */
+  wantsRevision: boolean;
 }
 
 /** BatchResponse is one frame of the batch stream, store to client. */
@@ -1226,14 +1228,18 @@ export interface RowsResult {
   /** For a scan with count_only, the number of rows that were counted instead of returned. */
   count: number;
   /**
-   * A batch_get that misses a key may return stamps, which count the writes of the store's process. That
-   * process is named by stamp_source. The read began at read_stamp, and none of the missing keys was written
-   * after write_stamp. A key was therefore missing throughout two reads with the same source if the
-   * write_stamp of the second is at most the read_stamp of the first.
+   * A batch_get may return stamps, which count the writes of the store's process. That process is named by
+   * stamp_source. The read began at read_stamp, and none of the missing keys was written after write_stamp. A
+   * key was therefore missing throughout two reads with the same source if the write_stamp of the second is at
+   * most the read_stamp of the first.
    */
   stampSource: number;
   readStamp: number;
   writeStamp: number;
+  /** If not 0, no key of the response has changed after this stamp, whether it exists or not. */
+  changeStamp: number;
+  /** For a scan with wants_revision, the shard's revision, or 0 if it has changed during the scan. */
+  shardRevision: number;
 }
 
 /** KeyRow is a user key with its row (see ValueResult). A keys-only scan returns only the row header. */
@@ -9296,6 +9302,7 @@ function createBaseScanOp(): ScanOp {
     countOnly: false,
     countBelow: new Uint8Array(0),
     watchedKeys: [],
+    wantsRevision: false,
   };
 }
 
@@ -9327,6 +9334,9 @@ export const ScanOp: MessageFns<ScanOp> = {
     }
     for (const v of message.watchedKeys) {
       writer.uint32(74).bytes(v!);
+    }
+    if (message.wantsRevision !== false) {
+      writer.uint32(80).bool(message.wantsRevision);
     }
     return writer;
   },
@@ -9416,6 +9426,14 @@ export const ScanOp: MessageFns<ScanOp> = {
             message.watchedKeys.push(reader.bytes());
             continue;
           }
+          case 10: {
+            if (tag !== 80) {
+              break;
+            }
+
+            message.wantsRevision = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -9442,6 +9460,7 @@ export const ScanOp: MessageFns<ScanOp> = {
     message.countOnly = object.countOnly ?? false;
     message.countBelow = object.countBelow ?? new Uint8Array(0);
     message.watchedKeys = object.watchedKeys?.map((e) => e) || [];
+    message.wantsRevision = object.wantsRevision ?? false;
     return message;
   },
 };
@@ -10190,7 +10209,17 @@ export const ValueResult: MessageFns<ValueResult> = {
 };
 
 function createBaseRowsResult(): RowsResult {
-  return { rows: [], more: false, nextKey: new Uint8Array(0), count: 0, stampSource: 0, readStamp: 0, writeStamp: 0 };
+  return {
+    rows: [],
+    more: false,
+    nextKey: new Uint8Array(0),
+    count: 0,
+    stampSource: 0,
+    readStamp: 0,
+    writeStamp: 0,
+    changeStamp: 0,
+    shardRevision: 0,
+  };
 }
 
 export const RowsResult: MessageFns<RowsResult> = {
@@ -10215,6 +10244,12 @@ export const RowsResult: MessageFns<RowsResult> = {
     }
     if (message.writeStamp !== 0) {
       writer.uint32(56).uint64(message.writeStamp);
+    }
+    if (message.changeStamp !== 0) {
+      writer.uint32(64).uint64(message.changeStamp);
+    }
+    if (message.shardRevision !== 0) {
+      writer.uint32(72).uint64(message.shardRevision);
     }
     return writer;
   },
@@ -10288,6 +10323,22 @@ export const RowsResult: MessageFns<RowsResult> = {
             message.writeStamp = longToNumber(reader.uint64());
             continue;
           }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.changeStamp = longToNumber(reader.uint64());
+            continue;
+          }
+          case 9: {
+            if (tag !== 72) {
+              break;
+            }
+
+            message.shardRevision = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -10312,6 +10363,8 @@ export const RowsResult: MessageFns<RowsResult> = {
     message.stampSource = object.stampSource ?? 0;
     message.readStamp = object.readStamp ?? 0;
     message.writeStamp = object.writeStamp ?? 0;
+    message.changeStamp = object.changeStamp ?? 0;
+    message.shardRevision = object.shardRevision ?? 0;
     return message;
   },
 };

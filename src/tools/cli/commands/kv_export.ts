@@ -13,7 +13,7 @@ import { onStopSignal } from '../stop_signals.js';
 
 /**
  * `skerry kv export` writes one JSON object per line: {"key": ..., "value": ...}. A binary record has
- * "encoding": "base64". The command streams, so its memory use does not depend on the size of the data.
+ * "encoding": "base64". It streams a snapshot, so its memory use does not depend on the size of the data.
  */
 
 interface ExportFlags extends SyntaxFlags {
@@ -35,7 +35,7 @@ async function exportTo(client: SkerryClient, file: string | undefined, flags: E
   // In this command, --base64 applies only to the output.
   const prefix =
     flags.prefix === undefined ? undefined : parsePrefixArgument(flags.prefix, { ...flags, base64: false });
-  const entries = client.scan({ prefix, fullScan: true, pageSize: exportPageRows });
+  const entries = client.history.scanSnapshot({ prefix, fullScan: true, pageSize: exportPageRows });
   const lines = async function* (): AsyncGenerator<string> {
     for await (const line of readLines(entries, flags.base64)) {
       yield line;

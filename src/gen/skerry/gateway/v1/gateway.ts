@@ -429,7 +429,7 @@ export interface GetManyRequest {
 /**
  * GetManyResponse has the results of the first keys of the request, in their order. It has at most 3 MiB unless
  * its only entry is larger, so it may have fewer results than the request has keys, but it has at least one if
- * there is a key. Request the remaining keys again.
+ * there is a key. Request the remaining keys again, or read all keys in a transaction to see one instant.
  */
 export interface GetManyResponse {
   results: GetResponse[];
@@ -7395,7 +7395,7 @@ export const GatewayService = {
     responseSerialize: (value: LockResponse): Buffer => Buffer.from(LockResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): LockResponse => LockResponse.decode(value),
   },
-  /** GetMany reads several entries. They are not a snapshot; a transaction provides one. */
+  /** GetMany reads several entries. The results of a response are those of one instant, unless the read is stale. */
   getMany: {
     path: '/skerry.gateway.v1.Gateway/GetMany' as const,
     requestStream: false as const,
@@ -7405,7 +7405,7 @@ export const GatewayService = {
     responseSerialize: (value: GetManyResponse): Buffer => Buffer.from(GetManyResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): GetManyResponse => GetManyResponse.decode(value),
   },
-  /** Count counts the entries of a range without transferring them. The count is not a snapshot. */
+  /** Count counts the entries of a range without transferring them, at one instant unless the read is stale. */
   count: {
     path: '/skerry.gateway.v1.Gateway/Count' as const,
     requestStream: false as const,
@@ -7576,9 +7576,9 @@ export interface GatewayServer extends UntypedServiceImplementation {
    * lost, the stream fails with ABORTED and the metadata `reason: LOCK_LOST`.
    */
   lock: handleBidiStreamingCall<LockRequest, LockResponse>;
-  /** GetMany reads several entries. They are not a snapshot; a transaction provides one. */
+  /** GetMany reads several entries. The results of a response are those of one instant, unless the read is stale. */
   getMany: handleUnaryCall<GetManyRequest, GetManyResponse>;
-  /** Count counts the entries of a range without transferring them. The count is not a snapshot. */
+  /** Count counts the entries of a range without transferring them, at one instant unless the read is stale. */
   count: handleUnaryCall<CountRequest, CountResponse>;
   /** DeleteRange removes a range, atomically within each shard. */
   deleteRange: handleUnaryCall<DeleteRangeRequest, DeleteRangeResponse>;

@@ -1,0 +1,127 @@
+import t from 'tap';
+import { Prng } from '../../../src/base/prng.js';
+import { AdminClient, type Kv } from '../../../src/client/index.js';
+import { startCluster, type TestCluster } from '../../../src/testing/index.js';
+
+/** Calls with one result read one instant, although writers never pause. */
+
+async function start(t: { teardown(fn: () => unknown): void }, splitKeys: string[], stores = 3): Promise<TestCluster> {
+  const cluster = await startCluster({ stores, keyspace: { splitKeys } });
+  t.teardown(() => cluster.stop());
+  return cluster;
+}
+
+/** Returns the distinct results of the reads, which run beside steady writes. */
+async function readBeside<T>(writes: (() => Promise<unknown>)[], reads: number, read: () => Promise<T>): Promise<T[]> {
+  const state = { isDone: false };
+  const writing = Promise.all(
+    writes.map(async (write) => {
+      while (!state.isDone) await write();
+    }),
+  );
+  const results = new Set<T>();
+  try {
+    for (let round = 0; round < reads; round++) results.add(await read());
+  } finally {
+    state.isDone = true;
+    await writing;
+  }
+  return [...results];
+}
+
+/** Returns a write that leaves exactly one of the keys. */
+function moveAmong(kv: Kv, keys: readonly (string | [string, number])[], seed: number): () => Promise<unknown> {
+  const prng = new Prng(seed);
+  return () => {
+    const place = prng.int(0, keys.length - 1);
+    const write = kv.atomic();
+    for (const [at, key] of keys.entries()) {
+      if (at === place) write.set(key, { id: key[1] });
+      else write.delete(key);
+    }
+    return write.commit();
+  };
+}
+
+for (const stores of [1, 3]) {
+  t.test(`getMany() sees whole transfers, with ${stores} stores`, async (t) => {
+    const cluster = await start(t, ['h', 'p'], stores);
+    const [writer, reader] = [await cluster.connect(), await cluster.connect()];
+    const keys = ['ada', 'max', 'zoe'];
+    const transfer = (from: string, to: string) => () => writer.atomic().sum(from, -5).sum(to, 5).commit();
+    const writes = [transfer('ada', 'zoe'), transfer('zoe', 'max'), () => writer.increment('max', 0)];
+    for (const consistency of ['linearizable', 'follower'] as const) {
+      const add = async () =>
+        (await reader.getMany<bigint>(keys, { consistency })).reduce((sum, { value }) => sum + (value ?? 0n), 0n);
+      t.strictSame(await readBeside(writes, 15, add), [0n], consistency);
+    }
+  });
+
+  t.test(`getMany() and count() find an entry that moves between shards once, with ${stores} stores`, async (t) => {
+    const cluster = await start(t, ['h', 'p'], stores);
+    const [writer, reader] = [await cluster.connect(), await cluster.connect()];
+    const keys = ['ada', 'max', 'zoe'];
+    const move = moveAmong(writer, keys, stores);
+    await move();
+    const find = async () => (await reader.getMany(keys)).filter(({ revision }) => revision !== null).length;
+    t.strictSame(await readBeside([move], 25, find), [1]);
+    t.strictSame(await readBeside([move], 15, () => reader.count({})), [1]);
+  });
+}
+
+t.test('the pages of one shard are one instant', async (t) => {
+  const cluster = await start(t, [], 1);
+  const [writer, reader] = [await cluster.connect(), await cluster.connect()];
+  const fillers = Array.from({ length: 5_000 }, (_, at) => `m${at}`);
+  await writer.raw.batchWrite(fillers.map((key) => ({ type: 'set', key, value: '1', tag: 1 })));
+  const move = moveAmong(writer, ['a', 'z'], 1);
+  await move();
+  t.strictSame(await readBeside([move], 5, () => reader.count({})), [5_001]);
+  const keys = ['a', ...fillers, 'z'];
+  const find = async () => (await reader.getMany(keys)).filter(({ revision }) => revision !== null).length;
+  t.strictSame(await readBeside([move], 5, find), [5_001]);
+});
+
+t.test('an export has the entries of the instant at which it began', async (t) => {
+  const kv = await (await start(t, ['h', 'p'])).connect();
+  await Promise.all([kv.set('ada', 1), kv.set('max', 2)]);
+  const keys: string[] = [];
+  for await (const { key } of kv.raw.history.scanSnapshot({ pageSize: 1 })) {
+    if (keys.push(key.toString()) === 1) await kv.atomic().delete('ada').set('zoe', 1).commit();
+  }
+  t.strictSame(keys, ['ada', 'max']);
+});
+
+t.test('a count goes on across a split', async (t) => {
+  const cluster = await start(t, ['p']);
+  const [writer, reader] = [await cluster.connect(), await cluster.connect()];
+  const admin = await AdminClient.connect(cluster.connection);
+  t.teardown(() => admin.close());
+  const move = moveAmong(writer, ['ada', 'max', 'tim', 'zoe'], 2);
+  await move();
+  const splitAll = async () => {
+    for (const splitKey of ['h', 'w']) {
+      await admin.splitShard({ shardId: writer.raw.shardOf(splitKey), splitKey });
+    }
+  };
+  const [counts] = await Promise.all([readBeside([move], 25, () => reader.count({})), splitAll()]);
+  t.strictSame(counts, [1]);
+  await writer.getMany(['max', 'zoe']);
+  t.equal(writer.raw.shards().length, 4);
+});
+
+t.test('keys that nobody writes are read in one round, once the client knows the stores', async (t) => {
+  const cluster = await start(t, ['h', 'p']);
+  const kv = await cluster.connect();
+  const keys = ['ada', 'max', 'zoe'];
+  await Promise.all([kv.set('ada', 1), kv.set('zoe', 2)]);
+  const countRequests = async (): Promise<number> => {
+    const sum = () => kv.raw.stats().stores.reduce((total, { operations }) => total + operations, 0);
+    const before = sum();
+    await kv.getMany(keys);
+    return sum() - before;
+  };
+  t.ok((await countRequests()) <= 6);
+  await kv.set('other', 1);
+  t.equal(await countRequests(), 3);
+});
