@@ -1,7 +1,7 @@
 import type { Permissions } from '../../src/access/permissions.js';
 import { inRange, type KeySpan } from '../../src/model/encoded_key.js';
 import { scanRowsMax, viewIdleMs } from '../../src/base/limits.js';
-import { sleep } from '../../src/base/runtime.js';
+import { sleep, within } from '../../src/base/runtime.js';
 import {
   failedPrecondition,
   invalidArgument,
@@ -164,13 +164,17 @@ export class ReadSnapshots implements KeyspaceOperation<SnapshotRequest> {
   async #seal({ parts, revision: viewRevision }: OpenSnapshot, revision: number): Promise<Outcome> {
     if (revision < viewRevision)
       return invalidArgument('seal', 'OUT_OF_RANGE', 'the snapshot was opened after the requested revision');
-    const { runtime } = this.#options;
+    const { runtime, replicas } = this.#options;
     const untilMs = runtime.nowMs() + snapshotCatchUpMs;
-    for (let waiting = parts; waiting.length > 0;) {
-      for (const part of waiting) part.seal(revision);
-      waiting = waiting.filter(({ state }) => state === 'collecting');
+    const listWaiting = (): SnapshotPart[] =>
+      parts.filter((part) => (part.seal(revision), part.state === 'collecting'));
+    // Without a read that waits for it, a follower would apply its entries only at its next tick.
+    const catchUp = ({ shard }: SnapshotPart): Promise<unknown> =>
+      new Promise((resolve) => replicas.group(shard.shardId)?.readIndex(resolve));
+    await within(runtime, snapshotCatchUpPollMs, Promise.all(listWaiting().map(catchUp)));
+    for (let waiting = listWaiting(); waiting.length > 0; waiting = listWaiting()) {
       if (runtime.nowMs() >= untilMs) for (const part of waiting) part.close();
-      else if (waiting.length > 0) await sleep(runtime, snapshotCatchUpPollMs);
+      else await sleep(runtime, snapshotCatchUpPollMs);
     }
     return { spans: parts.filter(({ state }) => state === 'sealed').map(({ span }) => span) };
   }

@@ -181,6 +181,8 @@ interface Slice extends CursorRows, RowRange {
   readonly from: number;
 }
 
+const firstSliceRows = 128;
+
 /** A consistent view. Pages are read one at a time, in slices, without blocking writes. */
 export class RocksdbView {
   readonly #cursor: ViewCursor;
@@ -256,8 +258,9 @@ export class RocksdbView {
       await this.#discardAhead();
       this.#cursor.seek(this.#emptySpans.skipUp(start), end);
     }
-    for (;;) {
-      const count = Math.min(limit - rows.length + 1, viewSliceRows);
+    // A cursor may read beyond `end`, so the slices of a new range begin small.
+    for (let sliceRows = isSequential ? viewSliceRows : firstSliceRows; ; sliceRows *= 4) {
+      const count = Math.min(limit - rows.length + 1, sliceRows, viewSliceRows);
       const { rows: flat, finished } = slice ?? (await this.#nextSlice(count, end, isSequential));
       for (let i = slice?.from ?? 0; i < flat.length; i += 2) {
         const key = flat[i] ?? emptyBuffer;
