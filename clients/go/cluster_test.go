@@ -285,13 +285,44 @@ func TestClusterGroupCommitsGiveEachWriteItsRevision(t *testing.T) {
 func TestClusterKeyspaceIsDroppedAndCreatedAgain(t *testing.T) {
 	control(t, "create", "brief")
 	db, ctx := connectTo(t, "brief"), t.Context()
-	must(db.Put(ctx, "k", 1))
+	lease := must(db.Lease(ctx, time.Hour))
+	must(db.Put(ctx, "k", 1, WithLease(lease)))
 	control(t, "drop", "brief")
 	eventually(t, func() bool { _, err := db.Get(ctx, "k"); return errors.Is(err, ErrKeyspaceNotFound) })
 	_, err := Connect(ctx, db.config)
 	expectError(t, err, ErrKeyspaceNotFound)
 	control(t, "create", "brief")
-	expect(t, must(db.Increment(ctx, "k", 1)), 1)
+	expect(t, must(db.Increment(ctx, "other", 1)), 1)
+	lease.renewSoon()
+	<-lease.Context().Done()
+	lost := expectError(t, context.Cause(lease.Context()), ErrLeaseLost)
+	expect(t, lost.Message, "the lease has lost an entry, because its keyspace was dropped and created again")
+}
+
+func TestClusterGetManyReadsOneInstant(t *testing.T) {
+	db, ctx := connectTo(t, "default"), t.Context()
+	keys := make([]Key, requestKeysMax+1)
+	for i := range keys {
+		keys[i] = Tuple{"instant", i}
+	}
+	first, last := keys[0], keys[requestKeysMax]
+	must(db.Put(ctx, first, 0))
+	must(db.Put(ctx, last, 0))
+	writing, stop := context.WithCancel(ctx)
+	var writer sync.WaitGroup
+	writer.Go(func() {
+		for i := 1; writing.Err() == nil; i++ {
+			check(t, db.Transaction(ctx, func(_ context.Context, tx *Tx) error {
+				return errors.Join(tx.Put(first, i), tx.Put(last, i))
+			}))
+		}
+	})
+	defer writer.Wait()
+	defer stop()
+	for _, some := range [][]Key{{first, last}, keys} {
+		entries := must(db.GetMany(ctx, some...))
+		expect(t, entries[0].Revision, entries[len(some)-1].Revision)
+	}
 }
 
 // mirror applies batches to a map, whose state the test reads.

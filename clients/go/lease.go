@@ -23,6 +23,8 @@ type Lease struct {
 	// finished is closed when the client has stopped renewing the lease, and has set releaseError.
 	finished     chan struct{}
 	releaseError error
+	// keyspaceID is from the last response to a renewal. Only the goroutine that renews the lease uses it.
+	keyspaceID uint32
 
 	mu      sync.Mutex
 	entries map[string]leasedEntry
@@ -57,7 +59,7 @@ func (c *Client) Lease(ctx context.Context, ttl time.Duration) (*Lease, error) {
 	}
 	l := &Lease{client: c, ttl: ttl, safeFor: time.Duration(response.ValidForMs) * time.Millisecond}
 	l.overdue, l.finished, l.entries = make(chan struct{}, 1), make(chan struct{}), map[string]leasedEntry{}
-	l.rewrites = map[string]*rewrites{}
+	l.rewrites, l.keyspaceID = map[string]*rewrites{}, response.KeyspaceId
 	l.ctx, l.end = context.WithCancelCause(c.ctx)
 	l.expiry = time.AfterFunc(ttl, l.checkExpiry)
 	c.leases.Store(l, nil)
@@ -144,7 +146,7 @@ func (l *Lease) listEntries() (entries []*gatewaypb.LeasedEntry) {
 }
 
 func (l *Lease) renew() {
-	request := &gatewaypb.RenewLeaseRequest{Keyspace: l.client.config.Keyspace, TtlMs: uint32(l.ttl.Milliseconds())}
+	request := &gatewaypb.RenewLeaseRequest{Keyspace: l.client.config.Keyspace, TtlMs: uint32(l.ttl.Milliseconds()), KeyspaceId: l.keyspaceID}
 	if request.Entries = l.listEntries(); l.Context().Err() != nil {
 		return
 	}
@@ -153,6 +155,7 @@ func (l *Lease) renew() {
 		// The time of an entry that has left the lease must not end it.
 		l.recordRenewal(nil, &response, time.Time{})
 	} else if sentAt, ok := l.call("RenewLease", request, &response); ok {
+		l.keyspaceID = response.KeyspaceId
 		l.recordRenewal(request.Entries, &response, sentAt)
 		l.dropReplaced()
 	}

@@ -271,9 +271,39 @@ async def test_a_wrong_or_dropped_keyspace(cluster: Cluster) -> None:
             while True:
                 await kv.get("a")
 
+        lease = await kv.lease(3600).__aenter__()
+        await kv.put("worker", 1, lease=lease)
         await cluster.act("drop", "brief")
         with raises("KEYSPACE_NOT_FOUND"):
             await asyncio.wait_for(read_repeatedly(), TIMEOUT)
+        await cluster.act("create", "brief")
+        lease._keeper._renew_now()
+        assert await lease.wait_lost(TIMEOUT)
+        with raises("ABORTED", "LEASE_LOST", match="dropped and created again"):
+            await lease.__aexit__(None)
+
+
+async def test_get_many_reads_one_instant(kv: skerry.AsyncClient) -> None:
+    keys: list[skerry.Key] = [("instant", at) for at in range(10_001)]
+    is_done = False
+
+    async def write(value: int) -> None:
+        await kv.transaction(lambda tx: (tx.put(keys[0], value), tx.put(keys[-1], value)))
+
+    async def write_steadily() -> None:
+        value = 0
+        while not is_done:
+            await write(value := value + 1)
+
+    await write(0)
+    writer = asyncio.create_task(write_steadily())
+    try:
+        for some in ([keys[0], keys[-1]], keys):
+            first, *_, last = await kv.get_many(some)
+            assert first is not None and last is not None and first.value == last.value
+    finally:
+        is_done = True
+        await writer
 
 
 async def test_tls_and_tokens() -> None:

@@ -128,10 +128,7 @@ export class Kv<V = unknown, In = never> implements AsyncDisposable {
     return decodeMaybeEntry(this.#scope, keys.adopt(key), await client.getEntry(encoded, options));
   }
 
-  /**
-   * Reads several entries, and returns them in the order of `keyList`. The keys of one shard are read from a
-   * consistent snapshot.
-   */
+  /** Reads several entries at one instant, and returns them in the order of `keyList`. */
   async getMany<T extends V = V>(keyList: readonly Key[], options?: ReadOptions): Promise<MaybeEntry<T>[]> {
     const refusal = this.#scope.client.refuseIfOverloaded(options);
     if (refusal !== null) return refusal;
@@ -324,8 +321,8 @@ export class Kv<V = unknown, In = never> implements AsyncDisposable {
   }
 
   /**
-   * Counts the entries of a range on the stores, without transferring them. `{}` selects all. Like a list,
-   * the count is not a snapshot if the range changes meanwhile. `timeoutMs` applies to each request.
+   * Counts the entries of a range at one instant, without transferring them. `{}` selects all.
+   * `timeoutMs` applies to each request.
    */
   count(range: KeyRange, options: ReadOptions = noOptions): Promise<number> {
     return countRange(this.#scope, range, options);

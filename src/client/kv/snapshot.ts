@@ -1,15 +1,10 @@
-import { scanRowsDefault } from '../../base/limits.js';
-import { decodeKey, encodeKey, noKey, partitioningHash, partitioningRange, keyAfter } from '../../model/encoded_key.js';
-import { asBuffer } from '../../net/wire/generated_messages.js';
-import { type DecodedRow, decodeRow, revisionText } from '../../net/wire/row_codec.js';
+import { revisionText } from '../../net/wire/row_codec.js';
 import * as check from '../core/arguments.js';
-import type { OperationOptions, ScanOptions } from '../core/arguments.js';
+import type { OperationOptions, WaitLimits } from '../core/arguments.js';
 import { forEachBounded } from '../core/bounded.js';
 import { invalidArgument } from '../errors.js';
 import { snapshotGetsMax } from '../core/history/limits.js';
 import type { ReadSnapshot } from '../core/history/read_snapshot.js';
-import { encodedRange, rangeAfterKey } from '../core/router/range_scan.js';
-import type { KeyEntry } from '../core/raw_types.js';
 import { type MaybeEntry, decodeMaybeEntry, type Revision, type Scope } from './entry.js';
 import type { Key, KeyRange } from './key_codec.js';
 import { List, type ListOptions } from './list.js';
@@ -46,25 +41,20 @@ export class Snapshot<V = unknown> implements AsyncDisposable {
   readonly revision: Revision;
   readonly #scope: Scope;
   readonly #source: ReadSnapshot;
-  readonly #partitioning: number;
 
   /** @internal */
   constructor(scope: Scope, source: ReadSnapshot) {
     this.revision = revisionText(source.revision);
     this.#scope = scope;
     this.#source = source;
-    this.#partitioning = scope.client.isOrdered ? partitioningRange : partitioningHash;
   }
 
   /** Reads an entry. If the key did not exist, `value`, `revision` and `expiresAt` are null. */
   async get<T extends V = V>(key: Key, options: OperationOptions = check.noOptions): Promise<MaybeEntry<T>> {
     check.checkOptionNames(options, check.writeOptionNames);
-    const startKey = encodeKey(this.#partitioning, check.validateKey(this.#scope.keys.encode(key)));
-    const scan = { startKey, endKey: keyAfter(startKey), prefix: noKey };
-    let found: DecodedRow | null = null;
-    for await (const [entry] of this.#readPages({ ...scan, limit: 1, pageSize: 1, keysOnly: false }, options)) {
-      if (entry !== undefined) found = decodeRow(Buffer.from(entry.row));
-    }
+    const { client, keys } = this.#scope;
+    const encoded = check.validateKey(keys.encode(key));
+    const found = await client.pending.follow(this.#source.getEntry(encoded, this.#toLimits(options)));
     return decodeMaybeEntry(this.#scope, key, found);
   }
 
@@ -82,30 +72,15 @@ export class Snapshot<V = unknown> implements AsyncDisposable {
   /** Lists the entries of a range in key order. `{}` selects all. Pages are fetched as you iterate. */
   list<T extends V = V>(range: KeyRange, options: SnapshotListOptions = {}): List<T> {
     check.checkOptionNames(options, listOptionNames);
-    return new List(this.#scope, range, options, (scan) => this.#scan(scan));
+    const { pending } = this.#scope.client;
+    return new List(this.#scope, range, options, (scan) =>
+      pending.followPages(this.#source.scanPages(scan, this.#toLimits(scan))),
+    );
   }
 
-  async *#scan(options: ScanOptions): AsyncGenerator<KeyEntry, void, undefined> {
-    const bounds = check.parseBounds(options);
-    let span = encodedRange(this.#partitioning, bounds);
-    if (span !== null && options.after !== undefined) {
-      span = rangeAfterKey(span, encodeKey(this.#partitioning, check.toKeyBytes(options.after, 'after')), false);
-    }
-    if (span === null) return;
-    const { limit = Infinity, pageSize = scanRowsDefault, keysOnly = false } = options;
-    const scan = { ...span, prefix: bounds.prefix, limit, pageSize, keysOnly };
-    for await (const rows of this.#readPages(scan, options)) {
-      // Rows are copied, because a view would keep the whole page in memory while any row is in use.
-      for (const { key, row } of rows) {
-        yield { key: Buffer.from(decodeKey(this.#partitioning, asBuffer(key))), ...decodeRow(Buffer.from(row)) };
-      }
-    }
-  }
-
-  #readPages(scan: Parameters<ReadSnapshot['pages']>[0], options: OperationOptions): ReturnType<ReadSnapshot['pages']> {
-    const { timeoutMs, runtime, client } = this.#scope;
-    const limits = { time: check.resolveTimeLimits(options, timeoutMs, runtime), signal: options.signal };
-    return client.pending.followPages(this.#source.pages(scan, limits));
+  #toLimits(options: OperationOptions): WaitLimits {
+    const { timeoutMs, runtime } = this.#scope;
+    return { time: check.resolveTimeLimits(options, timeoutMs, runtime), signal: options.signal };
   }
 
   /** Releases the snapshot. The call is idempotent and never rejects. */

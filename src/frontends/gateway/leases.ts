@@ -1,7 +1,10 @@
 import { validateKey, validateRevision } from '../../client/core/arguments.js';
-import { invalidArgument } from '../../client/errors.js';
+import { forEachBounded } from '../../client/core/bounded.js';
+import { shardCallsMax } from '../../client/core/history/limits.js';
+import { invalidArgument, SkerryError } from '../../client/errors.js';
 import { leaseEntriesMax, leaseHeldShare } from '../../client/limits.js';
 import { releaseEntry, renewEntry, validateTtl } from '../../client/recipes/locks/lease.js';
+import { findLoss } from '../../client/recipes/locks/lost_entries.js';
 import type * as wire from '../../gen/skerry/gateway/v1/gateway.js';
 import type { Check } from '../../net/wire/kv_codec.js';
 import type { GatewayCall } from './gateway_call.js';
@@ -19,10 +22,20 @@ export async function renewLease(call: GatewayCall, request: wire.RenewLeaseRequ
   const entries = selectEntries(call, request.entries);
   const options = call.operationOptions();
   const renewed = await Promise.all(entries.map((entry) => renewEntry(client, entry, ttlMs, options)));
-  return {
-    validForMs: Math.floor(ttlMs * leaseHeldShare),
-    dropped: renewed.flatMap((isRenewed, at) => (isRenewed ? [] : at)),
-  };
+  const { keyspaceId } = request;
+  const dropped = renewed.flatMap((isRenewed, at) => (isRenewed ? [] : at));
+  await forEachBounded(
+    entries.filter((_, at) => renewed[at] !== true),
+    shardCallsMax,
+    async (entry) => {
+      const loss = await findLoss(client, { ...entry, keyspaceId }, ttlMs, options);
+      if (loss === null) return;
+      throw new SkerryError('FAILED_PRECONDITION', `the lease has lost an entry, because ${loss}`, {
+        details: { reason: 'LEASE_LOST' },
+      });
+    },
+  );
+  return { validForMs: Math.floor(ttlMs * leaseHeldShare), dropped, keyspaceId: client.keyspaceId };
 }
 
 export async function releaseLease(

@@ -244,11 +244,13 @@ export class GatewayDriver extends LocalWorker {
     const lease: HeldLock = { name: key, token: 0, validUntilMs, release };
     this.#locks.set(id, lease);
     const keep = async (): Promise<void> => {
-      for (;;) {
+      for (let keyspaceId = 0; ; ) {
         await sleep(ttlMs / 4, null, { signal: released.signal });
         const sentAtMs = performance.now();
         if (sentAtMs >= lease.validUntilMs) return;
-        const { validForMs } = await this.#call(service.renewLease, { keyspace, ttlMs, entries }, ttlMs / 2);
+        const renewal = await this.#call(service.renewLease, { keyspace, keyspaceId, ttlMs, entries }, ttlMs / 2);
+        const { validForMs } = renewal;
+        ({ keyspaceId } = renewal);
         if (performance.now() < lease.validUntilMs) lease.validUntilMs = sentAtMs + validForMs;
       }
     };

@@ -258,8 +258,8 @@ export class Caller {
     return (await this.#call(service.countMessages, { keyspace: '', queue: Buffer.from(queue) })).count;
   }
 
-  renewLease(entries: wire.LeasedEntry[], ttlMs = 60_000): Promise<wire.RenewLeaseResponse> {
-    return this.#call(service.renewLease, { keyspace: '', ttlMs, entries });
+  renewLease(entries: wire.LeasedEntry[], ttlMs = 60_000, keyspaceId = 0): Promise<wire.RenewLeaseResponse> {
+    return this.#call(service.renewLease, { keyspace: '', keyspaceId, ttlMs, entries });
   }
 
   releaseLease(entries: wire.LeasedEntry[]): Promise<wire.ReleaseLeaseResponse> {

@@ -47,6 +47,7 @@ class Keeper:
         self._outdated: set[bytes] = set()
         self._rewrites: dict[bytes, Rewrites] = {}
         self._adding = 0
+        self._keyspace_id = 0
         self._safe_for = 0.0
         self._safe_until = math.inf
         self._is_released = False
@@ -79,7 +80,10 @@ class Keeper:
 
     async def _send_renewal(self, entries: list[pb.LeasedEntry], deadline: float) -> pb.RenewLeaseResponse:
         request = pb.RenewLeaseRequest(keyspace=self.gateway.cluster.keyspace, ttl_ms=self.ttl_ms, entries=entries)
-        return await self.gateway.call("RenewLease", request, pb.RenewLeaseResponse, deadline - now(), each=self._each)
+        request.keyspace_id, left = self._keyspace_id, deadline - now()
+        response = await self.gateway.call("RenewLease", request, pb.RenewLeaseResponse, left, each=self._each)
+        self._keyspace_id = response.keyspace_id
+        return response
 
     async def _run(self) -> None:
         try:

@@ -1,4 +1,4 @@
-import { type KeySpan, noKey } from '../../../model/encoded_key.js';
+import { keyAfter, type KeySpan, noKey } from '../../../model/encoded_key.js';
 import { timelineIdEnd } from '../../../model/timeline.js';
 import { holdTtlMsMax, retainMsMax, retainMsMin } from '../../../base/limits.js';
 import type { HistoryResult } from '../../../gen/skerry/v1/history.js';
@@ -11,7 +11,7 @@ import { closedError, invalidArgument, SkerryError } from '../../errors.js';
 import { encodedRange } from '../router/range_scan.js';
 import { ChangeFeed, type FeedRequest } from './change_feed.js';
 import { ChangeReader, type LogBatch } from './change_reader.js';
-import { callShards, highest, readTimeline, retryTransient, wholeKeyspace } from './history_calls.js';
+import { callShard, callShards, highest, readTimeline, retryTransient, wholeKeyspace } from './history_calls.js';
 import { KnownTimelines } from './known_timelines.js';
 import { historyTimeoutMsDefault, retentionPassesMax } from './limits.js';
 import { ReadSnapshot } from './read_snapshot.js';
@@ -173,6 +173,13 @@ export class KeyspaceHistory {
       timeoutMs,
       signal,
     }).batches();
+  }
+
+  /** @internal Returns the status of the shard of a user key, with the timeline of that key. */
+  findShardStatus(userKey: Buffer, options: OperationOptions): Promise<HistoryResult> {
+    const startKey = this.#core.encodedKey(userKey);
+    const span = { startKey, endKey: keyAfter(startKey) };
+    return callShard(this.#core, span, { $case: 'status', value: false }, this.#limits(options));
   }
 
   /** @internal Returns the encoded keys of a range of user keys. @throws SkerryError if it is empty */

@@ -1,11 +1,11 @@
 import { backoffMs } from '../../../base/backoff.js';
 import { scanRowsDefault, scanRowsMax, viewIdleMs } from '../../../base/limits.js';
-import { decodeKey, encodeKey, inRange, type KeySpan, noKey, spanFrom } from '../../../model/encoded_key.js';
+import { decodeKey, encodeKey, inRange, keyAfter, type KeySpan, noKey, spanFrom } from '../../../model/encoded_key.js';
 import { sleep, type TimerHandle, within } from '../../../base/runtime.js';
 import type { ReadSnapshotOp, ReadSnapshotResult, SnapshotRow } from '../../../gen/skerry/v1/history.js';
 import { asBuffer } from '../../../net/wire/generated_messages.js';
 import { countRowsBelow, type KeyRow } from '../../../net/wire/kv_codec.js';
-import { decodeRow } from '../../../net/wire/row_codec.js';
+import { type DecodedRow, decodeRow } from '../../../net/wire/row_codec.js';
 import { computeDeadlineMs, parseBounds, type ScanOptions, toKeyBytes, type WaitLimits } from '../arguments.js';
 import type { ClientCore } from '../client_core.js';
 import type { KeyEntry } from '../raw_types.js';
@@ -194,6 +194,13 @@ export class ReadSnapshot {
     for await (const rows of this.pages({ ...span, prefix: bounds.prefix, limit, pageSize, keysOnly }, limits)) {
       yield this.#toUserRows(rows);
     }
+  }
+
+  async getEntry(userKey: Buffer, limits: WaitLimits): Promise<DecodedRow | null> {
+    const startKey = this.#core.encodedKey(userKey);
+    const scan = { startKey, endKey: keyAfter(startKey), prefix: noKey, limit: 1, pageSize: 1, keysOnly: false };
+    const [found] = (await Array.fromAsync(this.pages(scan, limits))).flat();
+    return found === undefined ? null : decodeRow(Buffer.from(found.row));
   }
 
   /** Counts the entries whose user keys are below `countBelow`, or all if that is empty. */

@@ -1,20 +1,25 @@
 import { type KeySpan, keyAfter } from '../../../model/encoded_key.js';
 import type { KeyRow } from '../../../net/wire/kv_codec.js';
+import type { DecodedRow } from '../../../net/wire/row_codec.js';
 import * as check from '../arguments.js';
 import { forEachBounded } from '../bounded.js';
+import { toBatchContext } from '../call.js';
 import type { ClientCore } from '../client_core.js';
 import type { Selection } from '../history/history_calls.js';
-import { shardCallsMax } from '../history/limits.js';
+import { shardCallsMax, snapshotGetsMax } from '../history/limits.js';
 import { ReadSnapshot } from '../history/read_snapshot.js';
 import { acceptsOldData } from '../router/consistency.js';
 import { type CountRequest, countSpan } from '../router/range_count.js';
 import { fetchPage, scanPages, toScanRequest } from '../router/range_scan.js';
 import type { ScanPage } from '../router/repeatable_operations.js';
+import { readKeysByShard } from './instant_keys.js';
 
 /** Reads a range forwards. The time limits and the consistency are those of the whole call. */
 export interface RangeReader {
-  /** Null if the reader sees the current entries. */
-  readonly snapshot: ReadSnapshot | null;
+  /** True if the reader sees the current entries, and they are to be from one instant. */
+  readonly mayChange: boolean;
+  /** If the entries may change, only the scans and counts are checked for that. */
+  readonly getEntries: (keys: readonly Buffer[]) => Promise<(DecodedRow | null)[]>;
   readonly scanPages: (options: check.ScanOptions) => AsyncIterable<readonly KeyRow[]>;
   readonly count: (selection: Selection, below: Buffer) => Promise<number>;
 }
@@ -48,15 +53,25 @@ export async function readRangeAtInstant<T>(
     time: check.resolveTimeLimits(options, core.timeoutMs, core.runtime),
     signal: options.signal,
   };
+  const getCurrent: RangeReader['getEntries'] = (keys) => readKeysByShard(toBatchContext(core, options), keys);
   try {
-    return await readCurrent(core, request, read);
+    return await readCurrent(core, request, getCurrent, read);
   } catch (error) {
     if (!(error instanceof RangeChanged)) throw error;
   }
   const snapshot = await ReadSnapshot.open(core, span, request, new Set());
   try {
     return await read({
-      snapshot,
+      mayChange: false,
+      getEntries: async (keys) => {
+        // A snapshot reads one key at a time, so it is asked only for those that may have changed.
+        const rows = await getCurrent(keys);
+        const changed = keys.entries().filter(([at]) => (rows[at]?.revision ?? Infinity) > snapshot.revision);
+        await forEachBounded(changed, snapshotGetsMax, async ([at, key]) => {
+          rows[at] = await snapshot.getEntry(key, request);
+        });
+        return rows;
+      },
       scanPages: (scan) => snapshot.scanPages(scan, request),
       count: (selection, below) => snapshot.count(selection, below, request),
     });
@@ -69,6 +84,7 @@ export async function readRangeAtInstant<T>(
 async function readCurrent<T>(
   core: ClientCore,
   request: PageOptions,
+  getEntries: RangeReader['getEntries'],
   read: (reader: RangeReader) => Promise<T>,
 ): Promise<T> {
   const shards = new Map<number, FirstPage>();
@@ -81,7 +97,8 @@ async function readCurrent<T>(
     return acceptsOldData(request) ? request : { ...request, onPage };
   };
   const result = await read({
-    snapshot: null,
+    mayChange: !acceptsOldData(request),
+    getEntries,
     scanPages: (scan) => {
       const bounds = check.parseBounds(scan);
       return scanPages(core, { ...toScanRequest(core, bounds, scan), ...watch(bounds.prefix) });

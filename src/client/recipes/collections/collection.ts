@@ -1,3 +1,4 @@
+import { scanRowsMax } from '../../../base/limits.js';
 import { revisionText } from '../../../net/wire/row_codec.js';
 import {
   checkOptionNames,
@@ -247,10 +248,13 @@ export class Collection<T, Id extends KeyPart = KeyPart, Indexes extends AnyInde
     return new List(this.#scope, range, options);
   }
 
-  /** Counts the documents that list() would return. It has to read their keys. */
+  /** Counts the documents of a range at one instant. It has to read their keys. */
   async count(range: KeyRange = {}, options: ReadOptions = noOptions): Promise<number> {
     checkOptionNames(options, readOptionNames);
-    return countKeys(this.list(range, options));
+    const scope = this.#scope;
+    return scope.client.aggregate(scope.keys.encodeRange(range), options, (reader) =>
+      countKeys(new List(scope, range, {}, (scan) => reader.scanPages({ ...scan, pageSize: scanRowsMax }))),
+    );
   }
 
   /** Watches a document, a list of documents (`{ keys }`) or a range, by default all. See Kv.watch(). */

@@ -8,7 +8,6 @@ import {
   readOptionNames,
   type ScanOptions,
 } from '../../core/arguments.js';
-import type { RawTransaction } from '../../core/transactions/raw_transaction.js';
 import { hasErrorCode, invalidArgument, type SkerryError } from '../../errors.js';
 import type { Access, CallOrder } from '../../kv/call_order.js';
 import { decodeMaybeEntry, type MaybeEntry, noEntry } from '../../kv/entry.js';
@@ -20,6 +19,7 @@ import { catchUp, hasGap, needsCatchUp } from './catch_up.js';
 import type { CollectionDefinition } from './definition.js';
 import { findEntryKeys } from './entry_keys.js';
 import { encodeSortedRange, isFarDate } from './far_dates.js';
+import { countAtInstant, type RowSource } from './index_count.js';
 import { decodeReference, encodeReference, type StoredIndex, toKeyPart } from './layout.js';
 import { normalizeValue } from './lookups.js';
 import { rethrowWithoutCallback } from './timeouts.js';
@@ -53,12 +53,12 @@ interface Candidate {
 export class CollectionIndex<T, Values extends readonly unknown[] = readonly IndexValue[]> {
   readonly #catalog: CollectionCatalog;
   readonly #name: string;
-  readonly #transaction: RawTransaction | null;
+  readonly #transaction: RowSource | null;
   /** Orders the lookups among the other calls of an application's transaction. */
   readonly #order: CallOrder | undefined;
 
   /** @internal */
-  constructor(catalog: CollectionCatalog, name: string, transaction: RawTransaction | null, order?: CallOrder) {
+  constructor(catalog: CollectionCatalog, name: string, transaction: RowSource | null, order?: CallOrder) {
     this.#catalog = catalog;
     this.#name = name;
     this.#transaction = transaction;
@@ -97,7 +97,7 @@ export class CollectionIndex<T, Values extends readonly unknown[] = readonly Ind
     if (entries.length === 0 || this.#transaction !== null) return noEntry([]);
     // The value may have moved to another document between the two reads.
     const { timeoutMs, deadline, signal } = options;
-    const read = (transaction: RawTransaction): Promise<MaybeEntry<T>> =>
+    const read = (transaction: RowSource): Promise<MaybeEntry<T>> =>
       new CollectionIndex<T>(this.#catalog, this.#name, transaction).get(parts);
     const reading = layout.documents.client.transaction(read, { timeoutMs, deadline, signal });
     return (await reading.catch(rethrowWithoutCallback)).value;
@@ -111,10 +111,16 @@ export class CollectionIndex<T, Values extends readonly unknown[] = readonly Ind
     });
   }
 
-  /** Counts the documents that list() would return. It has to read them. */
+  /** Counts the documents of a range at one instant. It has to read them. */
   async count(range: IndexRange<Values> = {}, options: ReadOptions = noOptions): Promise<number> {
     checkOptionNames(options, readOptionNames);
-    return this.#order?.run(this.#access, () => this.#count(range, options)) ?? this.#count(range, options);
+    if (this.#transaction !== null) {
+      return this.#order?.run(this.#access, () => this.#count(range, options)) ?? this.#count(range, options);
+    }
+    // Only a lookup outside a transaction catches up with the index.
+    await this.#open(options, false);
+    const [catalog, name] = [this.#catalog, this.#name];
+    return countAtInstant(catalog.layout, options, (source) => new CollectionIndex<T, Values>(catalog, name, source).count(range));
   }
 
   async #count(range: IndexRange<Values>, options: ReadOptions): Promise<number> {
@@ -291,7 +297,9 @@ export class CollectionIndex<T, Values extends readonly unknown[] = readonly Ind
   }
 
   #read(keys: readonly Buffer[], options: ReadOptions): Promise<(DecodedRow | null)[]> {
-    return this.#transaction?.getEntries(keys) ?? this.#catalog.layout.documents.client.getEntries(keys, options);
+    return (
+      this.#transaction?.getEntries(keys) ?? this.#catalog.layout.documents.client.getEntriesByShard(keys, options)
+    );
   }
 }
 

@@ -1,6 +1,5 @@
 import type { ReadOptions } from '../../core/arguments.js';
 import type { KeyEntry } from '../../core/raw_types.js';
-import type { RawTransaction } from '../../core/transactions/raw_transaction.js';
 import { hasErrorCode } from '../../errors.js';
 import { scanFlat } from '../../kv/flat_scan.js';
 import type { Key } from '../../kv/key_codec.js';
@@ -9,6 +8,7 @@ import type { CollectionDefinition } from './definition.js';
 import { type EntryKeys, findEntryKeys } from './entry_keys.js';
 import { plainFingerprint } from './fingerprint.js';
 import { decodeReference, type IndexReading, type StoredIndex } from './layout.js';
+import type { RowSource } from './index_count.js';
 
 /* Finds the documents that an index may lack in this program's reading (definition.ts), without a write. */
 
@@ -26,7 +26,7 @@ interface UnindexedRequest {
 }
 
 /** The prefixes that an attempt validates. It can validate only a limited number of ranges. */
-const validatedPrefixes = new WeakMap<RawTransaction, Set<string>>();
+const validatedPrefixes = new WeakMap<RowSource, Set<string>>();
 
 export function findGap(catalog: CollectionCatalog, definition: CollectionDefinition, index: StoredIndex): IndexGap {
   if (catalog.isLost(definition, index.name)) return 'any';
@@ -40,7 +40,7 @@ export function findGap(catalog: CollectionCatalog, definition: CollectionDefini
 export async function* listUnindexed(
   { layout, marksRead }: CollectionCatalog,
   { index, gap, validate = true }: UnindexedRequest,
-  transaction: RawTransaction | null,
+  transaction: RowSource | null,
   options?: ReadOptions,
 ): AsyncGenerator<{ readonly key: Key; readonly keys: EntryKeys }, void, undefined> {
   const { documents } = layout;

@@ -16,6 +16,7 @@ import {
 } from '../../limits.js';
 import type { KeyspaceClient } from '../../core/keyspace_client.js';
 import { outsideCallbacks } from '../../core/nested_writes.js';
+import { findLoss, type KeptEntry } from './lost_entries.js';
 import { type Fingerprints, UnconfirmedWrites } from './unconfirmed_writes.js';
 import { WriteQueue } from './write_queue.js';
 
@@ -25,9 +26,7 @@ interface ClockReading {
   readonly wallMs: number;
 }
 
-interface LeasedEntry {
-  readonly key: Buffer;
-  readonly revision: number;
+interface LeasedEntry extends KeptEntry {
   /** The send time of the last write that is known to have set the entry's expiry. */
   readonly sent: ClockReading;
   /** True once a renewal has found another revision, which may be that of a write in flight. */
@@ -222,7 +221,8 @@ export class Lease implements AsyncDisposable {
     void this.#host.client.track(ended);
     if (!this.#endsWithEntry) for (const name of names) this.#host.leases.trackWrite(name, this, ended);
     return (revision, unconfirmed) => {
-      if (revision !== null) for (const key of keys) this.#retain({ key, revision, sent });
+      const { keyspaceId } = this.#host.client;
+      if (revision !== null) for (const key of keys) this.#retain({ key, revision, keyspaceId, sent });
       for (const name of names) {
         if (revision !== null) this.#unconfirmed.get(name)?.supersede(sent.nowMs);
         else this.#addUnconfirmed(name, unconfirmed?.get(name));
@@ -376,9 +376,10 @@ export class Lease implements AsyncDisposable {
     const leftMs = this.ttl * leaseHeldShare - this.#since(entry.sent);
     const result = await this.#send(leftMs, async (options) => {
       const isRenewed = await renewEntry(client, entry, this.ttl, options);
+      const loss = isRenewed || this.#endsWithEntry ? null : await findLoss(client, entry, this.ttl, options);
       const needsRow = !isRenewed && this.#hasUnconfirmed(name);
       const [row] = needsRow ? await client.getEntriesUrgently([entry.key], options) : [];
-      return { isRenewed, row };
+      return { isRenewed, loss, row };
     });
     this.#renewing.delete(entry);
     // Meanwhile this process may have set the entry again.
@@ -386,6 +387,7 @@ export class Lease implements AsyncDisposable {
     this.#failure = undefined;
     if (result.isRenewed) this.#retain({ ...entry, sent });
     else if (this.#endsWithEntry) this.#finish('was revoked: its entry was deleted or replaced');
+    else if (result.loss !== null) this.#finish(`has lost an entry, because ${result.loss}`);
     else this.#judgeReplacement(entry, result.row);
   }
 

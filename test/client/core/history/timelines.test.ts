@@ -58,6 +58,27 @@ function readTimeline(cursor: string): number | undefined {
   return FeedCursor.decode(Buffer.from(cursor.slice('v1.'.length), 'base64url').subarray(4)).timeline;
 }
 
+t.test('a lease ends if a restore has lost its entry, but not if a client deletes one', (t) =>
+  run(t, ({ world, stores, use, boot, copyDisks }) =>
+    use(async (kv) => {
+      const ttl = 400_000;
+      const [older, newer] = [await kv.lease({ ttl }), await kv.lease({ ttl })];
+      await kv.set('kept', 1, { lease: older });
+      await world.pass(5_000);
+      const restore = copyDisks();
+      await kv.set('lost', 1, { lease: newer });
+      restore('monday');
+      await boot(stores);
+      await world.pass(ttl / 2);
+      t.match(newer.signal.reason, { code: 'ABORTED', message: /has lost an entry.*restore/ });
+      await world.pass(ttl);
+      t.equal(await use((other) => other.delete('kept')), true);
+      await world.pass(ttl / 2);
+      t.equal(older.signal.aborted, false);
+    }),
+  ),
+);
+
 t.test('a restore expires cursors and revisions, and two restores of one copy differ', (t) =>
   run(t, async ({ stores, use, boot, copyDisks, follow, timeline }) => {
     const restore = copyDisks();

@@ -849,6 +849,7 @@ export interface LeasedEntry {
  *   - An entry is safe for three quarters of the TTL from when its write was sent, and for `valid_for_ms` from when
  *     a successful renewal was sent. If any entry is no longer safe, the lease is lost: stop the work that depends
  *     on it, and stop renewing.
+ *   - If the cluster has lost an entry, as in a restore, the call fails with ABORTED and the reason LEASE_LOST.
  */
 export interface RenewLeaseRequest {
   keyspace: string;
@@ -856,6 +857,8 @@ export interface RenewLeaseRequest {
   ttlMs: number;
   /** Up to 10,000. */
   entries: LeasedEntry[];
+  /** The value from the last response for this lease. It reveals that the keyspace was replaced. */
+  keyspaceId: number;
 }
 
 /** RenewLeaseResponse says that every entry was renewed, or is no longer part of the lease. */
@@ -866,6 +869,8 @@ export interface RenewLeaseResponse {
    * written them again meanwhile. The lease continues.
    */
   dropped: number[];
+  /** Pass it in the next request. */
+  keyspaceId: number;
 }
 
 /** ReleaseLeaseRequest deletes those of up to 10,000 entries that still have their revisions. */
@@ -6654,7 +6659,7 @@ export const LeasedEntry: MessageFns<LeasedEntry> = {
 };
 
 function createBaseRenewLeaseRequest(): RenewLeaseRequest {
-  return { keyspace: '', ttlMs: 0, entries: [] };
+  return { keyspace: '', ttlMs: 0, entries: [], keyspaceId: 0 };
 }
 
 export const RenewLeaseRequest: MessageFns<RenewLeaseRequest> = {
@@ -6667,6 +6672,9 @@ export const RenewLeaseRequest: MessageFns<RenewLeaseRequest> = {
     }
     for (const v of message.entries) {
       LeasedEntry.encode(v!, writer.uint32(26).fork()).join();
+    }
+    if (message.keyspaceId !== 0) {
+      writer.uint32(32).uint32(message.keyspaceId);
     }
     return writer;
   },
@@ -6708,6 +6716,14 @@ export const RenewLeaseRequest: MessageFns<RenewLeaseRequest> = {
             message.entries.push(LeasedEntry.decode(reader, reader.uint32()));
             continue;
           }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.keyspaceId = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -6728,12 +6744,13 @@ export const RenewLeaseRequest: MessageFns<RenewLeaseRequest> = {
     message.keyspace = object.keyspace ?? '';
     message.ttlMs = object.ttlMs ?? 0;
     message.entries = object.entries?.map((e) => LeasedEntry.fromPartial(e)) || [];
+    message.keyspaceId = object.keyspaceId ?? 0;
     return message;
   },
 };
 
 function createBaseRenewLeaseResponse(): RenewLeaseResponse {
-  return { validForMs: 0, dropped: [] };
+  return { validForMs: 0, dropped: [], keyspaceId: 0 };
 }
 
 export const RenewLeaseResponse: MessageFns<RenewLeaseResponse> = {
@@ -6747,6 +6764,9 @@ export const RenewLeaseResponse: MessageFns<RenewLeaseResponse> = {
         writer.uint32(v);
       }
       writer.join();
+    }
+    if (message.keyspaceId !== 0) {
+      writer.uint32(24).uint32(message.keyspaceId);
     }
     return writer;
   },
@@ -6790,6 +6810,14 @@ export const RenewLeaseResponse: MessageFns<RenewLeaseResponse> = {
 
             break;
           }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.keyspaceId = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -6809,6 +6837,7 @@ export const RenewLeaseResponse: MessageFns<RenewLeaseResponse> = {
     const message = createBaseRenewLeaseResponse();
     message.validForMs = object.validForMs ?? 0;
     message.dropped = object.dropped?.map((e) => e) || [];
+    message.keyspaceId = object.keyspaceId ?? 0;
     return message;
   },
 };

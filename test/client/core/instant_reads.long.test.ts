@@ -82,6 +82,25 @@ t.test('the pages of one shard are one instant', async (t) => {
   t.strictSame(await readBeside([move], 5, find), [5_001]);
 });
 
+t.test('a collection and its index count a document that moves once', async (t) => {
+  const cluster = await start(t, [], 1);
+  const [writer, reader] = [await cluster.connect(), await cluster.connect()];
+  const open = (kv: Kv) => kv.collection('orders', { key: 'id', indexes: { byState: { on: ['state'] } } });
+  const [orders, counted] = [await open(writer), await open(reader)];
+  await Promise.all(Array.from({ length: 2_100 }, (_, id) => writer.set(['orders', 'm', id], 'no document')));
+  await Promise.all(Array.from({ length: 150 }, (_, id) => orders.set({ id: `m${id}`, state: 'open' })));
+  await orders.set({ id: 'a', state: 'a' });
+  const move = (from: string, to: string) =>
+    writer.transaction(async (tx) => {
+      await orders.in(tx).delete(from);
+      await orders.in(tx).set({ id: to, state: to });
+    });
+  const writes = [() => move('a', 'z').then(() => move('z', 'a'))];
+  t.strictSame(await readBeside(writes, 8, () => counted.count()), [151]);
+  t.strictSame(await readBeside(writes, 8, () => counted.index('byState').count()), [151]);
+  t.strictSame(await readBeside(writes, 8, () => counted.index('byState').count({ prefix: ['open'] })), [150]);
+});
+
 t.test('an export has the entries of the instant at which it began', async (t) => {
   const kv = await (await start(t, ['h', 'p'])).connect();
   await Promise.all([kv.set('ada', 1), kv.set('max', 2)]);
