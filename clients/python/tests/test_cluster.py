@@ -288,7 +288,7 @@ async def test_get_many_reads_one_instant(kv: skerry.AsyncClient) -> None:
     is_done = False
 
     async def write(value: int) -> None:
-        await kv.transaction(lambda tx: (tx.put(keys[0], value), tx.put(keys[-1], value)))
+        await kv.atomic().put(keys[0], value).put(keys[-1], value).commit()
 
     async def write_steadily() -> None:
         value = 0
@@ -300,7 +300,9 @@ async def test_get_many_reads_one_instant(kv: skerry.AsyncClient) -> None:
     try:
         for some in ([keys[0], keys[-1]], keys):
             first, *_, last = await kv.get_many(some)
-            assert first is not None and last is not None and first.value == last.value
+            assert first is not None
+            assert last is not None
+            assert first.value == last.value
     finally:
         is_done = True
         await writer

@@ -244,7 +244,7 @@ export class GatewayDriver extends LocalWorker {
     const lease: HeldLock = { name: key, token: 0, validUntilMs, release };
     this.#locks.set(id, lease);
     const keep = async (): Promise<void> => {
-      for (let keyspaceId = 0; ; ) {
+      for (let keyspaceId = 0; ;) {
         await sleep(ttlMs / 4, null, { signal: released.signal });
         const sentAtMs = performance.now();
         if (sentAtMs >= lease.validUntilMs) return;

@@ -1,6 +1,7 @@
 import { ageingMutants } from './ageing_mutants.js';
 import { collectionMutants } from './collection_mutants.js';
 import { commitMutants } from './commit_mutants.js';
+import { instantMutants } from './instant_mutants.js';
 import { lifecycleMutants } from './lifecycle_mutants.js';
 import type { SimMutant } from './mutant.js';
 import { placementMutants } from './placement_mutants.js';
@@ -555,6 +556,7 @@ export const simMutants: readonly SimMutant[] = [
   ...ageingMutants,
   ...collectionMutants,
   ...commitMutants,
+  ...instantMutants,
   ...placementMutants,
   ...lifecycleMutants,
   ...recoveryMutants,

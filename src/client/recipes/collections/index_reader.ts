@@ -120,7 +120,9 @@ export class CollectionIndex<T, Values extends readonly unknown[] = readonly Ind
     // Only a lookup outside a transaction catches up with the index.
     await this.#open(options, false);
     const [catalog, name] = [this.#catalog, this.#name];
-    return countAtInstant(catalog.layout, options, (source) => new CollectionIndex<T, Values>(catalog, name, source).count(range));
+    return countAtInstant(catalog.layout, options, (source) =>
+      new CollectionIndex<T, Values>(catalog, name, source).count(range),
+    );
   }
 
   async #count(range: IndexRange<Values>, options: ReadOptions): Promise<number> {

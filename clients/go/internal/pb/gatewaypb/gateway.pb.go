@@ -4067,6 +4067,7 @@ type RenewLeaseRequest struct {
 	Keyspace      string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
 	TtlMs         uint32                 `protobuf:"varint,2,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`
 	Entries       []*LeasedEntry         `protobuf:"bytes,3,rep,name=entries,proto3" json:"entries,omitempty"`
+	KeyspaceId    uint32                 `protobuf:"varint,4,opt,name=keyspace_id,json=keyspaceId,proto3" json:"keyspace_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4122,10 +4123,18 @@ func (x *RenewLeaseRequest) GetEntries() []*LeasedEntry {
 	return nil
 }
 
+func (x *RenewLeaseRequest) GetKeyspaceId() uint32 {
+	if x != nil {
+		return x.KeyspaceId
+	}
+	return 0
+}
+
 type RenewLeaseResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	ValidForMs    uint32                 `protobuf:"varint,1,opt,name=valid_for_ms,json=validForMs,proto3" json:"valid_for_ms,omitempty"`
 	Dropped       []uint32               `protobuf:"varint,2,rep,packed,name=dropped,proto3" json:"dropped,omitempty"`
+	KeyspaceId    uint32                 `protobuf:"varint,3,opt,name=keyspace_id,json=keyspaceId,proto3" json:"keyspace_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4172,6 +4181,13 @@ func (x *RenewLeaseResponse) GetDropped() []uint32 {
 		return x.Dropped
 	}
 	return nil
+}
+
+func (x *RenewLeaseResponse) GetKeyspaceId() uint32 {
+	if x != nil {
+		return x.KeyspaceId
+	}
+	return 0
 }
 
 type ReleaseLeaseRequest struct {
@@ -4825,15 +4841,19 @@ const file_skerry_go_gateway_v1_gateway_proto_rawDesc = "" +
 	"\x05count\x18\x01 \x01(\x04R\x05count\";\n" +
 	"\vLeasedEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x1a\n" +
-	"\brevision\x18\x02 \x01(\x04R\brevision\"\x83\x01\n" +
+	"\brevision\x18\x02 \x01(\x04R\brevision\"\xa4\x01\n" +
 	"\x11RenewLeaseRequest\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x15\n" +
 	"\x06ttl_ms\x18\x02 \x01(\rR\x05ttlMs\x12;\n" +
-	"\aentries\x18\x03 \x03(\v2!.skerry_go.gateway.v1.LeasedEntryR\aentries\"P\n" +
+	"\aentries\x18\x03 \x03(\v2!.skerry_go.gateway.v1.LeasedEntryR\aentries\x12\x1f\n" +
+	"\vkeyspace_id\x18\x04 \x01(\rR\n" +
+	"keyspaceId\"q\n" +
 	"\x12RenewLeaseResponse\x12 \n" +
 	"\fvalid_for_ms\x18\x01 \x01(\rR\n" +
 	"validForMs\x12\x18\n" +
-	"\adropped\x18\x02 \x03(\rR\adropped\"n\n" +
+	"\adropped\x18\x02 \x03(\rR\adropped\x12\x1f\n" +
+	"\vkeyspace_id\x18\x03 \x01(\rR\n" +
+	"keyspaceId\"n\n" +
 	"\x13ReleaseLeaseRequest\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12;\n" +
 	"\aentries\x18\x02 \x03(\v2!.skerry_go.gateway.v1.LeasedEntryR\aentries\"\x16\n" +

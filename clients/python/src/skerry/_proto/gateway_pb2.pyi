@@ -477,22 +477,26 @@ class RenewClaimsResponse(_message.Message):
     def __init__(self, claims: _Optional[_Iterable[_Union[Claim, _Mapping]]] = ...) -> None: ...
 
 class RenewLeaseRequest(_message.Message):
-    __slots__ = ("keyspace", "ttl_ms", "entries")
+    __slots__ = ("keyspace", "ttl_ms", "entries", "keyspace_id")
     KEYSPACE_FIELD_NUMBER: _ClassVar[int]
     TTL_MS_FIELD_NUMBER: _ClassVar[int]
     ENTRIES_FIELD_NUMBER: _ClassVar[int]
+    KEYSPACE_ID_FIELD_NUMBER: _ClassVar[int]
     keyspace: str
     ttl_ms: int
     entries: _containers.RepeatedCompositeFieldContainer[LeasedEntry]
-    def __init__(self, keyspace: _Optional[str] = ..., ttl_ms: _Optional[int] = ..., entries: _Optional[_Iterable[_Union[LeasedEntry, _Mapping]]] = ...) -> None: ...
+    keyspace_id: int
+    def __init__(self, keyspace: _Optional[str] = ..., ttl_ms: _Optional[int] = ..., entries: _Optional[_Iterable[_Union[LeasedEntry, _Mapping]]] = ..., keyspace_id: _Optional[int] = ...) -> None: ...
 
 class RenewLeaseResponse(_message.Message):
-    __slots__ = ("valid_for_ms", "dropped")
+    __slots__ = ("valid_for_ms", "dropped", "keyspace_id")
     VALID_FOR_MS_FIELD_NUMBER: _ClassVar[int]
     DROPPED_FIELD_NUMBER: _ClassVar[int]
+    KEYSPACE_ID_FIELD_NUMBER: _ClassVar[int]
     valid_for_ms: int
     dropped: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, valid_for_ms: _Optional[int] = ..., dropped: _Optional[_Iterable[int]] = ...) -> None: ...
+    keyspace_id: int
+    def __init__(self, valid_for_ms: _Optional[int] = ..., dropped: _Optional[_Iterable[int]] = ..., keyspace_id: _Optional[int] = ...) -> None: ...
 
 class ResolveTransactionRequest(_message.Message):
     __slots__ = ("keyspace", "transaction_id", "ticket")

@@ -1014,7 +1014,7 @@ class ReadChanges(_message.Message):
     def __init__(self, after: _Optional[int] = ..., position: _Optional[bytes] = ..., up_to: _Optional[int] = ..., wait_ms: _Optional[int] = ..., page_bytes: _Optional[int] = ..., timelines: _Optional[_Union[TimelineIds, _Mapping]] = ...) -> None: ...
 
 class ReadSnapshotOp(_message.Message):
-    __slots__ = ("snapshot_id", "keyspace_id", "start_key", "end_key", "prefix", "open", "seal", "read", "renew", "release", "keys_only")
+    __slots__ = ("snapshot_id", "keyspace_id", "start_key", "end_key", "prefix", "open", "seal", "read", "renew", "release", "keys_only", "count_below")
     SNAPSHOT_ID_FIELD_NUMBER: _ClassVar[int]
     KEYSPACE_ID_FIELD_NUMBER: _ClassVar[int]
     START_KEY_FIELD_NUMBER: _ClassVar[int]
@@ -1026,6 +1026,7 @@ class ReadSnapshotOp(_message.Message):
     RENEW_FIELD_NUMBER: _ClassVar[int]
     RELEASE_FIELD_NUMBER: _ClassVar[int]
     KEYS_ONLY_FIELD_NUMBER: _ClassVar[int]
+    COUNT_BELOW_FIELD_NUMBER: _ClassVar[int]
     snapshot_id: int
     keyspace_id: int
     start_key: bytes
@@ -1037,19 +1038,22 @@ class ReadSnapshotOp(_message.Message):
     renew: bool
     release: bool
     keys_only: bool
-    def __init__(self, snapshot_id: _Optional[int] = ..., keyspace_id: _Optional[int] = ..., start_key: _Optional[bytes] = ..., end_key: _Optional[bytes] = ..., prefix: _Optional[bytes] = ..., open: _Optional[bool] = ..., seal: _Optional[int] = ..., read: _Optional[int] = ..., renew: _Optional[bool] = ..., release: _Optional[bool] = ..., keys_only: _Optional[bool] = ...) -> None: ...
+    count_below: bytes
+    def __init__(self, snapshot_id: _Optional[int] = ..., keyspace_id: _Optional[int] = ..., start_key: _Optional[bytes] = ..., end_key: _Optional[bytes] = ..., prefix: _Optional[bytes] = ..., open: _Optional[bool] = ..., seal: _Optional[int] = ..., read: _Optional[int] = ..., renew: _Optional[bool] = ..., release: _Optional[bool] = ..., keys_only: _Optional[bool] = ..., count_below: _Optional[bytes] = ...) -> None: ...
 
 class ReadSnapshotResult(_message.Message):
-    __slots__ = ("revision", "spans", "rows", "next_key")
+    __slots__ = ("revision", "spans", "rows", "next_key", "count")
     REVISION_FIELD_NUMBER: _ClassVar[int]
     SPANS_FIELD_NUMBER: _ClassVar[int]
     ROWS_FIELD_NUMBER: _ClassVar[int]
     NEXT_KEY_FIELD_NUMBER: _ClassVar[int]
+    COUNT_FIELD_NUMBER: _ClassVar[int]
     revision: int
     spans: _containers.RepeatedCompositeFieldContainer[SealedSpan]
     rows: _containers.RepeatedCompositeFieldContainer[SnapshotRow]
     next_key: bytes
-    def __init__(self, revision: _Optional[int] = ..., spans: _Optional[_Iterable[_Union[SealedSpan, _Mapping]]] = ..., rows: _Optional[_Iterable[_Union[SnapshotRow, _Mapping]]] = ..., next_key: _Optional[bytes] = ...) -> None: ...
+    count: int
+    def __init__(self, revision: _Optional[int] = ..., spans: _Optional[_Iterable[_Union[SealedSpan, _Mapping]]] = ..., rows: _Optional[_Iterable[_Union[SnapshotRow, _Mapping]]] = ..., next_key: _Optional[bytes] = ..., count: _Optional[int] = ...) -> None: ...
 
 class ReleaseStep(_message.Message):
     __slots__ = ("id", "range", "revision", "clock")
@@ -1128,7 +1132,7 @@ class ReserveStep(_message.Message):
     def __init__(self, id: _Optional[_Union[TransactionId, _Mapping]] = ..., reads: _Optional[_Iterable[bytes]] = ..., ranges: _Optional[_Iterable[_Union[EncodedRange, _Mapping]]] = ..., writes: _Optional[_Iterable[bytes]] = ..., renew: _Optional[bool] = ..., release: _Optional[bool] = ..., return_row: _Optional[bool] = ..., admits_session: _Optional[bool] = ..., writer: _Optional[int] = ..., loss: _Optional[_Union[Loss, _Mapping]] = ...) -> None: ...
 
 class RowsResult(_message.Message):
-    __slots__ = ("rows", "more", "next_key", "count", "stamp_source", "read_stamp", "write_stamp")
+    __slots__ = ("rows", "more", "next_key", "count", "stamp_source", "read_stamp", "write_stamp", "change_stamp", "shard_revision")
     ROWS_FIELD_NUMBER: _ClassVar[int]
     MORE_FIELD_NUMBER: _ClassVar[int]
     NEXT_KEY_FIELD_NUMBER: _ClassVar[int]
@@ -1136,6 +1140,8 @@ class RowsResult(_message.Message):
     STAMP_SOURCE_FIELD_NUMBER: _ClassVar[int]
     READ_STAMP_FIELD_NUMBER: _ClassVar[int]
     WRITE_STAMP_FIELD_NUMBER: _ClassVar[int]
+    CHANGE_STAMP_FIELD_NUMBER: _ClassVar[int]
+    SHARD_REVISION_FIELD_NUMBER: _ClassVar[int]
     rows: _containers.RepeatedCompositeFieldContainer[KeyRow]
     more: bool
     next_key: bytes
@@ -1143,7 +1149,9 @@ class RowsResult(_message.Message):
     stamp_source: int
     read_stamp: int
     write_stamp: int
-    def __init__(self, rows: _Optional[_Iterable[_Union[KeyRow, _Mapping]]] = ..., more: _Optional[bool] = ..., next_key: _Optional[bytes] = ..., count: _Optional[int] = ..., stamp_source: _Optional[int] = ..., read_stamp: _Optional[int] = ..., write_stamp: _Optional[int] = ...) -> None: ...
+    change_stamp: int
+    shard_revision: int
+    def __init__(self, rows: _Optional[_Iterable[_Union[KeyRow, _Mapping]]] = ..., more: _Optional[bool] = ..., next_key: _Optional[bytes] = ..., count: _Optional[int] = ..., stamp_source: _Optional[int] = ..., read_stamp: _Optional[int] = ..., write_stamp: _Optional[int] = ..., change_stamp: _Optional[int] = ..., shard_revision: _Optional[int] = ...) -> None: ...
 
 class RunResult(_message.Message):
     __slots__ = ("results",)
@@ -1152,7 +1160,7 @@ class RunResult(_message.Message):
     def __init__(self, results: _Optional[_Iterable[_Union[BatchResult, _Mapping]]] = ...) -> None: ...
 
 class ScanOp(_message.Message):
-    __slots__ = ("start_key", "end_key", "limit", "reverse", "keys_only", "prefix", "count_only", "count_below", "watched_keys")
+    __slots__ = ("start_key", "end_key", "limit", "reverse", "keys_only", "prefix", "count_only", "count_below", "watched_keys", "wants_revision")
     START_KEY_FIELD_NUMBER: _ClassVar[int]
     END_KEY_FIELD_NUMBER: _ClassVar[int]
     LIMIT_FIELD_NUMBER: _ClassVar[int]
@@ -1162,6 +1170,7 @@ class ScanOp(_message.Message):
     COUNT_ONLY_FIELD_NUMBER: _ClassVar[int]
     COUNT_BELOW_FIELD_NUMBER: _ClassVar[int]
     WATCHED_KEYS_FIELD_NUMBER: _ClassVar[int]
+    WANTS_REVISION_FIELD_NUMBER: _ClassVar[int]
     start_key: bytes
     end_key: bytes
     limit: int
@@ -1171,7 +1180,8 @@ class ScanOp(_message.Message):
     count_only: bool
     count_below: bytes
     watched_keys: _containers.RepeatedScalarFieldContainer[bytes]
-    def __init__(self, start_key: _Optional[bytes] = ..., end_key: _Optional[bytes] = ..., limit: _Optional[int] = ..., reverse: _Optional[bool] = ..., keys_only: _Optional[bool] = ..., prefix: _Optional[bytes] = ..., count_only: _Optional[bool] = ..., count_below: _Optional[bytes] = ..., watched_keys: _Optional[_Iterable[bytes]] = ...) -> None: ...
+    wants_revision: bool
+    def __init__(self, start_key: _Optional[bytes] = ..., end_key: _Optional[bytes] = ..., limit: _Optional[int] = ..., reverse: _Optional[bool] = ..., keys_only: _Optional[bool] = ..., prefix: _Optional[bytes] = ..., count_only: _Optional[bool] = ..., count_below: _Optional[bytes] = ..., watched_keys: _Optional[_Iterable[bytes]] = ..., wants_revision: _Optional[bool] = ...) -> None: ...
 
 class SealedSpan(_message.Message):
     __slots__ = ("start_key", "end_key")

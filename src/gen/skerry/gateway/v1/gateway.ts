@@ -849,7 +849,7 @@ export interface LeasedEntry {
  *   - An entry is safe for three quarters of the TTL from when its write was sent, and for `valid_for_ms` from when
  *     a successful renewal was sent. If any entry is no longer safe, the lease is lost: stop the work that depends
  *     on it, and stop renewing.
- *   - If the cluster has lost an entry, as in a restore, the call fails with ABORTED and the reason LEASE_LOST.
+ *   - If the cluster has lost an entry, as in a restore, the call fails with the reason LEASE_LOST.
  */
 export interface RenewLeaseRequest {
   keyspace: string;
