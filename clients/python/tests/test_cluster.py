@@ -279,7 +279,7 @@ async def test_a_wrong_or_dropped_keyspace(cluster: Cluster) -> None:
         await cluster.act("create", "brief")
         lease._keeper._renew_now()
         assert await lease.wait_lost(TIMEOUT)
-        with raises("ABORTED", "LEASE_LOST", match="dropped and created again"):
+        with raises("ABORTED", "LEASE_LOST", match="was dropped"):
             await lease.__aexit__(None)
 
 

@@ -336,7 +336,7 @@ t.test('a lease renews and deletes only the entries that still have their revisi
   const { keyspaceId } = kv.raw;
   const renewal = await second.renewLease(entries, 4_000_000, keyspaceId);
   t.strictSame(renewal, { validForMs: 3_000_000, dropped: [1, 2], keyspaceId });
-  await assertRejects(t, second.renewLease(entries, 4_000_000, keyspaceId + 1), { metadata: { reason: 'LEASE_LOST' } });
+  await assertRejects(t, second.renewLease(entries, 4_000_000, keyspaceId + 1), { info: { reason: 'LEASE_LOST' } });
   const after = must((await first.get('a')).entry, 'an entry');
   t.ok(after.revision === before.revision && after.expiresAtMs > before.expiresAtMs + 3_000_000);
   await second.releaseLease(entries);
