@@ -15,7 +15,13 @@ import (
 //
 // The result is uncertain if another reading would give an element's hidden data to a different one, or drop it.
 
-const noElement = -1
+const (
+	noElement = -1
+	// These limit the time for a large slice. A changed element that follows more removed ones counts as added, and a
+	// result that needs more comparisons counts as uncertain.
+	skippedElementsMax  = 16
+	rivalComparisonsMax = 1_000_000
+)
 
 // jsonTrait is a field of an element with its value.
 type jsonTrait struct{ name, value string }
@@ -80,7 +86,7 @@ func (m *elementMatcher) matchChanged() (changed []int) {
 	next := 0
 	for j, element := range m.after {
 		m.newTraits = append(m.newTraits, listTraits(element))
-		for i := next; m.origins[j] == noElement && i < len(m.before) && m.successors[i] == noElement; i++ {
+		for i := next; m.origins[j] == noElement && i < min(len(m.before), next+skippedElementsMax) && m.successors[i] == noElement; i++ {
 			if m.resembles(i, j) {
 				m.pair(i, j)
 				changed = append(changed, j)
@@ -164,6 +170,9 @@ func (m *elementMatcher) hasRival(changed []int) bool {
 		if i == noElement {
 			added = append(added, j)
 		}
+	}
+	if removed := len(m.before) - (len(m.after) - len(added)); (removed+len(added))*len(changed) > rivalComparisonsMax {
+		return true
 	}
 	for i, j := range m.successors {
 		if j != noElement {
