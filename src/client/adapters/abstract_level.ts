@@ -96,7 +96,13 @@ export class SkerryLevel<K = string, V = string> extends AbstractLevel<Buffer, K
   async _clear(bounds: Bounds): Promise<void> {
     const range = toRange(bounds);
     if (range === null || bounds.limit === 0) return;
-    if (bounds.limit < 0) return this.#kv.deleteRange(range);
+    if (bounds.limit < 0) {
+      if (range.start.length > 0 || range.end !== undefined) return this.#kv.deleteRange(range);
+      // A deletion needs a bound, and kv.clear() would also delete the keys that are not bytes.
+      const middle = successor(range.start);
+      await this.#kv.deleteRange({ ...range, end: middle });
+      return this.#kv.deleteRange({ ...range, start: middle });
+    }
     const { limit, reverse } = bounds;
     for await (const key of this.#kv.list(range, { limit, reverse }).keys()) await this.#kv.delete(key);
   }

@@ -1,5 +1,5 @@
 import session from 'express-session';
-import { type Entry, type Kv, SkerryError } from '../index.js';
+import type { Entry, Kv } from '../index.js';
 import { toExpiry } from './plain_write.js';
 
 export interface SkerryStoreOptions {
@@ -23,15 +23,17 @@ type Done<T = void> = (error: unknown, result?: T) => void;
  * Limitations of the express-session interface:
  * - Concurrent requests of one session overwrite each other's changes, and the last to finish wins. Keep data
  *   that must not be lost, such as a shopping cart, in separate entries.
- * - If the codec rejects a session, it is saved as JSON.stringify() writes it, so NaN is read back as null.
- * - A request that is still running when its session is destroyed recreates the session.
+ * - A session that the codec refuses is not saved. express-session passes the error to the application's error
+ *   handler only after the response, unless the request calls `req.session.save()`.
  *
- * In a hash keyspace, pass `kv.at('{sessions}')`, because `all()`, `length()` and `clear()` need the keys to
+ * In a hash keyspace, pass `kv.at('{sessions}')`, because `all()` and `length()` need the keys to
  * share a hash tag.
  */
 export class SkerryStore extends session.Store {
   readonly #kv: Kv<session.SessionData>;
   readonly #ttlMs: number;
+  /** The id under which a session was loaded or saved. If its entry is missing later, it has been destroyed. */
+  readonly #storedIds = new WeakMap<object, string>();
 
   constructor(kv: Kv, { ttl = ttlMsDefault }: SkerryStoreOptions = {}) {
     super();
@@ -41,14 +43,24 @@ export class SkerryStore extends session.Store {
 
   override get(id: string, done: (error: unknown, data?: session.SessionData | null) => void): void {
     this.#invokeCallback(
-      this.#kv.get(id).then((entry) => (entry.revision === null ? null : decodeSession(entry))),
+      this.#kv.get(id).then((entry) => (entry.revision === null ? null : this.#load(entry))),
       done,
     );
   }
 
+  override createSession(
+    ...[request, data]: Parameters<session.Store['createSession']>
+  ): ReturnType<session.Store['createSession']> {
+    const created = super.createSession(request, data);
+    const id = this.#storedIds.get(data);
+    if (id !== undefined) this.#storedIds.set(created, id);
+    return created;
+  }
+
+  /** Does nothing if the session has been destroyed meanwhile, so that a running request cannot undo a logout. */
   override set(id: string, data: session.SessionData, done?: Done): void {
     this.#invokeCallback(
-      this.#write(id, data, (ttlMs) => this.#kv.set(id, this.#storable(id, data), { expireIn: ttlMs })),
+      this.#write(id, data, (ttlMs) => this.#save(id, data, ttlMs)),
       done,
     );
   }
@@ -80,21 +92,25 @@ export class SkerryStore extends session.Store {
   }
 
   override clear(done?: Done): void {
-    this.#invokeCallback(this.#kv.deleteRange({}), done);
+    this.#invokeCallback(this.#kv.clear(), done);
   }
 
-  /**
-   * The JSON codec rejects what JSON would change, such as NaN or a Buffer. Other session stores save such a
-   * session as JSON.stringify() writes it, and express-session reports a failure only after the response.
-   */
-  #storable(id: string, data: session.SessionData): session.SessionData {
-    try {
-      this.#kv.atomic().set(id, data);
-      return data;
-    } catch (error) {
-      if (!(error instanceof SkerryError) || error.details['reason'] !== 'CODEC') throw error;
-      return JSON.parse(JSON.stringify(data)) as session.SessionData;
+  #load(entry: Entry<session.SessionData>): session.SessionData {
+    const data = decodeSession(entry);
+    this.#storedIds.set(data, String(entry.key));
+    return data;
+  }
+
+  async #save(id: string, data: session.SessionData, expireIn: number): Promise<void> {
+    // The class Session adds only methods to its fields.
+    const fields = { ...data, ...(Object.hasOwn(data, 'cookie') && { cookie: encodeCookie(data.cookie) }) };
+    if (this.#storedIds.get(data) === id) {
+      await this.#kv.update(id, (stored) => stored && fields, { expireIn });
+      return;
     }
+    await this.#kv.set(id, fields, { expireIn });
+    // A request can save its new session twice. Plain data is not tied to a request, and may be stored again.
+    if ('save' in data) this.#storedIds.set(data, id);
   }
 
   /** Calls back outside the promise, so that an exception in the callback is not an unhandled rejection. */
@@ -108,13 +124,13 @@ export class SkerryStore extends session.Store {
 
   async #all(): Promise<Record<string, session.SessionData>> {
     const sessions: Record<string, session.SessionData> = {};
-    for await (const entry of this.#kv.list({})) sessions[String(entry.key)] = decodeSession(entry);
+    for await (const entry of this.#kv.list({})) sessions[String(entry.key)] = this.#load(entry);
     return sessions;
   }
 
   #touch(id: string, { cookie }: Partial<session.SessionData>, ttlMs: number): Promise<unknown> {
     if (cookie === undefined || !hasNewMaxAge(cookie)) return this.#kv.touch(id, ttlMs);
-    return this.#kv.update(id, (stored) => stored && { ...stored, cookie }, { expireIn: ttlMs });
+    return this.#kv.update(id, (stored) => stored && { ...stored, cookie: encodeCookie(cookie) }, { expireIn: ttlMs });
   }
 
   async #write(
@@ -139,6 +155,11 @@ export class SkerryStore extends session.Store {
  */
 function hasNewMaxAge({ originalMaxAge, loadedMaxAge }: session.Cookie & { loadedMaxAge?: number }): boolean {
   return loadedMaxAge !== undefined && Math.abs((originalMaxAge ?? 0) - loadedMaxAge) >= 1_000;
+}
+
+/** The form in which express-session expects a cookie back, with any codec. An invalid lifetime becomes null. */
+function encodeCookie(cookie: session.Cookie | undefined): session.Cookie {
+  return (cookie && JSON.parse(JSON.stringify(cookie))) as session.Cookie;
 }
 
 /** touch() usually updates only the entry's TTL, so the cookie's expiry is taken from the entry. */

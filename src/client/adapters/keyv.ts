@@ -95,7 +95,9 @@ export class KeyvSkerry {
 
   async clear(): Promise<void> {
     if (this.#hasSeveralNamespaces) throw sharedError('clear');
-    await this.#kv.deleteRange(this.#range(this.namespace));
+    // A Keyv without a namespace owns every key of its store.
+    const { prefix } = this.#range(this.namespace);
+    await (prefix === undefined ? this.#kv.clear() : this.#kv.deleteRange({ prefix }));
   }
 
   /**

@@ -22,7 +22,7 @@ export interface SkerryDriverOptions {
  * - `setItems()` writes the items separately, and `clear()` deletes shard by shard. Neither is atomic.
  * - A watch that cannot continue, for example without read permission, ends with a process warning.
  *
- * In a hash keyspace, pass `kv.at('{storage}')`, because `getKeys()`, `clear()` and `watch()` need the keys
+ * In a hash keyspace, pass `kv.at('{storage}')`, because `getKeys()` and `watch()` need the keys
  * to share a hash tag. `dispose()` does not close the `kv` that you passed in.
  */
 export function skerryDriver(kv: Kv, options: SkerryDriverOptions = {}): Driver<SkerryDriverOptions, Kv> {
@@ -49,7 +49,7 @@ export function skerryDriver(kv: Kv, options: SkerryDriverOptions = {}): Driver<
       for await (const key of kv.list(toRange(base)).keys()) keys.push(String(key));
       return keys;
     },
-    clear: (base) => kv.deleteRange(toRange(base)),
+    clear: (base) => (toRange(base).prefix === undefined ? kv.clear() : kv.deleteRange({ prefix: base })),
     watch: (callback) => watchFrom(kv, callback),
   };
 }

@@ -37,3 +37,12 @@ suite({
   test: (name: string, run: Run) => test(t, name, run),
   factory: (options?: object) => new SkerryLevel(kv.at('level', databases++), options),
 });
+
+t.test('clear() without bounds deletes every byte key, and no other key of the view', async (t) => {
+  const entries = kv.at('cleared');
+  await entries.set('text', 1);
+  const db = new SkerryLevel(entries);
+  for (const key of ['', '\0', 'a']) await db.put(key, 'x');
+  await db.clear();
+  t.strictSame([await db.keys().all(), (await entries.get('text')).value], [[], 1]);
+});

@@ -1,10 +1,10 @@
 import session from 'express-session';
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
-import { inspect } from 'node:util';
+import { inspect, promisify } from 'node:util';
 import t, { type Test } from 'tap';
 import { SkerryStore } from '../../../src/client/adapters/express_session.js';
-import type { Kv } from '../../../src/client/index.js';
+import { codecs, type Kv } from '../../../src/client/index.js';
 import { assertMatch } from '../../support/assertions.js';
 import { kvFor } from './support.js';
 
@@ -118,4 +118,35 @@ t.test('a session that is read and written back keeps its cookie lifetime', asyn
   );
   for (const [id, data] of Object.entries(all)) await new Promise((resolve) => store.set(id, data, resolve));
   for await (const { expiresAt } of entries.list({})) t.ok((expiresAt ?? Infinity) < Date.now() + 61_000);
+});
+
+t.test('a request that is still running does not undo a logout', async (t) => {
+  for (const codec of [codecs.json, codecs.v8]) {
+    const entries = kv.at('sessions', 'logout', codec.tag).typed(codec);
+    const get = await browserOf(t, entries, { cookie: { maxAge: 60_000 } }, async (loaded, request) => {
+      const current = (): typeof loaded => (request as unknown as { session: typeof loaded }).session;
+      for (const step of request.url?.split('/') ?? []) {
+        const session = current();
+        // Another request, or another process, destroys the session.
+        if (step === 'logout') await entries.delete(session.id);
+        else if (step === 'save' || step === 'reload' || step === 'regenerate') {
+          await promisify(session[step].bind(session))();
+        }
+        current().visits = (current().visits ?? 0) + 1;
+      }
+      return true;
+    });
+    for (const path of ['/logout', '/save/logout', '/logout/save/save', '/reload/logout', '/regenerate/save/logout']) {
+      await get('/');
+      await get('/save');
+      t.equal(await entries.count({}), 1);
+      await get(path);
+      t.equal(await entries.count({}), 0, path);
+    }
+    await get('/save/logout');
+    t.equal(await entries.count({}), 0, 'a new session is not recreated by its second save');
+    await get('/');
+    await get('/logout/regenerate');
+    t.equal(await entries.count({}), 1, 'a regenerated session is saved');
+  }
 });

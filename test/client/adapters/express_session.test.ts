@@ -16,12 +16,11 @@ async function saved(kv: Kv, data: object): Promise<unknown> {
   return promisify(store.get.bind(store))('id');
 }
 
-t.test('a session with values that JSON changes is saved as other stores save it', async (t) => {
-  for (const extra of [NaN, Infinity, Buffer.from('salt'), new Map([[1, 2]]), new Date(NaN)]) {
-    t.strictSame(await saved(sessions, { user: 7, extra }), JSON.parse(JSON.stringify({ user: 7, extra })));
+t.test('a session with values that JSON would change is refused', async (t) => {
+  for (const extra of [NaN, Infinity, 1n, Buffer.from('salt'), new Map([[1, 2]]), new Date(NaN)]) {
+    await assertRejects(t, saved(sessions, { user: 7, extra }), { code: 'INVALID_ARGUMENT', message: /value\.extra/ });
   }
   t.strictSame(await saved(sessions.typed(codecs.v8), { extra: NaN }), { extra: NaN }, 'another codec keeps it');
-  await assertRejects(t, saved(sessions, { extra: 1n }), { message: /BigInt/ }, 'what JSON rejects is reported');
 });
 
 t.test('a cookie with an invalid or very long lifetime does not lose the session', async (t) => {
