@@ -1,5 +1,8 @@
 import { types } from 'node:util';
 import { deserialize, serialize } from 'node:v8';
+import { toJsonData } from './values/json_data.js';
+import { describeType, Refusal } from './values/refusal.js';
+import { checkV8Data } from './values/v8_data.js';
 
 /** Converts values to and from bytes. The tag is stored with each value, so readers can select the codec. */
 export interface Codec<T> {
@@ -12,20 +15,15 @@ export interface Codec<T> {
 const bytes: Codec<Uint8Array> = {
   tag: 0,
   encode: (value) => {
-    if (value instanceof Uint8Array) return value;
-    throw new TypeError('not a Uint8Array');
+    if (types.isUint8Array(value)) return value;
+    throw new Refusal(`${describeType(value)}, not a Uint8Array`, 'convert it, or use another codec');
   },
   decode: (stored) => stored,
 };
 
 const json: Codec<unknown> = {
   tag: 1,
-  encode: (value) => {
-    const text: unknown = JSON.stringify(value);
-    if (typeof text !== 'string') throw new TypeError(`JSON cannot represent a value of type ${typeof value}`);
-    rejectLossyJson(value);
-    return Buffer.from(text, 'utf8');
-  },
+  encode: (value) => Buffer.from(JSON.stringify(toJsonData(value)), 'utf8'),
   decode: (stored) => decodeJson(stored, 0),
 };
 
@@ -33,49 +31,25 @@ export function decodeJson(bytes: Buffer, at: number): unknown {
   return JSON.parse(bytes.toString('utf8', at));
 }
 
-/**
- * Throws for values that JSON.stringify would silently change. A separate pass adds a fifth to the encoding
- * time, whereas a replacer function would double it.
- */
-function rejectLossyJson(value: unknown): void {
-  if (typeof value === 'number' && !Number.isFinite(value))
-    throw new TypeError(`JSON cannot represent ${value}: use codecs.v8`);
-  if (typeof value !== 'object' || value === null) return;
-  // An object with toJSON() controls its own encoding. Buffers and dates are still checked.
-  if ('toJSON' in value && !Buffer.isBuffer(value) && !types.isDate(value)) return;
-  if (Array.isArray(value)) {
-    for (const item of value) rejectLossyJson(item);
-    return;
-  }
-  if (Object.getPrototypeOf(value) !== Object.prototype) {
-    if (ArrayBuffer.isView(value) || types.isAnyArrayBuffer(value)) {
-      throw new TypeError('JSON cannot represent bytes: use codecs.bytes, or codecs.v8 for bytes within a value');
-    }
-    if (types.isMap(value) || types.isSet(value))
-      throw new TypeError('JSON cannot represent a Map or Set: use codecs.v8');
-    if ('then' in value && typeof value.then === 'function') {
-      throw new TypeError('the value contains a promise: await it, or use Promise.all() for an array of promises');
-    }
-    if (Symbol.asyncIterator in value || (Symbol.iterator in value && 'next' in value)) {
-      throw new TypeError('JSON cannot represent an iterator: collect its items in an array');
-    }
-    if (types.isDate(value)) rejectLossyJson(value.getTime());
-  }
-  for (const item of Object.values(value)) rejectLossyJson(item);
-}
-
 const text: Codec<string> = {
   tag: 2,
   encode: (value) => {
-    if (typeof value === 'string') return Buffer.from(value, 'utf8');
-    throw new TypeError('not a string');
+    if (typeof value !== 'string') {
+      throw new Refusal(`${describeType(value)}, not a string`, 'convert it, or use another codec');
+    }
+    if (value.isWellFormed()) return Buffer.from(value, 'utf8');
+    const remedy = 'call toWellFormed(), or use codecs.json';
+    throw new Refusal('a string with half of a surrogate pair, which UTF-8 cannot represent', remedy);
   },
   decode: (stored) => stored.toString('utf8'),
 };
 
 const v8: Codec<unknown> = {
   tag: 3,
-  encode: serialize,
+  encode: (value) => {
+    checkV8Data(value);
+    return serialize(value);
+  },
   decode: (stored): unknown => deserialize(toLocalV8Format(stored)),
 };
 
@@ -94,6 +68,9 @@ function toLocalV8Format(stored: Buffer): Buffer {
 const counter: Codec<bigint> = {
   tag: 4,
   encode: (value) => {
+    if (typeof value !== 'bigint')
+      throw new Refusal(`${describeType(value)}, not a bigint`, 'convert it with BigInt()');
+    if (BigInt.asIntN(64, value) !== value) throw new Refusal('a bigint of more than 64 bits', 'use codecs.v8');
     const stored = Buffer.alloc(8);
     stored.writeBigInt64BE(value);
     return stored;
@@ -101,16 +78,16 @@ const counter: Codec<bigint> = {
   decode: (stored) => stored.readBigInt64BE(),
 };
 
-/** The built-in codecs, which every client can decode. */
+/** The built-in codecs, which every client can decode. Each stores a value completely, or refuses it. */
 export const codecs = {
-  /** Values that JSON can represent. This is the default codec. */
+  /** The default: strings, finite numbers, booleans, arrays, plain objects, and the results of toJSON(). */
   json,
   /** A Uint8Array, stored unchanged and returned as a Buffer. */
   bytes,
   /** A string, stored as UTF-8. */
   text,
   /**
-   * Anything that structuredClone supports, including Map, Set, Date, bigint and cycles. Only Node.js clients
+   * Plain data, and also Map, Set, Date, RegExp, bigint, bytes, standard errors and cycles. Only Node.js clients
    * can read it.
    */
   v8,

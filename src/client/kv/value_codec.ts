@@ -1,10 +1,15 @@
+import { types } from 'node:util';
 import { errorMessage } from '../../base/thrown.js';
 import { isPlainObject } from '../core/arguments.js';
 import { hasErrorCode, invalidArgument, SkerryError } from '../errors.js';
 import { codecs, type Codec, decodeJson } from './codecs.js';
-import { createSchemaError, type SchemaIssue } from './schema_error.js';
-import { isReadBack, isSameJson, undoTransforms } from './stored_form.js';
-import { applyChange, findChange, recordPositions, type ValueChange } from './value_changes.js';
+import { ExactNumbers, parseRawParts } from './values/exact_numbers.js';
+import { Origins } from './values/origins.js';
+import { Refusal } from './values/refusal.js';
+import { isObject, isSameJson, isSameValue } from './values/same_value.js';
+import { createSchemaError, type SchemaIssue } from './values/schema_error.js';
+import { isReadBack, toPublicFields, undoTransforms } from './values/stored_form.js';
+import { applyChange, findChange, type ValueChange } from './values/value_changes.js';
 
 /** A synchronous Standard Schema (standardschema.dev), such as one from Zod, Valibot or ArkType. */
 export interface Schema<T> {
@@ -93,7 +98,20 @@ export class ValueCodec {
    */
   beginUpdate(stored: EncodedValue | null, old: unknown): (value: unknown) => EncodedValue {
     if (stored === null) return (value) => this.encode(value);
-    const positions = this.#schema === null ? null : recordPositions(old);
+    const numbers = stored.tag === codecs.json.tag ? ExactNumbers.find(stored.value, stored.valueAt) : null;
+    if (
+      this.#schema === null &&
+      numbers === null &&
+      stored.tag === this.#codec.tag &&
+      stored.tag !== codecs.counter.tag
+    ) {
+      return (value) => this.encode(value);
+    }
+    const plain = numbers === null ? this.withoutSchema.decode(stored, true) : numbers.value;
+    // The callback may modify `old`, so the stored value is read again.
+    const before = this.#schema === null ? plain : this.decode(stored, true);
+    const origins = new Origins(old, before);
+    if (numbers !== null) origins.trace(before, plain, (part) => numbers.hasAmbiguous(part));
     return (value) => {
       if (stored.tag === codecs.counter.tag && (typeof value === 'bigint' || Number.isSafeInteger(value))) {
         if (value === old) return stored;
@@ -101,14 +119,31 @@ export class ValueCodec {
         this.#check(counter, 'INVALID_ARGUMENT');
         return new ValueCodec(codecs.counter, null).encode(counter);
       }
-      if (positions === null || value === undefined) return this.encode(value);
-      // The callback may have modified `old`, so the stored value is read again.
-      const before = this.decode(stored, true);
-      return this.#encodeChange(findChange(this.withoutSchema.decode(stored, true), before, value, positions), {
-        before,
-        value,
-      });
+      origins.collectMarks(value);
+      const change = this.#schema === null || value === undefined ? null : findChange(plain, before, value, origins);
+      const writer = new ValueCodec(
+        this.#selectCodec(stored.tag, change?.kind === 'kept' ? plain : value),
+        this.#schema,
+      );
+      const next =
+        change === null
+          ? writer.encode(value)
+          : writer.#encodeChange(change, { before, value: numbers === null ? value : parseRawParts(value) });
+      return numbers === null ? next : restoreNumbers(next, numbers, value, origins);
     };
+  }
+
+  /**
+   * An update keeps a codec that other readers depend on, or that holds more than JSON, if the value still has its
+   * type. A custom codec always converts the entry, because it may encrypt it, for example.
+   */
+  #selectCodec(tag: number, value: unknown): Codec<unknown> {
+    if (builtIn.get(this.#codec.tag) !== this.#codec) {
+      return tag === codecs.v8.tag && tag !== this.#codec.tag ? withReadBackCheck(this.#codec) : this.#codec;
+    }
+    if (tag === codecs.text.tag && typeof value === 'string') return codecs.text;
+    if (tag === codecs.bytes.tag && types.isUint8Array(value)) return codecs.bytes;
+    return tag === codecs.v8.tag ? codecs.v8 : this.#codec;
   }
 
   #encodeChange(change: ValueChange, { before, value }: { before: unknown; value: unknown }): EncodedValue {
@@ -153,7 +188,9 @@ export class ValueCodec {
     if (mixed.isExact) return mixed.stored;
     const original = this.#try(output, () => input);
     if (original.isExact) return original.stored;
-    // No form is exact if the schema adds the time, for example, or if the codec drops an object's class.
+    const fields = original.stored === null ? this.#try(output, () => toPublicFields(input)) : original;
+    if (fields.isExact) return fields.stored;
+    // No form is exact if the schema adds the time, for example.
     if (retyped.stored !== null) return retyped.stored;
     if (original.stored !== null) return original.stored;
     const { error: cause } = original;
@@ -182,8 +219,7 @@ export class ValueCodec {
       const stored = copyingCodecs.has(this.#codec) ? (bytes as Buffer) : copyView(bytes);
       return { tag: this.#codec.tag, value: stored };
     } catch (cause) {
-      const message = `the codec cannot encode the value: ${String(cause)}`;
-      throw new SkerryError('INVALID_ARGUMENT', message, { cause, details: { field: 'value', reason: 'CODEC' } });
+      throw createCodecError(cause);
     }
   }
 
@@ -228,9 +264,38 @@ export class ValueCodec {
   }
 }
 
+function createCodecError(cause: unknown): SkerryError {
+  const message = `the codec cannot encode the value: ${cause instanceof Refusal ? cause.message : String(cause)}`;
+  return new SkerryError('INVALID_ARGUMENT', message, { cause, details: { field: 'value', reason: 'CODEC' } });
+}
+
+function restoreNumbers(next: EncodedValue, numbers: ExactNumbers, result: unknown, origins: Origins): EncodedValue {
+  try {
+    if (next.tag === codecs.json.tag) {
+      return { tag: next.tag, value: Buffer.from(numbers.restore(next.value.toString(), result, origins)) };
+    }
+    if (!numbers.hasRounded) return next;
+    throw new Refusal('stored as JSON, with numbers that another codec would round', 'update it with codecs.json');
+  } catch (cause) {
+    throw createCodecError(cause);
+  }
+}
+
+function withReadBackCheck(codec: Codec<unknown>): Codec<unknown> {
+  const encode = (value: unknown): Uint8Array => {
+    const bytes = copyView(codec.encode(value));
+    if (isSameValue(value, codec.decode(Buffer.from(bytes)))) return bytes;
+    throw new Refusal(
+      'stored with codecs.v8, and this codec would change it',
+      'update it with codecs.v8, or call set()',
+    );
+  };
+  return { tag: codec.tag, encode, decode: (bytes) => codec.decode(bytes) };
+}
+
 /** Whether a field that is not stored was changed without any effect on the output. */
 function changesOutputField(change: ValueChange, before: unknown, output: unknown): boolean {
-  if (change.kind !== 'object' || !isPlainObject(before) || !isPlainObject(output)) return false;
+  if (change.kind !== 'object' || !isObject(before) || !isObject(output)) return false;
   return [...change.changed].some(
     ([name, field]) =>
       field !== null && name in before && !(name in change.stored) && isReadBack(before[name], output[name]),

@@ -1,4 +1,5 @@
-import { Serializer } from 'node:v8';
+import { DefaultDeserializer, DefaultSerializer, Serializer } from 'node:v8';
+import { must } from '../../../base/assert.js';
 import { sharedClass } from '../../../base/shared_class.js';
 import { codecs } from '../../../client/index.js';
 import { DenoKvError, decodeU64, encodeU64, type StoredValue } from '../data/values.js';
@@ -50,53 +51,61 @@ export function decodeValue(stored: StoredValue): unknown {
  * @throws DenoKvError
  */
 export function serializeValue(value: unknown): Buffer {
-  const serializer = new Serializer();
-  serializer.writeHeader();
   try {
-    serializer.writeValue(withOwnMemory(value, new Map()));
+    const finder = new ViewFinder();
+    const bytes = writeWith(finder, value);
+    if (finder.views.length === 0) return bytes;
+    // V8 would serialize the whole ArrayBuffer of a view, which a pooled Buffer shares with unrelated data.
+    return writeWith(
+      new Serializer(),
+      finder.views.some(isPartial) ? new ViewCopier(bytes, finder.views).read() : value,
+    );
   } catch (cause) {
     throw new DenoKvError(`V8 cannot serialize this value: ${String(cause)}`, { cause });
   }
+}
+
+function writeWith(serializer: Serializer, value: unknown): Buffer {
+  serializer.writeHeader();
+  serializer.writeValue(value);
   return serializer.releaseBuffer();
 }
 
-/**
- * Copies a value, giving each partial view of an ArrayBuffer its own memory. V8 would serialize the whole
- * ArrayBuffer, which a pooled Buffer shares with unrelated data.
- */
-function withOwnMemory(value: unknown, seen: Map<object, unknown>): unknown {
-  if (typeof value !== 'object' || value === null) return value;
-  if (seen.has(value)) return seen.get(value);
-  if (value instanceof Uint8Array) {
-    const own = value.byteLength === value.buffer.byteLength ? value : new Uint8Array(value);
-    seen.set(value, own);
-    return own;
+function isPartial(view: ArrayBufferView): boolean {
+  return view.byteLength !== view.buffer.byteLength;
+}
+
+/** Lets V8 itself find the views, wherever it looks: also in instances of classes, and in the cause of an error. */
+class ViewFinder extends DefaultSerializer {
+  readonly views: ArrayBufferView[] = [];
+
+  /** The hook that node:v8 documents for subclasses. */
+  _writeHostObject(object: object): void {
+    if (!ArrayBuffer.isView(object)) throw new TypeError(`${object.constructor.name} could not be cloned`);
+    this.writeUint32(this.views.push(object) - 1);
   }
-  if (value instanceof Map) {
-    const copy = new Map<unknown, unknown>();
-    seen.set(value, copy);
-    for (const [key, one] of value) copy.set(withOwnMemory(key, seen), withOwnMemory(one, seen));
-    return copy;
+}
+
+/** Reads what a ViewFinder has written, and gives each partial view its own memory. */
+class ViewCopier extends DefaultDeserializer {
+  readonly #views: readonly ArrayBufferView[];
+
+  constructor(bytes: Buffer, views: readonly ArrayBufferView[]) {
+    super(bytes);
+    this.#views = views;
   }
-  if (value instanceof Set) {
-    const copy = new Set<unknown>();
-    seen.set(value, copy);
-    for (const one of value) copy.add(withOwnMemory(one, seen));
-    return copy;
+
+  read(): unknown {
+    this.readHeader();
+    return this.readValue();
   }
-  const isPlain =
-    Array.isArray(value) || [Object.prototype, null].includes(Object.getPrototypeOf(value) as object | null);
-  if (!isPlain) return value;
-  const copy: object = Array.isArray(value) ? [] : {};
-  seen.set(value, copy);
-  for (const [name, one] of Object.entries(value)) {
-    Object.defineProperty(copy, name, {
-      value: withOwnMemory(one, seen),
-      enumerable: true,
-      writable: true,
-      configurable: true,
-    });
+
+  _readHostObject(): ArrayBufferView {
+    const view = must(this.#views[this.readUint32()], 'a view that was written');
+    if (!isPartial(view)) return view;
+    const { buffer } = new Uint8Array(view.buffer, view.byteOffset, view.byteLength).slice();
+    // The tag names the built-in class, also for a subclass such as Buffer.
+    const type = Reflect.get(view, Symbol.toStringTag) as 'DataView';
+    return new globalThis[type](buffer);
   }
-  if (Array.isArray(value)) Object.assign(copy, { length: value.length });
-  return copy;
 }

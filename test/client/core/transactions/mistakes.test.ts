@@ -102,7 +102,7 @@ t.test('a value with a promise or an iterator is rejected instead of being store
   const untyped = kv as Kv;
   const promise = Promise.resolve(1);
   for (const value of [promise, [promise], { lines: [{ price: promise }] }]) {
-    await assertRejects(t, untyped.set('ann', value), { code: 'INVALID_ARGUMENT', message: /contains a promise/ });
+    await assertRejects(t, untyped.set('ann', value), { code: 'INVALID_ARGUMENT', message: /await the promise/ });
   }
   for (const value of [new Map().keys(), { all: kv.list({}) }]) {
     await assertRejects(t, untyped.set('ann', value), { code: 'INVALID_ARGUMENT', message: /an iterator/ });

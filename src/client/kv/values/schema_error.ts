@@ -1,5 +1,5 @@
-import { SkerryError } from '../errors.js';
-import { schemaIssueLimits as limits } from '../limits.js';
+import { SkerryError } from '../../errors.js';
+import { schemaIssueLimits as limits } from '../../limits.js';
 
 type PathSegment = PropertyKey | { readonly key: PropertyKey };
 

@@ -1,5 +1,17 @@
-import { inspect, isDeepStrictEqual } from 'node:util';
-import { isPlainObject } from '../core/arguments.js';
+import { inspect } from 'node:util';
+import { isPlainObject } from '../../core/arguments.js';
+import { hasToJson } from './json_data.js';
+import type { Origins } from './origins.js';
+import {
+  candidatesMax,
+  countEqualFields,
+  depthMax,
+  isInSameOrder,
+  isObject,
+  isSameValue,
+  mayHideState,
+  showsSameState,
+} from './same_value.js';
 
 /*
  * Finds what the callback of update() has changed in the output of a schema, and makes the same changes to
@@ -15,55 +27,64 @@ export type ValueChange =
   | { readonly kind: 'object'; readonly stored: Fields; readonly changed: ReadonlyMap<string, ValueChange | null> }
   | { readonly kind: 'array'; readonly items: readonly ValueChange[] };
 
-/** The position of each object in its array, before the callback could move or modify it. */
-export type Positions = ReadonlyMap<unknown, number>;
-
-/** A deeper value may be cyclic, so it counts as a whole. */
-const depthMax = 32;
-/** A changed item is compared with this many old ones, so that the time is linear in the length of an array. */
-const candidatesMax = 64;
-
 const replaced: ValueChange = { kind: 'replaced' };
 
-export function recordPositions(value: unknown): Positions {
-  const positions = new Map<unknown, number>();
-  // The iteration of a set includes what is added meanwhile, and visits a cycle once.
-  const containers = new Set([value]);
-  for (const container of containers) {
-    const isArray = Array.isArray(container);
-    if (!isArray && !isPlainObject(container)) continue;
-    for (const [at, item] of Object.values<unknown>(container).entries()) {
-      if (typeof item !== 'object' || item === null) continue;
-      if (isArray) positions.set(item, at);
-      containers.add(item);
-    }
-  }
-  return positions;
-}
-
 /** `old` is what a read of `stored` returns, and `next` is what the callback has made of it. */
-export function findChange(stored: unknown, old: unknown, next: unknown, positions: Positions, depth = 0): ValueChange {
-  if (isDeepStrictEqual(old, next)) return { kind: 'kept', stored };
-  if (depth === depthMax) return replaced;
-  if (isPlainObject(stored) && isPlainObject(old) && isPlainObject(next)) {
+export function findChange(stored: unknown, old: unknown, next: unknown, origins: Origins, depth = 0): ValueChange {
+  const kept: ValueChange = { kind: 'kept', stored };
+  if (!isObject(old) || !isObject(next)) return Object.is(old, next) ? kept : replaced;
+  if (isUntouched(old, next, origins, depth)) return kept;
+  if (depth < depthMax && isPlainObject(stored) && hasComparableFields(old, next, origins)) {
     const changed = new Map<string, ValueChange | null>();
     for (const name of Object.keys(old)) if (!Object.hasOwn(next, name)) changed.set(name, null);
     for (const [name, value] of Object.entries(next)) {
       const change = Object.hasOwn(old, name)
-        ? findChange(readOwn(stored, name), old[name], value, positions, depth + 1)
+        ? findChange(readOwn(stored, name), old[name], value, origins, depth + 1)
         : replaced;
       if (change.kind !== 'kept') changed.set(name, change);
     }
-    return { kind: 'object', stored, changed };
+    return changed.size === 0 ? kept : { kind: 'object', stored, changed };
   }
   // A schema that sorts or filters an array leaves no way to tell which stored item an item came from.
-  if (Array.isArray(stored) && Array.isArray(old) && Array.isArray(next) && isInStoredOrder(stored, old)) {
-    const items = matchItems(old, next, positions).map((from, at) =>
-      from === undefined ? replaced : findChange(stored[from], old[from], next[at], positions, depth + 1),
-    );
-    return { kind: 'array', items };
+  if (depth < depthMax && Array.isArray(stored) && Array.isArray(old) && Array.isArray(next)) {
+    if (isInSameOrder(stored, old)) {
+      const sources = matchItems(old, next, origins);
+      const items = sources.map((from, at) =>
+        from === undefined ? replaced : findChange(stored[from], old[from], next[at], origins, depth + 1),
+      );
+      const isKept =
+        items.length === old.length && items.every(({ kind }, at) => kind === 'kept' && sources[at] === at);
+      return isKept ? kept : { kind: 'array', items };
+    }
   }
-  return replaced;
+  // A custom codec stores such an instance by itself, including any change that the instance does not show.
+  const isStoredInstance =
+    mayHideState(stored) && !hasToJson(stored) && (stored as object).constructor === next.constructor;
+  return !isStoredInstance && isUnchanged(old, next, origins) ? kept : replaced;
+}
+
+/** Recognizes most of a typical result quickly: the callback's own plain data, unchanged and in its place. */
+function isUntouched(old: unknown, next: unknown, origins: Origins, depth: number): boolean {
+  if (!isObject(old) || !isObject(next)) return Object.is(old, next);
+  if (depth >= depthMax || origins.findTwin(next) !== old) return false;
+  if (Array.isArray(old) && Array.isArray(next)) {
+    return old.length === next.length && old.every((item, at) => isUntouched(item, next[at], origins, depth + 1));
+  }
+  if (!isPlainObject(old)) return false;
+  for (const name in old) if (!isUntouched(old[name], next[name], origins, depth + 1)) return false;
+  for (const name in next) if (!Object.hasOwn(old, name)) return false;
+  return true;
+}
+
+/** Whether both are plain objects, or `next` is the callback's own instance, changed at most in its public fields. */
+function hasComparableFields(old: object, next: object, origins: Origins): boolean {
+  if (isPlainObject(old) && isPlainObject(next)) return true;
+  return origins.findTwin(next) === old && mayHideState(old) && showsSameState(old, next);
+}
+
+/** Without toJSON(), an instance that the callback has created or moved may differ in state that it does not show. */
+function isUnchanged(old: unknown, next: unknown, origins: Origins): boolean {
+  return isSameValue(old, next, (twin, instance) => origins.findTwin(instance) === twin);
 }
 
 /** Returns the stored form with the changed parts of `source`. A field that `source` lacks stays as stored. */
@@ -77,7 +98,7 @@ export function applyChange(change: ValueChange, source: unknown): unknown {
       if (!Array.isArray(source) || source.length !== change.items.length) return source;
       return change.items.map((item, at) => applyChange(item, source[at]));
     case 'object': {
-      if (!isPlainObject(source)) return source;
+      if (!isObject(source) || Array.isArray(source)) return source;
       const fields = new Map(Object.entries(change.stored));
       for (const [name, field] of change.changed) {
         if (field === null) fields.delete(name);
@@ -92,37 +113,26 @@ function readOwn(fields: Fields, name: string): unknown {
   return Object.hasOwn(fields, name) ? fields[name] : undefined;
 }
 
-/** Whether the schema has left each item in its place, as far as the fields that it does not change show. */
-function isInStoredOrder(stored: readonly unknown[], old: readonly unknown[]): boolean {
-  if (stored.length !== old.length) return false;
-  return old.every((item, at) => {
-    const own = countEqualFields(stored[at], item);
-    if (!isPlainObject(item) || own === Object.keys(item).length) return true;
-    const first = Math.max(0, at - candidatesMax / 2);
-    return stored.slice(first, first + candidatesMax).every((other) => countEqualFields(other, item) <= own);
-  });
-}
-
 /** Returns for each new item the position of the old item that it was made from, if there is one. */
-function matchItems(old: readonly unknown[], next: readonly unknown[], positions: Positions): (number | undefined)[] {
-  const sources = next.map((item) => {
-    const from = positions.get(item);
-    // An object can also come from another array, or have been modified in place.
-    return from !== undefined && from < old.length && isDeepStrictEqual(old[from], item) ? from : undefined;
-  });
+function matchItems(old: readonly unknown[], next: readonly unknown[], origins: Origins): (number | undefined)[] {
+  const positions = new Map(
+    old
+      .entries()
+      .filter(([, item]) => isObject(item))
+      .map(([at, item]) => [item, at]),
+  );
+  const sources = Array.from(next, (item) => positions.get(origins.findTwin(item)));
+  if (!sources.includes(undefined)) return sources;
   const used = new Set(sources);
   const byText = new Map<string, number[]>();
   for (const [from, item] of old.entries()) {
-    const text = toText(item);
-    const equal = byText.get(text) ?? [];
-    byText.set(text, equal);
-    if (!used.has(from)) equal.push(from);
+    if (!used.has(from)) byText.getOrInsert(toText(item), []).push(from);
   }
   for (const equal of byText.values()) equal.reverse();
   for (const [at, item] of next.entries()) {
     const equal = sources[at] === undefined ? byText.get(toText(item)) : undefined;
-    if (equal === undefined || equal.length === 0 || !isDeepStrictEqual(old[equal.at(-1) ?? 0], item)) continue;
-    used.add((sources[at] = equal.pop()));
+    if (equal === undefined || equal.length === 0 || !isSameValue(old[equal.at(-1) ?? 0], item)) continue;
+    sources[at] = equal.pop();
   }
   matchChangedItems(old, next, sources);
   return sources;
@@ -151,12 +161,8 @@ function matchChangedItems(old: readonly unknown[], next: readonly unknown[], so
   }
 }
 
-function countEqualFields(one: unknown, other: unknown): number {
-  if (!isPlainObject(one) || !isPlainObject(other)) return 0;
-  return Object.keys(other).filter((name) => isDeepStrictEqual(one[name], other[name])).length;
-}
-
 /** Equal items have the same text, so that an item can be found without comparing it with all others. */
 function toText(item: unknown): string {
+  if (!isObject(item)) return String(item);
   return inspect(item, { depth: 4, sorted: true, breakLength: Infinity });
 }
