@@ -20,8 +20,7 @@ async function follow(onChange) {
     for (const change of changes) {
       const key = change.type === 'set' ? change.entry.key : change.key;
       const name = key.slice(prefix.length);
-      if (change.type === 'set')
-        set[name] = String(change.entry.value); // the command line writes bytes
+      if (change.type === 'set') set[name] = String(change.entry.value);
       else delete set[name];
     }
     isWhole ||= changes.length === 0;

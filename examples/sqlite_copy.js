@@ -26,7 +26,7 @@ db.exec(`
 function apply(change) {
   if (change.type === 'set') {
     const { value, expiresAt } = change.entry;
-    // The command line writes bytes, and programs write JSON.
+    // An entry holds bytes if it was set from a file, for example.
     const text = Buffer.isBuffer(value) ? value.toString() : JSON.stringify(value);
     db.run('INSERT OR REPLACE INTO orders VALUES (?, ?, ?, ?)', [change.sortKey, change.key, text, expiresAt]);
   } else if (change.type === 'delete') {

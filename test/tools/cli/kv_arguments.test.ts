@@ -48,7 +48,7 @@ t.test('a value that kv scan printed can be written back over another value of i
   await t.rejects(set((await store(codecs.v8, 1)).replace('1', '2')), /does not match the bytes/);
 });
 
-t.test('a value that the codec of the entry cannot hold is stored as bytes, unless a flag names a codec', async (t) => {
+t.test('a value that the codec of the entry cannot hold is refused, unless a flag names a codec', async (t) => {
   const cases: [Codec<unknown>, unknown][] = [
     [codecs.json, 1],
     [codecs.counter, 1n],
@@ -57,18 +57,29 @@ t.test('a value that the codec of the entry cannot hold is stored as bytes, unle
   ];
   for (const [codec, value] of cases) {
     await store(codec, value);
-    t.strictSame(await set('hello'), Buffer.from('hello'));
+    await t.rejects(set('hello'), /k has the codec \w+, .*nothing was written.*--codec text/);
     t.strictSame(await set('hello', { codec: codecs.text.tag }), 'hello');
   }
   await t.rejects(set('null', { json: true }), /null, which cannot be stored/);
   await t.rejects(set(String(2n ** 63n), { codec: codecs.counter.tag }), /at most 64 bits/);
 });
 
-t.test('a new entry has bytes, and what kv get printed is never parsed as a text form', async (t) => {
+t.test('a new entry is JSON or text, and mistyped JSON is refused', async (t) => {
   await raw.delete(key);
-  t.strictSame(await set('false'), Buffer.from('false'));
-  t.strictSame(await set('false', { json: true }), false);
-  t.strictSame(await set('bytes(0x00)', { literal: true }), Buffer.from('bytes(0x00)'));
+  for (const value of [false, 30, -1.5, { a: [1] }, []]) t.strictSame(await set(JSON.stringify(value)), value);
+  for (const text of ['hello', '', '007', '1.10', '1e5', '1234567890123456789']) t.equal(await set(text), text);
+  t.equal(await set('text("5")'), '5');
+  t.equal(await set('5', { literal: true }), '5');
+  t.strictSame(await set('bytes(0x61)'), Buffer.from('a'));
+  t.strictSame(await set('YQ==', { base64: true }), Buffer.from('a'));
+  for (const text of ['{a:1}', '[1,', 'null']) await t.rejects(set(text), /looks like JSON.*--codec text/);
+  const large = '{"id":1234567890123456789}';
+  t.equal(formatStoredValue(await resolveValue(raw, key, large, {})), large);
+});
+
+t.test('what kv get printed is never parsed as a text form', async (t) => {
+  await raw.delete(key);
+  t.strictSame(await set('bytes(0x00)', { literal: true }), 'bytes(0x00)');
   await store(codecs.text, 'bytes(0x00)');
   t.strictSame(await set('bytes(0x00)'), 'bytes(0x00)');
 });
@@ -88,7 +99,7 @@ t.test('an existing string key that looks like a tuple keeps its meaning', async
 t.test('a user who may not read the entry is warned that its codec is not kept', async (t) => {
   t.capture(raw, 'getEntry', () => Promise.reject(new SkerryError('PERMISSION_DENIED', 'no grant')));
   const written = t.capture(process.stderr, 'write', () => true);
-  t.strictSame(await set('false'), Buffer.from('false'));
+  t.equal(await set('hello'), 'hello');
   t.equal(await set('false', { json: true }), false);
   t.match(written.args().join(), /^warning: you may not read k, .* pass --codec\n$/);
 });

@@ -224,7 +224,10 @@ async function countDeletions(client: SkerryClient, range: UserKeyRange): Promis
 }
 
 export function kvCommand(): Command {
-  const set = withCodecOptions(withConditions(verb('set', 'write a value')), "the entry's codec, or else bytes")
+  const set = withCodecOptions(
+    withConditions(verb('set', 'write a value')),
+    "the entry's codec, or else json or text by the argument, and bytes for standard input",
+  )
     .argument('<key>')
     .argument('[value]', 'default: the bytes of standard input')
     .option('--stdin', 'read the value from standard input in the form of an argument, as kv scan prints it')

@@ -2,6 +2,7 @@ import { isUtf8 } from 'node:buffer';
 import { hasErrorCode } from '../../../client/errors.js';
 import { codecTags, type ParsedValue, parseValue } from '../../../model/text_form/values.js';
 import { formatKey } from '../../../model/text_form/keys.js';
+import { parseJson, splitCall } from '../../../model/text_form/literals.js';
 import type { SkerryClient } from '../../../client/index.js';
 import { CommandError, exitCodes } from '../command_errors.js';
 import { decodeVerbatim, type SyntaxFlags } from '../key_arguments.js';
@@ -17,9 +18,8 @@ export interface ValueFlags extends SyntaxFlags, CodecFlags {
 
 /**
  * An entry keeps its codec unless the flags or the value name another one. Otherwise writing back a JSON
- * `false` would give the application a Buffer. A value that the entry's codec cannot hold is stored as bytes,
- * which released scripts rely on.
- * @throws CommandError if the chosen codec does not accept the value
+ * `false` would give the application a string.
+ * @throws CommandError if the codec does not accept the value
  */
 export async function resolveValue(
   client: SkerryClient,
@@ -38,17 +38,35 @@ export async function resolveValue(
     checkNamedCodec(parsed, chosen);
     return { value: content, tag: parsed.tag };
   }
-  const tag = chosen ?? current?.tag ?? codecTags.bytes;
+  const tag = chosen ?? current?.tag ?? inferTag(given, content, flags);
   // `kv get --base64` prints the stored bytes of a counter, not its digits.
   if (tag === codecTags.counter && flags.base64 === true && content.length === 8) return { value: content, tag };
   const isUnknown = chosen === undefined && tag > codecTags.counter;
   const value = isUnknown ? 'cannot be checked against it' : encodeContent(content, tag);
   if (typeof value !== 'string') return { value, tag };
   if (chosen !== undefined) throw new CommandError(exitCodes.usage, `the value ${value}; nothing was written`);
-  const problem = `${formatKey(key)} has the codec ${codecName(tag)}, and the new value ${value}`;
-  const remedy = 'to choose the codec, pass --codec, such as --codec text or --codec bytes';
-  message(`warning: ${problem}, so it is stored as bytes; ${remedy}`);
-  return { value: content, tag: codecTags.bytes };
+  const problem =
+    current === null
+      ? 'the value looks like JSON, but is null or has a syntax error'
+      : `${formatKey(key)} has the codec ${codecName(tag)}, and the new value ${value}`;
+  const remedy = 'correct the value, or choose a codec, such as --codec text';
+  throw new CommandError(exitCodes.usage, `${problem}; nothing was written: ${remedy}`);
+}
+
+/** The codec of a new entry. A value that begins like a JSON object or array must be one, so that a typo is noticed. */
+function inferTag(given: string | Buffer, content: Buffer, flags: ValueFlags): number {
+  if (typeof given !== 'string') {
+    if (flags.base64 === true || !isUtf8(content)) return codecTags.bytes;
+    if (flags.literal === true) return codecTags.text;
+    message('warning: standard input is stored as bytes; for JSON or a string, pass --json or --codec text');
+    return codecTags.bytes;
+  }
+  const isTextForm = !content.equals(Buffer.from(given));
+  if (isTextForm) return splitCall(given)[0] === 'bytes' ? codecTags.bytes : codecTags.text;
+  const parsed = parseJson(given);
+  // A reader would get another spelling of the version 1.10, and only the first digits of a long id.
+  if (typeof parsed === 'number' && String(parsed) !== given) return codecTags.text;
+  return parsed !== undefined || /^\s*[[{]/.test(given) ? codecTags.json : codecTags.text;
 }
 
 /** Returns a string if the value is in the text form, and otherwise its bytes. */
