@@ -45,6 +45,8 @@
  *   the same keys are sent together (router/write_run.ts). Each acknowledged write was applied and has its
  *   own revision, even if it shares a commit with other additions (transactions/commit_group.ts).
  * - A deleteRange is ordered like a write to every key of its range (router/range_write.ts).
+ * - A write that keeps a lease may be sent twice, so later writes to its keys wait for it (kv/leased_write.ts).
+ *   Those of `kv.raw`, which knows no leases, do not.
  * - There is no other ordering. A read or a write to another key may overtake a write that was not awaited,
  *   and the operations of different clients are not ordered.
  * - Each shard has its own queue, and its share of a window that follows the latency of its store. A dead

@@ -145,9 +145,11 @@ export class SkerryClient {
     options?: RawTransactionOptions,
   ): Promise<Committed<T>> {
     const client = this.#client;
+    // eslint-disable-next-line @typescript-eslint/no-deprecated -- the option still applies
     if (options?.isIndependent === true) return client.transaction(body, options);
+    const attempt = (raw: RawTransaction): Promise<T> => runCallback(client, () => body(raw));
     return guardTransaction(client, (guard) =>
-      client.transaction((raw) => guard(raw, () => runCallback(client, () => body(raw))), options),
+      client.transaction(guard === undefined ? attempt : (raw) => guard(raw, () => attempt(raw)), options),
     );
   }
 

@@ -19,11 +19,10 @@ interface Callback {
   readonly nested: Promise<unknown>[];
 }
 
-/** Wraps each attempt of a transaction. */
+/** Wraps each attempt of a transaction that a callback has started. */
 export type AttemptGuard = <T>(raw: RawTransaction, attempt: () => Promise<T>) => Promise<T>;
 
 const callbacks = new CallbackContext<Callback>();
-const unguarded: AttemptGuard = (_raw, attempt) => attempt();
 
 /** Runs the callback of a transaction or an update. @throws SkerryError INVALID_ARGUMENT NESTED_WRITE */
 export async function runCallback<T>(client: KeyspaceClient, body: () => T | Promise<T>): Promise<T> {
@@ -52,9 +51,9 @@ export function guardWrite<T>(client: KeyspaceClient, write: () => Promise<T>): 
 }
 
 /** Starts a transaction. If a callback of this client is making it, an attempt that writes is refused. */
-export function guardTransaction<T>(client: KeyspaceClient, start: (guard: AttemptGuard) => Promise<T>): Promise<T> {
+export function guardTransaction<T>(client: KeyspaceClient, start: (guard?: AttemptGuard) => Promise<T>): Promise<T> {
   const outer = listCallbacks(client);
-  if (outer.length === 0) return start(unguarded);
+  if (outer.length === 0) return start();
   const firstAttempt = Promise.withResolvers<undefined>();
   let isFirst = true;
   for (const { nested } of outer) nested.push(firstAttempt.promise);

@@ -228,7 +228,7 @@ export class Kv<V = unknown, In = never> implements AsyncDisposable {
       const isFunction: boolean = typeof body === 'function';
       if (!isFunction) throw invalidArgument('body', 'WRONG_TYPE', 'transaction() takes a function');
       rejectGenerator(body, 'body');
-      const run = (tx: Transaction<V>): Promise<T> => runCallback(client, () => body(tx as Transaction<V, In>));
+      const run = (tx: Transaction<V>): Promise<T> => runCallback(client, () => body(tx));
       return (await runTransaction(this.#scope, run, options, guard)).value;
     });
   }

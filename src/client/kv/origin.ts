@@ -1,13 +1,14 @@
 import { sharedClass } from '../../base/shared_class.js';
-import type { KeyCodec } from './key_codec.js';
 
 /*
  * Remembers the view to which a key is relative, on the keys and entries that reads return. A string cannot
- * remember anything, so only the entries of a whole keyspace have string keys.
+ * remember anything, which is why all keys of a subspace are returned as tuples.
  */
 
 /** The part of a KeyCodec that every release has, because the origin may come from another copy of the package. */
-type KeyEncoder = Pick<KeyCodec, 'encode'>;
+interface KeyEncoder {
+  encode(key: unknown): Buffer;
+}
 
 /** Its constructor returns the argument, so a subclass adds its private fields to that object. */
 // eslint-disable-next-line @typescript-eslint/no-extraneous-class -- only a constructor can do this

@@ -9,7 +9,7 @@ import { SimWorld } from '../support/sim_world.js';
 /* In a hash keyspace, a document and its index entries are in different shards. */
 const world = await SimWorld.startSingle({ shards: 4 });
 const other = await world.resolve(connect(world.options()));
-const ttl = 2_000;
+const ttl = 1_000;
 
 type Session = Record<string, unknown> & { id: number; theme: number; user: string };
 
@@ -34,7 +34,7 @@ for (const seed of listSeeds(2)) {
       const updates: (() => Promise<MaybeEntry<unknown> | undefined>)[] = isDocument
         ? [
             () => sessions.update(id, change),
-            () => kv.transaction(async (tx) => void (await sessions.in(tx).update(id, change))),
+            () => kv.transaction((tx) => sessions.in(tx).update(id, change)).then(() => undefined),
           ]
         : [
             () => kv.update(key, change),
@@ -108,12 +108,7 @@ await world.test(t, 'an update notices an expiry or a touch between its read and
 const keepers: Record<string, (kv: Kv, key: Key) => Promise<unknown>> = {
   increment: (kv, key) => kv.increment(key),
   'increment in a window': (kv, key) => kv.increment(key, 1, { expireIn: 600_000, keepExpiry: true }),
-  max: (kv, key) =>
-    kv
-      .atomic()
-      .max(key, 9)
-      .set([...key, 'beside'], 1)
-      .commit(),
+  max: (kv, key) => kv.atomic().max(key, 9).set(['beside'], 1).commit(),
   'a checked write': async (kv, key) =>
     kv
       .atomic()
@@ -137,7 +132,7 @@ for (const [name, write] of Object.entries(keepers)) {
     for (const key of [keys[0], keys[3], keys[4]]) await write(kv, key);
     let isBusy = true;
     const streams = [1, 2, 3].map(async () => {
-      while (isBusy) await write(kv, keys[2]);
+      while (isBusy) await write(kv, keys[2]).then(() => world.pass(2));
     });
     await world.pass(1.5 * ttl);
     isBusy = false;
