@@ -104,7 +104,7 @@ func TestClusterWriteThatForgotTxFailsTheTransaction(t *testing.T) {
 		func(ctx context.Context) error { return second(db.Increment(ctx, "bypass/new", 1)) },
 		func(ctx context.Context) error { return second(db.Atomic().Put("bypass/new", 1).Commit(ctx)) },
 		func(ctx context.Context) error { return second(db.Atomic().Enqueue(queue, 1).Commit(ctx)) },
-		func(ctx context.Context) error { return db.DeleteRange(ctx, Prefix("bypass/")) },
+		func(ctx context.Context) error { return db.DeleteRange(ctx, Range{Prefix: "bypass/"}) },
 		func(ctx context.Context) error { return second(queue.Enqueue(ctx, 1)) },
 		func(ctx context.Context) error { return second(Update(ctx, db, "bypass/new", addOne)) },
 		func(ctx context.Context) error {

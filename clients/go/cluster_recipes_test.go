@@ -31,7 +31,7 @@ func TestClusterTransactions(t *testing.T) {
 		return nil
 	}))
 	expect(t, must(db.Count(ctx, rows)), count-1)
-	check(t, db.DeleteRange(ctx, Prefix(rows.Prefix)))
+	check(t, db.DeleteRange(ctx, rows))
 
 	failure := errors.New("sold out")
 	expect(t, db.Transaction(ctx, func(_ context.Context, tx *Tx) error { tx.Put(Tuple{"tx", 0}, 1); return failure }), failure)

@@ -8,61 +8,35 @@ import (
 	"skerry/internal/pb/gatewaypb"
 )
 
-// Bound restricts the keys that [Client.DeleteRange] removes. Unlike a field of a [Range], it distinguishes a key that
-// is nil by mistake from a side that is left open.
-type Bound struct {
-	// name is that of the function that has created the bound.
-	name string
-	key  Key
-}
+// Unbounded leaves a side of a [Range] open on purpose, which nil cannot tell [Client.DeleteRange].
+var Unbounded Key = unbounded{}
 
-// Prefix selects the keys that [Range.Prefix] selects.
-func Prefix(prefix Key) Bound { return Bound{"Prefix", prefix} }
+type unbounded struct{}
 
-// Start selects this key and those after it.
-func Start(key Key) Bound { return Bound{"Start", key} }
-
-// End selects the keys before this one.
-func End(key Key) Bound { return Bound{"End", key} }
-
-// FullScan allows what [Range.FullScan] allows.
-func FullScan() Bound { return Bound{name: "FullScan"} }
-
-func encodeBounds(bounds []Bound) (*gatewaypb.KeyRange, error) {
-	var r Range
-	fields := map[string]*Key{"Prefix": &r.Prefix, "Start": &r.Start, "End": &r.End}
-	for _, bound := range bounds {
-		switch field := fields[bound.name]; {
-		case bound.name == "FullScan":
-			r.FullScan = true
-		case isEmptyKey(bound.key):
-			return nil, invalidArgument("range", "RANGE_UNBOUNDED", "%s is nil or empty, which would widen the deletion: "+
-				"pass a key, or omit the bound to leave that side open", cmp.Or(bound.name, "a bound"))
-		case *field != nil:
-			return nil, invalidArgument("range", "CONTRADICTORY", "a deletion can have one %s: call DeleteRange for each range", bound.name)
-		default:
-			*field = bound.key
-		}
+func encodeDeletion(r Range) (*gatewaypb.KeyRange, error) {
+	if isEmptyKey(r.Prefix) || isEmptyKey(r.Start) || isEmptyKey(r.End) {
+		return nil, invalidArgument("range", "RANGE_UNBOUNDED", "the prefix or a bound is empty, which would widen the deletion: pass a key")
 	}
-	if r.Prefix == nil && r.Start == nil && r.End == nil {
-		return nil, invalidArgument("range", "RANGE_UNBOUNDED", "pass a Prefix, a Start or an End; to delete all keys, drop the keyspace")
+	if isNil(r.Prefix) && (r.Start == nil || r.End == nil || isNil(r.Start) && isNil(r.End)) {
+		return nil, invalidArgument("range", "RANGE_UNBOUNDED", "a deletion needs a Prefix, or both Start and End, "+
+			"of which one may be skerry.Unbounded; to delete all keys, drop the keyspace")
 	}
 	return r.encode()
 }
 
 func isEmptyKey(key Key) bool {
 	value := reflect.ValueOf(key)
-	return key == nil || (value.Kind() == reflect.Slice || value.Kind() == reflect.String) && value.Len() == 0
+	return (value.Kind() == reflect.Slice || value.Kind() == reflect.String) && value.Len() == 0
 }
 
-// DeleteRange removes the entries that are within all of the bounds. It needs a [Prefix], a [Start] or an [End], and
-// none may be nil or empty. It is atomic within each shard. After [ErrUndetermined], a part of the range may be deleted,
-// now or later.
-func (c *Client) DeleteRange(ctx context.Context, bounds ...Bound) error {
+// DeleteRange removes the entries of a range. It needs a Prefix, or both Start and End, of which one may be
+// [Unbounded]. None may be an empty key or a nil slice. It is atomic within each shard. After [ErrUndetermined], a
+// part of the range may be deleted, now or later.
+func (c *Client) DeleteRange(ctx context.Context, r Range) error {
 	if err := c.checkNestedWrite(ctx); err != nil {
 		return err
 	}
-	keyRange, err := encodeBounds(bounds)
+	keyRange, err := encodeDeletion(r)
 	if err != nil {
 		return err
 	}

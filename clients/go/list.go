@@ -35,7 +35,7 @@ func (r Range) encode() (_ *gatewaypb.KeyRange, err error) {
 
 func isNil(key Key) bool {
 	value := reflect.ValueOf(key)
-	return key == nil || value.Kind() == reflect.Slice && value.IsNil()
+	return key == nil || key == Unbounded || value.Kind() == reflect.Slice && value.IsNil()
 }
 
 // ListOptions has the options of [Client.List].

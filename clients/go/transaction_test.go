@@ -119,7 +119,7 @@ func TestOlderStoresAreReportedWithoutAnUnknownOutcome(t *testing.T) {
 	_, enqueueError := db.Atomic().Delete("a").Enqueue(db.Queue("q"), 1).Commit(ctx)
 	_, leaseError := db.Lease(ctx, time.Minute)
 	consumeError := db.Queue("q").Consume(ctx, func(context.Context, Message) error { return nil }, ConsumeOptions{})
-	for _, err := range []error{updateError, enqueueError, leaseError, consumeError, db.DeleteRange(ctx, Prefix("a"))} {
+	for _, err := range []error{updateError, enqueueError, leaseError, consumeError, db.DeleteRange(ctx, Range{Prefix: "a"})} {
 		e := expectError(t, err, ErrFailedPrecondition)
 		expect(t, !e.MayBeApplied && strings.Contains(e.Message, "upgrade"), true)
 	}
@@ -128,7 +128,7 @@ func TestOlderStoresAreReportedWithoutAnUnknownOutcome(t *testing.T) {
 func TestRangeDeletionIsNotRepeatedAfterAnUnknownOutcome(t *testing.T) {
 	cluster := startFakeCluster(t)
 	db := cluster.connect(Config{})
-	result := start(func() error { return db.DeleteRange(t.Context(), Prefix("a")) })
+	result := start(func() error { return db.DeleteRange(t.Context(), Range{Prefix: "a"}) })
 	cluster.nextCall(&gatewaypb.DeleteRangeRequest{}).end <- errBroken
 	expectError(t, receive(t, result), ErrUndetermined)
 }

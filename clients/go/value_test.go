@@ -199,27 +199,27 @@ func TestValuesReadBackEqualOrAreRefused(t *testing.T) {
 func TestDeletionIsRefusedWithoutARangeOrWithAnEmptyBound(t *testing.T) {
 	type name string
 	keys := []Key{"a", []byte{0}, Tuple{""}, name("a")}
-	slips := []Key{nil, "", name(""), []byte(nil), []byte{}, Tuple(nil), Tuple{}, []any{}, RawKey{}}
+	slips := []Key{"", name(""), []byte(nil), []byte{}, Tuple(nil), Tuple{}, []any{}, RawKey{}}
 	random := rand.New(rand.NewPCG(1, 3))
 	for range 500 {
-		bounds, hasSlip := []Bound{FullScan()}, false
-		var isGiven [3]bool
-		for i, create := range []func(Key) Bound{Prefix, Start, End} {
-			switch random.IntN(3) {
+		var fields [3]Key
+		var isGiven, isOpen [3]bool
+		hasSlip := false
+		for i := range fields {
+			switch random.IntN(4) {
 			case 0:
-				bounds, isGiven[i] = append(bounds, create(keys[random.IntN(len(keys))])), true
+				fields[i], isGiven[i] = keys[random.IntN(len(keys))], true
 			case 1:
-				bounds, hasSlip = append(bounds, create(slips[random.IntN(len(slips))])), true
+				fields[i], hasSlip = slips[random.IntN(len(slips))], true
+			case 2:
+				fields[i], isOpen[i] = Unbounded, true
 			}
 		}
-		if r, err := encodeBounds(bounds); hasSlip || len(bounds) == 1 {
+		namesRange := isGiven[0] || isGiven[1] && (isGiven[2] || isOpen[2]) || isOpen[1] && isGiven[2]
+		if r, err := encodeDeletion(Range{fields[0], fields[1], fields[2], true}); hasSlip || !namesRange {
 			expect(t, expectError(t, err, ErrInvalidArgument).Details["reason"], "RANGE_UNBOUNDED")
 		} else {
 			expect(t, [3]bool{r.GetPrefix() != nil, r.GetStart() != nil, r.GetEnd() != nil}, isGiven)
 		}
-	}
-	for _, bounds := range [][]Bound{{Prefix("a"), {}}, {Prefix("a"), Prefix("b")}} {
-		_, err := encodeBounds(bounds)
-		expectError(t, err, ErrInvalidArgument)
 	}
 }

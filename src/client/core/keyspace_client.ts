@@ -22,7 +22,7 @@ import type { ClientCore, ClientStats, KnownShard } from './client_core.js';
 import { type ConnectOptions, toCoreOptions } from './connect_options.js';
 import { KeyspaceHistory } from './history/keyspace_history.js';
 import { MirrorAccess } from './history/mirror_access.js';
-import type { RangeReader } from './instant/instant_range.js';
+import type { InstantReader } from './instant/instant_range.js';
 import type { ClientMutation } from './mutations.js';
 import type { BufferMeter, KeyEntry, SwapResult, WriteAnswer, WriteRequest } from './raw_types.js';
 import type { RawTransaction } from './transactions/raw_transaction.js';
@@ -209,7 +209,7 @@ export class KeyspaceClient {
   }
 
   /** Returns what `read` makes of a range at one instant. It may be called twice (instant/instant_range.ts). */
-  aggregate<T>(range: UserKeyRange, options: ReadOptions, read: (reader: RangeReader) => Promise<T>): Promise<T> {
+  aggregate<T>(range: UserKeyRange, options: ReadOptions, read: (reader: InstantReader) => Promise<T>): Promise<T> {
     // A constant declaration cannot be generic.
     return this.#calls.invoke(reads.aggregateCall, { range, read }, options) as Promise<T>;
   }

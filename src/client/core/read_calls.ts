@@ -16,7 +16,7 @@ import type { SkerryError } from '../errors.js';
 import { batchKeysMax } from '../limits.js';
 import { wholeKeyspace } from './history/history_calls.js';
 import { readKeysAtInstant, readKeysByShard } from './instant/instant_keys.js';
-import { type RangeReader, readRangeAtInstant } from './instant/instant_range.js';
+import { type InstantReader, readRangeAtInstant } from './instant/instant_range.js';
 import { consistencyStale } from './router/consistency.js';
 import type { Lane } from './router/operation.js';
 import { encodedRange, scanPages, toScanRequest } from './router/range_scan.js';
@@ -169,7 +169,7 @@ export const countCall: Call<CountOptions, CountOptions, KeyBounds & { readonly 
 /** Reads that combine the scans of a range into one result. */
 export interface RangeAggregate {
   readonly range: UserKeyRange;
-  readonly read: (reader: RangeReader) => Promise<unknown>;
+  readonly read: (reader: InstantReader) => Promise<unknown>;
 }
 
 export const aggregateCall: Call<RangeAggregate, ReadOptions, RangeAggregate, Promise<unknown>> = {

@@ -24,7 +24,7 @@ func (w *worker) runRecipe(ctx context.Context, r request) (response, error) {
 		count, err := w.client.Count(ctx, skerry.Range{Prefix: r.Key})
 		return response{"value": count}, err
 	case "deleteRange":
-		return response{}, w.client.DeleteRange(ctx, skerry.Prefix(r.Key))
+		return response{}, w.client.DeleteRange(ctx, skerry.Range{Prefix: r.Key})
 	case "append":
 		return w.appendText(ctx, r)
 	case "lists":

@@ -15,7 +15,7 @@ import type { ScanPage } from '../router/repeatable_operations.js';
 import { readKeysByShard } from './instant_keys.js';
 
 /** Reads a range forwards. The time limits and the consistency are those of the whole call. */
-export interface RangeReader {
+export interface InstantReader {
   /** True if the reader sees the current entries, and they are to be from one instant. */
   readonly mayChange: boolean;
   /** If the entries may change, only the scans and counts are checked for that. */
@@ -45,7 +45,7 @@ export async function readRangeAtInstant<T>(
   core: ClientCore,
   span: KeySpan,
   options: check.ReadOptions,
-  read: (reader: RangeReader) => Promise<T>,
+  read: (reader: InstantReader) => Promise<T>,
 ): Promise<T> {
   const request = {
     consistency: check.parseConsistency(options),
@@ -53,7 +53,7 @@ export async function readRangeAtInstant<T>(
     time: check.resolveTimeLimits(options, core.timeoutMs, core.runtime),
     signal: options.signal,
   };
-  const getCurrent: RangeReader['getEntries'] = (keys) => readKeysByShard(toBatchContext(core, options), keys);
+  const getCurrent: InstantReader['getEntries'] = (keys) => readKeysByShard(toBatchContext(core, options), keys);
   try {
     return await readCurrent(core, request, getCurrent, read);
   } catch (error) {
@@ -84,8 +84,8 @@ export async function readRangeAtInstant<T>(
 async function readCurrent<T>(
   core: ClientCore,
   request: PageOptions,
-  getEntries: RangeReader['getEntries'],
-  read: (reader: RangeReader) => Promise<T>,
+  getEntries: InstantReader['getEntries'],
+  read: (reader: InstantReader) => Promise<T>,
 ): Promise<T> {
   const shards = new Map<number, FirstPage>();
   const watch = (prefix: Buffer): PageOptions => {

@@ -64,9 +64,11 @@ export class ContentionPolicy {
       if (mutation.kind !== 'set') continue;
       const { key, value, tag = 0, expireInMs, expiresAtMs = 0, keepExpiry } = mutation;
       const name = reads.toMapKey(key);
+      const read = reads.keys.get(name);
       // Only the store knows the resulting expiry.
-      if (expireInMs || expiresAtMs > 0 || keepExpiry || !reads.keys.has(name) || this.#local.readers(name) < 2)
-        continue;
+      const mayExpire =
+        Boolean(expireInMs) || expiresAtMs > 0 || (keepExpiry === true && Boolean(read?.row?.expiresAtMs));
+      if (mayExpire || read === undefined || this.#local.readers(name) < 2) continue;
       this.#handedOver.set(name, { key, row: { value: Buffer.from(value), tag, revision, expiresAtMs } });
     }
     return this.#handedOver.size > before;

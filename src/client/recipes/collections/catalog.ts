@@ -9,7 +9,7 @@ import { scanFlat } from '../../kv/flat_scan.js';
 import { type CollectionDefinition, withReading } from './definition.js';
 import { findFingerprint, plainFingerprint } from './fingerprint.js';
 import type { CollectionLayout, IndexReading, StoredIndex } from './layout.js';
-import type { RowSource } from './index_count.js';
+import type { LookupSource } from './index_count.js';
 import { rethrowWithoutCallback } from './timeouts.js';
 import type { IndexDefinition } from './types.js';
 
@@ -83,7 +83,7 @@ export class CollectionCatalog {
    */
   async resolve(
     row: DecodedRow | null,
-    transaction: RowSource | null,
+    transaction: LookupSource | null,
     options?: ReadOptions,
   ): Promise<CollectionDefinition> {
     if (row !== null) return this.#decode(row);

@@ -1,12 +1,12 @@
 import { scanRowsMax } from '../../../base/limits.js';
 import { decodeRow } from '../../../net/wire/row_codec.js';
 import { type KeyLike, type ReadOptions, validateKey } from '../../core/arguments.js';
-import { RangeChanged, type RangeReader } from '../../core/instant/instant_range.js';
+import { RangeChanged, type InstantReader } from '../../core/instant/instant_range.js';
 import type { RawTransaction } from '../../core/transactions/raw_transaction.js';
 import type { CollectionLayout } from './layout.js';
 
 /** The reads that a lookup needs, from a transaction or from another source of one instant. */
-export type RowSource = Pick<RawTransaction, 'scan' | 'getEntry' | 'getEntries'>;
+export type LookupSource = Pick<RawTransaction, 'scan' | 'getEntry' | 'getEntries'>;
 
 /**
  * Counts documents through an index, at one instant. The current entries are from one instant, but their documents
@@ -15,16 +15,16 @@ export type RowSource = Pick<RawTransaction, 'scan' | 'getEntry' | 'getEntries'>
 export function countAtInstant(
   { keys, documents }: CollectionLayout,
   options: ReadOptions,
-  count: (source: RowSource) => Promise<number>,
+  count: (source: LookupSource) => Promise<number>,
 ): Promise<number> {
   const [one, other] = [keys.encodePrefix([]), documents.keys.encodePrefix([])];
   const prefix = one.subarray(
     0,
     one.findIndex((byte, at) => byte !== other[at]),
   );
-  return documents.client.aggregate({ prefix }, options, async (reader: RangeReader) => {
+  return documents.client.aggregate({ prefix }, options, async (reader: InstantReader) => {
     let scanned = 0;
-    const getEntries = (some: readonly KeyLike[]): ReturnType<RowSource['getEntries']> =>
+    const getEntries = (some: readonly KeyLike[]): ReturnType<LookupSource['getEntries']> =>
       reader.getEntries(some.map((key) => validateKey(key)));
     const found = await count({
       getEntries,

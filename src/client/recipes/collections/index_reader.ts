@@ -19,7 +19,7 @@ import { catchUp, hasGap, needsCatchUp } from './catch_up.js';
 import type { CollectionDefinition } from './definition.js';
 import { findEntryKeys } from './entry_keys.js';
 import { encodeSortedRange, isFarDate } from './far_dates.js';
-import { countAtInstant, type RowSource } from './index_count.js';
+import { countAtInstant, type LookupSource } from './index_count.js';
 import { decodeReference, encodeReference, type StoredIndex, toKeyPart } from './layout.js';
 import { normalizeValue } from './lookups.js';
 import { rethrowWithoutCallback } from './timeouts.js';
@@ -53,12 +53,12 @@ interface Candidate {
 export class CollectionIndex<T, Values extends readonly unknown[] = readonly IndexValue[]> {
   readonly #catalog: CollectionCatalog;
   readonly #name: string;
-  readonly #transaction: RowSource | null;
+  readonly #transaction: LookupSource | null;
   /** Orders the lookups among the other calls of an application's transaction. */
   readonly #order: CallOrder | undefined;
 
   /** @internal */
-  constructor(catalog: CollectionCatalog, name: string, transaction: RowSource | null, order?: CallOrder) {
+  constructor(catalog: CollectionCatalog, name: string, transaction: LookupSource | null, order?: CallOrder) {
     this.#catalog = catalog;
     this.#name = name;
     this.#transaction = transaction;
@@ -97,7 +97,7 @@ export class CollectionIndex<T, Values extends readonly unknown[] = readonly Ind
     if (entries.length === 0 || this.#transaction !== null) return noEntry([]);
     // The value may have moved to another document between the two reads.
     const { timeoutMs, deadline, signal } = options;
-    const read = (transaction: RowSource): Promise<MaybeEntry<T>> =>
+    const read = (transaction: LookupSource): Promise<MaybeEntry<T>> =>
       new CollectionIndex<T>(this.#catalog, this.#name, transaction).get(parts);
     const reading = layout.documents.client.transaction(read, { timeoutMs, deadline, signal });
     return (await reading.catch(rethrowWithoutCallback)).value;

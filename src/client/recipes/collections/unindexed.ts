@@ -8,7 +8,7 @@ import type { CollectionDefinition } from './definition.js';
 import { type EntryKeys, findEntryKeys } from './entry_keys.js';
 import { plainFingerprint } from './fingerprint.js';
 import { decodeReference, type IndexReading, type StoredIndex } from './layout.js';
-import type { RowSource } from './index_count.js';
+import type { LookupSource } from './index_count.js';
 
 /* Finds the documents that an index may lack in this program's reading (definition.ts), without a write. */
 
@@ -26,7 +26,7 @@ interface UnindexedRequest {
 }
 
 /** The prefixes that an attempt validates. It can validate only a limited number of ranges. */
-const validatedPrefixes = new WeakMap<RowSource, Set<string>>();
+const validatedPrefixes = new WeakMap<LookupSource, Set<string>>();
 
 export function findGap(catalog: CollectionCatalog, definition: CollectionDefinition, index: StoredIndex): IndexGap {
   if (catalog.isLost(definition, index.name)) return 'any';
@@ -40,7 +40,7 @@ export function findGap(catalog: CollectionCatalog, definition: CollectionDefini
 export async function* listUnindexed(
   { layout, marksRead }: CollectionCatalog,
   { index, gap, validate = true }: UnindexedRequest,
-  transaction: RowSource | null,
+  transaction: LookupSource | null,
   options?: ReadOptions,
 ): AsyncGenerator<{ readonly key: Key; readonly keys: EntryKeys }, void, undefined> {
   const { documents } = layout;

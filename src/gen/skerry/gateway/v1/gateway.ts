@@ -220,7 +220,7 @@ export interface Mutation {
   tag: number;
   /** The TTL in milliseconds. With 0, put and touch remove the expiry, and increment keeps it. */
   ttlMs: number;
-  /** For increment, and for put in a transaction: the TTL applies only if the entry is created. */
+  /** For put and increment: an existing entry keeps its expiry, and the TTL applies only if the entry is created. */
   keepExpiry: boolean;
 }
 
@@ -243,8 +243,8 @@ export interface WriteRequest {
    */
   ticket?: Ticket | undefined;
   /**
-   * With a ticket: the write commits a transaction whose reads are the checks. A put may then keep its expiry,
-   * the response has no results, and the store does not hold the keys for a retry.
+   * With a ticket: the write commits a transaction whose reads are the checks. The response then has no
+   * results, and the store does not hold the keys for a retry.
    */
   isTransaction?: boolean | undefined;
 }
@@ -450,9 +450,10 @@ export interface CountResponse {
 }
 
 /**
- * DeleteRangeRequest removes the entries of a range, which needs a prefix or a bound. After a failure that may be
- * applied, a part of the range may be deleted, now or later. A library should report that instead of retrying,
- * because the failed attempt could delete entries that were written after the retry had returned.
+ * DeleteRangeRequest removes the entries of a range, which needs a prefix or a bound. None of them may be the
+ * single byte 0xf8 or 0xf9, which is an empty binary key or tuple. After a failure that may be applied, a part of
+ * the range may be deleted, now or later. A library should report that instead of retrying, because the failed
+ * attempt could delete entries that were written after the retry had returned.
  */
 export interface DeleteRangeRequest {
   keyspace: string;
