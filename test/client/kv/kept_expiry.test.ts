@@ -22,7 +22,7 @@ for (const seed of listSeeds(2)) {
     const sessions = await kv.collection<Session>('session', { key: 'id', indexes: { byTheme: { on: ['theme'] } } });
     const lease = await kv.lease({ ttl });
     const change = (old: Session | null): Session | null => old && { ...old, theme: old.theme + 1 };
-    const leased: Key[] = [];
+    const leased: (string | number)[][] = [];
     const themes = new Map<number, number>();
     for (let id = 0; id < rounds(40); id++) {
       const isDocument = prng.chance(0.5);
@@ -63,6 +63,8 @@ for (const seed of listSeeds(2)) {
       ),
       themes,
     );
+    const markers = await kv.count({ prefix: ['session#indexes', 'leased'], fullScan: true });
+    t.equal(markers, leased.filter(([kind]) => kind === 'session').length, 'the lease has the markers too');
     await lease.release();
     for (const key of leased) t.equal(await valueOf(kv, key), null, 'the release deletes the entry');
   });
