@@ -635,8 +635,6 @@ export const dashboardTimeoutMs = 10_000;
  * latest.
  */
 export const versionCheckMs = 500;
-/** How long the first store of a new cluster waits for the version to rise, in milliseconds. */
-export const firstVersionWaitMs = 1_000;
 /** How long one RepairTime call waits for the stores, in milliseconds. They continue afterwards. */
 export const timeRepairWaitMs = 120_000;
 

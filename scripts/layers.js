@@ -6,8 +6,8 @@ const root = join(import.meta.dirname, '..');
 /** The top-level folders, from the lowest to the highest. No folder may import a later one. */
 const order = [
   ...['src/base', 'src/gen', 'src/model', 'src/access', 'src/raft', 'src/net', 'src/compat', 'src/storage'],
-  ...['src/consensus', 'src/server', 'src/client', 'src/frontends', 'store', 'placement', 'src/embedded'],
-  ...['src/tools', 'src/testing'],
+  ...['src/consensus', 'src/server', 'src/client', 'src/frontends', 'store', 'placement', 'src/migration'],
+  ...['src/embedded', 'src/tools', 'src/testing'],
 ];
 
 const contract = ['src/base', 'src/model', 'src/gen'];
@@ -67,6 +67,7 @@ const allowedImports = {
   ],
   'src/frontends/deno_kv': [...codecs, 'src/access', 'src/net/transport', 'src/client', 'src/frontends/shared'],
   'src/frontends/gateway': [...network, 'src/client', 'src/frontends/shared'],
+  'src/migration': servers,
   'src/embedded': [...servers, 'src/client'],
   'src/tools/backup': [...network, 'src/storage', 'src/client'],
   'src/tools/mirror': [...network, 'src/client', 'src/tools/backup'],
@@ -86,6 +87,12 @@ const allowedImports = {
 /** Exceptions to the table above. The command line reaches placement's state only through its services. */
 const forbiddenImports = { 'src/tools/cli': ['placement/state'] };
 
+/** The entry files of the programs. Only they may import src/migration, and they pass its parts to the core. */
+const entryFiles = [
+  ...['store/run_store.ts', 'placement/run_placement.ts', 'src/embedded/server_pair.ts'],
+  ...['src/tools/salvage/index.ts', 'src/tools/cli/commands/recover_placement_command.ts'],
+];
+
 const isWithin = (path, prefix) => path === prefix || path.startsWith(`${prefix}/`);
 const fromRoot = (path) => relative(root, path).split(sep).join('/');
 const modules = Object.keys(allowedImports).sort((a, b) => b.length - a.length);
@@ -99,8 +106,10 @@ for (const [module, targets] of Object.entries(allowedImports)) {
 /** Checks static, dynamic and type-only imports, and re-exports. */
 export const layers = {
   create(context) {
-    const module = modules.find((prefix) => isWithin(fromRoot(context.filename), prefix));
+    const file = fromRoot(context.filename);
+    const module = modules.find((prefix) => isWithin(file, prefix));
     const allowed = module === undefined ? [] : [module, ...allowedImports[module]];
+    if (entryFiles.includes(file)) allowed.push('src/migration');
     const forbidden = forbiddenImports[module] ?? [];
     const check = ({ source }) => {
       if (typeof source?.value !== 'string' || !source.value.startsWith('.')) return;

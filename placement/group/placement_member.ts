@@ -37,6 +37,7 @@ import { PacedWork } from '../paced_work.js';
 import { PlacementStateMachine } from './placement_state_machine.js';
 import { CatalogSpace } from './catalog_space.js';
 import { Proposer } from './proposer.js';
+import { supportedVersions } from '../../src/model/cluster_version.js';
 import { RemovalWatch } from '../members/removal_watch.js';
 import { RouteFeed } from '../leader/route_feed.js';
 import type { ClusterState } from '../state/cluster_state.js';
@@ -581,7 +582,7 @@ export class PlacementMember {
     }
     if (this.state.clusterId === 0) {
       const clusterId = 1 + Math.floor(this.options.runtime.random() * (2 ** clusterIdBits - 1));
-      await this.proposer.propose({ kind: 'bootstrap', clusterId });
+      await this.proposer.propose({ kind: 'createCluster', clusterId, version: supportedVersions.max });
       this.options.logger.info({ clusterId: this.state.clusterId }, 'cluster bootstrapped');
     }
     if (this.#work === work) this.#membership?.check();

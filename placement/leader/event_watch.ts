@@ -1,9 +1,5 @@
-import { z } from 'zod';
 import { StoreState } from '../../src/gen/skerry/v1/meta.js';
 import { findEndpoints, type Operator } from '../operators/operator.js';
-import { supportedVersions } from '../../src/model/cluster_version.js';
-import { clusterRecordPrefix, parseRecord, setRecord } from '../state/cluster_records.js';
-import type { PlacementCommand } from '../state/commands.js';
 import type { StateChanges } from '../state/state_changes.js';
 import type { StoreRecord } from '../state/state_records.js';
 import type { ClusterView } from '../view/cluster_view.js';
@@ -19,8 +15,9 @@ const stateTexts: Readonly<Partial<Record<StoreState, string>>> = {
   [StoreState.TOMBSTONE]: 'has left the cluster',
 };
 
-/** The record of the highest cluster version that the release which created the cluster supported. */
-const firstVersionRecord = 'first-version';
+function findActiveVersion({ state }: ClusterView): number | null {
+  return state.clusterId === 0 ? null : state.clusterVersion.active;
+}
 
 /** What a request changes. A member has no id before it is added, so its address can stand for it. */
 type Subject = `${'store' | 'member' | 'shard'} ${number}` | `${'keyspace' | 'member at'} ${string}`;
@@ -39,20 +36,16 @@ export class EventWatch {
   readonly #keyspaces = new Map<number, string>();
   /** The requests whose commands are being proposed, in the order in which these will be applied. */
   readonly #requests = new Set<Request>();
-  readonly #save: (command: PlacementCommand) => void;
-  #activeVersion: number;
-  #isBootstrapped: boolean;
+  #activeVersion: number | null;
 
-  constructor(view: ClusterView, log: EventLog, save: (command: PlacementCommand) => void) {
+  constructor(view: ClusterView, log: EventLog) {
     this.#view = view;
     this.#log = log;
-    this.#save = save;
-    this.#isBootstrapped = view.state.clusterId !== 0;
-    const { stores, keyspaces, clusterVersion } = view.state;
+    const { stores, keyspaces } = view.state;
     for (const store of stores.all()) this.#remember(store);
     for (const { keyspaceId, name, phase, isDropped } of keyspaces.all())
       if (phase !== 'planning' || isDropped === true) this.#keyspaces.set(keyspaceId, name);
-    this.#activeVersion = clusterVersion.active;
+    this.#activeVersion = findActiveVersion(view);
   }
 
   /** Runs `propose`, and names the user in the events that its commands cause for these subjects. */
@@ -120,18 +113,12 @@ export class EventWatch {
     this.#checkVersion();
   }
 
-  /** A new cluster rises through all versions of its release. That is no upgrade, unless a server had one. */
+  /** The first version of a new cluster is no upgrade. */
   #checkVersion(): void {
-    const { clusterId, clusterVersion, metadata } = this.#view.state;
-    if (!this.#isBootstrapped && clusterId !== 0) {
-      this.#isBootstrapped = true;
-      this.#save(setRecord(firstVersionRecord, supportedVersions.max));
-    }
-    if (clusterVersion.active === this.#activeVersion) return;
-    this.#activeVersion = clusterVersion.active;
-    const firstVersion = parseRecord(metadata.get(clusterRecordPrefix + firstVersionRecord), z.int()) ?? 0;
-    if (clusterVersion.active <= firstVersion && this.#log.list({ kind: 'upgrade' }).events.length === 0) return;
-    this.#log.add('upgrade', `the cluster version is ${clusterVersion.active}`);
+    const before = this.#activeVersion;
+    this.#activeVersion = findActiveVersion(this.#view);
+    if (before === null || before === this.#activeVersion) return;
+    this.#log.add('upgrade', `the cluster version is ${this.#activeVersion}`);
   }
 
   operatorFinished({ plan, state, reason }: Operator): void {

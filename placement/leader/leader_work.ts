@@ -162,7 +162,7 @@ export class LeaderWork {
     this.sessions = new StoreSessions({ ...options, catalog, allowances: this.allowances, onClosed });
     this.#ids = new IdPool((count) => this.#refillIds(count));
     this.events = new EventLog(state().metadata, wallMs, toLog);
-    this.eventWatch = new EventWatch(this.view, this.events, save);
+    this.eventWatch = new EventWatch(this.view, this.events);
     this.#storeAudit = new StoreAudit(this.events, options.audit);
     this.#slowStoreWatch = new SlowStoreWatch(this.view, this.events, toLog);
     this.#descriptors = new LogQueue({

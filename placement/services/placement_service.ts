@@ -10,7 +10,7 @@ import {
 import type { PlacementServer, WatchRoutesRequest, WatchRoutesResponse } from '../../src/gen/skerry/v1/placement.js';
 import { PlacementService } from '../../src/gen/skerry/v1/placement.js';
 import { clusterIdFor, isUnflaggedSessionRequest } from '../../src/compat/connections.js';
-import { firstVersionWaitMs, idsPerCallMax, lookupLeaderWaitMs } from '../limits.js';
+import { idsPerCallMax, lookupLeaderWaitMs } from '../limits.js';
 import { makeDefaultKeyspace } from '../leader/keyspace_creation.js';
 import type { PlacementMember } from '../group/placement_member.js';
 import { discardsIn } from '../recovery/range_records.js';
@@ -53,11 +53,6 @@ export function placementService(member: PlacementMember): PlacementServer {
     bootstrap: atLeader(member, methods.bootstrap, async (_request, ctx) => {
       await member.waiters.wait(() => member.state.clusterId !== 0, ctx.remainingMs());
       if (member.state.clusterId === 0) throw new TypedFailure(placementUnavailable(member.leaderAddress()));
-      // A new cluster gets the latest version before its first store, so that all features work from the
-      // start.
-      const isReady = (): boolean =>
-        member.state.metaRecord.nextStoreId > 1 || member.state.clusterVersion.active >= supportedVersions.max;
-      await member.waiters.wait(isReady, Math.min(ctx.remainingMs() / 2, firstVersionWaitMs));
       return { clusterId: member.state.clusterId, clusterVersion: member.state.clusterVersion };
     }),
     registerStore: atLeader(member, methods.registerStore, async (request, { work }) => {

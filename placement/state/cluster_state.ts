@@ -176,6 +176,7 @@ export class ClusterState {
       this.requests.expire(throughSequence, wallMs, this.#changes.requests);
       return 0;
     },
+    createCluster: (command) => this.#createCluster(command),
     bootstrap: (command) => this.#bootstrap(command),
     registerStore: (command) => this.#registerStore(command),
     requireVersion: (command) => this.#requireVersion(command),
@@ -220,6 +221,11 @@ export class ClusterState {
       this.#commands[command.kind],
       `a known placement command, not ${command.kind}: upgrade this member`,
     )(command);
+  }
+
+  #createCluster({ clusterId, version }: StateCommand<'createCluster'>): number {
+    if (this.#meta.clusterId === 0) this.#setClusterVersion({ active: version, required: version });
+    return this.#bootstrap({ kind: 'bootstrap', clusterId });
   }
 
   #bootstrap(command: StateCommand<'bootstrap'>): number {

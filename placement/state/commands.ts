@@ -31,7 +31,12 @@ type CommandBody =
   | { readonly kind: 'recordRequest' }
   /** Removes the records of requests up to a sequence number. It needs requestExpiryVersion. Result: 0. */
   | { readonly kind: 'expireRequests'; readonly throughSequence: number; readonly wallMs: number }
-  /** Gives the cluster its id, unless it has one. Result: the id. */
+  /**
+   * Gives the cluster its id and its first version, unless it has an id. It is a kind of its own because a
+   * member of 0.7.0 would skip a version in `bootstrap`. Result: the id.
+   */
+  | { readonly kind: 'createCluster'; readonly clusterId: number; readonly version: number }
+  /** Begins the logs of clusters that started at version 1. Result: the id. */
   | { readonly kind: 'bootstrap'; readonly clusterId: number }
   /**
    * Registers a store. With storeId 0, a known directory gets its old id, and a new one a new id. Result: the

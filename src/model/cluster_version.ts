@@ -20,6 +20,7 @@
  *      request ids of administrative changes; group commits with tickets; evictions of sessions have bounds;
  *      session ids name their whole user; stores persist the limits of keyspaces
  *  13  stores record a forced drain; snapshots are staged as table files; operators record waivers and rollbacks
+ *  14  no server of release 0.7.0 or earlier is left
  *
  * Placement raises the version in two steps (placement/leader/version_upgrade.ts). First it makes the version
  * required, and every server records that on disk in a form that older binaries refuse to open. When all
@@ -43,7 +44,7 @@ export interface ClusterVersion {
 }
 
 /** The cluster versions that this binary supports. */
-export const supportedVersions: VersionRange = Object.freeze({ min: 1, max: 13 });
+export const supportedVersions: VersionRange = Object.freeze({ min: 1, max: 14 });
 
 /** The first version in which a shard's expiry time is separate from its revisions. */
 export const shardTimeVersion = 2;

@@ -1,4 +1,4 @@
-import t from 'tap';
+import t, { type Test } from 'tap';
 import { versionCheckMs } from '../../placement/limits.js';
 import { plainRules } from '../../placement/planning/rules/placement_rules.js';
 import { must } from '../../src/base/assert.js';
@@ -10,6 +10,7 @@ import { PlacementService } from '../../src/gen/skerry/v1/placement.js';
 import { appliedKey } from '../../placement/state/rows.js';
 import { ClusterState } from '../../placement/state/cluster_state.js';
 import { assertMatch } from '../support/assertions.js';
+import { startClustersAtVersion } from '../support/held_version.js';
 import { PlacementGroup } from './support/placement_group.js';
 import { reasonOf, ScriptedCluster } from './support/scripted_cluster.js';
 import { ScriptedStore } from './support/scripted_stores.js';
@@ -21,16 +22,10 @@ const raftTiming = { tickMs: 100, electionTicks: 10, leases: true };
 const status = (cluster: ScriptedCluster) => cluster.call(AdminService.getClusterStatus, {});
 
 /** A cluster whose version is held at 1, as after an upgrade of its placement members. */
-async function heldCluster() {
-  const group = new PlacementGroup(3);
-  const [first, second, third] = group.machines;
-  // The version cannot rise while the third member is missing.
-  first?.boot();
-  second?.boot();
-  await group.untilLed();
+async function heldCluster(t: Test) {
+  startClustersAtVersion(t, 1);
+  const group = await PlacementGroup.start(3);
   const meta = await group.meta(group.leader);
-  await group.clock.resolve(meta.set(versionHoldKey, 'held'));
-  third?.boot();
   await group.clock.advance(3_000);
   const release = async () => {
     await group.clock.resolve(meta.delete(versionHoldKey));
@@ -49,7 +44,13 @@ async function addOldStore(cluster: ScriptedCluster) {
   return store;
 }
 
-t.test('a new cluster reaches the latest version and keeps it across restarts', async (t) => {
+t.test('a new cluster has the latest version from its bootstrap, even while a member is missing', async (t) => {
+  const group = new PlacementGroup(3);
+  for (const machine of group.machines.slice(1)) machine.boot();
+  t.strictSame(group.memberOf(await group.untilLed()).state.clusterVersion, latest);
+});
+
+t.test('a cluster keeps its version across restarts', async (t) => {
   const cluster = await ScriptedCluster.start(2, {}, 3);
   const { group } = cluster;
   await group.clock.advance(3_000);
@@ -63,14 +64,14 @@ t.test('a new cluster reaches the latest version and keeps it across restarts', 
 });
 
 t.test('a held version rises only after its release', async (t) => {
-  const { cluster, release } = await heldCluster();
+  const { cluster, release } = await heldCluster(t);
   assertMatch(t, await status(cluster), { clusterVersion: { active: 1, required: 1 }, versionHeld: true });
   await release();
   assertMatch(t, await status(cluster), { clusterVersion: latest, versionHeld: false });
 });
 
 t.test('an old store blocks the version until it is upgraded', async (t) => {
-  const { cluster, group, release } = await heldCluster();
+  const { cluster, group, release } = await heldCluster(t);
   const store = await addOldStore(cluster);
   await release();
   const blocked = await status(cluster);
@@ -83,7 +84,7 @@ t.test('an old store blocks the version until it is upgraded', async (t) => {
 });
 
 t.test('a placement member that is down blocks the version', async (t) => {
-  const { cluster, group, release } = await heldCluster();
+  const { cluster, group, release } = await heldCluster(t);
   const down = must(group.others[0], 'a follower');
   down.kill();
   await release();
@@ -94,7 +95,7 @@ t.test('a placement member that is down blocks the version', async (t) => {
 });
 
 t.test('a version becomes active only after every store has recorded it', async (t) => {
-  const { cluster, release } = await heldCluster();
+  const { cluster, release } = await heldCluster(t);
   const store = await cluster.addStore('slow');
   store.recordsVersion = false;
   await release();
@@ -113,9 +114,9 @@ t.test('servers that are too old or too new are rejected with both versions', as
   const cluster = await ScriptedCluster.start(0);
   await cluster.group.clock.advance(3_000);
   const cases = [
-    [{}, /supports cluster version 0, but the cluster has version 13: upgrade/],
-    [{ raftTiming }, /supports cluster version 1, but the cluster has version 13: upgrade/],
-    [{ supportedVersions: { min: 14, max: 15 } }, /supports cluster versions 14 to 15, but the cluster has version 13/],
+    [{}, /supports cluster version 0, but the cluster has version 14: upgrade/],
+    [{ raftTiming }, /supports cluster version 1, but the cluster has version 14: upgrade/],
+    [{ supportedVersions: { min: 15, max: 16 } }, /supports cluster versions 15 to 16, but the cluster has version 14/],
   ] as const;
   for (const [part, message] of cases) {
     const { error } = await cluster.call(PlacementService.registerStore, { address: 'a:1', directoryId: 'a', ...part });
@@ -124,7 +125,7 @@ t.test('servers that are too old or too new are rejected with both versions', as
   }
   const { transportId } = cluster.group.memberOf(cluster.group.leader).options;
   const { error } = await cluster.call(MembersService.meet, { transportId, memberId: 2, directoryId: 'b' });
-  t.match(error?.message, /placement member 2 supports cluster version 1, but the cluster has version 13/);
+  t.match(error?.message, /placement member 2 supports cluster version 1, but the cluster has version 14/);
 });
 
 t.test('a store that was rolled back gets no session', async (t) => {
@@ -153,7 +154,7 @@ t.test('a registration and a raise that race in the log never admit an old store
 });
 
 t.test('keyspace limits are rejected until their cluster version is active', async (t) => {
-  const { cluster, release } = await heldCluster();
+  const { cluster, release } = await heldCluster(t);
   await cluster.addStore('store-1');
   await cluster.call(AdminService.createKeyspace, { name: 'ks', replicaCount: 1 });
   const set = () => cluster.call(AdminService.setKeyspaceLimits, { keyspace: 'ks', storageBytes: 1_000 });
@@ -163,7 +164,7 @@ t.test('keyspace limits are rejected until their cluster version is active', asy
 });
 
 t.test('a recovery uses only the commands of older stores until the version has risen', async (t) => {
-  const { cluster, group } = await heldCluster();
+  const { cluster, group } = await heldCluster(t);
   for (const name of ['a', 'b', 'c']) await cluster.addStore(name);
   await cluster.createKeyspace('orders');
   t.equal(reasonOf((await cluster.call(RecoverService.plan, {})).error), 'invalidArgument NO_STORES');
@@ -179,7 +180,7 @@ t.test('a recovery uses only the commands of older stores until the version has 
 });
 
 t.test('a forced drain works below version 13, and outlasts a failover and the raise', async (t) => {
-  const { cluster, group, release } = await heldCluster();
+  const { cluster, group, release } = await heldCluster(t);
   for (const [at, value] of ['a', 'a', 'a', 'b'].entries()) await cluster.addStore(`s${at}`, [{ key: 'zone', value }]);
   await group.clock.advance(5_000);
   await cluster.createKeyspace('orders', { shards: 1, policy: { ...plainRules(3), spreadOver: 2 } });

@@ -58,25 +58,19 @@ t.test('health suggests a shard that lacks voters, whichever others are blocked'
   }
 });
 
-for (const [cluster, isNew, hasUpgradedStore, expected] of [
-  ['that an earlier release created', false, false, 1],
-  ['that is new', true, false, 0],
-  ['that is new and had an older store', true, true, 1],
+for (const [cluster, isNew, expected] of [
+  ['that an earlier release created', false, 1],
+  ['that is new', true, 0],
 ] as const) {
   t.test(`a cluster ${cluster} logs ${expected} events for a new cluster version`, async (t) => {
     const { view, state } = fixedView({ stores: [{}], shards: [] });
     const toLog = { propose: () => Promise.resolve(), failed: (error: unknown) => void t.error(error) };
     const log = new EventLog(state.metadata, () => 0, toLog);
-    const startLeader = (): EventWatch => new EventWatch(view, log, (command) => void state.apply(command));
     state.restoreMeta({ ...state.metaRecord, clusterId: isNew ? 0 : 7 });
-    const first = startLeader();
-    state.restoreMeta({ ...state.metaRecord, clusterId: 7 });
-    first.stateChanged(state.takeChanges());
-    if (hasUpgradedStore) log.add('upgrade', 'store 1 runs a new release');
-    const next = startLeader();
+    const watch = new EventWatch(view, log);
     const { max } = supportedVersions;
-    state.restoreMeta({ ...state.metaRecord, clusterVersion: { active: max, required: max } });
-    next.stateChanged(state.takeChanges());
+    state.restoreMeta({ ...state.metaRecord, clusterId: 7, clusterVersion: { active: max, required: max } });
+    watch.stateChanged(state.takeChanges());
     t.equal(log.list({}).events.filter(({ text }) => text === `the cluster version is ${max}`).length, expected);
   });
 }

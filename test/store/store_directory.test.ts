@@ -70,8 +70,8 @@ t.test(
     first.close();
     const second = StoreDirectory.open(path);
     assertMatch(t, second.identity, { formatVersion: 4, clusterVersion: { active: 1, required: 2 } });
-    second.recordClusterVersion({ active: 14, required: 14 });
+    second.recordClusterVersion({ active: 15, required: 15 });
     second.close();
-    t.throws(() => StoreDirectory.open(path), /supports cluster versions 1 to 13, but the cluster has version 14/);
+    t.throws(() => StoreDirectory.open(path), /supports cluster versions 1 to 14, but the cluster has version 15/);
   },
 );

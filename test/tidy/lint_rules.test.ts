@@ -63,6 +63,7 @@ const aboveKernel = [
   'src/tools/backup',
   'src/tools/dashboard',
   'src/compat',
+  'src/migration',
   'src/tools/salvage/format1',
   'src/testing',
 ];
@@ -118,6 +119,14 @@ t.test('the kernel of a store reaches earlier releases only through the hooks, i
       t.strictSame(check(`src/${other}.js`), ['skerry/layers'], `${form} ${other}`);
     }
   }
+});
+
+t.test('only the entry files of programs import src/migration', async (t) => {
+  const check = (file: string): unknown => broken(file, `import '${specifier(file, 'src/migration/index.js')}';`);
+  for (const file of ['store/run_store.ts', 'placement/run_placement.ts', 'src/embedded/server_pair.ts'])
+    t.strictSame(check(file), [], file);
+  for (const file of ['store/store_server.ts', 'src/embedded/owner.ts', 'src/tools/salvage/catalog.ts'])
+    t.strictSame(check(file), ['skerry/layers'], file);
 });
 
 const impure = {

@@ -122,7 +122,7 @@ t.test('the markers that exist when the version rises become records', async (t)
   t.notOk(JSON.stringify(records).includes('isRestoring'), 'no record has the new format yet');
   await rig.use(({ meta }) => meta.delete(versionHoldKey));
   await rig.cluster.clock.advance(5_000);
-  t.equal(state.clusterVersion.active, restorePhaseVersion);
+  t.ok(state.clusterVersion.active >= restorePhaseVersion);
   await rig.rebuildPlacement(null);
   t.strictSame(await openAll(), [hidden, hidden, 'complete']);
 });

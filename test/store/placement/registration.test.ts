@@ -51,10 +51,10 @@ t.test('a new store gets its ids', async (t) => {
   });
 });
 
-for (const version of [0, 14]) {
+for (const version of [0, 15]) {
   t.test(`a new store does not register with a cluster of version ${version}`, async (t) => {
     const { clock, registration, reported } = worldOf([], { active: version, required: version });
-    const message = new RegExp(`supports cluster versions 1 to 13, but the cluster has version ${version}`);
+    const message = new RegExp(`supports cluster versions 1 to 14, but the cluster has version ${version}`);
     await assertRejects(t, clock.resolve(registration.waitForIds(() => t.fail('the directory is new'))), message);
     t.strictSame(reported, []);
   });

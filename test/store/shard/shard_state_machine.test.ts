@@ -105,8 +105,8 @@ t.test('a replica stops at a command that it does not know, and writes nothing o
 
 t.test('a replica stops at an entry of a later cluster version', async (t) => {
   const driver = new MachineDriver(new MemoryEngine());
-  driver.clusterVersion = 14;
-  await t.rejects(driver.entry(write([set('a', '1')])), /cluster version 14, and it supports cluster versions 1 to 13/);
+  driver.clusterVersion = 15;
+  await t.rejects(driver.entry(write([set('a', '1')])), /cluster version 15, and it supports cluster versions 1 to 14/);
 });
 
 t.test('a revision is raised above `after`, unless that is far ahead of the shard', async (t) => {
