@@ -2,6 +2,7 @@ import { elections } from './elections.js';
 import { flowControl } from './flow_control.js';
 import { membership } from './membership.js';
 import type { Mutant } from './mutant.js';
+import { oldShardRules } from './old_shard_rules.js';
 import { reads } from './reads.js';
 import { replication } from './replication.js';
 import { storage } from './storage.js';
@@ -16,4 +17,5 @@ export const mutants: readonly Mutant[] = [
   ...transfer,
   ...membership,
   ...storage,
+  ...oldShardRules,
 ];

@@ -21,6 +21,7 @@ const folders = [
   'placement',
   'test/raft',
   'test/consensus/host',
+  'test/migration',
   'test/placement',
   'test/sim',
   'test/linearizability',
@@ -53,6 +54,9 @@ export class Workspace {
     const files = folders.flatMap(typescriptFiles);
     const workspace = new Workspace(newRoot(), new Map(files.map((file) => [file, readFileSync(file, 'utf8')])));
     for (const [file, text] of workspace.#sources) workspace.#write(file, text);
+    // The recorded logs are not compiled.
+    const filter = (path: string): boolean => !path.endsWith('.ts');
+    cpSync('test/migration', join(workspace.#root, 'test/migration'), { recursive: true, filter });
     return workspace;
   }
 

@@ -1,0 +1,50 @@
+import type { Mutant } from './mutant.js';
+
+/* Each mutant applies the entries of the last version that had an old rule by the rule that replaced it. */
+
+const faults: readonly (readonly [name: string, file: string, find: string, replace: string])[] = [
+  ['stale-routes', 'store/shard/apply_write', '>= mergedSessionsVersion', '>= mergedSessionsVersion - 1'],
+  ['write-order', 'store/shard/apply_write', '>= chainedRunVersion', '>= chainedRunVersion - 1'],
+  ['prepared-results', 'store/shard/apply_write', '>= ticketVersion', '>= ticketVersion - 1'],
+  ['kept-rejections', 'store/shard/apply_write', '>= keptRejectionVersion', '>= keptRejectionVersion - 1'],
+  ['mirror-timelines', 'store/mirror/shard_mirror', '>= timelineVersion', '>= timelineVersion - 1'],
+  ['mirror-lineages', 'store/mirror/shard_mirror', '>= mirrorLineageVersion', '>= mirrorLineageVersion - 1'],
+  ['mirror-claims', 'store/mirror/shard_mirror', '>= mirrorVersion', '>= mirrorVersion - 1'],
+  ['group-members', 'store/transactions/group_commit', '< groupCommitVersion', '< groupCommitVersion - 1'],
+  ['group-results', 'store/transactions/group_commit', '>= memberRevisionVersion', '>= memberRevisionVersion - 1'],
+  ['member-revisions', 'store/transactions/member_revisions', '< memberRevisionVersion', '< memberRevisionVersion - 1'],
+  ['early-rollbacks', 'store/transactions/apply_step', '< earlyRollbackVersion', '< earlyRollbackVersion - 1'],
+  [
+    'lock-limits',
+    'store/transactions/lock_conflicts',
+    '>= interactiveTransactionVersion',
+    '>= interactiveTransactionVersion - 1',
+  ],
+  ['kept-windows', 'store/shard/session_table', '>= boundedEvictionVersion', '>= boundedEvictionVersion - 1'],
+  ['session-ranks', 'store/shard/session_table', '< boundedEvictionVersion', '< boundedEvictionVersion - 1'],
+  ['full-tables', 'store/shard/session_table', '< sessionArchiveVersion', '< sessionArchiveVersion - 1'],
+  ['hashed-expiries', 'store/shard/forgotten_sessions', '>= hashedSessionVersion', '>= hashedSessionVersion - 1'],
+  ['eviction-bounds', 'store/shard/forgotten_sessions', '>= boundedEvictionVersion', '>= boundedEvictionVersion - 1'],
+  ['merged-bounds', 'store/shard/session_merge', '>= boundedEvictionVersion', '>= boundedEvictionVersion - 1'],
+  ['oversized-sessions', 'store/shard/session_merge', '>= sessionArchiveVersion', '>= sessionArchiveVersion - 1'],
+  ['merged-watermarks', 'store/shard/shard_state_machine', '>= mergedSessionsVersion', '>= mergedSessionsVersion - 1'],
+  ['shard-times', 'store/shard/shard_clock', '>= shardTimeVersion', '>= shardTimeVersion - 1'],
+  ['surplus-timelines', 'store/history/shard_timelines', '< joinedTimelinesVersion', '< joinedTimelinesVersion - 1'],
+  ['merge-sides', 'store/shard/merge_rules', '>= lifecycleVersion)', '>= lifecycleVersion - 1)'],
+  ['merge-marks', 'store/shard/merge_rules', '>= lifecycleVersion ||', '>= lifecycleVersion - 1 ||'],
+  ['merged-learners', 'src/model/shard_rules', '>= lifecycleVersion', '>= lifecycleVersion - 1'],
+  [
+    'unnamed-groups',
+    'store/transactions/group_commit',
+    'namesWriters ? divideResult : divideWithoutWriters',
+    'divideResult',
+  ],
+  ['unmarked-merges', 'store/shard/merge_rules', ' || listProvesAbort(evidence, source)', ''],
+];
+
+export const oldShardRules: readonly Mutant[] = faults.map(([name, file, find, replace]) => ({
+  name: `old-${name}-follow-a-later-rule`,
+  breaks: 'the replicas of all releases apply a log alike',
+  edits: [{ file: `${file}.ts`, find, replace }],
+  killedBy: ['migration/shards/replay'],
+}));
