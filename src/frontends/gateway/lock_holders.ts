@@ -1,5 +1,5 @@
 import type { Scope } from '../../client/kv/entry.js';
-import { type LockRecord, lockRecords } from '../../client/recipes/locks/lock.js';
+import type { LockRecord } from '../../client/recipes/locks/lock.js';
 import type * as wire from '../../gen/skerry/gateway/v1/gateway.js';
 import type { DecodedRow } from '../../net/wire/row_codec.js';
 import type { GatewayCall } from './gateway_call.js';
@@ -40,6 +40,14 @@ function selectLock(call: GatewayCall, scope: Scope, name: Uint8Array): Buffer {
 }
 
 function toHolder(row: DecodedRow): wire.LockHolder {
-  const value = (lockRecords.decode(row) as LockRecord | null)?.value;
+  const value = (parseExactJson(row.value.toString()) as LockRecord | null)?.value;
   return { token: row.revision, valueJson: value === undefined ? '' : JSON.stringify(value) };
+}
+
+/** Keeps the text of numbers, because a double would round the 64-bit ids of other languages. @throws SyntaxError */
+export function parseExactJson(json: string): unknown {
+  const raw = JSON as JSON & { rawJSON(text: string): unknown };
+  return JSON.parse(json, (_name, value: unknown, context?: { readonly source?: string }) =>
+    typeof value === 'number' ? raw.rawJSON(context?.source ?? String(value)) : value,
+  );
 }

@@ -8,6 +8,7 @@ import type { AcquireLock, LockRequest, LockResponse } from '../../gen/skerry/ga
 import { revisionText } from '../../net/wire/row_codec.js';
 import type { GatewayCall } from './gateway_call.js';
 import { lockValueBytesMax, regularConfirmations, renewalWaitMsMax, renewalWaitShare, streamOpenMs } from './limits.js';
+import { parseExactJson } from './lock_holders.js';
 import { outOfOrderError, readRequest, untilAborted } from './request_reader.js';
 import type { ResponseStream } from './response_stream.js';
 import { decodeName } from './write_plan.js';
@@ -104,7 +105,7 @@ function parseValue(json: string): unknown {
     throw invalidArgument('value_json', 'VALUE_TOO_LARGE', message);
   }
   try {
-    return json === '' ? undefined : JSON.parse(json);
+    return json === '' ? undefined : parseExactJson(json);
   } catch {
     throw invalidArgument(
       'value_json',

@@ -349,6 +349,14 @@ t.test('a lease renews and deletes only the entries that still have their revisi
   await assertRejects(t, first.renewLease(tooMany), invalid('BATCH_TOO_LARGE'));
 });
 
+t.test('the value of a lock keeps its large numbers', async (t) => {
+  const valueJson = '{"id":1234567890123456789}';
+  const lock = first.lock('exact', { valueJson });
+  await lock.next();
+  t.equal((await second.getLock('exact')).holder?.valueJson, valueJson);
+  lock.cancel();
+});
+
 t.test('the holder of a lock is visible with its value, and a renewal is no change', async (t) => {
   const watch = first.watchLock('leader');
   assertMatch(t, await watch.next(), { holder: undefined });

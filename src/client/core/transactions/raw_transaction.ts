@@ -77,8 +77,6 @@ export class TransactionAttempt {
   ticket: Ticket | undefined;
   /** @internal The calls that are reading. A scan counts only while it fetches its next entry. */
   readsInFlight = 0;
-  /** @internal Called with each new value of `readsInFlight`. */
-  onReadsInFlight: ((count: number) => void) | null = null;
   readonly #context: BatchContext;
   readonly #writes = new WriteBuffer();
   #state: 'open' | 'ended' | 'abandoned' = 'open';
@@ -106,17 +104,12 @@ export class TransactionAttempt {
   }
 
   async #track<T>(read: Promise<T>): Promise<T> {
-    this.#countReads(1);
+    this.readsInFlight++;
     try {
       return await read;
     } finally {
-      this.#countReads(-1);
+      this.readsInFlight--;
     }
-  }
-
-  #countReads(change: number): void {
-    this.readsInFlight += change;
-    this.onReadsInFlight?.(this.readsInFlight);
   }
 
   async getEntry(key: KeyLike, options?: TransactionReadOptions): Promise<DecodedRow | null> {

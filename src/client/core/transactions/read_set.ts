@@ -1,4 +1,4 @@
-import { type FootprintRange, rangeContains } from '../../../model/footprint.js';
+import type { FootprintRange } from '../../../model/footprint.js';
 import { commandOpsMax, scanBytesMax } from '../../../base/limits.js';
 import { isIdempotencyKey } from '../../../net/wire/client_rows.js';
 import { type ReadStamps, type Check, decodeReadStamps } from '../../../net/wire/kv_codec.js';
@@ -131,12 +131,6 @@ export class ReadSet {
 
   checks(): Check[] {
     return Array.from(this.keys.values(), ({ key, row }) => ({ key, revision: row?.revision ?? 0 }));
-  }
-
-  /** Whether one of these keys, in the form of toMapKey(), was read or is in a range that was. */
-  includesAny(names: readonly string[]): boolean {
-    const ranges = this.footprintRanges(false);
-    return names.some((name) => this.keys.has(name) || ranges.some((range) => rangeContains(range, name)));
   }
 
   /** With `whole`, the result includes the parts of ranges that a scan has not reached. */
