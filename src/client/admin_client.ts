@@ -38,7 +38,7 @@ import { PlacementService } from '../gen/skerry/v1/placement.js';
 import { RecoverService } from '../gen/skerry/v1/recover.js';
 import type { Keyspace, Store } from '../gen/skerry/v1/meta.js';
 import { AdminCaller } from './admin/admin_caller.js';
-import { checkArguments, checkCalls } from './admin/checked_calls.js';
+import { checkArguments, checkCalls, takeSignal } from './admin/checked_calls.js';
 import { planKeyspace, requestKeyspace } from './admin/keyspace_calls.js';
 import { waitForBalance } from './admin/balance_wait.js';
 import type {
@@ -64,8 +64,8 @@ import type {
 import { applyPolicy, editRange, readPolicy, readPolicyStatus, waitForPolicy } from './admin/policy_calls.js';
 import { connectSignature, listShardsSignature, signatures } from './admin/signatures.js';
 import { checkStopFromLists } from './admin/stop_from_lists.js';
-import { validateTimeoutMs } from './core/arguments.js';
-import { connectToPlacement, type PlacementConnection } from './core/connections/cluster_options.js';
+import { type AbortOptions, validateTimeoutMs } from './core/arguments.js';
+import { connectToPlacement } from './core/connections/cluster_options.js';
 import { invalidArgument } from './errors.js';
 import {
   type AdminKey,
@@ -77,9 +77,15 @@ import {
   type RangeKeys,
 } from './keyspace_policy.js';
 import { adminWaitMsMax, shardsPageMax } from './limits.js';
+import { type Duration, isTemporalDuration, type PointInTime, readEpochMs, toMs } from './core/time_values.js';
+
+/* eslint @typescript-eslint/no-unused-vars: [error, { argsIgnorePattern: ^_options$ }] -- checkCalls() reads them */
 
 /** The argument of a method after its check, which has supplied the defaults. */
 type Complete<T> = T & { wait: boolean; learner: boolean; dryRun: boolean };
+
+/** A boolean that can also be passed by name. The check turns it into the boolean. */
+type Flag<Name extends string> = boolean | (Partial<Readonly<Record<Name, boolean>>> & AbortOptions);
 
 /**
  * A typed client for the Admin service, which any placement member serves.
@@ -91,17 +97,29 @@ type Complete<T> = T & { wait: boolean; learner: boolean; dryRun: boolean };
  * A change carries a request id and is retried until its timeout, but applied at most once. If it has no
  * result by then, the call rejects with UNDETERMINED. Below cluster version 12, a lost connection does so
  * too.
+ *
+ * Every method takes a `signal`, in its object of options or in a last argument `{ signal }`. An abort rejects
+ * with ABORTED, and `details.maybeApplied` says whether a change had been sent. It cancels no operator.
  */
-export class AdminClient {
+export class AdminClient implements Disposable {
   readonly #caller: AdminCaller;
 
   static {
     // The type makes a method without a signature a compile error.
-    checkCalls<Exclude<keyof AdminClient, 'clusterId' | 'listShards' | 'close'>>(this.prototype, signatures);
+    checkCalls<Exclude<keyof AdminClient, 'clusterId' | 'listShards' | 'close' | symbol>, AdminClient>(
+      this.prototype,
+      signatures,
+      (client, signal) => client.#withSignal(signal),
+    );
   }
 
-  private constructor(connection: PlacementConnection, waitMs: number) {
-    this.#caller = new AdminCaller(connection, waitMs);
+  private constructor(caller: AdminCaller) {
+    this.#caller = caller;
+  }
+
+  /** Returns a client for one call. Its caller has the signal, so the methods need not read that option. */
+  #withSignal(signal: AbortSignal | undefined): AdminClient {
+    return signal === undefined ? this : new AdminClient(this.#caller.withSignal(signal));
   }
 
   /**
@@ -110,8 +128,8 @@ export class AdminClient {
    */
   static async connect(options: AdminOptions): Promise<AdminClient> {
     checkArguments('connect', connectSignature, [options]);
-    const waitMs = validateTimeoutMs(options.waitMs ?? adminWaitMsMax);
-    return new AdminClient(await connectToPlacement(options), waitMs);
+    const waitMs = validateTimeoutMs(options.waitMs ?? adminWaitMsMax, 'waitMs');
+    return new AdminClient(new AdminCaller(await connectToPlacement(options), waitMs));
   }
 
   get clusterId(): number {
@@ -144,7 +162,7 @@ export class AdminClient {
    */
   async dropKeyspace(
     name: string,
-    options?: { readonly keyspaceId?: number | undefined },
+    options?: AbortOptions & { readonly keyspaceId?: number | undefined },
   ): Promise<Keyspace & { readonly unconfirmedStoreIds?: readonly number[] }> {
     const keyspaceId = options?.keyspaceId;
     if (keyspaceId !== undefined) await this.#caller.requireVersion(conditionalDropVersion, 'a drop by keyspace id');
@@ -158,7 +176,7 @@ export class AdminClient {
     };
   }
 
-  async listKeyspaces(): Promise<Keyspace[]> {
+  async listKeyspaces(_options?: AbortOptions): Promise<Keyspace[]> {
     return (await this.#caller.read(AdminService.listKeyspaces, {})).keyspaces;
   }
 
@@ -166,12 +184,17 @@ export class AdminClient {
    * Lists shards in id order, fetching them in pages. A non-empty `keyspace` selects the shards of that
    * keyspace, and a non-zero `storeId` selects those with a replica on that store.
    */
-  async *listShards(keyspace = '', storeId = 0): AsyncGenerator<ShardStatus, void, undefined> {
-    [keyspace, storeId] = checkArguments('listShards', listShardsSignature, [keyspace, storeId]) as [string, number];
+  listShards(keyspace?: string, storeId?: number, options?: AbortOptions): AsyncGenerator<ShardStatus, void, undefined>;
+  listShards(keyspace: string, options: AbortOptions): AsyncGenerator<ShardStatus, void, undefined>;
+  listShards(options: AbortOptions): AsyncGenerator<ShardStatus, void, undefined>;
+  async *listShards(...args: unknown[]): AsyncGenerator<ShardStatus, void, undefined> {
+    const { signal, others } = takeSignal(args);
+    const [keyspace, storeId] = checkArguments('listShards', listShardsSignature, others) as [string, number];
+    const caller = this.#withSignal(signal).#caller;
     let afterShardId = 0;
     for (;;) {
       const request = { keyspace, storeId, afterShardId, limit: shardsPageMax };
-      const page = await this.#caller.read(AdminService.listShards, request);
+      const page = await caller.read(AdminService.listShards, request);
       yield* page.shards;
       const last = page.shards.at(-1)?.route?.shard?.shardId;
       if (!page.more || last === undefined) return;
@@ -179,12 +202,12 @@ export class AdminClient {
     }
   }
 
-  async getShard(shardId: number): Promise<ShardStatus> {
+  async getShard(shardId: number, _options?: AbortOptions): Promise<ShardStatus> {
     return must((await this.#caller.read(AdminService.getShard, { shardId })).shard, 'a shard in the reply');
   }
 
   /** Runs a consistency check of the shard's replicas. It reads all rows, and times out after `waitMs`. */
-  verifyShard(shardId: number): Promise<VerifyShardResponse> {
+  verifyShard(shardId: number, _options?: AbortOptions): Promise<VerifyShardResponse> {
     return this.#caller.call(AdminService.verifyShard, { shardId }, this.#caller.limits(true, true));
   }
 
@@ -240,13 +263,15 @@ export class AdminClient {
    * A dry run of addReplica(), of removeReplica() or, with both stores, of moveReplica().
    * @throws SkerryError the error with which the change would be rejected
    */
-  async planReplicaChange(change: {
-    shardId: number;
-    addStoreId?: number;
-    removeStoreId?: number;
-    learner?: boolean;
-    force?: boolean | undefined;
-  }): Promise<ReplicaPlan> {
+  async planReplicaChange(
+    change: AbortOptions & {
+      shardId: number;
+      addStoreId?: number;
+      removeStoreId?: number;
+      learner?: boolean;
+      force?: boolean | undefined;
+    },
+  ): Promise<ReplicaPlan> {
     const { shardId, addStoreId = 0, removeStoreId = 0, learner = false } = change;
     const request = { shardId, addStoreId, removeStoreId, learner, force: change.force };
     const { steps, warnings } = await this.#caller.read(AdminService.planReplicaChange, request);
@@ -267,7 +292,7 @@ export class AdminClient {
   }
 
   /** Lists the settings that can change while the cluster runs. */
-  async getSettings(): Promise<ClusterSetting[]> {
+  async getSettings(_options?: AbortOptions): Promise<ClusterSetting[]> {
     return (await this.#caller.read(AdminService.getSettings, {})).settings;
   }
 
@@ -276,18 +301,20 @@ export class AdminClient {
    * configured value. The call is safe to retry.
    * @throws SkerryError INVALID_ARGUMENT UNKNOWN_SETTING, INVALID_SETTING
    */
-  async setSettings(changes: Readonly<Record<string, string | number | boolean | null>>): Promise<ClusterSetting[]> {
-    const values = Object.fromEntries(
-      Object.entries(changes).map(([name, to]) => [name, to === null ? '' : String(to)]),
-    );
+  async setSettings(
+    changes: Readonly<Record<string, string | Duration | boolean | null>>,
+    _options?: AbortOptions,
+  ): Promise<ClusterSetting[]> {
+    const values = Object.fromEntries(Object.entries(changes).map(([name, to]) => [name, formatSetting(name, to)]));
     return (await this.#caller.change(AdminService.setSettings, { values }, this.#caller.limits(true, false))).settings;
   }
 
   /** Lists the events that match, oldest first. `more` is true if `limit` has left out older ones. */
   async listEvents(
-    filter: Partial<Omit<ListEventsRequest, 'clusterId'>> = {},
+    filter: Partial<Omit<ListEventsRequest, 'clusterId' | 'sinceMs'>> &
+      AbortOptions & { sinceMs?: number | PointInTime } = {},
   ): Promise<{ events: ClusterEvent[]; more: boolean }> {
-    const { sinceMs = 0, kind = '', storeId = 0, shardId = 0, limit = 0 } = filter;
+    const { sinceMs = 0, kind = '', storeId = 0, shardId = 0, limit = 0 } = filter as Partial<ListEventsRequest>;
     const { events, more } = await this.#caller.read(AdminService.listEvents, {
       sinceMs,
       kind,
@@ -302,35 +329,43 @@ export class AdminClient {
    * Returns the load of the stores, and the hottest shards and keys, over the last few seconds. A key is
    * hidden unless the user may read it.
    */
-  getActivity(request: Partial<Omit<GetActivityRequest, 'clusterId'>> = {}): Promise<GetActivityResponse> {
+  getActivity(
+    request: Partial<Omit<GetActivityRequest, 'clusterId'>> & AbortOptions = {},
+  ): Promise<GetActivityResponse> {
     const defaults = { keyspace: '', storeId: 0, shardId: 0, order: 0, limit: 0 } as const;
     return this.#caller.read(AdminService.getActivity, { ...defaults, ...request });
   }
 
   /** Lists recent slow requests, newest first by default. A key is hidden unless the user may read it. */
   listSlowRequests(
-    request: Partial<Omit<ListSlowRequestsRequest, 'clusterId'>> = {},
+    request: Partial<Omit<ListSlowRequestsRequest, 'clusterId'>> & AbortOptions = {},
   ): Promise<ListSlowRequestsResponse> {
     const defaults = { keyspace: '', storeId: 0, shardId: 0, limit: 0, slowestFirst: false };
     return this.#caller.read(AdminService.listSlowRequests, { ...defaults, ...request });
   }
 
-  async listStores(): Promise<Store[]> {
+  async listStores(_options?: AbortOptions): Promise<Store[]> {
     return (await this.#caller.read(AdminService.listStores, {})).stores;
   }
 
   /** The same as planDrain(). */
-  drainStore(storeId: number, options: DryRun & Pick<DrainOptions, 'force'>): Promise<DrainPlan>;
+  drainStore(storeId: number, options: DryRun & Pick<DrainOptions, 'force' | 'signal'>): Promise<DrainPlan>;
   /**
    * Starts or cancels the drain of a store. With `leadersOnly`, starts or cancels maintenance instead, which
    * moves the leaders away but keeps the replicas. A full drain in progress then continues, even if `cancel`
    * is true.
    */
-  drainStore(storeId: number, cancel?: boolean | DrainOptions, leadersOnly?: boolean): Promise<Store>;
+  drainStore(
+    storeId: number,
+    cancel?: boolean | DrainOptions,
+    leadersOnly?: boolean,
+    options?: AbortOptions,
+  ): Promise<Store>;
   async drainStore(
     storeId: number,
     cancel: boolean | (DrainOptions & Partial<DryRun>) = false,
     leadersOnly = false,
+    _options?: AbortOptions,
   ): Promise<object> {
     const options: DrainOptions & Partial<DryRun> = typeof cancel === 'object' ? cancel : { cancel, leadersOnly };
     const { ifSafe, force = false } = options;
@@ -355,7 +390,7 @@ export class AdminClient {
    */
   async drainStores(
     storeIds: number | readonly number[],
-    options: Pick<DrainOptions, 'force'> = {},
+    options: Pick<DrainOptions, 'force' | 'signal'> = {},
   ): Promise<{ warnings: string[] }> {
     const request = { ...(await this.#nameDrainedStores(storeIds)), force: options.force ?? false };
     const { warnings } = await this.#caller.change(AdminService.drainStore, {
@@ -371,7 +406,10 @@ export class AdminClient {
    * A dry run of drainStore() or drainStores().
    * @throws SkerryError the error with which the drain would be rejected
    */
-  async planDrain(storeId: number | readonly number[], options: Pick<DrainOptions, 'force'> = {}): Promise<DrainPlan> {
+  async planDrain(
+    storeId: number | readonly number[],
+    options: Pick<DrainOptions, 'force' | 'signal'> = {},
+  ): Promise<DrainPlan> {
     const request = { ...(await this.#nameDrainedStores(storeId)), force: options.force ?? false };
     const { replicas, blockedReplicas, barelyFits, warnings } = await this.#caller.read(
       AdminService.planDrain,
@@ -401,7 +439,7 @@ export class AdminClient {
    * the stores, and stop them once the result is `safe` and has no `leaders`.
    * @throws SkerryError STORE_NOT_FOUND
    */
-  async checkStop(storeIds: number | readonly number[]): Promise<StopCheck> {
+  async checkStop(storeIds: number | readonly number[], _options?: AbortOptions): Promise<StopCheck> {
     const request = { storeIds: [storeIds].flat() };
     const { stores, servesCheckStop } = await this.#caller.read(AdminService.listStores, {});
     if (servesCheckStop !== true) return checkStopFromLists(this, stores, request.storeIds);
@@ -413,7 +451,7 @@ export class AdminClient {
    * @throws SkerryError FAILED_PRECONDITION (STORE_NOT_EMPTY, STORE_CONNECTED, NOT_KNOWN_YET),
    * STORE_NOT_FOUND
    */
-  async removeStore(storeId: number): Promise<void> {
+  async removeStore(storeId: number, _options?: AbortOptions): Promise<void> {
     await this.#caller.change(AdminService.removeStore, { storeId });
   }
 
@@ -421,12 +459,12 @@ export class AdminClient {
    * Reports what remains on a store that is draining or in maintenance.
    * @throws SkerryError FAILED_PRECONDITION NOT_DRAINING
    */
-  getDrain(storeId: number): Promise<GetDrainResponse> {
+  getDrain(storeId: number, _options?: AbortOptions): Promise<GetDrainResponse> {
     return this.#caller.read(AdminService.getDrain, { storeId });
   }
 
   /** Reports what is left until replicas and leaders are balanced, as after adding a store, and what blocks it. */
-  getBalance(): Promise<BalanceStatus> {
+  getBalance(_options?: AbortOptions): Promise<BalanceStatus> {
     return this.#caller.read(AdminService.getBalance, {});
   }
 
@@ -435,18 +473,18 @@ export class AdminClient {
    * the placement leader. `onStatus` gets each status.
    * @throws SkerryError DEADLINE_EXCEEDED NOT_BALANCED after `waitMs`, with the obstacles in its message
    */
-  waitForBalance(onStatus?: (status: BalanceStatus) => void): Promise<void> {
-    return waitForBalance(this.#caller, onStatus);
+  waitForBalance(onStatus?: ((status: BalanceStatus) => void) | AbortOptions, _options?: AbortOptions): Promise<void> {
+    return waitForBalance(this.#caller, typeof onStatus === 'function' ? onStatus : undefined);
   }
 
   /** Lists the scheduled tasks of the placement service. */
-  async listSchedules(): Promise<Schedule[]> {
+  async listSchedules(_options?: AbortOptions): Promise<Schedule[]> {
     return (await this.#caller.read(AdminService.listSchedules, {})).schedules;
   }
 
   /** Lists operators, including those of earlier placement leaders. A `shardId` of 0 selects all shards. */
-  async listOperators(history = false, shardId = 0): Promise<Operator[]> {
-    return (await this.#caller.read(AdminService.listOperators, { history, shardId })).operators;
+  async listOperators(history: Flag<'history'> = false, shardId = 0, _options?: AbortOptions): Promise<Operator[]> {
+    return (await this.#caller.read(AdminService.listOperators, { history: history === true, shardId })).operators;
   }
 
   /**
@@ -455,8 +493,12 @@ export class AdminClient {
    * @throws SkerryError FAILED_PRECONDITION, only with `wait`: OPERATOR_SUCCESS if the change had already been
    * made, or OPERATOR_TIMEOUT if the merge target has not decided yet.
    */
-  async cancelOperator(operatorId: number, wait = false): Promise<Operator> {
-    return this.#caller.operator(AdminService.cancelOperator, { operatorId, wait }, OperatorState.CANCELED);
+  async cancelOperator(operatorId: number, wait: Flag<'wait'> = false, _options?: AbortOptions): Promise<Operator> {
+    return this.#caller.operator(
+      AdminService.cancelOperator,
+      { operatorId, wait: wait === true },
+      OperatorState.CANCELED,
+    );
   }
 
   /**
@@ -464,7 +506,7 @@ export class AdminClient {
    * @throws SkerryError FAILED_PRECONDITION OPERATOR_CANCELED, OPERATOR_TIMEOUT or OPERATOR_REPLACED if it
    * has failed; UNDETERMINED OPERATOR_UNFINISHED after `waitMs`; OPERATOR_NOT_FOUND
    */
-  async waitOperator(operatorId: number): Promise<Operator> {
+  async waitOperator(operatorId: number, _options?: AbortOptions): Promise<Operator> {
     return this.#caller.changes.waitOperator(
       operatorId,
       this.#caller.limits(true, true).deadlineMs,
@@ -473,11 +515,11 @@ export class AdminClient {
   }
 
   /** Explains what the placement service plans to do with a shard, and what is blocking it. */
-  async whyShard(shardId: number): Promise<Decision[]> {
+  async whyShard(shardId: number, _options?: AbortOptions): Promise<Decision[]> {
     return (await this.#caller.read(AdminService.whyShard, { shardId })).decisions;
   }
 
-  async whyStore(storeId: number): Promise<Decision[]> {
+  async whyStore(storeId: number, _options?: AbortOptions): Promise<Decision[]> {
     return (await this.#caller.read(AdminService.whyStore, { storeId })).decisions;
   }
 
@@ -486,6 +528,7 @@ export class AdminClient {
     keyspace: string,
     policy: PolicyInput,
     options: boolean | PolicyOptions = false,
+    _options?: AbortOptions,
   ): Promise<string[]> {
     const named = typeof options === 'boolean' ? { dryRun: options } : options;
     return (await applyPolicy(this.#caller, keyspace, policy as KeyspacePolicy, named)).changes;
@@ -514,17 +557,17 @@ export class AdminClient {
   }
 
   /** Returns a keyspace's policy. It has the field `ranges` only if there are any. */
-  async getKeyspacePolicy(keyspace: string): Promise<KeyspacePolicy> {
+  async getKeyspacePolicy(keyspace: string, _options?: AbortOptions): Promise<KeyspacePolicy> {
     return (await readPolicy(this.#caller, keyspace)).policy;
   }
 
   /** Returns a keyspace's policy with its revision, for the option `expectedRevision`. */
-  getKeyspacePolicyEntry(keyspace: string): Promise<PolicyEntry> {
+  getKeyspacePolicyEntry(keyspace: string, _options?: AbortOptions): Promise<PolicyEntry> {
     return readPolicy(this.#caller, keyspace);
   }
 
   /** Reports whether a keyspace meets its policy, with the state and the size of each range. */
-  getPolicyStatus(keyspace: string): Promise<PolicyStatus> {
+  getPolicyStatus(keyspace: string, _options?: AbortOptions): Promise<PolicyStatus> {
     return readPolicyStatus(this.#caller, keyspace);
   }
 
@@ -534,12 +577,16 @@ export class AdminClient {
    * @throws SkerryError FAILED_PRECONDITION POLICY_BLOCKED if all remaining shards have been blocked for 30
    * seconds; DEADLINE_EXCEEDED POLICY_UNMET after `waitMs`
    */
-  waitForPolicy(keyspace: string, onStatus?: (status: PolicyStatus) => void): Promise<void> {
-    return waitForPolicy(this.#caller, keyspace, onStatus);
+  waitForPolicy(
+    keyspace: string,
+    onStatus?: ((status: PolicyStatus) => void) | AbortOptions,
+    _options?: AbortOptions,
+  ): Promise<void> {
+    return waitForPolicy(this.#caller, keyspace, typeof onStatus === 'function' ? onStatus : undefined);
   }
 
   /** Finds the shard, the stores and the rules of a key, which need not exist. */
-  async locateKey(keyspace: string, key: AdminKey): Promise<Omit<LocateKeyResponse, 'error'>> {
+  async locateKey(keyspace: string, key: AdminKey, _options?: AbortOptions): Promise<Omit<LocateKeyResponse, 'error'>> {
     await this.#caller.requireVersion(policyEditVersion, 'locating a key');
     return this.#caller.read(AdminService.locateKey, { keyspace, key: encodeAdminKey(key) });
   }
@@ -548,7 +595,7 @@ export class AdminClient {
    * Lists the ranges of keys whose replicas were added or removed manually, in key order.
    * @throws SkerryError FAILED_PRECONDITION VERSION_TOO_LOW below cluster version 10
    */
-  async listReplicaOverrides(keyspace: string): Promise<ReplicaOverride[]> {
+  async listReplicaOverrides(keyspace: string, _options?: AbortOptions): Promise<ReplicaOverride[]> {
     await this.#caller.requireVersion(rangePolicyVersion, 'listing overrides');
     return (await this.#caller.read(AdminService.listReplicaOverrides, { keyspace })).overrides;
   }
@@ -581,7 +628,7 @@ export class AdminClient {
   }
 
   /** Returns the limits of a keyspace, where 0 means unlimited, and how much of them it uses. */
-  async getKeyspaceLimits(keyspace: string): Promise<KeyspaceLimitsStatus> {
+  async getKeyspaceLimits(keyspace: string, _options?: AbortOptions): Promise<KeyspaceLimitsStatus> {
     return must(
       (await this.#caller.read(AdminService.getKeyspaceLimits, { keyspace })).status,
       'a status in the reply',
@@ -589,26 +636,34 @@ export class AdminClient {
   }
 
   /**
-   * Returns the metrics of the store or placement member at an address. With `profileMs`, it also records a
+   * Returns the metrics of the store or placement member at an address. With a duration, it also records a
    * CPU profile, which is a .cpuprofile file compressed with gzip.
    */
-  async inspectServer(address: string, profileMs = 0): Promise<{ metrics: string; cpuProfile: Uint8Array }> {
+  async inspectServer(
+    address: string,
+    profile: Duration | AbortOptions = 0,
+    _options?: AbortOptions,
+  ): Promise<{ metrics: string; cpuProfile: Uint8Array }> {
+    const profileMs = profile as number;
     const { placement, timeoutMs } = this.#caller.connection;
     const { metrics, cpuProfile } = await placement.members.callServer(
       address,
       DebugService.inspect,
       { profileMs },
       timeoutMs + profileMs,
+      this.#caller.abort,
     );
     return { metrics, cpuProfile };
   }
 
-  clusterStatus(): Promise<GetClusterStatusResponse> {
+  clusterStatus(_options?: AbortOptions): Promise<GetClusterStatusResponse> {
     return this.#caller.read(AdminService.getClusterStatus, {});
   }
 
   /** Returns the access rules. Token hashes are included only if `tokenHashes` is true. */
-  async accessRules({ tokenHashes = false }: { readonly tokenHashes?: boolean } = {}): Promise<AccessRules> {
+  async accessRules({
+    tokenHashes = false,
+  }: { readonly tokenHashes?: boolean } & AbortOptions = {}): Promise<AccessRules> {
     return must((await this.#caller.read(AccessService.get, { tokenHashes })).rules, 'the rules in the reply');
   }
 
@@ -620,12 +675,17 @@ export class AdminClient {
    */
   async changeAccess(
     change: NonNullable<AccessChange['change']>,
+    _options?: AbortOptions,
   ): Promise<Pick<AccessChangeResponse, 'tokenId' | 'storesBehind'>> {
-    return this.#caller.call(AccessService.change, { change: { change } }, this.#caller.limits(true, false));
+    return this.#caller.changeIdempotently(AccessService.change, { change: { change } }, false);
   }
 
   /** Creates a user, or replaces the roles of an existing one. */
-  async setUser(name: string, roles: readonly string[]): Promise<Pick<AccessChangeResponse, 'storesBehind'>> {
+  async setUser(
+    name: string,
+    roles: readonly string[],
+    _options?: AbortOptions,
+  ): Promise<Pick<AccessChangeResponse, 'storesBehind'>> {
     return this.changeAccess({ $case: 'putUser', value: { name, roles: [...roles], number: 0 } });
   }
 
@@ -633,21 +693,26 @@ export class AdminClient {
    * Creates a token. Only its hash is sent to the cluster, so the token cannot be retrieved later. Without
    * `expiresAt`, it never expires.
    */
-  async createToken(user: string, expiresAt?: Date): Promise<{ readonly tokenId: number; readonly token: string }> {
+  async createToken(
+    user: string,
+    expiresAt?: PointInTime | AbortOptions,
+    _options?: AbortOptions,
+  ): Promise<{ readonly tokenId: number; readonly token: string }> {
     const token = newToken();
-    const expiresAtMs = expiresAt?.getTime() ?? 0;
+    const expiresAtMs = expiresAt === undefined ? 0 : readEpochMs(expiresAt);
     const value = { tokenId: 0, user, hash: hashToken(token), expiresAtMs, createdAtMs: 0 };
     const { tokenId } = await this.changeAccess({ $case: 'putToken', value });
     return { tokenId, token };
   }
 
-  async listMembers(): Promise<MemberStatus[]> {
+  async listMembers(_options?: AbortOptions): Promise<MemberStatus[]> {
     return (await this.#caller.read(MembersService.list, {})).members;
   }
 
   /** Adds a placement member. With `wait`, resolves once it is a voter. An interrupted call is retried. */
-  async addMember(address: string, wait = false): Promise<number> {
-    return (await this.#caller.call(MembersService.add, { address, wait }, this.#caller.limits(true, wait))).memberId;
+  async addMember(address: string, wait: Flag<'wait'> = false, _options?: AbortOptions): Promise<number> {
+    const request = { address, wait: wait === true };
+    return (await this.#caller.changeIdempotently(MembersService.add, request, request.wait)).memberId;
   }
 
   /**
@@ -657,19 +722,23 @@ export class AdminClient {
    */
   async removeMember(
     memberId: number,
-    wait: boolean | { wait?: boolean; force?: boolean } = false,
+    wait: Flag<'wait' | 'force'> = false,
     force = false,
+    _options?: AbortOptions,
   ): Promise<void> {
     if (typeof wait === 'object') return this.removeMember(memberId, wait.wait, wait.force === true || force);
     // The member may be the only one that this client knows, and it may exit before it responds.
     this.#caller.connection.placement.members.learn(
       (await this.#caller.read(PlacementService.getClusterInfo, {})).memberList,
     );
-    await this.#caller.call(MembersService.remove, { memberId, wait, force }, this.#caller.limits(true, wait));
+    await this.#caller.changeIdempotently(MembersService.remove, { memberId, wait, force }, wait);
   }
 
   /** Plans the recovery of unserved keys, given the lost stores, if any. It changes nothing. */
-  async planRecovery(deadStoreIds: readonly number[]): Promise<Omit<RecoverPlanResponse, 'error'>> {
+  async planRecovery(
+    deadStoreIds: readonly number[],
+    _options?: AbortOptions,
+  ): Promise<Omit<RecoverPlanResponse, 'error'>> {
     return this.#caller.call(
       RecoverService.plan,
       { deadStoreIds: [...deadStoreIds] },
@@ -687,17 +756,18 @@ export class AdminClient {
     deadStoreIds: readonly number[],
     planId: string,
     confirmation: string,
-    wait = false,
+    wait: Flag<'wait'> = false,
+    _options?: AbortOptions,
   ): Promise<Pick<RecoverApplyResponse, 'shards' | 'underWay'>> {
-    const limits = wait ? this.#caller.limits(false, true) : this.#caller.planningLimits(false);
+    const limits = wait === true ? this.#caller.limits(false, true) : this.#caller.planningLimits(false);
     return this.#caller.call(
       RecoverService.apply,
-      { deadStoreIds: [...deadStoreIds], planId, confirmation, wait },
+      { deadStoreIds: [...deadStoreIds], planId, confirmation, wait: wait === true },
       limits,
     );
   }
 
-  async recoveryStatus(): Promise<ShardRecoveryStatus[]> {
+  async recoveryStatus(_options?: AbortOptions): Promise<ShardRecoveryStatus[]> {
     return (await this.#caller.read(RecoverService.status, {})).shards;
   }
 
@@ -707,7 +777,7 @@ export class AdminClient {
    * if it jumped forward. The call is idempotent.
    */
   async repairTime(
-    options: { readonly acceptClocks?: boolean | undefined } = {},
+    options: AbortOptions & { readonly acceptClocks?: boolean | undefined } = {},
   ): Promise<Omit<RepairTimeResponse, 'error'>> {
     const request = { acceptClocks: options.acceptClocks ?? false };
     return this.#caller.change(AdminService.repairTime, request, this.#caller.limits(true, true));
@@ -716,4 +786,15 @@ export class AdminClient {
   close(): void {
     this.#caller.connection.placement.close();
   }
+
+  [Symbol.dispose](): void {
+    this.close();
+  }
+}
+
+function formatSetting(name: string, value: string | Duration | boolean | null): string {
+  if (!isTemporalDuration(value)) return String(value ?? '');
+  const ms = toMs(value, name);
+  // A pause is given in whole minutes, and every other time in milliseconds.
+  return name.startsWith('pause.') ? `${Math.ceil(ms / 60_000)}m` : String(ms);
 }

@@ -105,8 +105,8 @@ export function invalidArgument(field: string, reason: string, message: string):
 }
 
 /** Creates the error for a call whose signal was aborted. `cause` is the reason of the signal. */
-export function abortedError(cause: unknown): SkerryError {
-  return new SkerryError('ABORTED', 'aborted by the caller', { cause });
+export function abortedError(cause: unknown, details: SkerryErrorDetails['ABORTED'] = {}): SkerryError {
+  return new SkerryError('ABORTED', 'aborted by the caller', { cause, details });
 }
 
 export function closedError(message = 'the client was closed'): SkerryError {

@@ -91,6 +91,7 @@ export type {
 export { PolicyState } from '../gen/skerry/v1/admin.js';
 export type { StopCheck, StopObstacle } from '../gen/skerry/v1/admin.js';
 export type {
+  AbortOptions,
   BatchWriteOptions,
   ConsistencyName,
   CountOptions,
@@ -103,6 +104,7 @@ export type {
   ValueLike,
   WatchOptions,
 } from './core/arguments.js';
+export type { Duration, PointInTime } from './core/time_values.js';
 export type { ClientStats, KnownShard } from './core/client_core.js';
 // eslint-disable-next-line @typescript-eslint/no-deprecated -- released programs import these names
 export type { BatchMutation, KeyValue } from './deprecated_types.js';

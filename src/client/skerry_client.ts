@@ -26,7 +26,7 @@ import type { KeyChange } from './core/watch/watch_part.js';
 // This class only decides what is public. Skerry's own modules use KeyspaceClient, and add their needs there.
 
 /** The byte-level client. See index.ts for its guarantees. Methods throw or reject only with SkerryError. */
-export class SkerryClient {
+export class SkerryClient implements AsyncDisposable {
   /** The closed revisions and the change log of the keyspace. */
   readonly history: KeyspaceHistory;
   readonly #client: KeyspaceClient;
@@ -196,7 +196,7 @@ export class SkerryClient {
   watch(
     what: KeyLike | readonly KeyLike[] | UserKeyRange,
     options?: WatchOptions,
-  ): AsyncIterableIterator<readonly KeyChange[], undefined, undefined> {
+  ): AsyncIterableIterator<readonly KeyChange[], undefined, undefined> & AsyncDisposable {
     return this.#client.watch(what, options);
   }
 
@@ -225,6 +225,13 @@ export class SkerryClient {
   /** Closes all connections. Outstanding operations fail with CLIENT_CLOSED. The call is idempotent. */
   close(): void {
     this.#client.close();
+  }
+
+  /** Calls settled() and then close(). */
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.settled();
+    this.close();
+    await this.#client.released;
   }
 
   /** @deprecated Use getEntry(). This method works only inside the process of a store. */

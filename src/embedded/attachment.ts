@@ -9,7 +9,7 @@ import {
 import { LockAttemptError } from '../base/locks/kernel_lock.js';
 import { libraryRuntime } from '../base/node_runtime.js';
 import { realTimers } from '../base/real_time.js';
-import { type Runtime, sleep } from '../base/runtime.js';
+import type { Runtime } from '../base/runtime.js';
 import { errorMessage, tryCall } from '../base/thrown.js';
 import { backoffMs } from '../base/backoff.js';
 import { SkerryError } from '../client/errors.js';
@@ -36,6 +36,7 @@ import { type Outlook, Owner, type OwnerSettings, releaseLock } from './owner.js
 import { SocketChannel } from './sockets/socket_channel.js';
 import { shortenSocketDirectory } from './sockets/short_path.js';
 import { findDescriptorShortage, isShortage } from './shortage.js';
+import { CallAbort } from '../client/core/call_abort.js';
 
 /** The connections of a client do not keep the process alive, so its timers must. */
 const runtime: Runtime = { ...libraryRuntime(), keepAlive: () => realTimers.interval(2 ** 30, () => undefined) };
@@ -59,14 +60,15 @@ export interface EmbeddedHandle {
 
 /**
  * Resolves once some process serves the directory, which is created if it is missing.
- * @throws SkerryError FAILED_PRECONDITION
+ * @throws SkerryError FAILED_PRECONDITION, ABORTED
  */
-export async function attach(directory: string, timeoutMs: number): Promise<EmbeddedHandle> {
+export async function attach(directory: string, timeoutMs: number, abort = new CallAbort()): Promise<EmbeddedHandle> {
+  abort.check();
   const { attachment, handle } = await useAttachment(resolve(directory), timeoutMs).catch((error: unknown) => {
     throw toSkerryError(error, resolve(directory));
   });
   try {
-    await attachment.waitUntilServed(timeoutMs);
+    await attachment.waitUntilServed(timeoutMs, abort);
     return handle;
   } catch (error) {
     await handle.release();
@@ -161,17 +163,17 @@ class Attachment {
   }
 
   /** The time limit applies only to another owner, because this thread learns if its own servers fail. */
-  async waitUntilServed(timeoutMs: number): Promise<void> {
+  async waitUntilServed(timeoutMs: number, abort: CallAbort): Promise<void> {
     const deadlineMs = runtime.nowMs() + timeoutMs;
     const channel = this.#dial(embeddedAddresses.store);
     try {
       for (;;) {
-        await this.#owner?.started;
+        await abort.run(async () => this.#owner?.started);
         if (this.#failure !== null) throw this.#failure;
-        if ((await channel.connected(timeoutMs)) === null) return;
+        if ((await abort.run(() => channel.connected(timeoutMs))) === null) return;
         if (this.#attemptFailure?.retryable === true) throw this.#attemptFailure;
         if (this.#owner === null && runtime.nowMs() >= deadlineMs) break;
-        await sleep(runtime, ownerPollMs);
+        await abort.sleep(runtime, ownerPollMs);
       }
     } finally {
       channel.close();

@@ -25,7 +25,7 @@
  */
 import { fileURLToPath } from 'node:url';
 import { resolve } from 'node:path';
-import { checkOptionNames } from '../client/core/arguments.js';
+import { checkOptionNames, validateTimeoutMs } from '../client/core/arguments.js';
 import { toCoreOptions } from '../client/core/connect_options.js';
 import type { KeyspaceClient } from '../client/core/keyspace_client.js';
 import { type KeyspaceOptions, openKeyspace } from '../client/core/open_keyspace.js';
@@ -36,12 +36,14 @@ import { ValueCodec } from '../client/kv/value_codec.js';
 import { attach, type EmbeddedHandle } from './attachment.js';
 import { embeddedAddresses, hasStore, isDatabase } from './layout.js';
 import { openTimeoutMsDefault } from './limits.js';
+import { CallAbort } from '../client/core/call_abort.js';
 
 const optionNames = [
   'keyspace',
   'codec',
   'timeoutMs',
   'connectTimeoutMs',
+  'signal',
   'token',
   'pinKeyspace',
   'inFlightOps',
@@ -76,7 +78,8 @@ export async function open<T = unknown>(directory: string | URL, options: OpenOp
   toCoreOptions({ ...clientOptions, placement: embeddedAddresses.placement });
   const path = toPath(directory);
   if (!create) checkExists(path);
-  const database = await attach(path, options.connectTimeoutMs ?? openTimeoutMsDefault);
+  const timeoutMs = validateTimeoutMs(options.connectTimeoutMs ?? openTimeoutMsDefault);
+  const database = await attach(path, timeoutMs, new CallAbort(options.signal));
   const client = await connectTo(database, clientOptions);
   client.onClose = () => database.release();
   const scope = createScope(client, values);

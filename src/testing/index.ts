@@ -1,5 +1,8 @@
 import { ProcessCluster, type ProcessClusterOptions } from './process_cluster.js';
 import { TestCluster, type TestClusterOptions } from './test_cluster.js';
+import { CallAbort } from '../client/core/call_abort.js';
+import type { AbortOptions } from '../client/core/arguments.js';
+import { abortedError } from '../client/errors.js';
 
 /**
  * Starts a complete cluster for the tests of an application. Import it from `skerry/testing`.
@@ -21,14 +24,21 @@ import { TestCluster, type TestClusterOptions } from './test_cluster.js';
  * a ProcessCluster, which runs each server in its own process. It has the same methods, except those that
  * need a simulated network or clock.
  *
+ * If `signal` fires, the start still finishes. The call then stops the cluster and rejects with ABORTED.
+ *
  * See docs/testing-your-app.md for a guide.
  */
-export function startCluster(options?: TestClusterOptions): Promise<TestCluster>;
-export function startCluster(options: ProcessClusterOptions): Promise<ProcessCluster>;
-export function startCluster(
-  options: TestClusterOptions | ProcessClusterOptions = {},
-): Promise<TestCluster | ProcessCluster> {
-  return options.processes === true ? ProcessCluster.start(options) : TestCluster.start(options);
+export function startCluster(options?: TestClusterOptions & AbortOptions): Promise<TestCluster>;
+export function startCluster(options: ProcessClusterOptions & AbortOptions): Promise<ProcessCluster>;
+export async function startCluster({
+  signal,
+  ...options
+}: (TestClusterOptions | ProcessClusterOptions) & AbortOptions = {}): Promise<TestCluster | ProcessCluster> {
+  new CallAbort(signal).check();
+  const cluster = await (options.processes === true ? ProcessCluster.start(options) : TestCluster.start(options));
+  if (signal?.aborted !== true) return cluster;
+  await cluster.stop();
+  throw abortedError(signal.reason);
 }
 
 export type { Cluster, ClusterStore } from './cluster.js';

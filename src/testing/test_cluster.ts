@@ -11,6 +11,7 @@ import { takeSeed } from './seeds.js';
 import { LiveClock } from './simulated/live_clock.js';
 import { VirtualRuntime } from './simulated/virtual_runtime.js';
 import { listStoreLabels, type TestStoreOptions } from './store_labels.js';
+import { type Duration, toMs } from '../client/core/time_values.js';
 
 export interface TestClusterOptions extends TestStoreOptions {
   /** Pass true to run the servers as separate processes instead. See ProcessCluster. */
@@ -124,11 +125,12 @@ export class TestCluster extends Cluster {
   }
 
   /**
-   * Advances the time of the cluster and its clients by `ms` milliseconds. Resolves after everything that is
+   * Advances the time of the cluster and its clients by a duration. Resolves after everything that is
    * due in that time has happened: entries and leases expire, and operations reach their deadlines.
    * @throws SkerryError INVALID_ARGUMENT
    */
-  async advance(ms: number): Promise<void> {
+  async advance(duration: Duration): Promise<void> {
+    const ms = toMs(duration, 'ms');
     if (!(ms >= 0 && ms <= advanceMsMax)) {
       throw invalidArgument('ms', 'OUT_OF_RANGE', `ms must be a number from 0 to ${advanceMsMax}`);
     }

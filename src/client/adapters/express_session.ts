@@ -1,10 +1,11 @@
 import session from 'express-session';
 import type { Entry, Kv } from '../index.js';
 import { toExpiry } from './plain_write.js';
+import { type Duration, toMs } from '../core/time_values.js';
 
 export interface SkerryStoreOptions {
   /** The TTL in milliseconds of a session whose cookie has no expiry. Default: one day. */
-  readonly ttl?: number;
+  readonly ttl?: Duration;
 }
 
 const ttlMsDefault = 24 * 60 * 60 * 1000;
@@ -38,7 +39,7 @@ export class SkerryStore extends session.Store {
   constructor(kv: Kv, { ttl = ttlMsDefault }: SkerryStoreOptions = {}) {
     super();
     this.#kv = kv;
-    this.#ttlMs = ttl;
+    this.#ttlMs = toMs(ttl, 'ttl');
   }
 
   override get(id: string, done: (error: unknown, data?: session.SessionData | null) => void): void {

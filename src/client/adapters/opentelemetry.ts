@@ -53,7 +53,7 @@ const keyCharactersMax = 200;
  * be created at any time. It has the shape of `Instrumentation` without depending on that package.
  * No other module imports this one, so the client itself does not depend on OpenTelemetry.
  */
-export class SkerryInstrumentation {
+export class SkerryInstrumentation implements Disposable {
   readonly instrumentationName = 'skerry';
   /** The version of the spans and metrics that it produces. */
   readonly instrumentationVersion = '1.0.0';
@@ -86,6 +86,10 @@ export class SkerryInstrumentation {
   disable(): void {
     if (this.#isEnabled) this.#channel.unsubscribe(this.#subscribers);
     this.#isEnabled = false;
+  }
+
+  [Symbol.dispose](): void {
+    this.disable();
   }
 
   getConfig(): SkerryInstrumentationConfig {

@@ -1,10 +1,11 @@
 import type { Driver, WatchCallback } from 'unstorage';
 import { SkerryError, type Kv } from '../index.js';
 import { writePlain } from './plain_write.js';
+import { type Duration, isTemporalDuration, toMs } from '../core/time_values.js';
 
 export interface SkerryDriverOptions {
-  /** The TTL in seconds of an item for which setItem() gives no `ttl`. Default: no expiry. */
-  readonly ttl?: number;
+  /** The TTL of an item for which setItem() gives no `ttl`. A number means seconds. Default: no expiry. */
+  readonly ttl?: Duration;
 }
 
 /**
@@ -28,8 +29,9 @@ export interface SkerryDriverOptions {
 export function skerryDriver(kv: Kv, options: SkerryDriverOptions = {}): Driver<SkerryDriverOptions, Kv> {
   const { ttl } = options;
   const read = async (key: string): Promise<string | object | null> => (await kv.get<string | object>(key)).value;
-  const write = async (key: string, value: unknown, own?: { readonly ttl?: number }): Promise<void> => {
-    await writePlain(kv, key, value, (own?.ttl ?? ttl ?? 0) * 1000);
+  const write = async (key: string, value: unknown, own?: { readonly ttl?: Duration }): Promise<void> => {
+    const given = own?.ttl ?? ttl ?? 0;
+    await writePlain(kv, key, value, isTemporalDuration(given) ? toMs(given, 'ttl') : given * 1000);
   };
   return {
     name: 'skerry',

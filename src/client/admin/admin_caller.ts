@@ -7,17 +7,25 @@ import { AdminChanges } from '../core/admin_changes.js';
 import type { PlacementConnection } from '../core/connections/cluster_options.js';
 import type { CallLimits, TypedReply } from '../core/connections/placement_members.js';
 import { invalidArgument, SkerryError } from '../errors.js';
+import { CallAbort } from '../core/call_abort.js';
 
 /** Sends the requests of an AdminClient, each with the time limits of its kind. */
 export class AdminCaller {
   readonly connection: PlacementConnection;
   readonly changes: AdminChanges;
+  readonly abort: CallAbort;
   readonly #waitMs: number;
 
-  constructor(connection: PlacementConnection, waitMs: number) {
+  constructor(connection: PlacementConnection, waitMs: number, abort = new CallAbort()) {
     this.connection = connection;
-    this.changes = new AdminChanges(connection);
+    this.changes = new AdminChanges(connection, abort);
+    this.abort = abort;
     this.#waitMs = waitMs;
+  }
+
+  /** Returns the caller for one call of AdminClient, all of whose requests and pauses the signal aborts. */
+  withSignal(signal: AbortSignal): AdminCaller {
+    return new AdminCaller(this.connection, this.#waitMs, new CallAbort(signal));
   }
 
   limits(repeatable: boolean, wait: boolean): CallLimits {
@@ -51,7 +59,10 @@ export class AdminCaller {
     request: Request,
     limits: CallLimits,
   ): Promise<Reply> {
-    return this.connection.placement.members.call(method, this.#complete(method, request), limits);
+    return this.connection.placement.members.call(method, this.#complete(method, request), {
+      ...limits,
+      abort: this.abort,
+    });
   }
 
   read<Request, Reply extends TypedReply>(
@@ -67,6 +78,15 @@ export class AdminCaller {
     limits = this.limits(false, false),
   ): Promise<Reply> {
     return this.changes.send(method, this.#complete(method, request), limits);
+  }
+
+  /** Sends a change that is idempotent, and so needs no request id. */
+  changeIdempotently<Request, Reply extends TypedReply>(
+    method: RpcMethod<Request & { clusterId: number }, Reply>,
+    request: Request,
+    wait: boolean,
+  ): Promise<Reply> {
+    return this.call(method, request, { ...this.limits(true, wait), isChange: true });
   }
 
   async operator<Request extends { wait: boolean }, Reply extends TypedReply & { operator?: Operator | undefined }>(

@@ -1,4 +1,3 @@
-import { sleep } from '../../base/runtime.js';
 import { AdminService } from '../../gen/skerry/v1/admin.js';
 import { describeImbalance } from '../../model/balance_text.js';
 import { hasErrorCode, SkerryError } from '../errors.js';
@@ -17,7 +16,7 @@ export async function waitForBalance(caller: AdminCaller, onStatus?: (status: Ba
     if (status !== null) onStatus?.(status);
     if (status?.balanced === true) return;
     last = status ?? last;
-    await sleep(runtime, balancePollMs);
+    await caller.abort.sleep(runtime, balancePollMs);
   }
   const state = last === null ? 'placement is unavailable' : describeImbalance(last);
   const message = `the wait has ended, but ${state}: see skerry cluster balance`;

@@ -31,7 +31,7 @@ export async function requestKeyspace(
   // The boundaries of ranges add shards.
   const rangeShards = (request.ranges?.ranges.length ?? 0) > 0 ? 0 : splitKeys.length + 1;
   const shape = { ...request, shards: isRange ? rangeShards : request.shards };
-  return createKeyspace(calls, shape, caller.connection.runtime, deadlineMs);
+  return createKeyspace(calls, shape, caller.connection.runtime, deadlineMs, caller.abort);
 }
 
 export async function planKeyspace(

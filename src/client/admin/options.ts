@@ -1,12 +1,14 @@
 import type { GetBalanceResponse, GetPolicyStatusResponse, ReplicaOverride } from '../../gen/skerry/v1/admin.js';
 import type { ClusterOptions } from '../core/connections/cluster_options.js';
 import type { AdminKey, KeyspacePolicy, PolicyInput } from '../keyspace_policy.js';
+import type { Duration } from '../core/time_values.js';
+import type { AbortOptions } from '../core/arguments.js';
 
 /** The options and results of AdminClient. */
 
 export interface AdminOptions extends ClusterOptions {
   /** The timeout of a call that waits for a change to complete (`wait: true`). Default: 10 minutes. */
-  readonly waitMs?: number | undefined;
+  readonly waitMs?: Duration | undefined;
 }
 
 export interface CreateKeyspaceOptions {
@@ -33,14 +35,14 @@ export interface CreateKeyspaceOptions {
 }
 
 /** Changes to the limits of a keyspace. An omitted limit stays as it is, and 0 removes a limit. */
-export interface KeyspaceLimitsOptions {
+export interface KeyspaceLimitsOptions extends AbortOptions {
   /** The storage quota: the uncompressed bytes of the entries, counted once regardless of the replica count. */
   readonly storageBytes?: number | undefined;
   /** The rate limit over all clients and stores. A request counts once for each key that it names. */
   readonly requestsPerSecond?: number | undefined;
 }
 
-export interface DrainOptions {
+export interface DrainOptions extends AbortOptions {
   readonly cancel?: boolean | undefined;
   readonly leadersOnly?: boolean | undefined;
   /**
@@ -69,7 +71,7 @@ export interface DrainPlan {
 }
 
 /** Exactly one field must be set. */
-export interface OverrideSelection {
+export interface OverrideSelection extends AbortOptions {
   readonly overrideId?: number | undefined;
   /** Selects the keys of this shard. An override remains for its other keys. */
   readonly shardId?: number | undefined;
@@ -77,7 +79,7 @@ export interface OverrideSelection {
 }
 
 /** Like CreateKeyspaceOptions, with the names of the policy file too. */
-export interface KeyspaceInput extends Omit<CreateKeyspaceOptions, 'policy'> {
+export interface KeyspaceInput extends Omit<CreateKeyspaceOptions, 'policy'>, AbortOptions {
   /** The same as `replicas`. */
   readonly voters?: number | undefined;
   readonly policy?: PolicyInput | undefined;
@@ -88,7 +90,7 @@ export interface DryRun {
   readonly dryRun: true;
 }
 
-export interface ShardChange {
+export interface ShardChange extends AbortOptions {
   shardId: number;
   /** If true, the call resolves only when the change is complete. */
   wait?: boolean | undefined;
@@ -114,7 +116,7 @@ export interface ReplicaPlan {
   warnings: string[];
 }
 
-export interface PolicyOptions {
+export interface PolicyOptions extends AbortOptions {
   /** If true, nothing is changed. */
   readonly dryRun?: boolean | undefined;
   /** The call fails with FAILED_PRECONDITION POLICY_CHANGED unless the policy has this revision. */

@@ -1,5 +1,4 @@
 import { must } from '../../base/assert.js';
-import { sleep } from '../../base/runtime.js';
 import { AdminService, PolicyState, type SetKeyspacePolicyResponse } from '../../gen/skerry/v1/admin.js';
 import {
   leaderPolicyVersion,
@@ -126,7 +125,7 @@ export async function waitForPolicy(
       const message = `the policy of keyspace ${keyspace} is set, but cannot be met (${status.ranges[0]?.detail ?? ''}): ${remedy}`;
       throw new SkerryError('FAILED_PRECONDITION', message, { details: { reason: 'POLICY_BLOCKED' } });
     }
-    await sleep(runtime, statusPollMs);
+    await caller.abort.sleep(runtime, statusPollMs);
   }
   const message = `the wait has ended, but the policy of keyspace ${keyspace} is not in effect yet: ${remedy}`;
   throw new SkerryError('DEADLINE_EXCEEDED', message, { details: { reason: 'POLICY_UNMET' } });

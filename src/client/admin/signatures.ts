@@ -20,6 +20,7 @@ import {
   uint32,
   withDefault,
 } from './shapes.js';
+import { isTemporalDuration, readEpochMs, toMs } from '../core/time_values.js';
 
 /** The parameters of each method of AdminClient, in their order. */
 
@@ -72,14 +73,15 @@ const dropOptions: Shape<unknown> = (value, at) =>
 const unchecked: Shape<unknown> = (value) => value;
 const bytes: Shape<unknown> = (value, at) =>
   value instanceof Uint8Array ? value : rejectType(value, at, 'a Uint8Array');
-const date: Shape<unknown> = (value, at) => {
-  // instanceof would reject a Date of another realm, as in Jest.
-  const isValid = Object.prototype.toString.call(value) === '[object Date]' && Number(value) >= 0;
-  return isValid ? value : rejectType(value, at, 'a valid Date');
+const date: Shape<number> = (value, at) => {
+  const epochMs = readEpochMs(value);
+  return epochMs >= 0 ? epochMs : rejectType(value, at, 'a valid Date, Temporal.Instant or Temporal.ZonedDateTime');
 };
 /** Earlier releases converted a Date to its milliseconds. */
 const timeMs: Shape<number> = (value, at) =>
-  typeof value === 'object' && value !== null ? Number(date(value, at)) : idOrAll(value, at);
+  typeof value === 'object' && value !== null ? date(value, at) : idOrAll(value, at);
+const profileMs: Shape<number> = (value, at) =>
+  integer(0, profileMsMax)(isTemporalDuration(value) ? toMs(value, 'profileMs') : value, at);
 
 const { UNSPECIFIED: requests, READS: reads, WRITES: writes, BYTES: size, CONTENTION: contention } = ActivityOrder;
 const orders = new Map<unknown, number>(Object.entries({ requests, reads, writes, bytes: size, contention }));
@@ -250,13 +252,13 @@ export const signatures = {
   },
   getActivity: { request: withDefault(lenient({ ...filter, order }), {}) },
   listSlowRequests: { request: withDefault(lenient({ ...filter, slowestFirst: flag }), {}) },
-  inspectServer: { address: text, profileMs: optional(integer(0, profileMsMax)) },
+  inspectServer: { address: text, profileMs: optional(profileMs) },
   repairTime: { options: optional(lenient({ acceptClocks: flag })) },
 
   accessRules: { options: optional(lenient({ tokenHashes: flag })) },
   changeAccess: { change: accessChange },
   setUser: { name: text, roles: oneOrMore(text) },
-  createToken: { user: text, expiresAt: optional(date) },
+  createToken: { user: text, expiresAt: optional((value, at) => new Date(date(value, at))) },
 
   listMembers: {},
   addMember: { address: text, wait: namedFlag('wait') },

@@ -36,6 +36,19 @@ export class Signals<T extends Abortable> {
   };
 }
 
+const listeners = new Signals<Abortable & { readonly listener: (reason: unknown) => void }>((entry, reason) => {
+  entry.detach?.();
+  entry.listener(reason);
+});
+
+/** Calls `listener` when the signal fires, or now if it has fired. Returns the function that stops listening. */
+export function onAbort(signal: AbortSignal | undefined, listener: (reason: unknown) => void): () => void {
+  const entry = { listener, detach: null as Abortable['detach'] };
+  if (signal?.aborted === true) listener(signal.reason);
+  else if (signal !== undefined) listeners.register(entry, signal);
+  return () => entry.detach?.();
+}
+
 /**
  * Settles like `work`, but resolves to null as soon as the signal fires.
  *
@@ -44,9 +57,7 @@ export class Signals<T extends Abortable> {
  */
 export function unlessAborted<T>(work: Promise<T>, signal: AbortSignal | undefined): Promise<T | null> {
   return new Promise((resolve, reject) => {
-    const abort = (): void => resolve(null);
-    if (signal?.aborted === true) abort();
-    signal?.addEventListener('abort', abort);
-    work.finally(() => signal?.removeEventListener('abort', abort)).then(resolve, reject);
+    const detach = onAbort(signal, () => resolve(null));
+    work.finally(detach).then(resolve, reject);
   });
 }

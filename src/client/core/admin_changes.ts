@@ -1,6 +1,5 @@
 import { must } from '../../base/assert.js';
 import { placementCallTimeoutMs } from '../../base/limits.js';
-import { sleep } from '../../base/runtime.js';
 import { AdminService, type Operator, OperatorState } from '../../gen/skerry/v1/admin.js';
 import { ReplicaRole } from '../../gen/skerry/v1/meta.js';
 import { adminRequestVersion } from '../../model/cluster_version.js';
@@ -9,6 +8,7 @@ import type { RpcMethod } from '../../net/rpc/channel.js';
 import { hasErrorCode, SkerryError } from '../errors.js';
 import type { PlacementConnection } from './connections/cluster_options.js';
 import type { CallLimits, TypedReply } from './connections/placement_members.js';
+import type { CallAbort } from './call_abort.js';
 
 /** How long one WaitOperator call waits. The client leaves a member that does not respond soon afterwards. */
 const longPollMs = 5_000;
@@ -25,8 +25,10 @@ interface OperatorRequest {
 /** Sends administrative changes with request ids, and waits for their operators through failovers. */
 export class AdminChanges {
   readonly #connection: PlacementConnection;
+  readonly #abort: CallAbort;
 
-  constructor(connection: PlacementConnection) {
+  constructor(connection: PlacementConnection, abort: CallAbort) {
+    this.#abort = abort;
     this.#connection = connection;
   }
 
@@ -38,8 +40,9 @@ export class AdminChanges {
   ): Promise<Reply> {
     const { members, clusterId } = this.#connection.placement;
     const { deadlineMs } = limits;
-    if (!(await this.#hasRequestIds(deadlineMs))) return members.call(method, request, limits);
-    const repeated = { deadlineMs, repeatable: true };
+    if (!(await this.#hasRequestIds(deadlineMs)))
+      return members.call(method, request, { ...limits, isChange: true, abort: this.#abort });
+    const repeated = { deadlineMs, abort: this.#abort, repeatable: true };
     for (;;) {
       const { requestId } = await members.call(AdminService.newRequestId, { clusterId }, repeated);
       try {
@@ -91,7 +94,7 @@ export class AdminChanges {
     if (await this.#hasRequestIds(deadlineMs)) return false;
     if (fromStoreId === undefined) return true;
     const { members, clusterId } = this.#connection.placement;
-    const limits = { deadlineMs, repeatable: true };
+    const limits = { deadlineMs, abort: this.#abort, repeatable: true };
     const { shard } = await members.call(AdminService.getShard, { clusterId, shardId }, limits);
     return shard?.route?.shard?.replicas.find(({ storeId }) => storeId === fromStoreId)?.role !== ReplicaRole.VOTER;
   }
@@ -117,7 +120,7 @@ export class AdminChanges {
   async #poll(operatorId: number, shardId: number, deadlineMs: number): Promise<Operator> {
     const { runtime, placement } = this.#connection;
     const { members, clusterId } = placement;
-    const limits = { deadlineMs, repeatable: true, attemptMs: longPollMs + placementCallTimeoutMs };
+    const limits = { deadlineMs, abort: this.#abort, repeatable: true, attemptMs: longPollMs + placementCallTimeoutMs };
     if (await this.#hasRequestIds(deadlineMs)) {
       const request = { clusterId, operatorId, timeoutMs: longPollMs };
       return must((await members.call(AdminService.waitOperator, request, limits)).operator, 'an operator');
@@ -126,13 +129,16 @@ export class AdminChanges {
     const operator = all.operators.find((one) => one.operatorId === operatorId);
     if (operator === undefined)
       throw new SkerryError('OPERATOR_NOT_FOUND', `no operator ${operatorId}: see skerry operator list --history`);
-    if (!hasEnded(operator)) await sleep(runtime, operatorPollMs);
+    if (!hasEnded(operator)) await this.#abort.sleep(runtime, operatorPollMs);
     return operator;
   }
 
   /** Returns whether the cluster has request ids. Its version can rise while the client is connected. */
   async #hasRequestIds(deadlineMs: number): Promise<boolean> {
-    return (await this.#connection.placement.activeVersion(adminRequestVersion, deadlineMs)) >= adminRequestVersion;
+    return (
+      (await this.#connection.placement.activeVersion(adminRequestVersion, deadlineMs, this.#abort)) >=
+      adminRequestVersion
+    );
   }
 }
 

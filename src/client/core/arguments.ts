@@ -12,6 +12,7 @@ import { anyRevision, type Mutation, needsFullEntry } from '../../net/wire/kv_co
 import { timeoutMsMax } from '../limits.js';
 import { consistencyFollower, consistencyLinearizable, consistencyStale } from './router/consistency.js';
 import { invalidArgument, type SkerryError } from '../errors.js';
+import { type Duration, type PointInTime, readEpochMs, toMs } from './time_values.js';
 
 /** Argument validation. Each function throws SkerryError INVALID_ARGUMENT with a stable reason. */
 
@@ -27,18 +28,21 @@ export type ValueLike = string | Uint8Array;
  */
 export type ConsistencyName = 'linearizable' | 'follower' | 'stale';
 
-export interface OperationOptions {
-  /** The timeout of the whole operation in milliseconds, including retries. */
-  readonly timeoutMs?: number | undefined;
-  /** The time by which the operation must finish. If `timeoutMs` is also set, the earlier limit applies. */
-  readonly deadline?: Date | undefined;
-  /** Aborts the operation. */
+export interface AbortOptions {
+  /** Aborts the call, which then rejects with ABORTED and has the signal's reason as its cause. */
   readonly signal?: AbortSignal | undefined;
+}
+
+export interface OperationOptions extends AbortOptions {
+  /** The timeout of the whole operation in milliseconds, including retries. */
+  readonly timeoutMs?: Duration | undefined;
+  /** The time by which the operation must finish. If `timeoutMs` is also set, the earlier limit applies. */
+  readonly deadline?: PointInTime | undefined;
 }
 
 export interface SetOptions extends OperationOptions {
   /** The entry's TTL in milliseconds. By default, the entry never expires. */
-  readonly expireInMs?: number | undefined;
+  readonly expireInMs?: Duration | undefined;
   /** A byte that identifies the value's encoding. getEntry() returns it. */
   readonly tag?: number | undefined;
 }
@@ -51,7 +55,7 @@ export interface ReadOptions extends OperationOptions {
    * this many milliseconds before the read began. Otherwise the read involves the leader, or fails.
    * `consistency` must be absent or `stale`.
    */
-  readonly maxStaleness?: number | undefined;
+  readonly maxStaleness?: Duration | undefined;
 }
 
 export interface BatchWriteOptions extends OperationOptions {
@@ -98,7 +102,7 @@ export interface CountOptions extends ReadOptions, UserKeyRange {
 
 export interface WatchOptions {
   /** The watch fails if a part of its range is unreachable for this many milliseconds. Default: no limit. */
-  readonly timeoutMs?: number | undefined;
+  readonly timeoutMs?: Duration | undefined;
   readonly signal?: AbortSignal | undefined;
   /** Reports only changes newer than this revision, from an earlier read or write. Requires a single key. */
   readonly sinceRevision?: number | undefined;
@@ -283,9 +287,14 @@ export function validateWholeNumber(value: number, field: string, min: number, m
   throw invalidArgument(field, 'OUT_OF_RANGE', `${field} must be a whole number from ${min} to ${max}`);
 }
 
-/** Validates a TTL in milliseconds. 0 means no expiry. */
-export function validateExpireIn(expireInMs: number): number {
-  return validateWholeNumber(expireInMs, 'expireInMs', 0, expireInMsMax);
+/** Returns a duration in whole milliseconds. */
+export function validateDuration(value: Duration, field: string, minMs: number, maxMs: number): number {
+  return validateWholeNumber(toMs(value, field), field, minMs, maxMs);
+}
+
+/** Returns a TTL in milliseconds. 0 means no expiry. */
+export function validateExpireIn(expireInMs: Duration): number {
+  return validateDuration(expireInMs, 'expireInMs', 0, expireInMsMax);
 }
 
 /** Validates an expiry time in milliseconds since the Unix epoch. 0 means that it is not set. */
@@ -294,8 +303,9 @@ export function validateExpiryTime(expiresAtMs: number): number {
 }
 
 /** Returns the staleness bound in whole milliseconds, or undefined if the read tolerates none or any. */
-export function parseMaxStaleness({ maxStaleness, consistency = 'stale' }: ReadOptions): number | undefined {
-  if (maxStaleness === undefined) return undefined;
+export function parseMaxStaleness({ maxStaleness: bound, consistency = 'stale' }: ReadOptions): number | undefined {
+  if (bound === undefined) return undefined;
+  const maxStaleness = toMs(bound, 'maxStaleness');
   if (!Number.isFinite(maxStaleness) || maxStaleness < 0 || maxStaleness > timeoutMsMax) {
     const message =
       `maxStaleness must be a number of milliseconds from 0 to ${timeoutMsMax}; ` +
@@ -335,10 +345,18 @@ export function parseConsistency(options: ReadOptions): number {
   }
 }
 
-export function validateTimeoutMs(timeoutMs: number): number {
+export function validateTimeoutMs(timeout: Duration, field = 'timeoutMs'): number {
+  const timeoutMs = toMs(timeout, field);
   if (Number.isFinite(timeoutMs) && timeoutMs > 0 && timeoutMs <= timeoutMsMax) return timeoutMs;
-  const message = `timeoutMs must be a number of milliseconds above 0 and at most ${timeoutMsMax}`;
-  throw invalidArgument('timeoutMs', 'OUT_OF_RANGE', message);
+  const message = `${field} must be a number of milliseconds above 0 and at most ${timeoutMsMax}`;
+  throw invalidArgument(field, 'OUT_OF_RANGE', message);
+}
+
+/** Accepts the signal of another realm or of a polyfill too. */
+export function validateSignal(signal: unknown): AbortSignal | undefined {
+  if (signal === undefined) return undefined;
+  if (isObject(signal) && typeof (signal as AbortSignal).aborted === 'boolean') return signal as AbortSignal;
+  throw invalidArgument('signal', 'WRONG_TYPE', 'signal must be an AbortSignal, such as controller.signal');
 }
 
 export function validateToken(token: string | undefined): string | undefined {
@@ -368,8 +386,11 @@ export function resolveTimeLimits(options: OperationOptions, defaultMs: number, 
   const fallbackMs = deadline === undefined ? defaultMs : timeoutMsMax;
   const timeoutMs = options.timeoutMs === undefined ? fallbackMs : validateTimeoutMs(options.timeoutMs);
   if (deadline === undefined) return { timeoutMs, endMs: Infinity };
-  const at = deadline.getTime();
-  if (Number.isNaN(at)) throw invalidArgument('deadline', 'OUT_OF_RANGE', 'deadline is not a valid Date');
+  const at = readEpochMs(deadline);
+  if (Number.isNaN(at)) {
+    const message = 'deadline is not a valid Date, Temporal.Instant or Temporal.ZonedDateTime';
+    throw invalidArgument('deadline', 'OUT_OF_RANGE', message);
+  }
   return { timeoutMs, endMs: runtime.nowMs() + (at - runtime.wallMs()) };
 }
 

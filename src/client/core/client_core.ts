@@ -26,6 +26,8 @@ import { Signals, unlessAborted } from './abort_signals.js';
 import { StorePool, type StoreTraffic } from './connections/store_pool.js';
 import type { CloseCode } from './router/operation_errors.js';
 import { WriteRounds } from './write_rounds.js';
+import { readDurationMs, readEpochMs } from './time_values.js';
+import { CallAbort } from './call_abort.js';
 
 export interface CoreOptions extends PlacementOptions {
   readonly keyspace: string;
@@ -89,17 +91,18 @@ export class ClientCore implements RouterPort, TransactionPort {
   #checkReady: () => void = () => undefined;
 
   /** Finds the cluster and the keyspace, and subscribes to route changes. @throws SkerryError */
-  static async connect(options: CoreOptions): Promise<ClientCore> {
+  static async connect(options: CoreOptions, abort = new CallAbort()): Promise<ClientCore> {
     const deadlineMs = options.runtime.nowMs() + options.connectTimeoutMs;
-    const placement = await PlacementClient.connect(options, deadlineMs);
+    const placement = await PlacementClient.connect(options, deadlineMs, abort);
+    let core: ClientCore | undefined;
     try {
-      await placement.checkWireVersion(deadlineMs);
-      const keyspace = await placement.keyspace(options.keyspace, deadlineMs, options.isRestore);
-      const core = new ClientCore(options, placement, keyspace);
-      await core.#ready(Math.min(readyWaitMs, deadlineMs - options.runtime.nowMs()));
+      await placement.checkWireVersion(deadlineMs, abort);
+      const keyspace = await placement.keyspace(options.keyspace, deadlineMs, options.isRestore, abort);
+      core = new ClientCore(options, placement, keyspace);
+      await core.#ready(Math.min(readyWaitMs, deadlineMs - options.runtime.nowMs()), abort);
       return core;
     } catch (error) {
-      placement.close();
+      (core ?? placement).close();
       throw error;
     }
   }
@@ -163,13 +166,17 @@ export class ClientCore implements RouterPort, TransactionPort {
   }
 
   /** Waits up to `waitMs` for the routes and a session. Whatever is still missing is fetched on demand. */
-  async #ready(waitMs: number): Promise<void> {
+  async #ready(waitMs: number, abort: CallAbort): Promise<void> {
     const ready = new Promise<void>((resolve) => {
       this.#checkReady = () => {
         if ((this.#routesKnown || this.isOnDemand) && this.sessionId !== 0) resolve();
       };
     });
-    await within(this.runtime, waitMs, ready);
+    await within(
+      this.runtime,
+      waitMs,
+      abort.run(() => ready),
+    );
   }
 
   get clusterId(): number {
@@ -301,9 +308,11 @@ export class ClientCore implements RouterPort, TransactionPort {
   /** Whether a new call may begin. If not, refuse() must follow. The options need not be valid. */
   admits(options: OperationOptions | null | undefined): boolean {
     const deadline = options?.deadline;
-    const leftMs = deadline instanceof Date ? deadline.getTime() - this.runtime.wallMs() : undefined;
-    const timeoutMs = typeof options?.timeoutMs === 'number' ? options.timeoutMs : (leftMs ?? this.timeoutMs);
-    return this.#router.admits(Math.min(timeoutMs, leftMs ?? Infinity));
+    const timeout = options?.timeoutMs;
+    if (deadline === undefined && timeout === undefined) return this.#router.admits(this.timeoutMs);
+    const leftMs = deadline === undefined ? Infinity : readEpochMs(deadline) - this.runtime.wallMs();
+    const limitMs = Math.min(leftMs, timeout === undefined ? Infinity : readDurationMs(timeout));
+    return this.#router.admits(Number.isNaN(limitMs) ? this.timeoutMs : limitMs);
   }
 
   /** Returns the outcome of a call that the client is too overloaded to begin. */

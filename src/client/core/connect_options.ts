@@ -5,6 +5,7 @@ import { checkedOptions, type ClusterOptions } from './connections/cluster_optio
 import { createStoreDial, type StoreProtocol } from './connections/dialling.js';
 import { type Locality, parseLocality } from './connections/locality.js';
 import * as limits from '../limits.js';
+import type { Duration } from './time_values.js';
 
 export interface ConnectOptions extends ClusterOptions {
   /** The name of the keyspace. Default: `default`. */
@@ -22,7 +23,7 @@ export interface ConnectOptions extends ClusterOptions {
    */
   readonly locality?: Locality | undefined;
   /** The timeout of connect() in milliseconds. Default: 10 s. */
-  readonly connectTimeoutMs?: number | undefined;
+  readonly connectTimeoutMs?: Duration | undefined;
   /** The maximum number of operations in flight. One store gets up to four fifths. Default: 4,096. */
   readonly inFlightOps?: number | undefined;
   /** The maximum key and value bytes in flight, which the last operation may exceed. Default: 64 MiB. */
@@ -71,6 +72,7 @@ export const connectOptionNames: ReadonlySet<string> = new Set([
   'locality',
   'timeoutMs',
   'connectTimeoutMs',
+  'signal',
   'token',
   'clusterId',
   'inFlightOps',
@@ -105,7 +107,7 @@ export function toCoreOptions(options: ConnectOptions): CoreOptions {
   return {
     ...checked,
     keyspace: options.keyspace ?? 'default',
-    connectTimeoutMs: validateTimeoutMs(options.connectTimeoutMs ?? limits.timeoutMsDefault),
+    connectTimeoutMs: validateTimeoutMs(options.connectTimeoutMs ?? limits.timeoutMsDefault, 'connectTimeoutMs'),
     limits: {
       inFlightOps: count(options.inFlightOps, 'inFlightOps', limits.inFlightOpsMax, limits.inFlightOpsLimit),
       inFlightBytes: count(options.inFlightBytes, 'inFlightBytes', limits.inFlightBytesMax),

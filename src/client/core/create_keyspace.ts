@@ -1,7 +1,8 @@
-import { type Runtime, sleep } from '../../base/runtime.js';
+import type { Runtime } from '../../base/runtime.js';
 import { type Keyspace, KeyspaceState } from '../../gen/skerry/v1/meta.js';
 import { hasErrorCode, SkerryError } from '../errors.js';
 import { keyspaceCheckMs } from '../limits.js';
+import { CallAbort } from './call_abort.js';
 
 /** The placement calls that are needed to create a keyspace. */
 export interface KeyspaceCalls {
@@ -44,6 +45,7 @@ export async function createKeyspace(
   shape: KeyspaceShape,
   runtime: Runtime,
   deadlineMs: number,
+  abort = new CallAbort(),
 ): Promise<Keyspace> {
   // The placement service rejects the creation of an existing keyspace, unless it has just been dropped.
   const existed = await exists(calls);
@@ -67,7 +69,7 @@ export async function createKeyspace(
       );
     }
     if (found !== null && (!shape.wait || found.state === KeyspaceState.READY)) return found;
-    await sleep(runtime, keyspaceCheckMs);
+    await abort.sleep(runtime, keyspaceCheckMs);
   }
   throw unknown;
 }

@@ -1,5 +1,6 @@
 import { ClientCore, type CoreOptions } from './client_core.js';
 import { SkerryError } from '../errors.js';
+import type { CallAbort } from './call_abort.js';
 
 /**
  * Binds a client to the keyspace of a name. When that keyspace is dropped and another one with the same name
@@ -16,8 +17,8 @@ export class KeyspaceBinding {
   #isClosed = false;
 
   /** With `isPinned`, the binding never moves. @throws SkerryError */
-  static async connect(options: CoreOptions, isPinned: boolean): Promise<KeyspaceBinding> {
-    const core = await ClientCore.connect(options);
+  static async connect(options: CoreOptions, isPinned: boolean, abort: CallAbort): Promise<KeyspaceBinding> {
+    const core = await ClientCore.connect(options, abort);
     return new KeyspaceBinding(core, { ...options, clusterId: core.clusterId }, isPinned);
   }
 

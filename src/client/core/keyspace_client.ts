@@ -40,6 +40,7 @@ import { resolveTicketCall, type Ticketed, ticketWriteCall } from './ticket_call
 import { isTracing } from './tracing.js';
 import { transactionCall, type TransactionCallOptions } from './transaction_call.js';
 import * as writes from './write_calls.js';
+import { CallAbort } from './call_abort.js';
 
 const { noOptions } = check;
 
@@ -67,7 +68,8 @@ export class KeyspaceClient {
   }
 
   static async connect(options: ConnectOptions, runnerOptions: RunnerOptions = {}): Promise<KeyspaceClient> {
-    const binding = await KeyspaceBinding.connect(toCoreOptions(options), options.pinKeyspace === true);
+    const checked = toCoreOptions(options);
+    const binding = await KeyspaceBinding.connect(checked, options.pinKeyspace === true, new CallAbort(options.signal));
     return new KeyspaceClient(new Invoker(binding, runnerOptions));
   }
 
@@ -229,7 +231,7 @@ export class KeyspaceClient {
     what: KeyLike | readonly KeyLike[] | UserKeyRange,
     options: WatchOptions = noOptions,
     meter?: BufferMeter,
-  ): AsyncIterableIterator<readonly KeyChange[], undefined, undefined> {
+  ): AsyncIterableIterator<readonly KeyChange[], undefined, undefined> & AsyncDisposable {
     check.checkOptionNames(options, check.watchOptionNames);
     const waitTimeoutMs = options.timeoutMs === undefined ? Infinity : check.validateTimeoutMs(options.timeoutMs);
     const subject = parseSubject(what, options.sinceRevision, this.#core.keyspace.partitioning);

@@ -2,6 +2,7 @@ import { counterBytes, type Folding, type Mutation } from '../../net/wire/kv_cod
 import type { KeyLike, ValueLike } from './arguments.js';
 import * as check from './arguments.js';
 import { invalidArgument } from '../errors.js';
+import type { Duration } from './time_values.js';
 
 /** One mutation. compareAndSwap, fold and touch read the entry, so a batch with them needs `atomic: true`. */
 export type ClientMutation =
@@ -10,7 +11,7 @@ export type ClientMutation =
       readonly key: KeyLike;
       readonly value: ValueLike;
       readonly tag?: number;
-      readonly expireInMs?: number;
+      readonly expireInMs?: Duration;
       /** The expiry time in milliseconds since the Unix epoch. It cannot be combined with expireInMs. */
       readonly expiresAtMs?: number;
       /** If true, an existing entry keeps its expiry, and the given one applies only to a new entry. */
@@ -29,7 +30,7 @@ export type ClientMutation =
       readonly key: KeyLike;
       readonly by: Folding;
       readonly operand: bigint;
-      readonly expireInMs?: number;
+      readonly expireInMs?: Duration;
       /** If true, `expireInMs` applies only if the counter is created. */
       readonly keepExpiry?: boolean;
     }
@@ -37,7 +38,7 @@ export type ClientMutation =
   | {
       readonly type: 'touch';
       readonly key: KeyLike;
-      readonly expireInMs: number | null;
+      readonly expireInMs: Duration | null;
       readonly expiresAtMs?: number;
     };
 
@@ -77,7 +78,7 @@ export function toWireMutation(mutation: ClientMutation): Mutation {
         operand: encodeOperand(mutation.operand),
         expireInMs: check.validateExpireIn(mutation.expireInMs ?? 0),
         // Without a TTL, every counter keeps its expiry, at any cluster version.
-        keepExpiry: mutation.keepExpiry === true && (mutation.expireInMs ?? 0) > 0,
+        keepExpiry: mutation.keepExpiry === true && check.validateExpireIn(mutation.expireInMs ?? 0) > 0,
       };
     case 'touch':
       return {
@@ -95,7 +96,7 @@ export function toWireMutation(mutation: ClientMutation): Mutation {
 
 interface SetFields {
   readonly tag?: number | undefined;
-  readonly expireInMs?: number | undefined;
+  readonly expireInMs?: Duration | undefined;
   readonly expiresAtMs?: number | undefined;
   readonly keepExpiry?: boolean | undefined;
 }

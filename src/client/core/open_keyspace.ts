@@ -19,11 +19,11 @@ export async function openKeyspace(
 ): Promise<KeyspaceClient> {
   const existing = await KeyspaceClient.connect(options).catch(nullOn('KEYSPACE_NOT_FOUND'));
   if (existing !== null) return existing;
-  const { placement, tls, dial, runtime, token, clusterId, keyspace, connectTimeoutMs: timeoutMs } = options;
-  const admin = await AdminClient.connect({ placement, tls, dial, runtime, token, clusterId, timeoutMs });
+  const { placement, tls, dial, runtime, token, clusterId, keyspace, signal, connectTimeoutMs: timeoutMs } = options;
+  const admin = await AdminClient.connect({ placement, tls, dial, runtime, token, clusterId, timeoutMs, signal });
   try {
     // ALREADY_EXISTS means that another client created it first.
-    await admin.createKeyspace(keyspace, { ...shape, wait: true }).catch(nullOn('ALREADY_EXISTS'));
+    await admin.createKeyspace(keyspace, { ...shape, wait: true, signal }).catch(nullOn('ALREADY_EXISTS'));
   } finally {
     admin.close();
   }

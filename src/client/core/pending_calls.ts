@@ -1,5 +1,6 @@
 import { type Runtime, within } from '../../base/runtime.js';
 import { hasErrorCode, type SkerryError } from '../errors.js';
+import { unlessAborted } from './abort_signals.js';
 
 /** A stack costs more than the rest of a timeout, so a mass timeout gets only this many per period. */
 const stacksPerPeriodMax = 50;
@@ -58,8 +59,8 @@ export class PendingCalls {
     }
   }
 
-  /** Waits until no call is pending, for at most `timeoutMs`. */
-  async drain(timeoutMs: number): Promise<void> {
+  /** Waits until no call is pending, for at most `timeoutMs` and until the signal fires. */
+  async drain(timeoutMs: number, signal?: AbortSignal): Promise<void> {
     const runtime = this.#runtime;
     const deadlineMs = runtime.nowMs() + timeoutMs;
     for (;;) {
@@ -68,7 +69,7 @@ export class PendingCalls {
       const leftMs = deadlineMs - runtime.nowMs();
       if (this.#count === 0 || leftMs <= 0) return;
       const idle = new Promise<void>((resolve) => this.#waiters.push(resolve));
-      if ((await within(runtime, leftMs, idle)) === null) return;
+      if ((await within(runtime, leftMs, unlessAborted(idle, signal))) === null) return;
     }
   }
 

@@ -2,6 +2,7 @@ import type { Runtime, TimerHandle } from '../../base/runtime.js';
 import { toMapKey } from '../../model/encoded_key.js';
 import { Signals } from './abort_signals.js';
 import type { WriteCaller } from './write_caller.js';
+import { type Duration, readDurationMs } from './time_values.js';
 
 /** The losses to other callers of the client after which a round begins. A single race causes none. */
 const lossesBeforeRound = 3;
@@ -29,7 +30,7 @@ export interface RoundWrite {
 
 interface RoundMutation {
   readonly key: Buffer;
-  readonly expireInMs?: number | null | undefined;
+  readonly expireInMs?: Duration | null | undefined;
   readonly expiresAtMs?: number | undefined;
 }
 
@@ -96,8 +97,9 @@ export class WriteRounds {
   #findTtlMs(mutations: RoundWrite['mutations']): number {
     let shortestMs = Infinity;
     for (const { expireInMs, expiresAtMs = 0 } of mutations) {
+      const ttlMs = readDurationMs(expireInMs);
       if (expiresAtMs > 0) shortestMs = Math.min(shortestMs, expiresAtMs - this.#runtime.wallMs());
-      else if (typeof expireInMs === 'number' && expireInMs > 0) shortestMs = Math.min(shortestMs, expireInMs);
+      else if (ttlMs > 0) shortestMs = Math.min(shortestMs, ttlMs);
     }
     return shortestMs;
   }

@@ -7,7 +7,7 @@ import {
   checkOptionNames,
   noOptions,
   type OperationOptions,
-  validatePositiveInteger,
+  validateDuration,
 } from '../core/arguments.js';
 import { invalidArgument } from '../errors.js';
 import type { Lease } from '../recipes/locks/lease.js';
@@ -21,6 +21,7 @@ import { revisionNumber, type Revision, type Scope } from './entry.js';
 import { KeyCodec, type Key } from './key_codec.js';
 import { sendWrite } from './leased_write.js';
 import { findOrigin } from './origin.js';
+import type { Duration } from '../core/time_values.js';
 
 /** The expiry options of a write. */
 export interface Expiry {
@@ -28,7 +29,7 @@ export interface Expiry {
    * The entry's TTL in milliseconds, or null for none. Without it, a set value never expires, whereas an update
    * and a counter operation keep the expiry. A counter operation refuses null.
    */
-  readonly expireIn?: number | null | undefined;
+  readonly expireIn?: Duration | null | undefined;
   /**
    * Attaches the entry to a lease, instead of `expireIn`. It stays there through this client's writes that keep
    * its expiry. Any other write without the lease detaches it.
@@ -129,7 +130,7 @@ export class Atomic<V = unknown, In = never> {
   }
 
   /** Sets the TTL of an existing entry without changing its revision. Null removes the expiry. */
-  touch(key: Key, expireIn: number | null): this {
+  touch(key: Key, expireIn: Duration | null): this {
     const { expireInMs = null } = toExpiryOptions(expireIn);
     return this.#add({ type: 'touch', key: this.#scope.keys.encodeTarget(key), expireInMs });
   }
@@ -240,7 +241,7 @@ export function checkExpiry(expiry: CounterExpiry): void {
     throw invalidArgument('expireIn', 'WITH_LEASE', 'lease and expireIn cannot be used together');
 }
 
-export function toExpiryOptions(expireIn: number | null | undefined): { readonly expireInMs?: number } {
+export function toExpiryOptions(expireIn: Duration | null | undefined): { readonly expireInMs?: number } {
   if (expireIn === undefined || expireIn === null) return {};
-  return { expireInMs: validatePositiveInteger(expireIn, 'expireIn', expireInMsMax) };
+  return { expireInMs: validateDuration(expireIn, 'expireIn', 1, expireInMsMax) };
 }

@@ -7,6 +7,7 @@ import { type Entry, decodeEntry, type Revision, type Scope } from './entry.js';
 import type { Key, KeyRange } from './key_codec.js';
 import { withOrigin } from './origin.js';
 import { checkOnUnreadable, decodeReadable, explainHowToSkip, type UnreadableOptions } from './unreadable.js';
+import type { Duration } from '../core/time_values.js';
 
 /**
  * A committed change. `sortKey` is the key as the stores order it. Save it with a copy of the entry if you
@@ -64,11 +65,11 @@ export interface ChangesOptions extends UnreadableOptions {
   /** If true, batches consist of whole transactions in revision order, and a cursor repeats no change. */
   readonly transactions?: boolean | undefined;
   /** How long a shard may be unavailable before the feed fails, in milliseconds. By default it waits. */
-  readonly timeoutMs?: number | undefined;
+  readonly timeoutMs?: Duration | undefined;
   readonly signal?: AbortSignal | undefined;
 }
 
-export type Feed<Batch> = AsyncIterableIterator<Batch, undefined, undefined>;
+export type Feed<Batch> = AsyncIterableIterator<Batch, undefined, undefined> & AsyncDisposable;
 
 const changesOptionNames: ReadonlySet<string> = new Set([
   'after',
@@ -133,7 +134,14 @@ export function followChanges<T>(
       throw error;
     }
   };
-  const iterator: Feed<ChangeBatch<T>> = { next, return: end, [Symbol.asyncIterator]: () => iterator };
+  const iterator: Feed<ChangeBatch<T>> = {
+    next,
+    return: end,
+    [Symbol.asyncIterator]: () => iterator,
+    [Symbol.asyncDispose]: async () => {
+      await end();
+    },
+  };
   return iterator;
 }
 

@@ -2,11 +2,12 @@ import { assert, must } from '../../base/assert.js';
 import type { Runtime } from '../../base/runtime.js';
 import { revisionText } from '../../net/wire/row_codec.js';
 import {
+  type AbortOptions,
   checkOptionNames,
   noOptions,
-  writeOptionNames,
   type OperationOptions,
   type ReadOptions,
+  writeOptionNames,
 } from '../core/arguments.js';
 import { rejectGenerator } from '../core/callbacks.js';
 import { KeyspaceClient } from '../core/keyspace_client.js';
@@ -43,6 +44,8 @@ import { ValueCodec, type SchemaWithInput } from './value_codec.js';
 import { watch, type Changes, type KeyList, type KvWatchOptions } from './watch.js';
 import { type ReadOnlyTransaction, runTransaction, type Transaction, type TransactionOptions } from './transaction.js';
 import { update, type Updater } from './update.js';
+import type { Duration } from '../core/time_values.js';
+import { CallAbort } from '../core/call_abort.js';
 
 /** Options for `connect()`. Only `placement` is required. */
 export interface KvOptions<T> extends ConnectOptions {
@@ -58,7 +61,7 @@ const kvOptionNames: ReadonlySet<string> = new Set([...connectOptionNames, 'code
 const entryOptionNames: ReadonlySet<string> = new Set([...expiryNames, ...writeOptionNames]);
 const incrementOptionNames: ReadonlySet<string> = new Set([...counterExpiryNames, ...writeOptionNames]);
 const transactionOptionNames: ReadonlySet<string> = new Set([...writeOptionNames, 'readOnly']);
-const leaseOptionNames: ReadonlySet<string> = new Set(['ttl']);
+const leaseOptionNames: ReadonlySet<string> = new Set(['ttl', 'signal']);
 
 /**
  * Connects to a cluster, and resolves once the keyspace is found. The connection keeps the process alive
@@ -265,7 +268,7 @@ export class Kv<V = unknown, In = never> implements AsyncDisposable {
    * Sets an entry to expire `expireIn` milliseconds from now, or never if that is null. Resolves with false
    * if the entry does not exist.
    */
-  touch(key: Key, expireIn: number | null, options?: OperationOptions): Promise<boolean> {
+  touch(key: Key, expireIn: Duration | null, options?: OperationOptions): Promise<boolean> {
     return guardWrite(this.#scope.client, async () => {
       return this.#writeAndCheckFound(this.atomic().touch(key, expireIn), options);
     });
@@ -456,10 +459,11 @@ export class Kv<V = unknown, In = never> implements AsyncDisposable {
 
   /**
    * Creates a lease, which the client keeps renewing. Entries written with it expire after this process has
-   * exited or has been disconnected for `ttl` milliseconds.
+   * exited or has been disconnected for `ttl` milliseconds. As in lock(), `signal` applies only to this call.
    */
-  async lease(options: { readonly ttl: number }): Promise<Lease> {
+  async lease(options: { readonly ttl: Duration } & AbortOptions): Promise<Lease> {
     checkOptionNames(options, leaseOptionNames);
+    new CallAbort(options.signal).check();
     return Promise.resolve(new Lease(this.#scope, validateTtl(options.ttl), 'the lease', 'many entries'));
   }
 

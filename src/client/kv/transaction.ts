@@ -22,6 +22,7 @@ import { List, type ListOptions } from './list.js';
 import type { Schema, SchemaWithInput } from './value_codec.js';
 import type { Queue } from '../recipes/queue/queue.js';
 import type { EnqueueOptions } from '../recipes/queue/types.js';
+import type { Duration } from '../core/time_values.js';
 
 export interface TransactionOptions extends OperationOptions {
   /** If true, the callback gets a transaction that has no write methods. */
@@ -153,7 +154,7 @@ export class Transaction<V = unknown, In = never> extends ReadOnlyTransaction<V>
   }
 
   /** Sets the TTL of an existing entry without changing its revision. Null removes the expiry. */
-  touch(key: Key, expireIn: number | null): this {
+  touch(key: Key, expireIn: Duration | null): this {
     return this.#add((write) => write.touch(key, expireIn));
   }
 

@@ -3,7 +3,7 @@ import { type DecodedRow, revisionText } from '../../net/wire/row_codec.js';
 import type { OperationOptions } from '../core/arguments.js';
 import { runCallback } from '../core/nested_writes.js';
 import { invalidArgument } from '../errors.js';
-import { checkExpiry, type CounterExpiry } from './atomic.js';
+import { checkExpiry, type CounterExpiry, toExpiryOptions } from './atomic.js';
 import { codecs } from './codecs.js';
 import { decodeEntry, decodeMaybeEntry, type MaybeEntry, type Scope } from './entry.js';
 import { copyKey, type Key } from './key_codec.js';
@@ -98,7 +98,9 @@ export async function commitUpdate<T>(
   const leaseTtlMs = leased?.size ? leased.get(toMapKey(scope.keys.encode(result.key)))?.lease.ttl : undefined;
   const kept = leaseTtlMs === undefined && expiry.keepExpiry === true ? result.old : null;
   // A commit across shards does not report the expiry.
-  const expiresAt = findings[0]?.expiresAtMs ?? deriveExpiry(kept, leaseTtlMs ?? expireIn ?? null, revision);
+  const expiresAt =
+    findings[0]?.expiresAtMs ??
+    deriveExpiry(kept, leaseTtlMs ?? toExpiryOptions(expireIn).expireInMs ?? null, revision);
   return withOrigin(scope.keys, {
     key: scope.keys.adopt(result.key),
     value: result.value,

@@ -20,7 +20,7 @@ export type Change<T> =
   /** The entry was deleted, has expired, or did not exist when the watch began. */
   | { readonly type: Cause; readonly key: Key; readonly revision: Revision };
 
-export type Changes<T> = AsyncIterableIterator<readonly Change<T>[], undefined, undefined>;
+export type Changes<T> = AsyncIterableIterator<readonly Change<T>[], undefined, undefined> & AsyncDisposable;
 
 /** A list of keys. The wrapper is needed because a bare array is a single tuple key. */
 export interface KeyList {
@@ -67,7 +67,14 @@ export function watch<T>(
     await changes.return?.();
     return { done: true, value: undefined };
   };
-  const iterator: Changes<T> = { next, return: end, [Symbol.asyncIterator]: () => iterator };
+  const iterator: Changes<T> = {
+    next,
+    return: end,
+    [Symbol.asyncIterator]: () => iterator,
+    [Symbol.asyncDispose]: async () => {
+      await end();
+    },
+  };
   return iterator;
 }
 

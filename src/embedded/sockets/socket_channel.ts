@@ -57,6 +57,9 @@ export class SocketChannel implements RpcChannel {
       const timer = this.#runtime.after(timeoutMs, () =>
         finish(() => reject(new RpcError('deadline', `no response within ${Math.round(timeoutMs)} ms`))),
       );
+      options.signal?.addEventListener('abort', () =>
+        finish(() => reject(new RpcError('failed', 'the call was aborted'))),
+      );
       connection.call({ path: method.path, headers, timeoutMs }, method, {
         frame: (reply) => finish(() => resolve(reply)),
         closed: (reason, code) =>

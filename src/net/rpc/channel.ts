@@ -60,6 +60,8 @@ export type Headers = Readonly<Record<string, string>>;
 export interface UnaryOptions {
   readonly timeoutMs: number;
   readonly headers?: Headers;
+  /** Ends the call early, as its timeout would. It must belong to this call alone, because its listener stays. */
+  readonly signal?: AbortSignal | undefined;
 }
 
 export interface StreamHandlers<Reply> {

@@ -102,6 +102,11 @@ class GrpcChannel implements RpcChannel {
         reject(new RpcError('deadline', `no response from ${this.#address} within ${Math.round(timeoutMs)} ms`));
         call.cancel();
       });
+      options.signal?.addEventListener('abort', () => {
+        timer.cancel();
+        reject(new RpcError('failed', 'the call was aborted'));
+        call.cancel();
+      });
       call.end(bytes);
     });
   }

@@ -232,6 +232,7 @@ class MemoryChannel implements RpcChannel {
     const untilMs = this.#runtime.nowMs() + options.timeoutMs;
     const problem = await this.connected(options.timeoutMs);
     if (problem !== null || this.#connection === null) throw new RpcError('failed', problem ?? 'not connected');
+    if (options.signal?.aborted === true) throw new RpcError('failed', 'the call was aborted');
     const line = this.#connection;
     return new Promise((resolve, reject) => {
       const leftMs = Math.max(0, untilMs - this.#runtime.nowMs());
@@ -248,6 +249,7 @@ class MemoryChannel implements RpcChannel {
         onEnd: failed,
       });
       const unwatch = line.watch({ client: failed, server: () => call.cancel() });
+      options.signal?.addEventListener('abort', () => failed('the call was aborted'));
       line.toServer(() => call.open(method.path, bytes));
     });
   }

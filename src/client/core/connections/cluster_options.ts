@@ -6,6 +6,8 @@ import { invalidArgument } from '../../errors.js';
 import { timeoutMsDefault } from '../../limits.js';
 import { createDial, type DialOptions } from './dialling.js';
 import { PlacementClient, type PlacementOptions } from './placement_client.js';
+import type { Duration } from '../time_values.js';
+import { CallAbort } from '../call_abort.js';
 
 /** The options that all clients accept. */
 export interface ClusterOptions extends DialOptions {
@@ -19,7 +21,9 @@ export interface ClusterOptions extends DialOptions {
   /** If set, members of other clusters are skipped. By default, the first member that responds is used. */
   readonly clusterId?: number | undefined;
   /** The default timeout of a call in milliseconds. Default: 10 s. */
-  readonly timeoutMs?: number | undefined;
+  readonly timeoutMs?: Duration | undefined;
+  /** Aborts the connecting. It has no effect on the client afterwards. */
+  readonly signal?: AbortSignal | undefined;
   /** Replaces the clock, timers and random source. Intended for tests. */
   readonly runtime?: Runtime | undefined;
 }
@@ -70,5 +74,6 @@ export interface PlacementConnection {
 export async function connectToPlacement(options: ClusterOptions): Promise<PlacementConnection> {
   const checked = checkedOptions(options);
   const { runtime, timeoutMs } = checked;
-  return { placement: await PlacementClient.connect(checked, runtime.nowMs() + timeoutMs), runtime, timeoutMs };
+  const placement = await PlacementClient.connect(checked, runtime.nowMs() + timeoutMs, new CallAbort(options.signal));
+  return { placement, runtime, timeoutMs };
 }

@@ -1,7 +1,7 @@
 import { must } from '../../../base/assert.js';
 import { placementCallTimeoutMs } from '../../../base/limits.js';
 import { keyAfter, type KeySpan } from '../../../model/encoded_key.js';
-import { type Runtime, sleep, type TimerHandle } from '../../../base/runtime.js';
+import type { Runtime, TimerHandle } from '../../../base/runtime.js';
 import type { Keyspace } from '../../../gen/skerry/v1/meta.js';
 import {
   type GetClusterInfoResponse,
@@ -18,6 +18,7 @@ import { hasErrorCode, SkerryError } from '../../errors.js';
 import { confirmedLookupMs, lookupKeysMax, memberConnectMs, routesPageMax, retryDelays } from '../../limits.js';
 import { toSkerryError } from '../router/retry_table.js';
 import { PlacementMembers } from './placement_members.js';
+import { CallAbort } from '../call_abort.js';
 
 /** The client's calls to the placement service. All of them are safe to retry. */
 
@@ -62,10 +63,11 @@ export class PlacementClient {
   static async connect(
     { addresses, runtime, dial, token, clusterId }: PlacementOptions,
     deadlineMs: number,
+    abort = new CallAbort(),
   ): Promise<PlacementClient> {
     const members = new PlacementMembers(addresses, runtime, dial, token);
     try {
-      return new PlacementClient(members, await findCluster(members, runtime, deadlineMs, clusterId), runtime);
+      return new PlacementClient(members, await findCluster(members, runtime, deadlineMs, abort, clusterId), runtime);
     } catch (error) {
       members.close();
       throw error;
@@ -78,11 +80,11 @@ export class PlacementClient {
    * version, only theirs has ListStoreAddresses.
    * @throws SkerryError FAILED_PRECONDITION
    */
-  async checkWireVersion(deadlineMs: number): Promise<void> {
+  async checkWireVersion(deadlineMs: number, abort?: CallAbort): Promise<void> {
     if (this.#reportsVersion) return;
     // eslint-disable-next-line @typescript-eslint/no-deprecated -- its presence identifies the release
     const probe = PlacementService.listStoreAddresses;
-    if ((await this.members.tryCall(probe, { clusterId: this.clusterId }, deadlineMs)) === null) return;
+    if ((await this.members.tryCall(probe, { clusterId: this.clusterId }, deadlineMs, abort)) === null) return;
     const versions = `the cluster uses wire version ${valuesWireVersion}, this client version ${currentWireVersion}`;
     throw new SkerryError('FAILED_PRECONDITION', `${versions}: upgrade the cluster (docs/upgrading.md)`, {
       details: { reason: 'VERSION_UNSUPPORTED' },
@@ -110,23 +112,23 @@ export class PlacementClient {
    * Returns the active cluster version. It never decreases, so a known version of `requested` or more
    * suffices.
    */
-  async activeVersion(requested: number, deadlineMs: number): Promise<number> {
+  async activeVersion(requested: number, deadlineMs: number, abort?: CallAbort): Promise<number> {
     if (this.#activeVersion >= requested) return this.#activeVersion;
-    const info = await this.members.call(PlacementService.getClusterInfo, {}, { deadlineMs, repeatable: true });
+    const info = await this.members.call(PlacementService.getClusterInfo, {}, { deadlineMs, repeatable: true, abort });
     if (info.clusterId === this.clusterId)
       this.#activeVersion = Math.max(this.#activeVersion, info.clusterVersion?.active ?? 1);
     return this.#activeVersion;
   }
 
   /** A member that lags may still know a dropped keyspace, so its response counts only if no quorum is found. */
-  async keyspace(name: string, deadlineMs: number, isRestore?: boolean): Promise<Keyspace> {
+  async keyspace(name: string, deadlineMs: number, isRestore?: boolean, abort?: CallAbort): Promise<Keyspace> {
     const request = { clusterId: this.clusterId, name, isRestore };
-    const unconfirmed = await this.#getKeyspace(request, deadlineMs);
+    const unconfirmed = await this.#getKeyspace(request, deadlineMs, abort);
     const responder = this.members.current;
     const nowMs = this.#runtime.nowMs();
     try {
       const soonMs = nowMs + Math.min(confirmedLookupMs, (deadlineMs - nowMs) / 2);
-      return await this.#getKeyspace({ ...request, linearizable: true }, soonMs);
+      return await this.#getKeyspace({ ...request, linearizable: true }, soonMs, abort);
     } catch (error) {
       if (!hasErrorCode(error, 'PLACEMENT_UNAVAILABLE')) throw error;
       this.members.redirect(responder);
@@ -134,9 +136,9 @@ export class PlacementClient {
     }
   }
 
-  async #getKeyspace(request: GetKeyspaceRequest, deadlineMs: number): Promise<Keyspace> {
+  async #getKeyspace(request: GetKeyspaceRequest, deadlineMs: number, abort?: CallAbort): Promise<Keyspace> {
     const { keyspace } = await this.members
-      .call(PlacementService.getKeyspace, request, { deadlineMs, repeatable: true })
+      .call(PlacementService.getKeyspace, request, { deadlineMs, repeatable: true, abort })
       .catch((error: unknown) => {
         throw request.name === 'default' ? explainFirstUse(error) : error;
       });
@@ -251,6 +253,7 @@ async function findCluster(
   members: PlacementMembers,
   runtime: Runtime,
   deadlineMs: number,
+  abort: CallAbort,
   expectedId?: number,
 ): Promise<GetClusterInfoResponse> {
   let reason: SkerryError | null = null;
@@ -258,7 +261,7 @@ async function findCluster(
     const isLate = deadlineMs - runtime.nowMs() < memberConnectMs;
     let info: GetClusterInfoResponse;
     try {
-      info = await members.call(PlacementService.getClusterInfo, {}, { deadlineMs, repeatable: true });
+      info = await members.call(PlacementService.getClusterInfo, {}, { deadlineMs, repeatable: true, abort });
     } catch (error) {
       // An attempt that the deadline cuts short must not hide what placement has already said.
       throw reason !== null && isLate && hasErrorCode(error, 'PLACEMENT_UNAVAILABLE') ? reason : error;
@@ -270,7 +273,7 @@ async function findCluster(
     reason = isOther ? toSkerryError(clusterMismatch(expectedId, info.clusterId)) : notBootstrappedError();
     const pauseMs = backoffMs(attempt, retryDelays, runtime.random());
     if (runtime.nowMs() + pauseMs >= deadlineMs) throw reason;
-    await sleep(runtime, pauseMs);
+    await abort.sleep(runtime, pauseMs);
   }
 }
 

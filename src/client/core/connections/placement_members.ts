@@ -1,6 +1,6 @@
 import { authorizationKey, formatAuthorization } from '../../../access/token.js';
 import { getOrInsert } from '../../../base/maps.js';
-import { type Runtime, sleep } from '../../../base/runtime.js';
+import type { Runtime } from '../../../base/runtime.js';
 import type { Error as ErrorReply } from '../../../gen/skerry/v1/error.js';
 import type { MemberList } from '../../../gen/skerry/v1/members.js';
 import { PlacementService } from '../../../gen/skerry/v1/placement.js';
@@ -13,6 +13,7 @@ import { closedError, SkerryError, withKeyspaceName } from '../../errors.js';
 import { memberConnectMs, retryDelays } from '../../limits.js';
 import { placementCallTimeoutMs } from '../../../base/limits.js';
 import { classifyFailure, retryTable, toSkerryError } from '../router/retry_table.js';
+import { CallAbort } from '../call_abort.js';
 
 /** The error field that every reply of the placement service has. */
 export interface TypedReply {
@@ -28,6 +29,9 @@ export interface CallLimits {
   readonly attemptMs?: number;
   /** The id with which placement recognizes the attempts of one administrative change. */
   readonly requestId?: string;
+  /** Marks a change that is safe to retry. Any call with a request id, or that is not repeatable, is a change too. */
+  readonly isChange?: boolean;
+  readonly abort?: CallAbort | undefined;
 }
 
 /**
@@ -68,12 +72,15 @@ export class PlacementMembers extends MemberRotation {
     method: RpcMethod<Request, Reply>,
     request: Request,
     timeoutMs: number,
+    abort = new CallAbort(),
   ): Promise<Reply> {
     const channel = this.#dial(address);
     try {
-      const problem = await channel.connected(timeoutMs);
+      const problem = await abort.run(() => channel.connected(timeoutMs));
       if (problem !== null) throw new RpcError('failed', problem);
-      const reply = await channel.unary(method, request, { timeoutMs, headers: this.#headers });
+      const reply = await abort.run((signal) =>
+        channel.unary(method, request, { timeoutMs, headers: this.#headers, signal }),
+      );
       if (reply.error !== undefined) throw toSkerryError(reply.error);
       return reply;
     } finally {
@@ -91,6 +98,7 @@ export class PlacementMembers extends MemberRotation {
     request: Request,
     limits: CallLimits,
   ): Promise<Reply> {
+    limits.abort?.check();
     const reasons = new Map<string, string>();
     /** A member closes a connection that it has rejected, and that failure must not hide the reason. */
     const rejections = new Map<string, string>();
@@ -99,7 +107,7 @@ export class PlacementMembers extends MemberRotation {
     let hasOwnResponse = false;
     /** The longest pause that a busy member has asked for in the current round. */
     let retryAfterMs = 0;
-    const { requestId } = limits;
+    const { requestId, abort = new CallAbort() } = limits;
     /** The last attempt of a change with a request id that may have been applied. */
     let unresolved: SkerryError | null = null;
     for (let failures = 0; !this.#closed; failures++) {
@@ -107,7 +115,7 @@ export class PlacementMembers extends MemberRotation {
       if (remainingMs <= 0) break;
       const address = this.current;
       const timeoutMs = Math.min(remainingMs, attemptTimeoutMs(limits));
-      const outcome = await this.#attempt(address, method, request, timeoutMs, requestId);
+      const outcome = await this.#attempt(address, method, request, timeoutMs, limits);
       if (outcome.reply !== null && outcome.reply.error === undefined) return outcome.reply;
       if (outcome.reply?.error !== undefined) {
         const error = outcome.reply.error;
@@ -137,7 +145,7 @@ export class PlacementMembers extends MemberRotation {
       if (mismatch !== null && !hasOwnResponse) throw unresolved ?? toSkerryError(mismatch);
       const hintMs = Math.min(retryAfterMs, limits.deadlineMs - this.#runtime.nowMs());
       [mismatch, hasOwnResponse, retryAfterMs] = [null, false, 0];
-      await sleep(this.#runtime, Math.max(hintMs, backoffMs(failures, retryDelays, this.#runtime.random())));
+      await abort.sleep(this.#runtime, Math.max(hintMs, backoffMs(failures, retryDelays, this.#runtime.random())));
     }
     if (unresolved !== null) throw unresolved;
     throw this.#closed ? closedError() : unavailable(this.addresses, new Map([...reasons, ...rejections]));
@@ -148,9 +156,11 @@ export class PlacementMembers extends MemberRotation {
     method: RpcMethod<Request, Reply>,
     request: Request,
     deadlineMs: number,
+    abort?: CallAbort,
   ): Promise<Reply | null> {
     const timeoutMs = Math.max(1, Math.min(deadlineMs - this.#runtime.nowMs(), placementCallTimeoutMs));
-    return (await this.#attempt(this.current, method, request, timeoutMs)).reply;
+    return (await this.#attempt(this.current, method, request, timeoutMs, { deadlineMs, repeatable: true, abort }))
+      .reply;
   }
 
   async #attempt<Request, Reply>(
@@ -158,14 +168,17 @@ export class PlacementMembers extends MemberRotation {
     method: RpcMethod<Request, Reply>,
     request: Request,
     timeoutMs: number,
-    requestId?: string,
+    { requestId, repeatable, isChange = !repeatable || requestId !== undefined, abort = new CallAbort() }: CallLimits,
   ): Promise<{ reply: Reply | null; reason: string; written: boolean; isRejection?: boolean }> {
     const channel = this.#channel(address);
-    const unreachable = await channel.connected(Math.min(timeoutMs, memberConnectMs));
+    const unreachable = await abort.run(() => channel.connected(Math.min(timeoutMs, memberConnectMs)));
     if (unreachable !== null) return { reply: null, reason: unreachable, written: false };
     try {
       const headers = requestId === undefined ? this.#headers : { ...this.#headers, [requestIdKey]: requestId };
-      const reply = await channel.unary(method, request, { timeoutMs, headers });
+      const reply = await abort.run((signal) => {
+        abort.maybeApplied ||= isChange;
+        return channel.unary(method, request, { timeoutMs, headers, signal });
+      });
       return { reply, reason: '', written: true };
     } catch (error) {
       if (!(error instanceof RpcError)) throw error;

@@ -187,6 +187,6 @@ export class ChangeFeed {
   }
 
   #retry<T>(work: () => Promise<T>): Promise<T> {
-    return retryTransient(this.#core, this.#request.timeoutMs, work);
+    return retryTransient(this.#core, this.#request, work);
   }
 }

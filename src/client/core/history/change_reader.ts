@@ -330,7 +330,7 @@ export class ChangeReader {
     const time = { timeoutMs: waitMs + limits.pollTimeoutMs, endMs: runtime.nowMs() + this.#options.timeoutMs };
     const call = (): Promise<HistoryResult> =>
       callShard(this.#core, selection, request, { time, signal: this.#stop.signal });
-    return retryTransient(this.#core, this.#options.timeoutMs, call, limits.pollIntervalMs);
+    return retryTransient(this.#core, this.#options, call, limits.pollIntervalMs);
   }
 
   #inBackground(work: Promise<void>): void {

@@ -1,4 +1,3 @@
-import { sleep } from '../../../base/runtime.js';
 import { type KeySpan, noKey, spanFrom } from '../../../model/encoded_key.js';
 import { digestTimelines } from '../../../model/timeline.js';
 import { HistoryOp, HistoryResult, ReadSnapshotOp, ReadSnapshotResult } from '../../../gen/skerry/v1/history.js';
@@ -11,6 +10,7 @@ import { consistencyLinearizable, consistencyStale } from '../router/consistency
 import { RepeatableOperation } from '../router/repeatable_operations.js';
 import { stepThroughSpan } from '../router/span_steps.js';
 import { shardCallsMax, snapshotRetryDelays } from './limits.js';
+import { CallAbort } from '../call_abort.js';
 
 /** Sends the operations of history.proto through the router. */
 
@@ -99,7 +99,7 @@ export function isTransient(error: unknown): boolean {
 /** Waits for unavailable shards, for up to `timeoutMs`, which may be Infinity. */
 export async function retryTransient<T>(
   { runtime }: ClientCore,
-  timeoutMs: number,
+  { timeoutMs, signal }: { readonly timeoutMs: number; readonly signal?: AbortSignal | undefined },
   work: () => Promise<T>,
   pauseMs = snapshotRetryDelays.maxMs,
 ): Promise<T> {
@@ -109,7 +109,7 @@ export async function retryTransient<T>(
       return await work();
     } catch (error) {
       if (!isTransient(error) || runtime.nowMs() + pauseMs >= endMs) throw error;
-      await sleep(runtime, pauseMs);
+      await new CallAbort(signal).sleep(runtime, pauseMs);
     }
   }
 }

@@ -15,6 +15,8 @@ import { callShard, callShards, highest, readTimeline, retryTransient, wholeKeys
 import { KnownTimelines } from './known_timelines.js';
 import { historyTimeoutMsDefault, retentionPassesMax } from './limits.js';
 import { ReadSnapshot } from './read_snapshot.js';
+import { type Duration, toMs } from '../time_values.js';
+import { makeInterruptible } from '../call_abort.js';
 
 export interface HistoryStatus {
   /** The shortest retention of any shard, in milliseconds. 0 means that history is off. */
@@ -35,7 +37,7 @@ export interface HistoryStatus {
 export interface HistoryHold {
   readonly id: string;
   /** How long the hold lasts unless it is renewed, in milliseconds. At most 24 hours. */
-  readonly ttlMs: number;
+  readonly ttlMs: Duration;
   /**
    * The changes above this revision are kept. By default, an existing hold keeps its position, and a new hold
    * starts at the current revision.
@@ -60,7 +62,7 @@ export interface LogRequest {
 
 export interface LogOptions {
   /** How long a shard may be unavailable, in milliseconds. By default there is no limit. */
-  readonly timeoutMs?: number | undefined;
+  readonly timeoutMs?: Duration | undefined;
   readonly signal?: AbortSignal | undefined;
 }
 
@@ -95,7 +97,8 @@ export class KeyspaceHistory {
    * Keeps the changes of the keyspace for this many milliseconds. 0 turns history off and deletes it, except
    * for what holds keep. It needs the admin grant on the keyspace.
    */
-  async setRetention(retainMs: number, options: OperationOptions = check.noOptions): Promise<HistoryStatus> {
+  async setRetention(retention: Duration, options: OperationOptions = check.noOptions): Promise<HistoryStatus> {
+    const retainMs = toMs(retention, 'retainMs');
     if (retainMs !== 0) check.validateWholeNumber(retainMs, 'retainMs', retainMsMin, retainMsMax);
     const limits = this.#limits(options);
     for (let pass = 0; pass < retentionPassesMax; pass++) {
@@ -114,8 +117,8 @@ export class KeyspaceHistory {
    * keeps those above the hold's position. Resolves with a closed revision, above which the log of a new hold
    * is complete. It needs the read grant on the whole keyspace.
    */
-  async hold({ id, ttlMs, keepAfter }: HistoryHold, options: OperationOptions = check.noOptions): Promise<number> {
-    check.validateWholeNumber(ttlMs, 'ttlMs', 1, holdTtlMsMax);
+  async hold({ id, ttlMs: ttl, keepAfter }: HistoryHold, options: OperationOptions = check.noOptions): Promise<number> {
+    const ttlMs = check.validateDuration(ttl, 'ttlMs', 1, holdTtlMsMax);
     if (keepAfter !== undefined) check.validateRevision(keepAfter);
     const limits = this.#limits(options);
     const value = { id: validateHoldId(id), ttlMs, keepAfter };
@@ -148,12 +151,16 @@ export class KeyspaceHistory {
    * empty if only `resolved` has advanced.
    * @throws SkerryError FAILED_PRECONDITION with the reason HISTORY_OFF or CURSOR_EXPIRED
    */
-  async *changes(
+  changes(request: LogRequest, options: LogOptions = check.noOptions): AsyncGenerator<LogBatch, void, undefined> {
+    return makeInterruptible(options, (signal) => this.#readLog(request, options, signal));
+  }
+
+  async *#readLog(
     request: LogRequest,
-    options: LogOptions = check.noOptions,
+    options: LogOptions,
+    signal: AbortSignal,
   ): AsyncGenerator<LogBatch, void, undefined> {
     check.checkOptionNames(options, logOptionNames);
-    const { signal } = options;
     const { startKey = noKey, endKey = noKey, timeline = null } = request;
     const after = check.validateRevision(request.after);
     const upTo = request.upTo === undefined ? Infinity : check.validateRevision(request.upTo);
@@ -162,7 +169,9 @@ export class KeyspaceHistory {
     const core = this.#core;
     const span = timeline === null ? { startKey, endKey } : wholeKeyspace;
     const limits = { time: { timeoutMs: Math.min(timeoutMs, historyTimeoutMsDefault), endMs: Infinity }, signal };
-    const timelines = await retryTransient(core, timeoutMs, () => KnownTimelines.find(core, span, timeline, limits));
+    const timelines = await retryTransient(core, { timeoutMs, signal }, () =>
+      KnownTimelines.find(core, span, timeline, limits),
+    );
     const positions = [{ startKey, endKey, after }];
     yield* new ChangeReader(core, {
       positions,

@@ -1,7 +1,7 @@
 import { backoffMs } from '../../../base/backoff.js';
 import { scanRowsDefault, scanRowsMax, viewIdleMs } from '../../../base/limits.js';
 import { decodeKey, encodeKey, inRange, keyAfter, type KeySpan, noKey, spanFrom } from '../../../model/encoded_key.js';
-import { sleep, type TimerHandle, within } from '../../../base/runtime.js';
+import { type TimerHandle, within } from '../../../base/runtime.js';
 import type { ReadSnapshotOp, ReadSnapshotResult, SnapshotRow } from '../../../gen/skerry/v1/history.js';
 import { asBuffer } from '../../../net/wire/generated_messages.js';
 import { countRowsBelow, type KeyRow } from '../../../net/wire/kv_codec.js';
@@ -15,6 +15,7 @@ import { invalidArgument, SkerryError } from '../../errors.js';
 import { countedShardsMax } from '../../limits.js';
 import { callShards, callStore, hasReason, highest, isTransient, type Selection } from './history_calls.js';
 import { snapshotRetryDelays, snapshotStoreTimeoutMs, snapshotUnusedMsMax, slowStoreWaitMs } from './limits.js';
+import { CallAbort } from '../call_abort.js';
 
 export interface SnapshotScan extends Selection {
   readonly limit: number;
@@ -94,7 +95,7 @@ export class ReadSnapshot {
         if (!waitsForRoom && hasReason(error, 'TOO_MANY_SNAPSHOTS')) throw error;
         const pauseMs = backoffMs(attempt, snapshotRetryDelays, runtime.random());
         if (!isTransient(error) || runtime.nowMs() + pauseMs >= bounded.time.endMs) throw error;
-        await sleep(runtime, pauseMs);
+        await new CallAbort(limits.signal).sleep(runtime, pauseMs);
       }
     }
   }
@@ -244,7 +245,7 @@ export class ReadSnapshot {
         if (hasReason(error, 'SNAPSHOT_LOST')) source.spans = [];
         else if (!isTransient(error) || runtime.nowMs() + pauseMs >= endMs) throw error;
         this.#sources = [...this.#sources.filter((one) => one !== source), source];
-        await sleep(runtime, pauseMs);
+        await new CallAbort(limits.signal).sleep(runtime, pauseMs);
       }
     }
   }

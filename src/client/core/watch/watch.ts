@@ -119,6 +119,10 @@ export class Watch implements AsyncIterableIterator<readonly KeyChange[], undefi
     return Promise.resolve({ done: true, value: undefined });
   }
 
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.return();
+  }
+
   put(changes: readonly KeyChange[]): Promise<void> {
     if (changes.length === 0 || this.#isClosed) return Promise.resolve();
     this.#add(changes);

@@ -53,6 +53,7 @@ import type {
   VerifyOptions,
   VerifyResult,
 } from './types.js';
+import type { Duration } from '../../core/time_values.js';
 
 type AnyIndexes = Readonly<Record<string, IndexDefinition>>;
 
@@ -189,9 +190,13 @@ export class Collection<T, Id extends KeyPart = KeyPart, Indexes extends AnyInde
   }
 
   /** Like Kv.touch(). The index entries follow the new expiry. */
-  touch(id: DocumentId<Id>, expireIn: number | null, options?: OperationOptions): Promise<boolean>;
-  touch<Given extends Key>(key: EntryKey<Given>, expireIn: number | null, options?: OperationOptions): Promise<boolean>;
-  touch(id: DocumentId<Id>, expireIn: number | null, options: OperationOptions = noOptions): Promise<boolean> {
+  touch(id: DocumentId<Id>, expireIn: Duration | null, options?: OperationOptions): Promise<boolean>;
+  touch<Given extends Key>(
+    key: EntryKey<Given>,
+    expireIn: Duration | null,
+    options?: OperationOptions,
+  ): Promise<boolean>;
+  touch(id: DocumentId<Id>, expireIn: Duration | null, options: OperationOptions = noOptions): Promise<boolean> {
     return guardWrite(this.#scope.client, async () => {
       checkOptionNames(options, writeOptionNames);
       const key = toTargetKey(this.#catalog, id);
@@ -397,9 +402,9 @@ export class CollectionTransaction<
   }
 
   /** Resolves with false if the document does not exist. */
-  touch(id: DocumentId<Id>, expireIn: number | null): Promise<boolean>;
-  touch<Given extends Key>(key: EntryKey<Given>, expireIn: number | null): Promise<boolean>;
-  async touch(id: DocumentId<Id>, expireIn: number | null): Promise<boolean> {
+  touch(id: DocumentId<Id>, expireIn: Duration | null): Promise<boolean>;
+  touch<Given extends Key>(key: EntryKey<Given>, expireIn: Duration | null): Promise<boolean>;
+  async touch(id: DocumentId<Id>, expireIn: Duration | null): Promise<boolean> {
     return touchInTurn(this.#catalog, this.#writable, toTargetKey(this.#catalog, id), expireIn);
   }
 
@@ -442,7 +447,7 @@ function touchInTurn(
   catalog: CollectionCatalog,
   transaction: Transaction,
   key: Key,
-  expireIn: number | null,
+  expireIn: Duration | null,
 ): Promise<boolean> {
   return runInTurn(catalog, transaction, { key }, (found) =>
     touchDocument(catalog, transaction.state.raw, found, expireIn),

@@ -3,7 +3,7 @@ import type { DecodedRow } from '../../../net/wire/row_codec.js';
 import { runCallback } from '../../core/nested_writes.js';
 import type { RawTransaction } from '../../core/transactions/raw_transaction.js';
 import { hasErrorCode, invalidArgument, SkerryError } from '../../errors.js';
-import { Atomic, checkExpiry, type CounterExpiry } from '../../kv/atomic.js';
+import { Atomic, checkExpiry, type CounterExpiry, toExpiryOptions } from '../../kv/atomic.js';
 import type { RunCallback } from '../../kv/call_order.js';
 import { codecs } from '../../kv/codecs.js';
 import type { Key, KeyCodec, KeyPart } from '../../kv/key_codec.js';
@@ -136,7 +136,9 @@ export function updateDocument<T>(
   const { documents } = catalog.layout;
   return runInTurn(catalog, transaction, { key: callersKey, hasCallback: true }, async (key, runInOrder) => {
     const old = await transaction.state.raw.getEntry(documents.keys.encode(key));
-    const next = await encodeUpdate(documents, key, old, (value) => runInOrder(() => runCallback(documents.client, () => change(value))));
+    const next = await encodeUpdate(documents, key, old, (value) =>
+      runInOrder(() => runCallback(documents.client, () => change(value))),
+    );
     const document = next && toDocument(catalog, next);
     if (document !== null) checkKeyIsKept(catalog, document, key, old);
     const replaced = await replaceDocument(catalog, transaction, { key, row: document?.row ?? null }, expiry);
@@ -268,7 +270,7 @@ function duplicateError(layout: CollectionLayout, index: StoredIndex, other: Key
 }
 
 function findEntryTtlMs(old: DecodedRow | null, { keepExpiry, expireIn }: CounterExpiry): number | undefined {
-  return toEntryTtlMs(keepExpiry === true && old !== null ? findTtlMs(old) : (expireIn ?? undefined));
+  return toEntryTtlMs(keepExpiry === true && old !== null ? findTtlMs(old) : toExpiryOptions(expireIn).expireInMs);
 }
 
 function toAtomicWrite(

@@ -14,13 +14,14 @@ import {
   touchMarker,
 } from './layout.js';
 import { PendingMarks } from './pending_marks.js';
+import type { Duration } from '../../core/time_values.js';
 
 /** Changes the expiry of a document and of its index entries. Resolves with whether the document exists. */
 export async function touchDocument(
   catalog: CollectionCatalog,
   raw: RawTransaction,
   key: Key,
-  expireIn: number | null,
+  expireIn: Duration | null,
 ): Promise<boolean> {
   const { layout } = catalog;
   const { expireInMs } = toExpiryOptions(expireIn);

@@ -2,7 +2,7 @@ import { toMapKey } from '../../../model/encoded_key.js';
 import type { Runtime, TimerHandle } from '../../../base/runtime.js';
 import type { Check } from '../../../net/wire/kv_codec.js';
 import type { DecodedRow } from '../../../net/wire/row_codec.js';
-import { type OperationOptions, validateWholeNumber } from '../../core/arguments.js';
+import { type OperationOptions, validateDuration } from '../../core/arguments.js';
 import { closedError, invalidArgument, SkerryError } from '../../errors.js';
 import {
   leaseDueShare,
@@ -19,6 +19,7 @@ import { outsideCallbacks } from '../../core/nested_writes.js';
 import { findLoss, type KeptEntry } from './lost_entries.js';
 import { type Fingerprints, UnconfirmedWrites } from './unconfirmed_writes.js';
 import { WriteQueue } from './write_queue.js';
+import type { Duration } from '../../core/time_values.js';
 
 /** A reading of both clocks. The monotonic clock stops during a suspend, and the wall clock can be set. */
 interface ClockReading {
@@ -499,6 +500,6 @@ function earliest(readings: readonly ClockReading[]): ClockReading {
 }
 
 /** @throws SkerryError INVALID_ARGUMENT */
-export function validateTtl(ttl: number): number {
-  return validateWholeNumber(ttl, 'ttl', leaseTtlMsMin, timeoutMsMax);
+export function validateTtl(ttl: Duration): number {
+  return validateDuration(ttl, 'ttl', leaseTtlMsMin, timeoutMsMax);
 }

@@ -1,7 +1,7 @@
 import { must } from '../../../base/assert.js';
 import { backoffMs } from '../../../base/backoff.js';
-import { randomInt, sleep } from '../../../base/runtime.js';
-import { Signals } from '../../core/abort_signals.js';
+import { pause, randomInt } from '../../../base/runtime.js';
+import { onAbort, Signals } from '../../core/abort_signals.js';
 import { checkOptionNames, noOptions, validateTimeoutMs, type OperationOptions } from '../../core/arguments.js';
 import { outsideCallbacks } from '../../core/nested_writes.js';
 import { abortedError, SkerryError } from '../../errors.js';
@@ -12,6 +12,8 @@ import { copyKey, KeyCodec, type Key } from '../../kv/key_codec.js';
 import { ValueCodec } from '../../kv/value_codec.js';
 import { lockWaitersMax, lockTtlMsDefault, retryDelays } from '../../limits.js';
 import { Lease, renewEntry, validateTtl } from './lease.js';
+import type { Duration } from '../../core/time_values.js';
+import { makeInterruptible } from '../../core/call_abort.js';
 
 /** The stored value of a lock. */
 export interface LockRecord {
@@ -22,7 +24,7 @@ export interface LockRecord {
 
 export interface TermOptions extends Pick<OperationOptions, 'signal'> {
   /** The time in milliseconds after which the lock expires if its holder crashes. Default: 15,000. */
-  readonly ttl?: number | undefined;
+  readonly ttl?: Duration | undefined;
   /** A JSON value that other clients can read through Kv.locks. */
   readonly value?: unknown;
 }
@@ -31,7 +33,7 @@ export interface LockOptions extends TermOptions {
   /** If false, the call resolves with null instead of waiting for a lock that is held. */
   readonly wait?: boolean | undefined;
   /** How long to wait for the lock, in milliseconds. By default, the call waits indefinitely. */
-  readonly timeoutMs?: number | undefined;
+  readonly timeoutMs?: Duration | undefined;
 }
 
 const lockOptionNames: ReadonlySet<string> = new Set(['ttl', 'value', 'wait', 'timeoutMs', 'signal']);
@@ -75,7 +77,7 @@ export class Lock implements Held, AsyncDisposable {
 }
 
 /** A leadership term. This process is the only leader until the signal fires. */
-export interface Term extends Held {
+export interface Term extends Held, AsyncDisposable {
   /** Aborted when the term ends. It behaves like the signal of a lock. */
   readonly signal: AbortSignal;
   /** Gives up leadership. This process may be elected again when it requests the next term. */
@@ -134,7 +136,7 @@ export async function resumeLock(
   const finish = lease.begin([check.key]);
   let isHeld = false;
   try {
-    isHeld = await renewEntry(scope.client, check, ttl, options);
+    isHeld = await renewEntry(scope.client, check, lease.ttl, options);
   } finally {
     finish(isHeld ? check.revision : null);
     if (!isHeld) lease.abandon();
@@ -143,16 +145,17 @@ export async function resumeLock(
 }
 
 /** Campaigns repeatedly, and yields each term that it wins. */
-export async function* terms(
-  scope: Scope,
-  name: Key,
-  options: TermOptions = {},
-): AsyncGenerator<Term, void, undefined> {
-  const { signal } = options;
+export function terms(scope: Scope, name: Key, options: TermOptions = {}): AsyncGenerator<Term, void, undefined> {
+  return makeInterruptible(options, (signal) => campaign(scope, name, { ...options, signal }));
+}
+
+async function* campaign(scope: Scope, name: Key, options: TermOptions): AsyncGenerator<Term, void, undefined> {
   for (;;) {
     const lock = must(await takeLock(scope, name, options), 'a lock after waiting for it');
-    const resign = (): void => void lock.release();
-    signal?.addEventListener('abort', resign, { once: true });
+    // Only the first release() waits for the deletion.
+    let released: Promise<void> | undefined;
+    const resign = (): Promise<void> => (released ??= lock.release());
+    const detach = onAbort(options.signal, () => void resign());
     try {
       yield {
         name: lock.name,
@@ -160,11 +163,12 @@ export async function* terms(
         get signal() {
           return lock.signal;
         },
-        resign: () => lock.release(),
+        resign,
+        [Symbol.asyncDispose]: resign,
       };
     } finally {
-      signal?.removeEventListener('abort', resign);
-      await lock.release();
+      detach();
+      await resign();
     }
   }
 }
@@ -234,7 +238,7 @@ class Candidate {
       } catch (error) {
         this.#abortController.signal.throwIfAborted();
         if (!(error instanceof SkerryError && (error.retryable || error.code === 'UNDETERMINED'))) throw error;
-        await sleep(runtime, backoffMs(failures++, retryDelays, runtime.random()));
+        await pause(runtime, backoffMs(failures++, retryDelays, runtime.random()), this.#abortController.signal);
       }
     }
   }

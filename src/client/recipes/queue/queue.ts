@@ -1,17 +1,20 @@
 import { toError } from '../../../base/thrown.js';
 import {
+  type AbortOptions,
   checkOptionNames,
+  isPlainObject,
   noOptions,
   type OperationOptions,
-  type ReadOptions,
   readOptionNames,
+  type ReadOptions,
+  validateDuration,
   validatePositiveInteger,
-  validateWholeNumber,
+  validateSignal,
   writeOptionNames,
 } from '../../core/arguments.js';
 import { rejectGenerator } from '../../core/callbacks.js';
 import { guardWrite, outsideCallbacks } from '../../core/nested_writes.js';
-import { closedError, hasErrorCode, invalidArgument, SkerryError } from '../../errors.js';
+import { abortedError, closedError, hasErrorCode, invalidArgument, SkerryError } from '../../errors.js';
 import type { Scope } from '../../kv/entry.js';
 import { copyKey, type Key, KeyCodec, type KeyPart, toParts } from '../../kv/key_codec.js';
 import * as limits from './limits.js';
@@ -20,6 +23,8 @@ import { type ConsumerSettings, QueueConsumer } from './queue_consumer.js';
 import { newMessageId, QueueLayout, type QueueMutation } from './queue_layout.js';
 import { validateBackoff, validateDelay, withRetryPolicy } from './retry_policy.js';
 import type { ConsumeOptions, Consumer, EnqueueOptions, ListedMessage, MessageHandler, QueueMessage } from './types.js';
+import { onAbort, unlessAborted } from '../../core/abort_signals.js';
+import { CallAbort } from '../../core/call_abort.js';
 
 const delayOptionNames: ReadonlySet<string> = new Set(['delay']);
 const enqueueOptionNames: ReadonlySet<string> = new Set([...delayOptionNames, ...writeOptionNames]);
@@ -32,7 +37,9 @@ const consumeOptionNames: ReadonlySet<string> = new Set([
   'backoff',
   'deadLetter',
   'onError',
+  'signal',
 ]);
+const stopOptionNames: ReadonlySet<string> = new Set(['signal']);
 
 /**
  * These bytes follow the name. They differ from all type codes of key parts, so a longer name cannot contain
@@ -107,6 +114,7 @@ export class Queue<T = unknown, In = never> {
     checkOptionNames(options, consumeOptionNames);
     const { consumers } = this.#scope;
     const { onError = warn } = options;
+    const callersSignal = validateSignal(options.signal);
     for (const [field, provided] of Object.entries({ handler, onError })) {
       if (typeof provided !== 'function') throw invalidArgument(field, 'WRONG_TYPE', `${field} must be a function`);
       rejectGenerator(provided, field);
@@ -146,11 +154,34 @@ export class Queue<T = unknown, In = never> {
       },
     };
     consumers.add(entry);
-    const done = outsideCallbacks(() => consumer.run()).finally(() => consumers.delete(entry));
-    const stop = (): Promise<void> => {
+    const aborted = new AbortController();
+    const abort = (reason: unknown): void => {
+      consumer.abort(abortedError(reason));
+      aborted.abort();
+    };
+    const detach = onAbort(callersSignal, abort);
+    // An aborted consumer does not wait for a poll that is in flight.
+    const done = unlessAborted(
+      outsideCallbacks(() => consumer.run()),
+      aborted.signal,
+    )
+      .then(() => undefined)
+      .finally(() => {
+        detach();
+        consumers.delete(entry);
+      });
+    const beginStop = (): Promise<void> => {
       consumer.stop();
       return consumer.isCalledByHandler() ? Promise.race([done, consumer.waitForOtherHandlers()]) : done;
     };
+    const stopOrAbort = async (given: AbortOptions): Promise<void> => {
+      checkOptionNames(given, stopOptionNames);
+      const wait = new CallAbort(given.signal);
+      const ended = beginStop();
+      await wait.run(() => ended).finally(onAbort(given.signal, abort));
+    };
+    // As an event listener, stop() receives an event or the name of a signal.
+    const stop = (argument?: unknown): Promise<void> => (isPlainObject(argument) ? stopOrAbort(argument) : beginStop());
     return { done, stop, [Symbol.asyncDispose]: stop };
   }
 
@@ -171,7 +202,7 @@ export class Queue<T = unknown, In = never> {
       layout: this.#layout,
       format: withRetryPolicy(policy, runtime),
       concurrency: validatePositiveInteger(concurrency, 'concurrency', limits.concurrencyMax),
-      visibilityTimeoutMs: validateWholeNumber(
+      visibilityTimeoutMs: validateDuration(
         visibilityTimeout,
         'visibilityTimeout',
         visibilityTimeoutMsMin,

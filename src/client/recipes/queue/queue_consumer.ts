@@ -178,10 +178,10 @@ export class QueueConsumer<M> {
   }
 
   /** Stops without waiting. The messages that are being handled are redelivered when their leases expire. */
-  abort(): void {
+  abort(reason = closedError()): void {
     this.#isAborted = true;
     this.stop();
-    for (const lease of this.#deliveries) lease.abort(closedError());
+    for (const lease of this.#deliveries) lease.abort(reason);
   }
 
   /** Stops claiming messages, and makes run() reject. The running handlers continue. */

@@ -6,6 +6,7 @@ import { failureTextMax, messageDelayMsMax, redeliveryDelays } from './limits.js
 import { decodeMessage, encodeMessage, type StoredMessage } from './message_codec.js';
 import type { MessageFormat } from './queue_consumer.js';
 import type { QueueLayout } from './queue_layout.js';
+import { type Duration, toMs } from '../../core/time_values.js';
 
 interface RetryPolicy {
   readonly maxAttempts: number;
@@ -39,14 +40,15 @@ function describe(error: unknown): string {
 }
 
 /** @throws SkerryError INVALID_ARGUMENT */
-export function validateDelay(delayMs: number, field: string): number {
+export function validateDelay(delay: Duration, field: string): number {
+  const delayMs = toMs(delay, field);
   if (typeof delayMs === 'number' && delayMs >= 0 && delayMs <= messageDelayMsMax) return delayMs;
   throw invalidArgument(field, 'OUT_OF_RANGE', `${field} must be from 0 to ${messageDelayMsMax} milliseconds`);
 }
 
 /** @throws SkerryError INVALID_ARGUMENT */
-export function validateBackoff(backoff: readonly number[]): number[] {
+export function validateBackoff(backoff: readonly Duration[]): number[] {
   const isList: boolean = Array.isArray(backoff);
-  if (isList && backoff.length > 0) return backoff.map((delayMs) => validateDelay(delayMs, 'backoff'));
+  if (isList && backoff.length > 0) return backoff.map((delay) => validateDelay(delay, 'backoff'));
   throw invalidArgument('backoff', 'WRONG_TYPE', 'backoff must be a non-empty array of delays in milliseconds');
 }

@@ -1,9 +1,11 @@
 import type { SkerryError } from '../../errors.js';
 import type { Key } from '../../kv/key_codec.js';
+import type { Duration } from '../../core/time_values.js';
+import type { AbortOptions } from '../../core/arguments.js';
 
 export interface EnqueueOptions {
   /** The time in milliseconds before the message can be delivered. Default: 0. */
-  readonly delay?: number | undefined;
+  readonly delay?: Duration | undefined;
 }
 
 /** A message in a queue. Times are in milliseconds since the Unix epoch. */
@@ -20,7 +22,7 @@ export interface QueueMessage<T> {
 
 /** A message as its handler receives it. */
 export interface Delivery<T> extends QueueMessage<T> {
-  /** Aborted when the visibility timeout has expired or the client is closed. */
+  /** Aborted when the visibility timeout has expired, the consumer is aborted or the client is closed. */
   readonly signal: AbortSignal;
 }
 
@@ -41,7 +43,7 @@ export interface ConsumeOptions {
   /** The number of messages that are handled at the same time. Default: 1. */
   readonly concurrency?: number | undefined;
   /** How long a message stays hidden after its consumer has died, in milliseconds. Default: 30 s. */
-  readonly visibilityTimeout?: number | undefined;
+  readonly visibilityTimeout?: Duration | undefined;
   /**
    * Whether the visibility timeout is extended while the handler runs. With false, a message is redelivered
    * if its handler takes longer. Default: true.
@@ -53,7 +55,7 @@ export interface ConsumeOptions {
    * The delay in milliseconds after each failed attempt. The last one repeats. By default the delay doubles
    * from 1 s up to 5 minutes, with jitter.
    */
-  readonly backoff?: readonly number[] | undefined;
+  readonly backoff?: readonly Duration[] | undefined;
   /**
    * The name of the queue that receives a message after its last attempt, or null to discard such messages.
    * Default: the queue's `deadLetters`.
@@ -64,6 +66,11 @@ export interface ConsumeOptions {
    * retries without one. By default these become process warnings. If it throws, the consumer stops.
    */
   readonly onError?: ((error: unknown, messageId?: string) => void) | undefined;
+  /**
+   * Stops the consumer without waiting for its handlers, and resolves `done`. Their signals are aborted, and their
+   * messages are redelivered after the visibility timeout.
+   */
+  readonly signal?: AbortSignal | undefined;
 }
 
 /** A running consumer of a queue. */
@@ -75,7 +82,10 @@ export interface Consumer extends AsyncDisposable {
   readonly done: Promise<void>;
   /**
    * Stops claiming messages, and waits for the running handlers. If a handler calls it, it waits for the
-   * other handlers, and at most five more seconds for that one.
+   * other handlers, and at most five more seconds for that one. If `signal` fires first, the consumer is aborted
+   * as by the signal of consume(), and the call rejects with ABORTED.
    */
+  stop(options: AbortOptions | undefined): Promise<void>;
+  // Unlike an optional parameter, this overload fits the type of any event listener.
   stop(): Promise<void>;
 }

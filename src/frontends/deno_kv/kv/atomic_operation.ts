@@ -13,6 +13,7 @@ import type {
   KvSetOptions,
 } from './types.js';
 import { encodeValue, KvU64, serializeValue } from './value_codec.js';
+import { toMs } from '../../../client/core/time_values.js';
 
 /** Collects checks, mutations and queue messages, which commit() applies atomically. */
 export class AtomicOperation {
@@ -63,13 +64,14 @@ export class AtomicOperation {
   }
 
   enqueue(value: unknown, options: KvEnqueueOptions = {}): this {
-    const { delay = 0, keysIfUndelivered = [], backoffSchedule = backoffsDefault } = options;
+    const delay = toMs(options.delay ?? 0, 'delay');
+    const { keysIfUndelivered = [], backoffSchedule = backoffsDefault } = options;
     if (!(delay >= 0)) throw new DenoKvError('delay must be a non-negative number of milliseconds');
     this.#messages.push({
       payload: serializeValue(value),
       deadlineMs: this.#wallMs() + delay,
       keysIfUndelivered: keysIfUndelivered.map(encodeKey),
-      backoffSchedule: [...backoffSchedule],
+      backoffSchedule: Array.from(backoffSchedule, (backoff) => toMs(backoff, 'backoffSchedule')),
     });
     return this;
   }
@@ -88,7 +90,7 @@ export class AtomicOperation {
     const key = encodeKey(mutation.key);
     switch (mutation.type) {
       case 'set': {
-        const { expireIn } = mutation;
+        const expireIn = mutation.expireIn === undefined ? undefined : toMs(mutation.expireIn, 'expireIn');
         if (expireIn !== undefined && !(expireIn > 0))
           throw new DenoKvError('expireIn must be a positive number of milliseconds');
         const expiresAtMs = expireIn === undefined ? 0 : Math.ceil(this.#wallMs() + expireIn);

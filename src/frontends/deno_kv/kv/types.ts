@@ -1,5 +1,6 @@
 import type { KvKey } from './key_codec.js';
 import type { KvU64 } from './value_codec.js';
+import type { Duration } from '../../../client/core/time_values.js';
 
 /** The types of the Deno KV API. A `versionstamp` has 20 hex digits, and a later write has a greater one. */
 export interface KvEntry<T> {
@@ -17,7 +18,7 @@ export interface KvReadOptions {
 
 export interface KvSetOptions {
   /** The time until the entry expires, in milliseconds. */
-  readonly expireIn?: number | undefined;
+  readonly expireIn?: Duration | undefined;
 }
 
 /**
@@ -46,11 +47,11 @@ export interface KvListIterator<T> extends AsyncIterableIterator<KvEntry<T>, und
 
 export interface KvEnqueueOptions {
   /** The time until the message is due, in milliseconds. The maximum is 30 days. */
-  readonly delay?: number | undefined;
+  readonly delay?: Duration | undefined;
   /** Keys that are set to the message if all delivery attempts fail. */
   readonly keysIfUndelivered?: readonly KvKey[] | undefined;
   /** The delay after each failed attempt, in milliseconds. The default is 100, 1,000, 5,000, 30,000, 60,000. */
-  readonly backoffSchedule?: readonly number[] | undefined;
+  readonly backoffSchedule?: readonly Duration[] | undefined;
 }
 
 export interface AtomicCheck {
@@ -60,7 +61,7 @@ export interface AtomicCheck {
 }
 
 export type KvMutation = { readonly key: KvKey } & (
-  | { readonly type: 'set'; readonly value: unknown; readonly expireIn?: number | undefined }
+  | { readonly type: 'set'; readonly value: unknown; readonly expireIn?: Duration | undefined }
   | { readonly type: 'delete' }
   | { readonly type: 'sum' | 'min' | 'max'; readonly value: KvU64 }
 );
