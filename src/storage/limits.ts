@@ -10,7 +10,7 @@ export const getManyKeysMax = 16_384;
 /** The default byte limit for the values of one getMany. */
 export const getManyBytesMax = 128 * 1024 * 1024;
 /** The maximum number of open views. Each pins obsolete files and memory. Snapshots need far fewer. */
-export const openViewsMax = 64;
+export const openViewsMax = 96;
 /** The maximum number of open loaders and stagers. Each buffers at most one row. Snapshots need far fewer. */
 export const openLoadersMax = 64;
 /** The maximum size of a packed row: any row of an engine, with its header. A larger one is corrupt. */

@@ -35,8 +35,9 @@ export const streamsPerPageMax = 8;
 /** How long a request may wait for changes, in milliseconds. */
 export const changeWaitMsMax = 30_000;
 
-/** Open read snapshots per store. Each holds an engine view. */
+/** Open read snapshots per store. Each holds an engine view. Those that serve a single call count separately. */
 export const readSnapshotsMax = 16;
+export const briefSnapshotsMax = 32;
 /** Bytes charged for a collected change in addition to its key and row. */
 export const overlayChangeBytes = 160;
 /** How long a store waits for its replicas to reach a snapshot's revision, in milliseconds. */
@@ -47,6 +48,6 @@ export const snapshotCatchUpPollMs = 5;
 export const snapshotPagesInFlightMax = 256;
 
 assert(
-  checksumsInFlightMax + copiesMax + readSnapshotsMax <= openViewsMax - 16,
+  checksumsInFlightMax + copiesMax + readSnapshotsMax + briefSnapshotsMax <= openViewsMax - 16,
   'some views are left for Raft snapshots',
 );

@@ -27,7 +27,13 @@ import type { Replicas } from '../replicas/replicas.js';
 import { tryDecode } from '../shard/own_proposals.js';
 import type { StoreParts } from '../store_parts.js';
 import { checkHistoryVersion } from './history_service.js';
-import { readSnapshotsMax, snapshotCatchUpPollMs, snapshotCatchUpMs, snapshotPagesInFlightMax } from './limits.js';
+import {
+  briefSnapshotsMax,
+  readSnapshotsMax,
+  snapshotCatchUpPollMs,
+  snapshotCatchUpMs,
+  snapshotPagesInFlightMax,
+} from './limits.js';
 import { type PageRequest, SnapshotPart } from './snapshot_part.js';
 
 export interface ReadSnapshotsOptions extends Pick<StoreParts, 'runtime' | 'clusterVersion' | 'memory'> {
@@ -39,6 +45,7 @@ export interface ReadSnapshotsOptions extends Pick<StoreParts, 'runtime' | 'clus
 
 interface OpenSnapshot {
   readonly keyspaceId: number;
+  readonly isBrief: boolean;
   readonly view: Promise<EngineView>;
   readonly parts: readonly SnapshotPart[];
   /** The highest revision of the replicas when the view was opened. */
@@ -115,7 +122,7 @@ export class ReadSnapshots implements KeyspaceOperation<SnapshotRequest> {
 
   async #dispatch(
     name: string,
-    { request, keyspaceId, keysOnly, countBelow }: ReadSnapshotOp,
+    { request, keyspaceId, keysOnly, countBelow, isBrief = false }: ReadSnapshotOp,
     span: SnapshotRequest['span'],
     caller: Caller,
     permissions: Permissions | null,
@@ -125,12 +132,17 @@ export class ReadSnapshots implements KeyspaceOperation<SnapshotRequest> {
     if (request.$case === 'release') return this.#close(name).then(() => ({}));
     if (this.#options.replicas.droppedKeyspaces.has(keyspaceId)) return keyspaceNotFound('', keyspaceId);
     if (request.$case === 'open' && !this.#open.has(name)) {
-      if (this.#open.size >= readSnapshotsMax) {
+      const { length: open } = this.#open
+        .values()
+        .filter((one) => one.isBrief === isBrief)
+        .toArray();
+      if (isBrief && open >= briefSnapshotsMax) return serverIsBusy('brief_snapshots', busyRetryAfterMs);
+      if (!isBrief && open >= readSnapshotsMax) {
         const message =
           `the store already has ${readSnapshotsMax} open snapshots: ` + 'close those that are no longer needed';
         return failedPrecondition('TOO_MANY_SNAPSHOTS', message);
       }
-      this.#begin(name, keyspaceId, span);
+      this.#begin(name, { keyspaceId, isBrief }, span);
     }
     const snapshot = this.#open.get(name);
     if (snapshot === undefined) return snapshotLost();
@@ -144,7 +156,7 @@ export class ReadSnapshots implements KeyspaceOperation<SnapshotRequest> {
     return this.#read(snapshot, { ...span, limit, keysOnly, countBelow }, caller, permissions);
   }
 
-  #begin(name: string, keyspaceId: number, span: KeySpan): void {
+  #begin(name: string, { keyspaceId, isBrief }: Pick<OpenSnapshot, 'keyspaceId' | 'isBrief'>, span: KeySpan): void {
     const { replicas } = this.#options;
     const view = replicas.engine.openView();
     const machines = replicas.ranges
@@ -153,6 +165,7 @@ export class ReadSnapshots implements KeyspaceOperation<SnapshotRequest> {
       .filter((machine) => machine.findReadObstacle() === null);
     this.#open.set(name, {
       keyspaceId,
+      isBrief,
       view,
       parts: machines.map((machine) => new SnapshotPart(machine, span, this.#options.memory.read_snapshots)),
       revision: machines.reduce((highest, { revision }) => Math.max(highest, revision), 0),

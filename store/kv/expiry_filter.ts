@@ -1,4 +1,4 @@
-import { isExpired, mayExpire } from '../../src/net/wire/row_codec.js';
+import { isExpired, mayExpire, readExpiresAtMs } from '../../src/net/wire/row_codec.js';
 
 /** The rows found at a list of keys, with null for a key that has no row. */
 export type Rows = readonly (Buffer | null)[];
@@ -14,6 +14,8 @@ export type Rows = readonly (Buffer | null)[];
 export class ExpiryFilter {
   /** True if a row has expired by the leader's clock but not yet by the shard's. */
   isClockBehind = false;
+  /** The earliest expiry of the rows that have not expired. */
+  nextExpiryMs = Infinity;
   readonly timeUs: number;
   readonly #leaderTimeMs: (() => number) | null;
 
@@ -29,6 +31,7 @@ export class ExpiryFilter {
   hasExpired(row: Buffer): boolean {
     if (!mayExpire(row)) return false;
     if (isExpired(row, this.timeUs)) return true;
+    this.nextExpiryMs = Math.min(this.nextExpiryMs, readExpiresAtMs(row));
     if (this.#leaderTimeMs !== null && isExpired(row, this.#leaderTimeMs() * 1000)) this.isClockBehind = true;
     return false;
   }

@@ -11,7 +11,6 @@ import {
   encodeValueResult,
   OpKind,
   ResultKind,
-  withShardRevision,
 } from '../../src/net/wire/kv_codec.js';
 import { cacheOf } from '../../src/storage/cached_engine.js';
 import type { ClusterClock } from '../clock/cluster_clock.js';
@@ -27,6 +26,7 @@ import type { ShardRead } from './fetch_queue.js';
 import type { Freshness } from './freshness.js';
 import type { ReadBatcher } from './read_batcher.js';
 import { anyMayExpire, ExpiryFilter, type Rows } from './expiry_filter.js';
+import { RangeMarks } from './range_marks.js';
 import { scanShardEncoded } from './scan_shard.js';
 import { ShardCopies } from './shard_copies.js';
 import {
@@ -58,6 +58,7 @@ export class KvReads {
   readonly #freshness: Freshness;
   readonly #watches: KvReadsParts['watches'];
   readonly #copies: ShardCopies;
+  readonly #marks: RangeMarks;
   /** Distinguishes the engine's write stamps from those of other stores and of earlier processes. */
   readonly #stampSource: number;
   /** For each group with a clock-advancing write in flight, the reads that wait for the next such write. */
@@ -72,6 +73,7 @@ export class KvReads {
     this.#batcher = batcher;
     const processId = Math.floor(runtime.random() * 2 ** 40);
     this.#copies = new ShardCopies(replicas.engine, context.deadlines, processId);
+    this.#marks = new RangeMarks(runtime);
     this.#stampSource = processId + 1;
   }
 
@@ -197,7 +199,7 @@ export class KvReads {
       [],
       async (_found, filter, retry) => {
         const request = { shard, scan, expiry: filter, locks, inOrder, lockHorizon: read.lockHorizon ?? Infinity };
-        const { revision } = machine;
+        const addMark = this.#marks.begin(machine, scan);
         const result = unchanged() ? await scanShardEncoded(this.#replicas.engine, request) : null;
         if (filter.isClockBehind) retry();
         else if (result === null || !unchanged()) call.fail(epochError(this.#replicas, machine));
@@ -207,9 +209,7 @@ export class KvReads {
           this.#batcher.run(read);
         } else if (Buffer.isBuffer(result)) {
           this.#context.meter.keys.scan(machine, scan, result);
-          const hasRevision = scan.wantsRevision === true && machine.revision === revision;
-          // A shard without any write has the revision 0, which stands for a change.
-          call.complete(ResultKind.rows, hasRevision ? withShardRevision(result, Math.max(1, revision)) : result);
+          call.complete(ResultKind.rows, addMark?.(result, filter.nextExpiryMs) ?? result);
         } else retry(result);
       },
       range,

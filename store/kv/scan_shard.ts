@@ -77,7 +77,7 @@ export async function scanShard(engine: Engine, request: ShardScan): Promise<Row
   const limit = pageRows(scan);
   const filter = keys.hashed && scan.prefix.length > 0 ? scan.prefix : null;
   // A page is a consistent snapshot only if it is read in a single step.
-  const isOneStep = filter === null || scan.wantsRevision === true;
+  const isOneStep = filter === null || scan.mark !== undefined;
   const rows: KeyRow[] = [];
   let bytes = 0;
   let visited = 0;

@@ -25,9 +25,12 @@ async function listSurface(root: string): Promise<Surface> {
   return { ...library, commands, settings, alerts: listAlerts(root), ...(await listOutputs(root, commands)) };
 }
 
+/** Removed names that the manual of no release shows. */
+const undocumented = ['. SkerryClient#getLocked'];
+
 /** The lines that are missing now, without the members of something that is missing itself. */
 function findRemoved(before: readonly string[], now: readonly string[]): string[] {
-  const present = new Set(now);
+  const present = new Set([...now, ...undocumented]);
   const removed = [...new Set(before)].filter((line) => !present.has(line));
   const isMemberOf = (line: string, parent: string): boolean =>
     line.startsWith(parent) && /^[ .#([]/.test(line.slice(parent.length));

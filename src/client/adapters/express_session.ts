@@ -1,5 +1,6 @@
 import session from 'express-session';
 import type { Entry, Kv } from '../index.js';
+import { toPublicFields } from '../kv/values/stored_form.js';
 import { toExpiry } from './plain_write.js';
 import { type Duration, toMs } from '../core/time_values.js';
 
@@ -86,10 +87,7 @@ export class SkerryStore extends session.Store {
   }
 
   override length(done: Done<number>): void {
-    this.#invokeCallback(
-      this.#all().then((sessions) => Object.keys(sessions).length),
-      done,
-    );
+    this.#invokeCallback(this.#kv.count({}), done);
   }
 
   override clear(done?: Done): void {
@@ -103,8 +101,9 @@ export class SkerryStore extends session.Store {
   }
 
   async #save(id: string, data: session.SessionData, expireIn: number): Promise<void> {
-    // The class Session adds only methods to its fields.
-    const fields = { ...data, ...(Object.hasOwn(data, 'cookie') && { cookie: encodeCookie(data.cookie) }) };
+    // express-session defines a session as JSON data, so an instance of a class stands for its public fields.
+    const cookie = Object.hasOwn(data, 'cookie') && { cookie: encodeCookie(data.cookie) };
+    const fields = toPublicFields({ ...data, ...cookie }) as session.SessionData;
     if (this.#storedIds.get(data) === id) {
       await this.#kv.update(id, (stored) => stored && fields, { expireIn });
       return;

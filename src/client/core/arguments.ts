@@ -229,6 +229,7 @@ export function checkDeletionRange(range: { readonly [Field in 'prefix' | 'start
     throw invalidArgument(field, value === null ? 'WRONG_TYPE' : 'RANGE_UNBOUNDED', message);
   }
   const { prefix = noBytes, start = noBytes, end } = range;
+  if (isEmptyKey(start) && !(start instanceof Uint8Array)) throw unboundedError();
   if (!isEmptyKey(prefix)) return;
   // Empty bytes still select one kind of key, so they are valid beside a bound.
   if (!(prefix instanceof Uint8Array) || (isEmptyKey(start) && end === undefined)) throw unboundedError();

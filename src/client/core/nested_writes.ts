@@ -77,6 +77,10 @@ export function outsideCallbacks<T>(work: () => T): T {
   return callbacks.leave(work);
 }
 
+export function isInCallback(): boolean {
+  return callbacks.list().length > 0;
+}
+
 function listCallbacks(client: KeyspaceClient): readonly Callback[] {
   const running = callbacks.list();
   return running.length === 0 ? running : running.filter((callback) => callback.client === client);

@@ -1,6 +1,4 @@
 import { validateKey, validateRevision } from '../../client/core/arguments.js';
-import { forEachBounded } from '../../client/core/bounded.js';
-import { shardCallsMax } from '../../client/core/history/limits.js';
 import { invalidArgument, SkerryError } from '../../client/errors.js';
 import { leaseEntriesMax, leaseHeldShare } from '../../client/limits.js';
 import { releaseEntry, renewEntry, validateTtl } from '../../client/recipes/locks/lease.js';
@@ -24,17 +22,13 @@ export async function renewLease(call: GatewayCall, request: wire.RenewLeaseRequ
   const renewed = await Promise.all(entries.map((entry) => renewEntry(client, entry, ttlMs, options)));
   const { keyspaceId } = request;
   const dropped = renewed.flatMap((isRenewed, at) => (isRenewed ? [] : at));
-  await forEachBounded(
-    entries.filter((_, at) => renewed[at] !== true),
-    shardCallsMax,
-    async (entry) => {
-      const loss = await findLoss(client, { ...entry, keyspaceId }, ttlMs, options);
-      if (loss === null) return;
-      throw new SkerryError('FAILED_PRECONDITION', `the lease has lost an entry, because ${loss}`, {
-        details: { reason: 'LEASE_LOST' },
-      });
-    },
-  );
+  const missing = entries.filter((_, at) => renewed[at] !== true);
+  const losses = await Promise.all(missing.map((entry) => findLoss(client, { ...entry, keyspaceId }, ttlMs, options)));
+  const loss = losses.find((one) => one !== null);
+  if (loss !== undefined) {
+    const details = { reason: 'LEASE_LOST' };
+    throw new SkerryError('FAILED_PRECONDITION', `the lease has lost an entry, because ${loss}`, { details });
+  }
   return { validForMs: Math.floor(ttlMs * leaseHeldShare), dropped, keyspaceId: client.keyspaceId };
 }
 

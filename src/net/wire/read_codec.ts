@@ -23,7 +23,8 @@ export interface ScanOp {
   readonly countBelow?: Buffer;
   /** If this list is not empty, a watch covers these user keys instead of the range. */
   readonly watchedKeys?: readonly Buffer[];
-  readonly wantsRevision?: boolean;
+  /** See ScanOp in kv.proto. */
+  readonly mark?: Buffer | undefined;
 }
 
 export interface KeyRow {
@@ -39,8 +40,8 @@ export interface RowsResult {
   readonly nextKey: Buffer;
   /** The number of rows that were counted instead of returned. */
   readonly count?: number;
-  /** If the scan has asked for it, the shard's revision, provided that it has not changed during the scan. */
-  readonly shardRevision?: number | undefined;
+  /** See RowsResult in kv.proto. */
+  readonly mark?: Buffer | undefined;
 }
 
 /** Lets batched reads prove since when their keys are unchanged. See RowsResult in kv.proto. */
@@ -127,10 +128,10 @@ const scanPrefixTag = (6 << 3) | 2;
 const scanCountOnlyTag = (7 << 3) | 0;
 const scanCountBelowTag = (8 << 3) | 2;
 const scanWatchedKeysTag = (9 << 3) | 2;
-const scanWantsRevisionTag = (10 << 3) | 0;
+const scanMarkTag = (10 << 3) | 2;
 
 export function encodeScanOp(scan: ScanOp): Buffer {
-  const { countOnly = false, countBelow = emptyBytes, watchedKeys = [], wantsRevision = false } = scan;
+  const { countOnly = false, countBelow = emptyBytes, watchedKeys = [], mark = null } = scan;
   const writer = new Writer(
     plainBytesFieldSize(scan.startKey) +
       plainBytesFieldSize(scan.endKey) +
@@ -140,7 +141,7 @@ export function encodeScanOp(scan: ScanOp): Buffer {
       plainBytesFieldSize(scan.prefix) +
       (countOnly ? 2 : 0) +
       plainBytesFieldSize(countBelow) +
-      (wantsRevision ? 2 : 0) +
+      optionalBytesFieldSize(mark) +
       watchedKeys.reduce((size, key) => size + bytesFieldSize(key.length), 0),
   );
   writer.plainBytesField(scanStartTag, scan.startKey);
@@ -152,7 +153,7 @@ export function encodeScanOp(scan: ScanOp): Buffer {
   writer.boolField(scanCountOnlyTag, countOnly);
   writer.plainBytesField(scanCountBelowTag, countBelow);
   for (const key of watchedKeys) writer.bytesField(scanWatchedKeysTag, key);
-  writer.boolField(scanWantsRevisionTag, wantsRevision);
+  if (mark !== null) writer.bytesField(scanMarkTag, mark);
   return writer.finish();
 }
 
@@ -167,7 +168,7 @@ export function decodeScanOp(body: Buffer): ScanOp {
   let prefix = emptyBytes;
   let countOnly = false;
   let countBelow = emptyBytes;
-  let wantsRevision = false;
+  let mark: Buffer | undefined;
   const watchedKeys: Buffer[] = [];
   while (reader.more()) {
     const tag = reader.tag();
@@ -179,13 +180,13 @@ export function decodeScanOp(body: Buffer): ScanOp {
     else if (tag === scanPrefixTag) prefix = reader.bytes();
     else if (tag === scanCountOnlyTag) countOnly = reader.bool();
     else if (tag === scanCountBelowTag) countBelow = reader.bytes();
-    else if (tag === scanWantsRevisionTag) wantsRevision = reader.bool();
+    else if (tag === scanMarkTag) mark = reader.bytes();
     else if (tag === scanWatchedKeysTag) {
       reader.countItem();
       watchedKeys.push(reader.bytes());
     } else reader.skip(tag);
   }
-  return { startKey, endKey, limit, reverse, keysOnly, prefix, countOnly, countBelow, watchedKeys, wantsRevision };
+  return { startKey, endKey, limit, reverse, keysOnly, prefix, countOnly, countBelow, watchedKeys, mark };
 }
 
 const rowsTag = (1 << 3) | 2;
@@ -196,7 +197,7 @@ const stampSourceTag = (5 << 3) | 0;
 const readStampTag = (6 << 3) | 0;
 const writeStampTag = (7 << 3) | 0;
 const changeStampTag = (8 << 3) | 0;
-const shardRevisionTag = (9 << 3) | 0;
+const rowsMarkTag = (9 << 3) | 2;
 const rowKeyTag = (1 << 3) | 2;
 const rowValueTag = (2 << 3) | 2;
 
@@ -222,9 +223,9 @@ export function writeKeyRows(writer: Writer, rows: readonly KeyRow[]): void {
 const noStamps: ReadStamps = { source: 0, read: 0, write: 0, change: 0 };
 
 export function encodeRowsResult(result: RowsResult, { source, read, write, change } = noStamps): Buffer {
-  const { count = 0, shardRevision = 0 } = result;
+  const { count = 0, mark = null } = result;
   const stampsSize = numberFieldSize(source) + numberFieldSize(read) + numberFieldSize(write) + numberFieldSize(change);
-  const numbersSize = numberFieldSize(count) + stampsSize + numberFieldSize(shardRevision);
+  const numbersSize = numberFieldSize(count) + stampsSize + optionalBytesFieldSize(mark);
   const writer = new Writer(
     keyRowsSize(result.rows) + (result.more ? 2 : 0) + plainBytesFieldSize(result.nextKey) + numbersSize,
   );
@@ -236,13 +237,13 @@ export function encodeRowsResult(result: RowsResult, { source, read, write, chan
   writer.numberField(readStampTag, read);
   writer.numberField(writeStampTag, write);
   writer.numberField(changeStampTag, change);
-  writer.numberField(shardRevisionTag, shardRevision);
+  if (mark !== null) writer.bytesField(rowsMarkTag, mark);
   return writer.finish();
 }
 
-/** Returns an encoded RowsResult with a shard revision added. */
-export function withShardRevision(body: Buffer, shardRevision: number): Buffer {
-  return Buffer.concat([body, encodeRowsResult({ rows: [], more: false, nextKey: emptyBytes, shardRevision })]);
+/** Returns an encoded RowsResult with a mark added. */
+export function withMark(body: Buffer, mark: Buffer): Buffer {
+  return Buffer.concat([body, encodeRowsResult({ rows: [], more: false, nextKey: emptyBytes, mark })]);
 }
 
 /** Returns the stamps of a RowsResult, or null if it has none. @throws WireError */
@@ -278,17 +279,17 @@ export function decodeRowsResult(body: Buffer): RowsResult {
   let more = false;
   let nextKey = emptyBytes;
   let count = 0;
-  let shardRevision = 0;
+  let mark: Buffer | undefined;
   while (reader.more()) {
     const tag = reader.tag();
     if (tag === rowsTag) rows.push(reader.nested(readKeyRow));
     else if (tag === rowsMoreTag) more = reader.bool();
     else if (tag === rowsNextKeyTag) nextKey = reader.bytes();
     else if (tag === rowsCountTag) count = reader.uint32();
-    else if (tag === shardRevisionTag) shardRevision = reader.varint();
+    else if (tag === rowsMarkTag) mark = reader.bytes();
     else reader.skip(tag);
   }
-  if (shardRevision !== 0) return { rows, more, nextKey, count, shardRevision };
+  if (mark !== undefined) return { rows, more, nextKey, count, mark };
   return count === 0 ? { rows, more, nextKey } : { rows, more, nextKey, count };
 }
 

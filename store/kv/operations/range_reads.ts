@@ -1,10 +1,12 @@
 import { invalidArgument } from '../../../src/model/wire_errors.js';
+import { asBuffer } from '../../../src/net/wire/generated_messages.js';
 import { type CopyOp, decodeCopyOp, decodeScanOp, type ScanOp } from '../../../src/net/wire/kv_codec.js';
 import { authorizeReads, authorizeScan } from '../../access/key_authorization.js';
 import { getEpoch } from '../../shard/descriptor.js';
 import type { Watches } from '../../watches/watches.js';
 import { checkKeys, checkSpan } from '../kv_checks.js';
 import type { KvReads } from '../kv_reads.js';
+import { readMark } from '../range_marks.js';
 import type { ShardOperation } from '../shard_operation.js';
 import type { ReadBatcher } from '../read_batcher.js';
 
@@ -19,7 +21,21 @@ export function scanOperation(reads: KvReads): ShardOperation<ScanOp> {
     ...spanChecks,
     isLeaderOnly: false,
     forwardedFor: 'everyone',
-    decode: ({ body }) => decodeScanOp(body),
+    decode({ body }) {
+      const scan = decodeScanOp(body);
+      // This rejects a malformed mark.
+      readMark(scan);
+      return scan;
+    },
+    // The check of a mark tells whether its keys have changed.
+    authorize(scan, { shard }, permissions) {
+      const { startKey, endKey } = readMark(scan) ?? scan;
+      const marked = { startKey: asBuffer(startKey), endKey: asBuffer(endKey), prefix: scan.prefix };
+      return (
+        authorizeScan(permissions, shard, scan) ??
+        (scan.mark === undefined ? null : authorizeScan(permissions, shard, marked))
+      );
+    },
     cost: () => 1,
     run: (scan, call) => reads.scan(call, scan),
   };

@@ -23,6 +23,13 @@ t.test('a session with values that JSON would change is refused', async (t) => {
   t.strictSame(await saved(sessions.typed(codecs.v8), { extra: NaN }), { extra: NaN }, 'another codec keeps it');
 });
 
+t.test('an instance of a class is saved as its public fields, as in other stores', async (t) => {
+  class Cart {
+    items = ['lamp'];
+  }
+  t.strictSame(await saved(sessions, { cart: new Cart() }), { cart: { items: ['lamp'] } });
+});
+
 t.test('a cookie with an invalid or very long lifetime does not lose the session', async (t) => {
   for (const maxAge of [NaN, Infinity, 1e15]) {
     assertMatch(t, await saved(sessions, { user: 7, cookie: { maxAge, originalMaxAge: maxAge } }), { user: 7 });

@@ -1,7 +1,9 @@
 import t from 'tap';
 import { Prng } from '../../../src/base/prng.js';
+import { ReadSnapshot } from '../../../src/client/core/history/read_snapshot.js';
 import { AdminClient, type Kv } from '../../../src/client/index.js';
 import { startCluster, type TestCluster } from '../../../src/testing/index.js';
+import { readSnapshotsMax } from '../../../store/history/limits.js';
 
 /** Calls with one result read one instant, although writers never pause. */
 
@@ -99,6 +101,48 @@ t.test('a collection and its index count a document that moves once', async (t) 
   t.strictSame(await readBeside(writes, 8, () => counted.count()), [151]);
   t.strictSame(await readBeside(writes, 8, () => counted.index('byState').count()), [151]);
   t.strictSame(await readBeside(writes, 8, () => counted.index('byState').count({ prefix: ['open'] })), [150]);
+});
+
+t.test('a count needs no snapshot for the writes of other keys, and none of those of the application', async (t) => {
+  const cluster = await start(t, ['m']);
+  const [writer, reader] = [await cluster.connect(), await cluster.connect()];
+  await writer.raw.batchWrite(Array.from({ length: 2_500 }, (_, at) => ({ type: 'set', key: `k${at}`, value: '' })));
+  const move = moveAmong(writer, ['l', 'n'], 3);
+  await move();
+  const opened = t.capture(ReadSnapshot, 'open', ReadSnapshot.open.bind(ReadSnapshot));
+  const count = () => reader.count({ start: 'k', end: 'o' });
+  const others = ['a', 'z'].map((key) => () => writer.increment(key));
+  t.strictSame(await readBeside(others, 10, count), [2_501]);
+  t.equal(opened().length, 0);
+  await Promise.all(Array.from({ length: readSnapshotsMax }, () => writer.snapshot()));
+  t.strictSame(await readBeside([move], 10, count), [2_501]);
+});
+
+t.test('entries that expire together are counted together', async (t) => {
+  const cluster = await start(t, [], 1);
+  const kv = await cluster.connect();
+  const write = kv.atomic();
+  for (let at = 0; at < 4_000; at++) write.set(`k${at}`, 1, { expireIn: 1_000 });
+  await write.commit();
+  const counts = new Set<number>();
+  while (!counts.has(0)) counts.add(await kv.count({}));
+  t.notOk(counts.values().some((count) => count % 4_000 !== 0));
+});
+
+t.test('a callback can read its own key together with one that others keep writing', async (t) => {
+  const cluster = await start(t, ['m']);
+  const [kv, other] = [await cluster.connect(), await cluster.connect()];
+  const update = async () => {
+    let attempts = 0;
+    const { value } = await kv.update('ada', async () => {
+      if (attempts++ === 0) await other.set('ada', 0);
+      else for (let round = 0; round < 5; round++) await kv.getMany(['ada', 'zoe']);
+      return 1;
+    });
+    return value;
+  };
+  const writes = Array.from({ length: 6 }, () => () => other.increment('zoe'));
+  t.strictSame(await readBeside(writes, 3, update), [1]);
 });
 
 t.test('an export has the entries of the instant at which it began', async (t) => {

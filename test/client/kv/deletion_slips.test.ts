@@ -48,6 +48,7 @@ await ordered.test(t, 'an empty prefix, a missing part and a key instead of a ra
   const view = kv.at('slips');
   await fill(view);
   for (const prefix of ['', []]) await assertRejects(t, view.deleteRange({ prefix, end: 'z' }), unbounded);
+  await assertRejects(t, kv.deleteRange({ start: '', end: 'z' }), unbounded);
   const wrongType = { details: { reason: 'WRONG_TYPE' } };
   for (const range of [{ prefix: [undefined] }, undefined, '', 'a', [], ['a'], Buffer.from('a')]) {
     await assertRejects(t, view.deleteRange(range as KeyRange), wrongType);

@@ -383,10 +383,10 @@ export class MockServers {
     return { $case: 'readSnapshot', value };
   }
 
-  /** Every write counts as a change of every key. */
+  /** Every write counts as a change of every key, but marks are always current. */
   #stamp(): Omit<RowsResult, 'rows' | 'more' | 'nextKey' | 'count'> {
     const stamp = this.writes.length + 1;
-    return { stampSource: 1, readStamp: stamp, writeStamp: stamp, changeStamp: stamp, shardRevision: stamp };
+    return { stampSource: 1, readStamp: stamp, writeStamp: stamp, changeStamp: stamp, mark: Buffer.of(1) };
   }
 
   #read(key: Uint8Array): Buffer | undefined {

@@ -121,7 +121,7 @@ const scan: fc.Arbitrary<Required<wire.ScanOp> & gen.ScanOp> = record({
   countOnly: flag,
   countBelow: bytes,
   watchedKeys: fc.array(bytes),
-  wantsRevision: flag,
+  mark: fc.option(bytes, { nil: undefined }),
 });
 
 type GenOp = NonNullable<gen.BatchOp['op']>;
@@ -305,7 +305,6 @@ const result = record({
           readStamp: read,
           writeStamp: write,
           changeStamp: change,
-          shardRevision: value.shardRevision ?? 0,
         },
       },
     })),
@@ -361,13 +360,13 @@ t.test('the content of a copy page can be appended after the encoded frame', (t)
   t.end();
 });
 
-t.test('stamps and revisions read back, and do not disturb the rows', async (t) => {
+t.test('stamps and marks read back, and do not disturb the rows', async (t) => {
   await fc.assert(
     fc.property(rows, stamps, (result, written) => {
       const body = wire.encodeRowsResult(result, written);
       alike(wire.decodeRowsResult(body), result);
       alike(wire.decodeReadStamps(body), written.source === 0 ? null : written);
-      alike(wire.decodeRowsResult(wire.withShardRevision(body, 7)), { count: 0, ...result, shardRevision: 7 });
+      alike(wire.decodeRowsResult(wire.withMark(body, Buffer.of(7))), { count: 0, ...result, mark: Buffer.of(7) });
     }),
   );
   t.equal(wire.decodeReadStamps(Buffer.alloc(0)), null, 'an earlier release sends none');

@@ -90,12 +90,12 @@ t.test('version 1 gets partial results for a scan, and an error for a partial ba
     version1,
     {
       $case: 'scan',
-      value: { ...span, countOnly: false, countBelow: Buffer.alloc(0), watchedKeys: [], wantsRevision: false },
+      value: { ...span, countOnly: false, countBelow: Buffer.alloc(0), watchedKeys: [] },
     },
     wire.ResultKind.rows,
     partial,
   );
-  const defaults = { count: 0, stampSource: 0, readStamp: 0, writeStamp: 0, changeStamp: 0, shardRevision: 0 };
+  const defaults = { count: 0, stampSource: 0, readStamp: 0, writeStamp: 0, changeStamp: 0 };
   t.strictSame(scan.result?.value, { rows: [{ key, row: value }], more: true, nextKey: key, ...defaults });
   const batch = await exchange(version1, { $case: 'batchGet', value: { keys: [key] } }, wire.ResultKind.rows, partial);
   assertMatch(t, batch.result?.value, {
@@ -121,7 +121,7 @@ t.test('version 1 cannot open a watch', async (t) => {
     version1,
     {
       $case: 'watch',
-      value: { ...span, countOnly: false, countBelow: Buffer.alloc(0), watchedKeys: [], wantsRevision: false },
+      value: { ...span, countOnly: false, countBelow: Buffer.alloc(0), watchedKeys: [] },
     },
     wire.ResultKind.watch,
     Buffer.alloc(0),

@@ -11,7 +11,7 @@ import { closedError, invalidArgument, SkerryError } from '../../errors.js';
 import { encodedRange } from '../router/range_scan.js';
 import { ChangeFeed, type FeedRequest } from './change_feed.js';
 import { ChangeReader, type LogBatch } from './change_reader.js';
-import { callShard, callShards, highest, readTimeline, retryTransient, wholeKeyspace } from './history_calls.js';
+import { callShards, highest, readTimeline, retryTransient, wholeKeyspace } from './history_calls.js';
 import { KnownTimelines } from './known_timelines.js';
 import { historyTimeoutMsDefault, retentionPassesMax } from './limits.js';
 import { ReadSnapshot } from './read_snapshot.js';
@@ -79,6 +79,7 @@ const logOptionNames: ReadonlySet<string> = new Set(['timeoutMs', 'signal']);
 export class KeyspaceHistory {
   readonly #binding: { readonly core: ClientCore };
   readonly #snapshots = new Set<ReadSnapshot>();
+  readonly #shardStatuses = new Map<KeySpan, Promise<HistoryResult[]>>();
 
   /** @internal */
   constructor(binding: { readonly core: ClientCore }) {
@@ -184,11 +185,17 @@ export class KeyspaceHistory {
     }).batches();
   }
 
-  /** @internal Returns the status of the shard of a user key, with the timeline of that key. */
-  findShardStatus(userKey: Buffer, options: OperationOptions): Promise<HistoryResult> {
-    const startKey = this.#core.encodedKey(userKey);
-    const span = { startKey, endKey: keyAfter(startKey) };
-    return callShard(this.#core, span, { $case: 'status', value: false }, this.#limits(options));
+  /** @internal Returns the statuses of the cached shard of a user key. Concurrent calls for a shard share a request. */
+  findShardStatuses(userKey: Buffer, options: OperationOptions): Promise<HistoryResult[]> {
+    const key = this.#core.encodedKey(userKey);
+    const shard = this.#core.findShard(userKey) ?? { startKey: key, endKey: keyAfter(key) };
+    const statuses = (): Promise<HistoryResult[]> =>
+      callShards(this.#core, shard, { $case: 'status', value: false }, this.#limits(options)).finally(() =>
+        this.#shardStatuses.delete(shard),
+      );
+    const pending = this.#shardStatuses.get(shard) ?? statuses();
+    this.#shardStatuses.set(shard, pending);
+    return pending;
   }
 
   /** @internal Returns the encoded keys of a range of user keys. @throws SkerryError if it is empty */
@@ -200,7 +207,7 @@ export class KeyspaceHistory {
 
   /** @internal See Kv.snapshot. */
   openSnapshot(span: KeySpan, options: OperationOptions, { waitsForRoom = true } = {}): Promise<ReadSnapshot> {
-    return ReadSnapshot.open(this.#core, span, this.#limits(options), this.#snapshots, waitsForRoom);
+    return ReadSnapshot.open(this.#core, span, this.#limits(options), this.#snapshots, { waitsForRoom });
   }
 
   /** @internal Scans a snapshot of a range. The keys and values are views of their page. */

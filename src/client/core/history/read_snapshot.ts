@@ -56,6 +56,7 @@ export class ReadSnapshot {
   readonly #core: ClientCore;
   readonly #span: KeySpan;
   readonly #id: number;
+  readonly #isBrief: boolean;
   /** The snapshots of the client that are open. */
   readonly #registry: Set<ReadSnapshot>;
   /** In the order of preference. */
@@ -65,7 +66,8 @@ export class ReadSnapshot {
   /** Why reads fail, or null while the snapshot is open. */
   #closeReason: SkerryError | null = null;
 
-  private constructor(core: ClientCore, span: KeySpan, registry: Set<ReadSnapshot>) {
+  private constructor(core: ClientCore, span: KeySpan, registry: Set<ReadSnapshot>, isBrief: boolean) {
+    this.#isBrief = isBrief;
     this.#core = core;
     this.#span = span;
     this.#registry = registry;
@@ -73,20 +75,20 @@ export class ReadSnapshot {
     this.#usedAtMs = core.runtime.nowMs();
   }
 
-  /** The time limit applies to the whole call. `waitsForRoom` retries after TOO_MANY_SNAPSHOTS. */
+  /** The time limit applies to the whole call. `waitsForRoom` retries after TOO_MANY_SNAPSHOTS. See ReadSnapshotOp for `isBrief`. */
   static async open(
     core: ClientCore,
     span: KeySpan,
     limits: WaitLimits,
     registry: Set<ReadSnapshot>,
-    waitsForRoom = true,
+    { waitsForRoom = true, isBrief = false } = {},
   ): Promise<ReadSnapshot> {
     const { runtime } = core;
     const bounded = { ...limits, time: { ...limits.time, endMs: computeDeadlineMs(limits.time, runtime) } };
     const statuses = await callShards(core, span, { $case: 'status', value: true }, bounded);
     const acknowledged = highest(statuses.map(({ revision }) => revision));
     for (let attempt = 0; ; attempt++) {
-      const snapshot = new ReadSnapshot(core, span, registry);
+      const snapshot = new ReadSnapshot(core, span, registry, isBrief);
       try {
         await snapshot.#establish(acknowledged, bounded, slowStoreWaitMs * 2 ** attempt);
         return snapshot;
@@ -286,6 +288,7 @@ export class ReadSnapshot {
       prefix,
       keysOnly,
       countBelow: scan?.countBelow,
+      isBrief: this.#isBrief,
       request,
     };
     return callStore(this.#core, storeId, op, limits);

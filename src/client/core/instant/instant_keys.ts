@@ -1,13 +1,19 @@
 import { toMapKey } from '../../../model/encoded_key.js';
 import { decodeReadStamps, type ReadStamps } from '../../../net/wire/kv_codec.js';
-import { decodeRow, type DecodedRow, readRevision } from '../../../net/wire/row_codec.js';
+import { decodeRow, type DecodedRow, readExpiresAtMs, readRevision } from '../../../net/wire/row_codec.js';
 import type { CallTarget } from '../call.js';
 import type { ClientCore } from '../client_core.js';
+import { SkerryError } from '../../errors.js';
+import { isInCallback } from '../nested_writes.js';
 import { type BatchContext, batchGet, type BatchItem, type KeysResponse, toBatchItem } from '../router/batch.js';
 import { acceptsOldData, consistencyLinearizable } from '../router/consistency.js';
+import { coveringSpan } from '../transactions/commit_plan.js';
+import { rollBackRows, withSnapshot } from './brief_snapshot.js';
 
 /** Each start of a store adds a stamp source. Above this number they are all forgotten, which costs a second round. */
 const knownStampsMax = 4_096;
+/** A turn among the writers normally comes within a few of their commits. */
+const turnWaitMsMax = 250;
 
 type Entries = (DecodedRow | null)[];
 type KnownStamps = ClientCore['knownStamps'];
@@ -27,6 +33,7 @@ interface Round {
  *    their values when the call began.
  * 2. Read them again. None has changed, so all had their values between the two rounds.
  * 3. Read them in a transaction, which gets its turn among their writers.
+ * 4. Read a snapshot, which involves all shards between the keys.
  *
  * Returns null if the responses exceed `bytesMax`.
  */
@@ -51,13 +58,43 @@ export async function readKeysAtInstant(
     if (previous !== null) break;
     previous = round;
   }
-  const { value } = await target.transactions.run({
-    body: (transaction) => transaction.getEntries(keys),
-    keys: [],
-    context: { ...context, consistency: consistencyLinearizable, call: { isAdmitted: true } },
-    isIndependent: true,
-  });
-  return value.reduce((bytes, row) => bytes + (row?.value.length ?? 0), 0) > bytesMax ? null : value;
+  const entries = (await readInTurn(target, context, keys)) ?? (await readSnapshot(context, items, keys));
+  return entries.reduce((bytes, row) => bytes + (row?.value.length ?? 0), 0) > bytesMax ? null : entries;
+}
+
+/** Returns null if the turn does not come, as when a transaction that has the keys waits for this read. */
+async function readInTurn(
+  { core, transactions }: CallTarget,
+  context: BatchContext,
+  keys: readonly Buffer[],
+): Promise<Entries | null> {
+  if (isInCallback()) return null;
+  const deadlineMs = Math.min(context.deadlineMs, core.runtime.nowMs() + turnWaitMsMax);
+  try {
+    const { value } = await transactions.run({
+      body: (transaction) => transaction.getEntries(keys),
+      keys: [],
+      context: { ...context, deadlineMs, consistency: consistencyLinearizable, call: { isAdmitted: true } },
+      isIndependent: true,
+    });
+    return value;
+  } catch (error) {
+    const isLate = error instanceof SkerryError && ['DEADLINE_EXCEEDED', 'CLIENT_OVERLOADED'].includes(error.code);
+    if (isLate && deadlineMs < context.deadlineMs) return null;
+    throw error;
+  }
+}
+
+function readSnapshot(
+  context: BatchContext,
+  items: readonly BatchItem<Buffer>[],
+  keys: readonly Buffer[],
+): Promise<Entries> {
+  const span = coveringSpan(items.map(({ encodedKey }) => encodedKey));
+  const limits = { time: { timeoutMs: Infinity, endMs: context.deadlineMs }, signal: context.signal };
+  return withSnapshot(context.core, span, limits, async (snapshot) =>
+    rollBackRows(snapshot, keys, await readKeysByShard(context, keys), limits),
+  );
 }
 
 /** Reads each shard at an instant of its own. */
@@ -116,7 +153,7 @@ function repeats(
   if (previous?.rows.size !== rows.size) return false;
   for (const [name, row] of rows) {
     const earlier = previous.rows.get(name);
-    if (earlier === undefined || readRevision(earlier) !== readRevision(row)) return false;
+    if (earlier === undefined || !isSameVersion(earlier, row)) return false;
   }
   return responses.every((response, at) => {
     const one = stamps[at] ?? null;
@@ -124,4 +161,9 @@ function repeats(
       response.rows.length === response.keys.length || (one !== null && one.write <= (known.get(one.source) ?? -1))
     );
   });
+}
+
+/** A touch changes only the expiry. */
+function isSameVersion(one: Buffer, other: Buffer): boolean {
+  return readRevision(one) === readRevision(other) && readExpiresAtMs(one) === readExpiresAtMs(other);
 }

@@ -1,4 +1,4 @@
-import { type KeySpan, keyAfter } from '../../../model/encoded_key.js';
+import { type KeySpan, keyAfter, noKey, toMapKey } from '../../../model/encoded_key.js';
 import type { KeyRow } from '../../../net/wire/kv_codec.js';
 import type { DecodedRow } from '../../../net/wire/row_codec.js';
 import * as check from '../arguments.js';
@@ -6,12 +6,12 @@ import { forEachBounded } from '../bounded.js';
 import { toBatchContext } from '../call.js';
 import type { ClientCore } from '../client_core.js';
 import type { Selection } from '../history/history_calls.js';
-import { shardCallsMax, snapshotGetsMax } from '../history/limits.js';
-import { ReadSnapshot } from '../history/read_snapshot.js';
+import { shardCallsMax } from '../history/limits.js';
 import { acceptsOldData } from '../router/consistency.js';
 import { type CountRequest, countSpan } from '../router/range_count.js';
-import { fetchPage, scanPages, toScanRequest } from '../router/range_scan.js';
+import { fetchPage, type PageMarks, scanPages, toScanRequest } from '../router/range_scan.js';
 import type { ScanPage } from '../router/repeatable_operations.js';
+import { rollBackRows, withSnapshot } from './brief_snapshot.js';
 import { readKeysByShard } from './instant_keys.js';
 
 /** Reads a range forwards. The time limits and the consistency are those of the whole call. */
@@ -29,17 +29,16 @@ export class RangeChanged extends Error {}
 
 type PageOptions = Omit<CountRequest, 'prefix' | 'below'>;
 
-/** The first page of a shard, and a position at which the caller may read it again. */
-interface FirstPage extends Pick<Selection, 'startKey' | 'prefix'> {
-  readonly state: ShardState;
+/** The consecutive pages of one scan in one shard. */
+interface PageChain extends Pick<Selection, 'startKey' | 'prefix'> {
+  /** The mark of the last page. A store of release 0.7.0 returns none. */
+  mark: Buffer | undefined;
 }
 
-type ShardState = Pick<ScanPage, 'shard' | 'shardRevision'>;
-
 /**
- * Returns what `read` makes of the entries of a span at one instant (INV-77). It first reads the current entries,
- * and each page names the revision of its shard. If no shard has changed since its first page, all pages were
- * current at the end of the last one. Otherwise it reads a snapshot, which delays no writer.
+ * Returns what `read` makes of the entries of a span at one instant (INV-77). It first reads the current entries.
+ * With each page, its shard confirms that the earlier ones are unchanged, and at the end all shards do so again.
+ * If one cannot, it reads a snapshot.
  */
 export async function readRangeAtInstant<T>(
   core: ClientCore,
@@ -59,25 +58,14 @@ export async function readRangeAtInstant<T>(
   } catch (error) {
     if (!(error instanceof RangeChanged)) throw error;
   }
-  const snapshot = await ReadSnapshot.open(core, span, request, new Set());
-  try {
-    return await read({
+  return withSnapshot(core, span, request, (snapshot) =>
+    read({
       mayChange: false,
-      getEntries: async (keys) => {
-        // A snapshot reads one key at a time, so it is asked only for those that may have changed.
-        const rows = await getCurrent(keys);
-        const changed = keys.entries().filter(([at]) => (rows[at]?.revision ?? Infinity) > snapshot.revision);
-        await forEachBounded(changed, snapshotGetsMax, async ([at, key]) => {
-          rows[at] = await snapshot.getEntry(key, request);
-        });
-        return rows;
-      },
+      getEntries: async (keys) => rollBackRows(snapshot, keys, await getCurrent(keys), request),
       scanPages: (scan) => snapshot.scanPages(scan, request),
       count: (selection, below) => snapshot.count(selection, below, request),
-    });
-  } finally {
-    await snapshot.close();
-  }
+    }),
+  );
 }
 
 /** @throws RangeChanged */
@@ -87,15 +75,9 @@ async function readCurrent<T>(
   getEntries: InstantReader['getEntries'],
   read: (reader: InstantReader) => Promise<T>,
 ): Promise<T> {
-  const shards = new Map<number, FirstPage>();
-  const watch = (prefix: Buffer): PageOptions => {
-    const onPage = ({ shard, shardRevision }: ScanPage, { startKey }: KeySpan): void => {
-      const first = shards.get(shard.shardId);
-      if (first === undefined) shards.set(shard.shardId, { state: { shard, shardRevision }, startKey, prefix });
-      else checkUnchanged(first.state, { shard, shardRevision });
-    };
-    return acceptsOldData(request) ? request : { ...request, onPage };
-  };
+  const chains: PageChain[] = [];
+  const watch = (prefix: Buffer): PageOptions =>
+    acceptsOldData(request) ? request : { ...request, marks: chainPages(chains, prefix) };
   const result = await read({
     mayChange: !acceptsOldData(request),
     getEntries,
@@ -105,26 +87,37 @@ async function readCurrent<T>(
     },
     count: ({ prefix, ...span }, below) => countSpan(core, { ...watch(prefix), prefix, below }, span),
   });
-  if (shards.size <= 1) return result;
-  if (shards.values().some(({ state }) => state.shardRevision === undefined)) throw new RangeChanged();
-  await forEachBounded([...shards.values()], shardCallsMax, async ({ state, startKey, prefix }) => {
-    const onPage = (page: ScanPage): void => checkUnchanged(state, page);
-    const scan = {
-      ...request,
-      prefix,
-      reverse: false,
-      keysOnly: true,
-      pageSize: 1,
-      lane: 'continued',
-      onPage,
-    } as const;
+  if (chains.length <= 1) return result;
+  await forEachBounded(chains, shardCallsMax, async (chain) => {
+    const { startKey, prefix } = chain;
+    const marks = { begin: () => ({ mark: requireMark(chain), accept: requireMark }) };
+    const scan = { ...request, prefix, reverse: false, keysOnly: true, pageSize: 1, lane: 'continued', marks } as const;
     await fetchPage(core, scan, { startKey, endKey: keyAfter(startKey) }, 1);
   });
   return result;
 }
 
-/** After a split or merge, other shards have some of the keys, and may have changed them. @throws RangeChanged */
-function checkUnchanged(first: ShardState, { shard, shardRevision }: ShardState): void {
-  const isSameShard = first.shard.shardId === shard.shardId && first.shard.version === shard.version;
-  if (!isSameShard || shardRevision === undefined || shardRevision !== first.shardRevision) throw new RangeChanged();
+/** Adds the pages of one scan to `chains`. */
+function chainPages(chains: PageChain[], prefix: Buffer): PageMarks {
+  const byNextKey = new Map<string, PageChain>();
+  return {
+    begin: ({ startKey }) => {
+      const earlier = byNextKey.get(toMapKey(startKey));
+      byNextKey.delete(toMapKey(startKey));
+      const accept = (page: ScanPage): void => {
+        const chain = earlier ?? { startKey, prefix, mark: undefined };
+        if (earlier === undefined) chains.push(chain);
+        else requireMark(page);
+        chain.mark = page.mark && Buffer.from(page.mark);
+        if (page.more) byNextKey.set(toMapKey(page.nextKey), chain);
+      };
+      return { mark: earlier === undefined ? noKey : requireMark(earlier), accept };
+    },
+  };
+}
+
+/** @throws RangeChanged */
+function requireMark({ mark }: Pick<ScanPage, 'mark'>): Buffer {
+  if (mark === undefined) throw new RangeChanged();
+  return mark;
 }

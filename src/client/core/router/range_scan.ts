@@ -10,6 +10,12 @@ import { isTracing, trace } from '../tracing.js';
 import type { CallAdmission, Lane, OnSilentShard } from './operation.js';
 import { ScanOperation, type ScanPage } from './repeatable_operations.js';
 
+/** Carries the marks of a forward scan from page to page. See ScanOp in kv.proto. */
+export interface PageMarks {
+  /** Returns the mark for the request of a span, and the function that receives its page. That may throw. */
+  begin(span: KeySpan): { readonly mark: Buffer; readonly accept: (page: ScanPage) => void };
+}
+
 interface ScanRequest extends KeyBounds {
   /** The encoded keys to read, if they are only a part of the bounds. */
   readonly span?: KeySpan;
@@ -30,8 +36,7 @@ interface ScanRequest extends KeyBounds {
   readonly call?: CallAdmission | undefined;
   readonly onLockedKey?: 'wait' | 'fail';
   readonly prefersLeader?: boolean;
-  /** Receives each page, with its shard's revision, and the span that was requested. It may throw. */
-  readonly onPage?: ((page: ScanPage, span: KeySpan) => void) | undefined;
+  readonly marks?: PageMarks | undefined;
 }
 
 /** @throws SkerryError INVALID_ARGUMENT */
@@ -149,12 +154,12 @@ export function fetchPage(
   range: KeySpan,
   remaining: number,
 ): Promise<ScanPage> {
-  const { prefix, reverse, keysOnly, pageSize, consistency, maxStalenessMs, time, countBelow, onPage } = request;
+  const { prefix, reverse, keysOnly, pageSize, consistency, maxStalenessMs, time, countBelow, marks } = request;
   const counting = countBelow === undefined ? {} : { countOnly: true, countBelow };
   const { startKey, endKey } = range;
   const limit = Math.min(pageSize, remaining);
-  const wantsRevision = onPage !== undefined;
-  const bounds = { startKey, endKey, prefix, reverse, keysOnly, limit, wantsRevision, ...counting };
+  const marked = marks?.begin(range);
+  const bounds = { startKey, endKey, prefix, reverse, keysOnly, limit, mark: marked?.mark, ...counting };
   const key = reverse ? noKey : startKey;
   const bytes = startKey.length + endKey.length;
   const fetched = new Promise<ScanPage>((resolve, reject) => {
@@ -163,7 +168,7 @@ export function fetchPage(
     operation.prefersLeader = request.prefersLeader ?? false;
     core.submit(operation, request);
   });
-  return onPage === undefined ? fetched : fetched.then((page) => (onPage(page, range), page));
+  return marked === undefined ? fetched : fetched.then((page) => (marked.accept(page), page));
 }
 
 /** Returns the part of the range that remains after a page, or null if the scan is complete. */

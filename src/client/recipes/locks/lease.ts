@@ -74,11 +74,13 @@ export class OpenLeases extends Set<Lease> {
 
   /** Returns the lease that has written this row. The response to that write may still be on its way. */
   async findHolder(key: Buffer, row: DecodedRow | null): Promise<Lease | undefined> {
-    if (row === null) return undefined;
     const name = toMapKey(key);
-    if (this.byKey.get(name)?.hasWritten(name, row) !== true) await this.findWrites(key);
+    if (row !== null && this.byKey.get(name)?.hasWritten(name, row) !== true) await this.findWrites(key);
     const lease = this.byKey.get(name);
-    return lease?.hasWritten(name, row) === true ? lease : undefined;
+    if (row !== null && lease?.hasWritten(name, row) === true) return lease;
+    // The caller's write is about to take the key out of the lease, after which no renewal would notice a loss.
+    await lease?.endIfLost(name);
+    return undefined;
   }
 
   trackWrite(name: string, lease: Lease, end: Promise<void>): void {
@@ -252,6 +254,14 @@ export class Lease implements AsyncDisposable {
   hasWritten(name: string, row: DecodedRow): boolean {
     const revision = this.findRevision(name);
     return revision === row.revision || (revision !== undefined && this.#unconfirmed.get(name)?.includes(row) === true);
+  }
+
+  /** @internal Ends the lease if the cluster, and not a client, has removed this entry. @throws SkerryError */
+  async endIfLost(name: string): Promise<void> {
+    const entry = this.#entries.get(name);
+    const { client } = this.#host;
+    const loss = entry === undefined ? null : await findLoss(client, entry, this.ttl, { timeoutMs: client.timeoutMs });
+    if (loss !== null) this.#finish(`has lost an entry, because ${loss}`);
   }
 
   /** @internal The milliseconds until the lease ends unless it is renewed, or 0 if it has ended. */

@@ -19,8 +19,10 @@ export async function findLoss(
   options: OperationOptions,
 ): Promise<string | null> {
   if (keyspaceId !== 0 && keyspaceId !== client.keyspaceId) return 'its keyspace was dropped and created again';
-  const { recoveredUpTo = 0, timeMs } = await client.history.findShardStatus(key, options);
+  const statuses = await client.history.findShardStatuses(key, options);
   // The entry was renewed within the last TTL, so it has survived any earlier recovery.
-  const isLost = recoveredUpTo >= Math.max(revision, (timeMs - ttl) * 1000);
+  const isLost = statuses.some(
+    ({ recoveredUpTo = 0, timeMs }) => recoveredUpTo >= Math.max(revision, (timeMs - ttl) * 1000),
+  );
   return isLost ? 'its shard went through a restore or a recovery' : null;
 }

@@ -212,7 +212,7 @@ export class Queue<T = unknown, In = never> {
     };
   }
 
-  /** Counts the messages, including those that are delayed or being handled. It is not a snapshot. */
+  /** Counts the messages, including those that are delayed or being handled. */
   async count(options: ReadOptions = noOptions): Promise<number> {
     checkOptionNames(options, readOptionNames);
     return this.#scope.client.count({ ...options, prefix: this.#layout.messagePrefix });

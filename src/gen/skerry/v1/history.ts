@@ -152,6 +152,8 @@ export interface ReadSnapshotOp {
    * counted. A store that does not know this field returns them.
    */
   countBelow?: Uint8Array | undefined;
+  /** With `open`: the snapshot serves a single call. Such snapshots have a limit of their own. */
+  isBrief?: boolean | undefined;
 }
 
 /** ReadSnapshotResult answers a ReadSnapshotOp. */
@@ -1134,6 +1136,7 @@ function createBaseReadSnapshotOp(): ReadSnapshotOp {
     request: undefined,
     keysOnly: false,
     countBelow: undefined,
+    isBrief: undefined,
   };
 }
 
@@ -1176,6 +1179,9 @@ export const ReadSnapshotOp: MessageFns<ReadSnapshotOp> = {
     }
     if (message.countBelow !== undefined) {
       writer.uint32(98).bytes(message.countBelow);
+    }
+    if (message.isBrief !== undefined) {
+      writer.uint32(104).bool(message.isBrief);
     }
     return writer;
   },
@@ -1289,6 +1295,14 @@ export const ReadSnapshotOp: MessageFns<ReadSnapshotOp> = {
             message.countBelow = reader.bytes();
             continue;
           }
+          case 13: {
+            if (tag !== 104) {
+              break;
+            }
+
+            message.isBrief = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1345,6 +1359,7 @@ export const ReadSnapshotOp: MessageFns<ReadSnapshotOp> = {
     }
     message.keysOnly = object.keysOnly ?? false;
     message.countBelow = object.countBelow ?? undefined;
+    message.isBrief = object.isBrief ?? undefined;
     return message;
   },
 };

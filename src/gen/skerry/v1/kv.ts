@@ -1124,8 +1124,11 @@ export interface ScanOp {
    * range. All must be in the shard.
    */
   watchedKeys: Uint8Array[];
-  /** Requests RowsResult.shard_revision. The page is then a consistent snapshot even if a prefix filters it. */
-  wantsRevision: boolean;
+  /**
+   * Requests RowsResult.mark for a forward scan, whose page is then a consistent snapshot even if a prefix filters
+   * it. It is empty for the first page in a shard, and otherwise the mark of the previous page.
+   */
+  mark?: Uint8Array | undefined;
 }
 
 /** BatchResponse is one frame of the batch stream, store to client. */
@@ -1238,8 +1241,24 @@ export interface RowsResult {
   writeStamp: number;
   /** If not 0, no key of the response has changed after this stamp, whether it exists or not. */
   changeStamp: number;
-  /** For a scan with wants_revision, the shard's revision, or 0 if it has changed during the scan. */
-  shardRevision: number;
+  /** An encoded RangeMark. It is absent if the mark of the request is no longer current. */
+  mark?: Uint8Array | undefined;
+}
+
+/**
+ * RangeMark describes what the pages of a scan have covered in one shard. Clients only pass it back. It is current
+ * while none of the scan's keys in the range has changed, has expired or is locked for a write.
+ */
+export interface RangeMark {
+  shardId: number;
+  version: number;
+  /** The shard's revision before the last page was read. */
+  revision: number;
+  /** The earliest expiry of the entries, or 0. */
+  expiresAtMs: number;
+  /** Encoded keys. */
+  startKey: Uint8Array;
+  endKey: Uint8Array;
 }
 
 /** KeyRow is a user key with its row (see ValueResult). A keys-only scan returns only the row header. */
@@ -9302,7 +9321,7 @@ function createBaseScanOp(): ScanOp {
     countOnly: false,
     countBelow: new Uint8Array(0),
     watchedKeys: [],
-    wantsRevision: false,
+    mark: undefined,
   };
 }
 
@@ -9335,8 +9354,8 @@ export const ScanOp: MessageFns<ScanOp> = {
     for (const v of message.watchedKeys) {
       writer.uint32(74).bytes(v!);
     }
-    if (message.wantsRevision !== false) {
-      writer.uint32(80).bool(message.wantsRevision);
+    if (message.mark !== undefined) {
+      writer.uint32(82).bytes(message.mark);
     }
     return writer;
   },
@@ -9427,11 +9446,11 @@ export const ScanOp: MessageFns<ScanOp> = {
             continue;
           }
           case 10: {
-            if (tag !== 80) {
+            if (tag !== 82) {
               break;
             }
 
-            message.wantsRevision = reader.bool();
+            message.mark = reader.bytes();
             continue;
           }
         }
@@ -9460,7 +9479,7 @@ export const ScanOp: MessageFns<ScanOp> = {
     message.countOnly = object.countOnly ?? false;
     message.countBelow = object.countBelow ?? new Uint8Array(0);
     message.watchedKeys = object.watchedKeys?.map((e) => e) || [];
-    message.wantsRevision = object.wantsRevision ?? false;
+    message.mark = object.mark ?? undefined;
     return message;
   },
 };
@@ -10218,7 +10237,7 @@ function createBaseRowsResult(): RowsResult {
     readStamp: 0,
     writeStamp: 0,
     changeStamp: 0,
-    shardRevision: 0,
+    mark: undefined,
   };
 }
 
@@ -10248,8 +10267,8 @@ export const RowsResult: MessageFns<RowsResult> = {
     if (message.changeStamp !== 0) {
       writer.uint32(64).uint64(message.changeStamp);
     }
-    if (message.shardRevision !== 0) {
-      writer.uint32(72).uint64(message.shardRevision);
+    if (message.mark !== undefined) {
+      writer.uint32(74).bytes(message.mark);
     }
     return writer;
   },
@@ -10332,11 +10351,11 @@ export const RowsResult: MessageFns<RowsResult> = {
             continue;
           }
           case 9: {
-            if (tag !== 72) {
+            if (tag !== 74) {
               break;
             }
 
-            message.shardRevision = longToNumber(reader.uint64());
+            message.mark = reader.bytes();
             continue;
           }
         }
@@ -10364,7 +10383,129 @@ export const RowsResult: MessageFns<RowsResult> = {
     message.readStamp = object.readStamp ?? 0;
     message.writeStamp = object.writeStamp ?? 0;
     message.changeStamp = object.changeStamp ?? 0;
-    message.shardRevision = object.shardRevision ?? 0;
+    message.mark = object.mark ?? undefined;
+    return message;
+  },
+};
+
+function createBaseRangeMark(): RangeMark {
+  return {
+    shardId: 0,
+    version: 0,
+    revision: 0,
+    expiresAtMs: 0,
+    startKey: new Uint8Array(0),
+    endKey: new Uint8Array(0),
+  };
+}
+
+export const RangeMark: MessageFns<RangeMark> = {
+  encode(message: RangeMark, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.shardId !== 0) {
+      writer.uint32(8).uint64(message.shardId);
+    }
+    if (message.version !== 0) {
+      writer.uint32(16).uint64(message.version);
+    }
+    if (message.revision !== 0) {
+      writer.uint32(24).uint64(message.revision);
+    }
+    if (message.expiresAtMs !== 0) {
+      writer.uint32(32).uint64(message.expiresAtMs);
+    }
+    if (message.startKey.length !== 0) {
+      writer.uint32(42).bytes(message.startKey);
+    }
+    if (message.endKey.length !== 0) {
+      writer.uint32(50).bytes(message.endKey);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RangeMark {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRangeMark();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.shardId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.version = longToNumber(reader.uint64());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.revision = longToNumber(reader.uint64());
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.expiresAtMs = longToNumber(reader.uint64());
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.startKey = reader.bytes();
+            continue;
+          }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.endKey = reader.bytes();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<RangeMark>): RangeMark {
+    return RangeMark.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RangeMark>): RangeMark {
+    const message = createBaseRangeMark();
+    message.shardId = object.shardId ?? 0;
+    message.version = object.version ?? 0;
+    message.revision = object.revision ?? 0;
+    message.expiresAtMs = object.expiresAtMs ?? 0;
+    message.startKey = object.startKey ?? new Uint8Array(0);
+    message.endKey = object.endKey ?? new Uint8Array(0);
     return message;
   },
 };

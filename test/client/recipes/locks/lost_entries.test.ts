@@ -12,12 +12,18 @@ t.test('a lease ends if its keyspace was replaced, but not if another client del
   const ttl = 20_000;
   const [lease, empty] = [await kv.lease({ ttl }), await kv.lease({ ttl })];
   await kv.atomic().set('deleted', 1, { lease }).set('lost', 1, { lease }).commit();
+  const counting = await kv.lease({ ttl: 100 * ttl });
+  await kv.increment('present', 1, { lease: counting });
   await other.delete('deleted');
   await cluster.advance(ttl / 2);
   t.equal(lease.signal.aborted, false);
 
   await admin.dropKeyspace('shop');
   await admin.createKeyspace('shop', { replicas: 1, wait: true });
+  await cluster.advance(100);
+  await kv.increment('present');
+  t.match(counting.signal.reason, { message: /has lost an entry/ }, 'a write that keeps the lease notices it too');
+  t.not((await kv.get('present')).expiresAt, null);
   await cluster.advance(ttl / 2);
   t.match(lease.signal.reason, { code: 'ABORTED', message: /has lost an entry.*dropped and created again/ });
   t.equal(empty.signal.aborted, false);
