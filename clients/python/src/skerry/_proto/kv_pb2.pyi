@@ -1014,7 +1014,7 @@ class ReadChanges(_message.Message):
     def __init__(self, after: _Optional[int] = ..., position: _Optional[bytes] = ..., up_to: _Optional[int] = ..., wait_ms: _Optional[int] = ..., page_bytes: _Optional[int] = ..., timelines: _Optional[_Union[TimelineIds, _Mapping]] = ...) -> None: ...
 
 class ReadSnapshotOp(_message.Message):
-    __slots__ = ("snapshot_id", "keyspace_id", "start_key", "end_key", "prefix", "open", "seal", "read", "renew", "release", "keys_only", "count_below")
+    __slots__ = ("snapshot_id", "keyspace_id", "start_key", "end_key", "prefix", "open", "seal", "read", "renew", "release", "keys_only", "count_below", "is_brief")
     SNAPSHOT_ID_FIELD_NUMBER: _ClassVar[int]
     KEYSPACE_ID_FIELD_NUMBER: _ClassVar[int]
     START_KEY_FIELD_NUMBER: _ClassVar[int]
@@ -1027,6 +1027,7 @@ class ReadSnapshotOp(_message.Message):
     RELEASE_FIELD_NUMBER: _ClassVar[int]
     KEYS_ONLY_FIELD_NUMBER: _ClassVar[int]
     COUNT_BELOW_FIELD_NUMBER: _ClassVar[int]
+    IS_BRIEF_FIELD_NUMBER: _ClassVar[int]
     snapshot_id: int
     keyspace_id: int
     start_key: bytes
@@ -1039,7 +1040,8 @@ class ReadSnapshotOp(_message.Message):
     release: bool
     keys_only: bool
     count_below: bytes
-    def __init__(self, snapshot_id: _Optional[int] = ..., keyspace_id: _Optional[int] = ..., start_key: _Optional[bytes] = ..., end_key: _Optional[bytes] = ..., prefix: _Optional[bytes] = ..., open: _Optional[bool] = ..., seal: _Optional[int] = ..., read: _Optional[int] = ..., renew: _Optional[bool] = ..., release: _Optional[bool] = ..., keys_only: _Optional[bool] = ..., count_below: _Optional[bytes] = ...) -> None: ...
+    is_brief: bool
+    def __init__(self, snapshot_id: _Optional[int] = ..., keyspace_id: _Optional[int] = ..., start_key: _Optional[bytes] = ..., end_key: _Optional[bytes] = ..., prefix: _Optional[bytes] = ..., open: _Optional[bool] = ..., seal: _Optional[int] = ..., read: _Optional[int] = ..., renew: _Optional[bool] = ..., release: _Optional[bool] = ..., keys_only: _Optional[bool] = ..., count_below: _Optional[bytes] = ..., is_brief: _Optional[bool] = ...) -> None: ...
 
 class ReadSnapshotResult(_message.Message):
     __slots__ = ("revision", "spans", "rows", "next_key", "count")
@@ -1132,7 +1134,7 @@ class ReserveStep(_message.Message):
     def __init__(self, id: _Optional[_Union[TransactionId, _Mapping]] = ..., reads: _Optional[_Iterable[bytes]] = ..., ranges: _Optional[_Iterable[_Union[EncodedRange, _Mapping]]] = ..., writes: _Optional[_Iterable[bytes]] = ..., renew: _Optional[bool] = ..., release: _Optional[bool] = ..., return_row: _Optional[bool] = ..., admits_session: _Optional[bool] = ..., writer: _Optional[int] = ..., loss: _Optional[_Union[Loss, _Mapping]] = ...) -> None: ...
 
 class RowsResult(_message.Message):
-    __slots__ = ("rows", "more", "next_key", "count", "stamp_source", "read_stamp", "write_stamp", "change_stamp", "shard_revision")
+    __slots__ = ("rows", "more", "next_key", "count", "stamp_source", "read_stamp", "write_stamp", "change_stamp", "mark")
     ROWS_FIELD_NUMBER: _ClassVar[int]
     MORE_FIELD_NUMBER: _ClassVar[int]
     NEXT_KEY_FIELD_NUMBER: _ClassVar[int]
@@ -1141,7 +1143,7 @@ class RowsResult(_message.Message):
     READ_STAMP_FIELD_NUMBER: _ClassVar[int]
     WRITE_STAMP_FIELD_NUMBER: _ClassVar[int]
     CHANGE_STAMP_FIELD_NUMBER: _ClassVar[int]
-    SHARD_REVISION_FIELD_NUMBER: _ClassVar[int]
+    MARK_FIELD_NUMBER: _ClassVar[int]
     rows: _containers.RepeatedCompositeFieldContainer[KeyRow]
     more: bool
     next_key: bytes
@@ -1150,8 +1152,8 @@ class RowsResult(_message.Message):
     read_stamp: int
     write_stamp: int
     change_stamp: int
-    shard_revision: int
-    def __init__(self, rows: _Optional[_Iterable[_Union[KeyRow, _Mapping]]] = ..., more: _Optional[bool] = ..., next_key: _Optional[bytes] = ..., count: _Optional[int] = ..., stamp_source: _Optional[int] = ..., read_stamp: _Optional[int] = ..., write_stamp: _Optional[int] = ..., change_stamp: _Optional[int] = ..., shard_revision: _Optional[int] = ...) -> None: ...
+    mark: bytes
+    def __init__(self, rows: _Optional[_Iterable[_Union[KeyRow, _Mapping]]] = ..., more: _Optional[bool] = ..., next_key: _Optional[bytes] = ..., count: _Optional[int] = ..., stamp_source: _Optional[int] = ..., read_stamp: _Optional[int] = ..., write_stamp: _Optional[int] = ..., change_stamp: _Optional[int] = ..., mark: _Optional[bytes] = ...) -> None: ...
 
 class RunResult(_message.Message):
     __slots__ = ("results",)
@@ -1160,7 +1162,7 @@ class RunResult(_message.Message):
     def __init__(self, results: _Optional[_Iterable[_Union[BatchResult, _Mapping]]] = ...) -> None: ...
 
 class ScanOp(_message.Message):
-    __slots__ = ("start_key", "end_key", "limit", "reverse", "keys_only", "prefix", "count_only", "count_below", "watched_keys", "wants_revision")
+    __slots__ = ("start_key", "end_key", "limit", "reverse", "keys_only", "prefix", "count_only", "count_below", "watched_keys", "mark")
     START_KEY_FIELD_NUMBER: _ClassVar[int]
     END_KEY_FIELD_NUMBER: _ClassVar[int]
     LIMIT_FIELD_NUMBER: _ClassVar[int]
@@ -1170,7 +1172,7 @@ class ScanOp(_message.Message):
     COUNT_ONLY_FIELD_NUMBER: _ClassVar[int]
     COUNT_BELOW_FIELD_NUMBER: _ClassVar[int]
     WATCHED_KEYS_FIELD_NUMBER: _ClassVar[int]
-    WANTS_REVISION_FIELD_NUMBER: _ClassVar[int]
+    MARK_FIELD_NUMBER: _ClassVar[int]
     start_key: bytes
     end_key: bytes
     limit: int
@@ -1180,8 +1182,8 @@ class ScanOp(_message.Message):
     count_only: bool
     count_below: bytes
     watched_keys: _containers.RepeatedScalarFieldContainer[bytes]
-    wants_revision: bool
-    def __init__(self, start_key: _Optional[bytes] = ..., end_key: _Optional[bytes] = ..., limit: _Optional[int] = ..., reverse: _Optional[bool] = ..., keys_only: _Optional[bool] = ..., prefix: _Optional[bytes] = ..., count_only: _Optional[bool] = ..., count_below: _Optional[bytes] = ..., watched_keys: _Optional[_Iterable[bytes]] = ..., wants_revision: _Optional[bool] = ...) -> None: ...
+    mark: bytes
+    def __init__(self, start_key: _Optional[bytes] = ..., end_key: _Optional[bytes] = ..., limit: _Optional[int] = ..., reverse: _Optional[bool] = ..., keys_only: _Optional[bool] = ..., prefix: _Optional[bytes] = ..., count_only: _Optional[bool] = ..., count_below: _Optional[bytes] = ..., watched_keys: _Optional[_Iterable[bytes]] = ..., mark: _Optional[bytes] = ...) -> None: ...
 
 class SealedSpan(_message.Message):
     __slots__ = ("start_key", "end_key")
