@@ -95,7 +95,7 @@ t.test('version 1 gets partial results for a scan, and an error for a partial ba
     wire.ResultKind.rows,
     partial,
   );
-  const defaults = { count: 0, stampSource: 0, readStamp: 0, writeStamp: 0, changeStamp: 0 };
+  const defaults = { count: 0, stampSource: 0, readStamp: 0, writeStamp: 0, changeStamp: 0, mark: undefined };
   t.strictSame(scan.result?.value, { rows: [{ key, row: value }], more: true, nextKey: key, ...defaults });
   const batch = await exchange(version1, { $case: 'batchGet', value: { keys: [key] } }, wire.ResultKind.rows, partial);
   assertMatch(t, batch.result?.value, {
