@@ -1,10 +1,12 @@
 import session from 'express-session';
 import type { Entry, Kv } from '../index.js';
+import { toPublicFields } from '../kv/values/stored_form.js';
 import { toExpiry } from './plain_write.js';
+import { type Duration, toMs } from '../core/time_values.js';
 
 export interface SkerryStoreOptions {
   /** The TTL in milliseconds of a session whose cookie has no expiry. Default: one day. */
-  readonly ttl?: number;
+  readonly ttl?: Duration;
 }
 
 const ttlMsDefault = 24 * 60 * 60 * 1000;
@@ -38,7 +40,7 @@ export class SkerryStore extends session.Store {
   constructor(kv: Kv, { ttl = ttlMsDefault }: SkerryStoreOptions = {}) {
     super();
     this.#kv = kv;
-    this.#ttlMs = ttl;
+    this.#ttlMs = toMs(ttl, 'ttl');
   }
 
   override get(id: string, done: (error: unknown, data?: session.SessionData | null) => void): void {
@@ -85,10 +87,7 @@ export class SkerryStore extends session.Store {
   }
 
   override length(done: Done<number>): void {
-    this.#invokeCallback(
-      this.#all().then((sessions) => Object.keys(sessions).length),
-      done,
-    );
+    this.#invokeCallback(this.#kv.count({}), done);
   }
 
   override clear(done?: Done): void {
@@ -102,8 +101,9 @@ export class SkerryStore extends session.Store {
   }
 
   async #save(id: string, data: session.SessionData, expireIn: number): Promise<void> {
-    // The class Session adds only methods to its fields.
-    const fields = { ...data, ...(Object.hasOwn(data, 'cookie') && { cookie: encodeCookie(data.cookie) }) };
+    // express-session defines a session as JSON data, so an instance of a class stands for its public fields.
+    const cookie = Object.hasOwn(data, 'cookie') && { cookie: encodeCookie(data.cookie) };
+    const fields = toPublicFields({ ...data, ...cookie }) as session.SessionData;
     if (this.#storedIds.get(data) === id) {
       await this.#kv.update(id, (stored) => stored && fields, { expireIn });
       return;

@@ -11,10 +11,12 @@ import { closedError, invalidArgument, SkerryError } from '../../errors.js';
 import { encodedRange } from '../router/range_scan.js';
 import { ChangeFeed, type FeedRequest } from './change_feed.js';
 import { ChangeReader, type LogBatch } from './change_reader.js';
-import { callShard, callShards, highest, readTimeline, retryTransient, wholeKeyspace } from './history_calls.js';
+import { callShards, highest, readTimeline, retryTransient, wholeKeyspace } from './history_calls.js';
 import { KnownTimelines } from './known_timelines.js';
 import { historyTimeoutMsDefault, retentionPassesMax } from './limits.js';
 import { ReadSnapshot } from './read_snapshot.js';
+import { type Duration, toMs } from '../time_values.js';
+import { makeInterruptible } from '../call_abort.js';
 
 export interface HistoryStatus {
   /** The shortest retention of any shard, in milliseconds. 0 means that history is off. */
@@ -35,7 +37,7 @@ export interface HistoryStatus {
 export interface HistoryHold {
   readonly id: string;
   /** How long the hold lasts unless it is renewed, in milliseconds. At most 24 hours. */
-  readonly ttlMs: number;
+  readonly ttlMs: Duration;
   /**
    * The changes above this revision are kept. By default, an existing hold keeps its position, and a new hold
    * starts at the current revision.
@@ -60,7 +62,7 @@ export interface LogRequest {
 
 export interface LogOptions {
   /** How long a shard may be unavailable, in milliseconds. By default there is no limit. */
-  readonly timeoutMs?: number | undefined;
+  readonly timeoutMs?: Duration | undefined;
   readonly signal?: AbortSignal | undefined;
 }
 
@@ -77,6 +79,7 @@ const logOptionNames: ReadonlySet<string> = new Set(['timeoutMs', 'signal']);
 export class KeyspaceHistory {
   readonly #binding: { readonly core: ClientCore };
   readonly #snapshots = new Set<ReadSnapshot>();
+  readonly #shardStatuses = new Map<KeySpan, Promise<HistoryResult[]>>();
 
   /** @internal */
   constructor(binding: { readonly core: ClientCore }) {
@@ -95,7 +98,8 @@ export class KeyspaceHistory {
    * Keeps the changes of the keyspace for this many milliseconds. 0 turns history off and deletes it, except
    * for what holds keep. It needs the admin grant on the keyspace.
    */
-  async setRetention(retainMs: number, options: OperationOptions = check.noOptions): Promise<HistoryStatus> {
+  async setRetention(retention: Duration, options: OperationOptions = check.noOptions): Promise<HistoryStatus> {
+    const retainMs = toMs(retention, 'retainMs');
     if (retainMs !== 0) check.validateWholeNumber(retainMs, 'retainMs', retainMsMin, retainMsMax);
     const limits = this.#limits(options);
     for (let pass = 0; pass < retentionPassesMax; pass++) {
@@ -114,8 +118,8 @@ export class KeyspaceHistory {
    * keeps those above the hold's position. Resolves with a closed revision, above which the log of a new hold
    * is complete. It needs the read grant on the whole keyspace.
    */
-  async hold({ id, ttlMs, keepAfter }: HistoryHold, options: OperationOptions = check.noOptions): Promise<number> {
-    check.validateWholeNumber(ttlMs, 'ttlMs', 1, holdTtlMsMax);
+  async hold({ id, ttlMs: ttl, keepAfter }: HistoryHold, options: OperationOptions = check.noOptions): Promise<number> {
+    const ttlMs = check.validateDuration(ttl, 'ttlMs', 1, holdTtlMsMax);
     if (keepAfter !== undefined) check.validateRevision(keepAfter);
     const limits = this.#limits(options);
     const value = { id: validateHoldId(id), ttlMs, keepAfter };
@@ -148,12 +152,16 @@ export class KeyspaceHistory {
    * empty if only `resolved` has advanced.
    * @throws SkerryError FAILED_PRECONDITION with the reason HISTORY_OFF or CURSOR_EXPIRED
    */
-  async *changes(
+  changes(request: LogRequest, options: LogOptions = check.noOptions): AsyncGenerator<LogBatch, void, undefined> {
+    return makeInterruptible(options, (signal) => this.#readLog(request, options, signal));
+  }
+
+  async *#readLog(
     request: LogRequest,
-    options: LogOptions = check.noOptions,
+    options: LogOptions,
+    signal: AbortSignal,
   ): AsyncGenerator<LogBatch, void, undefined> {
     check.checkOptionNames(options, logOptionNames);
-    const { signal } = options;
     const { startKey = noKey, endKey = noKey, timeline = null } = request;
     const after = check.validateRevision(request.after);
     const upTo = request.upTo === undefined ? Infinity : check.validateRevision(request.upTo);
@@ -162,7 +170,9 @@ export class KeyspaceHistory {
     const core = this.#core;
     const span = timeline === null ? { startKey, endKey } : wholeKeyspace;
     const limits = { time: { timeoutMs: Math.min(timeoutMs, historyTimeoutMsDefault), endMs: Infinity }, signal };
-    const timelines = await retryTransient(core, timeoutMs, () => KnownTimelines.find(core, span, timeline, limits));
+    const timelines = await retryTransient(core, { timeoutMs, signal }, () =>
+      KnownTimelines.find(core, span, timeline, limits),
+    );
     const positions = [{ startKey, endKey, after }];
     yield* new ChangeReader(core, {
       positions,
@@ -175,11 +185,17 @@ export class KeyspaceHistory {
     }).batches();
   }
 
-  /** @internal Returns the status of the shard of a user key, with the timeline of that key. */
-  findShardStatus(userKey: Buffer, options: OperationOptions): Promise<HistoryResult> {
-    const startKey = this.#core.encodedKey(userKey);
-    const span = { startKey, endKey: keyAfter(startKey) };
-    return callShard(this.#core, span, { $case: 'status', value: false }, this.#limits(options));
+  /** @internal Returns the statuses of the cached shard of a user key. Concurrent calls for a shard share a request. */
+  findShardStatuses(userKey: Buffer, options: OperationOptions): Promise<HistoryResult[]> {
+    const key = this.#core.encodedKey(userKey);
+    const shard = this.#core.findShard(userKey) ?? { startKey: key, endKey: keyAfter(key) };
+    const statuses = (): Promise<HistoryResult[]> =>
+      callShards(this.#core, shard, { $case: 'status', value: false }, this.#limits(options)).finally(() =>
+        this.#shardStatuses.delete(shard),
+      );
+    const pending = this.#shardStatuses.get(shard) ?? statuses();
+    this.#shardStatuses.set(shard, pending);
+    return pending;
   }
 
   /** @internal Returns the encoded keys of a range of user keys. @throws SkerryError if it is empty */
@@ -191,7 +207,7 @@ export class KeyspaceHistory {
 
   /** @internal See Kv.snapshot. */
   openSnapshot(span: KeySpan, options: OperationOptions, { waitsForRoom = true } = {}): Promise<ReadSnapshot> {
-    return ReadSnapshot.open(this.#core, span, this.#limits(options), this.#snapshots, waitsForRoom);
+    return ReadSnapshot.open(this.#core, span, this.#limits(options), this.#snapshots, { waitsForRoom });
   }
 
   /** @internal Scans a snapshot of a range. The keys and values are views of their page. */

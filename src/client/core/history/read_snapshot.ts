@@ -1,7 +1,7 @@
 import { backoffMs } from '../../../base/backoff.js';
 import { scanRowsDefault, scanRowsMax, viewIdleMs } from '../../../base/limits.js';
 import { decodeKey, encodeKey, inRange, keyAfter, type KeySpan, noKey, spanFrom } from '../../../model/encoded_key.js';
-import { sleep, type TimerHandle, within } from '../../../base/runtime.js';
+import { type TimerHandle, within } from '../../../base/runtime.js';
 import type { ReadSnapshotOp, ReadSnapshotResult, SnapshotRow } from '../../../gen/skerry/v1/history.js';
 import { asBuffer } from '../../../net/wire/generated_messages.js';
 import { countRowsBelow, type KeyRow } from '../../../net/wire/kv_codec.js';
@@ -15,6 +15,7 @@ import { invalidArgument, SkerryError } from '../../errors.js';
 import { countedShardsMax } from '../../limits.js';
 import { callShards, callStore, hasReason, highest, isTransient, type Selection } from './history_calls.js';
 import { snapshotRetryDelays, snapshotStoreTimeoutMs, snapshotUnusedMsMax, slowStoreWaitMs } from './limits.js';
+import { CallAbort } from '../call_abort.js';
 
 export interface SnapshotScan extends Selection {
   readonly limit: number;
@@ -55,6 +56,7 @@ export class ReadSnapshot {
   readonly #core: ClientCore;
   readonly #span: KeySpan;
   readonly #id: number;
+  readonly #isBrief: boolean;
   /** The snapshots of the client that are open. */
   readonly #registry: Set<ReadSnapshot>;
   /** In the order of preference. */
@@ -64,7 +66,8 @@ export class ReadSnapshot {
   /** Why reads fail, or null while the snapshot is open. */
   #closeReason: SkerryError | null = null;
 
-  private constructor(core: ClientCore, span: KeySpan, registry: Set<ReadSnapshot>) {
+  private constructor(core: ClientCore, span: KeySpan, registry: Set<ReadSnapshot>, isBrief: boolean) {
+    this.#isBrief = isBrief;
     this.#core = core;
     this.#span = span;
     this.#registry = registry;
@@ -72,20 +75,20 @@ export class ReadSnapshot {
     this.#usedAtMs = core.runtime.nowMs();
   }
 
-  /** The time limit applies to the whole call. `waitsForRoom` retries after TOO_MANY_SNAPSHOTS. */
+  /** The time limit applies to the whole call. `waitsForRoom` retries after TOO_MANY_SNAPSHOTS. See ReadSnapshotOp for `isBrief`. */
   static async open(
     core: ClientCore,
     span: KeySpan,
     limits: WaitLimits,
     registry: Set<ReadSnapshot>,
-    waitsForRoom = true,
+    { waitsForRoom = true, isBrief = false } = {},
   ): Promise<ReadSnapshot> {
     const { runtime } = core;
     const bounded = { ...limits, time: { ...limits.time, endMs: computeDeadlineMs(limits.time, runtime) } };
     const statuses = await callShards(core, span, { $case: 'status', value: true }, bounded);
     const acknowledged = highest(statuses.map(({ revision }) => revision));
     for (let attempt = 0; ; attempt++) {
-      const snapshot = new ReadSnapshot(core, span, registry);
+      const snapshot = new ReadSnapshot(core, span, registry, isBrief);
       try {
         await snapshot.#establish(acknowledged, bounded, slowStoreWaitMs * 2 ** attempt);
         return snapshot;
@@ -94,7 +97,7 @@ export class ReadSnapshot {
         if (!waitsForRoom && hasReason(error, 'TOO_MANY_SNAPSHOTS')) throw error;
         const pauseMs = backoffMs(attempt, snapshotRetryDelays, runtime.random());
         if (!isTransient(error) || runtime.nowMs() + pauseMs >= bounded.time.endMs) throw error;
-        await sleep(runtime, pauseMs);
+        await new CallAbort(limits.signal).sleep(runtime, pauseMs);
       }
     }
   }
@@ -244,7 +247,7 @@ export class ReadSnapshot {
         if (hasReason(error, 'SNAPSHOT_LOST')) source.spans = [];
         else if (!isTransient(error) || runtime.nowMs() + pauseMs >= endMs) throw error;
         this.#sources = [...this.#sources.filter((one) => one !== source), source];
-        await sleep(runtime, pauseMs);
+        await new CallAbort(limits.signal).sleep(runtime, pauseMs);
       }
     }
   }
@@ -285,6 +288,7 @@ export class ReadSnapshot {
       prefix,
       keysOnly,
       countBelow: scan?.countBelow,
+      isBrief: this.#isBrief,
       request,
     };
     return callStore(this.#core, storeId, op, limits);
