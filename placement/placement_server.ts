@@ -57,6 +57,7 @@ import type { SocketServer } from '../src/net/transport/port/socket_server.js';
 import { labelCall } from '../src/compat/connections.js';
 import { DebugService } from '../src/gen/skerry/v1/debug.js';
 import { inspectProcess } from '../src/net/transport/port/inspect_process.js';
+import { supportedVersions } from '../src/model/cluster_version.js';
 import { local } from './services/unary.js';
 import { listenAddress, ownAddress, type PlacementConfig, placementConfigProblems } from './placement_config.js';
 import { PlacementMember } from './group/placement_member.js';
@@ -84,6 +85,8 @@ export interface PlacementServerOptions extends ServerHost {
   readonly newTransportId?: number;
   /** Ends the start by throwing. It sees the stored state, and then each state until a sole member leads. */
   readonly checkState?: (member: PlacementMember) => void;
+  /** Runs before the member contacts its group (src/migration/upgrade). Without it, an old cluster stays outdated. */
+  readonly prepareUpgrade?: (member: PlacementMember, dial: Dial) => Promise<void>;
 }
 
 const serverOnlyMethods = [...callRequirements].filter(([, need]) => need === 'server').map(([path]) => path);
@@ -180,7 +183,8 @@ export class PlacementServer {
     const { log, ancestry } = await this.#openLog(disk, directory.logPath, identity);
     // The incarnation only has to increase with each start, so the wall clock is sufficient.
     const self = { hostId: memberId, clusterId: transportId, incarnation: runtime.wallMs(), ancestry };
-    const about = { ...self, raftTiming: resolveRaftTiming(config.raft), runtime, logger };
+    const requiredVersion = (): number => this.#member?.requiredVersion ?? supportedVersions.max;
+    const about = { ...self, raftTiming: resolveRaftTiming(config.raft), requiredVersion, runtime, logger };
     const transport = new TcpTransport(about, this.#tls?.dialling('placement'), network.connect);
     const member = await PlacementMember.open({
       runtime,
@@ -209,12 +213,7 @@ export class PlacementServer {
       ...(config.auditLog === '' ? {} : { audit: auditTo(config.auditLog, logger) }),
     });
     this.#member = member;
-    this.#options.checkState?.(member);
-    if (!(await member.generationCheck.start())) {
-      await directories.markSuperseded();
-      throw supersededError(config.dataDir);
-    }
-    await ancestry.throwIfRefused();
+    await this.#checkStoredState(member);
     const registry = http?.placementRegistry(member) ?? null;
     const inspect = local(member, DebugService.inspect, (request) => inspectProcess(registry, request));
     const handlers = dashboardService(member, member.options.dialStore, this.#options.config.clusterName);
@@ -243,6 +242,18 @@ export class PlacementServer {
     }
     if (http !== null) this.#dashboard = await this.#startDashboard(member, handlers, http);
     await this.#introduceToGroup(member);
+  }
+
+  /** Throws if the member must not contact its group with the state that it has loaded. */
+  async #checkStoredState(member: PlacementMember): Promise<void> {
+    const { directories, ancestry } = member.options;
+    this.#options.checkState?.(member);
+    await this.#options.prepareUpgrade?.(member, this.#dial);
+    if (!(await member.generationCheck.start())) {
+      await directories.markSuperseded();
+      throw supersededError(this.#options.config.dataDir);
+    }
+    await ancestry.throwIfRefused();
   }
 
   async #openLog(disk: NodeDisk, directory: string, { memberId, recoveredGeneration }: MemberIdentity) {

@@ -4,6 +4,7 @@ import { runServer } from '../src/server/run_server.js';
 import { tcpNetwork } from '../src/server/tcp_network.js';
 import { MemberDirectoryError } from './group/member_directory.js';
 import { placementConfigSchema } from './placement_config.js';
+import { prepareUpgrade } from '../src/migration/upgrade/prepare_upgrade.js';
 import { PlacementServer } from './placement_server.js';
 
 /**
@@ -26,6 +27,7 @@ export function main(argv: readonly string[]): Promise<void> {
         new PlacementServer({
           ...options,
           network: tcpNetwork,
+          prepareUpgrade,
           removed: () => stop('this member was removed from the placement group; its directory can be deleted'),
         }),
       ready: ({ memberId, address, metricsAddress: metrics, dashboardUrl: dashboard }) => ({

@@ -5,7 +5,7 @@ import { syncPath } from '../src/base/file_calls.js';
 import {
   type ClusterVersion,
   initialClusterVersion,
-  supportedVersions,
+  readableVersions,
   versionConflict,
 } from '../src/model/cluster_version.js';
 import { DirectoryFault } from '../src/model/only_copy.js';
@@ -153,7 +153,7 @@ export function readStoreIdentity(path: string): StoreIdentity | null {
     throw new StoreDirectoryError(`${cause.message}: restore it, or start with an empty data directory`, { cause });
   }
   if (needsMigration('store', identity)) throw new StoreDirectoryError(describeMigrationNeeded(path));
-  const conflict = versionConflict('this store', supportedVersions, identity.clusterVersion ?? initialClusterVersion);
+  const conflict = versionConflict('this store', readableVersions, identity.clusterVersion ?? initialClusterVersion);
   if (conflict !== null) throw new StoreDirectoryError(`cannot open data directory ${path}: ${conflict}`);
   const expectedVersion = requiredFormatVersion(identity);
   if (identity.formatVersion !== expectedVersion) {

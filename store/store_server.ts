@@ -184,13 +184,8 @@ export class StoreServer {
     this.#checkOpen();
     this.address = withPort(config.advertiseAddress ?? config.address, port.port);
     const wasRegistered = directory.identity.storeId !== 0;
-    if (!wasRegistered) {
-      const { clusterVersion, ...ids } = await this.#registration.waitForIds(() => directory.renewDirectoryId());
-      directory.recordClusterVersion(clusterVersion);
-      directory.update(ids);
-      logger.info(ids, 'registered with the cluster');
-    }
-    const { clusterId, storeId, incarnation, clusterVersion = initialClusterVersion } = directory.identity;
+    const clusterVersion = await this.#joinCluster(directory);
+    const { clusterId, storeId, incarnation } = directory.identity;
     const disk = new NodeDisk(this.#options.fileCalls);
     await disk.makeDirectory(directory.stagingPath);
     const memory = this.#divideMemory(accelerator);
@@ -203,7 +198,8 @@ export class StoreServer {
     this.#raftLog = await openRaftLog({ ...logOptions, cacheBytesMax: cacheBytes });
     const ancestry = await this.#openAncestry(directory, { disk, log: this.#raftLog, wasRegistered });
     const ids = { hostId: storeId, clusterId, incarnation, ancestry, raftTiming: resolveRaftTiming(config.raft) };
-    const self = { ...ids, ...configureSnapshots(config, accelerator), runtime, logger };
+    const requiredVersion = (): number => clusterVersion.current.required;
+    const self = { ...ids, ...configureSnapshots(config, accelerator), requiredVersion, runtime, logger };
     const transport = new TcpTransport(self, this.#tls?.dialling('store'), network.connect);
     const store = (this.#store = await Store.open({
       clusterId,
@@ -221,7 +217,7 @@ export class StoreServer {
       members: this.#members,
       registration: this.#registration,
       endQuarantine: config.endQuarantine,
-      clusterVersion: new RecordedVersion(clusterVersion, (version) => directory.recordClusterVersion(version)),
+      clusterVersion,
       // On other platforms the uptime has only whole seconds, and the monotonic clock includes suspensions.
       uptimeMs: process.platform === 'linux' ? () => uptime() * 1000 : () => runtime.nowMs(),
       dataDirectory: directory.path,
@@ -259,6 +255,20 @@ export class StoreServer {
       this.#metrics = await metrics.startMetricsServer(config.metricsAddress, registry, logger, this.#tls?.accepting);
     }
     logger.info({ storeId, clusterId, address: this.address, replicas: store.multi.groupCount }, 'store is serving');
+  }
+
+  /** Waits until the directory has its ids and a supported cluster version. */
+  async #joinCluster(directory: StoreDirectory): Promise<RecordedVersion> {
+    if (directory.identity.storeId === 0) {
+      const { clusterVersion, ...ids } = await this.#registration.waitForIds(() => directory.renewDirectoryId());
+      directory.recordClusterVersion(clusterVersion);
+      directory.update(ids);
+      this.#options.logger.info(ids, 'registered with the cluster');
+    }
+    const { clusterVersion = initialClusterVersion } = directory.identity;
+    const recorded = new RecordedVersion(clusterVersion, (version) => directory.recordClusterVersion(version));
+    recorded.update(await this.#registration.waitForVersion(clusterVersion));
+    return recorded;
   }
 
   /** A store that has forgotten a replica would wait indefinitely for another store to send it. */

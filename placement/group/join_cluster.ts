@@ -1,8 +1,13 @@
 import { PlacementService } from '../../src/gen/skerry/v1/placement.js';
-import { type ClusterVersion, supportedVersions, versionConflict } from '../../src/model/cluster_version.js';
-import { probeUnreportedVersion } from '../../src/net/rpc/version_probe.js';
+import {
+  initialClusterVersion,
+  readableVersions,
+  supportedVersions,
+  type VersionRange,
+  versionConflict,
+} from '../../src/model/cluster_version.js';
 import { MemberDirectoryError } from './member_directory.js';
-import { responseOrNull, callOnce } from '../members/member_connections.js';
+import { callOnce } from '../members/member_connections.js';
 import type { Dial } from '../../src/net/rpc/channel.js';
 import { type Runtime, sleep } from '../../src/base/runtime.js';
 import { joinAttemptsMax, joinPauseMs, memberCallTimeoutMs } from '../limits.js';
@@ -31,22 +36,27 @@ export async function findCluster(
   runtime: Runtime,
   takesPart = false,
 ): Promise<ClusterToJoin | null> {
+  // The others may need this member for the majority that upgrades the cluster.
+  const versions = takesPart ? readableVersions : supportedVersions;
   for (let attempt = 1; ; attempt++) {
-    const known = await queryAll(dial, addresses, ownAddress);
+    const known = await queryAll(dial, addresses, ownAddress, versions);
     if ((known !== null && known.memberId !== 0) || takesPart || attempt === joinAttemptsMax) return known;
     await sleep(runtime, joinPauseMs);
   }
 }
 
-async function queryAll(dial: Dial, addresses: readonly string[], ownAddress: string): Promise<ClusterToJoin | null> {
+async function queryAll(
+  dial: Dial,
+  addresses: readonly string[],
+  ownAddress: string,
+  versions: VersionRange,
+): Promise<ClusterToJoin | null> {
   let known: ClusterToJoin | null = null;
   for (const address of addresses) {
     const info = await callOnce(dial(address), PlacementService.getClusterInfo, {}, memberCallTimeoutMs);
     const list = info?.memberList;
     if (info === null || list === undefined || info.clusterId === 0) continue;
-    const version = info.clusterVersion ?? (await probe(dial, address));
-    if (version === null) continue;
-    const conflict = versionConflict('this placement member', supportedVersions, version);
+    const conflict = versionConflict('this placement member', versions, info.clusterVersion ?? initialClusterVersion);
     if (conflict !== null) throw new MemberDirectoryError(conflict);
     const { members } = list;
     const memberId = members.find((m) => m.address === ownAddress)?.memberId ?? 0;
@@ -55,10 +65,4 @@ async function queryAll(dial: Dial, addresses: readonly string[], ownAddress: st
     if (memberId !== 0) return known;
   }
   return known;
-}
-
-/** Returns null if the member does not respond. */
-function probe(dial: Dial, address: string): Promise<ClusterVersion | null> {
-  const channel = dial(address);
-  return responseOrNull(probeUnreportedVersion(channel, memberCallTimeoutMs)).finally(() => channel.close());
 }

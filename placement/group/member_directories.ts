@@ -1,5 +1,5 @@
 import type { AncestryTracker } from '../../src/consensus/log/ancestry/ancestry_tracker.js';
-import { supportedVersions } from '../../src/model/cluster_version.js';
+import { readableVersions } from '../../src/model/cluster_version.js';
 import { failedPrecondition, type TypedError } from '../../src/model/wire_errors.js';
 import { DirectoryFault } from '../../src/model/only_copy.js';
 import {
@@ -64,6 +64,11 @@ export class MemberDirectories {
     return this.#identity.takesPart;
   }
 
+  /** The cluster version that the directory was marked for, or 0. */
+  get requiredVersion(): number {
+    return this.#identity.requiredVersion ?? 0;
+  }
+
   get firstDirectories(): readonly FirstDirectory[] {
     return this.#identity.firstDirectories;
   }
@@ -116,6 +121,12 @@ export class MemberDirectories {
   /** Records that a recovery has replaced this member's group, and resolves after that is durable. */
   async markSuperseded(): Promise<void> {
     this.#update({ superseded: true });
+    await this.#saved;
+  }
+
+  /** Makes the releases that lack a version refuse this directory, and resolves after that is durable. */
+  async markRequired(requiredVersion: number): Promise<void> {
+    this.#update({ format: 4, requiredVersion });
     await this.#saved;
   }
 
@@ -191,6 +202,8 @@ async function introduceTo(
   { memberId, transportId, directories, ancestry, lastIndex, sendIntroduction, onUnknownMember }: Introduction,
   otherId: number,
 ): Promise<MembersMeetResponse | 'unknownMember' | null> {
+  // A member whose state is old must not turn this one away. The Raft handshake keeps their releases apart.
+  const supportedVersions = readableVersions;
   const request = { transportId, memberId, directoryId: directories.directoryId, lastIndex, supportedVersions };
   const response = await responseOrNull(sendIntroduction(otherId, request));
   if (response === null) return null;

@@ -9,6 +9,7 @@ import { ignoreCodes } from '../../src/base/thrown.js';
 import { syncDirectory } from '../../src/base/file_calls.js';
 import { parseJson } from '../../src/model/text_form/literals.js';
 import { type BindingName, bindingNames } from '../../src/storage/rocksdb/load_binding.js';
+import { supportedVersions } from '../../src/model/cluster_version.js';
 import { DirectoryFault } from '../../src/model/only_copy.js';
 
 const identityName = 'identity.json';
@@ -30,9 +31,11 @@ const identitySchema = z.object({
   kind: z.literal('placement'),
   /**
    * Format 2 means that the engine uses the harper binding, and format 3 that a recovery wrote the directory.
-   * Releases without these features reject it.
+   * Format 4 has `requiredVersion`. Releases without these features reject it.
    */
-  format: z.literal([1, 2, 3]),
+  format: z.literal([1, 2, 3, 4]),
+  /** Set before this member takes part in the upgrade of a stopped cluster, which its rows may not show yet. */
+  requiredVersion: z.int().optional(),
   engineBinding: z.enum(bindingNames).optional(),
   memberId: z.int(),
   /** The cluster id that the members use among themselves. */
@@ -149,7 +152,7 @@ export async function loadIdentity(directory: string): Promise<MemberIdentity | 
   const text = await readFile(path, 'utf8').catch(ignoreCodes('ENOENT'));
   if (text === undefined) return null;
   const parsed = identitySchema.safeParse(parseJson(text));
-  if (parsed.success) return parsed.data;
+  if (parsed.success && (parsed.data.requiredVersion ?? 0) <= supportedVersions.max) return parsed.data;
   if (needsMigration('placement', parseJson(text))) throw new MemberDirectoryError(describeMigrationNeeded(directory));
   throw new MemberDirectoryError(`${path} is not a placement member identity file that this version can read`);
 }

@@ -26,7 +26,7 @@ import { removeKeyspace } from '../leader/keyspace_drops.js';
 import { LeaderWork, type LeaderWorkSettings } from '../leader/leader_work.js';
 import { OldMerges } from '../leader/old_merges.js';
 import { RequestExpiry } from '../leader/request_expiry.js';
-import { VersionUpgrade } from '../leader/version_upgrade.js';
+import { proposeSkip, VersionUpgrade } from '../leader/version_upgrade.js';
 import { leaderInitRetryMs } from '../limits.js';
 import type { MemberChange } from '../members/member_changes.js';
 import { GenerationCheck } from '../members/generation_check.js';
@@ -327,6 +327,16 @@ export class PlacementMember {
     return this.state.clusterId === 0 ? (this.options.joined?.clusterId ?? 0) : this.state.clusterId;
   }
 
+  /** Whether the state has an unsupported version. The member then serves nothing, and a leader upgrades it. */
+  get isOutdated(): boolean {
+    return this.state.clusterId !== 0 && this.state.clusterVersion.active < supportedVersions.min;
+  }
+
+  /** The cluster version that the other members must support. */
+  get requiredVersion(): number {
+    return Math.max(this.state.clusterVersion.required, this.options.directories.requiredVersion);
+  }
+
   /** The authenticator for the access rules in this member's state. */
   get access(): Authenticator {
     const { rules } = this.state.access;
@@ -466,9 +476,6 @@ export class PlacementMember {
     this.droppedShards.add(changes.droppedShards);
     if (changes.access) this.feed.accessChanged();
     this.#work?.stateChanged(changes);
-    // A new cluster reaches the latest version before its first keyspace exists, without waiting for the
-    // timer.
-    if (changes.clusterVersion || changes.members.size > 0) this.options.runtime.nextTurn(() => this.#upgrade?.check());
     this.waiters.notify();
   }
 
@@ -504,10 +511,11 @@ export class PlacementMember {
     this.#retry?.cancel();
     this.#group.readIndex((failure) => {
       if (!isStillLeader() || this.#work !== null) return;
-      if (failure === null) {
+      if (failure === null && !this.isOutdated) {
         this.#lead();
         return;
       }
+      if (failure === null) proposeSkip(this);
       this.#retry = this.options.runtime.after(leaderInitRetryMs, () => isStillLeader() && this.#prepareToLead(term));
     });
   }
@@ -543,10 +551,9 @@ export class PlacementMember {
     });
     this.#requestExpiry = new RequestExpiry({ ...this.options, state: () => this.state, proposer: this.proposer });
     this.#fenceReview = new FenceReview(this, this.#work);
-    const oldMerges = (this.#oldMerges = new OldMerges(this, this.#work));
+    this.#oldMerges = new OldMerges(this, this.#work);
     this.#upgrade = new VersionUpgrade({
       ...this.options,
-      listOldMerges: () => oldMerges.listBlockers(),
       view: this.#work.view,
       proposer: this.proposer,
       memberIds: () => this.members().map((member) => member.memberId),

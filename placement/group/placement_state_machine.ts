@@ -1,5 +1,5 @@
 import { assert, must } from '../../src/base/assert.js';
-import { dividedRowsVersion, supportedVersions, versionConflict } from '../../src/model/cluster_version.js';
+import { dividedRowsVersion, readableVersions, versionConflict } from '../../src/model/cluster_version.js';
 import type { RangePage, Engine, EngineView } from '../../src/storage/engine.js';
 import { cutChunks } from '../../src/storage/packed_rows.js';
 import { pagesIn, valueIn } from '../../src/storage/scan_options.js';
@@ -198,7 +198,7 @@ function encodeApplied({ index, term, confState }: SnapshotMeta, state: ClusterS
 /** @throws MemberDirectoryError if this binary does not support the cluster version of the rows. */
 function parseApplied(value: Buffer): SnapshotMeta {
   const { format, ...applied } = JSON.parse(value.toString('utf8')) as AppliedRecord;
-  const conflict = versionConflict('this placement member', supportedVersions, { active: format, required: format });
+  const conflict = versionConflict('this placement member', readableVersions, { active: format, required: format });
   if (conflict !== null) throw new MemberDirectoryError(conflict);
   return applied;
 }

@@ -1,9 +1,9 @@
+import type { Logger } from '../../src/base/logger.js';
 import { toError } from '../../src/base/thrown.js';
 import type { Runtime, TimerHandle } from '../../src/base/runtime.js';
-import { lifecycleVersion } from '../../src/model/cluster_version.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { Waiters } from '../group/waiters.js';
-import { listedIssuesMax, shardsPerCommandMax, surveyTimeoutMs } from '../limits.js';
+import { shardsPerCommandMax, surveyTimeoutMs } from '../limits.js';
 import type { ShardRecovery } from '../recovery/recovery_plan.js';
 import { makePlan } from '../services/recovery_steps.js';
 import { TypedFailure } from '../typed_failure.js';
@@ -15,10 +15,10 @@ const attemptIntervalMs = 60_000;
 
 interface MergingMember extends LeadingMember {
   readonly waiters: Waiters;
-  readonly options: { readonly runtime: Runtime; readonly fatal: (error: Error) => void };
+  readonly options: { readonly runtime: Runtime; readonly logger: Logger; readonly fatal: (error: Error) => void };
 }
 
-/** Whether the shard is the source of a merge that was prepared below lifecycleVersion. */
+/** Whether the shard is the source of a merge that was prepared below cluster version 12. */
 function hasOldMerge(shard: Shard | undefined): boolean {
   const into = shard?.merge?.into;
   return into !== undefined && into.isTargetLeft === undefined;
@@ -30,18 +30,14 @@ function onlyEndsMerge({ record: { range } }: ShardRecovery): boolean {
 }
 
 /**
- * Ends the merges that were prepared below lifecycleVersion, on the placement leader. The proof that such a merge
- * was aborted can be missing from the target's list of merges (store/shard/merge_rules.ts), and its source would
- * then never serve again. The recovery planner finds those that nothing will decide, and renews their sources.
- *
- * The cluster version does not rise further while such a merge is known (version_upgrade.ts). The work continues at
- * later versions, for a source that had no leader to report its merge.
+ * Ends the merges that were prepared below cluster version 12, on the placement leader. The proof that such a
+ * merge was aborted can be missing from the target's list of merges (store/shard/merge_rules.ts), and its source
+ * would then never serve again. The recovery planner finds those that nothing will decide, and renews their sources.
  */
 export class OldMerges {
   readonly #member: MergingMember;
   readonly #work: LeaderWork;
-  /** The sources, each with the reason why the last attempt did not end its merge, if there is one. */
-  readonly #sources = new Map<number, string | null>();
+  readonly #sources = new Set<number>();
   #timer: TimerHandle | null = null;
   #isClosed = false;
 
@@ -53,16 +49,8 @@ export class OldMerges {
 
   shardChanged(shardId: number): void {
     if (!hasOldMerge(this.#member.state.shards.get(shardId))) this.#sources.delete(shardId);
-    else if (!this.#sources.has(shardId)) this.#sources.set(shardId, null);
+    else this.#sources.add(shardId);
     this.#schedule();
-  }
-
-  /** Returns one sentence for each of the first merges that have not ended. */
-  listBlockers(): string[] {
-    return [...this.#sources].slice(0, listedIssuesMax).map(([shardId, obstacle]) => {
-      const merge = `shard ${shardId} is in a merge that began below cluster version ${lifecycleVersion}`;
-      return obstacle === null ? `${merge}, which placement is ending` : `${merge}, which cannot end yet: ${obstacle}`;
-    });
   }
 
   close(): void {
@@ -72,12 +60,12 @@ export class OldMerges {
 
   #schedule(): void {
     if (this.#timer !== null || this.#isClosed || this.#sources.size === 0) return;
-    const { runtime, fatal } = this.#member.options;
+    const { runtime, logger, fatal } = this.#member.options;
     this.#timer = runtime.after(attemptIntervalMs, () => {
       this.#attempt()
         .catch((error: unknown) => {
           if (!(error instanceof TypedFailure)) fatal(toError(error));
-          else for (const shardId of this.#sources.keys()) this.#sources.set(shardId, error.message);
+          else logger.warn({ shardIds: [...this.#sources], reason: error.message }, 'cannot end old merges yet');
         })
         .finally(() => {
           this.#timer = null;
@@ -87,7 +75,7 @@ export class OldMerges {
   }
 
   async #attempt(): Promise<void> {
-    if (this.#sources.size === 0 || this.#member.state.clusterVersion.active < lifecycleVersion) return;
+    if (this.#sources.size === 0) return;
     await this.#work.recovery.runExclusively(() => this.#renewSources());
   }
 
@@ -102,22 +90,14 @@ export class OldMerges {
     const [first, plan] = [await makePlan(ctx, []), await makePlan(ctx, [])];
     const { shards, recoveries } = member.state;
     const steps = new Set<ShardRecovery>();
-    for (const shardId of this.#sources.keys()) {
-      if (recoveries.get(shardId) !== undefined) {
-        this.#sources.set(shardId, work.recovery.getLastError(shardId) || null);
-        continue;
-      }
+    for (const shardId of this.#sources) {
+      if (recoveries.get(shardId) !== undefined) continue;
       // The steps of a keyspace depend on each other, so they are applied together or not at all.
       const keyspaceId = shards.get(shardId)?.keyspaceId;
       const own = plan.recoveries.filter(({ shard }) => shard.keyspaceId === keyspaceId);
       if (!own.every(onlyEndsMerge) || plan.unrecoverable.some((one) => one.keyspaceId === keyspaceId)) {
-        this.#sources.set(shardId, 'its keyspace needs a recovery that you must confirm; run skerry recover plan');
-      } else if (!own.some(({ shard }) => shard.shardId === shardId)) {
-        this.#sources.set(shardId, 'it or its target has yet to decide the merge; see skerry cluster health');
-      } else if (first.planId !== plan.planId) {
-        this.#sources.set(shardId, 'the plan of skerry recover plan keeps changing');
-      } else {
-        this.#sources.set(shardId, null);
+        member.options.logger.warn({ shardId }, 'an old merge needs a confirmed recovery: run skerry recover plan');
+      } else if (own.some(({ shard }) => shard.shardId === shardId) && first.planId === plan.planId) {
         for (const step of own) steps.add(step);
       }
     }

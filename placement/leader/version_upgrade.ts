@@ -1,8 +1,7 @@
 import {
   describeVersionRange,
-  endedMergesVersion,
   supportedVersions,
-  version1Only,
+  unreportedVersions,
   type VersionRange,
 } from '../../src/model/cluster_version.js';
 import type { Logger } from '../../src/base/logger.js';
@@ -25,8 +24,6 @@ export interface VersionUpgradeOptions {
   readonly memberId: number;
   /** The ids of all placement members, including this one. */
   readonly memberIds: () => readonly number[];
-  /** Describes the merges that must end before endedMergesVersion (old_merges.ts). */
-  readonly listOldMerges: () => readonly string[];
   readonly fatal: (error: Error) => void;
 }
 
@@ -91,7 +88,6 @@ export class VersionUpgrade {
       if (range === null) return [`${server} is not reachable`];
       return range.max < version ? [`${server} supports only ${describeVersionRange(range)}`] : [];
     });
-    this.#addOldMerges(version);
     // Members are recorded shortly after the bootstrap. Until then `membersVersion` is about to change.
     const areMembersRecorded = memberIds().every((id) => view.state.members.get(id) !== undefined);
     if (this.blockers.length > 0 || view.state.isVersionHeld || !areMembersRecorded) return null;
@@ -103,13 +99,8 @@ export class VersionUpgrade {
     this.blockers = this.#storeIds()
       .filter((storeId) => (view.report(storeId)?.clusterVersion?.required ?? 0) < version)
       .map((storeId) => `store ${storeId} has not recorded cluster version ${version} yet`);
-    this.#addOldMerges(version);
     const { nextStoreId } = view.state.metaRecord;
     return this.blockers.length === 0 ? { kind: 'activateVersion', version, nextStoreId } : null;
-  }
-
-  #addOldMerges(version: number): void {
-    if (version >= endedMergesVersion) this.blockers = [...this.blockers, ...this.#options.listOldMerges()];
   }
 
   #storeIds(): number[] {
@@ -120,7 +111,7 @@ export class VersionUpgrade {
   #reportedByStore(storeId: number): VersionRange | null {
     const { view } = this.#options;
     const report = view.isConnected(storeId) ? view.report(storeId) : undefined;
-    return report === undefined ? null : (report.supportedVersions ?? version1Only);
+    return report === undefined ? null : (report.supportedVersions ?? unreportedVersions);
   }
 
   /** Returns null if the member does not respond. */
@@ -129,6 +120,31 @@ export class VersionUpgrade {
     if (id === memberId) return supportedVersions;
     const info = await responseOrNull(connections.unary(id, PlacementService.getClusterInfo, {}, memberCallTimeoutMs));
     if (info === null || info.error !== undefined || info.memberId !== id) return null;
-    return info.supportedVersions ?? version1Only;
+    return info.supportedVersions ?? unreportedVersions;
   }
+}
+
+interface OutdatedLeader {
+  readonly requiredVersion: number;
+  readonly proposer: Pick<Proposer, 'propose'>;
+  readonly options: Pick<VersionUpgradeOptions, 'logger' | 'fatal'>;
+}
+
+/**
+ * Takes a cluster from an unsupported version to the latest one, before its leader serves. It waits for no
+ * server, because the handshake keeps those of other releases away from every server that has the new version.
+ */
+export function proposeSkip({ requiredVersion: version, proposer, options: { logger, fatal } }: OutdatedLeader): void {
+  if (version < supportedVersions.max) {
+    const remedy = 'stop all servers, and then start them with this release (docs/upgrading.md)';
+    fatal(new Error(`the cluster version is below ${supportedVersions.min}, and older members may run: ${remedy}`));
+    return;
+  }
+  proposer.propose({ kind: 'skipToVersion', version }).then(
+    (active) => logger.info({ active }, 'upgraded the cluster'),
+    (error: unknown) => {
+      if (error instanceof TypedFailure) logger.debug({ err: error }, 'cannot upgrade the cluster yet');
+      else fatal(toError(error));
+    },
+  );
 }

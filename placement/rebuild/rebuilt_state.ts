@@ -1,5 +1,5 @@
 import { must } from '../../src/base/assert.js';
-import { placementRecoveryVersion, supportedVersions, versionConflict } from '../../src/model/cluster_version.js';
+import { readableVersions, supportedVersions, versionConflict } from '../../src/model/cluster_version.js';
 import { ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
 import type { KeySpan } from '../../src/model/encoded_key.js';
 import { restoreMarkerPrefix } from '../../src/model/backup_report.js';
@@ -86,19 +86,14 @@ export function rebuildState(input: RebuildInput): RebuiltState {
 function newestRecords({ survivor, survey: { catalog, stores } }: RebuildInput): ClusterState {
   const versions = [...stores, survivor?.state, catalog?.state].flatMap((one) => one?.clusterVersion ?? []);
   for (const version of versions) {
-    const conflict = versionConflict('this command', supportedVersions, version);
+    const conflict = versionConflict('this command', readableVersions, version);
     if (conflict !== null) throw new PlacementRecoveryError('VERSION_UNSUPPORTED', conflict);
   }
   const active = Math.max(...versions.map((version) => version.active));
   const salvage = 'stop the stores and read their data with skerry store salvage';
-  if (active < placementRecoveryVersion) {
-    const problem =
-      `placement recovery needs cluster version ${placementRecoveryVersion}, ` +
-      `but the cluster has version ${active}`;
-    throw new PlacementRecoveryError(
-      'VERSION_UNSUPPORTED',
-      `${problem}: bring back a majority of the members, or ${salvage}`,
-    );
+  if (active < supportedVersions.min) {
+    const remedy = `recover placement with the release that its servers ran, or ${salvage}`;
+    throw new PlacementRecoveryError('VERSION_UNSUPPORTED', `the cluster has version ${active}: ${remedy}`);
   }
   if (survivor === null) {
     if (catalog !== null) return catalog.state;

@@ -1,5 +1,5 @@
 import { markReached } from '../../src/base/coverage_marks.js';
-import { version1Only, versionConflict } from '../../src/model/cluster_version.js';
+import { unreportedVersions, versionConflict } from '../../src/model/cluster_version.js';
 import {
   type MemberAddress,
   MemberRole,
@@ -59,12 +59,9 @@ export function membersService(member: PlacementMember): MembersServer {
     }),
     meet: local(member, methods.meet, (request) => {
       if (request.transportId === member.options.transportId) {
-        const supported = request.supportedVersions ?? version1Only;
-        const conflict = versionConflict(
-          `placement member ${request.memberId}`,
-          supported,
-          member.state.clusterVersion,
-        );
+        const supported = request.supportedVersions ?? unreportedVersions;
+        const version = { ...member.state.clusterVersion, required: member.requiredVersion };
+        const conflict = versionConflict(`placement member ${request.memberId}`, supported, version);
         if (conflict !== null) rejectPrecondition('VERSION_UNSUPPORTED', conflict);
       }
       return handleIntroduction(member.options, request);

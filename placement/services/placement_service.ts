@@ -1,5 +1,5 @@
 import type { ServerWritableStream } from '@grpc/grpc-js';
-import { supportedVersions } from '../../src/model/cluster_version.js';
+import { supportedVersions, unreportedVersions } from '../../src/model/cluster_version.js';
 import {
   keyspaceNotFound,
   placementUnavailable,
@@ -20,14 +20,7 @@ import { rejectArgument, TypedFailure } from '../typed_failure.js';
 import { keyspaceToWire, buildRoute, storeToWire } from './convert.js';
 import { identifyCaller, isForwarded, authorizeRequest, callerGeneration, findGenerationError } from './call_guard.js';
 import { keyspaceRestoring } from '../state/restore_phase.js';
-import {
-  checkGeneration,
-  checkOwner,
-  checkRegistration,
-  findTimingError,
-  findVersionError,
-  storeVersions,
-} from './store_checks.js';
+import { checkGeneration, checkOwner, checkRegistration, findTimingError, findVersionError } from './store_checks.js';
 import { checkRegisteringDirectory, mayReclaimAddress } from './directory_checks.js';
 import { listRoutes, listStores } from './route_pages.js';
 import { allocateSession } from './session_ids.js';
@@ -73,7 +66,7 @@ export function placementService(member: PlacementMember): PlacementServer {
         version,
         engine,
         directoryId,
-        supportedVersions: storeVersions(request),
+        supportedVersions: request.supportedVersions ?? unreportedVersions,
       });
       return refused ?? { storeId: id, clusterId: member.state.clusterId };
     }),
@@ -202,7 +195,7 @@ function watchRoutes(
     denied() ??
     findClusterError(member.state.clusterId, clusterId) ??
     findGenerationError(member, callerGeneration(call)) ??
-    (mirror && member.leading === null ? placementUnavailable(member.leaderAddress()) : null) ??
+    (member.isOutdated || (mirror && member.leading === null) ? placementUnavailable(member.leaderAddress()) : null) ??
     (keyspaceId !== 0 && visible(member.state.keyspaces.get(keyspaceId)) === undefined
       ? keyspaceNotFound('', keyspaceId)
       : null);

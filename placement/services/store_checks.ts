@@ -1,5 +1,5 @@
 import { machineLabelKey } from '../../src/model/store_labels.js';
-import { version0Only, version1Only, versionConflict, type VersionRange } from '../../src/model/cluster_version.js';
+import { unreportedVersions, versionConflict } from '../../src/model/cluster_version.js';
 import { type RaftTiming, timingConflict } from '../../src/model/raft_timing.js';
 import type { TypedError } from '../../src/model/wire_errors.js';
 import { failedPrecondition, placementUnavailable, storeNotFound } from '../../src/model/wire_errors.js';
@@ -91,21 +91,13 @@ export function checkGeneration(member: PlacementMember, request: Pick<StoreSess
   if (rejection !== null) throw new TypedFailure(rejection);
 }
 
-/** The part of a registration or report that shows the version of a store. */
-type VersionEvidence = Pick<RegisterStoreRequest, 'supportedVersions' | 'raftTiming'>;
-
-/** Stores of versions 0 and 1 report no range. Only those of version 1 report their Raft timing. */
-export function storeVersions(store: VersionEvidence): VersionRange {
-  return store.supportedVersions ?? (store.raftTiming === undefined ? version0Only : version1Only);
-}
-
 export function findVersionError(
   { state }: PlacementMember,
   storeId: number,
-  store: VersionEvidence,
+  { supportedVersions = unreportedVersions }: Partial<Pick<RegisterStoreRequest, 'supportedVersions'>>,
 ): TypedError | null {
   const name = storeId === 0 ? 'this store' : `store ${storeId}`;
-  const conflict = versionConflict(name, storeVersions(store), state.clusterVersion);
+  const conflict = versionConflict(name, supportedVersions, state.clusterVersion);
   return conflict === null ? null : failedPrecondition('VERSION_UNSUPPORTED', conflict);
 }
 

@@ -75,8 +75,19 @@ export function local<Q extends object, A extends UnaryReply>(
 ): UnaryHandler<Q, A> {
   return serve(member, method, async (request, ctx) => {
     await checkCluster(method.path, request, ctx);
+    if (member.isOutdated && !discoveryCalls.test(method.path)) await waitForUpgrade(ctx);
     return handle(request, ctx);
   });
+}
+
+/** The members need these calls to form the majority that upgrades a cluster. */
+const discoveryCalls = /^\/skerry\.v1\.(Placement\/GetClusterInfo|Members\/Meet)$/;
+
+/** @throws TypedFailure if the state of this member is still outdated */
+async function waitForUpgrade(ctx: UnaryContext): Promise<void> {
+  const { member } = ctx;
+  await member.waiters.wait(() => !member.isOutdated, Math.min(leaderWaitMs, ctx.remainingMs()));
+  if (member.isOutdated) throw new TypedFailure(placementUnavailable(member.leaderAddress()));
 }
 
 /** Whether a call is safe to retry after its response was lost. If not, the error is Undetermined. */

@@ -1,7 +1,6 @@
 import { assert, must } from '../../src/base/assert.js';
 import {
   type ClusterVersion,
-  initialClusterVersion,
   keylessHistoryVersion,
   lifecycleVersion,
   rangePolicyVersion,
@@ -38,7 +37,14 @@ import type {
   ShardTarget,
   StoreRecord,
 } from './state_records.js';
-import { defaultKeyspaceName, isCompletedBy, mayChooseAgain, toShardRecord, updatesRecord } from './state_records.js';
+import {
+  defaultKeyspaceName,
+  firstMeta,
+  isCompletedBy,
+  mayChooseAgain,
+  toShardRecord,
+  updatesRecord,
+} from './state_records.js';
 import { ShardRecords } from './record_table.js';
 import { type RequestClaim, RequestTable } from './request_table.js';
 import { RestorePhase } from './restore_phase.js';
@@ -176,11 +182,12 @@ export class ClusterState {
       this.requests.expire(throughSequence, wallMs, this.#changes.requests);
       return 0;
     },
-    createCluster: (command) => this.#createCluster(command),
-    bootstrap: (command) => this.#bootstrap(command),
+    createCluster: ({ clusterId, version }) => this.#bootstrap(clusterId, version),
+    bootstrap: ({ clusterId }) => this.#bootstrap(clusterId),
     registerStore: (command) => this.#registerStore(command),
     requireVersion: (command) => this.#requireVersion(command),
     activateVersion: (command) => this.#activateVersion(command),
+    skipToVersion: ({ version }) => this.#activate(version),
     setStoreState: (command) => this.#setStoreState(command),
     removeStore: ({ storeId }) => this.#removeStore(storeId),
     createKeyspace: (command) => this.#createKeyspace(command),
@@ -223,13 +230,9 @@ export class ClusterState {
     )(command);
   }
 
-  #createCluster({ clusterId, version }: StateCommand<'createCluster'>): number {
-    if (this.#meta.clusterId === 0) this.#setClusterVersion({ active: version, required: version });
-    return this.#bootstrap({ kind: 'bootstrap', clusterId });
-  }
-
-  #bootstrap(command: StateCommand<'bootstrap'>): number {
-    if (this.#meta.clusterId === 0) this.#setMeta({ clusterId: command.clusterId });
+  #bootstrap(clusterId: number, version?: number): number {
+    if (this.#meta.clusterId === 0 && version) this.#setClusterVersion({ active: version, required: version });
+    if (this.#meta.clusterId === 0) this.#setMeta({ clusterId });
     return this.#meta.clusterId;
   }
 
@@ -273,15 +276,19 @@ export class ClusterState {
   }
 
   #activateVersion({ version, nextStoreId }: StateCommand<'activateVersion'>): number {
-    const { active, required } = this.clusterVersion;
-    if (nextStoreId === this.#meta.nextStoreId && version > active && version === required) {
-      this.#setClusterVersion({ active: version, required });
-      this.convertTargets();
-      if (active < lifecycleVersion && version >= lifecycleVersion) this.#dropAllSuperseded();
-      if (active < restorePhaseVersion && version >= restorePhaseVersion) this.restores.adoptMarkers();
-      if (active < keylessHistoryVersion && version >= keylessHistoryVersion) this.#overrideCommands.eraseHistoryKeys();
-    }
-    return this.clusterVersion.active;
+    const isDue = nextStoreId === this.#meta.nextStoreId && version === this.clusterVersion.required;
+    return isDue ? this.#activate(version) : this.clusterVersion.active;
+  }
+
+  #activate(version: number): number {
+    const { active } = this.clusterVersion;
+    if (version <= active) return active;
+    this.#setClusterVersion({ active: version, required: version });
+    this.convertTargets();
+    if (active < lifecycleVersion && version >= lifecycleVersion) this.#dropAllSuperseded();
+    if (active < restorePhaseVersion && version >= restorePhaseVersion) this.restores.adoptMarkers();
+    if (active < keylessHistoryVersion && version >= keylessHistoryVersion) this.#overrideCommands.eraseHistoryKeys();
+    return version;
   }
 
   #setClusterVersion(clusterVersion: ClusterVersion): void {
@@ -701,16 +708,3 @@ export class ClusterState {
     this.#meta = { ...firstMeta, ...meta };
   }
 }
-
-const firstMeta: MetaRecord = {
-  clusterId: 0,
-  nextId: 1,
-  nextStoreId: 1,
-  nextKeyspaceId: 1,
-  metadataVersion: 0,
-  nextMemberId: 1,
-  membersVersion: 0,
-  formerMembers: [],
-  hadDefaultKeyspace: false,
-  clusterVersion: initialClusterVersion,
-};

@@ -68,6 +68,8 @@ type CommandBody =
    * version.
    */
   | { readonly kind: 'activateVersion'; readonly version: number; readonly nextStoreId: number }
+  /** Requires and activates a version at once, even if the version is held. Result: the active version. */
+  | { readonly kind: 'skipToVersion'; readonly version: number }
   /** Result: the store id. */
   | {
       readonly kind: 'setStoreState';

@@ -1,5 +1,5 @@
 import type { SessionKind } from '../../src/access/session_owner.js';
-import type { ClusterVersion } from '../../src/model/cluster_version.js';
+import { type ClusterVersion, initialClusterVersion } from '../../src/model/cluster_version.js';
 import type { BoundMarks, Epoch, KeyspaceLimits, Label, Partitioning, Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { PlacementRules } from '../planning/rules/placement_rules.js';
 import type { IdRange } from './id_ranges.js';
@@ -202,6 +202,19 @@ export interface MetaRecord {
   /** The store ids that recoveries have skipped. A store that was down may have one, and can still register. */
   readonly skippedStoreIds?: readonly IdRange[];
 }
+
+export const firstMeta: MetaRecord = {
+  clusterId: 0,
+  nextId: 1,
+  nextStoreId: 1,
+  nextKeyspaceId: 1,
+  metadataVersion: 0,
+  nextMemberId: 1,
+  membersVersion: 0,
+  formerMembers: [],
+  hadDefaultKeyspace: false,
+  clusterVersion: initialClusterVersion,
+};
 
 export const keyspaceNamePattern = /^[A-Za-z0-9_][A-Za-z0-9_.-]*$/;
 

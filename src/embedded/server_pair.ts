@@ -14,6 +14,7 @@ import { quoteShellWord } from '../base/shell_word.js';
 import { toError } from '../base/thrown.js';
 import { DirectoryFault } from '../model/only_copy.js';
 import { DatabaseUnusableError, findPaths, isDatabase } from './layout.js';
+import { markIfOutdated, prepareUpgrade } from '../migration/upgrade/prepare_upgrade.js';
 import { adviseOnlyCopy } from './advice.js';
 
 export interface ServerPairOptions extends Omit<PlacementServerOptions, 'config' | 'isSeed' | 'newTransportId'> {
@@ -83,6 +84,8 @@ export class ServerPair {
       config: options.placement,
       isSeed: true,
       newTransportId,
+      // The lock of an embedded database already proves that its servers are stopped.
+      prepareUpgrade: options.isEmbedded === true ? markIfOutdated : prepareUpgrade,
     });
   }
 

@@ -3,23 +3,7 @@
  * not write anything that another server of its cluster could misread, so every new format belongs to a
  * version and is used only once that version is active.
  *
- *   0  data directory format 1; it cannot run beside later servers
- *   1  revisions, expiry, transactions and access control
- *   2  expiry time is separate from revisions; log entries carry their cluster version
- *   3  range locks, large transactions, session expiry, history, and the catalog for placement recovery
- *   4  storage quotas and request rate limits of keyspaces
- *   5  a merge keeps the session watermarks of both shards; early rollback of transactions
- *   6  standby keyspaces; leader fallbacks, stores that never lead, and nested spread in policies
- *   7  the lineage of a standby, and the address of its peer
- *   8  placement drops a large keyspace with several commands
- *   9  the timeline of a shard's history; session ids follow the clock, and a restore skips all kinds of ids
- *  10  policies and replica overrides for ranges of keys; stores delete the tombstones of replicas; old
- *      evictions of sessions count as expiries
- *  11  the gateway commits with the tickets of its callers; write runs with different keys
- *  12  the bounds of shards have marks; placement keeps the versions of gaps; recovery by key range;
- *      request ids of administrative changes; group commits with tickets; evictions of sessions have bounds;
- *      session ids name their whole user; stores persist the limits of keyspaces
- *  13  stores record a forced drain; snapshots are staged as table files; operators record waivers and rollbacks
+ *  13  release 0.7.0; src/migration applies the entries of earlier versions
  *  14  no server of release 0.7.0 or earlier is left
  *
  * Placement raises the version in two steps (placement/leader/version_upgrade.ts). First it makes the version
@@ -28,7 +12,6 @@
  * one that restarts while placement is unreachable.
  *
  * An optional field needs no version if earlier releases skip it and it does not change how an entry is applied.
- * Examples are the anchors of an ancestry, and the applied index in a learner's acknowledgements.
  */
 
 export interface VersionRange {
@@ -43,8 +26,11 @@ export interface ClusterVersion {
   readonly required: number;
 }
 
-/** The cluster versions that this binary supports. */
-export const supportedVersions: VersionRange = Object.freeze({ min: 1, max: 14 });
+/** The cluster versions at which this binary serves. */
+export const supportedVersions: VersionRange = Object.freeze({ min: 13, max: 14 });
+
+/** The versions of the data that it opens. It upgrades an older cluster before it serves (src/migration/upgrade). */
+export const readableVersions: VersionRange = Object.freeze({ min: 1, max: supportedVersions.max });
 
 /** The first version in which a shard's expiry time is separate from its revisions. */
 export const shardTimeVersion = 2;
@@ -189,9 +175,6 @@ export const restorePhaseVersion = 13;
 /** The first version in which the results of administrative requests expire by age, and with their keyspace. */
 export const requestExpiryVersion = 13;
 
-/** The first version that placement activates only after the merges from below lifecycleVersion have ended. */
-export const endedMergesVersion = 13;
-
 /** The first version in which a merge joins the timelines above their limit, instead of forgetting them. */
 export const joinedTimelinesVersion = 13;
 
@@ -222,17 +205,13 @@ export const rangeStartVersion = 13;
 /** The first version in which a row of a placement snapshot can span several chunks. */
 export const dividedRowsVersion = 13;
 
-/** The version of a cluster that has never been raised. */
+/** The version of stored data that names none. */
 export const initialClusterVersion: ClusterVersion = Object.freeze({ active: 1, required: 1 });
 
-/** Servers of versions 0 and 1 do not report a range. These are the ranges that they support. */
-export const version0Only: VersionRange = Object.freeze({ min: 0, max: 0 });
-export const version1Only: VersionRange = Object.freeze({ min: 1, max: 1 });
+/** What a server supports at most if it reports no range. */
+export const unreportedVersions: VersionRange = Object.freeze({ min: 1, max: 1 });
 
-/**
- * While this key exists in the metadata table, placement does not raise the cluster version. A metadata key
- * can be written to a cluster of version 1, so an administrator can set the hold before upgrading any server.
- */
+/** While this key exists in the metadata table, a rolling upgrade does not raise the cluster version. */
 export const versionHoldKey = 'skerry/cluster-version/hold';
 
 /** Returns why a server cannot be part of the cluster, or null if it can. */
@@ -242,7 +221,7 @@ export function versionConflict(server: string, supported: VersionRange, cluster
     return `${supports}, but the cluster has version ${cluster.required}: upgrade ${server}`;
   }
   if (supported.min > cluster.active) {
-    const remedy = `run a release that supports version ${cluster.active}, and see docs/upgrading.md`;
+    const remedy = 'stop all its servers, and then start them with this release (docs/upgrading.md)';
     return `${supports}, but the cluster has version ${cluster.active}: ${remedy}`;
   }
   return null;

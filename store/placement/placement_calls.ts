@@ -18,7 +18,6 @@ import {
 } from '../../src/gen/skerry/v1/placement.js';
 import type { Dial, RpcChannel, RpcStream, StreamHandlers } from '../../src/net/rpc/channel.js';
 import { MemberRotation } from '../../src/net/rpc/member_rotation.js';
-import { probeUnreportedVersion } from '../../src/net/rpc/version_probe.js';
 import { encodeMeasurements } from '../../src/net/wire/measurements.js';
 import { leaderQueryMs, placementDelays } from '../limits.js';
 
@@ -131,12 +130,8 @@ export class RpcPlacementConnector {
     this.#dial = dial;
   }
 
-  /** A successful response always has a cluster version, even if the member is too old to report one. */
-  async bootstrap(address: string): Promise<BootstrapResponse> {
-    const channel = this.#channel(address);
-    const response = await channel.unary(PlacementService.bootstrap, {}, limits);
-    if (response.error !== undefined || response.clusterVersion !== undefined) return response;
-    return { ...response, clusterVersion: await probeUnreportedVersion(channel, placementCallTimeoutMs) };
+  bootstrap(address: string): Promise<BootstrapResponse> {
+    return this.#channel(address).unary(PlacementService.bootstrap, {}, limits);
   }
 
   /** Returns the address of the leader that a member follows, or an empty string. */

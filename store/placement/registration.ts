@@ -9,7 +9,7 @@ import type { Logger } from '../../src/base/logger.js';
 import { type Runtime, sleep, type TimerHandle, within } from '../../src/base/runtime.js';
 import { errorMessage } from '../../src/base/thrown.js';
 import type { AncestryTracker } from '../../src/consensus/log/ancestry/ancestry_tracker.js';
-import { failedPrecondition, type TypedError } from '../../src/model/wire_errors.js';
+import { clusterMismatch, failedPrecondition, type TypedError } from '../../src/model/wire_errors.js';
 import type { RegisterStoreRequest, RegisterStoreResponse } from '../../src/gen/skerry/v1/placement.js';
 import { addressTakenRetryMs, directoryCheckMs } from '../limits.js';
 import type { PlacementCalls, PlacementConnector } from './placement_calls.js';
@@ -87,13 +87,8 @@ export class Registration {
   async waitForIds(
     renewDirectoryId: () => void,
   ): Promise<{ clusterId: number; storeId: number; clusterVersion: ClusterVersion }> {
-    const { connector, logger } = this.#options;
-    const { clusterId, clusterVersion = initialClusterVersion } = await this.#callPlacement((member) =>
-      connector.bootstrap(member),
-    );
-    // Placement checks this as well, unless it is too old to know about versions.
-    const conflict = versionConflict('this store', supportedVersions, clusterVersion);
-    if (conflict !== null) throw new PlacementRejection(failedPrecondition('VERSION_UNSUPPORTED', conflict));
+    const { logger } = this.#options;
+    const { clusterId, clusterVersion } = await this.#findCluster();
     const { storeId } = await this.#register({ clusterId }).catch((error: unknown) => {
       if (!(error instanceof PlacementRejection && error.reason === 'DIRECTORY_DUPLICATED')) throw error;
       logger.warn({ reason: error.message }, 'this data directory is a copy without data; joining as a new store');
@@ -101,6 +96,31 @@ export class Registration {
       return this.#register({ clusterId });
     });
     return { clusterId, storeId, clusterVersion };
+  }
+
+  /**
+   * Returns the version at which a registered store starts. If it has recorded an unsupported one, it waits for
+   * placement, and retries indefinitely. Only placement knows whether the store has missed a raise, or the
+   * cluster is still that old and may have running servers that this store must not join.
+   * @throws PlacementRejection
+   */
+  async waitForVersion(recorded: ClusterVersion): Promise<ClusterVersion> {
+    if (recorded.active >= supportedVersions.min) return recorded;
+    const { store, logger } = this.#options;
+    logger.info({ ...recorded }, 'waiting for placement to upgrade the cluster: start a majority of its members');
+    const { clusterId, clusterVersion } = await this.#findCluster();
+    if (clusterId !== store().clusterId) throw new PlacementRejection(clusterMismatch(store().clusterId, clusterId));
+    return clusterVersion;
+  }
+
+  /** @throws PlacementRejection if this store does not support the version of the cluster */
+  async #findCluster(): Promise<{ clusterId: number; clusterVersion: ClusterVersion }> {
+    const { clusterId, clusterVersion = initialClusterVersion } = await this.#callPlacement((member) =>
+      this.#options.connector.bootstrap(member),
+    );
+    const conflict = versionConflict('this store', supportedVersions, clusterVersion);
+    if (conflict !== null) throw new PlacementRejection(failedPrecondition('VERSION_UNSUPPORTED', conflict));
+    return { clusterId, clusterVersion };
   }
 
   /**

@@ -3,7 +3,7 @@ import {
   describeVersionRange,
   mergedSessionsVersion,
   stagedTablesVersion,
-  supportedVersions,
+  readableVersions,
 } from '../../src/model/cluster_version.js';
 import { noKey } from '../../src/model/encoded_key.js';
 import { initialPosition } from '../../src/model/initial_position.js';
@@ -297,8 +297,8 @@ export class ShardStateMachine implements StateMachine<WriteOutcome>, Required<S
   apply(index: number, term: number, commands: readonly Command[], ctx: ApplyContext): readonly WriteOutcome[] {
     if (this.#currentPhase === 'removed') return commands.map(() => ({ kind: 'removed' }));
     const { clusterVersion } = ctx.stamp;
-    if (clusterVersion > supportedVersions.max) {
-      const supported = describeVersionRange(supportedVersions);
+    if (clusterVersion > readableVersions.max) {
+      const supported = describeVersionRange(readableVersions);
       throw new UnknownCommandError(`an entry of cluster version ${clusterVersion}, and it supports ${supported}`);
     }
     this.#moveTo(index, term);

@@ -3,13 +3,12 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { z } from 'zod';
-import { versionHoldKey } from '../../src/model/cluster_version.js';
 import type { LocalCluster } from '../../src/tools/local_cluster/local_cluster.js';
 import type { ServerProcess } from '../../src/tools/local_cluster/server_process.js';
 import { connect } from '../../src/client/index.js';
 import { packageRoot } from '../../src/base/package_root.js';
-import { runSkerry } from '../tools/cli/support/run_skerry.js';
-import { buildRelease, requiresRelease } from '../compat/support/releases.js';
+import { SkerryCommand } from '../compat/support/command.js';
+import { buildRelease, importEntry, requiresRelease } from '../compat/support/releases.js';
 import { hidingPackages } from '../storage/hiding_packages.js';
 import { assertRejects } from '../support/assertions.js';
 import { clusterFor } from './support.js';
@@ -34,18 +33,16 @@ async function without<T>(name: string, body: () => Promise<T>): Promise<T> {
   }
 }
 
-/** Starts a placement member and a store from these roots, writes a key, and stops them. */
-async function stoppedCluster(t: Test, ...firstRoots: [placement: string, store: string]): Promise<LocalCluster> {
+/** Starts a placement member and a store from a package, writes a key, and stops them. */
+async function stoppedCluster(t: Test, from: string): Promise<LocalCluster> {
   const dataDir = mkdtempSync(join(tmpdir(), 'skerry-binding-'));
   t.teardown(() => rmSync(dataDir, { recursive: true }));
-  const cluster = await clusterFor(t, { dataDir, stores: 1, root: () => firstRoots.shift() ?? root });
-  await cluster.createKeyspace('default', { shards: 1, replicas: 1 });
-  const kv = await connect(cluster.connection);
+  root = from;
+  const cluster = await clusterFor(t, { dataDir, stores: 1, root: () => root });
+  await new SkerryCommand(from, cluster.environment).text('keyspace create default --replicas 1');
+  const kv = await (await importEntry(from)).connect(cluster.connection);
   await kv.set('key', 'kept');
   await kv.close();
-  // A rollback is possible only while the cluster version stays the same.
-  const hold = await runSkerry(['meta', 'set', versionHoldKey, 'held'], { env: cluster.environment });
-  t.equal(hold.code, 0, hold.stderr);
   for (const server of serversOf(cluster)) await server.kill('SIGTERM');
   return cluster;
 }
@@ -75,42 +72,24 @@ async function assertRefused(t: Test, servers: readonly ServerProcess[], from: s
 }
 
 void t.test('without nxtedition, servers select harper and keep it', async (t) => {
-  const cluster = await without('@nxtedition/rocksdb', () => stoppedCluster(t, packageRoot, packageRoot));
+  const cluster = await without('@nxtedition/rocksdb', () => stoppedCluster(t, packageRoot));
   t.strictSame(recordedBindings(cluster), ['harper', 'harper']);
   await without('@harperfast/rocksdb-js', () =>
     assertRefused(t, serversOf(cluster), packageRoot, /belongs to the RocksDB binding "harper".*is not installed/),
   );
-  await t.test(`${release} rejects the member's directory`, requiresRelease(release), async (t) => {
-    const message = /not the identity of a placement member of this version/;
-    await assertRefused(t, cluster.placements, await buildRelease(release), message);
-  });
   t.equal(await valueAfterRestart(cluster, packageRoot), 'kept');
   t.strictSame(recordedBindings(cluster), ['harper', 'harper']);
 });
 
-void t.test(`directories of ${release} keep nxtedition, and can be rolled back`, needsBoth, async (t) => {
+void t.test(`directories of ${release} keep nxtedition`, needsBoth, async (t) => {
   const old = await buildRelease(release);
-  const cluster = await stoppedCluster(t, old, old);
+  const cluster = await stoppedCluster(t, old);
   await without('@nxtedition/rocksdb', () =>
     assertRefused(t, serversOf(cluster), packageRoot, /belongs to the RocksDB binding "nxtedition"/),
   );
   t.equal(await valueAfterRestart(cluster, packageRoot), 'kept');
-  t.equal(await valueAfterRestart(cluster, old), 'kept');
 });
 
-void t.test(`a new store prefers nxtedition, and can be rolled back to ${release}`, needsBoth, async (t) => {
-  const old = await buildRelease(release);
-  const cluster = await stoppedCluster(t, old, packageRoot);
-  t.strictSame(recordedBindings(cluster), [undefined, 'nxtedition']);
-  t.equal(await valueAfterRestart(cluster, old), 'kept');
-});
-
-void t.test(`${release} rejects a store on harper even at its own cluster version`, needsBoth, async (t) => {
-  const old = await buildRelease(release);
-  process.env['SKERRY_STORE_ENGINE_BINDING'] = 'harper';
-  const cluster = await stoppedCluster(t, old, packageRoot).finally(
-    () => delete process.env['SKERRY_STORE_ENGINE_BINDING'],
-  );
-  await assertRefused(t, cluster.stores, old, /has format version 3/);
-  t.equal(await valueAfterRestart(cluster, packageRoot), 'kept');
+void t.test('new servers prefer nxtedition', needsBoth, async (t) => {
+  t.strictSame(recordedBindings(await stoppedCluster(t, packageRoot)), ['nxtedition', 'nxtedition']);
 });

@@ -5,8 +5,6 @@ import { must } from '../../src/base/assert.js';
 import { connect } from '../../src/client/index.js';
 import type { LocalCluster } from '../../src/tools/local_cluster/local_cluster.js';
 import type { ServerProcess } from '../../src/tools/local_cluster/server_process.js';
-import { buildRelease, requiresRelease } from '../compat/support/releases.js';
-import { assertMatch } from '../support/assertions.js';
 import { runSkerry } from '../tools/cli/support/run_skerry.js';
 import { clusterFor, eventually, metric, shardId, shardsOf } from './support.js';
 
@@ -17,10 +15,10 @@ leader: [{ zone: a }, { zone: b }]
 never_lead: { zone: tie }
 `;
 
-async function startSites(t: Test, root?: () => string): Promise<LocalCluster> {
+async function startSites(t: Test): Promise<LocalCluster> {
   const first = 'region=eu,zone=a,host=h1';
   const storeFlags = ['--labels', first];
-  const cluster = await clusterFor(t, { stores: 1, storeFlags, root });
+  const cluster = await clusterFor(t, { stores: 1, storeFlags });
   for (const labels of ['region=eu,zone=b,host=h2', 'region=us,zone=tie,host=h3']) {
     storeFlags[1] = labels;
     await cluster.addStore();
@@ -83,13 +81,4 @@ void t.test('the second site takes over from the first without placement, and ha
   await a.start();
   await untilLeadsAll(a);
   t.equal((await kv.get('k7')).value, 2);
-});
-
-void t.test('the new rules are not sent to servers that would ignore them', requiresRelease('317fdd80'), async (t) => {
-  const released = await buildRelease('317fdd80');
-  const cluster = await startSites(t, () => released);
-  const rejection = /^failed: .*needs cluster version 6, but the cluster has version 4/;
-  assertMatch(t, await skerry(cluster, 'keyspace create ks --policy', twoSites), rejection);
-  t.match(await skerry(cluster, 'keyspace create ks --policy', 'voters: 3\nleader: [{ zone: a }]'), /^NAME|^ID/);
-  assertMatch(t, await skerry(cluster, 'keyspace policy set ks --file', twoSites), rejection);
 });

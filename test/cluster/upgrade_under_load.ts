@@ -10,7 +10,6 @@ import { UpgradeSteps } from '../compat/support/upgrade.js';
 import { assertMatch } from '../support/assertions.js';
 import { clusterFor } from './support.js';
 import { UpgradeLoad } from './upgrade_load.js';
-import { changeReplicasManually } from './upgrade_replicas.js';
 
 /** Replaces the servers of a release one at a time, while its client and the current one write. */
 export async function upgradeUnderLoad(t: Test, release: Release): Promise<void> {
@@ -24,15 +23,13 @@ export async function upgradeUnderLoad(t: Test, release: Release): Promise<void>
   const clients = { current: await connect(options), released: await (await importEntry(released)).connect(options) };
   for (const kv of Object.values(clients)) t.teardown(() => kv.close());
 
-  const manual = release === '742047d5' ? await changeReplicasManually(t, cluster, released) : null;
   const heldLock = await clients.released.lock('held throughout', { ttl: 30_000 });
   const load = new UpgradeLoad();
   for (const [name, kv] of Object.entries(clients)) load.addClient(name, kv);
 
   const restartStore = async (store: ServerProcess): Promise<void> => {
     await load.intensify(0, async () => {
-      // The keyspace with the manual changes has a shard with two voters.
-      await steps.drainLeaders(store, { force: manual !== null });
+      await steps.drainLeaders(store);
       await store.stop();
     });
     await store.start();
@@ -43,7 +40,6 @@ export async function upgradeUnderLoad(t: Test, release: Release): Promise<void>
     await load.intensify(5);
     root = packageRoot;
     for (const member of cluster.placements) await steps.restartMember(member);
-    await manual?.checkBeforeActivation();
     const [first, second, last] = cluster.stores;
 
     // The new store gets its replicas as snapshots from stores of the old release.
@@ -67,7 +63,6 @@ export async function upgradeUnderLoad(t: Test, release: Release): Promise<void>
   });
   t.pass(`no operation failed in these rounds: ${JSON.stringify(Object.fromEntries(load.rounds))}`);
   assertMatch(t, await steps.command.json('cluster status'), { clusterVersion: { active: supportedVersions.max } });
-  await manual?.checkAfterActivation();
   t.notOk(heldLock.signal.aborted, 'a lock that was acquired before the upgrade is still held');
   t.equal(await clients.current.lock('held throughout', { wait: false }), null);
   await t.resolves(steps.command.verifyAllShards(), 'all replicas are equal');

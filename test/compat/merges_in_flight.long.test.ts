@@ -8,10 +8,8 @@ import type { ServerProcess } from '../../src/tools/local_cluster/server_process
 import { clusterFor, eventually } from '../cluster/support.js';
 import { UpgradeLoad } from '../cluster/upgrade_load.js';
 import { collect } from './support/command.js';
-import { buildRelease, requiresRelease } from './support/releases.js';
+import { buildRelease, previousRelease as release, requiresRelease } from './support/releases.js';
 import { UpgradeSteps } from './support/upgrade.js';
-
-const release = '92f21a8c';
 
 t.test(`an upgrade from ${release} and its rollback finish prepared merges`, requiresRelease(release), async (t) => {
   const released = await buildRelease(release);

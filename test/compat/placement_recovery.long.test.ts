@@ -1,6 +1,6 @@
 import { cpSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import t from 'tap';
+import t, { type Test } from 'tap';
 import type { PlacementRecoveryPlan } from '../../placement/rebuild/rebuild_placement.js';
 import { must } from '../../src/base/assert.js';
 import { packageRoot } from '../../src/base/package_root.js';
@@ -11,12 +11,13 @@ import type { ClusterUser, Fixture } from './support/cluster_user.js';
 import { listShards } from './support/entry_fixtures.js';
 import { limitFixture } from './support/limit_fixture.js';
 import { ReleasedCluster } from './support/released_cluster.js';
-import { requiresRelease } from './support/releases.js';
+import { previousRelease, type Release, requiresRelease } from './support/releases.js';
 import { assertContains } from './support/service_fixtures.js';
 
 /**
- * 317fdd80 recovers its placement service. The current code then opens the recovered member, fences off the
- * previous one, and rebuilds placement from the catalog that 317fdd80 left on the store.
+ * A release recovers its placement service, and the current code opens the recovered member. Stores of the
+ * previous release start without placement, so they also fence off the replaced member, and provide the catalog
+ * from which the current command rebuilds placement.
  */
 
 /** Plans and applies a recovery of the stopped member with the user's command. Returns the plan. */
@@ -62,8 +63,11 @@ const recordsFixture: Fixture = {
   },
 };
 
-t.test('a placement service that 317fdd80 has recovered', requiresRelease('317fdd80'), async (t) => {
-  const source = await ReleasedCluster.start(t, '317fdd80', { stores: 1 });
+for (const release of ['317fdd80', previousRelease] as const)
+  t.test(`a placement service that ${release} has recovered`, requiresRelease(release), (t) => check(t, release));
+
+async function check(t: Test, release: Release): Promise<void> {
+  const source = await ReleasedCluster.start(t, release, { stores: 1 });
   const { cluster, writer } = source;
   const [member, store] = [must(cluster.placements[0], 'a member'), must(cluster.stores[0], 'a store')];
   const path = (name: string): string => join(cluster.dataDir, name);
@@ -92,6 +96,7 @@ t.test('a placement service that 317fdd80 has recovered', requiresRelease('317fd
     t.equal(await user.command.text('meta get written'), 'after-the-recovery');
   });
 
+  if (release !== previousRelease) return;
   await source.stop('SIGKILL', packageRoot);
   replace(store.name, 'released-store');
   replace(member.name, 'previous-member');
@@ -114,4 +119,4 @@ t.test('a placement service that 317fdd80 has recovered', requiresRelease('317fd
     await source.verify(t, user);
     await assertRejects(t, user.kvWithToken(undefined), { code: 'UNAUTHENTICATED' });
   });
-});
+}

@@ -1,23 +1,20 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import t, { type Test } from 'tap';
+import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import { packageRoot } from '../../src/base/package_root.js';
+import { supportedVersions } from '../../src/model/cluster_version.js';
 import { connect } from '../../src/client/index.js';
 import { openRocksdbEngine } from '../../src/storage/rocksdb/rocksdb_engine.js';
 import { Quarantines } from '../../store/replicas/quarantines.js';
 import { clusterFor } from '../cluster/support.js';
 import { testedBinding } from '../storage/tested_binding.js';
+import { assertRejects } from '../support/assertions.js';
 import { collect, pollCommand, SkerryCommand } from './support/command.js';
-import { buildRelease, type Release, requiresRelease } from './support/releases.js';
+import { buildRelease, previousRelease as release, requiresRelease } from './support/releases.js';
+import { UpgradeSteps } from './support/upgrade.js';
 
-for (const release of ['6c698baf', '742047d5', '92f21a8c', '50163e2a'] as const) {
-  t.test(`${release} opens upgraded directories, which then upgrade again`, requiresRelease(release), (t) =>
-    rollBack(t, release),
-  );
-}
-
-async function rollBack(t: Test, release: Release): Promise<void> {
+t.test(`${release} opens upgraded directories until the version rises`, requiresRelease(release), async (t) => {
   const released = await buildRelease(release);
   let root = released;
   const cluster = await clusterFor(t, { placements: 3, root: () => root });
@@ -74,12 +71,7 @@ async function rollBack(t: Test, release: Release): Promise<void> {
 
   await replaceServers([...cluster.stores, ...cluster.placements], released);
   await writeAndVerify('rolled back');
-  if (release === '6c698baf') {
-    await command.waitUntilHealthy();
-    await t.resolves(command.verifyAllShards(), 'the release ignores the quarantine, and all replicas are equal');
-  } else {
-    await checkQuarantine();
-  }
+  await checkQuarantine();
 
   await replaceServers(servers, packageRoot);
   await writeAndVerify('upgraded again');
@@ -88,4 +80,18 @@ async function rollBack(t: Test, release: Release): Promise<void> {
     t.ok(running, `${name} runs`);
     t.notMatch(readFileSync(logFile, 'utf8'), /old copy|directoryCopied|has run in its place/, 'and was not refused');
   }
-}
+
+  await command.text('cluster version release');
+  await new UpgradeSteps(cluster).waitForVersion(supportedVersions.max);
+  await writeAndVerify('raised');
+  const bothVersions = /supports cluster versions 1 to 13, but the cluster has version 14/;
+  for (const server of [store, must(cluster.placements[0], 'a member')]) {
+    root = released;
+    await assertRejects(t, server.restart(), bothVersions, `the old ${server.name} does not restart`);
+    root = packageRoot;
+    await server.start();
+  }
+  await writeAndVerify('after the refused starts');
+  root = released;
+  await assertRejects(t, cluster.addStore(), bothVersions, 'an old store does not join');
+});

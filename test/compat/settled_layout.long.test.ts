@@ -9,10 +9,8 @@ import { AdminClient } from '../../src/client/index.js';
 import { supportedVersions } from '../../src/model/cluster_version.js';
 import { clusterFor, eventually } from '../cluster/support.js';
 import { collect, SkerryCommand } from './support/command.js';
-import { buildRelease, requiresRelease } from './support/releases.js';
+import { buildRelease, previousRelease as release, requiresRelease } from './support/releases.js';
 import { UpgradeSteps } from './support/upgrade.js';
-
-const release = '92f21a8c';
 
 /** Each region has more stores than a shard has voters, so that every shard could move. */
 const zones = ['us-1', 'us-1', 'us-2', 'us-3', 'eu-1', 'eu-2', 'eu-3', 'eu-3'];

@@ -3,6 +3,7 @@ import { dropFixture } from './support/drop_fixture.js';
 import { checkEmbeddedDirectory } from './support/embedded_directory.js';
 import { backupFixtures, historyFixture } from './support/history_fixtures.js';
 import { limitFixture } from './support/limit_fixture.js';
+import { manualReplicaFixture } from './support/manual_replica_fixture.js';
 import { queueFixtures } from './support/queue_fixtures.js';
 import { redisFixtures } from './support/redis_fixtures.js';
 import { requiresRelease } from './support/releases.js';
@@ -17,6 +18,7 @@ const newFixtures = [
   ...siteFixtures,
   lineageFixture,
   dropFixture,
+  manualReplicaFixture,
   ...backupFixtures,
 ];
 

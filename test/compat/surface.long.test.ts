@@ -2,12 +2,13 @@ import { spawnSync } from 'node:child_process';
 import { join } from 'node:path';
 import t from 'tap';
 import { packageRoot } from '../../src/base/package_root.js';
+import { allowedRemovals } from './support/allowed_removals.js';
 import { listExports, listTypes } from './support/library_surface.js';
 import { listAlerts, listCommands, listOutputs, listSettings } from './support/program_surface.js';
-import { buildRelease, readManifest, type Release, requiresRelease, surfaceReleases } from './support/releases.js';
+import { buildRelease, previousRelease, readManifest, requiresRelease } from './support/releases.js';
 import { testDirectory } from '../support/test_directory.js';
 
-/** Everything that a release offered must still exist (docs/upgrading.md). Add an alias; do not remove. */
+/** Nothing that the previous release offered disappears by accident (the version policy in CONTRIBUTING.md). */
 
 const scratch = testDirectory(t);
 
@@ -46,44 +47,19 @@ function findBreakingProtoChanges(root: string): string[] {
   return stdout.split('\n').filter((line) => line !== '');
 }
 
-/** Messages that 4643a14e changed. The check against 4643a14e still covers them. */
-const changedMessages: Readonly<Record<Release, readonly string[]>> = {
-  '45cd09f': [
-    // Only servers exchange or store these.
-    ...['EntryPayload', 'SessionRecord', 'SessionPart', 'StoreReport', 'Envelope'],
-    ...['SnapshotFrame', 'SnapshotOffer', 'SnapshotPull'],
-    // Stores send these in the old format to clients of wire version 1.
-    ...['ValueResult', 'RowsResult'],
-    // Field 2 has a new name and the same encoding. The old name is now that of field 6.
-    'BatchWriteResponse',
-  ],
-  '4643a14e': [],
-  '919ebc38': [],
-  '317fdd80': [],
-  '6c698baf': [],
-  '742047d5': [],
-  '92f21a8c': [],
-  '50163e2a': [],
-};
-
-let current: Promise<Surface> | null = null;
-
-for (const release of surfaceReleases) {
-  t.test(`the public surface of ${release} still exists`, requiresRelease(release), async (t) => {
-    const root = await buildRelease(release);
-    const now = await (current ??= listSurface(packageRoot));
-    for (const [part, before] of Object.entries(await listSurface(root))) {
-      t.ok(before.length > 0, `${release} has ${before.length} ${part}`);
-      t.strictSame(findRemoved(before, now[part] ?? []), [], `no ${part} were removed`);
-    }
-    // Without `go_package`, Go's generator needed a flag for the path, and that flag overrides the option.
-    const isAllowed = (line: string): boolean =>
-      line.includes('option "go_package" changed from ""') ||
-      changedMessages[release].some((name) => line.includes(`message "${name}"`));
-    t.strictSame(
-      findBreakingProtoChanges(root).filter((line) => !isAllowed(line)),
-      [],
-      'buf finds no breaking change',
-    );
-  });
-}
+t.test(`the public surface of ${previousRelease} still exists`, requiresRelease(previousRelease), async (t) => {
+  const root = await buildRelease(previousRelease);
+  const now = await listSurface(packageRoot);
+  const used = new Set<RegExp>();
+  const isUnexpected = (line: string): boolean => {
+    const allowed = allowedRemovals.find((pattern) => pattern.test(line));
+    if (allowed !== undefined) used.add(allowed);
+    return allowed === undefined;
+  };
+  for (const [part, before] of Object.entries(await listSurface(root))) {
+    t.ok(before.length > 0, `${previousRelease} has ${before.length} ${part}`);
+    t.strictSame(findRemoved(before, now[part] ?? []).filter(isUnexpected), [], `no other ${part} were removed`);
+  }
+  t.strictSame(findBreakingProtoChanges(root).filter(isUnexpected), [], 'buf finds no other breaking change');
+  t.strictSame([...new Set(allowedRemovals).difference(used)], [], 'each allowed removal has happened');
+});

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import t from 'tap';
 import { parseAllDocuments } from 'yaml';
 import { packageRoot } from '../../src/base/package_root.js';
-import { buildRelease, type Release, releases, requiresRelease } from '../compat/support/releases.js';
+import { buildRelease, previousRelease, requiresRelease } from '../compat/support/releases.js';
 import { assertMatch } from '../support/assertions.js';
 import { testDirectory } from '../support/test_directory.js';
 
@@ -363,7 +363,7 @@ t.test('a store is sized to its memory request, unless it has a limit or a setti
 });
 
 // A rollback or a pinned `image.tag` runs an earlier release with this chart.
-for (const release of [...(Object.keys(releases) as Release[]).slice(-2), null]) {
+for (const release of [previousRelease, null] as const) {
   const options = skip === false && release !== null ? requiresRelease(release) : { skip };
   t.test(`the image of ${release ?? 'this version'} accepts the settings of the chart`, options, async (t) => {
     const image = release === null ? packageRoot : await buildRelease(release);

@@ -1,12 +1,11 @@
 import t, { type Test } from 'tap';
 import { versionCheckMs } from '../../placement/limits.js';
-import { plainRules } from '../../placement/planning/rules/placement_rules.js';
 import { must } from '../../src/base/assert.js';
-import { RecoverService } from '../../src/gen/skerry/v1/recover.js';
 import { supportedVersions, versionHoldKey } from '../../src/model/cluster_version.js';
 import { AdminService } from '../../src/gen/skerry/v1/admin.js';
 import { MembersService } from '../../src/gen/skerry/v1/members.js';
-import { PlacementService } from '../../src/gen/skerry/v1/placement.js';
+import { Partitioning } from '../../src/gen/skerry/v1/meta.js';
+import { ListRoutesRequest, PlacementService } from '../../src/gen/skerry/v1/placement.js';
 import { appliedKey } from '../../placement/state/rows.js';
 import { ClusterState } from '../../placement/state/cluster_state.js';
 import { assertMatch } from '../support/assertions.js';
@@ -17,13 +16,14 @@ import { ScriptedStore } from './support/scripted_stores.js';
 
 const latest = { active: supportedVersions.max, required: supportedVersions.max };
 
-const raftTiming = { tickMs: 100, electionTicks: 10, leases: true };
+const previous = { active: 13, required: 13 };
+const previousRelease = { min: 1, max: 13 };
 
 const status = (cluster: ScriptedCluster) => cluster.call(AdminService.getClusterStatus, {});
 
-/** A cluster whose version is held at 1, as after an upgrade of its placement members. */
+/** A cluster whose version is held at 13, as after an upgrade of its placement members. */
 async function heldCluster(t: Test) {
-  startClustersAtVersion(t, 1);
+  startClustersAtVersion(t, 13);
   const group = await PlacementGroup.start(3);
   const meta = await group.meta(group.leader);
   await group.clock.advance(3_000);
@@ -34,12 +34,11 @@ async function heldCluster(t: Test) {
   return { cluster: new ScriptedCluster(group), group, release };
 }
 
-/** A store of version 1, which reports no versions. */
 async function addOldStore(cluster: ScriptedCluster) {
-  const request = { address: 'old:1', directoryId: 'old', raftTiming };
+  const request = { address: 'old:1', directoryId: 'old', supportedVersions: previousRelease };
   const { storeId } = await cluster.call(PlacementService.registerStore, request);
   const store = new ScriptedStore(cluster.world, storeId, 'old:1');
-  Object.assign(store, { supportedVersions: undefined, raftTiming });
+  store.supportedVersions = previousRelease;
   store.connect(cluster.channel());
   return store;
 }
@@ -65,7 +64,7 @@ t.test('a cluster keeps its version across restarts', async (t) => {
 
 t.test('a held version rises only after its release', async (t) => {
   const { cluster, release } = await heldCluster(t);
-  assertMatch(t, await status(cluster), { clusterVersion: { active: 1, required: 1 }, versionHeld: true });
+  assertMatch(t, await status(cluster), { clusterVersion: previous, versionHeld: true });
   await release();
   assertMatch(t, await status(cluster), { clusterVersion: latest, versionHeld: false });
 });
@@ -75,11 +74,10 @@ t.test('an old store blocks the version until it is upgraded', async (t) => {
   const store = await addOldStore(cluster);
   await release();
   const blocked = await status(cluster);
-  t.strictSame(blocked.clusterVersion, { active: 1, required: 1 });
-  t.strictSame(blocked.versionBlockers, ['store 1 supports only cluster version 1']);
+  t.strictSame(blocked.clusterVersion, previous);
+  t.strictSame(blocked.versionBlockers, ['store 1 supports only cluster versions 1 to 13']);
   store.supportedVersions = supportedVersions;
-  // Each check raises the version by one.
-  await group.clock.advance((latest.active + 1) * versionCheckMs);
+  await group.clock.advance(8 * versionCheckMs);
   t.strictSame((await status(cluster)).clusterVersion, latest);
 });
 
@@ -90,7 +88,7 @@ t.test('a placement member that is down blocks the version', async (t) => {
   await release();
   await group.clock.advance(3_000);
   const blocked = await status(cluster);
-  t.strictSame(blocked.clusterVersion, { active: 1, required: 1 });
+  t.strictSame(blocked.clusterVersion, previous);
   t.strictSame(blocked.versionBlockers, [`placement member ${down.memberId} is not reachable`]);
 });
 
@@ -100,9 +98,9 @@ t.test('a version becomes active only after every store has recorded it', async 
   store.recordsVersion = false;
   await release();
   const waiting = await status(cluster);
-  t.strictSame(waiting.clusterVersion, { active: 1, required: 2 });
-  t.strictSame(waiting.versionBlockers, ['store 1 has not recorded cluster version 2 yet']);
-  Object.assign(store, { clusterVersion: { active: 1, required: 2 }, recordsVersion: true });
+  t.strictSame(waiting.clusterVersion, { active: 13, required: 14 });
+  t.strictSame(waiting.versionBlockers, ['store 1 has not recorded cluster version 14 yet']);
+  Object.assign(store, { clusterVersion: { active: 13, required: 14 }, recordsVersion: true });
   await cluster.until(
     'the version is raised',
     async () => (await status(cluster)).clusterVersion?.active === latest.active,
@@ -114,8 +112,11 @@ t.test('servers that are too old or too new are rejected with both versions', as
   const cluster = await ScriptedCluster.start(0);
   await cluster.group.clock.advance(3_000);
   const cases = [
-    [{}, /supports cluster version 0, but the cluster has version 14: upgrade/],
-    [{ raftTiming }, /supports cluster version 1, but the cluster has version 14: upgrade/],
+    [{}, /supports cluster version 1, but the cluster has version 14: upgrade/],
+    [
+      { supportedVersions: previousRelease },
+      /supports cluster versions 1 to 13, but the cluster has version 14: upgrade/,
+    ],
     [{ supportedVersions: { min: 15, max: 16 } }, /supports cluster versions 15 to 16, but the cluster has version 14/],
   ] as const;
   for (const [part, message] of cases) {
@@ -132,7 +133,7 @@ t.test('a store that was rolled back gets no session', async (t) => {
   const cluster = await ScriptedCluster.start(1);
   await cluster.group.clock.advance(3_000);
   const store = cluster.store(1);
-  Object.assign(store, { supportedVersions: undefined, raftTiming });
+  store.supportedVersions = previousRelease;
   store.connect(cluster.channel());
   await cluster.group.clock.advance(100);
   t.ok(store.responses.some(({ error }) => reasonOf(error) === 'failedPrecondition VERSION_UNSUPPORTED'));
@@ -153,67 +154,46 @@ t.test('a registration and a raise that race in the log never admit an old store
   t.notOk(raiseFirst.apply(old).ok);
 });
 
-t.test('keyspace limits are rejected until their cluster version is active', async (t) => {
-  const { cluster, release } = await heldCluster(t);
-  await cluster.addStore('store-1');
-  await cluster.call(AdminService.createKeyspace, { name: 'ks', replicaCount: 1 });
-  const set = () => cluster.call(AdminService.setKeyspaceLimits, { keyspace: 'ks', storageBytes: 1_000 });
-  t.equal(reasonOf((await set()).error), 'failedPrecondition VERSION_TOO_LOW');
-  await release();
-  assertMatch(t, await set(), { error: undefined, status: { storageBytes: 1_000 } });
-});
-
-t.test('a recovery uses only the commands of older stores until the version has risen', async (t) => {
+/** Restarts a cluster that is held at version 12. Only one member runs afterwards. */
+async function outdatedCluster(t: Test, { isMarked }: { readonly isMarked: boolean }) {
   const { cluster, group } = await heldCluster(t);
-  for (const name of ['a', 'b', 'c']) await cluster.addStore(name);
-  await cluster.createKeyspace('orders');
-  t.equal(reasonOf((await cluster.call(RecoverService.plan, {})).error), 'invalidArgument NO_STORES');
-  const deadStoreIds = [2, 3];
-  for (const storeId of deadStoreIds) cluster.store(storeId).disconnect();
-  cluster.store(1).send({ noLongerLed: [...cluster.world.shards.keys()] });
-  await group.clock.advance(30_000);
-  const { planId, confirmation } = await cluster.call(RecoverService.plan, { deadStoreIds });
-  const applied = await cluster.call(RecoverService.apply, { deadStoreIds, planId, confirmation, wait: true });
-  assertMatch(t, applied, { error: undefined, shards: 4, underWay: 0 });
-  const kinds = new Set(cluster.store(1).commands.map(({ command }) => command?.$case));
-  t.strictSame([kinds.has('forceReplica'), kinds.has('restartReplica')], [true, false]);
+  const outdated = { active: 12, required: 12 };
+  for (const { state } of group.machines.map((machine) => group.memberOf(machine)))
+    state.restoreMeta({ ...state.metaRecord, clusterVersion: outdated });
+  // This stores the changed record on all members.
+  const { proposer, clusterId } = group.memberOf(group.leader);
+  await group.clock.resolve(proposer.propose({ kind: 'allocateIds', count: 1 }));
+  await group.clock.advance(1_000);
+  for (const machine of group.machines) {
+    if (isMarked) await group.memberOf(machine).options.directories.markRequired(latest.required);
+    await group.clock.resolve(machine.engine.sync());
+    machine.kill();
+  }
+  const first = must(group.machines[0], 'a member');
+  first.boot();
+  await group.clock.advance(1_000);
+  t.strictSame(group.memberOf(first).state.clusterVersion, outdated);
+  return { cluster, group, first, clusterId };
+}
+
+t.test('an outdated cluster serves nothing until a majority has upgraded it, in spite of a hold', async (t) => {
+  const { cluster, group, first, clusterId } = await outdatedCluster(t, { isMarked: true });
+  const { state } = group.memberOf(first);
+  const keyspace = { name: 'known', partitioning: Partitioning.RANGE, replicaCount: 1, initialShards: 0 };
+  state.keyspaces.put({ ...keyspace, keyspaceId: 1, phase: 'ready' });
+  const request = ListRoutesRequest.create({ clusterId, keyspaceId: 1 });
+  const call = cluster.channel(first).unary(PlacementService.listRoutes, request, { timeoutMs: 10_000 });
+  t.equal(reasonOf((await group.clock.resolve(call)).error), 'placementUnavailable');
+  must(group.machines[1], 'a second member').boot();
+  await group.untilLed();
+  assertMatch(t, await status(cluster), { clusterVersion: latest, versionHeld: true });
 });
 
-t.test('a forced drain works below version 13, and outlasts a failover and the raise', async (t) => {
-  const { cluster, group, release } = await heldCluster(t);
-  for (const [at, value] of ['a', 'a', 'a', 'b'].entries()) await cluster.addStore(`s${at}`, [{ key: 'zone', value }]);
-  await group.clock.advance(5_000);
-  await cluster.createKeyspace('orders', { shards: 1, policy: { ...plainRules(3), spreadOver: 2 } });
-  const storeId = 4;
-  const state = (): ClusterState => group.memberOf(group.leader).state;
-  const holds = (): boolean => state().shards.idsOn(storeId).size > 0;
-  const drain = async (part: object): Promise<string> =>
-    reasonOf((await cluster.call(AdminService.drainStore, { storeId, ...part })).error);
-  const rejected = 'failedPrecondition TOO_FEW_STORES';
-  const cancel = async (): Promise<void> => {
-    await drain({ cancel: true });
-    await cluster.until('the rule is met again', holds);
-    await group.clock.advance(30_000);
-    t.equal(await drain({ force: false }), rejected, 'the force has ended with its drain');
-  };
-  t.equal(await drain({ force: false }), rejected);
-
-  t.equal(await drain({}), 'none', 'a client of 0.5.0 sends neither force nor a request id');
-  t.equal(state().stores.find(storeId).isDrainForced, undefined, 'members of earlier releases have the same row');
-  t.equal(await drain({ force: false }), 'none', 'a repeated request keeps the force');
-  await cluster.until('the store is empty', () => !holds());
-  await cancel();
-
-  t.equal(await drain({ force: true }), 'none');
-  const { leader } = group;
-  t.ok(holds(), 'the drain has not finished');
-  leader.kill();
-  leader.boot();
-  await group.untilLed();
-  for (const store of cluster.stores) store.connect(cluster.channel());
-  await release();
-  await cluster.until('the version rises', () => state().clusterVersion.active === latest.active);
-  await cluster.until('the store is empty', () => !holds());
-  t.equal(await drain({ force: false }), 'none');
-  await cancel();
+t.test('a leader that has not marked its directory stops instead of upgrading', async (t) => {
+  const { group } = await outdatedCluster(t, { isMarked: false });
+  const errors: Error[] = [];
+  group.onUnexpected = (error) => void errors.push(error);
+  must(group.machines[1], 'a second member').boot();
+  await group.clock.until(() => errors.length > 0, 'a member stops');
+  t.match(errors[0]?.message, /below 13, and older members may run: stop all servers/);
 });

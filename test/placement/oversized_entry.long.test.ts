@@ -4,7 +4,7 @@ import { must } from '../../src/base/assert.js';
 import { packageRoot } from '../../src/base/package_root.js';
 import { AdminClient } from '../../src/client/index.js';
 import { startLocalCluster } from '../../src/tools/local_cluster/local_cluster.js';
-import { buildRelease, requiresRelease } from '../compat/support/releases.js';
+import { buildRelease, importEntry, requiresRelease } from '../compat/support/releases.js';
 import { assertRejects } from '../support/assertions.js';
 import { until } from './support/running_members.js';
 
@@ -20,8 +20,8 @@ t.test(`a member starts with the entry that stopped ${release}`, requiresRelease
   const cluster = await startLocalCluster({ stores: 1, root: () => root });
   t.teardown(() => cluster.stop());
   const member = must(cluster.placements[0], 'a member');
-  const connect = (): Promise<AdminClient> => AdminClient.connect({ ...cluster.connection, timeoutMs: 60_000 });
-  const old = await connect();
+  const options = { ...cluster.connection, timeoutMs: 60_000 };
+  const old = await (await importEntry(root)).AdminClient.connect(options);
   await old.createKeyspace('tenant', { replicas: 1, wait: true });
   await old.setKeyspaceRange('tenant', { prefix: 'a', on: excludeHosts(2_600) });
   const { revision } = await old.getKeyspacePolicyEntry('tenant');
@@ -34,8 +34,11 @@ t.test(`a member starts with the entry that stopped ${release}`, requiresRelease
   t.match(readFileSync(member.logFile, 'utf8'), /an engine value is at most 64 MiB/);
 
   root = packageRoot;
+  const store = must(cluster.stores[0], 'a store');
+  await store.stop();
   await member.start();
-  const admin = await connect();
+  await store.start();
+  const admin = await AdminClient.connect(options);
   t.teardown(() => admin.close());
   const stored = await admin.getKeyspacePolicyEntry('tenant');
   t.equal(stored.revision, revision, 'the entry was rejected');

@@ -5,9 +5,8 @@ import { connect, SkerryError } from '../../src/client/index.js';
 import { KvService, SetRequest } from '../../src/gen/skerry/v1/kv.js';
 import { clusterFor, eventually } from '../cluster/support.js';
 import { SkerryCommand } from '../compat/support/command.js';
-import { buildRelease, importEntry, requiresRelease } from '../compat/support/releases.js';
 import { call } from '../placement/support/running_members.js';
-import { assertMatch, assertRejects } from '../support/assertions.js';
+import { assertMatch } from '../support/assertions.js';
 
 const cluster = await clusterFor(t, { stores: 1 });
 await cluster.createKeyspace('default', { replicas: 1 });
@@ -63,17 +62,4 @@ t.test('a unary gRPC call at the quota gets a typed error', async (t) => {
     error: { detail: { $case: 'failedPrecondition', value: { reason: 'QUOTA_EXCEEDED' } } },
   });
   t.equal(await kv.raw.get('unary'), null, 'the write was not applied');
-});
-
-t.test('a client of 4643a14e learns that its write was not applied', requiresRelease('4643a14e'), async (t) => {
-  const released = await importEntry(await buildRelease('4643a14e'));
-  const old = await released.connect({ ...cluster.connection, timeoutMs: 60_000 });
-  t.teardown(() => old.close());
-  await skerry.text('keyspace limits set default --storage 1MB --rate 20');
-  await untilWritable(false);
-  await assertRejects(t, old.set('new', 1), { code: 'FAILED_PRECONDITION', details: { reason: 'QUOTA_EXCEEDED' } });
-  await t.resolves(
-    Promise.all(Array.from({ length: 40 }, (_, i) => old.delete(['key', i]))),
-    'it waits for the rate limit',
-  );
 });

@@ -14,7 +14,7 @@ import { type ClientWorker, JavaScriptWorker, spawnWorker } from '../clients/wor
 import { hangMs } from '../cluster/scenario/workers.js';
 import { eventually, isSettled, shardsOf, storesOf } from '../cluster/support.js';
 import { pollCommand, SkerryCommand } from '../compat/support/command.js';
-import { buildRelease, importEntry, releases } from '../compat/support/releases.js';
+import { buildRelease, importEntry, previousRelease as release, releases } from '../compat/support/releases.js';
 import { UpgradeSteps } from '../compat/support/upgrade.js';
 import { assertMatch } from '../support/assertions.js';
 import { listEntries } from '../tools/backup/support/backup_rig.js';
@@ -23,7 +23,7 @@ import { ReplicaLoad } from './replica_load.js';
 import { SecureSite } from './secure_site.js';
 
 /*
- * A release check that upgrades a cluster, its standby and their mirror from 0.6.0, with TLS, users and one
+ * A release check that upgrades a cluster, its standby and their mirror from 0.7.0, with TLS, users and one
  * slow disk. The JavaScript, Go and Python clients of both releases apply a load throughout. A range policy
  * then moves keys to a new store, and the check ends with a switchover to the standby.
  *
@@ -43,7 +43,6 @@ const put = { op: 'put', key: 'probe', value: 'v', timeoutMs } as const;
 const commit = { op: 'atomic', increments: ['a/probe', 'z/probe'], timeoutMs } as const;
 
 if (skipWithoutPython !== false) throw new Error(skipWithoutPython);
-const release = '50163e2a';
 const released = await buildRelease(release);
 let root = released;
 const disk = new SlowDisk();
@@ -130,9 +129,9 @@ const load = new ReplicaLoad({
 });
 const mixed = new MixedLoad([
   go,
-  startWorker('Go 0.6.0', oldWorkers.Go, source, tokens.writer),
+  startWorker('Go 0.7.0', oldWorkers.Go, source, tokens.writer),
   startWorker('Python', newWorkers.Python, source, tokens.writer),
-  startWorker('Python 0.6.0', oldWorkers.Python, source, tokens.writer),
+  startWorker('Python 0.7.0', oldWorkers.Python, source, tokens.writer),
   new JavaScriptWorker(writer),
 ]);
 t.teardown(() => Promise.all([load.stop(), mixed.stop()]));
@@ -155,7 +154,7 @@ async function phase(title: string, run: (t: Test) => Promise<void>): Promise<vo
   if (t.passing()) await t.test(title, run);
 }
 
-await phase('all servers run 0.6.0', async (t) => {
+await phase('all servers run 0.7.0', async (t) => {
   disk.set({ ...slowDelays, pid: slowStore.pid });
   await source.command.text('cluster version hold');
   await advance(t, 'before the upgrade');
@@ -183,7 +182,7 @@ await phase('the standby and the mirror are upgraded', async (t) => {
     for (const server of [...standby.cluster.placements, ...standby.cluster.stores]) await server.restart();
   });
   await new UpgradeSteps(standby.cluster).waitForVersion(supportedVersions.max);
-  await load.advance(t, 'with the mirror of 0.6.0 between upgraded clusters');
+  await load.advance(t, 'with the mirror of 0.7.0 between upgraded clusters');
   t.ok(mirror.child.kill('SIGTERM'), 'one mirror process ran throughout');
   await mirror.exit;
   mirror = startMirror();

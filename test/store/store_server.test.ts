@@ -49,7 +49,7 @@ class PlacementStub {
   async start(): Promise<void> {
     const implementation: Partial<PlacementServer> = {
       bootstrap: (_call, callback) =>
-        callback(null, { error: undefined, clusterId, clusterVersion: { active: 1, required: 1 } }),
+        callback(null, { error: undefined, clusterId, clusterVersion: { active: 13, required: 13 } }),
       registerStore: (call, callback) => {
         this.registrations.push(call.request);
         const error = this.refuse ? failedPrecondition('STORE_TOMBSTONE') : undefined;

@@ -22,7 +22,7 @@ export function holdStoresAtVersion(t: Test, version: number): () => void {
 }
 
 /**
- * Until the test ends, new clusters in this process start at an earlier version, with a hold on it. Deleting
+ * Until the test ends, new clusters in this process start at an earlier supported version, with a hold on it. Deleting
  * `versionHoldKey` lets the version rise.
  */
 export function startClustersAtVersion(t: Test, version: number): void {

@@ -75,7 +75,7 @@ t.test('.ci/run keeps a test of every kind', async (t) => {
   const kinds = [
     ...['sim/seeds', 'cluster/power_cut', 'cluster/network_partitions'],
     ...['clients/go', 'clients/python', 'cluster/api', 'frontends/redis/differential'],
-    ...['compat/surface', 'compat/stored_data_50163e2a', 'compat/released_clients', 'cluster/rolling_upgrade'],
+    ...['compat/surface', 'compat/stored_data_016b6b2b', 'compat/released_clients', 'cluster/rolling_upgrade'],
     ...['packages/packages', 'packages/git_install'],
   ].map((name) => `test/${name}.long.test.ts`);
   t.strictSame(

@@ -1,9 +1,13 @@
 import type { Ancestry } from '../../model/ancestry.js';
+import { supportedVersions } from '../../model/cluster_version.js';
 import { type RaftTiming, timingConflict } from '../../model/raft_timing.js';
 import type { Hello } from '../wire/raft_codec.js';
 
 /** Incremented when frames change in a way that an older version would misread. */
 export const protocolVersion = 1;
+
+/** The last cluster version whose servers do not announce what they support. */
+const lastUnannouncedVersion = 13;
 
 /** The part of an AncestryTracker (src/consensus/log/ancestry) that keeps copies of data directories out. */
 export interface AncestryGuard {
@@ -31,6 +35,8 @@ export interface HostIdentity {
   readonly raftTiming?: RaftTiming;
   /** Absent if the host has no data directory. Such a host accepts peers with any ancestry. */
   readonly ancestry?: AncestryGuard;
+  /** Returns the cluster version that peers must support. Absent if the host accepts any. */
+  readonly requiredVersion?: () => number;
 }
 
 export interface HandshakeRejection {
@@ -42,7 +48,15 @@ export interface HandshakeRejection {
 
 export function helloTo(self: HostIdentity, toId: number): Hello {
   const { hostId: fromId, clusterId, incarnation, raftTiming } = self;
-  return { clusterId, fromId, toId, incarnation, protocolVersion, raftTiming };
+  return {
+    clusterId,
+    fromId,
+    toId,
+    incarnation,
+    protocolVersion,
+    raftTiming,
+    clusterVersionMax: supportedVersions.max,
+  };
 }
 
 /** The hello of an envelope stream also has the ancestries of both hosts. */
@@ -113,6 +127,12 @@ export function checkHello(self: HostIdentity, hello: Hello | null): HandshakeRe
   }
   if (toId !== self.hostId) return reject('hostMismatch', `${from} asked for host ${toId}, but this is ${self.hostId}`);
   if (fromId === 0 || fromId === self.hostId) return reject('hostMismatch', `${from} cannot be a peer of ${own}`);
+  // An older peer could skip the fields of an entry that it does not know, and diverge without an error.
+  const required = self.requiredVersion?.() ?? 0;
+  if ((hello.clusterVersionMax ?? lastUnannouncedVersion) < required) {
+    const remedy = 'stop it, and start it with this release (docs/upgrading.md)';
+    return reject('versionMismatch', `${from} does not support cluster version ${required}: ${remedy}`);
+  }
   const conflict = timingConflict(from, raftTiming, own, self.raftTiming);
   return conflict === null ? null : reject('timingMismatch', conflict);
 }

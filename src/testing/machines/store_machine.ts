@@ -73,6 +73,7 @@ export class StoreMachine extends Machine {
     const wasRegistered = this.storeId !== 0;
     const renewDirectoryId = (): void => void (this.#directoryId = this.#newDirectoryId());
     if (!wasRegistered) Object.assign(this, await registration.waitForIds(renewDirectoryId));
+    this.clusterVersion = await registration.waitForVersion(this.clusterVersion);
     const { clusterId, storeId } = this;
     const host = { hostId: storeId, clusterId, incarnation };
     const { log: raftLog, ...parts } = await this.raftParts(runtime, net.storeRaft, host, { wasRegistered });

@@ -52,6 +52,10 @@ export class ClusterUser {
     return this.#own(this.library.connect({ ...this.options, token, keyspace: 'main' }));
   }
 
+  admin(): Promise<Skerry.AdminClient> {
+    return this.#own(this.library.AdminClient.connect(this.options));
+  }
+
   metadata(): Promise<Skerry.MetaClient> {
     return this.#own(this.library.MetaClient.connect(this.options));
   }

@@ -1,7 +1,7 @@
 import type { Test } from 'tap';
 import { packageRoot } from '../../../src/base/package_root.js';
 import { newPath, type Program, skerry, startProgram } from '../../embedded/support.js';
-import { buildRelease, type Release } from './releases.js';
+import { buildRelease, previousRelease, type Release } from './releases.js';
 
 /** Prints all data, and counts the programs that have done so. */
 const printData = `
@@ -19,8 +19,8 @@ const printData = `
   }));`;
 
 /**
- * The `open()` of a release fills a directory and is killed. The current code opens the directory, and
- * programs of both versions share it, as they do while an application is being upgraded.
+ * The `open()` of a release fills a directory and is killed. The current code opens the directory. Programs of
+ * the previous release also share it with current ones, as they do while an application is being upgraded.
  */
 export async function checkEmbeddedDirectory(t: Test, release: Release): Promise<void> {
   const released = await buildRelease(release);
@@ -53,11 +53,12 @@ export async function checkEmbeddedDirectory(t: Test, release: Release): Promise
     await kv.lock('held', { ttl: 3_600_000 });
     await (await open(directory, { keyspace: 'other' })).set(['key'], 3)`,
   );
-  await checkData(packageRoot, 'a current program attaches to a released owner');
+  const isSupported = release === previousRelease;
+  if (isSupported) await checkData(packageRoot, 'a current program attaches to a released owner');
   await writer.kill();
   await checkData(packageRoot, 'the current code opens the directory');
 
   await startOwner(packageRoot, 'await open(directory)');
-  await checkData(released, 'a released program attaches to a current owner');
+  if (isSupported) await checkData(released, 'a released program attaches to a current owner');
   t.match(await skerry('--database', directory, 'kv', 'get', '["killed"]'), /two/);
 }

@@ -27,20 +27,18 @@ export const releases = {
   '742047d5': { commit: '742047d52610fb5125705df57e29493330497102', clusterVersion: 8 },
   '92f21a8c': { commit: '92f21a8cec20f4a6473417cdb6dfe2649e467ccb', clusterVersion: 11 },
   '50163e2a': { commit: '50163e2a6bf772a1fa8fa45c2af8f7e98e403e43', clusterVersion: 12 },
+  '016b6b2b': { commit: '016b6b2badcdb8fe776b8813d5207bbcb7e9b4ba', clusterVersion: 13 },
 } as const;
 export type Release = keyof typeof releases;
 
-const sources = ['bin', 'src', 'store', 'placement', 'proto', 'deploy/prometheus', 'package.json', 'tsconfig.json'];
+/** The only release whose servers and clients may run beside the current ones. */
+export const previousRelease = '016b6b2b' satisfies Release;
 
-/**
- * The releases whose surface is compared with the current one. Each release has passed that test, so the
- * surface of the latest contains those of all earlier ones. ALL_RELEASES=1 verifies this.
- */
-export const surfaceReleases = (Object.keys(releases) as Release[]).slice(process.env['ALL_RELEASES'] ? 0 : -1);
+const sources = ['bin', 'src', 'store', 'placement', 'proto', 'deploy/prometheus', 'package.json', 'tsconfig.json'];
 
 function buildConfigOf(release: Release): string {
   // Declarations take most of the compiler's time, and only the surface test reads them.
-  const output = { declaration: surfaceReleases.includes(release), sourceMap: false, inlineSources: false };
+  const output = { declaration: release === previousRelease, sourceMap: false, inlineSources: false };
   return JSON.stringify({
     extends: './tsconfig.json',
     include: ['src', 'store', 'placement'],

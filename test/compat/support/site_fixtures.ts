@@ -106,7 +106,7 @@ async function checkLineage({ command, root }: ClusterUser): Promise<unknown> {
     const found = await command.json<Record<string, unknown>>('mirror status --keyspace following');
     return found['mirrorRunning'] === false ? found : null;
   });
-  // Later commands say `unchecked` for an intact lineage that no mirror is checking.
+  // The command of 0.4.0 says `verified` even if no mirror is checking the lineage.
   same(lineage, readManifest(root).version === '0.4.0' ? 'verified' : 'unchecked');
   return peer;
 }

@@ -3,13 +3,15 @@ import { join } from 'node:path';
 import type { Test } from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { packageRoot } from '../../../src/base/package_root.js';
+import { supportedVersions } from '../../../src/model/cluster_version.js';
 import { clusterFor } from '../../cluster/support.js';
 import { assertMatch } from '../../support/assertions.js';
 import { ClusterUser, type Fixture } from './cluster_user.js';
+import { pollCommand } from './command.js';
 import { crashFixtures } from './crash_fixtures.js';
 import { entryFixtures } from './entry_fixtures.js';
 import { ReleasedCluster, tokenCluster } from './released_cluster.js';
-import type { Release } from './releases.js';
+import { previousRelease, type Release } from './releases.js';
 import { serviceFixtures } from './service_fixtures.js';
 import { testDirectory } from '../../support/test_directory.js';
 
@@ -34,7 +36,8 @@ interface Baseline {
 
 /**
  * A cluster of the release is filled with every kind of data, backed up and killed. The current servers open
- * its directories and restore its backup, and both the current client and the released one read the data.
+ * its directories and restore its backup, and the current client reads the data. So does the client of the
+ * previous release.
  */
 export async function checkStoredData(t: Test, { release, stores, newFixtures }: Baseline): Promise<void> {
   const files = testDirectory(t);
@@ -55,9 +58,15 @@ export async function checkStoredData(t: Test, { release, stores, newFixtures }:
     const user = await source.openUser(t, packageRoot);
     await user.command.waitUntilHealthy();
     await source.verify(t, user);
+    await t.resolves(user.command.verifyAllShards(), 'all replicas are equal');
+    // The cluster of the previous release needs a moment, because it has a rolling upgrade.
+    await pollCommand('the latest cluster version', async () => {
+      const { active } = await user.command.json<{ active: number }>('cluster version');
+      return active === supportedVersions.max || null;
+    });
   });
 
-  await t.test('the released client and command work with the current servers', async (t) => {
+  const checkReleasedUser = async (t: Test): Promise<void> => {
     const user = await source.openUser(t, released);
     await source.verify(t, user, ({ consumed }) => consumed !== true);
     const kv = await user.kv();
@@ -78,7 +87,8 @@ export async function checkStoredData(t: Test, { release, stores, newFixtures }:
     t.equal(await user.command.text('kv get --keyspace later a'), 'b');
     await t.resolves(user.command.text(['backup', 'create', '--keyspace', 'later', '--to', join(files, 'later')]));
     await t.resolves(user.command.verifyAllShards(), 'all replicas are equal');
-  });
+  };
+  if (release === previousRelease) await t.test('the released client and command still work', checkReleasedUser);
   await source.cluster.stop();
 
   await t.test('its backup and its export file are restored into a new cluster', async (t) => {

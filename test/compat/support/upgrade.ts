@@ -23,9 +23,8 @@ export class UpgradeSteps {
     await this.command.waitUntilHealthy();
   }
 
-  /** `force` is for a cluster that has a shard with fewer than three voters. */
-  async drainLeaders(store: ServerProcess, { force = false } = {}): Promise<void> {
-    await this.command.text(`store drain ${store.address} --leaders-only --wait${force ? ' --force' : ''}`);
+  async drainLeaders(store: ServerProcess): Promise<void> {
+    await this.command.text(`store drain ${store.address} --leaders-only --wait`);
   }
 
   async cancelDrain(store: ServerProcess): Promise<void> {
@@ -46,7 +45,6 @@ export class UpgradeSteps {
     });
   }
 
-  /** The version must be the highest that all servers support, because a poll can miss the ones on the way. */
   async waitForVersion(version: number): Promise<void> {
     await pollCommand(`cluster version ${version}`, async () =>
       (await this.version()).active === version ? true : null,

@@ -30,3 +30,15 @@ t.test('a host that runs no Raft groups is compatible with any timing', (t) => {
   t.equal(checkDialler(host(2), helloTo({ hostId, clusterId, incarnation }, 2)), null);
   t.end();
 });
+
+t.test('a host that requires version 14 rejects a peer that does not announce it, in both directions', (t) => {
+  const requiring = (version: number) => ({ ...host(2), requiredVersion: () => version });
+  const current = helloTo(host(1), 2);
+  const old = { ...current, clusterVersionMax: undefined };
+  const refused = { reason: 'versionMismatch', message: /host 1 does not support cluster version 14: stop it/ };
+  assertMatch(t, checkDialler(requiring(14), old), refused);
+  assertMatch(t, checkHelloReply(requiring(14), 1, old), refused);
+  t.equal(checkDialler(requiring(14), current), null);
+  t.equal(checkDialler(requiring(13), old), null);
+  t.end();
+});

@@ -4,7 +4,7 @@ import { must } from '../../../src/base/assert.js';
 import { Prng } from '../../../src/base/prng.js';
 import { AdminClient } from '../../../src/client/index.js';
 import { Grant, Permission, Token } from '../../../src/gen/skerry/v1/access.js';
-import { AdminService, OperatorState, PlacementPolicy, RangePolicy } from '../../../src/gen/skerry/v1/admin.js';
+import { AdminService, PlacementPolicy, RangePolicy } from '../../../src/gen/skerry/v1/admin.js';
 import { type Dial, RpcError, type RpcMethod } from '../../../src/net/rpc/channel.js';
 import { requestIdKey } from '../../../src/net/rpc/member_rotation.js';
 import {
@@ -309,24 +309,4 @@ t.test('a creation and a drop of several commands survive a restart between them
   t.equal(find()?.keyspaceId, keyspaceId);
   t.equal((await interrupt(admin.dropKeyspace('large'))).keyspaceId, keyspaceId);
   t.equal(find(), undefined);
-});
-
-t.test('below cluster version 12, ids are rejected, and the client works without them', async (t) => {
-  const { cluster, group, clock, send, newId, state } = await setUp();
-  const id = await newId();
-  for (const store of cluster.stores) store.supportedVersions = { min: 1, max: 11 };
-  await clock.advance(1_000);
-  state.restoreMeta({ ...state.metaRecord, clusterVersion: { active: 11, required: 11 } });
-  const tooLow = 'failedPrecondition VERSION_TOO_LOW';
-  t.equal(reasonOf((await cluster.call(AdminService.newRequestId, {})).error), tooLow);
-  t.equal(reasonOf((await send(AdminService.drainStore, { storeId: 1 }, id)).error), tooLow);
-  const admin = await group.admin();
-  const { shardId } = must([...state.shards.all()][0], 'a shard');
-  const { operatorId } = await clock.resolve(admin.releaseShard({ shardId, wait: false }));
-  t.equal((await clock.resolve(admin.waitOperator(operatorId))).state, OperatorState.SUCCESS);
-  const machine = group.leader;
-  machine.slowSyncMs = 4_000;
-  cluster.world.runtime.after(100, () => (machine.slowSyncMs = 0));
-  await t.resolves(clock.resolve(admin.drainStore(1)), 'a slow sync may take the whole timeout');
-  t.equal(state.requests.lastSequence, 0);
 });

@@ -100,25 +100,3 @@ t.test('the drain of a lost store is reported as complete after the store has be
   const { leaders, replicas } = await clock.resolve(admin.getDrain(lost.storeId));
   t.strictSame([leaders, replicas], [0, 0]);
 });
-
-t.test('below cluster version 12, the move of a voter is awaited through a crash of the leader', async (t) => {
-  const { cluster, clock, restart, shard, leader } = await setUp();
-  const { group } = cluster;
-  const { storeId: toStoreId, supportedVersions } = await cluster.addStore('spare');
-  for (const store of cluster.stores) store.supportedVersions = { min: 1, max: 11 };
-  await clock.advance(1_000);
-  const { state } = group.memberOf(group.leader);
-  state.restoreMeta({ ...state.metaRecord, clusterVersion: { active: 11, required: 11 } });
-  const admin = await group.admin();
-  const follower = shard.replicas.find(({ storeId }) => storeId !== leader.storeId);
-  const fromStoreId = must(follower, 'a follower').storeId;
-  leader.ignored.add('changeReplicas');
-  const moving = admin.moveReplica({ shardId: shard.shardId, fromStoreId, toStoreId, wait: true });
-  await clock.advance(500);
-  t.equal(state.clusterVersion.active, 11);
-  // The lowered version is not durable, so the stores must support the real one again.
-  for (const store of cluster.stores) store.supportedVersions = supportedVersions;
-  await restart(0);
-  leader.ignored.clear();
-  t.equal((await clock.resolve(moving)).state, OperatorState.SUCCESS);
-});

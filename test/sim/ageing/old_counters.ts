@@ -70,7 +70,7 @@ const counters: Readonly<Record<string, Counter>> = {
   },
   // Placement rejects ids above 2^42. Its leader reserves 1,024 before the first shard gets one.
   placementIds: {
-    file: 'placement/state/cluster_state.js',
+    file: 'placement/state/state_records.js',
     find: '    nextId: 1,',
     replace: '    get nextId() { return 1 + $start; },',
     reach: 1_100,
@@ -78,14 +78,14 @@ const counters: Readonly<Record<string, Counter>> = {
   },
   // The keys of rows have 32 bits for this id.
   keyspaceIds: {
-    file: 'placement/state/cluster_state.js',
+    file: 'placement/state/state_records.js',
     find: '    nextKeyspaceId: 1,',
     replace: '    get nextKeyspaceId() { return 1 + $start; },',
     reach: 3,
     boundaries: [2 ** 31],
   },
   metadataVersion: {
-    file: 'placement/state/cluster_state.js',
+    file: 'placement/state/state_records.js',
     find: '    metadataVersion: 0,',
     replace: '    get metadataVersion() { return $start; },',
     reach: 5,

@@ -43,15 +43,6 @@ export const recordMutants: readonly SimMutant[] = [
     foundBy: byOldMerges,
   },
   {
-    name: 'version-rises-over-old-merge',
-    area: 'merge',
-    file: 'placement/leader/version_upgrade.js',
-    find: 'version >= endedMergesVersion',
-    replace: 'false',
-    about: 'cluster version 13 becomes active while a merge still depends on the list of merges',
-    foundBy: byOldMerges,
-  },
-  {
     name: 'responses-evicted-by-count',
     area: 'placement',
     file: 'placement/state/cluster_state.js',

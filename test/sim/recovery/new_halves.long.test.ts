@@ -35,7 +35,8 @@ function listFenced(cluster: RecoveryCluster): number[] {
 
 /** Takes placement back to the last cluster version in which only the order of the steps protects the writes. */
 async function disableFences(cluster: RecoveryCluster): Promise<void> {
-  const { state, proposer } = must(cluster.placement.member, 'a member');
+  const member = Object.defineProperty(must(cluster.placement.member, 'a member'), 'isOutdated', { value: false });
+  const { state, proposer } = member;
   const hold = { key: versionHoldKey, value: Buffer.alloc(0), ifVersion: undefined };
   await cluster.run(proposer.propose({ kind: 'setMetadata', ...hold }));
   const version = recoveryFenceVersion - 1;

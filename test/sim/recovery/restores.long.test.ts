@@ -105,7 +105,9 @@ t.test('only its restore creates a reserved name', async (t) => {
 
 t.test('the markers that exist when the version rises become records', async (t) => {
   const rig = await RestoreRig.start(1);
-  const { state } = must(rig.cluster.placement.member, 'a member');
+  // This member stands in for one of an earlier release, which serves at that version.
+  const member = must(rig.cluster.placement.member, 'a member');
+  const { state, proposer } = Object.defineProperty(member, 'isOutdated', { value: false });
   await rig.use(({ meta }) => meta.set(versionHoldKey, ''));
   const before = restorePhaseVersion - 1;
   state.restoreMeta({ ...state.metaRecord, clusterVersion: { active: before, required: before } });
@@ -120,7 +122,7 @@ t.test('the markers that exist when the version rises become records', async (t)
   t.strictSame(await openAll(), [hidden, hidden, 'complete']);
   const records = [...state.keyspaces.all(), ...state.keyspaces.reservations()];
   t.notOk(JSON.stringify(records).includes('isRestoring'), 'no record has the new format yet');
-  await rig.use(({ meta }) => meta.delete(versionHoldKey));
+  await rig.cluster.run(proposer.propose({ kind: 'skipToVersion', version: restorePhaseVersion }));
   await rig.cluster.clock.advance(5_000);
   t.ok(state.clusterVersion.active >= restorePhaseVersion);
   await rig.rebuildPlacement(null);

@@ -19,7 +19,7 @@ interface World {
 }
 
 /** A store at s:1 whose registrations fail with these errors and then succeed. */
-function worldOf(errors: readonly TypedError[], clusterVersion = { active: 2, required: 2 }): World {
+function worldOf(errors: readonly TypedError[], clusterVersion = { active: 13, required: 13 }, clusterId = 0): World {
   const clock = new VirtualClock();
   const runtime = new VirtualRuntime(clock, 1);
   const members = new PlacementCalls(['p:1'], runtime);
@@ -36,7 +36,7 @@ function worldOf(errors: readonly TypedError[], clusterVersion = { active: 2, re
         return Promise.resolve({ error: errors[reported.length - 1], clusterId, storeId: 3 });
       },
     },
-    store: () => RegisterStoreRequest.create({ address: 's:1' }),
+    store: () => RegisterStoreRequest.create({ address: 's:1', clusterId }),
     onRejected: (rejection) => void rejections.push(rejection),
   });
   return { clock, registration, members, reported, rejections };
@@ -47,14 +47,14 @@ t.test('a new store gets its ids', async (t) => {
   t.strictSame(await clock.resolve(registration.waitForIds(() => t.fail('the directory is new'))), {
     clusterId: 7,
     storeId: 3,
-    clusterVersion: { active: 2, required: 2 },
+    clusterVersion: { active: 13, required: 13 },
   });
 });
 
-for (const version of [0, 15]) {
+for (const version of [12, 15]) {
   t.test(`a new store does not register with a cluster of version ${version}`, async (t) => {
     const { clock, registration, reported } = worldOf([], { active: version, required: version });
-    const message = new RegExp(`supports cluster versions 1 to 14, but the cluster has version ${version}`);
+    const message = new RegExp(`supports cluster versions 13 to 14, but the cluster has version ${version}`);
     await assertRejects(t, clock.resolve(registration.waitForIds(() => t.fail('the directory is new'))), message);
     t.strictSame(reported, []);
   });
@@ -97,4 +97,19 @@ t.test('a registered store skips members of another cluster, whether remembered 
     await clock.advance(10_000);
     t.strictSame([reported.length, rejections.length], [3, 0], error.message);
   }
+});
+
+t.test('a store with an unsupported version starts only at the version that placement reports', async (t) => {
+  const [missed, current] = [
+    { active: 12, required: 13 },
+    { active: 13, required: 13 },
+  ];
+  const start = (reported: typeof missed, recorded = missed, clusterId = 7): Promise<unknown> => {
+    const { clock, registration } = worldOf([], reported, clusterId);
+    return clock.resolve(registration.waitForVersion(recorded));
+  };
+  t.strictSame(await start(current), current);
+  t.strictSame(await start(missed, current), current, 'with a supported version, it does not ask');
+  await assertRejects(t, start(missed), /the cluster has version 12: stop all its servers/);
+  await assertRejects(t, start(current, missed, 8), { message: clusterMismatch(8, 7).message });
 });

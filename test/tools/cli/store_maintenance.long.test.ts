@@ -1,16 +1,15 @@
-import t, { type Test } from 'tap';
+import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { exitCodes } from '../../../src/base/config/exit_codes.js';
 import { packageRoot } from '../../../src/base/package_root.js';
 import { prepareStop } from '../../../src/tools/cli/commands/store_maintenance.js';
 import { clusterFor, eventually } from '../../cluster/support.js';
 import { SkerryCommand } from '../../compat/support/command.js';
-import { buildRelease, requiresRelease } from '../../compat/support/releases.js';
 import { assertMatch } from '../../support/assertions.js';
 import { ended } from './support/run_skerry.js';
 
-async function checkMaintenance(t: Test, serverRoot: string): Promise<void> {
-  const cluster = await clusterFor(t, { stores: 3, root: () => serverRoot });
+t.test('maintenance waits until every shard can spare the store', async (t) => {
+  const cluster = await clusterFor(t, { stores: 3 });
   await cluster.createKeyspace('default', { replicas: 3 });
   const command = new SkerryCommand(packageRoot, cluster.environment);
   const drain = async (line: string): Promise<{ code: number | null; text: string }> => {
@@ -39,7 +38,7 @@ async function checkMaintenance(t: Test, serverRoot: string): Promise<void> {
 
   const unsafe = { code: exitCodes.conflict, text: /has 3 voters/ };
   assertMatch(t, await drain(`${first} ${second} --leaders-only --dry-run`), unsafe);
-  const together = serverRoot === packageRoot ? /stores \d, \d cannot be drained/ : /needs cluster version 13/;
+  const together = /stores \d, \d cannot be drained/;
   assertMatch(t, await drain(`${first} ${second}`), { code: exitCodes.conflict, text: together });
 
   for (const flags of ['--leaders-only', '--leaders-only --wait --force'])
@@ -61,13 +60,7 @@ async function checkMaintenance(t: Test, serverRoot: string): Promise<void> {
   assertMatch(t, await drain(`${holder} --leaders-only --wait`), { ...unsafe, text: RegExp(`${onlyVoter}--force`) });
   const forced = { code: 0, text: RegExp(`warning: [^]*${onlyVoter}may be stopped`) };
   assertMatch(t, await drain(`${holder} --leaders-only --wait --force`), forced);
-}
-
-t.test('maintenance waits until every shard can spare the store', (t) => checkMaintenance(t, packageRoot));
-
-t.test('it also does with servers that predate the check', requiresRelease('50163e2a'), async (t) =>
-  checkMaintenance(t, await buildRelease('50163e2a')),
-);
+});
 
 t.test('two commands that each name several stores do not wait for each other', async (t) => {
   const cluster = await clusterFor(t, { stores: 5 });

@@ -94,6 +94,8 @@ export interface Hello {
   witnessed?: Lineage | undefined;
   /** True in a reply that only explains a refusal. The sender closes the stream after it. */
   refuses?: boolean | undefined;
+  /** The highest cluster version that the sender supports. Absent if that is 13 or lower. */
+  clusterVersionMax?: number | undefined;
 }
 
 /**
@@ -814,6 +816,7 @@ function createBaseHello(): Hello {
     lineage: undefined,
     witnessed: undefined,
     refuses: undefined,
+    clusterVersionMax: undefined,
   };
 }
 
@@ -845,6 +848,9 @@ export const Hello: MessageFns<Hello> = {
     }
     if (message.refuses !== undefined) {
       writer.uint32(72).bool(message.refuses);
+    }
+    if (message.clusterVersionMax !== undefined) {
+      writer.uint32(80).uint32(message.clusterVersionMax);
     }
     return writer;
   },
@@ -934,6 +940,14 @@ export const Hello: MessageFns<Hello> = {
             message.refuses = reader.bool();
             continue;
           }
+          case 10: {
+            if (tag !== 80) {
+              break;
+            }
+
+            message.clusterVersionMax = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -965,6 +979,7 @@ export const Hello: MessageFns<Hello> = {
     message.witnessed =
       object.witnessed !== undefined && object.witnessed !== null ? Lineage.fromPartial(object.witnessed) : undefined;
     message.refuses = object.refuses ?? undefined;
+    message.clusterVersionMax = object.clusterVersionMax ?? undefined;
     return message;
   },
 };

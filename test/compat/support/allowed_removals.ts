@@ -1,0 +1,6 @@
+/**
+ * What the previous release offered and this one does not, as patterns for the lines that surface.long.test.ts
+ * reports. Each is absent from that release's manual, or has an upgrade step in CHANGELOG.md. Empty the list when
+ * you pin a release.
+ */
+export const allowedRemovals: readonly RegExp[] = [];
