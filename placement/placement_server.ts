@@ -54,7 +54,6 @@ import {
 } from './limits.js';
 import { MemberConnections } from './members/member_connections.js';
 import type { SocketServer } from '../src/net/transport/port/socket_server.js';
-import { labelCall } from '../src/compat/connections.js';
 import { DebugService } from '../src/gen/skerry/v1/debug.js';
 import { inspectProcess } from '../src/net/transport/port/inspect_process.js';
 import { supportedVersions } from '../src/model/cluster_version.js';
@@ -232,7 +231,6 @@ export class PlacementServer {
         { definition: MetadataService, implementation: metadataService(member) },
       ],
       serverOnlyMethods,
-      labelCall,
       acceptFrames: transport.acceptor(),
     });
     this.#boundAddress = withPort(ownAddress(config), port.port);

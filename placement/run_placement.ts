@@ -4,6 +4,7 @@ import { runServer } from '../src/server/run_server.js';
 import { tcpNetwork } from '../src/server/tcp_network.js';
 import { MemberDirectoryError } from './group/member_directory.js';
 import { placementConfigSchema } from './placement_config.js';
+import { checkOldDirectory, Format1DirectoryError } from '../src/migration/upgrade/old_directories.js';
 import { prepareUpgrade } from '../src/migration/upgrade/prepare_upgrade.js';
 import { PlacementServer } from './placement_server.js';
 
@@ -23,17 +24,20 @@ export function main(argv: readonly string[]): Promise<void> {
       name: 'skerry-placement',
       description: 'A member of the placement service of a Skerry cluster',
       schema: placementConfigSchema,
-      create: ({ stop, ...options }) =>
-        new PlacementServer({
+      create: ({ stop, ...options }) => {
+        if (!argv.includes('--check')) checkOldDirectory('placement', options.config.dataDir);
+        return new PlacementServer({
           ...options,
           network: tcpNetwork,
           prepareUpgrade,
           removed: () => stop('this member was removed from the placement group; its directory can be deleted'),
-        }),
+        });
+      },
       ready: ({ memberId, address, metricsAddress: metrics, dashboardUrl: dashboard }) => ({
         ...{ memberId, address, metrics, dashboard },
       }),
-      chooseExitCode: (error) => (error instanceof MemberDirectoryError ? exitCodes.usage : null),
+      chooseExitCode: (error) =>
+        error instanceof MemberDirectoryError || error instanceof Format1DirectoryError ? exitCodes.usage : null,
     },
     argv,
   );

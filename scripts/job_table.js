@@ -9,7 +9,7 @@
 const servers = 'src/raft src/consensus src/model src/net src/storage src/server proto store placement';
 const entryPoints = `${servers} src/client src/frontends src/access clients`;
 const simulator = `${entryPoints} src/testing test/sim test/linearizability`;
-const formats = `${entryPoints} src/compat src/migration src/embedded src/tools test/compat test/release`;
+const formats = `${entryPoints} src/migration src/embedded src/tools test/compat test/release`;
 const tools = `${servers} src/client src/tools`;
 
 const test = 'node scripts/test.js --seed $S';
@@ -81,9 +81,9 @@ export const jobs = {
     subject: 'The directories and backups of the older releases, and their upgrade',
     files: below(
       'compat',
-      `format1 migration placement_recovery settled_layout stopped_upgrade upgrade_crashes stored_data_4643a14e
-       stored_data_919ebc38 stored_data_317fdd80 stored_data_6c698baf stored_data_742047d5 stored_data_92f21a8c
-       stored_data_50163e2a`,
+      `format1 migration old_clients placement_recovery settled_layout stopped_upgrade upgrade_crashes
+       stored_data_4643a14e stored_data_919ebc38 stored_data_317fdd80 stored_data_6c698baf stored_data_742047d5
+       stored_data_92f21a8c stored_data_50163e2a`,
     ),
     covers: formats,
   },

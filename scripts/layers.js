@@ -5,18 +5,16 @@ const root = join(import.meta.dirname, '..');
 
 /** The top-level folders, from the lowest to the highest. No folder may import a later one. */
 const order = [
-  ...['src/base', 'src/gen', 'src/model', 'src/access', 'src/raft', 'src/net', 'src/compat', 'src/storage'],
-  ...['src/consensus', 'src/server', 'src/client', 'src/frontends', 'store', 'placement', 'src/migration'],
-  ...['src/embedded', 'src/tools', 'src/testing'],
+  ...['src/base', 'src/gen', 'src/model', 'src/access', 'src/raft', 'src/net', 'src/storage', 'src/consensus'],
+  ...['src/server', 'src/client', 'src/frontends', 'store', 'placement', 'src/embedded', 'src/tools'],
+  ...['src/migration', 'src/testing'],
 ];
 
 const contract = ['src/base', 'src/model', 'src/gen'];
 const codecs = [...contract, 'src/net/wire'];
 const network = [...codecs, 'src/net/tls', 'src/net/rpc', 'src/net/transport', 'src/access'];
 const kernel = [...network, 'src/raft', 'src/consensus', 'src/storage'];
-/** The only files of src/compat that servers may import. */
-const serverHooks = ['src/compat/connections.js', 'src/compat/directories.js'];
-const server = [...kernel, 'src/server', ...serverHooks];
+const server = [...kernel, 'src/server'];
 const servers = [...server, 'store', 'placement'];
 const frontends = ['redis', 'deno_kv', 'gateway'].map((name) => `src/frontends/${name}/index.js`);
 const placementCore = [...kernel, 'placement/state', 'placement/limits.js', 'placement/typed_failure.js'];
@@ -67,7 +65,7 @@ const allowedImports = {
   ],
   'src/frontends/deno_kv': [...codecs, 'src/access', 'src/net/transport', 'src/client', 'src/frontends/shared'],
   'src/frontends/gateway': [...network, 'src/client', 'src/frontends/shared'],
-  'src/migration': servers,
+  'src/migration': [...servers, 'src/tools/salvage/directory_format.js'],
   'src/embedded': [...servers, 'src/client'],
   'src/tools/backup': [...network, 'src/storage', 'src/client'],
   'src/tools/mirror': [...network, 'src/client', 'src/tools/backup'],
@@ -78,9 +76,6 @@ const allowedImports = {
   'src/tools/cli/serve': [...servers, 'src/embedded', 'src/tools/certificates'],
   // Browsers load the dashboard without bundling, and placement serves only these other files.
   'src/tools/dashboard': ['src/model/text_form', 'src/model/dashboard_responses.js'],
-  'src/compat/connections.ts': [...codecs, 'src/compat/wire1'],
-  'src/compat/directories.ts': contract,
-  'src/compat/wire1': codecs,
   'src/testing': [...servers, 'src/client', 'src/tools/local_cluster'],
 };
 

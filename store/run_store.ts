@@ -1,6 +1,7 @@
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { exitCodes } from '../src/base/config/exit_codes.js';
+import { checkOldDirectory, Format1DirectoryError } from '../src/migration/upgrade/old_directories.js';
 import { runServer } from '../src/server/run_server.js';
 import { StoreDirectoryError } from './directory_errors.js';
 import { restartWithFrugalAllocator } from './memory/allocator.js';
@@ -32,6 +33,7 @@ export function main(argv: readonly string[]): Promise<void> {
       description: 'A store of a Skerry cluster',
       schema: storeConfigSchema,
       create: async (own) => {
+        if (!argv.includes('--check')) checkOldDirectory('store', own.config.dataDir);
         const supervised = asSupervisedStore(own);
         if (supervised === null && needsSupervisor(own.config)) return new Supervisor(own, argv);
         if (!argv.includes('--check')) await restartWithFrugalAllocator(own.config, own.logger);
@@ -43,6 +45,7 @@ export function main(argv: readonly string[]): Promise<void> {
       ready: (server) => server.ready(),
       chooseExitCode: (error) => {
         if (error instanceof StoreStartError) return error.exitCode;
+        if (error instanceof Format1DirectoryError) return exitCodes.usage;
         return error instanceof StoreDirectoryError || error instanceof PlacementRejection ? exitCodes.usage : null;
       },
     },

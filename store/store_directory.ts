@@ -9,7 +9,6 @@ import {
   versionConflict,
 } from '../src/model/cluster_version.js';
 import { DirectoryFault } from '../src/model/only_copy.js';
-import { describeMigrationNeeded, needsMigration } from '../src/compat/directories.js';
 import { type DirectoryLock, lockStoreDirectory } from '../src/base/locks/directory_lock.js';
 import { hasCode, errorMessage } from '../src/base/thrown.js';
 import { parseJson } from '../src/model/text_form/literals.js';
@@ -152,7 +151,6 @@ export function readStoreIdentity(path: string): StoreIdentity | null {
     const cause = new DirectoryFault('damaged', `${join(path, 'identity')} is corrupt`);
     throw new StoreDirectoryError(`${cause.message}: restore it, or start with an empty data directory`, { cause });
   }
-  if (needsMigration('store', identity)) throw new StoreDirectoryError(describeMigrationNeeded(path));
   const conflict = versionConflict('this store', readableVersions, identity.clusterVersion ?? initialClusterVersion);
   if (conflict !== null) throw new StoreDirectoryError(`cannot open data directory ${path}: ${conflict}`);
   const expectedVersion = requiredFormatVersion(identity);

@@ -3,7 +3,6 @@ import { mkdirSync } from 'node:fs';
 import { mkdir, readFile, readdir, rename, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { z } from 'zod';
-import { describeMigrationNeeded, needsMigration } from '../../src/compat/directories.js';
 import { type DirectoryLock, lockDirectory } from '../../src/base/locks/directory_lock.js';
 import { ignoreCodes } from '../../src/base/thrown.js';
 import { syncDirectory } from '../../src/base/file_calls.js';
@@ -153,7 +152,6 @@ export async function loadIdentity(directory: string): Promise<MemberIdentity | 
   if (text === undefined) return null;
   const parsed = identitySchema.safeParse(parseJson(text));
   if (parsed.success && (parsed.data.requiredVersion ?? 0) <= supportedVersions.max) return parsed.data;
-  if (needsMigration('placement', parseJson(text))) throw new MemberDirectoryError(describeMigrationNeeded(directory));
   throw new MemberDirectoryError(`${path} is not a placement member identity file that this version can read`);
 }
 

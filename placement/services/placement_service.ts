@@ -9,7 +9,6 @@ import {
 } from '../../src/model/wire_errors.js';
 import type { PlacementServer, WatchRoutesRequest, WatchRoutesResponse } from '../../src/gen/skerry/v1/placement.js';
 import { PlacementService } from '../../src/gen/skerry/v1/placement.js';
-import { clusterIdFor, isUnflaggedSessionRequest } from '../../src/compat/connections.js';
 import { idsPerCallMax, lookupLeaderWaitMs } from '../limits.js';
 import { makeDefaultKeyspace } from '../leader/keyspace_creation.js';
 import type { PlacementMember } from '../group/placement_member.js';
@@ -33,8 +32,8 @@ export function placementService(member: PlacementMember): PlacementServer {
   const methods = PlacementService;
   const storeFrames = new StoreFrameQueue();
   return {
-    getClusterInfo: local(member, methods.getClusterInfo, (_request, ctx) => ({
-      clusterId: reportedClusterId(ctx),
+    getClusterInfo: local(member, methods.getClusterInfo, () => ({
+      clusterId: member.state.clusterId,
       members: [...member.members()],
       leaderId: member.leaderId(),
       memberId: member.options.memberId,
@@ -71,8 +70,7 @@ export function placementService(member: PlacementMember): PlacementServer {
       return refused ?? { storeId: id, clusterId: member.state.clusterId };
     }),
     allocateIds: atLeader(member, methods.allocateIds, async (request, { caller }) => {
-      const { count } = request;
-      const session = request.session || isUnflaggedSessionRequest(request);
+      const { count, session } = request;
       if (count < 1 || count > (session ? 1 : idsPerCallMax)) rejectArgument('count', 'COUNT_OUT_OF_RANGE');
       const firstId = session
         ? allocateSession(member, caller)
@@ -155,12 +153,6 @@ function getKeyspaceHandler(member: PlacementMember): PlacementServer['getKeyspa
     const isFirstUse = call.request.name === defaultKeyspaceName && !member.state.metaRecord.hadDefaultKeyspace;
     (isFirstUse && !isReserved(defaultKeyspaceName) ? getDefaultKeyspace : getKeyspace)(call, callback);
   };
-}
-
-function reportedClusterId({ member, metadata }: UnaryContext): number {
-  const result = clusterIdFor(metadata, member.state.clusterId);
-  if (typeof result !== 'number') throw new TypedFailure(result);
-  return result;
 }
 
 /** Hides a keyspace that does not have all of its shards. */

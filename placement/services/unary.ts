@@ -12,7 +12,6 @@ import { toError } from '../../src/base/thrown.js';
 import type { LeaderWork } from '../leader/leader_work.js';
 import { type Headers, RpcError } from '../../src/net/rpc/channel.js';
 import { statusCodes } from '../../src/net/rpc/grpc_format.js';
-import { resolveClusterId } from '../../src/compat/connections.js';
 import { generationCheckWaitMs, leaderWaitMs, requestTimeoutMsDefault, requestTimeoutMsMax } from '../limits.js';
 import type { PlacementMember } from '../group/placement_member.js';
 import { TypedFailure } from '../typed_failure.js';
@@ -189,7 +188,7 @@ async function checkCluster(path: string, request: object, ctx: UnaryContext): P
 
 export function findClusterError(actual: number, clusterId: number): TypedError | null {
   if (actual === 0) return failedPrecondition('NOT_BOOTSTRAPPED', 'the cluster is not bootstrapped yet');
-  return resolveClusterId(clusterId) === actual ? null : clusterMismatch(clusterId, actual);
+  return clusterId === actual ? null : clusterMismatch(clusterId, actual);
 }
 
 /** A call that any member serves without checking the cluster id. */

@@ -13,12 +13,7 @@ import {
   WireError,
 } from '../../src/net/wire/kv_codec.js';
 import { emptyBytes } from '../../src/net/wire/reader.js';
-import {
-  findTranslator,
-  negotiateWireVersion,
-  resolveClusterId,
-  type WireTranslator,
-} from '../../src/compat/connections.js';
+import { currentWireVersion } from '../../src/net/wire/wire_version.js';
 import { invalidArgument } from '../../src/model/wire_errors.js';
 import type { Requester } from '../access/store_access.js';
 import { ConnectionLocks } from '../transactions/connection_locks.js';
@@ -27,7 +22,6 @@ import type { Caller, OpenWatch } from './kv_call.js';
 import { type DeadlineEntry, notInWheel } from './deadline_wheel.js';
 import type { KvService } from './kv_service.js';
 import {
-  fetchBytesMax,
   opTimeoutMaxMs,
   replyBytesMax,
   replyCopyBytesMax,
@@ -35,6 +29,13 @@ import {
   resultOverheadBytes,
   streamReplyBytesMax,
 } from '../limits.js';
+
+/** A client that announces no version may expect plain values, and would misread rows. All releases know this error. */
+const clientTooOld = invalidArgument(
+  'wire_version',
+  'CLIENT_TOO_OLD',
+  `this client is too old: upgrade it (docs/upgrading.md), or announce wire_version ${currentWireVersion} in the first frame`,
+);
 
 /** The transport connection under a batch stream. It carries frames in both directions. */
 export interface ClientLink {
@@ -97,12 +98,8 @@ export class BatchStream implements Caller {
   #paused = false;
   #closed = false;
   #ending = false;
-  /** The wire version of the results. It is 0 until the first frame arrives. */
-  #wireVersion = 0;
-  /** The version that response frames name. It stays 0 for a client that announced none. */
-  #confirmedVersion = 0;
-  /** Null unless the client reads an earlier wire version. */
-  #translator: WireTranslator | null = null;
+  /** The highest wire version that the client reads. It is null until the first frame arrives. */
+  #wireVersion: number | null = null;
 
   constructor(service: BatchTarget, stream: ClientLink) {
     this.#service = service;
@@ -127,12 +124,11 @@ export class BatchStream implements Caller {
       this.tokenHash = hashToken(request.token);
       this.admitted = null;
     }
-    if (this.#wireVersion === 0) {
-      this.#wireVersion = negotiateWireVersion(request.wireVersion, request.clusterId);
-      this.#translator = findTranslator(this.#wireVersion, fetchBytesMax);
-      if (request.wireVersion !== 0) this.#confirmedVersion = this.#wireVersion;
-    }
-    const rejection = this.#service.checkTarget(resolveClusterId(request.clusterId), request.storeId, this);
+    this.#wireVersion ??= request.wireVersion;
+    const rejection =
+      this.#wireVersion < currentWireVersion
+        ? clientTooOld
+        : this.#service.checkTarget(request.clusterId, request.storeId, this);
     if (rejection === null) {
       this.#isUnauthenticated = false;
       this.#stream.allowLargeFrames?.();
@@ -147,10 +143,8 @@ export class BatchStream implements Caller {
   }
 
   #execute(op: WireOp): void {
-    const unsupported = this.#translator?.checkOp(op.kind) ?? null;
-    const error = op.shardId === 0 ? invalidArgument('shard_id', 'MISSING') : unsupported;
-    if (error === null) this.#service.execute(op, this);
-    else this.respond(op, ResultKind.error, encodeErrorResult(error));
+    if (op.shardId !== 0) this.#service.execute(op, this);
+    else this.respond(op, ResultKind.error, encodeErrorResult(invalidArgument('shard_id', 'MISSING')));
   }
 
   /** Called when the connection accepts frames again. */
@@ -181,11 +175,7 @@ export class BatchStream implements Caller {
 
   respond(op: Pick<WireOp, 'id'> & Partial<WireOp>, kind: ResultKind, body: Buffer, tail = noTail): void {
     if (this.#closed) return;
-    const { id } = op;
-    const result =
-      this.#translator === null
-        ? toQueuedResult(id, kind, body, tail)
-        : { id, ...this.#translator.translateResult(op.kind, kind, body), tail };
+    const result = toQueuedResult(op.id, kind, body, tail);
     this.#results.push(result);
     const bytes = resultSize(result);
     this.#resultBytes += bytes;
@@ -232,7 +222,7 @@ export class BatchStream implements Caller {
     while (this.#results.length > 0 && !this.#blocked) {
       const results = this.#buildFrame();
       const { tail } = must(results.at(-1), 'a result');
-      this.#blocked = !this.#stream.write(encodeBatchResponse(results, totalBytes(tail), this.#confirmedVersion), tail);
+      this.#blocked = !this.#stream.write(encodeBatchResponse(results, totalBytes(tail), currentWireVersion), tail);
     }
     if (!this.#blocked) this.#releaseSent();
     else if (this.#isUnauthenticated) this.#stallTimer.expire();

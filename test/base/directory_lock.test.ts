@@ -4,6 +4,7 @@ import { syncBuiltinESMExports } from 'node:module';
 import { join } from 'node:path';
 import t from 'tap';
 import { lockDirectory, lockStoreDirectory, lockSupervisorDirectory } from '../../src/base/locks/directory_lock.js';
+import { checkOldDirectory } from '../../src/migration/upgrade/old_directories.js';
 import { openRocksdbEngine } from '../../src/storage/rocksdb/rocksdb_engine.js';
 import { testedBinding } from '../storage/tested_binding.js';
 import { assertMatch, assertThrows } from '../support/assertions.js';
@@ -66,9 +67,10 @@ t.test('a server of 0.3.0 is detected by its pid file, or by the lock of its eng
   mkdirSync(join(path, 'engine'));
   const settings = { binding: testedBinding, path: join(path, 'engine'), onFatal: (error: Error) => t.threw(error) };
   const engine = await openRocksdbEngine(settings);
-  assertThrows(t, () => lockStoreDirectory(path), inUse);
-  t.equal(readFileSync(join(path, 'lock'), 'utf8'), invisibleHolder);
+  writeFileSync(join(path, 'identity'), '{"formatVersion":4,"clusterVersion":{"active":6,"required":6}}');
+  assertThrows(t, () => checkOldDirectory('store', path), inUse);
   await engine.close();
+  checkOldDirectory('store', path);
   lockStoreDirectory(path).release();
 });
 

@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import t from 'tap';
 import { StoreDirectoryError } from '../../store/directory_errors.js';
 import { StoreDirectory } from '../../store/store_directory.js';
+import { checkOldDirectory } from '../../src/migration/upgrade/old_directories.js';
 import { assertMatch, assertThrows } from '../support/assertions.js';
 import { testDirectory } from '../support/test_directory.js';
 
@@ -46,11 +47,10 @@ t.test('an unknown format version or a corrupt identity is rejected with advice'
   const identity = JSON.parse(readFileSync(join(path, 'identity'), 'utf8')) as object;
   for (const formatVersion of [1, 9]) {
     writeFileSync(join(path, 'identity'), JSON.stringify({ ...identity, formatVersion }));
-    const message =
-      formatVersion === 1
-        ? /written by a release before 0\.1\.0.*skerry store salvage/
-        : /format version 9; this program reads version 2: use the version/;
+    const message = RegExp(`format version ${formatVersion}; this program reads version 2: use the version`);
     assertThrows(t, () => StoreDirectory.open(path), { message });
+    if (formatVersion === 1)
+      assertThrows(t, () => checkOldDirectory('store', path), { message: /before 0\.1\.0.*skerry store salvage/ });
   }
   for (const content of ['{', '{}', JSON.stringify({ ...identity, storeId: 'x' })]) {
     writeFileSync(join(path, 'identity'), content);

@@ -62,9 +62,7 @@ const aboveKernel = [
   'src/tools/cli',
   'src/tools/backup',
   'src/tools/dashboard',
-  'src/compat',
   'src/migration',
-  'src/tools/salvage/format1',
   'src/testing',
 ];
 const forbiddenFolders: Readonly<Record<string, readonly string[]>> = {
@@ -78,7 +76,7 @@ const forbiddenFolders: Readonly<Record<string, readonly string[]>> = {
   'src/net/tls': ['src/net/rpc', 'src/net/transport'],
   'src/net/rpc': ['src/net/transport', 'src/client'],
   'src/net/transport': [...aboveKernel, 'src/consensus/host', 'src/server', 'placement'],
-  'src/client': ['src/raft', 'src/frontends/redis', 'src/compat', 'store'],
+  'src/client': ['src/raft', 'src/frontends/redis', 'src/migration', 'store'],
   'src/testing': ['src/tools/cli'],
   'src/tools/local_cluster': ['src/tools/cli', 'src/testing', 'store'],
   'src/tools/dashboard': ['src/base', 'src/gen'],
@@ -110,12 +108,11 @@ t.test('a directory and its subdirectories cannot import from higher layers', as
   }
 });
 
-t.test('the kernel of a store reaches earlier releases only through the hooks, in any form of import', async (t) => {
+t.test('the kernel of a store reaches no code for earlier releases, in any form of import', async (t) => {
   const file = 'store/kv/file.ts';
   for (const form of ["import 'PATH';", "import('PATH');", "export * from 'PATH';", "export { a } from 'PATH';"]) {
     const check = (target: string): unknown => broken(file, form.replace('PATH', specifier(file, target)));
-    for (const hook of ['connections', 'directories']) t.strictSame(check(`src/compat/${hook}.js`), [], form);
-    for (const other of ['tools/salvage/format1/index', 'compat/wire1/translator', 'frontends/redis/index']) {
+    for (const other of ['migration/format1/index', 'frontends/redis/index']) {
       t.strictSame(check(`src/${other}.js`), ['skerry/layers'], `${form} ${other}`);
     }
   }

@@ -3,12 +3,11 @@
  * reads or writes anything there. The lock is an flock(2) lock on the directory itself, so no file can become
  * stale or be deleted, and a reader needs no write access.
  *
- * Releases up to 0.3.0 do not take that lock. Their stores write and check a pid file, and all their servers
- * hold RocksDB's lock on `engine/LOCK`. Both are therefore checked too, and stores still write the pid file.
+ * Stores also write a pid file. It names the holder, and is the lock on a system without flock(2).
  */
-import { closeSync, existsSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { closeSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { hasRecordLock, LockAttemptError, type LockMode, tryLock } from './kernel_lock.js';
+import { LockAttemptError, type LockMode, tryLock } from './kernel_lock.js';
 import { createPidFile, readPidFile } from './pid_file.js';
 
 const storePidFile = 'lock';
@@ -37,9 +36,7 @@ export function lockDirectory(directory: string, mode: LockMode): DirectoryLock 
 }
 
 function findLockPaths(directory: string): LockPaths {
-  const engines = readdirSync(directory).filter((name) => /^engine(-\d+)?$/.test(name));
-  const engineLocks = engines.map((name) => join(directory, name, 'LOCK')).filter((path) => existsSync(path));
-  return { target: directory, pidFile: join(directory, storePidFile), engineLocks };
+  return { target: directory, pidFile: join(directory, storePidFile) };
 }
 
 /** Locks a store's directory exclusively, and writes its pid file. @throws DirectoryInUseError */
@@ -66,7 +63,7 @@ export function lockEmbeddedDirectory(directory: string): DirectoryLock {
 export function lockSupervisorDirectory(directory: string): DirectoryLock {
   const [target, pidFile] = [join(directory, 'supervisor.flock'), join(directory, 'supervisor.lock')];
   writeFileSync(target, '', { flag: 'a' });
-  return withPidFile(acquire(directory, 'exclusive', { target, pidFile, engineLocks: [] }), directory, pidFile);
+  return withPidFile(acquire(directory, 'exclusive', { target, pidFile }), directory, pidFile);
 }
 
 /** Returns the id of the store that has a directory open, or null if this process can see none. */
@@ -77,7 +74,6 @@ export function findDirectoryHolder(directory: string): number | null {
 interface LockPaths {
   readonly target: string;
   readonly pidFile: string;
-  readonly engineLocks: readonly string[];
   readonly needsKernelLock?: boolean;
 }
 
@@ -95,7 +91,6 @@ class HeldLock implements DirectoryLock {
     if (this.#isReleased) return;
     this.#isReleased = true;
     try {
-      // An earlier release in another container may have deleted the file.
       if (this.pidFile !== null) rmSync(this.pidFile, { force: true });
     } finally {
       if (this.descriptor !== null) closeSync(this.descriptor);
@@ -104,7 +99,7 @@ class HeldLock implements DirectoryLock {
 }
 
 function acquire(directory: string, mode: LockMode, paths: LockPaths): HeldLock {
-  const { target, pidFile, engineLocks, needsKernelLock = false } = paths;
+  const { target, pidFile, needsKernelLock = false } = paths;
   const attempt = tryLock(target, mode);
   if (attempt.kind === 'busy') throw new DirectoryInUseError(directory, readPidFile(pidFile)?.pid);
   if (attempt.kind === 'unsupported') {
@@ -117,7 +112,6 @@ function acquire(directory: string, mode: LockMode, paths: LockPaths): HeldLock 
     // If its writer held the lock that this process now has, the file was copied or its pid was reused.
     const isStale = holder === null || (holder.hasKernelLock && lock.descriptor !== null);
     if (!isStale) throw new DirectoryInUseError(directory, holder.pid);
-    if (hasRecordLock(engineLocks)) throw new DirectoryInUseError(directory, undefined);
     return lock;
   } catch (error) {
     lock.release();

@@ -52,25 +52,7 @@ function openLocked(path: string, mode: LockMode): LockAttempt {
   }
 }
 
-/** Calls fcntl(F_GETLK) for each argument. On Linux, 5 is F_GETLK, 1 is F_WRLCK, and the type comes first. */
-const recordLockProbe = `for (@ARGV) {
-  my $lock = pack('s x62', 1);
-  open(my $file, '<', $_) or next;
-  print 'locked' if fcntl($file, 5, $lock) and unpack('s', $lock) == 1;
-}`;
-
-/**
- * Returns whether a process holds an fcntl(2) write lock on one of the files, as RocksDB does. flock(2) does
- * not see these locks. Returns false if that cannot be determined, because Perl is not installed.
- */
-export function hasRecordLock(paths: readonly string[]): boolean {
-  if (process.platform !== 'linux' || paths.length === 0) return false;
-  const options = { env: toolEnvironment(), encoding: 'utf8' } as const;
-  const { status, stdout } = spawnSync('perl', ['-e', recordLockProbe, '--', ...paths], options);
-  return status === 0 && stdout !== '';
-}
-
 /** A service manager may start a server without a PATH. */
-function toolEnvironment(): NodeJS.ProcessEnv {
+export function toolEnvironment(): NodeJS.ProcessEnv {
   return { PATH: ['/usr/bin', '/bin', ...(process.env['PATH'] ? [process.env['PATH']] : [])].join(':') };
 }

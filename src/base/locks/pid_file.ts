@@ -1,7 +1,7 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { hasCode, tryCall } from '../thrown.js';
 
-/** A pid file has one line: the pid, the start time and this word. Releases up to 0.3.0 ignore the word. */
+/** A pid file has one line: the pid, the start time and this word. */
 const kernelLockMark = 'flock';
 
 interface Holder {

@@ -24,6 +24,15 @@ export interface DirectoryFormat {
   createStoreFormat(): StoreFormat;
 }
 
+/** What salvage needs for the directories of old releases (src/migration). */
+export interface OldDirectories {
+  readonly format: DirectoryFormat;
+  /** Whether a parsed identity file belongs to a directory of that format. */
+  readonly hasFormat: (kind: 'store' | 'placement', identity: unknown) => boolean;
+  /** @throws DirectoryInUseError if a server runs that does not lock its directory */
+  readonly checkStopped: (path: string) => void;
+}
+
 export interface DecodedPayload {
   readonly commands: readonly Command[];
   readonly stamp: EntryStamp;

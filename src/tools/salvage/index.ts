@@ -10,8 +10,8 @@
  *     resolve the locks of unfinished transactions  resolve_transactions.ts
  *     write the entries and settings                read_range.ts, save_keyspace.ts, save_settings.ts
  *
- * directory_format.ts has what depends on a directory's format. format1/ implements it for the preview of
- * 0.1.0.
+ * directory_format.ts has what depends on a directory's format. src/migration/format1 implements it for
+ * the preview of 0.1.0.
  *
  * Limitation: all directories must be readable on one machine.
  */
@@ -25,6 +25,7 @@ import type { DirectoryLock } from '../../base/locks/directory_lock.js';
 import type { Runtime } from '../../base/runtime.js';
 import { errorMessage } from '../../base/thrown.js';
 import { EngineError } from '../../storage/engine.js';
+import { oldDirectories } from '../../migration/format1/index.js';
 import { describeProblem } from '../../model/only_copy.js';
 import { findLatestCatalog, listKeyspaces } from './catalog.js';
 import { deriveIdentity } from './lost_identity.js';
@@ -70,7 +71,7 @@ export interface SalvageReport {
 export async function salvage(options: SalvageOptions): Promise<SalvageReport> {
   const locks: DirectoryLock[] = [];
   try {
-    for (const path of options.directories) locks.push(lockSource(path));
+    for (const path of options.directories) locks.push(lockSource(path, oldDirectories));
     return await salvageLocked(options);
   } finally {
     for (const lock of locks) lock.release();
@@ -78,7 +79,7 @@ export async function salvage(options: SalvageOptions): Promise<SalvageReport> {
 }
 
 async function salvageLocked(options: SalvageOptions): Promise<SalvageReport> {
-  const sources = options.directories.map(identifyDirectory);
+  const sources = options.directories.map((path) => identifyDirectory(path, oldDirectories));
   checkSources(sources);
   checkOutside(options.workDirectory, sources);
   if (!options.to.includes('://')) checkOutside(options.to, sources);
@@ -175,7 +176,7 @@ class SalvageRun {
       let source = given;
       try {
         if (source.isIdentityLost === true) {
-          source = sources[at] = await deriveIdentity(source, this.#workPath);
+          source = sources[at] = await deriveIdentity(source, this.#workPath, oldDirectories);
           checkSources(sources);
           this.#warn(`${source.path} has no readable identity file; its replicas belong to store ${source.id}`);
         }

@@ -7,6 +7,7 @@ import { type Engine, isCorruptionError } from '../../storage/engine.js';
 import { replicaRange } from '../../storage/keys.js';
 import type { BindingName } from '../../storage/rocksdb/load_binding.js';
 import { restoreCatalog } from './catalog.js';
+import { currentFormat, type OldDirectories } from './directory_format.js';
 import { closeEngineCopy, findEngine, openEngineCopy } from './engine_copy.js';
 import { checkClusterVersion, type SourceDirectory } from './source_directory.js';
 import { StoppedLog } from './stopped_log.js';
@@ -20,9 +21,13 @@ const harperRocksdbMin = 10;
  * The cluster id remains 0 if the store has no intact catalog, as below cluster version 3.
  * @throws EngineError, SalvageError, or an Error if no replica names the store
  */
-export async function deriveIdentity(lost: SourceDirectory, workPath: string): Promise<SourceDirectory> {
+export async function deriveIdentity(
+  lost: SourceDirectory,
+  workPath: string,
+  old: OldDirectories,
+): Promise<SourceDirectory> {
   const binding = await detectBinding(findEngine(lost));
-  const log = await StoppedLog.open(lost.logPath);
+  const log = await StoppedLog.open(lost.logPath, [currentFormat, old.format]);
   await log.close();
   const source = { ...lost, binding, format: log.format };
   const { engine } = await openEngineCopy(source, workPath);

@@ -4,10 +4,8 @@ import { z } from 'zod';
 import { storagePaths } from '../../../placement/group/member_directory.js';
 import { supportedVersions } from '../../model/cluster_version.js';
 import { DirectoryInUseError, type DirectoryLock, lockDirectory } from '../../base/locks/directory_lock.js';
-import { needsMigration } from '../../compat/directories.js';
-import { format1 } from './format1/index.js';
 import { type BindingName, bindingNames } from '../../storage/rocksdb/load_binding.js';
-import { currentFormat, type DirectoryFormat } from './directory_format.js';
+import { currentFormat, type DirectoryFormat, type OldDirectories } from './directory_format.js';
 import { SalvageError } from './salvage_error.js';
 
 /** The data directory of a stopped store or placement member. */
@@ -45,18 +43,22 @@ const memberIdentity = z.object({
 });
 
 /** Keeps servers from starting in a directory while it is read. @throws SalvageError */
-export function lockSource(path: string): DirectoryLock {
+export function lockSource(path: string, old: OldDirectories): DirectoryLock {
   if (statSync(path, { throwIfNoEntry: false })?.isDirectory() !== true) throw notDataDirectory(path);
+  let lock: DirectoryLock | null = null;
   try {
-    return lockDirectory(path, 'shared');
+    lock = lockDirectory(path, 'shared');
+    old.checkStopped(path);
+    return lock;
   } catch (error) {
+    lock?.release();
     throw error instanceof DirectoryInUseError ? new SalvageError('IN_USE', error.message) : error;
   }
 }
 
 /** Identifies a directory by its identity file. @throws SalvageError */
-export function identifyDirectory(path: string): SourceDirectory {
-  const identity = readIdentity(path);
+export function identifyDirectory(path: string, old: OldDirectories): SourceDirectory {
+  const identity = readIdentity(path, old);
   return { ...identity, path, fingerprint: computeFingerprint(identity) };
 }
 
@@ -75,13 +77,13 @@ export function checkOutside(output: string, sources: readonly SourceDirectory[]
   throw new SalvageError('INVALID', `${output} is inside the data directory ${inside.path}: choose another path`);
 }
 
-function readIdentity(path: string): Omit<SourceDirectory, 'path' | 'fingerprint'> {
+function readIdentity(path: string, old: OldDirectories): Omit<SourceDirectory, 'path' | 'fingerprint'> {
   if (existsSync(join(path, 'identity.json'))) {
     const member = parseFile(join(path, 'identity.json'), memberIdentity);
     if (member === null)
       throw new SalvageError('UNREADABLE', `${join(path, 'identity.json')} is corrupt: omit the directory`);
     const { memberId, engineBinding: binding } = member;
-    const format = needsMigration('placement', member) ? format1 : currentFormat;
+    const format = old.hasFormat('placement', member) ? old.format : currentFormat;
     return { kind: 'placement', id: memberId, clusterId: 0, format, binding, ...storagePaths(path, member) };
   }
   const store = { kind: 'store', enginePath: join(path, 'engine'), logPath: join(path, 'raftlog') } as const;
@@ -93,7 +95,7 @@ function readIdentity(path: string): Omit<SourceDirectory, 'path' | 'fingerprint
     return { ...store, id: 0, clusterId: 0, isIdentityLost: true, format: currentFormat, binding: undefined };
   checkClusterVersion(path, identity.clusterVersion?.required);
   const { storeId: id, clusterId, engineBinding: binding } = identity;
-  return { ...store, id, clusterId, format: needsMigration('store', identity) ? format1 : currentFormat, binding };
+  return { ...store, id, clusterId, format: old.hasFormat('store', identity) ? old.format : currentFormat, binding };
 }
 
 /** @throws SalvageError if a later release has written the directory */

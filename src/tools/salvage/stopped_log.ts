@@ -2,7 +2,6 @@ import { join } from 'node:path';
 import { must } from '../../base/assert.js';
 import { silentLogger } from '../../base/logger.js';
 import { errorMessage } from '../../base/thrown.js';
-import { format1 } from './format1/index.js';
 import type { LogEntry } from '../../raft/message.js';
 import {
   decodeSegmentHeader,
@@ -20,7 +19,7 @@ import {
   type EntryLocation,
 } from '../../consensus/log/segmented_group.js';
 import { Segment } from '../../consensus/log/segments/segment.js';
-import { currentFormat } from './directory_format.js';
+import { currentFormat, type DirectoryFormat } from './directory_format.js';
 import { replayPageEntries } from './limits.js';
 
 /** The position of a log entry. */
@@ -60,10 +59,11 @@ export class StoppedLog {
   /** False if a whole group may have vanished with a corrupt or missing part of the log. */
   #hasAllGroups = false;
 
-  static async open(directory: string): Promise<StoppedLog> {
+  /** A segment that has none of the `formats` counts as corrupt. */
+  static async open(directory: string, formats: readonly DirectoryFormat[]): Promise<StoppedLog> {
     const log = new StoppedLog();
     try {
-      await log.#scan(directory);
+      await log.#scan(directory, formats);
     } catch (error) {
       log.problems.push(`the Raft log cannot be read: ${errorMessage(error)}`);
     }
@@ -105,9 +105,9 @@ export class StoppedLog {
     for (const segment of this.#segments) await segment.file?.close();
   }
 
-  async #scan(directory: string): Promise<void> {
+  async #scan(directory: string, formats: readonly DirectoryFormat[]): Promise<void> {
     for (const name of await new NodeDisk().list(directory)) {
-      if (parseSegmentName(name)?.kind === 'log') await this.#openSegment(directory, name);
+      if (parseSegmentName(name)?.kind === 'log') await this.#openSegment(directory, name, formats);
     }
     if (this.#segments.length === 0) throw new Error('it has no segments');
     const scanned = await scanLog(this.#segments, this.#access, silentLogger);
@@ -118,11 +118,11 @@ export class StoppedLog {
     this.#hasAllGroups = this.problems.length === 0 && scanned.replay.lossCount === 0;
   }
 
-  async #openSegment(directory: string, name: string): Promise<void> {
+  async #openSegment(directory: string, name: string, formats: readonly DirectoryFormat[]): Promise<void> {
     const file = await openReadOnly(join(directory, name));
     const bytes = await file.read(0, headerCopyOffset + segmentHeaderBytes);
     const found = decodeSegmentHeader(bytes) ?? decodeSegmentHeader(bytes.subarray(headerCopyOffset));
-    const format = [currentFormat, format1].find(({ logVersion }) => logVersion === found?.version);
+    const format = formats.find(({ logVersion }) => logVersion === found?.version);
     if (found === null || format === undefined || (await file.size()) !== found.header.sizeBytes) {
       this.problems.push(`segment ${name} of the Raft log is corrupt or truncated`);
       await file.close();

@@ -40,7 +40,7 @@ export async function readPlacementState(
   try {
     const members: StoppedMember[] = [];
     for (const source of sources) {
-      const log = await StoppedLog.open(source.logPath);
+      const log = await StoppedLog.open(source.logPath, [source.format]);
       logs.push(log);
       for (const problem of log.problems) warn(`${source.path}: ${problem}`);
       await loadMember(source, log, workPath).then(

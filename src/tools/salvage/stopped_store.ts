@@ -60,7 +60,7 @@ export class StoppedStore {
   /** @throws EngineError if the engine or its replica records cannot be read */
   static async open(source: SourceDirectory, workPath: string, runtime: Runtime): Promise<StoppedStore> {
     const copy = await openEngineCopy(source, workPath);
-    const store = new StoppedStore(source, copy, await StoppedLog.open(source.logPath), runtime);
+    const store = new StoppedStore(source, copy, await StoppedLog.open(source.logPath, [source.format]), runtime);
     try {
       for await (const { key, value } of rowsIn(store.engine, replicaRange())) {
         const record = decodeReplicaRecord(Buffer.from(value));

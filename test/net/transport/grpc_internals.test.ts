@@ -48,7 +48,6 @@ t.test('grpc-js passes `commonServerOptions` to its HTTP/2 servers', async (t) =
 });
 
 t.test('`http2Servers` leads to each call, and `call`, `nextCall` and `stream` to its stream', async (t) => {
-  const labeled: unknown[] = [];
   const found: boolean[] = [];
   let slices = 0;
   const stream = (call: ServerWritableStream<Buffer, Buffer>): void => {
@@ -61,7 +60,6 @@ t.test('`http2Servers` leads to each call, and `call`, `nextCall` and `stream` t
   const server = await startGrpcServer({
     address: '127.0.0.1:0',
     services: [{ definition: { stream: method }, implementation: { stream } }],
-    labelCall: (headers) => void labeled.push(headers[':path']),
   });
   const client = new Client(`127.0.0.1:${server.port}`, credentials.createInsecure());
   t.teardown(() => {
@@ -71,8 +69,5 @@ t.test('`http2Servers` leads to each call, and `call`, `nextCall` and `stream` t
 
   const call = client.makeServerStreamRequest(path, same, same, Buffer.alloc(0)).resume();
   const [{ code }] = (await once(call, 'error')) as [ServiceError];
-  t.strictSame(
-    { labeled, found, slices, code },
-    { labeled: [path], found: [true, true], slices: 2, code: status.CANCELLED },
-  );
+  t.strictSame({ found, slices, code }, { found: [true, true], slices: 2, code: status.CANCELLED });
 });

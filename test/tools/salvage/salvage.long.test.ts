@@ -186,8 +186,8 @@ t.test('a placement member with an empty engine and a corrupt log does not preve
 
 t.test('a read error in the log of a placement member does not prevent the salvage', async (t) => {
   const open = StoppedLog.open.bind(StoppedLog);
-  t.capture(StoppedLog, 'open', async (directory: string) => {
-    const log = await open(directory);
+  t.capture(StoppedLog, 'open', async (...[directory, formats]: Parameters<typeof open>) => {
+    const log = await open(directory, formats);
     const replicaLog = log.replicaLog.bind(log);
     const entries = (): never => {
       throw new Error('EIO: i/o error, read');

@@ -13,7 +13,7 @@ import {
 import type { Dial } from '../../../net/rpc/channel.js';
 import { backoffMs } from '../../../base/backoff.js';
 import { clusterMismatch } from '../../../model/wire_errors.js';
-import { currentWireVersion, valuesWireVersion } from '../../../net/wire/wire_version.js';
+import { currentWireVersion } from '../../../net/wire/wire_version.js';
 import { hasErrorCode, SkerryError } from '../../errors.js';
 import { confirmedLookupMs, lookupKeysMax, memberConnectMs, routesPageMax, retryDelays } from '../../limits.js';
 import { toSkerryError } from '../router/retry_table.js';
@@ -85,7 +85,7 @@ export class PlacementClient {
     // eslint-disable-next-line @typescript-eslint/no-deprecated -- its presence identifies the release
     const probe = PlacementService.listStoreAddresses;
     if ((await this.members.tryCall(probe, { clusterId: this.clusterId }, deadlineMs, abort)) === null) return;
-    const versions = `the cluster uses wire version ${valuesWireVersion}, this client version ${currentWireVersion}`;
+    const versions = `the cluster uses wire version 1, this client version ${currentWireVersion}`;
     throw new SkerryError('FAILED_PRECONDITION', `${versions}: upgrade the cluster (docs/upgrading.md)`, {
       details: { reason: 'VERSION_UNSUPPORTED' },
     });

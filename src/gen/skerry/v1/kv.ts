@@ -1033,8 +1033,8 @@ export interface BatchRequest {
    */
   token?: string | undefined;
   /**
-   * The highest wire version that the client reads. The first frame of a stream decides. 0: version 2, or
-   * version 1 if cluster_id is the alias for version 1 clients. See "Versions" in docs/internals/protocol.md.
+   * The highest wire version that the client reads. The first frame of a stream decides. A store rejects
+   * the operations of a stream below version 2. See "Versions" in docs/internals/protocol.md.
    */
   wireVersion: number;
 }
@@ -1134,7 +1134,7 @@ export interface ScanOp {
 /** BatchResponse is one frame of the batch stream, store to client. */
 export interface BatchResponse {
   results: BatchResult[];
-  /** The wire version of these results. 0: the client announced none, or the store does not negotiate. */
+  /** The wire version of these results. */
   wireVersion: number;
 }
 

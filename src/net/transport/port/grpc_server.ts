@@ -30,7 +30,7 @@ import { type CallRoute, createResponseHeaders, gateCalls } from './call_gate.js
 import { type CallerRules, checkCaller, clusterIdKey } from './caller_check.js';
 import { ConnectionGuard } from './connection_guard.js';
 import type { DirectMethod } from './direct_calls.js';
-import { addHttp2Options, type CallLabeler, disableReadAhead, tuneSessions } from './http2_sessions.js';
+import { addHttp2Options, disableReadAhead, tuneSessions } from './http2_sessions.js';
 import { boundCalls, rejectTooLarge } from './incoming_messages.js';
 import { type FramesAcceptor, PortListener, type PortListenerOptions } from './port_listener.js';
 import { addReflection } from './reflection.js';
@@ -62,8 +62,6 @@ export interface GrpcServerOptions extends Partial<PortListenerOptions> {
   readonly serverOnlyMethods?: readonly string[];
   /** Handles frame protocol connections on the same port. By default they are closed. */
   readonly acceptFrames?: FramesAcceptor;
-  /** It is not called if the internals of grpc-js have changed, so a missing label must be safe. */
-  readonly labelCall?: CallLabeler;
   /** By default, the server has accounts of its own with fixed limits. */
   readonly memory?: PortMemory;
   /** The time in milliseconds that close() allows for calls in progress. */
@@ -124,7 +122,6 @@ export async function startGrpcServer(options: GrpcServerOptions): Promise<GrpcS
   const routes = listRoutes(services);
   const isTuned = tuneSessions(server, {
     guard,
-    labelCall: options.labelCall,
     onSession: (session) => {
       injected.push(session);
       const onReset = retireBeforeResetLimit(session, runtime);

@@ -1,22 +1,12 @@
 import type { Server } from '@grpc/grpc-js';
 import { EventEmitter } from 'node:events';
-import {
-  constants,
-  type IncomingHttpHeaders,
-  type ServerHttp2Session,
-  type ServerHttp2Stream,
-  type Settings,
-} from 'node:http2';
+import { constants, type IncomingHttpHeaders, type ServerHttp2Session, type ServerHttp2Stream } from 'node:http2';
 import { realTimers } from '../../../base/real_time.js';
 import { receiveWindowBytes } from '../../rpc/limits.js';
 import type { ConnectionGuard } from './connection_guard.js';
 
-/** May add headers to a call before gRPC reads them. `settings` are those of the client's connection. */
-export type CallLabeler = (headers: IncomingHttpHeaders, settings: Settings | undefined) => void;
-
 interface SessionTuning {
   readonly guard: ConnectionGuard;
-  readonly labelCall: CallLabeler | undefined;
   /** Called for each session, before the injection of its connection returns. */
   readonly onSession: (session: ServerHttp2Session) => void;
 }
@@ -31,15 +21,14 @@ interface SessionTuning {
  * server runs without these settings. Call this after creating a connection injector.
  */
 export function tuneSessions(server: Server, tuning: SessionTuning): boolean {
-  const { guard, labelCall, onSession } = tuning;
+  const { guard, onSession } = tuning;
   const inner: unknown = Reflect.get(server, 'http2Servers');
   if (!(inner instanceof Map) || inner.size === 0) return false;
   for (const http2Server of inner.keys() as Iterable<unknown>) {
     if (!(http2Server instanceof EventEmitter)) return false;
-    http2Server.prependListener('stream', (stream: ServerHttp2Stream, headers: IncomingHttpHeaders) => {
-      refuseCompression(headers);
-      labelCall?.(headers, stream.session?.remoteSettings);
-    });
+    http2Server.prependListener('stream', (_stream: ServerHttp2Stream, headers: IncomingHttpHeaders) =>
+      refuseCompression(headers),
+    );
     http2Server.on('session', (session: ServerHttp2Session) => {
       guard.guardSession(session);
       session.settings({ initialWindowSize: receiveWindowBytes });

@@ -221,8 +221,6 @@ async function inspectLocked(path: string, flags: InspectFlags): Promise<void> {
   try {
     const all = inspection.report;
     const raftLog = flags.shard === undefined ? all : onlyShard(all, flags.shard);
-    // A store of 0.3.0 ignores the lock. If one has started meanwhile, the files may be inconsistent.
-    lockDirectory(path, 'shared').release();
     if (flags.entries === true && flags.shard !== undefined) await printEntries(inspection, flags.shard, json);
     else {
       const inspected = { directory: path, identity, raftLog, engine: engineView(join(path, 'engine')) };

@@ -1,7 +1,7 @@
 import { crc32 } from 'node:zlib';
-import { putU64 } from '../../../consensus/log/format.js';
-import type { Command } from '../../../net/wire/entry_codec.js';
-import { emptyBytes, Reader } from '../../../net/wire/reader.js';
+import { putU64 } from '../../consensus/log/format.js';
+import type { Command } from '../../net/wire/entry_codec.js';
+import { emptyBytes, Reader } from '../../net/wire/reader.js';
 
 /** The encodings of directory format 1 that differ from the current ones. */
 

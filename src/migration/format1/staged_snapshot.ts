@@ -1,8 +1,8 @@
 import { crc32 } from 'node:zlib';
-import type { StagedSnapshot } from '../../../consensus/host/host.js';
-import { stagedChunkBytesMax } from '../../../consensus/host/limits.js';
-import { StagedFileError } from '../../../consensus/host/snapshots/staging.js';
-import { openReadOnly } from '../../../consensus/log/node_disk.js';
+import type { StagedSnapshot } from '../../consensus/host/host.js';
+import { stagedChunkBytesMax } from '../../consensus/host/limits.js';
+import { StagedFileError } from '../../consensus/host/snapshots/staging.js';
+import { openReadOnly } from '../../consensus/log/node_disk.js';
 
 /*
  * A staged snapshot in directory format 1. The chunks are packed rows, as today. Layout, little endian:

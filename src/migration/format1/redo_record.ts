@@ -1,8 +1,8 @@
-import { EngineError } from '../../../storage/engine.js';
-import { redoKey } from '../../../storage/keys.js';
-import { loadBinding } from '../../../storage/rocksdb/load_binding.js';
-import { toErrorCode } from '../../../storage/rocksdb/rocksdb_binding.js';
-import { errorMessage } from '../../../base/thrown.js';
+import { EngineError } from '../../storage/engine.js';
+import { redoKey } from '../../storage/keys.js';
+import { loadBinding } from '../../storage/rocksdb/load_binding.js';
+import { toErrorCode } from '../../storage/rocksdb/rocksdb_binding.js';
+import { errorMessage } from '../../base/thrown.js';
 
 /** In format 1, the operations of a redo record follow their count, a u32. */
 const countBytes = 4;

@@ -1,5 +1,5 @@
-import { decodeCommand } from '../../../../placement/state/command_codec.js';
-import type { PlacementCommand } from '../../../../placement/state/commands.js';
+import { decodeCommand } from '../../../placement/state/command_codec.js';
+import type { PlacementCommand } from '../../../placement/state/commands.js';
 import { decodeFormat1Entry } from './codec.js';
 
 /**
