@@ -2,6 +2,7 @@ import { elections } from './elections.js';
 import { flowControl } from './flow_control.js';
 import { membership } from './membership.js';
 import type { Mutant } from './mutant.js';
+import { oldPlacementRules } from './old_placement_rules.js';
 import { oldShardRules } from './old_shard_rules.js';
 import { reads } from './reads.js';
 import { replication } from './replication.js';
@@ -18,4 +19,5 @@ export const mutants: readonly Mutant[] = [
   ...membership,
   ...storage,
   ...oldShardRules,
+  ...oldPlacementRules,
 ];
