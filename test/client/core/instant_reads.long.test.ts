@@ -163,8 +163,9 @@ t.test('a count goes on across a split', async (t) => {
   const move = moveAmong(writer, ['ada', 'max', 'tim', 'zoe'], 2);
   await move();
   const splitAll = async () => {
-    for (const splitKey of ['h', 'w']) {
-      await admin.splitShard({ shardId: writer.raw.shardOf(splitKey), splitKey });
+    const shards = await Array.fromAsync(admin.listShards('default'));
+    for (const [at, splitKey] of ['h', 'w'].entries()) {
+      await admin.splitShard({ shardId: shards[at]?.route?.shard?.shardId ?? 0, splitKey });
     }
   };
   const [counts] = await Promise.all([readBeside([move], 25, () => reader.count({})), splitAll()]);

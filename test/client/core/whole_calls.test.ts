@@ -35,7 +35,9 @@ test('a transaction that has begun is not refused for lack of memory', small, as
   let burst: Promise<PromiseSettledResult<unknown>[]> = Promise.resolve([]);
   await kv.transaction(async (tx) => {
     await tx.get('begun');
-    burst = Promise.allSettled(Array.from({ length: 200 }, (_, at) => outsideCallbacks(() => kv.set(`burst ${at}`, at))));
+    burst = Promise.allSettled(
+      Array.from({ length: 200 }, (_, at) => outsideCallbacks(() => kv.set(`burst ${at}`, at))),
+    );
     await tx.get('begun too');
     tx.set('begun', 1);
   });

@@ -3,7 +3,7 @@ import { must } from '../../../../src/base/assert.js';
 import { connect, type Kv } from '../../../../src/client/index.js';
 import { FeedCursor } from '../../../../src/gen/skerry/v1/history.js';
 import type { StoreMachine } from '../../../../src/testing/machines/store_machine.js';
-import { assertRejects } from '../../../support/assertions.js';
+import { assertMatch, assertRejects } from '../../../support/assertions.js';
 import { holdStoresAtVersion } from '../../../support/held_version.js';
 import { SimWorld } from '../../support/sim_world.js';
 import { cursorNow, dayMs, describe, mergeFirstTwo, split, take, until, withAdmin } from './support.js';
@@ -70,7 +70,7 @@ t.test('a lease ends if a restore has lost its entry, but not if a client delete
       restore('monday');
       await boot(stores);
       await world.pass(ttl / 2);
-      t.match(newer.signal.reason, { code: 'ABORTED', message: /has lost an entry.*restore/ });
+      assertMatch(t, newer.signal.reason, { code: 'ABORTED', message: /has lost an entry.*restore/ });
       await world.pass(ttl);
       t.equal(await use((other) => other.delete('kept')), true);
       await world.pass(ttl / 2);

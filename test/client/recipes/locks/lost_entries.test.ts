@@ -1,6 +1,7 @@
 import t from 'tap';
 import { AdminClient } from '../../../../src/client/index.js';
 import { startCluster } from '../../../../src/testing/index.js';
+import { assertMatch } from '../../../support/assertions.js';
 
 t.test('a lease ends if its keyspace was replaced, but not if another client deletes an entry', async (t) => {
   const cluster = await startCluster({ stores: 1 });
@@ -22,9 +23,14 @@ t.test('a lease ends if its keyspace was replaced, but not if another client del
   await admin.createKeyspace('shop', { replicas: 1, wait: true });
   await cluster.advance(100);
   await kv.increment('present');
-  t.match(counting.signal.reason, { message: /has lost an entry/ }, 'a write that keeps the lease notices it too');
+  assertMatch(
+    t,
+    counting.signal.reason,
+    { message: /has lost an entry/ },
+    'a write that keeps the lease notices it too',
+  );
   t.not((await kv.get('present')).expiresAt, null);
   await cluster.advance(ttl / 2);
-  t.match(lease.signal.reason, { code: 'ABORTED', message: /has lost an entry.*dropped and created again/ });
+  assertMatch(t, lease.signal.reason, { code: 'ABORTED', message: /has lost an entry.*dropped and created again/ });
   t.equal(empty.signal.aborted, false);
 });
