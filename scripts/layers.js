@@ -84,6 +84,7 @@ const forbiddenImports = { 'src/tools/cli': ['placement/state'] };
 
 /** The entry files of the programs. Only they may import src/migration, and they pass its parts to the core. */
 const entryFiles = [
+  'src/testing/machines/store_machine.ts',
   ...['store/run_store.ts', 'placement/run_placement.ts', 'src/embedded/server_pair.ts'],
   ...['src/tools/salvage/index.ts', 'src/tools/cli/commands/recover_placement_command.ts'],
 ];

@@ -40,7 +40,8 @@ export function main(argv: readonly string[]): Promise<void> {
         // The server is imported here, so that a supervisor does not spend time and memory on loading it.
         const { StoreServer } = await import('./store_server.js');
         const { tcpNetwork } = await import('../src/server/tcp_network.js');
-        return new StoreServer({ ...(supervised ?? own), network: tcpNetwork });
+        const { storeMigration } = await import('../src/migration/shards/index.js');
+        return new StoreServer({ ...(supervised ?? own), network: tcpNetwork, migration: storeMigration });
       },
       ready: (server) => server.ready(),
       chooseExitCode: (error) => {

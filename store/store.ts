@@ -21,6 +21,7 @@ import { RepairPreparation } from './clock/repair_preparation.js';
 import { TimeRepair } from './clock/time_repair.js';
 import { WallFollower } from './clock/wall_follower.js';
 import { entryAddsData } from './shard/adds_data.js';
+import type { ShardMigration } from './shard/apply_rules.js';
 import { Checksums } from './shard/checksums.js';
 import { SessionSweeper } from './shard/session_sweeper.js';
 import { CommandExecutor } from './placement/command_executor.js';
@@ -62,6 +63,11 @@ import { StaleReplicas } from './replicas/stale_replicas.js';
 import { CallerDelayMeter } from './snapshots/caller_delays.js';
 import type { StoreParts } from './store_parts.js';
 
+export interface StoreOptions extends StoreParts {
+  /** The code for the data of old releases (src/migration/shards). A store without it stops when it meets such data. */
+  readonly migration?: ShardMigration | undefined;
+}
+
 /** A running store, independent of the process that hosts it. */
 export class Store {
   readonly replicas: Replicas;
@@ -97,7 +103,7 @@ export class Store {
   #failed = false;
 
   /** Loads what is on disk. Sends and serves nothing before start(). */
-  static async open(given: StoreParts): Promise<Store> {
+  static async open(given: StoreOptions): Promise<Store> {
     const holes = await findHoles(given);
     const ranges = listHoles(holes);
     const parts = holes.size === 0 ? given : { ...given, engine: withHoles(given.engine, ranges) };
@@ -126,7 +132,7 @@ export class Store {
     return store;
   }
 
-  private constructor(parts: StoreParts) {
+  private constructor(parts: StoreOptions) {
     this.#parts = parts;
     this.memory = parts.memory;
     const { runtime, logger } = parts;

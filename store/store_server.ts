@@ -58,10 +58,12 @@ import { placementRecoveryService } from './placement/placement_recovery_service
 import { RecordedVersion } from './placement/recorded_version.js';
 import { Registration, type StoreDescription } from './placement/registration.js';
 import { withPort } from '../src/net/transport/port/host_port.js';
-import { Store } from './store.js';
+import { Store, type StoreOptions } from './store.js';
 import { type StoreConfig, storeConfigProblems } from './store_config.js';
 
-type StoreServerOptions = Pick<OwnProcess<StoreConfig>, 'config' | 'logger' | 'fatal'> & ServerHost;
+type StoreServerOptions = Pick<OwnProcess<StoreConfig>, 'config' | 'logger' | 'fatal'> &
+  Pick<StoreOptions, 'migration'> &
+  ServerHost;
 
 /**
  * The store as a server. Every start runs crash recovery, and there is no separate clean-start path.
@@ -202,6 +204,7 @@ export class StoreServer {
     const self = { ...ids, ...configureSnapshots(config, accelerator), requiredVersion, runtime, logger };
     const transport = new TcpTransport(self, this.#tls?.dialling('store'), network.connect);
     const store = (this.#store = await Store.open({
+      migration: this.#options.migration,
       clusterId,
       storeId,
       incarnation,

@@ -12,6 +12,7 @@ import { StoreServer } from '../../store/store_server.js';
 import { must } from '../base/assert.js';
 import { quoteShellWord } from '../base/shell_word.js';
 import { toError } from '../base/thrown.js';
+import { storeMigration } from '../migration/shards/index.js';
 import { DirectoryFault } from '../model/only_copy.js';
 import { DatabaseUnusableError, findPaths, isDatabase } from './layout.js';
 import { markIfOutdated, prepareUpgrade } from '../migration/upgrade/prepare_upgrade.js';
@@ -126,7 +127,8 @@ export class ServerPair {
     if (this.#isClosed) return;
     if (this.#isOnlyCopy()) checkEngine(join(store.dataDir, 'engine'), (this.#member?.state.keyspaces.size ?? 0) > 0);
     const config = { ...store, placement: [this.placement.address] };
-    this.#store = new StoreServer({ ...options, logger: options.logger.child({ server: 'store' }), config });
+    const logger = options.logger.child({ server: 'store' });
+    this.#store = new StoreServer({ ...options, logger, config, migration: storeMigration });
     await this.#store.start();
   }
 

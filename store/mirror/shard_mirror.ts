@@ -1,5 +1,4 @@
 import { assert } from '../../src/base/assert.js';
-import { mirrorLineageVersion, mirrorVersion, timelineVersion } from '../../src/model/cluster_version.js';
 import {
   compareClaims,
   compareRecords,
@@ -28,11 +27,10 @@ export function applyMirrorCommand(
   before: ShardMirror | null,
   { claim, record, release }: MirrorCommand,
   timeMs: number,
-  clusterVersion: number,
 ): ShardMirror | null {
   if (compareClaims(claim, before?.claim) < 0) return before;
   const claimed = { record: undefined, recordedAtMs: 0, ...before, claim, claimedAtMs: release ? 0 : timeMs };
-  const after = storeRecord(claimed, limitToVersion(record, clusterVersion), timeMs);
+  const after = storeRecord(claimed, record, timeMs);
   assert(succeeds(after, before), 'INV-72: the claim and the record of a shard never go back');
   return after;
 }
@@ -42,22 +40,9 @@ function succeeds(after: ShardMirror | null, before: ShardMirror | null): boolea
 }
 
 /** Stores the record that a write of the mirror carries, if it has one. */
-export function recordProgress(
-  mirror: ShardMirror,
-  encoded: Buffer,
-  timeMs: number,
-  clusterVersion: number,
-): ShardMirror {
+export function recordProgress(mirror: ShardMirror, encoded: Buffer, timeMs: number): ShardMirror {
   // The decoder returns views, which would keep the whole log entry in memory.
-  return storeRecord(mirror, limitToVersion(tryDecode(MirrorRecord, Buffer.from(encoded)), clusterVersion), timeMs);
-}
-
-/** Earlier releases drop the fields that they do not know, and all replicas must store the same row. */
-function limitToVersion(record: MirrorRecord | undefined, clusterVersion: number): MirrorRecord | undefined {
-  if (record === undefined || clusterVersion >= timelineVersion) return record;
-  if (clusterVersion >= mirrorLineageVersion)
-    return { ...record, lineage: record.lineage && { ...record.lineage, timeline: undefined } };
-  return { ...record, lineage: undefined, peer: record.peer && { ...record.peer, placement: '' } };
+  return storeRecord(mirror, tryDecode(MirrorRecord, Buffer.from(encoded)), timeMs);
 }
 
 function storeRecord(mirror: ShardMirror, record: MirrorRecord | undefined, timeMs: number): ShardMirror {
@@ -133,11 +118,9 @@ export function isIncomplete(mirror: ShardMirror | null): boolean {
 /** Steps that only finish a transaction are never checked, so its locks are always resolved. */
 export function findMirrorRejection(
   mirror: ShardMirror | null,
-  { command, mutations, step }: ShardWrite,
-  clusterVersion: number,
+  { command, mutations, step }: Pick<ShardWrite, 'command' | 'mutations' | 'step'>,
 ): MirrorRejection | null {
-  // Earlier releases ignore the field, and all replicas must apply an entry alike.
-  if (command.mirror !== undefined && clusterVersion >= mirrorVersion) {
+  if (command.mirror !== undefined) {
     const isHolder = command.sessionId !== 0 && command.sessionId === mirror?.claim?.sessionId;
     return isHolder && isStandby(mirror.record) ? null : 'fenced';
   }

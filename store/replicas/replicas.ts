@@ -16,6 +16,7 @@ import type { MultiRaft } from '../../src/consensus/host/multiraft.js';
 import { ReplicaDataLostError } from '../../src/consensus/host/replica/prepare_log.js';
 import type { Message } from '../../src/raft/message.js';
 import type { SnapshotHeadInfo } from '../../src/net/transport/transport.js';
+import type { ShardMigration } from '../shard/apply_rules.js';
 import type { ChecksumRequest } from '../shard/checksums.js';
 import { toConfState, getEpoch } from '../shard/descriptor.js';
 import { droppedKeyspacesMax, snapshotsLoadingMax, staleQueriesMax, tombstonesPerBatchMax } from '../limits.js';
@@ -46,6 +47,7 @@ interface ReplicasOptions extends Pick<
   StoreParts,
   'storeId' | 'incarnation' | 'engine' | 'raftLog' | 'runtime' | 'logger' | 'root' | keyof RecordSource
 > {
+  readonly migration?: ShardMigration | undefined;
   readonly multi: MultiRaft<WriteOutcome>;
   readonly repairs: RepairHost<ShardStateMachine>;
   readonly time: TimeSource;
@@ -90,6 +92,7 @@ interface ReplicasOptions extends Pick<
 export class Replicas implements ShardHost<ShardStateMachine> {
   readonly storeId: number;
   readonly engine: Engine;
+  readonly migration: ShardMigration | undefined;
   readonly ranges = new LocalRanges();
   readonly ttlIndex = new TtlIndex();
   /** The ids of the shards of each recently dropped keyspace. Its remaining replicas serve no request. */
@@ -120,6 +123,7 @@ export class Replicas implements ShardHost<ShardStateMachine> {
     this.#options = options;
     this.storeId = options.storeId;
     this.engine = options.engine;
+    this.migration = options.migration;
     this.leaderRanks = new LeaderRanks(options.engine);
     this.quarantines = new Quarantines(options.engine, options.incarnation);
     this.fences = new RecoveryFences(options.engine);

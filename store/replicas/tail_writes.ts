@@ -81,11 +81,13 @@ export class TailWrites implements WriteTarget {
   apply(batch: EngineBatch): FormerReplica[] {
     const pass = new ApplyPass(batch, this.#rows);
     for (const { index, data, commands } of this.#entries) {
-      if (commands.length > 0) pass.stamp = decodeEntryStamp(data);
+      if (commands.length === 0) continue;
+      pass.stamp = decodeEntryStamp(data);
+      const rules = this.#machine.selectRules(pass.stamp);
       for (const command of commands) {
         const write = ShardWrite.fromCommand(command, this.shardKeys);
         const admin = write === null ? decodeAdmin(command.bytes) : null;
-        if (write !== null) applyWrite(this, index, write, pass);
+        if (write !== null) applyWrite(this, index, write, rules, pass);
         else if (admin?.$case === 'split') this.#split(admin.value, pass);
       }
     }

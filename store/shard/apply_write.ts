@@ -1,10 +1,5 @@
 import { must } from '../../src/base/assert.js';
-import {
-  chainedRunVersion,
-  keptRejectionVersion,
-  mergedSessionsVersion,
-  ticketVersion,
-} from '../../src/model/cluster_version.js';
+import { keptRejectionVersion } from '../../src/model/cluster_version.js';
 import type { PreparedVersions } from '../../src/gen/skerry/v1/kv.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import { noKey } from '../../src/model/encoded_key.js';
@@ -12,13 +7,14 @@ import { lockKey, type RowRange } from '../../src/storage/keys.js';
 import type { ApplyContext } from '../../src/consensus/host/host.js';
 import type { MutationResult } from '../../src/net/wire/kv_codec.js';
 import { clockLeadUsMax, revisionLeadUsMax } from '../limits.js';
-import { findMirrorRejection, recordProgress } from '../mirror/shard_mirror.js';
+import { recordProgress } from '../mirror/shard_mirror.js';
 import { applyIdempotentStep, lockRanges, prepare, recordCommit, type StepTarget } from '../transactions/apply_step.js';
 import { findGroupStep, insertPrepared, recordMembers } from '../transactions/group_commit.js';
 import { highestStepRevision, isIdempotent, takesLocks } from '../transactions/keyed_step.js';
 import { findWriteBlocker } from '../transactions/lock_conflicts.js';
 import { planVersions, VersionWriter } from '../transactions/member_revisions.js';
 import type { AppliedChanges } from './applied_changes.js';
+import type { ApplyRules } from './apply_rules.js';
 import { isFence, repeatRejection, toKeptRejection } from './kept_rejections.js';
 import { isRoutedBeforeMerge } from './merge_rules.js';
 import { findLowestSequence, type SessionTable } from './session_table.js';
@@ -52,14 +48,19 @@ export function addSessionKeys(sessions: SessionTable, { command, step }: ShardW
 }
 
 /** Applies a client's write only if its keys are in the range (INV-45), and only once (INV-44). */
-export function applyWrite(shard: WriteTarget, index: number, write: ShardWrite, ctx: ApplyContext): WriteOutcome {
+export function applyWrite(
+  shard: WriteTarget,
+  index: number,
+  logged: ShardWrite,
+  rules: ApplyRules,
+  ctx: ApplyContext,
+): WriteOutcome {
+  const write = rules.readWrite(logged, shard.shardKeys);
   const { command, step } = write;
   const { clock, sessions, locks } = shard.state;
   // The clock must not advance either, because stores absorb the shard at different log positions (INV-46).
   if (shard.isMerging) return { kind: 'keyNotInShard', key: noKey };
-  if (ctx.stamp.clusterVersion >= mergedSessionsVersion && isRoutedBeforeMerge(shard.shard, command.shardVersion)) {
-    return { kind: 'keyNotInShard', key: noKey };
-  }
+  if (isRoutedBeforeMerge(shard.shard, command.shardVersion)) return { kind: 'keyNotInShard', key: noKey };
   clock.tick(ctx.stamp);
   const ranges = write.rangesIn(shard.shardKeys);
   if ('kind' in ranges) return ranges;
@@ -73,19 +74,19 @@ export function applyWrite(shard: WriteTarget, index: number, write: ShardWrite,
   const kept = verdict === 'refused' ? sessions.findRejection(command, ctx) : undefined;
   const repeated = kept === undefined ? null : repeatRejection(write, kept);
   if (repeated !== null) return repeated;
-  if (command.follows !== undefined && ctx.stamp.clusterVersion >= chainedRunVersion) {
+  if (command.follows !== undefined) {
     // The client sends this write again, after the one that it would overtake.
     const { sessionId, follows } = command;
     if (!sessions.hasOutcome(sessionId, follows, ctx)) return { kind: 'sessionExpired', sessionId };
   }
   const { mirror } = shard.state;
-  const reason = findMirrorRejection(mirror, write, ctx.stamp.clusterVersion);
+  const reason = rules.findMirrorRejection(mirror, write);
   if (reason !== null) {
     // A delayed copy of this write must not be applied after a promotion.
     sessions.record(command, index, null, ctx.stamp.clusterVersion, ctx);
     return { kind: 'mirrored', reason };
   }
-  const group = findGroupStep(write, ctx);
+  const group = findGroupStep(write);
   // Each member gets a revision. The commit deadline applies to the last one.
   if (group !== null) clock.advancePast(clock.revision + group.members.length - 1);
   if (step !== null || !locks.isEmpty) {
@@ -107,13 +108,13 @@ export function applyWrite(shard: WriteTarget, index: number, write: ShardWrite,
     return group === null ? { kind: 'sessionExpired', sessionId: command.sessionId } : refusedGroup;
   }
   const versions = planVersions(write, clock.timeUs, ctx);
-  if (versions === 'overflow' || (group !== null && !recordMembers(write, group, shard.state, index, ctx))) {
+  if (versions === 'overflow' || (group !== null && !recordMembers(write, group, shard.state, index, rules, ctx))) {
     sessions.record(command, index, null, ctx.stamp.clusterVersion, ctx);
     return refusedGroup;
   }
   const findings = applyMutations(shard, write, ranges, versions, ctx);
   if (mirror !== null && command.mirror !== undefined && !takesLocks(step)) {
-    shard.state.setMirror(recordProgress(mirror, command.mirror, clock.timeMs, ctx.stamp.clusterVersion));
+    shard.state.setMirror(recordProgress(mirror, command.mirror, clock.timeMs));
   }
   const written = { kind: 'written', revision: clock.revision, findings } as const;
   sessions.record(command, index, written, ctx.stamp.clusterVersion, ctx);
@@ -154,7 +155,7 @@ function applyMutations(
   if (step?.content.$case !== 'commit') return findings;
   recordCommit(step.content.value, must(step.keys[0], 'the primary key'), revision, stepTarget(shard, ctx));
   const { prepared } = step.content.value;
-  if (prepared !== undefined && ctx.stamp.clusterVersion >= ticketVersion) insertPrepared(findings, prepared);
+  if (prepared !== undefined) insertPrepared(findings, prepared);
   return findings;
 }
 

@@ -3,6 +3,7 @@ import type { MergingInto, Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { Readiness } from '../../src/consensus/host/host.js';
 import type { TimeSource } from '../clock/leader_clock.js';
 import type { SnapshotHost } from '../snapshots/install_snapshot.js';
+import type { ShardMigration } from './apply_rules.js';
 import type { ChecksumRequest } from './checksums.js';
 import type { ReplicaProof } from './replica_proof.js';
 import type { ShardState } from './shard_state.js';
@@ -13,6 +14,8 @@ import type { ShardState } from './shard_state.js';
  */
 export interface ShardHost<Machine> extends SnapshotHost {
   readonly storeId: number;
+  /** Without it, the first old entry stops the store. */
+  readonly migration: ShardMigration | undefined;
   /**
    * Reserves the right-hand replica of a split until splitDone(). Returns false if this store has or had a
    * later replica of that shard, in which case the caller gives up the rows.

@@ -1,10 +1,5 @@
 import { assert } from '../../src/base/assert.js';
-import {
-  describeVersionRange,
-  mergedSessionsVersion,
-  stagedTablesVersion,
-  readableVersions,
-} from '../../src/model/cluster_version.js';
+import { mergedSessionsVersion, stagedTablesVersion } from '../../src/model/cluster_version.js';
 import { noKey } from '../../src/model/encoded_key.js';
 import { initialPosition } from '../../src/model/initial_position.js';
 import { cacheOf } from '../../src/storage/cached_engine.js';
@@ -39,6 +34,7 @@ import { TableStaging } from '../snapshots/table_staging.js';
 import { LockTable } from '../transactions/lock_table.js';
 import { AppliedChanges } from './applied_changes.js';
 import { applyArchiving, createArchiveWriter, findArchiving } from './apply_archiving.js';
+import { type ApplyRules, presentRules, selectRules } from './apply_rules.js';
 import { applyTimeline } from './apply_timeline.js';
 import { applyRenewal } from './apply_renewal.js';
 import { applyRepair, findRepair, isRepair } from './apply_repair.js';
@@ -64,7 +60,6 @@ import { ShardState } from './shard_state.js';
 import { ShardWrite } from './shard_write.js';
 import { addKeysToRead } from './write_effects.js';
 import { splitShard } from './split_shard.js';
-import { UnknownCommandError } from './unknown_command.js';
 import { mayApplyUnsynced } from './unsynced_apply.js';
 import type { WriteOutcome } from './write_outcome.js';
 
@@ -294,13 +289,15 @@ export class ShardStateMachine implements StateMachine<WriteOutcome>, Required<S
     return true;
   }
 
+  /** Returns the rules for an entry, or without a stamp those for work outside the log. */
+  selectRules(stamp?: EntryStamp): ApplyRules {
+    return selectRules(this.#host.migration, stamp?.clusterVersion);
+  }
+
   apply(index: number, term: number, commands: readonly Command[], ctx: ApplyContext): readonly WriteOutcome[] {
     if (this.#currentPhase === 'removed') return commands.map(() => ({ kind: 'removed' }));
-    const { clusterVersion } = ctx.stamp;
-    if (clusterVersion > readableVersions.max) {
-      const supported = describeVersionRange(readableVersions);
-      throw new UnknownCommandError(`an entry of cluster version ${clusterVersion}, and it supports ${supported}`);
-    }
+    // The empty entry of a new leader has no stamp.
+    const rules = commands.length === 0 ? presentRules : this.selectRules(ctx.stamp);
     this.#moveTo(index, term);
     // The repair goes first, because the rows were prepared for the state before this entry.
     const repair = findRepair(this, commands);
@@ -311,13 +308,13 @@ export class ShardStateMachine implements StateMachine<WriteOutcome>, Required<S
     const surplus = archiving === undefined ? null : sessions.listSurplus();
     const outcomes = commands.map((command): WriteOutcome => {
       const write = ShardWrite.fromCommand(command, this.shardKeys);
-      if (write === null) return this.#applyAdmin(command.bytes, ctx);
+      if (write === null) return this.#applyAdmin(command.bytes, rules, ctx);
       if (isRejected && this.#needsRows(write)) return { kind: 'damaged' };
       // A merge in this entry may have added archives, whose rows the write has not declared.
       if (this.#state.sessions !== sessions && this.#state.sessions.archives.length > 0)
         return { kind: 'keyNotInShard', key: noKey };
       this.writeCount++;
-      return applyWrite(this, index, write, ctx);
+      return applyWrite(this, index, write, rules, ctx);
     });
     if (archiving !== undefined && surplus !== null) applyArchiving(this, archiving, surplus, ctx);
     return outcomes;
@@ -471,7 +468,7 @@ export class ShardStateMachine implements StateMachine<WriteOutcome>, Required<S
     this.#batchChanges = null;
   }
 
-  #applyAdmin(bytes: Buffer, ctx: ApplyContext): WriteOutcome {
+  #applyAdmin(bytes: Buffer, rules: ApplyRules, ctx: ApplyContext): WriteOutcome {
     this.changes.announceAdminCommand();
     const command = decodeAdmin(bytes);
     switch (command.$case) {
@@ -510,7 +507,7 @@ export class ShardStateMachine implements StateMachine<WriteOutcome>, Required<S
       case 'history':
         return this.#applyHistory(command.value, ctx);
       case 'mirror':
-        return this.#applyMirror(command.value, ctx);
+        return this.#applyMirror(rules.readMirrorCommand(command.value), ctx);
       case 'timeline':
         return this.#applyTimeline(command.value, ctx);
     }
@@ -529,7 +526,7 @@ export class ShardStateMachine implements StateMachine<WriteOutcome>, Required<S
     const { clock, history, mirror } = state;
     const { revision } = clock;
     clock.tick(ctx.stamp);
-    state.setMirror(applyMirrorCommand(mirror, command, clock.timeMs, ctx.stamp.clusterVersion));
+    state.setMirror(applyMirrorCommand(mirror, command, clock.timeMs));
     // The log of a copy passes through inconsistent states, so no feed may read it.
     if (history !== null && isIncomplete(mirror)) state.setHistory(dropChanges(history, revision));
     this.#host.historyChanged(this.shardId);

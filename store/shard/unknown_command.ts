@@ -10,3 +10,10 @@ export class UnknownCommandError extends Error {
     super(`this store stops because the Raft log has ${what}: upgrade the store`);
   }
 }
+
+/** Stops a store that has met old data without the rules for it (apply_rules.ts). It would otherwise diverge. */
+export function failWithoutMigration(what: string): never {
+  throw new Error(
+    `this store stops because a shard has ${what}: start it with the \`migration\` of src/migration/shards`,
+  );
+}

@@ -1,5 +1,4 @@
 import { assert, must } from '../../src/base/assert.js';
-import { earlyRollbackVersion } from '../../src/model/cluster_version.js';
 import { toEncodedKey } from '../../src/storage/keys.js';
 import type {
   AskStep,
@@ -140,7 +139,7 @@ export function applyIdempotentStep(
   if (content.$case === 'ask') {
     return {
       kind: 'status',
-      status: transactionStatus(content.value, must(keys[0], 'the primary key'), now, ctx, target),
+      status: transactionStatus(content.value, must(keys[0], 'the primary key'), now, target),
     };
   }
   ctx.after(() => target.locks.wakeWaiters());
@@ -158,15 +157,13 @@ function transactionStatus(
   step: AskStep,
   primaryKey: Buffer,
   now: ShardInstant,
-  { stamp }: ApplyContext,
   { locks, rollbacks }: StepTarget,
 ): TransactionStatus {
   const record = locks.findRecord(primaryKey, must(step.id, 'the step was checked when it was decoded'));
   if (record === null) {
     const { id, revision } = step;
     const isOver = isPastDeadline(revision, step, now.revision) || rollbacks.has(id, now.revision);
-    if (step.rollBack !== true || stamp.clusterVersion < earlyRollbackVersion)
-      return { kind: isOver ? 'expired' : 'pending' };
+    if (step.rollBack !== true) return { kind: isOver ? 'expired' : 'pending' };
     const deadline = revision + transactionLifetimeMs(step) * 1000;
     return isOver || rollbacks.add({ id, deadline }, now.revision)
       ? { kind: 'rolledBack', clock: now.revision }

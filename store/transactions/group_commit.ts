@@ -1,9 +1,9 @@
 import { must } from '../../src/base/assert.js';
 import type { ApplyContext } from '../../src/consensus/host/host.js';
 import type { CommitMember, CommitStep, PreparedFindings } from '../../src/gen/skerry/v1/kv.js';
-import { groupCommitVersion, memberRevisionVersion } from '../../src/model/cluster_version.js';
-import { divideResult, type MemberResult } from '../../src/net/wire/commit_members.js';
-import { counterBytes, type MutationResult, type WriteCommand } from '../../src/net/wire/kv_codec.js';
+import { divideResult } from '../../src/net/wire/commit_members.js';
+import type { MutationResult, WriteCommand } from '../../src/net/wire/kv_codec.js';
+import type { ApplyRules } from '../shard/apply_rules.js';
 import type { ShardState } from '../shard/shard_state.js';
 import type { ShardWrite } from '../shard/shard_write.js';
 import { applyToRow, type RowWriter } from '../shard/write_effects.js';
@@ -14,15 +14,13 @@ const discardedRows: RowWriter = { put: () => undefined, delete: () => undefined
 
 interface GroupStep extends Pick<CommitStep, 'prepared'> {
   readonly members: readonly CommitMember[];
-  /** False for the groups of release 0.6.0, whose writes all take effect at the commit revision. */
   readonly namesWriters: boolean;
 }
 
-export function findGroupStep({ step }: ShardWrite, { stamp }: ApplyContext): GroupStep | null {
-  if (step?.content.$case !== 'commit' || stamp.clusterVersion < groupCommitVersion) return null;
+export function findGroupStep({ step }: ShardWrite): GroupStep | null {
+  if (step?.content.$case !== 'commit') return null;
   const { group, prepared, writers } = step.content.value;
-  const namesWriters = writers !== undefined && stamp.clusterVersion >= memberRevisionVersion;
-  return group === undefined ? null : { members: group.members, prepared, namesWriters };
+  return group === undefined ? null : { members: group.members, prepared, namesWriters: writers !== undefined };
 }
 
 /**
@@ -34,6 +32,7 @@ export function recordMembers(
   { members, prepared, namesWriters }: GroupStep,
   { sessions, clock }: ShardState,
   index: number,
+  rules: ApplyRules,
   ctx: ApplyContext,
 ): boolean {
   const tickets = members.map((member) => ({ ...member, retry: true, partOf: [] }));
@@ -42,26 +41,18 @@ export function recordMembers(
   const findings: MutationResult[] = [];
   if (write.command.report === true) {
     for (const [at, mutation] of write.mutations.entries()) {
-      if (mutation.kind === 'deleteRange' || (mutation.kind !== 'fold' && !namesWriters)) return false;
+      if (mutation.kind === 'deleteRange') return false;
       findings.push(applyToRow(mutation, write.keyAt(at), clock, true, ctx, discardedRows));
     }
     if (prepared !== undefined) insertPrepared(findings, prepared);
   }
-  const results = (namesWriters ? divideResult : divideWithoutWriters)(members, { revision: clock.revision, findings });
+  const whole = { revision: clock.revision, findings };
+  const results = namesWriters ? divideResult(members, whole) : rules.divideWithoutWriters(write, members, whole);
   if (results === null) return false;
   for (const [at, ticket] of tickets.entries()) {
     sessions.record(ticket, index, must(results[at], 'a result'), ctx.stamp.clusterVersion, ctx);
   }
   return true;
-}
-
-/** Such a group either reports nothing, or all its writes add to the same counters. */
-function divideWithoutWriters(members: readonly CommitMember[], whole: MemberResult): MemberResult[] | null {
-  if (whole.findings.some(({ counter }) => counter.length !== counterBytes)) return null;
-  const positions = [...whole.findings.keys()];
-  const placed = members.map((member) => ({ ...member, positions }));
-  const results = divideResult(placed, whole);
-  return results !== null && positions.length === 0 ? members.map(() => whole) : results;
 }
 
 function hasRepeatedTicket(tickets: readonly Pick<WriteCommand, 'sessionId' | 'sequence'>[]): boolean {

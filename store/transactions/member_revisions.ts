@@ -1,7 +1,6 @@
 import { must } from '../../src/base/assert.js';
 import type { ApplyContext } from '../../src/consensus/host/host.js';
 import type { KeyWriters, PreparedVersions } from '../../src/gen/skerry/v1/kv.js';
-import { memberRevisionVersion } from '../../src/model/cluster_version.js';
 import { asBuffer } from '../../src/net/wire/generated_messages.js';
 import { counterBytes, counterTag } from '../../src/net/wire/kv_codec.js';
 import { encodeRowHeader, readExpiresAtMs } from '../../src/net/wire/row_codec.js';
@@ -31,7 +30,7 @@ export function planVersions(
   ctx: ApplyContext,
 ): readonly PreparedVersions[] | 'overflow' | null {
   const writers = findWriters(write.step);
-  if (writers === undefined || ctx.stamp.clusterVersion < memberRevisionVersion) return null;
+  if (writers === undefined) return null;
   const planned: PreparedVersions[] = [];
   for (const [at, mutation] of write.mutations.entries()) {
     const { laterWrites, operands } = must(writers[at], 'the writers of a mutation');

@@ -2,18 +2,19 @@ import type { Mutant } from './mutant.js';
 
 /* Each mutant applies the entries of the last version that had an old rule by the rule that replaced it. */
 
+const versions = 'src/migration/shards/first_versions';
+
 const faults: readonly (readonly [name: string, file: string, find: string, replace: string])[] = [
-  ['stale-routes', 'store/shard/apply_write', '>= mergedSessionsVersion', '>= mergedSessionsVersion - 1'],
-  ['write-order', 'store/shard/apply_write', '>= chainedRunVersion', '>= chainedRunVersion - 1'],
-  ['prepared-results', 'store/shard/apply_write', '>= ticketVersion', '>= ticketVersion - 1'],
+  ['stale-routes', versions, 'staleRoutes: 5', 'staleRoutes: 4'],
+  ['write-order', versions, 'writeOrder: 11', 'writeOrder: 10'],
+  ['prepared-results', versions, 'preparedResults: 11', 'preparedResults: 10'],
   ['kept-rejections', 'store/shard/apply_write', '>= keptRejectionVersion', '>= keptRejectionVersion - 1'],
-  ['mirror-timelines', 'store/mirror/shard_mirror', '>= timelineVersion', '>= timelineVersion - 1'],
-  ['mirror-lineages', 'store/mirror/shard_mirror', '>= mirrorLineageVersion', '>= mirrorLineageVersion - 1'],
-  ['mirror-claims', 'store/mirror/shard_mirror', '>= mirrorVersion', '>= mirrorVersion - 1'],
-  ['group-members', 'store/transactions/group_commit', '< groupCommitVersion', '< groupCommitVersion - 1'],
-  ['group-results', 'store/transactions/group_commit', '>= memberRevisionVersion', '>= memberRevisionVersion - 1'],
-  ['member-revisions', 'store/transactions/member_revisions', '< memberRevisionVersion', '< memberRevisionVersion - 1'],
-  ['early-rollbacks', 'store/transactions/apply_step', '< earlyRollbackVersion', '< earlyRollbackVersion - 1'],
+  ['mirror-timelines', versions, 'mirrorTimelines: 9', 'mirrorTimelines: 8'],
+  ['mirror-lineages', versions, 'mirrorLineages: 7', 'mirrorLineages: 6'],
+  ['mirror-claims', versions, 'mirrorClaims: 6', 'mirrorClaims: 5'],
+  ['group-members', versions, 'groupMembers: 12', 'groupMembers: 11'],
+  ['member-revisions', versions, 'memberRevisions: 13', 'memberRevisions: 12'],
+  ['early-rollbacks', versions, 'earlyRollbacks: 5', 'earlyRollbacks: 4'],
   [
     'lock-limits',
     'store/transactions/lock_conflicts',
@@ -33,12 +34,7 @@ const faults: readonly (readonly [name: string, file: string, find: string, repl
   ['merge-sides', 'store/shard/merge_rules', '>= lifecycleVersion)', '>= lifecycleVersion - 1)'],
   ['merge-marks', 'store/shard/merge_rules', '>= lifecycleVersion ||', '>= lifecycleVersion - 1 ||'],
   ['merged-learners', 'src/model/shard_rules', '>= lifecycleVersion', '>= lifecycleVersion - 1'],
-  [
-    'unnamed-groups',
-    'store/transactions/group_commit',
-    'namesWriters ? divideResult : divideWithoutWriters',
-    'divideResult',
-  ],
+  ['unnamed-groups', 'store/transactions/group_commit', 'namesWriters ? divideResult', 'true ? divideResult'],
   ['unmarked-merges', 'store/shard/merge_rules', ' || listProvesAbort(evidence, source)', ''],
 ];
 

@@ -1,5 +1,6 @@
 import { memoryBytesRecommended } from '../../../store/memory/limits.js';
 import { createStoreMemory } from '../../../store/memory/store_memory.js';
+import { storeMigration } from '../../migration/shards/index.js';
 import { initialClusterVersion } from '../../model/cluster_version.js';
 import { silentLogger } from '../../base/logger.js';
 import { CachedEngine } from '../../storage/cached_engine.js';
@@ -92,6 +93,7 @@ export class StoreMachine extends Machine {
       members,
       registration,
       endQuarantine: this.endQuarantine,
+      migration: storeMigration,
       clusterVersion: new RecordedVersion(this.clusterVersion, (version) => (this.clusterVersion = version)),
       uptimeMs: () => runtime.uptimeMs(),
       dataDirectory: '/',

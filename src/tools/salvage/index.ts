@@ -19,6 +19,7 @@ import { mkdir, mkdtemp, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { ClusterState } from '../../../placement/state/cluster_state.js';
 import { getEpoch } from '../../../store/shard/descriptor.js';
+import { storeMigration } from '../../migration/shards/index.js';
 import { backupNames, newBackupName, type SavedKeyspace, writeManifest } from '../backup/manifest.js';
 import { type LocationOptions, openLocation } from '../backup/open_target.js';
 import type { DirectoryLock } from '../../base/locks/directory_lock.js';
@@ -181,7 +182,10 @@ class SalvageRun {
           this.#warn(`${source.path} has no readable identity file; its replicas belong to store ${source.id}`);
         }
         if (source.id === 0) throw new Error('its store never joined a cluster');
-        const store = await StoppedStore.open(source, this.#workPath, this.#options.runtime);
+        const store = await StoppedStore.open(source, this.#workPath, {
+          runtime: this.#options.runtime,
+          migration: storeMigration,
+        });
         this.#stores.push(store);
         for (const problem of store.problems) this.#warn(`${source.path}: ${problem}`);
       } catch (error) {
@@ -212,7 +216,10 @@ class SalvageRun {
         const failure = await store.engine.sync().then(() => null, errorMessage);
         if (failure === null) continue;
         this.#warn(`${store.source.path}: its Raft log cannot be applied: ${failure}`);
-        const reopened = await StoppedStore.open(store.source, this.#workPath, this.#options.runtime);
+        const reopened = await StoppedStore.open(store.source, this.#workPath, {
+          runtime: this.#options.runtime,
+          migration: storeMigration,
+        });
         this.#stores[at] = reopened;
         unwritable.add(reopened);
         await store.close();

@@ -4,6 +4,7 @@ import type { TimeSource } from '../../../store/clock/leader_clock.js';
 import { TtlIndex } from '../../../store/expiry/ttl_index.js';
 import { LocalRanges } from '../../../store/replicas/held_ranges.js';
 import { type LocalReplicaState, Merges } from '../../../store/replicas/merges.js';
+import type { ShardMigration } from '../../../store/shard/apply_rules.js';
 import type { RepairHost, ShardHost, SplitChild } from '../../../store/shard/shard_host.js';
 import { ShardStateMachine } from '../../../store/shard/shard_state_machine.js';
 import type { Shard } from '../../gen/skerry/v1/meta.js';
@@ -14,6 +15,11 @@ import type { Runtime } from '../../base/runtime.js';
 import { toError } from '../../base/thrown.js';
 import type { Engine } from '../../storage/engine.js';
 
+export interface ReplayParts {
+  readonly runtime: Runtime;
+  readonly migration: ShardMigration;
+}
+
 const ignore = (): undefined => undefined;
 
 /**
@@ -23,6 +29,7 @@ const ignore = (): undefined => undefined;
 export class ReplayHost implements ShardHost<ShardStateMachine> {
   readonly storeId: number;
   readonly engine: Engine;
+  readonly migration: ShardMigration;
   readonly ttlIndex = new TtlIndex();
   readonly loading = pLimit(1);
   /** It stays empty, because only snapshots need it. */
@@ -42,9 +49,15 @@ export class ReplayHost implements ShardHost<ShardStateMachine> {
   #preparation: Promise<Error | null> | null = null;
 
   /** `added` is called for the new shard of each split. */
-  constructor(storeId: number, engine: Engine, runtime: Runtime, added: (machine: ShardStateMachine) => void) {
+  constructor(
+    storeId: number,
+    engine: Engine,
+    { runtime, migration }: ReplayParts,
+    added: (machine: ShardStateMachine) => void,
+  ) {
     this.storeId = storeId;
     this.engine = engine;
+    this.migration = migration;
     this.#added = added;
     // Only a leader reads the time.
     this.time = {

@@ -27,7 +27,7 @@ import { initialPosition } from '../../model/initial_position.js';
 import type { DecodedPayload, StoreFormat } from './directory_format.js';
 import { closeEngineCopy, type EngineCopy, openEngineCopy } from './engine_copy.js';
 import { replayBacklogBytes } from './limits.js';
-import { ReplayHost } from './replay_host.js';
+import { ReplayHost, type ReplayParts } from './replay_host.js';
 import type { SourceDirectory } from './source_directory.js';
 import { emptyLog, type ReplicaLog, StoppedLog } from './stopped_log.js';
 
@@ -58,9 +58,9 @@ export class StoppedStore {
   readonly #tombstones = new Set<number>();
 
   /** @throws EngineError if the engine or its replica records cannot be read */
-  static async open(source: SourceDirectory, workPath: string, runtime: Runtime): Promise<StoppedStore> {
+  static async open(source: SourceDirectory, workPath: string, parts: ReplayParts): Promise<StoppedStore> {
     const copy = await openEngineCopy(source, workPath);
-    const store = new StoppedStore(source, copy, await StoppedLog.open(source.logPath, [source.format]), runtime);
+    const store = new StoppedStore(source, copy, await StoppedLog.open(source.logPath, [source.format]), parts);
     try {
       for await (const { key, value } of rowsIn(store.engine, replicaRange())) {
         const record = decodeReplicaRecord(Buffer.from(value));
@@ -79,7 +79,7 @@ export class StoppedStore {
     source: SourceDirectory,
     { engine, lostRows, droppedTables }: EngineCopy,
     log: StoppedLog,
-    runtime: Runtime,
+    parts: ReplayParts,
   ) {
     this.source = source;
     this.engine = engine;
@@ -87,9 +87,9 @@ export class StoppedStore {
     const effect = 'so the ranges that are reported as corrupt can have outdated or deleted entries';
     this.problems = [...droppedTables.map((name) => `table file ${name} cannot be read, ${effect}`), ...log.problems];
     this.format = source.format.createStoreFormat();
-    this.#runtime = runtime;
+    this.#runtime = parts.runtime;
     this.#lostRows = lostRows;
-    this.host = new ReplayHost(source.id, engine, runtime, (machine) => this.#add(machine, null));
+    this.host = new ReplayHost(source.id, engine, parts, (machine) => this.#add(machine, null));
   }
 
   /** Takes the descriptors of only copies from placement if the engine has lost the store's own records. */

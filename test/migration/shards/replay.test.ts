@@ -1,5 +1,6 @@
 import t from 'tap';
 import { ApplyPass } from '../../../src/consensus/host/turn/apply_pass.js';
+import { storeMigration } from '../../../src/migration/shards/index.js';
 import { TtlIndex } from '../../../store/expiry/ttl_index.js';
 import { isMergeAborted } from '../../../store/shard/merge_rules.js';
 import { ShardState } from '../../../store/shard/shard_state.js';
@@ -11,7 +12,15 @@ import { scenarios } from './scenarios.js';
 
 /* A shard must compute from the entries of each cluster version what release 0.7.0 computes (record.ts). */
 
-const build: Build = { ApplyPass, LockTable, ShardState, ShardStateMachine, TtlIndex, isMergeAborted };
+const build: Build = {
+  ApplyPass,
+  LockTable,
+  ShardState,
+  ShardStateMachine,
+  TtlIndex,
+  isMergeAborted,
+  migration: storeMigration,
+};
 
 t.test('every scenario has a recorded log', async (t) => {
   t.strictSame(listLogs().sort(), scenarios.map(({ name }) => name).sort());

@@ -11,6 +11,7 @@ import type { Row } from '../../../src/storage/engine.js';
 import * as keys from '../../../src/storage/keys.js';
 import { MemoryEngine } from '../../../src/storage/memory/memory_engine.js';
 import type { TtlIndex } from '../../../store/expiry/ttl_index.js';
+import type { ShardMigration } from '../../../store/shard/apply_rules.js';
 import { addReplica } from '../../../store/shard/replica_records.js';
 import type { ShardHost } from '../../../store/shard/shard_host.js';
 import { historyRowId, type ShardState } from '../../../store/shard/shard_state.js';
@@ -26,6 +27,8 @@ export interface Build {
   readonly ShardState: typeof ShardState;
   readonly ShardStateMachine: typeof ShardStateMachine;
   readonly TtlIndex: typeof TtlIndex;
+  /** A release has the old rules built in. */
+  readonly migration?: ShardMigration;
   readonly isMergeAborted: (source: Shard, evidence: Shard) => boolean;
 }
 
@@ -46,6 +49,7 @@ export class ReplayedStore {
     this.#build = build;
     this.#host = {
       storeId,
+      migration: build.migration,
       engine: this.#engine,
       ttlIndex: new build.TtlIndex(),
       loading: pLimit(1),

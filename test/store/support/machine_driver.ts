@@ -1,5 +1,6 @@
 import pLimit from 'p-limit';
 import { must } from '../../../src/base/assert.js';
+import { storeMigration } from '../../../src/migration/shards/index.js';
 import { decodeRow } from '../../../src/net/wire/row_codec.js';
 import { partitioningRange, toMapKey } from '../../../src/model/encoded_key.js';
 import type { Engine } from '../../../src/storage/engine.js';
@@ -15,6 +16,7 @@ import type { ConfState } from '../../../src/raft/message.js';
 import type { Mutation, WriteCommand } from '../../../src/net/wire/kv_codec.js';
 import { encodeWriteCommand } from '../../../src/net/wire/kv_codec.js';
 import { TtlIndex } from '../../../store/expiry/ttl_index.js';
+import type { ShardMigration } from '../../../store/shard/apply_rules.js';
 import type { ChecksumRequest } from '../../../store/shard/checksums.js';
 import { decodeReplicaRecord } from '../../../store/shard/replica_records.js';
 import { ShardState } from '../../../store/shard/shard_state.js';
@@ -42,6 +44,7 @@ export function testShard(change: Partial<Shard> = {}): Shard {
 export class TestShardHost implements ShardHost<ShardStateMachine> {
   readonly storeId = 1;
   readonly engine: Engine;
+  migration: ShardMigration | undefined = storeMigration;
   readonly ttlIndex = new TtlIndex();
   readonly loading = pLimit(1);
   readonly children: SplitChild[] = [];

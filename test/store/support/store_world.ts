@@ -1,3 +1,4 @@
+import { storeMigration } from '../../../src/migration/shards/index.js';
 import { memoryBytesRecommended } from '../../../store/memory/limits.js';
 import { createStoreMemory } from '../../../store/memory/store_memory.js';
 import { anonymous } from '../../../src/model/identity.js';
@@ -222,6 +223,7 @@ class ScriptedStoreMachine extends Machine {
       connector: this.#placement.connector(storeId, runtime),
       members: new PlacementCalls(['placement'], runtime),
       lostRows: this.lostRows,
+      migration: storeMigration,
       clusterVersion: new RecordedVersion({ active: version, required: version }, () => undefined),
       registration: { address, recorded: () => undefined },
       uptimeMs: () => runtime.uptimeMs(),

@@ -1,17 +1,16 @@
 import t from 'tap';
-import { mirrorVersion } from '../../../src/model/cluster_version.js';
+import { storeMigration } from '../../../src/migration/shards/index.js';
 import type { MirrorRecord } from '../../../src/gen/skerry/v1/mirror.js';
 import { VirtualClock } from '../../../src/testing/simulated/virtual_runtime.js';
 import { runMirror } from '../../../src/tools/mirror/mirror.js';
 import { forcePromotion, switchOver } from '../../../src/tools/mirror/promote.js';
 import { classifyLineage, describePromotion } from '../../../src/tools/mirror/statements.js';
-import { applyMirrorCommand } from '../../../store/mirror/shard_mirror.js';
 import { assertRejects } from '../../support/assertions.js';
 import { type Tamper, withReason } from './support/mirror_rig.js';
 import { keyspace, ModelSite } from './support/model_sites.js';
 
 const limit = (record: MirrorRecord | undefined): MirrorRecord | undefined =>
-  applyMirrorCommand(null, { claim: record?.claim, record, release: false }, 0, mirrorVersion)?.record;
+  storeMigration.selectRules(6).readMirrorCommand({ claim: record?.claim, record, release: false }).record;
 
 /** The standby stores only what its shards would at cluster version 6. */
 const holdVersion: Tamper = ({ mirror }) => {

@@ -1,0 +1,25 @@
+/**
+ * What a store needs only for the data of earlier releases. After a crash, acknowledged writes may exist only in
+ * logs, and one replica may have applied an entry that another has not. The rules of every version therefore stay.
+ *
+ * Each file replaces some of the present rules (store/shard/apply_rules.ts). The result must equal that of release
+ * 0.7.0 byte for byte, which the recorded logs in test/migration/shards check.
+ */
+import { type ApplyRules, presentRules, type ShardMigration } from '../../../store/shard/apply_rules.js';
+import { firstVersions } from './first_versions.js';
+import { ignoreLaterFields } from './ignored_fields.js';
+import { divideWithoutWriters } from './unnamed_groups.js';
+
+/** The present rules, for a shard that may still have what older ones have left. */
+const latestRules: ApplyRules = { ...presentRules, divideWithoutWriters };
+
+const lastChange = Math.max(...Object.values(firstVersions));
+
+const olderRules = Array.from({ length: lastChange }, (_, version): ApplyRules => ({
+  ...latestRules,
+  ...ignoreLaterFields(version),
+}));
+
+export const storeMigration: ShardMigration = {
+  selectRules: (clusterVersion) => olderRules[clusterVersion] ?? latestRules,
+};

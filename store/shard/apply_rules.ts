@@ -1,0 +1,50 @@
+import type { CommitMember } from '../../src/gen/skerry/v1/kv.js';
+import type { MirrorCommand } from '../../src/gen/skerry/v1/mirror.js';
+import { describeVersionRange, readableVersions } from '../../src/model/cluster_version.js';
+import type { MemberResult } from '../../src/net/wire/commit_members.js';
+import { findMirrorRejection } from '../mirror/shard_mirror.js';
+import type { ShardKeys } from './shard_keys.js';
+import type { ShardWrite } from './shard_write.js';
+import { failWithoutMigration, UnknownCommandError } from './unknown_command.js';
+
+/**
+ * The parts of applying an entry that have changed between cluster versions. All replicas must reach the same state,
+ * so an entry is applied by the rules of the version in its stamp, however late that happens. The store implements
+ * only the present rules. The entry file of a program passes in the others (src/migration/shards).
+ */
+export interface ApplyRules {
+  /** Returns the write without the fields that these rules ignore. */
+  readonly readWrite: (write: ShardWrite, keys: ShardKeys) => ShardWrite;
+  readonly readMirrorCommand: (command: MirrorCommand) => MirrorCommand;
+  readonly findMirrorRejection: typeof findMirrorRejection;
+  /** Like divideResult(), for a group commit that names no writers. */
+  readonly divideWithoutWriters: (
+    write: ShardWrite,
+    members: readonly CommitMember[],
+    whole: MemberResult,
+  ) => MemberResult[] | null;
+}
+
+export interface ShardMigration {
+  /** Returns the rules of any supported version. They also handle the state that older rules have left. */
+  selectRules(clusterVersion: number): ApplyRules;
+}
+
+/** They throw if they meet anything that only older rules produce. */
+export const presentRules: ApplyRules = {
+  readWrite: (write) => write,
+  readMirrorCommand: (command) => command,
+  findMirrorRejection,
+  divideWithoutWriters: () => failWithoutMigration('a group commit without writers'),
+};
+
+/** @throws Error if the store lacks the rules */
+export function selectRules(migration: ShardMigration | undefined, clusterVersion = readableVersions.max): ApplyRules {
+  if (clusterVersion > readableVersions.max) {
+    const supported = describeVersionRange(readableVersions);
+    throw new UnknownCommandError(`an entry of cluster version ${clusterVersion}, and it supports ${supported}`);
+  }
+  if (migration !== undefined) return migration.selectRules(clusterVersion);
+  if (clusterVersion < readableVersions.max) failWithoutMigration(`an entry of cluster version ${clusterVersion}`);
+  return presentRules;
+}
