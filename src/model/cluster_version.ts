@@ -175,9 +175,6 @@ export const restorePhaseVersion = 13;
 /** The first version in which the results of administrative requests expire by age, and with their keyspace. */
 export const requestExpiryVersion = 13;
 
-/** The first version in which a merge joins the timelines above their limit, instead of forgetting them. */
-export const joinedTimelinesVersion = 13;
-
 /** The first version in which the records of finished operators contain no keys. */
 export const keylessHistoryVersion = 13;
 

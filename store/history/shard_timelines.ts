@@ -1,5 +1,4 @@
 import { must } from '../../src/base/assert.js';
-import { joinedTimelinesVersion } from '../../src/model/cluster_version.js';
 import { type KeySpan, spanFrom } from '../../src/model/encoded_key.js';
 import { clipTimelines, digestTimelines } from '../../src/model/timeline.js';
 import type { ShardPosition, TimelineSpan } from '../../src/gen/skerry/v1/history.js';
@@ -49,7 +48,7 @@ export function findLastStart(timelines: readonly TimelineSpan[]): number {
 export function mergeTimelines(
   target: readonly TimelineSpan[],
   source: readonly TimelineSpan[],
-  clusterVersion: number,
+  limit = limitTimelines,
 ): TimelineSpan[] {
   const merged: TimelineSpan[] = [];
   for (const timeline of [...target, ...source].sort((a, b) => Buffer.compare(a.startKey, b.startKey))) {
@@ -58,9 +57,11 @@ export function mergeTimelines(
     if (continues) merged[merged.length - 1] = { ...last, endKey: timeline.endKey };
     else merged.push(timeline);
   }
-  if (merged.length <= timelineSpansMax) return merged;
-  // The replicas of earlier releases may be applying the same entry.
-  if (clusterVersion < joinedTimelinesVersion) return merged.slice(0, timelineSpansMax);
+  return merged.length <= timelineSpansMax ? merged : limit(merged);
+}
+
+/** Shortens a list that exceeds the limit. */
+export function limitTimelines(merged: readonly TimelineSpan[]): TimelineSpan[] {
   return [...merged.slice(0, timelineSpansMax - 1), joinTimelines(merged.slice(timelineSpansMax - 1))];
 }
 

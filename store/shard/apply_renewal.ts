@@ -2,6 +2,7 @@ import type { RenewCommand } from '../../src/gen/skerry/v1/kv.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { EntryStamp } from '../../src/net/wire/entry_codec.js';
 import { markDamaged } from '../mirror/shard_mirror.js';
+import type { ApplyRules } from './apply_rules.js';
 import { readPosition, startTimeline, type TimelineTarget } from './apply_timeline.js';
 import { getEpoch } from './descriptor.js';
 
@@ -12,6 +13,7 @@ import { getEpoch } from './descriptor.js';
 export function applyRenewal(
   { shard: before, state, applied }: TimelineTarget,
   { version, newEpoch, marks, timelineId }: RenewCommand,
+  rules: ApplyRules,
   stamp: EntryStamp,
 ): Shard | 'epoch' {
   const own = getEpoch(before);
@@ -19,7 +21,7 @@ export function applyRenewal(
   const epoch = { confVer: Math.max(own.confVer, newEpoch.confVer), version: newEpoch.version };
   const shard = { ...before, epoch, merge: { into: undefined, merged: [], marks } };
   if (timelineId !== 0) {
-    state.clock.tick(stamp);
+    rules.tick(state.clock, stamp);
     state.setMirror(markDamaged(state.mirror));
     const position = stamp.timeMs > 0 ? readPosition({ shard, applied }) : undefined;
     startTimeline({ shard, state }, { id: timelineId, position });

@@ -2,7 +2,13 @@ import type { CommitMember } from '../../src/gen/skerry/v1/kv.js';
 import type { MirrorCommand } from '../../src/gen/skerry/v1/mirror.js';
 import { describeVersionRange, readableVersions } from '../../src/model/cluster_version.js';
 import type { MemberResult } from '../../src/net/wire/commit_members.js';
+import type { EntryStamp } from '../../src/net/wire/entry_codec.js';
+import { limitTimelines } from '../history/shard_timelines.js';
+import { largeLockTableLimits } from '../limits.js';
 import { findMirrorRejection } from '../mirror/shard_mirror.js';
+import type { LockUsage } from '../transactions/lock_table.js';
+import { commitMerge, prepareMerge } from './merge_rules.js';
+import type { ShardClock } from './shard_clock.js';
 import type { ShardKeys } from './shard_keys.js';
 import type { ShardWrite } from './shard_write.js';
 import { failWithoutMigration, UnknownCommandError } from './unknown_command.js';
@@ -15,6 +21,9 @@ import { failWithoutMigration, UnknownCommandError } from './unknown_command.js'
 export interface ApplyRules {
   /** Returns the write without the fields that these rules ignore. */
   readonly readWrite: (write: ShardWrite, keys: ShardKeys) => ShardWrite;
+  /** Advances the clock for one command. */
+  readonly tick: (clock: ShardClock, stamp: EntryStamp) => void;
+  readonly getLockLimits: () => LockUsage;
   readonly readMirrorCommand: (command: MirrorCommand) => MirrorCommand;
   readonly findMirrorRejection: typeof findMirrorRejection;
   /** Like divideResult(), for a group commit that names no writers. */
@@ -23,6 +32,9 @@ export interface ApplyRules {
     members: readonly CommitMember[],
     whole: MemberResult,
   ) => MemberResult[] | null;
+  readonly prepareMerge: typeof prepareMerge;
+  readonly commitMerge: typeof commitMerge;
+  readonly limitTimelines: typeof limitTimelines;
 }
 
 export interface ShardMigration {
@@ -33,9 +45,14 @@ export interface ShardMigration {
 /** They throw if they meet anything that only older rules produce. */
 export const presentRules: ApplyRules = {
   readWrite: (write) => write,
+  tick: (clock, stamp) => clock.tick(stamp),
+  getLockLimits: () => largeLockTableLimits,
   readMirrorCommand: (command) => command,
   findMirrorRejection,
   divideWithoutWriters: () => failWithoutMigration('a group commit without writers'),
+  prepareMerge,
+  commitMerge,
+  limitTimelines,
 };
 
 /** @throws Error if the store lacks the rules */

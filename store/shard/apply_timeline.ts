@@ -4,6 +4,7 @@ import type { EntryStamp } from '../../src/net/wire/entry_codec.js';
 import { asBuffer } from '../../src/net/wire/generated_messages.js';
 import { startedAfter } from '../history/shard_timelines.js';
 import { markNewTimeline } from '../mirror/shard_mirror.js';
+import type { ApplyRules } from './apply_rules.js';
 import { getEpoch } from './descriptor.js';
 import type { ShardState } from './shard_state.js';
 
@@ -24,9 +25,14 @@ export function needsTimeline({ shard, state }: TimelineTarget, restored: Restor
 }
 
 /** Every restored replica asks for a timeline, and only the first request has an effect. */
-export function applyTimeline(target: TimelineTarget, { id, restored }: TimelineCommand, stamp: EntryStamp): void {
+export function applyTimeline(
+  target: TimelineTarget,
+  { id, restored }: TimelineCommand,
+  rules: ApplyRules,
+  stamp: EntryStamp,
+): void {
   if (restored === undefined || !needsTimeline(target, restored)) return;
-  target.state.clock.tick(stamp);
+  rules.tick(target.state.clock, stamp);
   // Without a verified time the revision stays among the lost ones, so the restore needs another timeline.
   startTimeline(target, { id, position: stamp.timeMs > 0 ? readPosition(target) : undefined });
 }

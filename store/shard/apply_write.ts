@@ -61,7 +61,7 @@ export function applyWrite(
   // The clock must not advance either, because stores absorb the shard at different log positions (INV-46).
   if (shard.isMerging) return { kind: 'keyNotInShard', key: noKey };
   if (isRoutedBeforeMerge(shard.shard, command.shardVersion)) return { kind: 'keyNotInShard', key: noKey };
-  clock.tick(ctx.stamp);
+  rules.tick(clock, ctx.stamp);
   const ranges = write.rangesIn(shard.shardKeys);
   if ('kind' in ranges) return ranges;
   if (step !== null) {
@@ -90,7 +90,7 @@ export function applyWrite(
   // Each member gets a revision. The commit deadline applies to the last one.
   if (group !== null) clock.advancePast(clock.revision + group.members.length - 1);
   if (step !== null || !locks.isEmpty) {
-    const blocker = findWriteBlocker(write, ranges, shard.state, ctx);
+    const blocker = findWriteBlocker(write, ranges, shard.state, rules.getLockLimits(), ctx);
     if (blocker !== null) return blocker;
   }
   const rejection = checkConditions(write, clock.timeUs, ctx);

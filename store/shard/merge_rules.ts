@@ -1,12 +1,6 @@
 import { recoveryTermIncrement } from '../../src/base/limits.js';
-import { lifecycleVersion } from '../../src/model/cluster_version.js';
 import { getMarks, isPastEpoch, markMerge, mergeVersion, provesAbort } from '../../src/model/shard_lifecycle.js';
-import {
-  isLeftNeighbour,
-  mayMergeAt,
-  type MergePrecondition,
-  unmetMergePrecondition,
-} from '../../src/model/shard_rules.js';
+import { isLeftNeighbour, type MergePrecondition, unmetMergePrecondition } from '../../src/model/shard_rules.js';
 import type { CommitMergeCommand, PrepareMergeCommand } from '../../src/gen/skerry/v1/kv.js';
 import type { MergedShard, MergingInto, Shard } from '../../src/gen/skerry/v1/meta.js';
 import { getEpoch, sameEpoch } from './descriptor.js';
@@ -76,15 +70,13 @@ export function prepareMerge(
   { epoch, target }: PrepareMergeCommand,
   index: number,
   term: number,
-  clusterVersion: number,
 ): Shard | MergeRejection {
   if (!sameEpoch(shard.epoch, epoch)) return 'epoch';
   if (target === undefined) return 'notNeighbours';
   const rejection = findMergeRejection(shard, target);
   if (rejection !== null) return rejection;
-  if (!mayMergeAt(shard, clusterVersion)) return 'notAligned';
-  const into: MergingInto = { shardId: target.shardId, epoch: { ...getEpoch(target) }, index, term };
-  if (clusterVersion >= lifecycleVersion) into.isTargetLeft = isLeftNeighbour(target, shard);
+  const isTargetLeft = isLeftNeighbour(target, shard);
+  const into: MergingInto = { shardId: target.shardId, epoch: { ...getEpoch(target) }, index, term, isTargetLeft };
   return { ...nextVersion(shard), merge: { ...shard.merge, into, merged: [...mergedShards(shard)] } };
 }
 
@@ -117,7 +109,6 @@ export function checkCommit(target: Shard, { source }: CommitMergeCommand): Prep
 export function commitMerge(
   target: Shard,
   command: CommitMergeCommand,
-  clusterVersion: number,
 ): (PreparedMerge & { readonly shard: Shard }) | MergeRejection {
   const prepared = checkCommit(target, command);
   if (typeof prepared === 'string') return prepared;
@@ -125,9 +116,6 @@ export function commitMerge(
   const version = mergeVersion(source, into);
   const [left, right] = isLeftNeighbour(source, target) ? [source, target] : [target, source];
   const merged = [...mergedShards(source), ...mergedShards(target), { shardId: source.shardId, version }];
-  // The descriptors can show that the version is active before this entry's leader has learned of it.
-  const hasMarks =
-    clusterVersion >= lifecycleVersion || (into.isTargetLeft ?? left.merge?.marks ?? right.merge?.marks) !== undefined;
   const shard: Shard = {
     ...target,
     startKey: Buffer.from(left.startKey),
@@ -136,7 +124,7 @@ export function commitMerge(
     merge: {
       into: undefined,
       merged: merged.sort((a, b) => a.version - b.version).slice(-mergedShardsMax),
-      ...(hasMarks && { marks: markMerge(left, right, version) }),
+      marks: markMerge(left, right, version),
     },
   };
   return { shard, source, into };

@@ -1,5 +1,4 @@
 import { assert } from '../../src/base/assert.js';
-import { shardTimeVersion } from '../../src/model/cluster_version.js';
 import type { SessionRecord } from '../../src/gen/skerry/v1/kv.js';
 import type { EntryStamp } from '../../src/net/wire/entry_codec.js';
 
@@ -12,7 +11,7 @@ const initialClock: ClockRecord = Object.freeze({ clock: 0, timeMs: 0, timeEpoch
 export interface ShardInstant {
   readonly revision: number;
   readonly timeUs: number;
-  /** False while the revision is also the time, as in cluster version 1. */
+  /** False while the revision is also the time. */
   readonly hasOwnTime: boolean;
 }
 
@@ -24,8 +23,7 @@ export interface ShardInstant {
  * - The time decides what has expired (INV-48). Only the stamps on log entries advance it, so no transaction
  *   and no client can make an entry expire early. Only a repair sets it back.
  *
- * In cluster version 1 the revision is also the time. The two separate at the first entry of version 2, which
- * is the same entry on every replica.
+ * A stored clock may have no time of its own. Its revision is then also the time, until the next tick.
  */
 export class ShardClock implements ShardInstant {
   revision: number;
@@ -54,10 +52,8 @@ export class ShardClock implements ShardInstant {
 
   /** Advances the clock for one write of an entry with this stamp. */
   tick(stamp: EntryStamp): void {
-    if (this.hasOwnTime || stamp.clusterVersion >= shardTimeVersion) {
-      const countedMs = stamp.timeEpoch === this.epoch ? stamp.shardTimeMs : 0;
-      this.#ownTimeMs = Math.max(1, this.timeMs, stamp.timeMs, countedMs);
-    }
+    const countedMs = stamp.timeEpoch === this.epoch ? stamp.shardTimeMs : 0;
+    this.#ownTimeMs = Math.max(1, this.timeMs, stamp.timeMs, countedMs);
     this.revision = Math.max(this.revision + 1, stamp.timeMs * 1000, this.#ownTimeMs * 1000);
   }
 

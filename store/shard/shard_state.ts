@@ -12,6 +12,7 @@ import { mergeMirrors } from '../mirror/shard_mirror.js';
 import { mergeHistories, type ShardProgress, splitHistory } from '../history/shard_history.js';
 import { LockTable, type LockSplit } from '../transactions/lock_table.js';
 import { RollbackRecords } from '../transactions/rollback_records.js';
+import { type ApplyRules, presentRules } from './apply_rules.js';
 import type { MergeBoundary } from './key_watermarks.js';
 import type { ArchiveWriter } from './session_archive.js';
 import { mergeSessions } from './session_merge.js';
@@ -176,6 +177,7 @@ export class ShardState {
     sourceId: number,
     index: number,
     boundary: MergeBoundary | null,
+    { limitTimelines }: ApplyRules = presentRules,
     clusterVersion = 0,
     writer?: ArchiveWriter,
   ): RowChange[] {
@@ -183,7 +185,7 @@ export class ShardState {
     const earlierRows = [...this.takeChanges(), ...this.rows()];
     const timeUs = Math.max(this.#clock.timeUs, source.#clock.timeUs);
     this.#history = mergeHistories(this.#progress(shardId), source.#progress(sourceId));
-    this.#timelines = mergeTimelines(this.#timelines, source.#timelines, clusterVersion);
+    this.#timelines = mergeTimelines(this.#timelines, source.#timelines, limitTimelines);
     this.#clock = new ShardClock(mergeClocks(this.#clock.toRecord(), source.#clock.toRecord()));
     assert(this.#clock.timeMs === Math.floor(timeUs / 1000), 'INV-48: a merged shard has the later of the two times');
     this.#storedRevision = this.#clock.revision;

@@ -41,15 +41,7 @@ import { applyRepair, findRepair, isRepair } from './apply_repair.js';
 import { addSessionKeys, applyWrite, type WriteTarget } from './apply_write.js';
 import { RowChanges } from './row_changes.js';
 import { acceptableChange, getEpoch, toReplicas, sameEpoch } from './descriptor.js';
-import {
-  checkCommit,
-  commitMerge,
-  findBoundary,
-  forbidMerge,
-  type MergeRejection,
-  prepareMerge,
-  rollbackMerge,
-} from './merge_rules.js';
+import { checkCommit, findBoundary, forbidMerge, type MergeRejection, rollbackMerge } from './merge_rules.js';
 import { decodeAdmin, tryDecode } from './own_proposals.js';
 import { addReplica, tombstoneReplica } from './replica_records.js';
 import { encodeReplicaRecord, encodeSessionRecord, recordAt } from './replica_records.js';
@@ -477,17 +469,15 @@ export class ShardStateMachine implements StateMachine<WriteOutcome>, Required<S
       case 'checksum':
         return this.#applyChecksum(command.value, ctx);
       case 'prepareMerge':
-        return this.#changeTo(
-          prepareMerge(this.#current, command.value, this.#appliedIndex, this.#appliedTerm, ctx.stamp.clusterVersion),
-        );
+        return this.#changeTo(rules.prepareMerge(this.#current, command.value, this.#appliedIndex, this.#appliedTerm));
       case 'commitMerge':
-        return this.#applyCommitMerge(command.value, ctx);
+        return this.#applyCommitMerge(command.value, rules, ctx);
       case 'forbidMerge':
         return this.#changeTo(forbidMerge(this.#current, command.value.epoch));
       case 'rollbackMerge':
         return this.#changeTo(rollbackMerge(this.#current, command.value.epoch));
       case 'renew': {
-        const outcome = this.#changeTo(applyRenewal(this, command.value, ctx.stamp));
+        const outcome = this.#changeTo(applyRenewal(this, command.value, rules, ctx.stamp));
         this.#host.historyChanged(this.shardId);
         return outcome;
       }
@@ -505,27 +495,27 @@ export class ShardStateMachine implements StateMachine<WriteOutcome>, Required<S
       case 'repairTime':
         return { kind: 'repairTime' };
       case 'history':
-        return this.#applyHistory(command.value, ctx);
+        return this.#applyHistory(command.value, rules, ctx);
       case 'mirror':
-        return this.#applyMirror(rules.readMirrorCommand(command.value), ctx);
+        return this.#applyMirror(rules.readMirrorCommand(command.value), rules, ctx);
       case 'timeline':
-        return this.#applyTimeline(command.value, ctx);
+        return this.#applyTimeline(command.value, rules, ctx);
     }
   }
 
-  #applyTimeline(command: TimelineCommand, ctx: ApplyContext): WriteOutcome {
+  #applyTimeline(command: TimelineCommand, rules: ApplyRules, ctx: ApplyContext): WriteOutcome {
     if (this.isMerging) return { kind: 'refused', reason: 'merging' };
-    applyTimeline(this, command, ctx.stamp);
+    applyTimeline(this, command, rules, ctx.stamp);
     this.#host.historyChanged(this.shardId);
     return { kind: 'changed', shard: this.#current };
   }
 
-  #applyMirror(command: MirrorCommand, ctx: ApplyContext): WriteOutcome {
+  #applyMirror(command: MirrorCommand, rules: ApplyRules, ctx: ApplyContext): WriteOutcome {
     if (this.isMerging) return { kind: 'refused', reason: 'merging' };
     const state = this.#state;
     const { clock, history, mirror } = state;
     const { revision } = clock;
-    clock.tick(ctx.stamp);
+    rules.tick(clock, ctx.stamp);
     state.setMirror(applyMirrorCommand(mirror, command, clock.timeMs));
     // The log of a copy passes through inconsistent states, so no feed may read it.
     if (history !== null && isIncomplete(mirror)) state.setHistory(dropChanges(history, revision));
@@ -533,12 +523,12 @@ export class ShardStateMachine implements StateMachine<WriteOutcome>, Required<S
     return { kind: 'changed', shard: this.#current };
   }
 
-  #applyHistory(command: HistoryCommand, ctx: ApplyContext): WriteOutcome {
+  #applyHistory(command: HistoryCommand, rules: ApplyRules, ctx: ApplyContext): WriteOutcome {
     // Stores absorb the shard at different log positions, so its state must not change any more (INV-46).
     if (this.isMerging) return { kind: 'refused', reason: 'merging' };
     const state = this.#state;
     // A new log begins at the current time, even in a shard that has been idle.
-    if (state.history === null && command.change !== undefined) state.clock.tick(ctx.stamp);
+    if (state.history === null && command.change !== undefined) rules.tick(state.clock, ctx.stamp);
     state.setHistory(applyHistoryCommand(state.history, command, this));
     this.#host.historyChanged(this.shardId);
     return { kind: 'changed', shard: this.#current };
@@ -565,8 +555,8 @@ export class ShardStateMachine implements StateMachine<WriteOutcome>, Required<S
   }
 
   /** Absorbs a neighbour (merge_rules.ts, INV-46). Sessions are rewritten, but data rows do not move. */
-  #applyCommitMerge(command: CommitMergeCommand, ctx: ApplyContext): WriteOutcome {
-    const merge = commitMerge(this.#current, command, ctx.stamp.clusterVersion);
+  #applyCommitMerge(command: CommitMergeCommand, rules: ApplyRules, ctx: ApplyContext): WriteOutcome {
+    const merge = rules.commitMerge(this.#current, command);
     if (typeof merge === 'string') return { kind: 'refused', reason: merge };
     assert(!this.isMerging, 'INV-46: a shard that waits for its own merge absorbs no other');
     const source = this.#host.merges.takeSource(merge.source, merge.into);
@@ -580,6 +570,7 @@ export class ShardStateMachine implements StateMachine<WriteOutcome>, Required<S
         source.shardId,
         this.#appliedIndex,
         boundary,
+        rules,
         ctx.stamp.clusterVersion,
         createArchiveWriter(this, null, ctx),
       ),

@@ -1,9 +1,8 @@
 import { markReached } from '../../src/base/coverage_marks.js';
-import { interactiveTransactionVersion } from '../../src/model/cluster_version.js';
 import type { RowRange } from '../../src/storage/keys.js';
 import type { TransactionId } from '../../src/gen/skerry/v1/kv.js';
 import type { ApplyContext } from '../../src/consensus/host/host.js';
-import { largeLockTableLimits, lockOverheadBytes, lockTableLimits, rangeLockLimits } from '../limits.js';
+import { lockOverheadBytes, lockTableLimits, rangeLockLimits } from '../limits.js';
 import type { ShardState } from '../shard/shard_state.js';
 import type { ShardWrite } from '../shard/shard_write.js';
 import { liveRow } from '../shard/write_effects.js';
@@ -20,6 +19,7 @@ export function findWriteBlocker(
   write: ShardWrite,
   ranges: readonly RowRange[],
   { clock: { revision, timeUs }, locks, rollbacks }: ShardState,
+  limits: LockUsage,
   ctx: ApplyContext,
 ): WriteOutcome | null {
   const { step } = write;
@@ -32,7 +32,8 @@ export function findWriteBlocker(
   }
   if (locks.isEmpty) return null;
   const conflict =
-    lockConflict(write, ranges, timeUs, locks, ctx) ?? (hasCapacity(write, timeUs, locks, ctx) ? null : locks.any());
+    lockConflict(write, ranges, timeUs, locks, ctx) ??
+    (hasCapacity(write, timeUs, locks, limits, ctx) ? null : locks.any());
   return conflict === null ? null : { kind: 'locked', ...conflict };
 }
 
@@ -70,9 +71,14 @@ function lockConflict(
 }
 
 /** Whether the lock table has capacity for what a step adds. An empty table accepts any single step. */
-function hasCapacity(write: ShardWrite, timeUs: number, locks: LockTable, ctx: ApplyContext): boolean {
+function hasCapacity(
+  write: ShardWrite,
+  timeUs: number,
+  locks: LockTable,
+  limits: LockUsage,
+  ctx: ApplyContext,
+): boolean {
   const { command, step, mutations } = write;
-  const limits = ctx.stamp.clusterVersion >= interactiveTransactionVersion ? largeLockTableLimits : lockTableLimits;
   const fits = (usage: LockUsage, most: LockUsage, count: number, bytes: number): boolean =>
     usage.count + count <= most.count && usage.bytes + bytes <= most.bytes;
   if (step?.content.$case === 'commit') {

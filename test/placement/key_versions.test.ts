@@ -9,14 +9,9 @@ import { lifecycleVersion } from '../../src/model/cluster_version.js';
 import { inRange } from '../../src/model/encoded_key.js';
 import { snapshotReplaces } from '../../src/model/shard_lifecycle.js';
 import { getEpoch } from '../../store/shard/descriptor.js';
-import {
-  commitMerge,
-  forbidMerge,
-  isMergeAborted,
-  prepareMerge,
-  rollbackMerge,
-} from '../../store/shard/merge_rules.js';
+import { commitMerge, forbidMerge, isMergeAborted, rollbackMerge } from '../../store/shard/merge_rules.js';
 import { splitShard } from '../../store/shard/split_shard.js';
+import { rulesOf } from '../store/support/old_rules.js';
 import { rounds } from '../support/rounds.js';
 
 const keys = ['', 'b', 'c', 'd', 'e', 'f'].map((key) => Buffer.from(key));
@@ -51,7 +46,7 @@ function runHistory(history: readonly (readonly [(typeof kinds)[number], Buffer]
     );
   };
   for (const [index, [kind, key]] of history.entries()) {
-    const version = index < upgradeAt ? lifecycleVersion - 1 : lifecycleVersion;
+    const rules = rulesOf(index < upgradeAt ? 11 : 12);
     const at = live.findIndex(({ startKey, endKey }) => inRange(key, startKey, endKey));
     const shard = must(live[at], 'a shard');
     const { epoch } = shard;
@@ -61,13 +56,13 @@ function runHistory(history: readonly (readonly [(typeof kinds)[number], Buffer]
       if (split.kind === 'split') replace([shard], split.left, split.right);
     } else if (kind === 'left' || kind === 'right') {
       const neighbour = live[kind === 'left' ? at - 1 : at + 1];
-      replace([shard], prepareMerge(shard, { epoch, target: neighbour }, index, 1, version));
+      replace([shard], rules.prepareMerge(shard, { epoch, target: neighbour }, index, 1));
     } else if (kind === 'rollback') {
       if (all.some((one) => isMergeAborted(shard, one))) replace([shard], rollbackMerge(shard, epoch));
     } else if (target !== undefined && kind === 'forbid') {
       replace([target], forbidMerge(target, shard.merge?.into?.epoch));
     } else if (target !== undefined) {
-      const merge = commitMerge(target, { source: shard }, version);
+      const merge = rules.commitMerge(target, { source: shard });
       if (typeof merge === 'string') continue;
       absorbed.push(shard);
       replace([shard, target], merge.shard);
@@ -81,9 +76,7 @@ t.test('no descriptor aborts an open or committed merge, and a current one prove
   const property = fc.property(steps, fc.nat(120), (history, upgradeAt) => {
     const { live, all, absorbed } = runHistory(history, upgradeAt);
     const waiting = live.filter(({ merge }) => merge?.into !== undefined);
-    const open = waiting.filter((source) =>
-      live.some((target) => typeof commitMerge(target, { source }, lifecycleVersion) !== 'string'),
-    );
+    const open = waiting.filter((source) => live.some((target) => typeof commitMerge(target, { source }) !== 'string'));
     for (const source of [...absorbed, ...open]) assert(!all.some((one) => isMergeAborted(source, one)));
     for (const source of waiting) {
       if (open.includes(source) || source.merge?.into?.isTargetLeft === undefined) continue;

@@ -18,4 +18,16 @@ export const firstVersions = {
   groupMembers: 12,
   /** Each write of a group commit has a revision of its own. */
   memberRevisions: 13,
+  /** The time of a shard is separate from its revision. */
+  shardTimes: 2,
+  /** The lock table has room for large transactions. */
+  largeLockTables: 3,
+  /** A shard with learners can be merged. */
+  mergedLearners: 12,
+  /** A prepared merge records the side of its target. */
+  mergeSides: 12,
+  /** A merge marks the bounds of its result. */
+  mergeMarks: 12,
+  /** A merge joins the timelines above their limit, instead of forgetting them. */
+  joinedTimelines: 13,
 } as const;

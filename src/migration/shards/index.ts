@@ -5,9 +5,14 @@
  * Each file replaces some of the present rules (store/shard/apply_rules.ts). The result must equal that of release
  * 0.7.0 byte for byte, which the recorded logs in test/migration/shards check.
  */
+import { timelineSpansMax } from '../../../store/history/limits.js';
+import { lockTableLimits } from '../../../store/limits.js';
 import { type ApplyRules, presentRules, type ShardMigration } from '../../../store/shard/apply_rules.js';
+import type { ShardClock } from '../../../store/shard/shard_clock.js';
+import type { EntryStamp } from '../../net/wire/entry_codec.js';
 import { firstVersions } from './first_versions.js';
 import { ignoreLaterFields } from './ignored_fields.js';
+import { mergeWithoutMarks } from './unmarked_merges.js';
 import { divideWithoutWriters } from './unnamed_groups.js';
 
 /** The present rules, for a shard that may still have what older ones have left. */
@@ -18,7 +23,17 @@ const lastChange = Math.max(...Object.values(firstVersions));
 const olderRules = Array.from({ length: lastChange }, (_, version): ApplyRules => ({
   ...latestRules,
   ...ignoreLaterFields(version),
+  ...mergeWithoutMarks(version),
+  ...(version < firstVersions.shardTimes && { tick: tickWithoutOwnTime }),
+  ...(version < firstVersions.largeLockTables && { getLockLimits: () => lockTableLimits }),
+  ...(version < firstVersions.joinedTimelines && { limitTimelines: (all) => all.slice(0, timelineSpansMax) }),
 }));
+
+/** A clock that an entry of a later version has separated stays so. */
+function tickWithoutOwnTime(clock: ShardClock, stamp: EntryStamp): void {
+  if (clock.hasOwnTime) clock.tick(stamp);
+  else clock.revision = Math.max(clock.revision + 1, stamp.timeMs * 1000);
+}
 
 export const storeMigration: ShardMigration = {
   selectRules: (clusterVersion) => olderRules[clusterVersion] ?? latestRules,

@@ -6,6 +6,7 @@ import { proposeAdmin } from '../../../store/shard/own_proposals.js';
 import { mergeClocks, ShardClock } from '../../../store/shard/shard_clock.js';
 import { assertMatch } from '../../support/assertions.js';
 import { set, write } from '../support/machine_driver.js';
+import { rulesOf } from '../support/old_rules.js';
 import { StoreWorld } from '../support/store_world.js';
 import { furtherTest } from '../../support/rounds.js';
 
@@ -21,13 +22,13 @@ const setFor = (key: string, expireInMs: number): Mutation => ({
 
 t.test('the revision is the time until the first entry of cluster version 2', async (t) => {
   const clock = new ShardClock();
-  clock.tick(plainStamp(1_000));
+  rulesOf(1).tick(clock, plainStamp(1_000));
   clock.advancePast(5_000_000);
   assertMatch(t, clock, { revision: 5_000_001, timeUs: 5_000_001 });
   clock.tick({ ...plainStamp(2_000), clusterVersion: 2 });
   clock.advancePast(9_000_000);
   assertMatch(t, clock, { revision: 9_000_001, timeUs: 5_000_000 });
-  clock.tick(plainStamp(3_000));
+  rulesOf(1).tick(clock, plainStamp(3_000));
   t.equal(clock.timeUs, 5_000_000, 'a leader that is still at version 1 does not join time and revision again');
   const legacy = { clock: 7_000_000, timeMs: 0, timeEpoch: 0 };
   t.strictSame(mergeClocks(clock.toRecord(), legacy), { clock: 9_000_002, timeMs: 7_000, timeEpoch: 0 });

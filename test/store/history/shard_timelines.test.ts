@@ -1,6 +1,5 @@
 import t from 'tap';
 import type { TimelineSpan } from '../../../src/gen/skerry/v1/history.js';
-import { joinedTimelinesVersion } from '../../../src/model/cluster_version.js';
 import { clipTimelines } from '../../../src/model/timeline.js';
 import { timelineSpansMax } from '../../../store/history/limits.js';
 import { findLastStart, mergeTimelines } from '../../../store/history/shard_timelines.js';
@@ -18,7 +17,7 @@ const timelines = Array.from({ length: timelineSpansMax + 10 }, (_, at): Timelin
 const [left, right] = [timelines.slice(0, 100), timelines.slice(100)];
 
 t.test('a merge above the limit returns no key to a timeline that it has left', (t) => {
-  const merged = mergeTimelines(right, left, joinedTimelinesVersion);
+  const merged = mergeTimelines(right, left);
   t.equal(merged.length, timelineSpansMax);
   t.strictSame(merged.slice(0, -1), timelines.slice(0, timelineSpansMax - 1));
   const knownIds = new Set(timelines.map(({ id }) => id));
@@ -36,11 +35,6 @@ t.test('a merge above the limit returns no key to a timeline that it has left', 
 
 t.test('a merge at the limit changes no timeline', (t) => {
   const fitting = timelines.slice(0, timelineSpansMax);
-  t.strictSame(mergeTimelines(left, fitting.slice(left.length), joinedTimelinesVersion), fitting);
-  t.end();
-});
-
-t.test('below its cluster version, a merge gives the result of release 0.6.0', (t) => {
-  t.strictSame(mergeTimelines(left, right, joinedTimelinesVersion - 1), timelines.slice(0, timelineSpansMax));
+  t.strictSame(mergeTimelines(left, fitting.slice(left.length)), fitting);
   t.end();
 });

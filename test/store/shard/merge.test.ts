@@ -6,11 +6,12 @@ import type { Shard } from '../../../src/gen/skerry/v1/meta.js';
 import { ReplicaRole, Shard as ShardMessage } from '../../../src/gen/skerry/v1/meta.js';
 import type { Command } from '../../../src/net/wire/entry_codec.js';
 import type { Mutation } from '../../../src/net/wire/kv_codec.js';
-import { lifecycleVersion } from '../../../src/model/cluster_version.js';
 import { mergedShardsMax } from '../../../store/limits.js';
+import { presentRules } from '../../../store/shard/apply_rules.js';
 import { commitMerge, isMergeAborted, prepareMerge } from '../../../store/shard/merge_rules.js';
 import { assertMatch } from '../../support/assertions.js';
 import { MachineDriver, recordOf, stateOf, delRange, set, testShard, write } from '../support/machine_driver.js';
+import { rulesOf } from '../support/old_rules.js';
 import { sessionsIn } from '../support/session_writes.js';
 
 /** Shard 1 has the keys below 'm', shard 2 the others; both on stores 1, 2, 3. */
@@ -21,8 +22,8 @@ const right = testShard({
   replicas: [1, 2, 3].map((storeId) => ({ replicaId: 20 + storeId, storeId, role: ReplicaRole.VOTER })),
 });
 
-function prepared(source: Shard, target: Shard, clusterVersion = lifecycleVersion): Shard {
-  const verdict = prepareMerge(source, { epoch: source.epoch, target }, 7, 6, clusterVersion);
+function prepared(source: Shard, target: Shard, rules = presentRules): Shard {
+  const verdict = rules.prepareMerge(source, { epoch: source.epoch, target }, 7, 6);
   if (typeof verdict === 'string') throw new Error(verdict);
   return verdict;
 }
@@ -36,11 +37,7 @@ t.test('two neighbours become one shard with the union of their ranges and a ver
     [left, right],
     [right, left],
   ] as const) {
-    const verdict = commitMerge(
-      target,
-      { source: prepared({ ...source, epoch: { confVer: 1, version: 8 } }, target) },
-      lifecycleVersion,
-    );
+    const verdict = commitMerge(target, { source: prepared({ ...source, epoch: { confVer: 1, version: 8 } }, target) });
     assertMatch(t, verdict, { shard: { shardId: target.shardId, epoch: { confVer: 1, version: 10 } } });
     const shard = typeof verdict === 'string' ? null : verdict.shard;
     t.strictSame([shard?.startKey.length, shard?.endKey.length], [0, 0]);
@@ -59,21 +56,15 @@ t.test('incompatible shards are not merged, and each rejection has its reason', 
     [{}, { merge: prepared(right, left).merge }, 'merging'],
   ];
   for (const [ours, theirs, reason] of cases) {
-    const verdict = prepareMerge(
-      { ...left, ...ours },
-      { epoch: left.epoch, target: { ...right, ...theirs } },
-      7,
-      6,
-      lifecycleVersion,
-    );
+    const verdict = prepareMerge({ ...left, ...ours }, { epoch: left.epoch, target: { ...right, ...theirs } }, 7, 6);
     t.equal(verdict, reason);
   }
   const later = { ...right, epoch: { confVer: 1, version: 2 } };
-  t.equal(commitMerge(later, { source: prepared(left, right) }, lifecycleVersion), 'epoch');
+  t.equal(commitMerge(later, { source: prepared(left, right) }), 'epoch');
 });
 
 t.test('the target’s list of merges proves the abort of a merge from before the marks', async (t) => {
-  const source = prepared(left, right, lifecycleVersion - 1);
+  const source = prepared(left, right, rulesOf(11));
   const state = (version: number, confVer: number, merged: number[]): Shard => ({
     ...right,
     epoch: { confVer, version },
