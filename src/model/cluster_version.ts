@@ -59,9 +59,6 @@ export const keyspaceLimitsVersion = 4;
 /** The first version in which no store reports the size that a shard had before its last split or merge. */
 export const freshSizesVersion = 4;
 
-/** The first version in which a merged shard keeps the session watermarks of both former shards. */
-export const mergedSessionsVersion = 5;
-
 /** The first version in which a primary shard can roll a transaction back before its commit deadline. */
 export const earlyRollbackVersion = 5;
 
@@ -114,9 +111,6 @@ export const adminRequestVersion = 12;
 
 /** The first version in which an override records that the voter which it removed was dead. */
 export const lostVoterVersion = 12;
-
-/** The first version in which evictions of sessions have bounds, and splits and merges keep their order. */
-export const boundedEvictionVersion = 12;
 
 /** The first version in which a commit step can record the tickets and results of several writes. */
 export const groupCommitVersion = 12;

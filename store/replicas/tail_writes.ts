@@ -10,6 +10,7 @@ import type { EngineBatch } from '../../src/storage/engine.js';
 import { lockKey } from '../../src/storage/keys.js';
 import { type TtlIndex, TtlIndexer } from '../expiry/ttl_index.js';
 import { AppliedChanges } from '../shard/applied_changes.js';
+import type { ApplyRules } from '../shard/apply_rules.js';
 import { applyWrite, type WriteTarget } from '../shard/apply_write.js';
 import { decodeAdmin } from '../shard/own_proposals.js';
 import { ShardKeys } from '../shard/shard_keys.js';
@@ -88,7 +89,7 @@ export class TailWrites implements WriteTarget {
         const write = ShardWrite.fromCommand(command, this.shardKeys);
         const admin = write === null ? decodeAdmin(command.bytes) : null;
         if (write !== null) applyWrite(this, index, write, rules, pass);
-        else if (admin?.$case === 'split') this.#split(admin.value, pass);
+        else if (admin?.$case === 'split') this.#split(admin.value, rules, batch);
       }
     }
     const { replicaId, isDamaged, shard: whole } = this.#machine;
@@ -105,13 +106,13 @@ export class TailWrites implements WriteTarget {
   /** No request waits for the locks of a remnant. */
   readonly locksChanged = (): undefined => undefined;
 
-  #split(command: SplitCommand, { batch, stamp }: ApplyPass): void {
+  #split(command: SplitCommand, rules: ApplyRules, batch: EngineBatch): void {
     const split = splitShard(this.shard, command);
     if (split.kind === 'refused') return;
     this.shard = split.left;
     this.shardKeys = new ShardKeys(split.left);
     const { end } = this.shardKeys;
-    const { right, leftRows, boundaryRow } = this.state.split(split.left.shardId, end, stamp.clusterVersion);
+    const { right, leftRows, boundaryRow } = this.state.split(split.left.shardId, end, rules);
     for (const { key, row } of leftRows) this.changes.apply({ kind: 'internal', key: lockKey(key), value: row }, batch);
     if (boundaryRow !== null) batch.put(lockKey(end), boundaryRow);
     this.#halves.push({ shard: split.right, state: right });

@@ -7,7 +7,12 @@ import { limitTimelines } from '../history/shard_timelines.js';
 import { largeLockTableLimits } from '../limits.js';
 import { findMirrorRejection } from '../mirror/shard_mirror.js';
 import type { LockUsage } from '../transactions/lock_table.js';
+import type { MergeBoundary } from './key_watermarks.js';
 import { commitMerge, prepareMerge } from './merge_rules.js';
+import type { ArchiveWriter } from './session_archive.js';
+import { mergeSessions } from './session_merge.js';
+import { presentSessionRules, type SessionRules } from './session_rules.js';
+import type { SessionTable } from './session_table.js';
 import type { ShardClock } from './shard_clock.js';
 import type { ShardKeys } from './shard_keys.js';
 import type { ShardWrite } from './shard_write.js';
@@ -18,7 +23,7 @@ import { failWithoutMigration, UnknownCommandError } from './unknown_command.js'
  * so an entry is applied by the rules of the version in its stamp, however late that happens. The store implements
  * only the present rules. The entry file of a program passes in the others (src/migration/shards).
  */
-export interface ApplyRules {
+export interface ApplyRules extends SessionRules {
   /** Returns the write without the fields that these rules ignore. */
   readonly readWrite: (write: ShardWrite, keys: ShardKeys) => ShardWrite;
   /** Advances the clock for one command. */
@@ -32,9 +37,24 @@ export interface ApplyRules {
     members: readonly CommitMember[],
     whole: MemberResult,
   ) => MemberResult[] | null;
+  readonly keepsRejections: boolean;
+  readonly mergeSessions: (
+    target: SessionTable,
+    source: SessionTable,
+    index: number,
+    boundary: MergeBoundary,
+    writer?: ArchiveWriter,
+  ) => SessionTable;
+  /** For a replica with evictions, returns the `lastIndex` of the AgeEvictionsCommand that is due, or null. */
+  readonly planAging: (replica: AgingReplica, nowMs: number) => number | null;
   readonly prepareMerge: typeof prepareMerge;
   readonly commitMerge: typeof commitMerge;
   readonly limitTimelines: typeof limitTimelines;
+}
+
+export interface AgingReplica {
+  readonly applied: { readonly index: number };
+  readonly state: { readonly sessions: SessionTable };
 }
 
 export interface ShardMigration {
@@ -44,12 +64,19 @@ export interface ShardMigration {
 
 /** They throw if they meet anything that only older rules produce. */
 export const presentRules: ApplyRules = {
+  ...presentSessionRules,
   readWrite: (write) => write,
   tick: (clock, stamp) => clock.tick(stamp),
   getLockLimits: () => largeLockTableLimits,
   readMirrorCommand: (command) => command,
   findMirrorRejection,
   divideWithoutWriters: () => failWithoutMigration('a group commit without writers'),
+  keepsRejections: true,
+  mergeSessions: (target, source, ...place) =>
+    target.hasEvictions || source.hasEvictions
+      ? failWithoutMigration('evicted sessions')
+      : mergeSessions(target, source, ...place),
+  planAging: () => failWithoutMigration('evicted sessions'),
   prepareMerge,
   commitMerge,
   limitTimelines,

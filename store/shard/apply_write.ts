@@ -1,5 +1,4 @@
 import { must } from '../../src/base/assert.js';
-import { keptRejectionVersion } from '../../src/model/cluster_version.js';
 import type { PreparedVersions } from '../../src/gen/skerry/v1/kv.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import { noKey } from '../../src/model/encoded_key.js';
@@ -68,7 +67,7 @@ export function applyWrite(
     clock.advancePast(highestStepRevision(step));
     if (isIdempotent(step)) return applyIdempotentStep(step, clock, ctx, stepTarget(shard, ctx));
   } else if (command.after !== undefined && mayPass(clock, command.after)) clock.advancePast(command.after);
-  const verdict = sessions.deduplicate(command, write, ctx);
+  const verdict = sessions.deduplicate(command, write, ctx, rules);
   if (verdict === 'duplicate') return { kind: 'written', ...sessions.toAppliedWrite(command, ctx) };
   if (verdict === 'expired') return { kind: 'sessionExpired', sessionId: command.sessionId };
   const kept = verdict === 'refused' ? sessions.findRejection(command, ctx) : undefined;
@@ -83,7 +82,7 @@ export function applyWrite(
   const reason = rules.findMirrorRejection(mirror, write);
   if (reason !== null) {
     // A delayed copy of this write must not be applied after a promotion.
-    sessions.record(command, index, null, ctx.stamp.clusterVersion, ctx);
+    sessions.record(command, index, null, rules, ctx);
     return { kind: 'mirrored', reason };
   }
   const group = findGroupStep(write);
@@ -95,8 +94,8 @@ export function applyWrite(
   }
   const rejection = checkConditions(write, clock.timeUs, ctx);
   if (rejection !== null) {
-    sessions.record(command, index, null, ctx.stamp.clusterVersion, ctx);
-    const isKept = verdict === 'apply' && ctx.stamp.clusterVersion >= keptRejectionVersion;
+    sessions.record(command, index, null, rules, ctx);
+    const isKept = verdict === 'apply' && rules.keepsRejections;
     const toKeep = isKept ? toKeptRejection(write, rejection) : null;
     if (toKeep !== null) sessions.keepRejection(command.sessionId, toKeep);
     return rejection.kind === 'conflict' && isFence(write)
@@ -109,7 +108,7 @@ export function applyWrite(
   }
   const versions = planVersions(write, clock.timeUs, ctx);
   if (versions === 'overflow' || (group !== null && !recordMembers(write, group, shard.state, index, rules, ctx))) {
-    sessions.record(command, index, null, ctx.stamp.clusterVersion, ctx);
+    sessions.record(command, index, null, rules, ctx);
     return refusedGroup;
   }
   const findings = applyMutations(shard, write, ranges, versions, ctx);
@@ -117,7 +116,7 @@ export function applyWrite(
     shard.state.setMirror(recordProgress(mirror, command.mirror, clock.timeMs));
   }
   const written = { kind: 'written', revision: clock.revision, findings } as const;
-  sessions.record(command, index, written, ctx.stamp.clusterVersion, ctx);
+  sessions.record(command, index, written, rules, ctx);
   return written;
 }
 

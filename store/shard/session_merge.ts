@@ -1,20 +1,18 @@
 import { assert, must } from '../../src/base/assert.js';
 import { markReached } from '../../src/base/coverage_marks.js';
-import type { EvictionBound, SessionRecord } from '../../src/gen/skerry/v1/kv.js';
-import { boundedEvictionVersion, sessionArchiveVersion } from '../../src/model/cluster_version.js';
+import type { SessionRecord } from '../../src/gen/skerry/v1/kv.js';
 import { noKey } from '../../src/model/encoded_key.js';
 import { sessionKeyWatermarksMax, sessionResultsMax, sessionSequencesMax } from '../limits.js';
-import { joinBounds, nothingEvicted } from './eviction_bounds.js';
-import { findWatermark, joinWatermarks, type MergeBoundary } from './key_watermarks.js';
+import { joinWatermarks, type MergeBoundary } from './key_watermarks.js';
 import { type ArchiveWriter, SessionArchive } from './session_archive.js';
 import { mergeArchives } from './session_archives.js';
 import { SessionOwners } from './session_owners.js';
 import { emptyRecord } from './session_record.js';
-import { countKeptWindows, SessionTable, type ShardStateRow } from './session_table.js';
+import { SessionTable, type ShardStateRow } from './session_table.js';
 
 /**
  * Merges the sessions of a source into those of its target, at a log index of the target. The result may
- * exceed the session limit, in which case later writes archive or evict some.
+ * exceed the session limit, in which case later writes archive some.
  *
  * A sequence that either shard has recorded stays recorded (INV-44), and each former shard's keys keep their
  * low watermark. For example, write 50 to the source has an unknown outcome, and later writes have raised the
@@ -25,86 +23,45 @@ import { countKeptWindows, SessionTable, type ShardStateRow } from './session_ta
  * merge, so the shard rejects the writes that were routed before it (merge_rules.ts, isRoutedBeforeMerge).
  *
  * If the two records of a session do not fit into one, both are archived, each with the keys of its shard
- * (session_archives.ts). No number of merges thus loses anything. Below cluster version 13, the highest
- * watermark applies to all keys instead.
+ * (session_archives.ts). No number of merges thus loses anything.
  *
- * A session may be known to only one shard. If its id shows that the other may have evicted it
- * (session_table.ts), its unrecorded retries are in doubt. From cluster version 12, that affects only the
- * other shard's keys (eviction_bounds.ts). The two orders of use are then interleaved, so that the idle
- * sessions of one shard do not displace the busy ones of the other.
- *
- * `boundary` is null before cluster version 5. The higher watermark then applies to all keys, and a session
- * that either shard may have evicted is evicted.
+ * The two orders of use are interleaved, so that the idle sessions of one shard do not displace the busy ones of the
+ * other. The result has no evictions, so the caller must add those (apply_rules.ts).
  */
 export function mergeSessions(
   target: SessionTable,
   source: SessionTable,
   index: number,
-  boundary: MergeBoundary | null = null,
-  clusterVersion = 0,
+  boundary: MergeBoundary,
   writer?: ArchiveWriter,
+  mergeRecords = mergeSession,
 ): SessionTable {
-  const ours = new Map(target.exportRows(clusterVersion));
-  const theirs = new Map(source.exportRows(clusterVersion));
-  const [ourIds, theirIds] = [target.forgottenIds(), source.forgottenIds()];
-  const [dropped, theirDropped] = [new SessionOwners(ourIds.droppedUpTo), new SessionOwners(theirIds.droppedUpTo)];
-  const isBounded = boundary !== null && clusterVersion >= boundedEvictionVersion;
-  const ourBound = dropped.hasDropped ? ourIds.droppedBound : nothingEvicted;
-  const theirBound = theirDropped.hasDropped ? theirIds.droppedBound : nothingEvicted;
-  const hasArchives = target.archives.length + source.archives.length > 0;
+  const [ours, theirs] = [new Map(target.exportRows()), new Map(source.exportRows())];
   const merged = new Map<number, SessionRecord>();
   const oversized: Oversized = { target: [], source: [] };
-  const lost = [...ourIds.droppedUpTo, ...theirIds.droppedUpTo];
   for (const sessionId of new Set([...ours.keys(), ...theirs.keys()])) {
     const existing = ours.get(sessionId);
     const other = theirs.get(sessionId);
     assert((existing?.lastIndex ?? 0) <= index, 'a merge comes after every write of its target');
-    const isLost =
-      (existing === undefined && dropped.mayHaveDropped(sessionId)) ||
-      (other === undefined && theirDropped.mayHaveDropped(sessionId));
-    const expiredBefore =
-      mayHaveExpired(sessionId, existing, target) || mayHaveExpired(sessionId, other, source) || undefined;
-    if (isLost && boundary === null) {
-      lost.push(sessionId);
-      continue;
-    }
-    const session = mergeSession(existing ?? emptyRecord, other ?? emptyRecord, boundary, clusterVersion);
+    const session = mergeRecords(existing ?? emptyRecord, other ?? emptyRecord, boundary);
     if (session === null) {
       markReached('merge-archives-session');
       if (existing !== undefined) oversized.target.push([sessionId, existing]);
       if (other !== undefined) oversized.source.push([sessionId, other]);
       continue;
     }
-    // The source's log indexes mean nothing in this log. No session may be older than an archive.
-    const lastIndex = other === undefined && !isBounded && !hasArchives ? session.lastIndex : index;
-    const idleRank = isBounded ? Math.min(existing?.idleRank ?? Infinity, other?.idleRank ?? Infinity) : undefined;
-    const droppedBefore = session.droppedBefore || isLost;
-    const droppedBound =
-      isBounded && droppedBefore
-        ? joinBounds(
-            findBound(sessionId, existing, dropped, ourBound),
-            findBound(sessionId, other, theirDropped, theirBound),
-            boundary,
-          )
-        : undefined;
-    // The source's evictions may be younger than the target's date, so all are dated again.
-    merged.set(sessionId, {
-      ...session,
-      lastIndex,
-      idleRank,
-      expiredBefore,
-      droppedBefore,
-      droppedBound,
-      droppedIndex: undefined,
-    });
+    const expiredBefore =
+      mayHaveExpired(sessionId, existing, target) || mayHaveExpired(sessionId, other, source) || undefined;
+    const idleRank = Math.min(existing?.idleRank ?? Infinity, other?.idleRank ?? Infinity);
+    // The source's log indexes mean nothing in this log.
+    merged.set(sessionId, { ...session, lastIndex: index, idleRank, expiredBefore });
   }
+  const [ourIds, theirIds] = [target.forgottenIds(), source.forgottenIds()];
   const expiredUpTo = new SessionOwners([...ourIds.expiredUpTo, ...theirIds.expiredUpTo]).droppedIds();
-  const droppedBound = isBounded && lost.length > 0 ? joinBounds(ourBound, theirBound, boundary) : undefined;
   const expiredHashedUpTo = Math.max(ourIds.expiredHashedUpTo ?? 0, theirIds.expiredHashedUpTo ?? 0) || undefined;
-  const forgotten = { droppedUpTo: new SessionOwners(lost).droppedIds(), droppedBound, expiredUpTo, expiredHashedUpTo };
   const archives = mergeArchives(target.archives, source.archives, index);
-  const all = boundary === null ? archives : archiveOversized(archives, oversized, boundary, writer);
-  return SessionTable.load(merged, forgotten, undefined, all);
+  const all = archiveOversized(archives, oversized, boundary, writer);
+  return SessionTable.load(merged, { droppedUpTo: [], expiredUpTo, expiredHashedUpTo }, undefined, all);
 }
 
 /** Each shard's records of the sessions whose merged record would be too large. */
@@ -131,17 +88,6 @@ function archiveOversized(
   return all;
 }
 
-/** Returns what one shard may have lost of a session. */
-function findBound(
-  sessionId: number,
-  record: SessionRecord | undefined,
-  dropped: SessionOwners,
-  shardBound: EvictionBound | undefined,
-): EvictionBound | undefined {
-  if (record === undefined) return dropped.mayHaveDropped(sessionId) ? shardBound : nothingEvicted;
-  return record.droppedBefore ? record.droppedBound : nothingEvicted;
-}
-
 /** The merged session will also outlive a copy in the archives of a shard in which it is not active. */
 function mayHaveExpired(sessionId: number, record: SessionRecord | undefined, table: SessionTable): boolean {
   if (record !== undefined) return record.expiredBefore === true;
@@ -149,23 +95,18 @@ function mayHaveExpired(sessionId: number, record: SessionRecord | undefined, ta
 }
 
 /** Returns null if the records must be archived instead. */
-function mergeSession(
-  target: SessionRecord,
-  source: SessionRecord,
-  boundary: MergeBoundary | null,
-  clusterVersion: number,
-): SessionRecord | null {
-  if (boundary !== null) {
-    const [left, right] = boundary.isSourceLeft ? [source, target] : [target, source];
-    const keyWatermarks = joinWatermarks(left, right, boundary.key);
-    const lowest = Math.min(...keyWatermarks.map(({ ackedBelow }) => ackedBelow));
-    const session = { ...mergeAbove(lowest, target, source), keyWatermarks };
-    if (clusterVersion >= sessionArchiveVersion && !hasRoomForRetries(session)) return null;
-    if (keyWatermarks.length === 1) return { ...session, keyWatermarks: [] };
-    if (isWithinLimits(session, sessionSequencesMax * countKeptWindows(clusterVersion), sessionResultsMax))
-      return session;
-  }
-  return mergeAbove(Math.max(findWatermark(target), findWatermark(source)), target, source);
+function mergeSession(target: SessionRecord, source: SessionRecord, boundary: MergeBoundary): SessionRecord | null {
+  const session = joinRecords(target, source, boundary);
+  if (!hasRoomForRetries(session)) return null;
+  return session.keyWatermarks.length === 1 ? { ...session, keyWatermarks: [] } : session;
+}
+
+/** Joins two records of a session, with the watermark of each for its keys. The result may be too large. */
+export function joinRecords(target: SessionRecord, source: SessionRecord, boundary: MergeBoundary): SessionRecord {
+  const [left, right] = boundary.isSourceLeft ? [source, target] : [target, source];
+  const keyWatermarks = joinWatermarks(left, right, boundary.key);
+  const lowest = Math.min(...keyWatermarks.map(({ ackedBelow }) => ackedBelow));
+  return { ...mergeAbove(lowest, target, source), keyWatermarks };
 }
 
 /** Whether another full window of the client's writes can be recorded without raising the watermark. */
@@ -173,7 +114,7 @@ function hasRoomForRetries(session: SessionRecord): boolean {
   return isWithinLimits(session, sessionSequencesMax, sessionResultsMax / 2);
 }
 
-function isWithinLimits(session: SessionRecord, sequencesMax: number, resultsMax: number): boolean {
+export function isWithinLimits(session: SessionRecord, sequencesMax: number, resultsMax: number): boolean {
   const { keyWatermarks, applied, refused, reports } = session;
   return (
     keyWatermarks.length <= sessionKeyWatermarksMax &&
@@ -183,7 +124,7 @@ function isWithinLimits(session: SessionRecord, sequencesMax: number, resultsMax
 }
 
 /** Merges what two records know of the sequences at or above a watermark. */
-function mergeAbove(ackedBelow: number, target: SessionRecord, source: SessionRecord): SessionRecord {
+export function mergeAbove(ackedBelow: number, target: SessionRecord, source: SessionRecord): SessionRecord {
   const ascending = (sequences: Iterable<number>): number[] =>
     [...new Set(sequences)].filter((sequence) => sequence >= ackedBelow).sort((x, y) => x - y);
   const revisions = new Map([...appliedRevisions(source), ...appliedRevisions(target)]);
@@ -200,7 +141,6 @@ function mergeAbove(ackedBelow: number, target: SessionRecord, source: SessionRe
     revisions: applied.map((sequence) => revisions.get(sequence) ?? 0),
     reports: reports.filter(({ sequence }) => sequence >= ackedBelow),
     refused: ascending([...target.refused, ...source.refused]),
-    droppedBefore: target.droppedBefore || source.droppedBefore,
   };
 }
 

@@ -1,10 +1,9 @@
 import { must } from '../../src/base/assert.js';
 import { countLeading } from '../../src/base/first_index.js';
 import { appendCompact } from '../../src/base/short_list.js';
-import { type Finding as StoredFinding, SessionRecord } from '../../src/gen/skerry/v1/kv.js';
+import { type EvictionBound, type Finding as StoredFinding, SessionRecord } from '../../src/gen/skerry/v1/kv.js';
 import type { MutationResult } from '../../src/net/wire/kv_codec.js';
 import { sessionResultsMax } from '../limits.js';
-import { copyBound } from './eviction_bounds.js';
 import { findWatermark } from './key_watermarks.js';
 import type { ClockRecord } from './shard_clock.js';
 
@@ -101,6 +100,11 @@ function copyResults(findings: readonly StoredFinding[]): MutationResult[] {
     const copy = { found, counter: Buffer.from(counter) };
     return expiresAtMs === undefined ? copy : { ...copy, expiresAtMs };
   });
+}
+
+/** Copies the keys, because they may be views of a row. */
+export function copyBound(bound: EvictionBound | undefined): EvictionBound | undefined {
+  return bound && { watermarks: bound.watermarks.map((one) => ({ ...one, startKey: Buffer.from(one.startKey) })) };
 }
 
 /** Sorts the least recently used session first. */

@@ -26,14 +26,12 @@ const archiveCheckpoints = 10;
 type SweepCommand = Extract<Parameters<typeof proposeAdmin>[1], { $case: 'expireSessions' | 'ageEvictions' }>;
 
 /**
- * Expires the sessions of clients that have stopped writing to a shard, and ages the evictions of sessions
- * (session_table.ts).
+ * Expires the sessions of clients that have stopped writing to a shard (session_table.ts).
  *
- * A session that has not been used since a checkpoint is at least as old as that checkpoint, and so is an
- * eviction that was dated before it. The leader proposes the checkpoint's index, so all replicas make the
- * same change, and no wall clock is involved. Followers keep checkpoints too, so that a new leader can
- * continue. A checkpoint stays until its command is applied, so the next sweep repeats a failed proposal. A
- * shard without sessions and evictions costs no entry and keeps hibernating.
+ * A session that has not been used since a checkpoint is at least as old as that checkpoint. The leader proposes
+ * the checkpoint's index, so all replicas make the same change, and no wall clock is involved. Followers keep
+ * checkpoints too, so that a new leader can continue. A checkpoint stays until its command is applied, so the next
+ * sweep repeats a failed proposal. A shard without sessions costs no entry and keeps hibernating.
  *
  * A split or a merge moves archives to another log, in which they are new. A shard that keeps splitting, as the
  * last one does under appends, would thus collect them forever. The store therefore also notes when it first saw
@@ -42,7 +40,6 @@ type SweepCommand = Extract<Parameters<typeof proposeAdmin>[1], { $case: 'expire
 export class SessionSweeper {
   readonly #options: SessionSweeperOptions;
   readonly #useCheckpoints = new WeakMap<ShardStateMachine, Checkpoint[]>();
-  readonly #evictionCheckpoints = new WeakMap<ShardStateMachine, Checkpoint>();
 
   /** The monotonic time at which each present digest was first seen. */
   #digestsSeenAtMs = new Map<string, number>();
@@ -66,7 +63,7 @@ export class SessionSweeper {
     };
     for (const machine of replicas.machines()) {
       propose(machine, this.#planExpiry(machine, nowMs));
-      if (active >= evictionAgingVersion) propose(machine, this.#planAging(machine, nowMs));
+      if (active >= evictionAgingVersion) propose(machine, planAging(machine, nowMs));
     }
   }
 
@@ -110,16 +107,9 @@ export class SessionSweeper {
       this.#useCheckpoints.set(machine, [{ index: machine.applied.index, atMs: nowMs }]);
     return null;
   }
+}
 
-  #planAging(machine: ShardStateMachine, nowMs: number): SweepCommand | null {
-    const dates = machine.state.sessions.findEvictionDates();
-    if (dates === null) return null;
-    const checkpoint = this.#evictionCheckpoints.get(machine);
-    if (checkpoint === undefined || checkpoint.index < dates.oldestIndex) {
-      this.#evictionCheckpoints.set(machine, { index: machine.applied.index, atMs: nowMs });
-    } else if (nowMs - checkpoint.atMs >= sessionIdleMs) {
-      return { $case: 'ageEvictions', value: { lastIndex: checkpoint.index } };
-    }
-    return dates.hasUndated ? { $case: 'ageEvictions', value: { lastIndex: 0 } } : null;
-  }
+function planAging(machine: ShardStateMachine, nowMs: number): SweepCommand | null {
+  const lastIndex = machine.state.sessions.hasEvictions ? machine.selectRules().planAging(machine, nowMs) : null;
+  return lastIndex === null ? null : { $case: 'ageEvictions', value: { lastIndex } };
 }

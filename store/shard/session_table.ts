@@ -2,11 +2,9 @@ import { assert } from '../../src/base/assert.js';
 import { markReached } from '../../src/base/coverage_marks.js';
 import { appendCompact } from '../../src/base/short_list.js';
 import type { KeptRejection, SessionRecord } from '../../src/gen/skerry/v1/kv.js';
-import { boundedEvictionVersion, sessionArchiveVersion } from '../../src/model/cluster_version.js';
 import type { WriteCommand } from '../../src/net/wire/kv_codec.js';
 import { sessionSequencesMax, shardSessionsMax } from '../limits.js';
-import { isWithinBound } from './eviction_bounds.js';
-import { type EvictionDates, type ForgottenIds, ForgottenSessions } from './forgotten_sessions.js';
+import { type ForgottenIds, ForgottenSessions } from './forgotten_sessions.js';
 import { findSequenceEnd, findWatermark, type ShardSpan, type WriteKeys } from './key_watermarks.js';
 import type { ShardStateRow } from './replica_records.js';
 import {
@@ -42,6 +40,7 @@ import {
   toActiveSession,
   toSessionRecord,
 } from './session_record.js';
+import { presentSessionRules, type SessionRules } from './session_rules.js';
 
 /**
  * Request deduplication for one shard. The table records which writes of each client session were applied, so
@@ -72,8 +71,8 @@ import {
  * write, its mutation results if the client requested them, and the reason of a rejection (kept_rejections.ts).
  *
  * The table assumes that an attempt without `retry` is the first to arrive. To violate this, the network
- * would have to delay a first attempt until its retry has been applied and the session has been evicted or
- * has expired. The write would then be applied twice.
+ * would have to delay a first attempt until its retry has been applied and the session has
+ * expired. The write would then be applied twice.
  */
 type WriteVerdict = 'apply' | 'duplicate' | 'refused' | 'expired';
 
@@ -94,11 +93,6 @@ const defaultLimits: SessionLimits = { sessions: shardSessionsMax, sequences: se
 /** Shared by all shards without sessions: ten thousand empty maps would waste heap. Never written to. */
 const noSessions = new Map<number, ActiveSession>();
 const undated = { droppedIndex: undefined } as const;
-
-/** The number of a client's full windows that a session holds. With two, a merge loses no outcome. */
-export function countKeptWindows(clusterVersion: number): number {
-  return clusterVersion >= boundedEvictionVersion ? 2 : 1;
-}
 
 export class SessionTable {
   /** The sessions are ordered by lastIndex, so the least recently used one is first. */
@@ -140,8 +134,8 @@ export class SessionTable {
    * Copies the table for the new shard of a split. That shard has its own log, so all sessions get
    * `firstIndex` as their last use, and evictions lose their dates. Both tables share the archives from now on.
    */
-  copyFor(firstIndex: number, clusterVersion = 0): SessionTable {
-    const rows = this.exportRows(clusterVersion).map(
+  copyFor(firstIndex: number, { ranksSessions } = presentSessionRules): SessionTable {
+    const rows = (ranksSessions ? this.exportRows() : this.#listActiveRows()).map(
       ([id, row]) => [id, { ...row, ...undated, lastIndex: firstIndex }] as const,
     );
     this.#archives = closeArchives(this.#archives);
@@ -172,9 +166,8 @@ export class SessionTable {
   }
 
   /** Returns the active sessions for another log, in which their ranks keep the order of use. */
-  exportRows(clusterVersion: number): ShardStateRow[] {
+  exportRows(): ShardStateRow[] {
     const rows = this.#listActiveRows();
-    if (clusterVersion < boundedEvictionVersion) return rows;
     return rows.sort(compareUse).map(([id, row], at) => [id, { ...row, idleRank: rows.length - at }]);
   }
 
@@ -205,13 +198,18 @@ export class SessionTable {
   }
 
   /** Decides whether to apply a write. Session id 0 means no session, and such writes are always applied. */
-  deduplicate(write: SessionWrite, keys?: WriteKeys, stored = noArchiveReader): WriteVerdict {
+  deduplicate(
+    write: SessionWrite,
+    keys?: WriteKeys,
+    stored = noArchiveReader,
+    rules = presentSessionRules,
+  ): WriteVerdict {
     const { sessionId, sequence, retry, isRecent = false, partOf } = write;
     if (sessionId === 0) return 'apply';
     const session = this.#sessions.get(sessionId);
     const copies = this.#findCopies(sessionId, session, findLowestSequence(write), stored);
     if (session === undefined && copies.length === 0) {
-      const isInDoubt = (one: number): boolean => this.#forgotten.mayHaveLost(sessionId, one, isRecent, keys);
+      const isInDoubt = (one: number): boolean => this.#mayHaveLost(sessionId, one, isRecent, keys, rules);
       return retry && [sequence, ...partOf].some(isInDoubt) ? 'expired' : 'apply';
     }
     let watermark = session === undefined ? 0 : findWatermark(session, keys);
@@ -232,11 +230,24 @@ export class SessionTable {
       if (!isWhole && !retry) continue;
       const isInDoubt =
         session === undefined
-          ? this.#forgotten.mayHaveLost(sessionId, one, isRecent || isComplete(copies), keys)
-          : mayHaveForgotten(session, one, isRecent, keys);
+          ? this.#mayHaveLost(sessionId, one, isRecent || isComplete(copies), keys, rules)
+          : mayHaveForgotten(session, one, isRecent, keys, rules);
       if (isInDoubt) return 'expired';
     }
     return 'apply';
+  }
+
+  /** Whether the outcome of a write may have been lost with a session that is not active. */
+  #mayHaveLost(
+    sessionId: number,
+    sequence: number,
+    isSafeFromExpiry: boolean,
+    keys: WriteKeys | undefined,
+    rules: SessionRules,
+  ): boolean {
+    if (!isSafeFromExpiry && this.mayHaveExpired(sessionId)) return true;
+    const { evicted } = this.#forgotten;
+    return evicted !== null && rules.getEvictionRules().mayHaveLost(evicted, sessionId, sequence, keys);
   }
 
   #findOutcome(
@@ -286,13 +297,13 @@ export class SessionTable {
     write: SessionWrite,
     index: number,
     outcome: AppliedWrite | null,
-    clusterVersion = 0,
+    rules = presentSessionRules,
     stored = noArchiveReader,
   ): void {
     const { sessionId } = write;
     if (sessionId === 0) return;
     let session = this.#sessions.get(sessionId);
-    if (session === undefined) session = this.#activate(write, stored);
+    if (session === undefined) session = this.#activate(write, stored, rules);
     else {
       assert(index >= session.lastIndex, 'log indexes of one shard do not go back');
       if (sessionId !== this.#newest) {
@@ -302,23 +313,28 @@ export class SessionTable {
     }
     session.lastIndex = index;
     session.idleRank = undefined;
-    const sequencesMax = this.#limits.sequences * countKeptWindows(clusterVersion);
+    const sequencesMax = this.#limits.sequences * rules.keptWindows;
     raiseWatermark(session, write.ackedBelow);
     for (const whole of write.partOf) noteRefused(session, whole, sequencesMax);
     if (outcome === null) noteRefused(session, write.sequence, sequencesMax);
     else noteApplied(session, write.sequence, outcome, sequencesMax);
     this.#changed(sessionId);
-    // A new leader may not know the cluster version yet, but a table with archives never evicts again.
-    if (this.hasSurplus && clusterVersion < sessionArchiveVersion && this.#archives.length === 0)
-      this.#remove(this.#forgotten.evict(this.#sessions, clusterVersion));
+    // A new leader may stamp an older version, but a table with archives never evicts again.
+    if (rules.evictSession !== null && this.hasSurplus && this.#archives.length === 0)
+      this.#remove(rules.evictSession(this.#forgotten, this.#sessions));
   }
 
   /** Begins a session with its latest copy for all keys of the shard, if it has one. */
-  #activate({ sessionId, sequence, ackedBelow }: SessionWrite, stored: ArchiveReader): ActiveSession {
+  #activate(
+    { sessionId, sequence, ackedBelow }: SessionWrite,
+    stored: ArchiveReader,
+    rules: SessionRules,
+  ): ActiveSession {
     const copies = this.#findCopies(sessionId, undefined, sequence, stored);
     const latest = copies.find(({ archive }) => !archive.predatesMerge)?.record;
     const session = this.#begin(sessionId, latest ?? emptyRecord);
-    this.#forgotten.markEvicted(sessionId, session);
+    const { evicted } = this.#forgotten;
+    if (evicted !== null) rules.getEvictionRules().markSession(evicted, sessionId, session);
     session.archivedBelow = findMergedEnd(copies);
     // The session will outlive the copies from before a merge, and with them all that its watermark does not cover.
     const needsCopies = session.archivedBelow > Math.max(session.ackedBelow, ackedBelow);
@@ -366,13 +382,13 @@ export class SessionTable {
    * Drops the sessions and archives that have not been used after a log index. Every archive is at least as old
    * as every active session, so no session falls back to an earlier copy. `oldDigests` names further archives.
    */
-  expire(lastIndex: number, clusterVersion = 0, oldDigests: readonly Uint8Array[] = []): void {
+  expire(lastIndex: number, rules = presentSessionRules, oldDigests: readonly Uint8Array[] = []): void {
     if (this.#archives.length > 0) this.#expireArchives(lastIndex, oldDigests);
     for (const [sessionId, session] of this.#sessions) {
       if (session.lastIndex > lastIndex) return;
       assert(this.#archives.length === 0, 'a session outlives its archived copies');
       this.#remove(sessionId);
-      this.#forgotten.noteExpired(sessionId, clusterVersion);
+      this.#forgotten.noteExpired(sessionId, rules.isHashedSession(sessionId));
     }
     this.#sessions = noSessions;
   }
@@ -383,20 +399,21 @@ export class SessionTable {
     const dropped = new Set(selectDroppable(this.#archives, isOld));
     for (const archive of dropped) {
       markReached('session-archive-expired');
-      for (const sessionId of archive.summary.highestIds) this.#forgotten.noteExpired(sessionId, sessionArchiveVersion);
+      for (const sessionId of archive.summary.highestIds) this.#forgotten.noteExpired(sessionId);
     }
     const kept = this.#archives.filter((one) => !dropped.has(one));
     // An archive that kept growing would never expire.
     this.#archives = (findOpenArchive(kept)?.openedIndex ?? Infinity) <= lastIndex ? closeArchives(kept) : kept;
   }
 
-  findEvictionDates(): EvictionDates | null {
-    return this.#forgotten.findEvictionDates(this.#sessions);
+  get hasEvictions(): boolean {
+    return this.#forgotten.evicted !== null;
   }
 
-  /** See ForgottenSessions.ageEvictions(). */
-  ageEvictions(lastIndex: number, index: number): void {
-    this.#forgotten.ageEvictions(lastIndex, index, this.#sessions, (sessionId) => this.#changed(sessionId));
+  ageEvictions(lastIndex: number, index: number, rules: SessionRules): void {
+    if (!this.hasEvictions) return;
+    const changed = rules.getEvictionRules().age(this.#forgotten, this.#sessions, lastIndex, index);
+    for (const sessionId of changed) this.#changed(sessionId);
   }
 
   mayHaveExpired(sessionId: number): boolean {
@@ -410,7 +427,6 @@ export class SessionTable {
   #begin(sessionId: number, record: SessionRecord): ActiveSession {
     const session = toActiveSession(record);
     if (this.#sessions === noSessions) this.#sessions = new Map();
-    this.#forgotten.noteActive(sessionId);
     this.#put(sessionId, session);
     return session;
   }
@@ -423,7 +439,6 @@ export class SessionTable {
   #remove(sessionId: number): void {
     this.#sessions.delete(sessionId);
     if (sessionId === this.#newest) this.#newest = 0;
-    this.#forgotten.noteInactive(sessionId);
     this.#changed(sessionId);
   }
 
@@ -463,9 +478,15 @@ export function findLowestSequence({ sequence, partOf }: Pick<SessionWrite, 'seq
   return lowest;
 }
 
-function mayHaveForgotten(session: ActiveSession, sequence: number, isRecent: boolean, keys?: WriteKeys): boolean {
+function mayHaveForgotten(
+  session: ActiveSession,
+  sequence: number,
+  isRecent: boolean,
+  keys: WriteKeys | undefined,
+  rules: SessionRules,
+): boolean {
   if (!isRecent && session.expiredBefore === true) return true;
-  return session.droppedBefore && isWithinBound(session.droppedBound, sequence, keys);
+  return session.droppedBefore && rules.getEvictionRules().isWithinBound(session.droppedBound, sequence, keys);
 }
 
 /** Returns the sequence from which the copies from before a merge say nothing. */

@@ -15,7 +15,6 @@ import { RollbackRecords } from '../transactions/rollback_records.js';
 import { type ApplyRules, presentRules } from './apply_rules.js';
 import type { MergeBoundary } from './key_watermarks.js';
 import type { ArchiveWriter } from './session_archive.js';
-import { mergeSessions } from './session_merge.js';
 import { emptyRecord } from './session_record.js';
 import { type RowChange, type SessionLimits, SessionTable, type ShardStateRow } from './session_table.js';
 import { mergeClocks, ShardClock } from './shard_clock.js';
@@ -73,10 +72,10 @@ export class ShardState {
     return this.#sessions;
   }
 
-  /** See SessionTable.ageEvictions(), whose result is partly stored in the header. */
-  ageEvictions(lastIndex: number, index: number): void {
-    this.#isHeaderChanged ||= this.#sessions.findEvictionDates() !== null;
-    this.#sessions.ageEvictions(lastIndex, index);
+  /** The result is partly stored in the header. */
+  ageEvictions(lastIndex: number, index: number, rules: ApplyRules): void {
+    this.#isHeaderChanged ||= this.#sessions.hasEvictions;
+    this.#sessions.ageEvictions(lastIndex, index, rules);
   }
 
   /** The state of the shard's change log, or null if it keeps none (../history/shard_history.ts). */
@@ -152,14 +151,14 @@ export class ShardState {
   split(
     shardId: number,
     engineKey: Buffer,
-    clusterVersion = 0,
+    rules = presentRules,
   ): Omit<LockSplit, 'right'> & { readonly right: ShardState } {
     // The history depends on the locks before they are divided.
     const history = splitHistory(this.#history, this.#progress(shardId));
     const { right: locks, leftRows, boundaryRow } = this.locks.splitAt(engineKey);
     if (!locks.isEmpty) markReached('split-inherits-locks');
     const right = new ShardState([[headerRowId, this.#header()]], locks);
-    right.#sessions = this.#sessions.copyFor(initialPosition.index, clusterVersion);
+    right.#sessions = this.#sessions.copyFor(initialPosition.index, rules);
     right.setHistory(history);
     const splitKey = Buffer.from(toEncodedKey(engineKey));
     right.setTimelines(clipTimelines(this.#timelines, { startKey: splitKey, endKey: noKey }));
@@ -176,22 +175,21 @@ export class ShardState {
     source: ShardState,
     sourceId: number,
     index: number,
-    boundary: MergeBoundary | null,
-    { limitTimelines }: ApplyRules = presentRules,
-    clusterVersion = 0,
+    boundary: MergeBoundary,
+    rules = presentRules,
     writer?: ArchiveWriter,
   ): RowChange[] {
     assert(source !== this && sourceId !== shardId, 'a shard is not merged into itself');
     const earlierRows = [...this.takeChanges(), ...this.rows()];
     const timeUs = Math.max(this.#clock.timeUs, source.#clock.timeUs);
     this.#history = mergeHistories(this.#progress(shardId), source.#progress(sourceId));
-    this.#timelines = mergeTimelines(this.#timelines, source.#timelines, limitTimelines);
+    this.#timelines = mergeTimelines(this.#timelines, source.#timelines, rules.limitTimelines);
     this.#clock = new ShardClock(mergeClocks(this.#clock.toRecord(), source.#clock.toRecord()));
     assert(this.#clock.timeMs === Math.floor(timeUs / 1000), 'INV-48: a merged shard has the later of the two times');
     this.#storedRevision = this.#clock.revision;
     this.#mayExpire ||= source.#mayExpire;
     this.#mirror = mergeMirrors(this.#mirror, source.#mirror);
-    this.#sessions = mergeSessions(this.#sessions, source.#sessions, index, boundary, clusterVersion, writer);
+    this.#sessions = rules.mergeSessions(this.#sessions, source.#sessions, index, boundary, writer);
     if (!source.locks.isEmpty) markReached('merge-inherits-locks');
     this.locks.take(source.locks);
     this.rollbacks.take(source.rollbacks, this.#clock.revision);

@@ -1,5 +1,5 @@
 import { assert } from '../../src/base/assert.js';
-import { mergedSessionsVersion, stagedTablesVersion } from '../../src/model/cluster_version.js';
+import { stagedTablesVersion } from '../../src/model/cluster_version.js';
 import { noKey } from '../../src/model/encoded_key.js';
 import { initialPosition } from '../../src/model/initial_position.js';
 import { cacheOf } from '../../src/storage/cached_engine.js';
@@ -465,7 +465,7 @@ export class ShardStateMachine implements StateMachine<WriteOutcome>, Required<S
     const command = decodeAdmin(bytes);
     switch (command.$case) {
       case 'split':
-        return this.#applySplit(command.value, ctx);
+        return this.#applySplit(command.value, rules, ctx);
       case 'checksum':
         return this.#applyChecksum(command.value, ctx);
       case 'prepareMerge':
@@ -486,8 +486,8 @@ export class ShardStateMachine implements StateMachine<WriteOutcome>, Required<S
         // The sessions of a merging shard must not change, because stores absorb it at different positions.
         if (this.isMerging) return { kind: 'refused', reason: 'merging' };
         if (command.$case === 'expireSessions')
-          this.#state.sessions.expire(command.value.lastIndex, ctx.stamp.clusterVersion, command.value.oldDigests);
-        else this.#state.ageEvictions(command.value.lastIndex, this.#appliedIndex);
+          this.#state.sessions.expire(command.value.lastIndex, rules, command.value.oldDigests);
+        else this.#state.ageEvictions(command.value.lastIndex, this.#appliedIndex, rules);
         return { kind: 'changed', shard: this.#current };
       case 'archiveSessions':
         // It takes effect after the other commands of its entry.
@@ -560,20 +560,12 @@ export class ShardStateMachine implements StateMachine<WriteOutcome>, Required<S
     if (typeof merge === 'string') return { kind: 'refused', reason: merge };
     assert(!this.isMerging, 'INV-46: a shard that waits for its own merge absorbs no other');
     const source = this.#host.merges.takeSource(merge.source, merge.into);
-    const boundary =
-      ctx.stamp.clusterVersion >= mergedSessionsVersion ? findBoundary(merge.source, this.#current) : null;
+    const boundary = findBoundary(merge.source, this.#current);
+    const writer = createArchiveWriter(this, null, ctx);
+    const index = this.#appliedIndex;
     this.#writeState(
       ctx,
-      this.#state.merge(
-        this.shardId,
-        source.state,
-        source.shardId,
-        this.#appliedIndex,
-        boundary,
-        rules,
-        ctx.stamp.clusterVersion,
-        createArchiveWriter(this, null, ctx),
-      ),
+      this.#state.merge(this.shardId, source.state, source.shardId, index, boundary, rules, writer),
     );
     tombstoneReplica(ctx.batch, source.shard, source.replicaId);
     ctx.after(() => this.#host.merges.done(this.shardId, source));
@@ -581,17 +573,13 @@ export class ShardStateMachine implements StateMachine<WriteOutcome>, Required<S
   }
 
   /** Splits this shard and makes the new right-hand one. No row moves, because rows are keyed by keyspace. */
-  #applySplit(command: SplitCommand, ctx: ApplyContext): WriteOutcome {
+  #applySplit(command: SplitCommand, rules: ApplyRules, ctx: ApplyContext): WriteOutcome {
     const split = splitShard(this.#current, command);
     if (split.kind === 'refused') return split;
     const { left, right } = split;
     this.#setShard(left);
     this.#splitIndex = this.#appliedIndex;
-    const {
-      right: state,
-      leftRows,
-      boundaryRow,
-    } = this.#state.split(left.shardId, this.shardKeys.end, ctx.stamp.clusterVersion);
+    const { right: state, leftRows, boundaryRow } = this.#state.split(left.shardId, this.shardKeys.end, rules);
     for (const { key, row } of leftRows)
       this.changes.apply({ kind: 'internal', key: lockKey(key), value: row }, ctx.batch);
     const own = right.replicas.find((r) => r.storeId === this.#host.storeId);

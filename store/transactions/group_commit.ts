@@ -37,7 +37,7 @@ export function recordMembers(
 ): boolean {
   const tickets = members.map((member) => ({ ...member, retry: true, partOf: [] }));
   if (hasRepeatedTicket([write.command, ...tickets])) return false;
-  if (tickets.some((ticket) => sessions.deduplicate(ticket, write, ctx) !== 'apply')) return false;
+  if (tickets.some((ticket) => sessions.deduplicate(ticket, write, ctx, rules) !== 'apply')) return false;
   const findings: MutationResult[] = [];
   if (write.command.report === true) {
     for (const [at, mutation] of write.mutations.entries()) {
@@ -50,7 +50,7 @@ export function recordMembers(
   const results = namesWriters ? divideResult(members, whole) : rules.divideWithoutWriters(write, members, whole);
   if (results === null) return false;
   for (const [at, ticket] of tickets.entries()) {
-    sessions.record(ticket, index, must(results[at], 'a result'), ctx.stamp.clusterVersion, ctx);
+    sessions.record(ticket, index, must(results[at], 'a result'), rules, ctx);
   }
   return true;
 }

@@ -30,4 +30,22 @@ export const firstVersions = {
   mergeMarks: 12,
   /** A merge joins the timelines above their limit, instead of forgetting them. */
   joinedTimelines: 13,
+  /** A merge keeps the session watermarks of both shards. */
+  mergedWatermarks: 5,
+  /** A session holds two full windows of its client. */
+  twoWindows: 12,
+  /** A split keeps the order in which sessions were used. */
+  sessionRanks: 12,
+  /** An eviction has a bound (eviction_bounds.ts). */
+  evictionBounds: 12,
+  /** A merge keeps the bounds of evictions, and the order in which sessions were used. */
+  mergedBounds: 12,
+  /** A full table archives sessions instead of evicting them. */
+  sessionArchives: 13,
+  /** A merge archives the records of a session that do not fit into one. */
+  oversizedSessions: 13,
+  /** A session keeps the reasons of its rejections. */
+  keptRejections: 13,
+  /** The expiry of a hashed session affects no user with the same tag. */
+  hashedSessions: 13,
 } as const;

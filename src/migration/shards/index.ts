@@ -12,17 +12,19 @@ import type { ShardClock } from '../../../store/shard/shard_clock.js';
 import type { EntryStamp } from '../../net/wire/entry_codec.js';
 import { firstVersions } from './first_versions.js';
 import { ignoreLaterFields } from './ignored_fields.js';
+import { selectSessionRules } from './old_sessions.js';
 import { mergeWithoutMarks } from './unmarked_merges.js';
 import { divideWithoutWriters } from './unnamed_groups.js';
 
-/** The present rules, for a shard that may still have what older ones have left. */
-const latestRules: ApplyRules = { ...presentRules, divideWithoutWriters };
-
 const lastChange = Math.max(...Object.values(firstVersions));
+
+/** The present rules, for a shard that may still have what older ones have left. */
+const latestRules: ApplyRules = { ...presentRules, ...selectSessionRules(lastChange), divideWithoutWriters };
 
 const olderRules = Array.from({ length: lastChange }, (_, version): ApplyRules => ({
   ...latestRules,
   ...ignoreLaterFields(version),
+  ...selectSessionRules(version),
   ...mergeWithoutMarks(version),
   ...(version < firstVersions.shardTimes && { tick: tickWithoutOwnTime }),
   ...(version < firstVersions.largeLockTables && { getLockLimits: () => lockTableLimits }),

@@ -89,7 +89,7 @@ t.test('a split copies the state, and a merge keeps the higher claim and the new
   ] as const) {
     const { right } = target.machine.state.split(1, target.machine.shardKeys.engineKey(Buffer.from('m')));
     t.strictSame(right.mirror, target.machine.state.mirror);
-    right.merge(2, source.machine.state, 1, 100, null);
+    right.merge(2, source.machine.state, 1, 100, { key: Buffer.of(1), isSourceLeft: false });
     assertMatch(t, right.mirror, { claim: second, record: { cursor: 500 } });
   }
 });

@@ -4,7 +4,6 @@ import t from 'tap';
 import { sessionIdFor, toHashedSession } from '../../../src/access/session_owner.js';
 import { must } from '../../../src/base/assert.js';
 import { SessionRecord } from '../../../src/gen/skerry/v1/kv.js';
-import { sessionArchiveVersion as version } from '../../../src/model/cluster_version.js';
 import { toMapKey } from '../../../src/model/encoded_key.js';
 import { VirtualClock, VirtualRuntime } from '../../../src/testing/simulated/virtual_runtime.js';
 import { SessionQuota } from '../../../store/kv/session_quota.js';
@@ -14,6 +13,7 @@ import {
   sessionSequencesMax,
   shardSessionsMax,
 } from '../../../store/limits.js';
+import { presentRules } from '../../../store/shard/apply_rules.js';
 import type { ShardSpan, WriteKeys } from '../../../store/shard/key_watermarks.js';
 import { encodeSessionRecord } from '../../../store/shard/replica_records.js';
 import type { ArchiveReader, ArchiveWriter } from '../../../store/shard/session_archive.js';
@@ -23,8 +23,11 @@ import { SessionTable, type SessionWrite } from '../../../store/shard/session_ta
 import { ShardKeys } from '../../../store/shard/shard_keys.js';
 import { ShardWrite } from '../../../store/shard/shard_write.js';
 import { testShard } from '../support/machine_driver.js';
+import { judge, rulesOf } from '../support/old_rules.js';
 import { first, recent, retry, took } from '../support/session_writes.js';
 
+/** The first cluster version with archives. */
+const version = 13;
 const limits = { sessions: 4, sequences: 1_000 };
 const keyCount = sessionKeyWatermarksMax + 8;
 const noKey = Buffer.alloc(0);
@@ -136,7 +139,7 @@ class Model {
   readonly digestsSeenAt = new Map<string, number>();
   index = 10;
   expiredUpTo = 0;
-  clusterVersion: number = version;
+  rules = presentRules;
 
   shardOf(key: number): Shard {
     return must(
@@ -156,8 +159,8 @@ class Model {
     write.outcome = isApplied ? index : 'refused';
     shard.apply(this.copies, (table, copies) => {
       const outcome = isApplied ? { revision: index, findings: [] } : null;
-      table.record(command, index, outcome, this.clusterVersion, copies.declare(table, command));
-      if (this.clusterVersion < version) return;
+      table.record(command, index, outcome, this.rules, copies.declare(table, command));
+      if (this.rules.evictSession !== null) return;
       const reason = { sequence, failedChecks: Buffer.of(key + 1), mutation: 0, isOverflow: false, isFence: false };
       if (!isApplied) table.keepRejection(sessionId, reason);
       table.archive(table.listSurplus(), spanOf(shard.start, shard.end), copies.writerAt(index));
@@ -166,7 +169,7 @@ class Model {
 
   expire(lastIndex: number): void {
     this.expiredUpTo = Math.max(this.expiredUpTo, lastIndex);
-    for (const shard of this.shards) shard.apply(this.copies, (table) => table.expire(lastIndex, this.clusterVersion));
+    for (const shard of this.shards) shard.apply(this.copies, (table) => table.expire(lastIndex, this.rules));
   }
 
   /** Expires the archives that have existed in any shard since an index, as far as `isNamed` picks them. */
@@ -174,7 +177,7 @@ class Model {
     this.expiredUpTo = Math.max(this.expiredUpTo, lastIndex);
     const old = [...this.digestsSeenAt].filter(([, index]) => index <= lastIndex && isNamed());
     const digests = old.map(([hex]) => Buffer.from(hex, 'hex'));
-    for (const shard of this.shards) shard.apply(this.copies, (table) => table.expire(0, version, digests));
+    for (const shard of this.shards) shard.apply(this.copies, (table) => table.expire(0, this.rules, digests));
   }
 
   noteDigests(): void {
@@ -187,7 +190,7 @@ class Model {
     const at = this.shards.findLastIndex(({ start }) => start < key);
     const left = must(this.shards[at], 'a shard');
     if (left.end !== key) {
-      this.shards.splice(at + 1, 0, new Shard(key, left.end, left.table.copyFor(++this.index, this.clusterVersion)));
+      this.shards.splice(at + 1, 0, new Shard(key, left.end, left.table.copyFor(++this.index, this.rules)));
       left.end = key;
       // The split has closed the open archive.
       left.replace(left.table);
@@ -198,7 +201,7 @@ class Model {
     left.end = right.end;
     const boundary = { key: Buffer.of(key), isSourceLeft, span: spanOf(left.start, left.end) };
     const writer = this.copies.writerAt(++this.index, null);
-    left.replace(mergeSessions(target, source, this.index, boundary, this.clusterVersion, writer));
+    left.replace(this.rules.mergeSessions(target, source, this.index, boundary, writer));
   }
 
   /** Checks the verdicts on further attempts. With `isExact`, no eviction may have affected the write. */
@@ -207,12 +210,11 @@ class Model {
     const isRecent = write.sentAt > this.expiredUpTo;
     const attempt = (isRecent ? recent : retry)(sessionId, sequence);
     const stored = this.copies.declare(table, attempt);
-    const verdict = table.deduplicate(attempt, keysOf(key), stored);
+    const verdict = judge(table, attempt, keysOf(key), stored);
     assert.notEqual(verdict, outcome === 'none' ? 'duplicate' : 'apply', 'INV-44');
     if (verdict === 'duplicate') assert.equal(table.toAppliedWrite(attempt, stored).revision, outcome);
     if (!isExact || !isRecent) return;
-    if (outcome !== 'none')
-      assert.notEqual(table.deduplicate(first(sessionId, sequence), keysOf(key), stored), 'apply');
+    if (outcome !== 'none') assert.notEqual(judge(table, first(sessionId, sequence), keysOf(key), stored), 'apply');
     if (write.isAnswered) return;
     assert.equal(verdict, outcome === 'none' ? 'apply' : outcome === 'refused' ? 'refused' : 'duplicate');
     if (outcome === 'refused')
@@ -233,7 +235,7 @@ function playSeed(seed: number): void {
       : sessionIdFor(client, [1, 1_023, 2][client % 3] ?? 0);
   const keysUsed = seed % 2 === 0 ? 4 : keyCount;
   for (let step = 0; step < 160; step++) {
-    model.clusterVersion = step < activationStep ? version - 1 : version;
+    model.rules = rulesOf(step < activationStep ? version - 1 : version);
     const choice = draw(20);
     if (choice < 4) model.toggleBoundary(1 + draw(keysUsed - 1), draw(2) === 0);
     else if (choice === 4) model.expire(model.index - 30 - draw(60));
@@ -294,13 +296,13 @@ t.test('the full windows of three shards survive their merges', async (t) => {
     const table = new SessionTable();
     const oldest = 1 + key * sessionSequencesMax;
     for (let offset = 1; offset < sessionSequencesMax; offset++)
-      table.record(first(7, oldest + offset, oldest), 10, took, version);
+      table.record(first(7, oldest + offset, oldest), 10, took);
     return table;
   });
   const copies = new Copies();
   const merged = windows.reduce((target, source, key) => {
     const boundary = { key: Buffer.of(key), isSourceLeft: false, span: spanOf(0, key + 1) };
-    return mergeSessions(target, source, 20, boundary, version, copies.writerAt(20, null));
+    return mergeSessions(target, source, 20, boundary, copies.writerAt(20, null));
   });
   for (const key of [0, 1, 2]) {
     const verdicts = [1, 2].map((at) =>
@@ -326,7 +328,7 @@ class BusyShard {
 
   write(write: SessionWrite): void {
     const { table, copies } = this;
-    table.record(write, ++this.index, { revision: 1.8e15 + this.index, findings: [] }, version, copies);
+    table.record(write, ++this.index, { revision: 1.8e15 + this.index, findings: [] }, presentRules, copies);
     table.archive(table.listSurplus(), allKeys, copies.writerAt(this.index, this.#strides));
   }
 
@@ -341,15 +343,9 @@ t.test('a short-lived client takes few bytes, and none after its expiry', async 
   const { table } = shard;
   t.ok(countBytes(table) <= 60 * shard.copies.rows.size);
   t.equal(shard.judge(recent(sessionIdFor(1, 1), 1)), 'duplicate');
-  const merged = mergeSessions(
-    table,
-    table.copyFor(5, version),
-    shard.index,
-    { key: Buffer.of(1), isSourceLeft: false },
-    version,
-  );
+  const merged = mergeSessions(table, table.copyFor(5), shard.index, { key: Buffer.of(1), isSourceLeft: false });
   t.equal(countBytes(merged), countBytes(table), 'a split and a merge add no copies');
-  table.expire(shard.index, version);
+  table.expire(shard.index);
   t.strictSame([[...table.rows()], table.oldestUse], [[], null]);
 });
 
@@ -369,7 +365,7 @@ t.test('an archive that keeps growing is closed by age, and then expires', async
   const counts = [1, 2, 3, 4].map(() => {
     const { index } = shard;
     for (const end = id + 2 * shardSessionsMax; id < end; id++) shard.write(first(sessionIdFor(id, 1), 1, 1));
-    shard.table.expire(index, version);
+    shard.table.expire(index);
     return shard.table.archives.length;
   });
   t.ok(Math.max(...counts) <= 2, counts.join());
@@ -381,12 +377,12 @@ t.test('the entries of a leader with an older cluster version lose no session be
   const { table, copies } = shard;
   for (let id = 1; id <= 2 * shardSessionsMax; id++) shard.write(first(sessionIdFor(id, 1), 1, 1));
   for (let id = 1; id <= shardSessionsMax; id++)
-    table.record(first(sessionIdFor(1e6 + id, 1), 1), ++shard.index, took, 10);
+    table.record(first(sessionIdFor(1e6 + id, 1), 1), ++shard.index, took, rulesOf(10));
   t.strictSame(table.forgottenIds().droppedUpTo, []);
   const target = new SessionTable();
-  target.record(first(sessionIdFor(1, 1), 2), 10, took, 10);
-  const merged = mergeSessions(target, table, 20, { key: Buffer.of(1), isSourceLeft: false }, 10);
-  merged.expire(10, version);
+  target.record(first(sessionIdFor(1, 1), 2), 10, took, rulesOf(10));
+  const merged = rulesOf(10).mergeSessions(target, table, 20, { key: Buffer.of(1), isSourceLeft: false });
+  merged.expire(10);
   const verdicts = [1, 2].map((sequence) =>
     merged.deduplicate(recent(sessionIdFor(1, 1), sequence), undefined, copies),
   );
@@ -407,7 +403,7 @@ t.test('an old retry stays safe while its session is archived and older sessions
   const shard = new BusyShard();
   const [old, gone] = [sessionIdFor(1, 1), sessionIdFor(2, 1)];
   for (const write of [first(old, 1, 1), first(gone, 1, 1), first(old, 2, 2)]) shard.write(write);
-  shard.table.expire(shard.index - 1, version);
+  shard.table.expire(shard.index - 1);
   for (let id = 3; id <= shardSessionsMax + 3; id++) shard.write(first(sessionIdFor(id, 1), 1, 1));
   t.strictSame([shard.table.isActive(old), shard.judge(retry(old, 3))], [false, 'apply']);
   shard.write(first(old, 4, 3));
@@ -418,7 +414,7 @@ t.test('the expiry of a hashed session affects no user with the same tag', async
   const shard = new BusyShard();
   const hashed = toHashedSession(sessionIdFor(1, 0, 'late'), 'late');
   shard.write(first(hashed, 1));
-  shard.table.expire(shard.index, version);
+  shard.table.expire(shard.index);
   t.strictSame(
     [hashed, 1_024 + (hashed % 1_024)].map((id) => shard.table.deduplicate(retry(id, 1))),
     ['expired', 'apply'],
@@ -476,7 +472,7 @@ t.test('at the quota, only the new sessions of the user above its share are reje
   t.strictSame(retries.map(check), ['serverIsBusy', 'serverIsBusy', 'failedPrecondition']);
   await setImmediate();
   t.strictSame(retries.map(check), ['admitted', 'failedPrecondition', 'failedPrecondition'], 'retries are bounded too');
-  shard.table.expire(shard.index, version);
+  shard.table.expire(shard.index);
   t.strictSame([full.quota.recount(), check(first(greedy(id), 1))], [0, 'admitted']);
 });
 
@@ -509,7 +505,7 @@ t.test('at the quota, a shard with few sessions accepts new ones, but archives n
 t.test('the parts of a split share their archives after a restart too', async (t) => {
   const shard = new BusyShard();
   for (let id = 1; id <= 2 * shardSessionsMax; id++) shard.write(first(sessionIdFor(id, 1), 1));
-  const tables = [shard.table, shard.table.copyFor(5, version), shard.table.copyFor(5, version)];
+  const tables = [shard.table, shard.table.copyFor(5), shard.table.copyFor(5)];
   const full = new FullQuota(tables);
   for (const [at, table] of tables.entries()) {
     const stored = [...encodeRows(table)].map(([rowId, row]) => [rowId, SessionRecord.decode(row)] as const);

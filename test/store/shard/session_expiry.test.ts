@@ -14,6 +14,8 @@ import { first, recent, retry, sessionsIn, took } from '../support/session_write
 import { StoreWorld } from '../support/store_world.js';
 import { CrashableCluster } from '../../tools/salvage/support/crashed_cluster.js';
 
+const boundary = { key: Buffer.of(1), isSourceLeft: false };
+
 /** A table in which session 5 has expired and session 3 has not. */
 function afterExpiry(table = new SessionTable()): SessionTable {
   table.record(first(5, 1), 10, took);
@@ -63,13 +65,13 @@ t.test('a recent retry is applied once, although its session has expired', async
 t.test('a merge keeps what either shard has expired', async (t) => {
   const other = new SessionTable();
   other.record(first(5, 2), 7, took);
-  const alone = mergeSessions(new SessionTable(), afterExpiry(), 20);
+  const alone = mergeSessions(new SessionTable(), afterExpiry(), 20, boundary);
   t.equal(alone.deduplicate(retry(5, 1)), 'expired');
   for (const [target, source] of [
     [other, afterExpiry()],
     [afterExpiry(), other],
   ] as const) {
-    const merged = mergeSessions(target, source, 20);
+    const merged = mergeSessions(target, source, 20, boundary);
     t.strictSame(
       [retry(5, 1), retry(5, 2)].map((write) => merged.deduplicate(write)),
       ['expired', 'duplicate'],

@@ -9,10 +9,8 @@ import { ShardState } from '../../../store/shard/shard_state.js';
 import { sessionIdFor } from '../../../src/access/session_owner.js';
 import { first, retry, sessionsIn, took } from '../support/session_writes.js';
 
-const small = { sessions: 3, sequences: 4 };
-
-/** A session of the one user of most tests. */
-const of = (id: number): number => sessionIdFor(id, 0);
+/** A session holds two windows of this many sequences. */
+const small = { sessions: 3, sequences: 2 };
 
 function smallState(rows: Iterable<ShardStateRow> = []): ShardState {
   return new ShardState(rows, undefined, small);
@@ -95,96 +93,6 @@ t.test('above the result limit, the low watermark rises past the oldest results'
   t.strictSame(table.toAppliedWrite(retry(7, count)).findings, findings);
 });
 
-t.test('above the session limit, the least recently used session is evicted and its retries expire', async (t) => {
-  const table = new SessionTable(small);
-  for (const id of [1, 2, 3]) table.record(first(of(id), 1), 10 + id, took);
-  t.equal(table.deduplicate(retry(of(9), 1)), 'apply', 'nothing was dropped yet');
-  table.record(first(of(1), 2), 20, took);
-  table.record(first(of(4), 1), 21, took);
-  t.equal(sessionsIn(table), 3);
-  t.equal(table.deduplicate(retry(of(2), 1)), 'expired');
-  t.equal(table.deduplicate(first(of(2), 1)), 'apply');
-  t.equal(table.deduplicate(retry(of(9), 1)), 'apply', 'a younger session was never dropped');
-  t.equal(table.deduplicate(retry(of(1), 1)), 'duplicate');
-});
-
-t.test('a session that was evicted and recreated does not apply a late retry again', async (t) => {
-  const state = smallState();
-  const table = state.sessions;
-  table.record(first(of(5), 3, 3), 10, took);
-  for (const id of [6, 7, 8]) table.record(first(of(id), 1), 10 + id, took);
-  t.equal(table.deduplicate(first(of(5), 4)), 'apply', 'a first attempt cannot have been applied before');
-  table.record(first(of(5), 4, 3), 20, took);
-  t.equal(table.deduplicate(retry(of(5), 3)), 'expired', 'it was applied before the session was dropped');
-  t.equal(table.deduplicate(retry(of(5), 4)), 'duplicate');
-  t.equal(table.deduplicate(retry(of(5), 5)), 'expired', 'its outcome is unknown');
-  t.equal(table.deduplicate(first(of(5), 6)), 'apply');
-  const rows = new Rows();
-  rows.write(state.takeChanges());
-  for (const other of [smallState(rows.rows).sessions, table.copyFor(5)]) {
-    t.equal(other.deduplicate(retry(of(5), 3)), 'expired', 'after a restart, a snapshot or a split too');
-  }
-});
-
-t.test('an unknown session that is older than an evicted one counts as possibly evicted', async (t) => {
-  const table = new SessionTable(small);
-  for (const id of [5, 6, 7, 8]) table.record(first(of(id), 1), 10 + id, took);
-  t.equal(table.deduplicate(retry(of(4), 1)), 'expired');
-  table.record(first(of(4), 1), 20, took);
-  t.equal(table.deduplicate(retry(of(4), 2)), 'expired');
-  table.record(first(of(9), 1), 21, took);
-  t.equal(table.deduplicate(retry(of(9), 2)), 'apply', 'a younger one does not');
-});
-
-t.test('among sessions last used at the same log index, the lowest id is evicted', async (t) => {
-  for (const order of [
-    [3, 1, 2],
-    [2, 3, 1],
-  ]) {
-    const table = new SessionTable(small);
-    for (const id of order) table.record(first(of(id), 1), 10, took);
-    table.record(first(of(4), 1), 11, took);
-    t.equal(table.deduplicate(retry(of(1), 1)), 'expired');
-    t.equal(table.deduplicate(retry(of(3), 1)), 'duplicate');
-  }
-});
-
-t.test('eviction deletes the session’s row and updates the header row', async (t) => {
-  const state = smallState();
-  const table = state.sessions;
-  for (const id of [1, 2, 3]) table.record(first(of(id), 1), 10 + id, took);
-  state.takeChanges();
-  table.record(first(of(4), 1), 20, took);
-  const changes = state.takeChanges();
-  t.strictSame(changes.map(([sessionId, record]) => [sessionId, record === null]).sort(), [
-    [0, false],
-    [of(1), true],
-    [of(4), false],
-  ]);
-  t.strictSame(state.takeChanges(), [], 'each change is returned once');
-});
-
-t.test('a user who invents sessions evicts only their own', async (t) => {
-  const [ada, bob] = [1, 2];
-  const highest = sessionIdFor(2 ** 42, bob);
-  const state = smallState();
-  const table = state.sessions;
-  table.record(first(sessionIdFor(7, ada), 1), 10, took);
-  table.record(first(highest, 1), 11, took);
-  for (const id of [20, 21, 22, 23]) table.record(first(sessionIdFor(id, bob), 1), id, took);
-  t.equal(table.deduplicate(retry(highest, 1)), 'expired', 'it was dropped');
-  const rows = new Rows();
-  rows.write(state.takeChanges());
-  for (const other of [table, smallState(rows.rows).sessions, table.copyFor(5)]) {
-    t.equal(
-      other.deduplicate(retry(sessionIdFor(7, ada), 1)),
-      'duplicate',
-      'it was used longest ago, and is still there',
-    );
-    t.equal(other.deduplicate(retry(sessionIdFor(8, ada), 1)), 'apply', 'a session whose first attempt was lost');
-  }
-});
-
 interface Step {
   readonly sessionId: number;
   readonly sequence: number;
@@ -203,7 +111,7 @@ const steps = fc.array(
     retry: fc.boolean(),
     fails: fc.boolean(),
   }),
-  // Use long scripts, so that a session can be evicted, recreated and retried.
+  // Use long scripts, so that a session can fill its window.
   { maxLength: 80, size: 'max' },
 );
 
@@ -234,7 +142,7 @@ t.test('a table loaded from its rows gives the same verdicts as the one in memor
   );
 });
 
-t.test('a retry never takes effect twice, however sessions and sequences are forgotten', async () => {
+t.test('a retry never takes effect twice, however sequences are forgotten', async () => {
   await fc.assert(
     fc.property(steps, (script) => {
       const table = new SessionTable(small);
@@ -248,21 +156,6 @@ t.test('a retry never takes effect twice, however sessions and sequences are for
         if (effects.has(name)) throw new Error(`${name} took effect twice`);
         effects.add(name);
       });
-    }),
-  );
-});
-
-t.test('the table stays within its limits', async () => {
-  await fc.assert(
-    fc.property(steps, (script) => {
-      const table = new SessionTable(small);
-      script.forEach((step, at) => applyStep(table, step, at + 1));
-      const rows = [...table.rows()];
-      if (rows.length > small.sessions) throw new Error('too many sessions');
-      const tooLong = rows.some(
-        ([, record]) => Math.max(record.applied.length, record.refused.length) > small.sequences,
-      );
-      if (tooLong) throw new Error('too many sequences');
     }),
   );
 });

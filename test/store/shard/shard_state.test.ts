@@ -46,7 +46,7 @@ t.test('a merge returns every row of the merged state, and deletes rows with unw
   const [target, source] = [written(7, 1_000), written(8, 2_000)];
   target.sessions.expire(10);
   source.noteExpiry();
-  const changes = new Map(target.merge(1, source, 2, 20, null));
+  const changes = new Map(target.merge(1, source, 2, 20, { key: Buffer.of(1), isSourceLeft: false }));
   t.equal(changes.get(7), null, 'the expired session');
   changes.delete(7);
   t.strictSame(changes, new Map(target.rows()));

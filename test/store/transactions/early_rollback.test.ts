@@ -169,8 +169,9 @@ await t.test('a rollback record survives a restart, a split and a merge until it
   state.rollbacks.add({ id, deadline: 100 }, 11);
   const { right } = new ShardState(state.rows()).split(1, Buffer.from('m'));
   const merged = new ShardState();
-  merged.merge(3, right, 2, 20, null);
-  merged.merge(3, state, 1, 21, null);
+  const boundary = { key: Buffer.of(1), isSourceLeft: false };
+  merged.merge(3, right, 2, 20, boundary);
+  merged.merge(3, state, 1, 21, boundary);
   t.equal(merged.rollbacks.list(11).length, 1);
   t.strictSame([merged.rollbacks.has(id, 100), merged.rollbacks.has(id, 101)], [true, false]);
 });

@@ -2,19 +2,20 @@ import assert from 'node:assert/strict';
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { SessionRecord } from '../../../src/gen/skerry/v1/kv.js';
-import { boundedEvictionVersion as version } from '../../../src/model/cluster_version.js';
 import { VirtualClock, VirtualRuntime } from '../../../src/testing/simulated/virtual_runtime.js';
 import { sessionSequencesMax, shardSessionsMax } from '../../../store/limits.js';
 import type { WriteKeys } from '../../../store/shard/key_watermarks.js';
 import { encodeSessionRecord } from '../../../store/shard/replica_records.js';
-import { mergeSessions } from '../../../store/shard/session_merge.js';
 import { emptyRecord } from '../../../store/shard/session_record.js';
 import { SessionTable } from '../../../store/shard/session_table.js';
-import { first, recent, took } from '../support/session_writes.js';
+import { judge, rulesOf } from '../../store/support/old_rules.js';
+import { first, recent, took } from '../../store/support/session_writes.js';
 
 /** The ids of one user's sessions. */
 const id = (number: number): number => number * 1_024;
 const limits = { sessions: 3, sequences: 1_000 };
+const version = 12;
+const rules = rulesOf(version);
 const keyCount = 6;
 const boundary = { key: Buffer.of(1), isSourceLeft: false };
 
@@ -50,7 +51,7 @@ class Model {
   }
 
   verdictOn({ sessionId, sequence, key }: Write): string {
-    return this.tableOf(key).deduplicate(recent(sessionId, sequence), keysOf(key));
+    return judge(this.tableOf(key), recent(sessionId, sequence), keysOf(key));
   }
 
   deliver(write: Write, isApplied: boolean, clusterVersion: number): void {
@@ -58,7 +59,7 @@ class Model {
     const restarted = restart(table);
     this.#index++;
     for (const one of [table, restarted])
-      one.record(first(write.sessionId, write.sequence), this.#index, isApplied ? took : null, clusterVersion);
+      one.record(first(write.sessionId, write.sequence), this.#index, isApplied ? took : null, rulesOf(clusterVersion));
     write.hasArrived = true;
     const describe = (one: SessionTable): unknown => [[...one.rows()], one.forgottenIds()];
     assert.equal(JSON.stringify(describe(restarted)), JSON.stringify(describe(table)), 'a restart changes nothing');
@@ -69,12 +70,12 @@ class Model {
     const at = this.#shards.findLastIndex(({ start }) => start < key);
     const [left, right] = [must(this.#shards[at], 'a shard'), this.#shards[at + 1]];
     if (right?.start !== key) {
-      this.#shards.splice(at + 1, 0, { start: key, table: left.table.copyFor(5, clusterVersion) });
+      this.#shards.splice(at + 1, 0, { start: key, table: left.table.copyFor(5, rulesOf(clusterVersion)) });
       return;
     }
     const [target, source] = isSourceLeft ? [right.table, left.table] : [left.table, right.table];
     const place = { key: Buffer.of(key), isSourceLeft };
-    left.table = restart(mergeSessions(target, source, ++this.#index, place, clusterVersion));
+    left.table = restart(rulesOf(clusterVersion).mergeSessions(target, source, ++this.#index, place));
     this.#shards.splice(at + 1, 1);
   }
 }
@@ -113,14 +114,14 @@ t.test('random splits, merges and evictions repeat no write, and keep the safe r
 
 t.test('a busy session is not the first to be evicted after a split or merge', async (t) => {
   const [full, small] = [new SessionTable(), new SessionTable()];
-  for (let number = 2; number <= shardSessionsMax; number++) full.record(first(id(number), 1), 10, took, version);
-  small.record(first(id(1), 1), 11, took, version);
-  const tables = [mergeSessions(small, full, 20, boundary, version), mergeSessions(full, small, 20, boundary, version)];
-  full.record(first(id(1), 1), 11, took, version);
-  for (const table of [...tables, full.copyFor(5, version)]) {
+  for (let number = 2; number <= shardSessionsMax; number++) full.record(first(id(number), 1), 10, took, rules);
+  small.record(first(id(1), 1), 11, took, rules);
+  const tables = [rules.mergeSessions(small, full, 20, boundary), rules.mergeSessions(full, small, 20, boundary)];
+  full.record(first(id(1), 1), 11, took, rules);
+  for (const table of [...tables, full.copyFor(5, rules)]) {
     for (let number = 1; number <= 100; number++)
-      table.record(first(id(shardSessionsMax + number), 1), 21, took, version);
-    t.equal(table.deduplicate(recent(id(1), 1)), 'duplicate');
+      table.record(first(id(shardSessionsMax + number), 1), 21, took, rules);
+    t.equal(judge(table, recent(id(1), 1)), 'duplicate');
   }
 });
 
@@ -128,13 +129,13 @@ t.test('two full windows of a client survive a merge', async (t) => {
   const [target, source] = [new SessionTable(), new SessionTable()];
   const second = sessionSequencesMax + 1;
   for (let offset = 1; offset < sessionSequencesMax; offset++) {
-    target.record(first(id(1), 1 + offset, 1), 10, took, version);
-    source.record(first(id(1), second + offset, second), 10, took, version);
+    target.record(first(id(1), 1 + offset, 1), 10, took, rules);
+    source.record(first(id(1), second + offset, second), 10, took, rules);
   }
-  const merged = mergeSessions(target, source, 20, boundary, version);
-  merged.record(recent(id(1), second), 21, took, version);
+  const merged = rules.mergeSessions(target, source, 20, boundary);
+  merged.record(recent(id(1), second), 21, took, rules);
   t.strictSame(
-    [1, 2].map((sequence) => merged.deduplicate(recent(id(1), sequence), keysOf(0))),
+    [1, 2].map((sequence) => judge(merged, recent(id(1), sequence), keysOf(0))),
     ['apply', 'duplicate'],
   );
 });

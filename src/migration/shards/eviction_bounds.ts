@@ -1,9 +1,14 @@
-import type { EvictionBound, SessionRecord } from '../../src/gen/skerry/v1/kv.js';
-import { sessionKeyWatermarksMax } from '../limits.js';
-import { findWatermark, joinWatermarks, type MergeBoundary, type WriteKeys } from './key_watermarks.js';
+import type { EvictionBound, SessionRecord } from '../../gen/skerry/v1/kv.js';
+import { sessionKeyWatermarksMax } from '../../../store/limits.js';
+import {
+  findWatermark,
+  joinWatermarks,
+  type MergeBoundary,
+  type WriteKeys,
+} from '../../../store/shard/key_watermarks.js';
 
 /**
- * Bounds the writes that a shard may have forgotten by evicting sessions (session_table.ts). For each range
+ * Bounds the writes that a shard may have forgotten by evicting sessions (evictions.ts). For each range
  * of keys, the bound is above every sequence that an evicted session knew. Short-lived clients cause most
  * evictions and have low sequences, so they take no safe retry from a busy client. A merge keeps the bounds
  * of both ranges, so the evictions of a neighbour take none either.
@@ -52,9 +57,4 @@ export function joinBounds(
   return joined.watermarks.length <= sessionKeyWatermarksMax
     ? joined
     : forAllKeys(findWatermark(toWatermarked(joined)));
-}
-
-/** Copies the keys, because they may be views of a row. */
-export function copyBound(bound: EvictionBound | undefined): EvictionBound | undefined {
-  return bound && { watermarks: bound.watermarks.map((one) => ({ ...one, startKey: Buffer.from(one.startKey) })) };
 }
