@@ -55,7 +55,7 @@ export function provesAbort(neighbour: Shard, source: Shard): boolean {
   if (into === undefined || neighbour.keyspaceId !== source.keyspaceId) return false;
   const isLeft = isLeftNeighbour(neighbour, source);
   if (!isLeft && !isLeftNeighbour(source, neighbour)) return false;
-  // The source's other boundary survives a commit too. Below lifecycleVersion, only the id shows the side.
+  // The source's other boundary survives a commit too. Without `isTargetLeft`, only the id shows the side.
   const isOnTargetSide = isLeft === into.isTargetLeft || neighbour.shardId === into.shardId;
   const { startMark, endMark } = getMarks(neighbour);
   const hasSurvived = (isLeft ? endMark : startMark) < mergeVersion(source, into);

@@ -7,7 +7,6 @@ import type { Group } from '../../src/consensus/host/host.js';
 import type { MultiRaft } from '../../src/consensus/host/multiraft.js';
 import { sameEpoch } from '../shard/descriptor.js';
 import { mergeTargetMissingMs, mergeRollbackAfterMs } from '../limits.js';
-import { isMergeAborted } from '../shard/merge_rules.js';
 import { proposeAdmin } from '../shard/own_proposals.js';
 import { sides } from './held_ranges.js';
 import type { Replicas } from './replicas.js';
@@ -111,6 +110,7 @@ export class MergeDriver {
     const target = replicas.machine(into.shardId);
     const local = [target, ...sides.map((side) => replicas.findNeighbour(machine.shard, side))];
     const descriptors = [...local.flatMap((one) => one?.shard ?? []), ...source.records];
+    const { isMergeAborted } = machine.selectRules();
     if (descriptors.some((evidence) => isMergeAborted(machine.shard, evidence))) {
       const fields = { shardId: machine.shardId, into: into.shardId };
       logger.info(fields, 'a merge was rolled back: its source shard is serving again');

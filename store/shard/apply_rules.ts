@@ -8,7 +8,7 @@ import { largeLockTableLimits } from '../limits.js';
 import { findMirrorRejection } from '../mirror/shard_mirror.js';
 import type { LockUsage } from '../transactions/lock_table.js';
 import type { MergeBoundary } from './key_watermarks.js';
-import { commitMerge, prepareMerge } from './merge_rules.js';
+import { commitMerge, isMergeAborted, prepareMerge } from './merge_rules.js';
 import type { ArchiveWriter } from './session_archive.js';
 import { mergeSessions } from './session_merge.js';
 import { presentSessionRules, type SessionRules } from './session_rules.js';
@@ -49,6 +49,7 @@ export interface ApplyRules extends SessionRules {
   readonly planAging: (replica: AgingReplica, nowMs: number) => number | null;
   readonly prepareMerge: typeof prepareMerge;
   readonly commitMerge: typeof commitMerge;
+  readonly isMergeAborted: typeof isMergeAborted;
   readonly limitTimelines: typeof limitTimelines;
 }
 
@@ -79,6 +80,7 @@ export const presentRules: ApplyRules = {
   planAging: () => failWithoutMigration('evicted sessions'),
   prepareMerge,
   commitMerge,
+  isMergeAborted,
   limitTimelines,
 };
 

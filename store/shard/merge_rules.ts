@@ -1,11 +1,11 @@
-import { recoveryTermIncrement } from '../../src/base/limits.js';
-import { getMarks, isPastEpoch, markMerge, mergeVersion, provesAbort } from '../../src/model/shard_lifecycle.js';
+import { getMarks, markMerge, mergeVersion, provesAbort } from '../../src/model/shard_lifecycle.js';
 import { isLeftNeighbour, type MergePrecondition, unmetMergePrecondition } from '../../src/model/shard_rules.js';
 import type { CommitMergeCommand, PrepareMergeCommand } from '../../src/gen/skerry/v1/kv.js';
 import type { MergedShard, MergingInto, Shard } from '../../src/gen/skerry/v1/meta.js';
 import { getEpoch, sameEpoch } from './descriptor.js';
 import type { MergeBoundary } from './key_watermarks.js';
 import { mergedShardsMax } from '../limits.js';
+import { failWithoutMigration } from './unknown_command.js';
 
 /**
  * The merge protocol: a shard (the source) is absorbed by its neighbour (the target). Rows are keyed by
@@ -158,23 +158,9 @@ export function forbidMerge(shard: Shard, epoch: Shard['epoch']): Shard | MergeR
 
 /** Whether a descriptor of any shard, and of any age, proves that a prepared merge can never commit. */
 export function isMergeAborted(source: Shard, evidence: Shard): boolean {
-  return provesAbort(evidence, source) || listProvesAbort(evidence, source);
-}
-
-/**
- * A merge that was prepared below lifecycleVersion lacks the side of its target, and the merges beside it
- * leave no marks. The target's list of merges then gives the proof, as long as it reaches back far enough.
- */
-function listProvesAbort(evidence: Shard, source: Shard): boolean {
   const into = source.merge?.into;
-  if (into === undefined || (into.isTargetLeft !== undefined && evidence.merge?.marks !== undefined)) return false;
-  // A recovery raises the version by this much, and empties the list.
-  if (getEpoch(evidence).version >= (into.epoch?.version ?? 0) + recoveryTermIncrement) return false;
-  const merged = mergedShards(evidence);
-  const lists = (id: number): boolean => merged.some(({ shardId }) => shardId === id);
-  const isComplete = merged.length < mergedShardsMax || (merged[0]?.version ?? 0) < mergeVersion(source, into);
-  const isOfTarget = evidence.shardId === into.shardId || lists(into.shardId);
-  return isOfTarget && isPastEpoch(evidence, into.epoch) && isComplete && !lists(source.shardId);
+  if (into !== undefined && into.isTargetLeft === undefined) failWithoutMigration('a merge without marks');
+  return provesAbort(evidence, source);
 }
 
 function mergedShards(shard: Shard): readonly MergedShard[] {

@@ -30,7 +30,7 @@ const faults: readonly (readonly [name: string, file: string, find: string, repl
   ['merge-marks', versions, 'mergeMarks: 12', 'mergeMarks: 11'],
   ['merged-learners', versions, 'mergedLearners: 12', 'mergedLearners: 11'],
   ['unnamed-groups', 'store/transactions/group_commit', 'namesWriters ? divideResult', 'true ? divideResult'],
-  ['unmarked-merges', 'store/shard/merge_rules', ' || listProvesAbort(evidence, source)', ''],
+  ['unmarked-merges', 'src/migration/shards/unmarked_merges', ' || listProvesAbort(evidence, source)', ''],
 ];
 
 export const oldShardRules: readonly Mutant[] = faults.map(([name, file, find, replace]) => ({

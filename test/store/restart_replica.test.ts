@@ -1,8 +1,8 @@
 import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import { ReplicaRole, Shard } from '../../src/gen/skerry/v1/meta.js';
+import { isMergeAborted } from '../../src/migration/shards/unmarked_merges.js';
 import { dataKey } from '../../src/storage/keys.js';
-import { isMergeAborted } from '../../store/shard/merge_rules.js';
 import { proposeWrite } from '../../store/shard/own_proposals.js';
 import { set } from './support/machine_driver.js';
 import { StoreWorld } from './support/store_world.js';

@@ -13,13 +13,18 @@ import type { EntryStamp } from '../../net/wire/entry_codec.js';
 import { firstVersions } from './first_versions.js';
 import { ignoreLaterFields } from './ignored_fields.js';
 import { selectSessionRules } from './old_sessions.js';
-import { mergeWithoutMarks } from './unmarked_merges.js';
+import { isMergeAborted, mergeWithoutMarks } from './unmarked_merges.js';
 import { divideWithoutWriters } from './unnamed_groups.js';
 
 const lastChange = Math.max(...Object.values(firstVersions));
 
 /** The present rules, for a shard that may still have what older ones have left. */
-const latestRules: ApplyRules = { ...presentRules, ...selectSessionRules(lastChange), divideWithoutWriters };
+const latestRules: ApplyRules = {
+  ...presentRules,
+  ...selectSessionRules(lastChange),
+  divideWithoutWriters,
+  isMergeAborted,
+};
 
 const olderRules = Array.from({ length: lastChange }, (_, version): ApplyRules => ({
   ...latestRules,

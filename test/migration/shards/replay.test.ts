@@ -1,8 +1,8 @@
 import t from 'tap';
 import { ApplyPass } from '../../../src/consensus/host/turn/apply_pass.js';
 import { storeMigration } from '../../../src/migration/shards/index.js';
+import { supportedVersions } from '../../../src/model/cluster_version.js';
 import { TtlIndex } from '../../../store/expiry/ttl_index.js';
-import { isMergeAborted } from '../../../store/shard/merge_rules.js';
 import { ShardState } from '../../../store/shard/shard_state.js';
 import { ShardStateMachine } from '../../../store/shard/shard_state_machine.js';
 import { LockTable } from '../../../store/transactions/lock_table.js';
@@ -12,6 +12,7 @@ import { scenarios } from './scenarios.js';
 
 /* A shard must compute from the entries of each cluster version what release 0.7.0 computes (record.ts). */
 
+const { isMergeAborted } = storeMigration.selectRules(supportedVersions.max);
 const build: Build = {
   ApplyPass,
   LockTable,

@@ -1,5 +1,6 @@
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
+import { supportedVersions } from '../../../src/model/cluster_version.js';
 import { MemoryEngine } from '../../../src/storage/memory/memory_engine.js';
 import { AdminCommand, ReplicaState } from '../../../src/gen/skerry/v1/kv.js';
 import type { Shard } from '../../../src/gen/skerry/v1/meta.js';
@@ -65,19 +66,25 @@ t.test('incompatible shards are not merged, and each rejection has its reason', 
 
 t.test('the target’s list of merges proves the abort of a merge from before the marks', async (t) => {
   const source = prepared(left, right, rulesOf(11));
+  t.throws(() => isMergeAborted(source, right), /a merge without marks: start it with the `migration`/);
+  const rules = rulesOf(supportedVersions.max);
   const state = (version: number, confVer: number, merged: number[]): Shard => ({
     ...right,
     epoch: { confVer, version },
     merge: { into: undefined, merged: merged.map((shardId) => ({ shardId, version: shardId + 2 })) },
   });
-  t.equal(isMergeAborted(source, state(1, 1, [])), false);
-  t.equal(isMergeAborted(source, state(2, 1, [])), true, 'a split came first');
-  t.equal(isMergeAborted(source, state(1, 2, [])), true, 'a membership change came first');
-  t.equal(isMergeAborted(source, state(9, 1, [1])), false, 'later changes of the target do not matter');
+  t.equal(rules.isMergeAborted(source, state(1, 1, [])), false);
+  t.equal(rules.isMergeAborted(source, state(2, 1, [])), true, 'a split came first');
+  t.equal(rules.isMergeAborted(source, state(1, 2, [])), true, 'a membership change came first');
+  t.equal(rules.isMergeAborted(source, state(9, 1, [1])), false, 'later changes of the target do not matter');
   const absorber = { ...state(9, 0, [2]), shardId: 3 };
-  t.equal(isMergeAborted(source, absorber), true, 'a shard with a lower confVer absorbed the target');
+  t.equal(rules.isMergeAborted(source, absorber), true, 'a shard with a lower confVer absorbed the target');
   const many = Array.from({ length: mergedShardsMax }, (_, at) => 100 + at);
-  t.equal(isMergeAborted(source, state(200, 1, many)), false, 'the outcome is unknown once the merge is forgotten');
+  t.equal(
+    rules.isMergeAborted(source, state(200, 1, many)),
+    false,
+    'the outcome is unknown once the merge is forgotten',
+  );
 });
 
 t.test('a prepared source rejects writes and splits until it is rolled back', async (t) => {
