@@ -20,8 +20,8 @@ import { clockCheckMs, shardClockScanMs } from './clock/limits.js';
 import { RepairPreparation } from './clock/repair_preparation.js';
 import { TimeRepair } from './clock/time_repair.js';
 import { WallFollower } from './clock/wall_follower.js';
+import { ReplicaRecovery } from './replicas/replica_recovery.js';
 import { entryAddsData } from './shard/adds_data.js';
-import type { ShardMigration } from './shard/apply_rules.js';
 import { Checksums } from './shard/checksums.js';
 import { SessionSweeper } from './shard/session_sweeper.js';
 import { CommandExecutor } from './placement/command_executor.js';
@@ -32,7 +32,9 @@ import { ExpirySweeper } from './expiry/expiry_sweeper.js';
 import { RestoredReplicas } from './history/restored_replicas.js';
 import { LogRetention } from './history/log_retention.js';
 import { KvService } from './kv/kv_service.js';
+import { failWithoutMigration } from './shard/unknown_command.js';
 import type { WriteOutcome } from './shard/write_outcome.js';
+import type { StoreMigration } from './store_migration.js';
 import { LockResolver } from './transactions/lock_resolver.js';
 import { LockSweeper } from './transactions/lock_sweeper.js';
 import {
@@ -54,7 +56,6 @@ import { KnownAddresses } from './placement/known_addresses.js';
 import { LinkMonitor } from './placement/link_monitor.js';
 import { PlacementSession } from './placement/placement_session.js';
 import { QuotaMeter } from './quotas/quota_meter.js';
-import { ReplicaRecovery } from './replicas/replica_recovery.js';
 import { Replicas } from './replicas/replicas.js';
 import { ShardReports } from './placement/shard_reports.js';
 import { StoredCatalog } from './placement/stored_catalog.js';
@@ -64,8 +65,8 @@ import { CallerDelayMeter } from './snapshots/caller_delays.js';
 import type { StoreParts } from './store_parts.js';
 
 export interface StoreOptions extends StoreParts {
-  /** The code for the data of old releases (src/migration/shards). A store without it stops when it meets such data. */
-  readonly migration?: ShardMigration | undefined;
+  /** Without it, the store stops when it meets old data. */
+  readonly migration?: StoreMigration | undefined;
 }
 
 /** A running store, independent of the process that hosts it. */
@@ -218,13 +219,16 @@ export class Store {
     });
   }
 
-  #makeSession(parts: StoreParts, fatal: (error: unknown) => void): PlacementSession {
+  #makeSession(parts: StoreOptions, fatal: (error: unknown) => void): PlacementSession {
     const { replicas, multi, access, audit } = this;
+    const recovery = new ReplicaRecovery({ ...parts, replicas, multi });
     return new PlacementSession({
       ...parts,
       reports: this.#reports,
       executor: new CommandExecutor(replicas, {
-        recovery: new ReplicaRecovery({ ...parts, replicas, multi }),
+        recovery,
+        forceReplica: (command) =>
+          (parts.migration ?? failWithoutMigration('a recovery of a whole shard')).forceReplica(recovery, command),
         timeRepair: this.timeRepair,
         merges: this.#merges,
         staleReplicas: this.#staleReplicas,

@@ -11,6 +11,7 @@ import { EngineError, isCorruptionError } from '../../src/storage/engine.js';
 import { type AdminCommand, ConfChangeContext } from '../../src/gen/skerry/v1/kv.js';
 import { type Shard, ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
 import type {
+  ForceReplica,
   CancelMerge,
   ChangeReplicas,
   DestroyReplica,
@@ -46,7 +47,8 @@ import { shardTimeAhead } from '../kv/time_checks.js';
 
 /** The components that execute the longer commands. */
 interface CommandHelpers {
-  readonly recovery: Pick<ReplicaRecovery, 'survey' | 'force' | 'restart' | 'renew' | 'discard'>;
+  readonly recovery: Pick<ReplicaRecovery, 'survey' | 'restart' | 'renew' | 'discard'>;
+  readonly forceReplica: (command: ForceReplica) => Promise<TypedError | null>;
   readonly merges: Pick<MergeDriver, 'cancel'>;
   readonly timeRepair: Pick<TimeRepair, 'run'>;
   readonly staleReplicas: Pick<StaleReplicas, 'dropKeyspace' | 'applyVerdicts'>;
@@ -98,7 +100,7 @@ export class CommandExecutor {
         await this.#helpers.timeRepair.run(command.value);
         return null;
       case 'forceReplica':
-        return this.#helpers.recovery.force(command.value);
+        return this.#helpers.forceReplica(command.value);
       case 'restartReplica':
         return this.#helpers.recovery.restart(command.value);
       case 'renewShard':

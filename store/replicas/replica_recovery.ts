@@ -6,17 +6,13 @@ import {
   shardNotFound,
 } from '../../src/model/wire_errors.js';
 import { timelineIdEnd } from '../../src/model/timeline.js';
-import { ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
 import type {
   DiscardReplica,
-  ForceReplica,
   RenewShard,
   ReplicaSurvey,
   RestartReplica,
   SurveyReplicas,
 } from '../../src/gen/skerry/v1/placement.js';
-import { ConfChangeType, decodeConfChange } from '../../src/raft/confchange/conf_change.js';
-import { EntryType } from '../../src/raft/message.js';
 import type { GroupLog } from '../../src/consensus/log/segmented_group.js';
 import { getEpoch, sameEpoch } from '../shard/descriptor.js';
 import { proposeAdmin } from '../shard/own_proposals.js';
@@ -24,7 +20,6 @@ import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 import { applyLogTail } from './log_tail.js';
 import { surveyReplicas } from './replica_survey.js';
 import { restartRemnant, restartReplica, type RestartOptions } from './restart_replica.js';
-import { readTailChanges } from './tail_changes.js';
 
 /**
  * Unsafe recovery: a shard that has permanently lost its quorum restarts from one surviving replica (`skerry
@@ -70,19 +65,19 @@ const blockerTexts = {
   FORCE_REMOVED_BY_LOG: 'its Raft log contains its own removal from the shard',
 } as const;
 
-type Blocker = keyof typeof blockerTexts;
+export type RecoveryBlocker = keyof typeof blockerTexts;
 
 export class ReplicaRecovery {
-  readonly #options: ReplicaRecoveryOptions;
+  readonly options: ReplicaRecoveryOptions;
   /** Shards that are being recovered. A command may be delivered twice. */
   readonly #inProgress = new Set<number>();
 
   constructor(options: ReplicaRecoveryOptions) {
-    this.#options = options;
+    this.options = options;
   }
 
   survey(request: SurveyReplicas): Promise<ReplicaSurvey[]> {
-    return surveyReplicas(this.#options, request);
+    return surveyReplicas(this.options, request);
   }
 
   /** Resolves with null if the parts run, now or since an earlier command. */
@@ -96,30 +91,29 @@ export class ReplicaRecovery {
     isRemnant,
     retainMs,
   }: RestartReplica): Promise<TypedError | null> {
-    const { replicas, raftLog } = this.#options;
+    const { replicas, raftLog } = this.options;
     const fromRemnant = isRemnant === true ? parts[0] : undefined;
-    return this.#runExclusively(fromRemnant?.shardId ?? shardId, async () => {
+    return this.runExclusively(fromRemnant?.shardId ?? shardId, async () => {
       if (parts.some((part) => this.#findVersion(part.shardId) >= getEpoch(part).version)) return null;
       if (fromRemnant !== undefined)
-        return (await restartRemnant(this.#options, replicaId, fromRemnant, retainMs)) ? null : outdatedError(shardId);
+        return (await restartRemnant(this.options, replicaId, fromRemnant, retainMs)) ? null : outdatedError(shardId);
       const machine = replicas.machine(shardId);
       const log = raftLog.group(shardId);
       if (machine?.replicaId !== replicaId || log === undefined) return outdatedError(shardId);
       const isUnchanged = (): boolean =>
         replicas.machine(shardId) === machine && machine.hasRows && sameEpoch(machine.shard.epoch, epoch);
       if (!isUnchanged()) return outdatedError(shardId);
-      const blocker =
-        this.#findBlocker(machine, log, term, isDisplaced) ?? (await applyLogTail(this.#options, machine));
+      const blocker = this.findBlocker(machine, log, term, isDisplaced) ?? (await applyLogTail(this.options, machine));
       if (blocker !== null) return blockedError(machine, blocker);
       if (!isUnchanged()) return outdatedError(shardId);
-      await restartReplica(this.#options, machine, parts, { index: log.lastIndex() + 1, term }, retainMs);
+      await restartReplica(this.options, machine, parts, { index: log.lastIndex() + 1, term }, retainMs);
       return null;
     });
   }
 
   /** Proposes the renewal if this store leads the shard. Placement repeats it until a report shows it. */
   renew({ shardId, version, newEpoch, marks, startsTimeline }: RenewShard): TypedError | null {
-    const { replicas, runtime, logger } = this.#options;
+    const { replicas, runtime, logger } = this.options;
     const group = replicas.group(shardId);
     if (group === undefined) return shardNotFound(shardId);
     if (!group.isLeader()) return null;
@@ -134,40 +128,13 @@ export class ReplicaRecovery {
 
   /** Resolves with null once the replica is durably gone. */
   async discard({ shardId, replicaId }: DiscardReplica): Promise<TypedError | null> {
-    const { replicas } = this.#options;
+    const { replicas } = this.options;
     if (replicas.findLocalMachine(shardId, replicaId) === undefined) return null;
     const isGone = await replicas.destroy([{ shardId, replicaId }], { kind: 'discarded' });
     return isGone ? null : failedPrecondition('REPLICA_BUSY', `replica ${replicaId} cannot be destroyed right now`);
   }
 
-  /**
-   * Restarts a replica with its range and version, below cluster version 12. Resolves with null if it is now
-   * the only member, or already has that epoch or a later one.
-   */
-  force({ shardId, replicaId, epoch, term }: ForceReplica): Promise<TypedError | null> {
-    const { replicas, raftLog } = this.#options;
-    return this.#runExclusively(shardId, async () => {
-      const machine = replicas.machine(shardId);
-      const log = raftLog.group(shardId);
-      if (machine?.replicaId !== replicaId || epoch === undefined || log === undefined) return shardNotFound(shardId);
-      if (getEpoch(machine.shard).confVer >= epoch.confVer) return null;
-      const blocker =
-        this.#findBlocker(machine, log, term, false) ??
-        findStateBlocker(machine) ??
-        (await removesReplica(machine, log)) ??
-        (await applyLogTail(this.#options, machine)) ??
-        findStateBlocker(machine);
-      if (blocker !== null) return blockedError(machine, blocker);
-      const { version } = getEpoch(machine.shard);
-      if (version > epoch.version) return failedPrecondition('FORCE_VERSION', 'its log contained a split or a merge');
-      const soleVoter = { replicaId, storeId: replicas.storeId, role: ReplicaRole.VOTER };
-      const shard = { ...machine.shard, epoch, replicas: [soleVoter] };
-      await restartReplica(this.#options, machine, [shard], { index: log.lastIndex() + 1, term });
-      return null;
-    });
-  }
-
-  async #runExclusively(shardId: number, run: () => Promise<TypedError | null>): Promise<TypedError | null> {
+  async runExclusively(shardId: number, run: () => Promise<TypedError | null>): Promise<TypedError | null> {
     if (this.#inProgress.has(shardId)) return failedPrecondition('FORCE_UNDER_WAY');
     this.#inProgress.add(shardId);
     try {
@@ -178,44 +145,27 @@ export class ReplicaRecovery {
   }
 
   #findVersion(shardId: number): number {
-    return this.#options.replicas.machine(shardId)?.shard.epoch?.version ?? 0;
+    return this.options.replicas.machine(shardId)?.shard.epoch?.version ?? 0;
   }
 
-  #findBlocker({ shardId }: ShardStateMachine, log: GroupLog, term: number, mayHaveLeader: boolean): Blocker | null {
-    const group = this.#options.replicas.group(shardId);
+  findBlocker(
+    { shardId }: ShardStateMachine,
+    log: GroupLog,
+    term: number,
+    mayHaveLeader: boolean,
+  ): RecoveryBlocker | null {
+    const group = this.options.replicas.group(shardId);
     if (group === undefined) return 'FORCE_NOT_RUNNING';
     if (group.leaderId() !== 0 && !mayHaveLeader) return 'FORCE_HAS_LEADER';
     return (log.hardState?.term ?? 0) < term ? null : 'FORCE_TERM';
   }
 }
 
-function findStateBlocker({ phase, isMerging }: ShardStateMachine): Blocker | null {
-  if (phase !== 'normal') return 'FORCE_NOT_RUNNING';
-  return isMerging ? 'FORCE_MERGING' : null;
-}
-
-function blockedError({ shardId, replicaId }: ShardStateMachine, blocker: Blocker): TypedError {
+export function blockedError({ shardId, replicaId }: ShardStateMachine, blocker: RecoveryBlocker): TypedError {
   const subject = `replica ${replicaId} of shard ${shardId}`;
   return failedPrecondition(blocker, `${subject} cannot be recovered: ${blockerTexts[blocker]} (${blocker})`);
 }
 
 function outdatedError(shardId: number): TypedError {
   return failedPrecondition(recoveryOutdatedReason, `shard ${shardId} has changed since the plan: create a new plan`);
-}
-
-/** Whether the unapplied end of the log would remove this replica, perhaps the last copy, from its shard. */
-async function removesReplica(
-  { applied, replicaId, shard }: ShardStateMachine,
-  log: GroupLog,
-): Promise<Blocker | null> {
-  const isLeaving = shard.replicas.some((r) => r.replicaId === replicaId && r.role === ReplicaRole.OUTGOING_VOTER);
-  const entries = await readTailChanges(log, applied.index);
-  if (entries === null) return 'FORCE_LOG_UNAVAILABLE';
-  for (const { type, data } of entries) {
-    const change = type === EntryType.EntryNormal ? null : decodeConfChange(data);
-    if (change === null) continue;
-    const isRemoved = change.changes.some((c) => c.replicaId === replicaId && c.type === ConfChangeType.RemoveNode);
-    if (isRemoved || (isLeaving && change.changes.length === 0)) return 'FORCE_REMOVED_BY_LOG';
-  }
-  return null;
 }

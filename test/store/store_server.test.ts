@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import { Client, credentials } from '@grpc/grpc-js';
 import t from 'tap';
 import { resolveConfig } from '../../src/base/config/config_schema.js';
+import { storeMigration } from '../../src/migration/shards/index.js';
 import { partitioningHash } from '../../src/model/encoded_key.js';
 import { tcpNetwork } from '../../src/server/tcp_network.js';
 import { silentLogger } from '../../src/base/logger.js';
@@ -110,6 +111,7 @@ async function startStore(
     ...extra,
   };
   const server = new StoreServer({
+    migration: storeMigration,
     network: tcpNetwork,
     config: configOf(values),
     logger: silentLogger,
@@ -319,6 +321,7 @@ t.test('a store that is starting or waits for placement can be stopped, and rele
   const values = { placement: ['127.0.0.1:1'], data_dir: join(testDirectory(t), 'store') };
   for (const delayMs of [null, 0, 200]) {
     const server = new StoreServer({
+      migration: storeMigration,
       network: tcpNetwork,
       config: configOf(values),
       logger: silentLogger,

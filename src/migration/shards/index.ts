@@ -7,10 +7,12 @@
  */
 import { timelineSpansMax } from '../../../store/history/limits.js';
 import { lockTableLimits } from '../../../store/limits.js';
-import { type ApplyRules, presentRules, type ShardMigration } from '../../../store/shard/apply_rules.js';
+import { type ApplyRules, presentRules } from '../../../store/shard/apply_rules.js';
 import type { ShardClock } from '../../../store/shard/shard_clock.js';
+import type { StoreMigration } from '../../../store/store_migration.js';
 import type { EntryStamp } from '../../net/wire/entry_codec.js';
 import { firstVersions } from './first_versions.js';
+import { forceReplica } from './force_replica.js';
 import { ignoreLaterFields } from './ignored_fields.js';
 import { selectSessionRules } from './old_sessions.js';
 import { isMergeAborted, mergeWithoutMarks } from './unmarked_merges.js';
@@ -42,6 +44,7 @@ function tickWithoutOwnTime(clock: ShardClock, stamp: EntryStamp): void {
   else clock.revision = Math.max(clock.revision + 1, stamp.timeMs * 1000);
 }
 
-export const storeMigration: ShardMigration = {
+export const storeMigration: StoreMigration = {
   selectRules: (clusterVersion) => olderRules[clusterVersion] ?? latestRules,
+  forceReplica,
 };
