@@ -6,6 +6,7 @@ import { AdminService } from '../../src/gen/skerry/v1/admin.js';
 import { MembersService } from '../../src/gen/skerry/v1/members.js';
 import { Partitioning } from '../../src/gen/skerry/v1/meta.js';
 import { ListRoutesRequest, PlacementService } from '../../src/gen/skerry/v1/placement.js';
+import { prepareUpgrade } from '../../src/migration/upgrade/prepare_upgrade.js';
 import { appliedKey } from '../../placement/state/rows.js';
 import { ClusterState } from '../../placement/state/cluster_state.js';
 import { assertMatch } from '../support/assertions.js';
@@ -196,4 +197,18 @@ t.test('a leader that has not marked its directory stops instead of upgrading', 
   must(group.machines[1], 'a second member').boot();
   await group.clock.until(() => errors.length > 0, 'a member stops');
   t.match(errors[0]?.message, /below 13, and older members may run: stop all servers/);
+});
+
+t.test('a member that is only behind its group marks its directory once the group requires 14', async (t) => {
+  const { group, release } = await heldCluster(t);
+  const member = group.memberOf(must(group.others[0], 'a follower'));
+  const findMark = async (): Promise<number> => {
+    member.state.restoreMeta({ ...member.state.metaRecord, clusterVersion: { active: 12, required: 12 } });
+    await group.clock.resolve(prepareUpgrade(member, group.clientOptions().dial));
+    return member.options.directories.requiredVersion;
+  };
+  t.equal(await findMark(), 0, 'it can still be rolled back');
+  member.state.restoreMeta({ ...member.state.metaRecord, clusterVersion: previous });
+  await release();
+  t.equal(await findMark(), latest.required);
 });

@@ -23,7 +23,7 @@ export const receiveWindowBytes = 4 * 1024 * 1024;
 /** The calls of one connection, after which new calls use another one. HTTP/2 has 2^30 ids for them. */
 export const connectionCallsMax: number = 2 ** 29;
 /**
- * The cancelled calls of one connection, after which new calls use another one. A server of an earlier release
- * may end the connection after 750 in a burst.
+ * The cancelled calls of one connection, after which new calls use another one. An HTTP/2 server or proxy
+ * may take a larger burst for an attack, and end the connection.
  */
 export const connectionResetsMax = 500;

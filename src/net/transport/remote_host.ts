@@ -250,7 +250,7 @@ export class RemoteHost {
       if (ancestry.isRefused) return;
       ancestry.peers.advance(hostId, this.#runId, envelope.logSequence ?? 0);
       if (envelope.anchored === true) ancestry.peers.noteAnchored(hostId, this.#runId, ownId);
-      // A hello is sent before its receiver is admitted, and an earlier release admits any directory.
+      // A hello is sent before its receiver is admitted, and a host without an ancestry admits any directory.
       if (envelope.hello === null && this.#runId !== 0) {
         ancestry.noteAccepted();
         ancestry.anchor('peer', hostId);

@@ -234,7 +234,7 @@ export class StreamTransport {
       stream.destroy(refusal.message);
       return null;
     }
-    // Earlier releases present no ancestry, so only the incarnation exposes a delayed hello of theirs.
+    // Without an ancestry, only the incarnation exposes a delayed hello.
     if (hello.lineage === undefined && hello.incarnation < peer.incarnation) {
       const message = `host ${hello.fromId} is connected as incarnation ${peer.incarnation}, not ${hello.incarnation}`;
       return this.#reject(stream, 'staleIncarnation', message);
