@@ -103,7 +103,9 @@ class TypeWalker {
   #visitObject(type: ts.ObjectType, path: string, depth: number, isExported: boolean): void {
     const checker = this.#checker;
     const symbol = type.getSymbol();
-    if (symbol === undefined || !isDeclaredBySkerry(symbol)) {
+    // Partial<T> and Record<K, V> are declared by TypeScript, but their members are Skerry's.
+    const isMapped = (type.objectFlags & ts.ObjectFlags.Mapped) !== 0;
+    if (symbol === undefined || !(isMapped || isDeclaredBySkerry(symbol))) {
       // Promise<T>, T[] and the like stand for T. They count a little, so that a recursive array type ends.
       const isGeneric = (type.objectFlags & ts.ObjectFlags.Reference) !== 0;
       const [inner] = isGeneric ? checker.getTypeArguments(type as ts.TypeReference) : [];
@@ -120,7 +122,9 @@ class TypeWalker {
       }
       this.#visit(signature.getReturnType(), `${path}()`, below);
     }
-    for (const member of type.getProperties().filter((one) => isDeclaredBySkerry(one) && isPublic(one))) {
+    const isOwn = (member: ts.Symbol): boolean =>
+      (isMapped && !member.declarations?.length) || isDeclaredBySkerry(member);
+    for (const member of type.getProperties().filter((one) => isOwn(one) && isPublic(one))) {
       this.lines.push(`${path}.${member.name}`);
       const declared = checker.getTypeOfSymbol(member);
       // A program that names no type argument sees the default.

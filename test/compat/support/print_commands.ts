@@ -1,12 +1,13 @@
-import { writeFileSync } from 'node:fs';
-import { Command } from 'commander';
+import { realpathSync, writeFileSync } from 'node:fs';
+import { createRequire } from 'node:module';
+import type * as Commander from 'commander';
 import { must } from '../../../src/base/assert.js';
 
 /**
  * Preloaded into a program with --import. When the program is about to parse its arguments, this writes its
  * commands, arguments, flags and environment variables to the file COMMANDS_FILE and exits.
  */
-function listCommand(command: Command, path: string): string[] {
+function listCommand(command: Commander.Command, path: string): string[] {
   const options = command.options.flatMap(({ long, short, envVar, argChoices = [] }) => [
     long,
     short,
@@ -23,10 +24,13 @@ function listCommand(command: Command, path: string): string[] {
   ];
 }
 
-function printAndExit(this: Command): never {
+function printAndExit(this: Commander.Command): never {
   writeFileSync(must(process.env['COMMANDS_FILE'], 'COMMANDS_FILE'), JSON.stringify(listCommand(this, '')));
   process.exit(0);
 }
 
+// Several checkouts can share the builds of releases, which then have other packages than this file.
+const require = createRequire(realpathSync(must(process.argv[1], 'a program')));
+const { Command } = require('commander') as typeof Commander;
 Command.prototype.parse = printAndExit;
 Command.prototype.parseAsync = printAndExit;

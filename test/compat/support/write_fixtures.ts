@@ -4,6 +4,7 @@ import { bytes, Caller, incrementOf } from '../../frontends/gateway/support.js';
 import type { ClusterUser, Fixture } from './cluster_user.js';
 import { collect } from './command.js';
 import { trustCa } from './grpc_tls.js';
+import { readManifest } from './releases.js';
 
 const keyspace = 'writes';
 
@@ -75,7 +76,7 @@ export const writeFixtures: readonly Fixture[] = [
   },
 ];
 
-/** 50163e2a commits such writes in groups. This fixture needs the keyspace of `writeFixtures`. */
+/** Releases from 50163e2a on commit such writes in groups. This fixture needs the keyspace of `writeFixtures`. */
 export const groupCommitFixture: Fixture = {
   name: 'writes across shards that shared a commit',
   async create(user) {
@@ -83,7 +84,8 @@ export const groupCommitFixture: Fixture = {
     const orders = Array.from({ length: 50 }, (_, i) => `order/${i}`);
     await Promise.all(orders.map((key) => kv.atomic().sum('grouped', 1n).set(key, key).commit()));
     const revisions = new Set((await kv.getMany(orders)).map(({ revision }) => revision));
-    ok(revisions.size < orders.length, 'some writes have the same revision');
+    // Later releases give each write of a group its own revision.
+    if (readManifest(user.root).version === '0.6.0') ok(revisions.size < orders.length, 'some writes share a revision');
     return async (user) => same(await readValues(user, ['grouped', ...orders]), [50n, ...orders]);
   },
 };
