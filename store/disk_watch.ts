@@ -1,6 +1,5 @@
 import type { DiskSpaceLevel } from '../src/base/disk.js';
 import type { TimerHandle } from '../src/base/runtime.js';
-import { blobFileVersion } from '../src/model/cluster_version.js';
 import { SpaceAccount, type SpaceFigures } from '../src/storage/space/account.js';
 import { diskWatchMs, reclaimSpaceMs, snapshotPauseMs } from './limits.js';
 import type { StoreParts } from './store_parts.js';
@@ -97,10 +96,10 @@ export class DiskWatch {
     return this.#timers.length > 0;
   }
 
-  /** Blob files need the periodic reclaiming of this class, which an earlier release would not continue. */
+  /** Blob files need the periodic reclaiming of this class. */
   #allowBlobFiles(): void {
-    const { engine, clusterVersion, logger } = this.#parts;
-    if (this.#allowsBlobFiles || clusterVersion.current.active < blobFileVersion) return;
+    const { engine, logger } = this.#parts;
+    if (this.#allowsBlobFiles) return;
     this.#allowsBlobFiles = true;
     engine.allowBlobFiles().catch((error: unknown) => {
       this.#allowsBlobFiles = false;

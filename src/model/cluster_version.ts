@@ -35,20 +35,11 @@ export const readableVersions: VersionRange = Object.freeze({ min: 1, max: suppo
 /** The first version in which a shard's expiry time is separate from its revisions. */
 export const shardTimeVersion = 2;
 
-/** The first version in which the sessions of idle clients expire. */
-export const sessionExpiryVersion = 3;
-
 /** The first version with range locks and large transactions. */
 export const interactiveTransactionVersion = 3;
 
 /** The first version in which the stores keep a catalog from which placement can be rebuilt. */
 export const placementRecoveryVersion = 3;
-
-/** The first version with closed revisions, read snapshots and the change log. */
-export const historyVersion = 3;
-
-/** The first version in which a write can keep the expiry of an existing entry. */
-export const keepExpiryVersion = 3;
 
 /** The first version with Redis databases other than 0, the rank index of sorted sets and consumer groups. */
 export const redisLayoutVersion = 3;
@@ -58,9 +49,6 @@ export const keyspaceLimitsVersion = 4;
 
 /** The first version in which no store reports the size that a shard had before its last split or merge. */
 export const freshSizesVersion = 4;
-
-/** The first version in which a primary shard can roll a transaction back before its commit deadline. */
-export const earlyRollbackVersion = 5;
 
 /** The first version in which a keyspace can be a standby, or be frozen for a switchover. */
 export const mirrorVersion = 6;
@@ -76,23 +64,14 @@ export const gradualDropVersion = 8;
 /** The first version in which a stored limit of 0 on repairs or moves scales with the cluster. */
 export const scaledLimitsVersion: number = gradualDropVersion;
 
-/** The first version in which a recovery or an accepted restore starts a new timeline in a shard. */
-export const timelineVersion = 9;
-
 /** The first version in which session ids follow the clock, and a restore skips all kinds of ids. */
 export const uniqueIdsVersion = 9;
 
 /** The first version in which stores delete the tombstones of replicas, and keep a watermark instead. */
 export const tombstoneDeletionVersion = 10;
 
-/** The first version in which an old eviction of a session no longer affects recent retries. */
-export const evictionAgingVersion = 10;
-
 /** The first version with policies for ranges, and with replica overrides instead of shard targets. */
 export const rangePolicyVersion = 10;
-
-/** The first version in which all gateways accept tickets, and a commit step can carry prepared results. */
-export const ticketVersion = 11;
 
 /** The first version in which the writes of a run can have different keys. */
 export const chainedRunVersion = 11;
@@ -112,17 +91,8 @@ export const adminRequestVersion = 12;
 /** The first version in which an override records that the voter which it removed was dead. */
 export const lostVoterVersion = 12;
 
-/** The first version in which a commit step can record the tickets and results of several writes. */
-export const groupCommitVersion = 12;
-
 /** The first version in which no two users share a session id (src/access/session_owner.ts). */
 export const sessionOwnerVersion = 12;
-
-/** The first version in which a store keeps the limits of keyspaces across a restart. */
-export const storedLimitsVersion = 12;
-
-/** Stores keep large values in blob files. Earlier releases read those, but do not collect their garbage. */
-export const blobFileVersion = 12;
 
 /** The first version in which the record of a store can say that its drain is forced. */
 export const forcedDrainVersion = 13;
@@ -132,9 +102,6 @@ export const groupDrainVersion = 13;
 
 /** The first version in which the journal records the waivers of an operator, and the rollback of a move. */
 export const operatorReasonVersion = 13;
-
-/** Stores stage the rows of snapshots as table files. Earlier releases cannot finish such an installation. */
-export const stagedTablesVersion = 13;
 
 /** The first version in which one placement command can complete several administrative requests. */
 export const sharedCommandVersion = 13;
@@ -150,9 +117,6 @@ export const recoveryFenceVersion = 13;
 
 /** The first version in which a remnant says that its position is one in the log of its own shard. */
 export const remnantPositionVersion = 13;
-
-/** The first version in which an outdated replica gives up its rows for a shard that was split from it. */
-export const displacementVersion = 13;
 
 /** The first version in which the shards apply each write of a group commit at a revision of its own. */
 export const memberRevisionVersion = 13;

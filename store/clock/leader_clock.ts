@@ -1,6 +1,5 @@
-import { shardTimeVersion } from '../../src/model/cluster_version.js';
 import type { Runtime } from '../../src/base/runtime.js';
-import { type EntryStamp, plainStamp } from '../../src/net/wire/entry_codec.js';
+import type { EntryStamp } from '../../src/net/wire/entry_codec.js';
 import type { ShardClock } from '../shard/shard_clock.js';
 import type { ClusterClock } from './cluster_clock.js';
 import { slewRate } from './limits.js';
@@ -34,13 +33,11 @@ export class LeaderClock {
   stamp(shard: ShardClock): EntryStamp {
     const { clock, clusterVersion } = this.#source;
     const timeMs = clock.isVerified ? Math.max(0, clock.nowMs()) : 0;
-    const version = Math.max(clusterVersion.current.active, shard.hasOwnTime ? shardTimeVersion : 1);
-    if (version < shardTimeVersion) return plainStamp(timeMs);
     const countedMs = this.#count(shard);
     const isAhead = countedMs > timeMs;
     return {
       timeMs,
-      clusterVersion: version,
+      clusterVersion: clusterVersion.current.active,
       shardTimeMs: isAhead ? countedMs : 0,
       timeEpoch: isAhead ? shard.epoch : 0,
     };

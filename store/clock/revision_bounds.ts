@@ -1,7 +1,5 @@
-import { shardTimeVersion } from '../../src/model/cluster_version.js';
 import { nonAdminRevisionLeadMsMax } from '../limits.js';
 import type { ClusterClock } from './cluster_clock.js';
-import type { TimeSource } from './leader_clock.js';
 import { revisionSlackMs } from './limits.js';
 
 type RevisionClock = Pick<ClusterClock, 'nowMs' | 'highestKnownRevision'>;
@@ -9,17 +7,15 @@ type RevisionClock = Pick<ClusterClock, 'nowMs' | 'highestKnownRevision'>;
 /** Decides whether a revision in a request is plausible, so that a client cannot exhaust the revisions. */
 export class RevisionBounds {
   readonly #clock: RevisionClock;
-  readonly #version: TimeSource['clusterVersion'];
 
-  constructor(clock: RevisionClock, version: TimeSource['clusterVersion']) {
+  constructor(clock: RevisionClock) {
     this.#clock = clock;
-    this.#version = version;
   }
 
   /**
    * Allows revisions up to `aheadMs` after the cluster time. After a wrong time the revisions of a cluster
    * stay in the future, and transactions must still pass them between shards, so revisions that already exist
-   * are allowed too. This does not apply in cluster version 1, where revisions decide expiry.
+   * are allowed too.
    */
   allows(revision: number, aheadMs: number): boolean {
     if (revision === 0) return true;
@@ -28,8 +24,6 @@ export class RevisionBounds {
     const highest = this.#clock.highestKnownRevision;
     // The margin keeps a user from raising the highest revision step by step in a healthy cluster.
     const isInFuture = highest > (nowMs + nonAdminRevisionLeadMsMax + 1_000) * 1000;
-    return (
-      isInFuture && this.#version.current.active >= shardTimeVersion && revision <= highest + revisionSlackMs * 1000
-    );
+    return isInFuture && revision <= highest + revisionSlackMs * 1000;
   }
 }

@@ -1,5 +1,4 @@
 import type { Permissions } from '../../src/access/permissions.js';
-import { findVersionLack, historyVersion, mirrorVersion, timelineVersion } from '../../src/model/cluster_version.js';
 import { classifyRoleChange, compareClaims, compareRecords } from '../../src/model/mirror_state.js';
 import type { MirrorCommand, ShardMirror } from '../../src/gen/skerry/v1/mirror.js';
 import { inRange, type KeySpan, noKey } from '../../src/model/encoded_key.js';
@@ -67,7 +66,7 @@ export interface HistoryRequest extends KeySpan {
   readonly version: number;
 }
 
-export interface HistoryServiceOptions extends Pick<StoreParts, 'runtime' | 'clusterVersion' | 'ancestry'> {
+export interface HistoryServiceOptions extends Pick<StoreParts, 'runtime' | 'ancestry'> {
   readonly restored: Pick<RestoredReplicas, 'awaitsTimeline'>;
   readonly clock: ClusterClock;
   readonly replicas: Replicas;
@@ -145,7 +144,6 @@ export class HistoryService implements ShardOperation<HistoryRequest> {
     const { shard } = machine;
     const record = op.request.$case === 'mirror' ? op.request.value.record : undefined;
     return (
-      checkHistoryVersion(this.#options) ??
       checkSpan(op) ??
       (inRange(op.startKey, shard.startKey, shard.endKey) ? null : keyNotInShard(shard, op.startKey)) ??
       this.#checkArguments(op.request, permissions === null || permissions.forKeyspace(shard.keyspaceId).admin) ??
@@ -213,27 +211,21 @@ export class HistoryService implements ShardOperation<HistoryRequest> {
       case 'release':
         return checkHoldId(request.value);
       case 'mirror':
-        return checkMirrorCommand(request.value, this.#options);
+        return checkMirrorCommand(request.value);
       case 'startTimeline':
-        return this.#hasTimelines() ? null : serverIsBusy('cluster_version', busyRetryAfterMs);
       case 'status':
         return null;
     }
   }
 
-  #hasTimelines(): boolean {
-    return this.#options.clusterVersion.current.active >= timelineVersion;
-  }
-
   /** A restored replica serves nothing of its history until it is on a new timeline (INV-74). */
   #checkRestore({ request }: HistoryRequest, machine: ShardStateMachine): TypedError | null {
-    const mustWait = request.$case !== 'startTimeline' && this.#hasTimelines();
-    return mustWait && this.#options.restored.awaitsTimeline(machine)
+    return request.$case !== 'startTimeline' && this.#options.restored.awaitsTimeline(machine)
       ? serverIsBusy('restore', busyRetryAfterMs)
       : null;
   }
 
-  /** Below cluster version 9, only this store knows that its replica has gone back. */
+  /** Until the new timeline has started, only this store knows that its replica has gone back. */
   #readMirror(machine: ShardStateMachine): ShardMirror | null {
     const { mirror } = machine.state;
     return mirror !== null && this.#options.restored.awaitsTimeline(machine) ? markNewTimeline(mirror) : mirror;
@@ -453,7 +445,8 @@ export class HistoryService implements ShardOperation<HistoryRequest> {
       retainMs: history?.retainMs ?? 0,
       holds: history?.holds.length ?? 0,
       mirror: isRead ? undefined : (reportDamage(this.#readMirror(machine)) ?? undefined),
-      hasTimelines: this.#hasTimelines(),
+      // Clients of 0.7.0 ignore the timelines without this flag.
+      hasTimelines: true,
       timelines: isRead ? [] : timelines,
       ...page,
     };
@@ -466,22 +459,7 @@ export class HistoryService implements ShardOperation<HistoryRequest> {
   }
 }
 
-export function checkHistoryVersion({ clusterVersion }: Pick<StoreParts, 'clusterVersion'>): TypedError | null {
-  const { active } = clusterVersion.current;
-  if (active >= historyVersion) return null;
-  const problem = `snapshots and history need cluster version ${historyVersion}, but the cluster has version ${active}`;
-  return failedPrecondition('VERSION_TOO_LOW', `${problem}: upgrade all servers, and see \`skerry cluster version\``);
-}
-
-function checkMirrorCommand(
-  { claim, record }: MirrorCommand,
-  { clusterVersion }: Pick<StoreParts, 'clusterVersion'>,
-): TypedError | null {
-  const lack = findVersionLack(clusterVersion.current, mirrorVersion, 'a mirror');
-  if (lack !== null) {
-    const isDue = clusterVersion.current.required >= mirrorVersion;
-    return isDue ? serverIsBusy('cluster_version', busyRetryAfterMs) : failedPrecondition('VERSION_TOO_LOW', lack);
-  }
+function checkMirrorCommand({ claim, record }: MirrorCommand): TypedError | null {
   const isValid = (claim?.sessionId ?? 0) > 0 && (record === undefined || compareClaims(record.claim, claim) === 0);
   return isValid ? null : invalidArgument('claim', 'MALFORMED', 'a command and its record must have the same claim');
 }

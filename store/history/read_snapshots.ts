@@ -26,7 +26,6 @@ import { busyRetryAfterMs } from '../limits.js';
 import type { Replicas } from '../replicas/replicas.js';
 import { tryDecode } from '../shard/own_proposals.js';
 import type { StoreParts } from '../store_parts.js';
-import { checkHistoryVersion } from './history_service.js';
 import {
   briefSnapshotsMax,
   readSnapshotsMax,
@@ -36,7 +35,7 @@ import {
 } from './limits.js';
 import { type PageRequest, SnapshotPart } from './snapshot_part.js';
 
-export interface ReadSnapshotsOptions extends Pick<StoreParts, 'runtime' | 'clusterVersion' | 'memory'> {
+export interface ReadSnapshotsOptions extends Pick<StoreParts, 'runtime' | 'memory'> {
   readonly replicas: Replicas;
   readonly admission: StoreAdmission;
   readonly deadlines: DeadlineWheel;
@@ -94,7 +93,7 @@ export class ReadSnapshots implements KeyspaceOperation<SnapshotRequest> {
   }
 
   validate({ span }: SnapshotRequest): TypedError | null {
-    return checkHistoryVersion(this.#options) ?? checkSpan(span);
+    return checkSpan(span);
   }
 
   async run(

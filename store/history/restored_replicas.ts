@@ -1,5 +1,4 @@
 import type { TimerHandle } from '../../src/base/runtime.js';
-import { timelineVersion } from '../../src/model/cluster_version.js';
 import { noKey, rangesOverlap } from '../../src/model/encoded_key.js';
 import { storeKey } from '../../src/storage/keys.js';
 import { HistoryOp, type RestoredSpan, RestoredSpans } from '../../src/gen/skerry/v1/history.js';
@@ -15,8 +14,7 @@ import { timelineCheckMs, timelineRequestsMax } from './limits.js';
 
 const rowKey = storeKey('restored');
 
-interface Options
-  extends LeaderAccess, Pick<StoreParts, 'runtime' | 'logger' | 'engine' | 'raftLog' | 'clusterVersion'> {
+interface Options extends LeaderAccess, Pick<StoreParts, 'runtime' | 'logger' | 'engine' | 'raftLog'> {
   readonly ancestry: Pick<StoreParts['ancestry'], 'ownRestore'>;
   readonly replicas: Replicas;
   readonly fatal: (error: unknown) => void;
@@ -33,8 +31,6 @@ interface Options
  * Until then, a restored leader rejects history requests and a mirror's writes as busy. A leader whose clock is not
  * verified starts a second timeline once it is, because a start also raises the revision to the cluster time. A store
  * that accepts a restore with an empty directory has nothing to list.
- *
- * Below cluster version 9, the list waits for that version.
  */
 export class RestoredReplicas {
   readonly #options: Options;
@@ -55,7 +51,7 @@ export class RestoredReplicas {
     const [stored = null] = await engine.getMany([rowKey]);
     if (stored !== null) this.#row = decodeUnbounded(RestoredSpans, Buffer.from(stored));
     if (stored !== null && this.#row.restoredAtMs === restoredAtMs) return;
-    // Without the row, an older restore was accepted by an earlier release, and must not expire cursors now.
+    // Without the row, an older restore was accepted before there were timelines, and must not expire cursors now.
     this.#row = { restoredAtMs, spans: stored !== null || isNew ? this.#listSpans() : [] };
     await this.#save();
     await engine.sync();
@@ -96,8 +92,7 @@ export class RestoredReplicas {
   }
 
   #check(): void {
-    const { clusterVersion, logger, fatal } = this.#options;
-    if (clusterVersion.current.active < timelineVersion) return;
+    const { logger, fatal } = this.#options;
     this.#row.spans = this.#row.spans.filter((span) => !this.#settle(span));
     if (this.#row.spans.length > 0) return;
     this.#timer?.cancel();

@@ -1,14 +1,5 @@
 import { must } from '../../src/base/assert.js';
 import {
-  chainedRunVersion,
-  type ClusterVersion,
-  groupCommitVersion,
-  memberRevisionVersion,
-  interactiveTransactionVersion,
-  keepExpiryVersion,
-  ticketVersion,
-} from '../../src/model/cluster_version.js';
-import {
   commandBytesMax,
   commandOpsMax,
   expireInMsMax,
@@ -18,21 +9,13 @@ import {
   fullEntryReadBytes,
 } from '../../src/base/limits.js';
 import { type KeySpan, tokenBytes } from '../../src/model/encoded_key.js';
-import {
-  failedPrecondition,
-  invalidArgument,
-  keyNotInShard,
-  serverIsBusy,
-  type TypedError,
-} from '../../src/model/wire_errors.js';
+import { invalidArgument, keyNotInShard, type TypedError } from '../../src/model/wire_errors.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import { type Mutation, needsFullEntry, type WriteCommand } from '../../src/net/wire/kv_codec.js';
 import type { ShardKeys } from '../shard/shard_keys.js';
 import type { ShardWrite } from '../shard/shard_write.js';
-import { needsInteractiveVersion } from '../transactions/keyed_step.js';
-import { findWriters } from '../transactions/member_revisions.js';
 import { carriesWrite, checkStep } from '../transactions/step_checks.js';
-import { boundBytesMax, busyRetryAfterMs, deletedRangesMax, sessionSequencesMax, writeBytesMax } from '../limits.js';
+import { boundBytesMax, deletedRangesMax, sessionSequencesMax, writeBytesMax } from '../limits.js';
 import type { RevisionBounds } from '../clock/revision_bounds.js';
 
 /** Validates the key range, then the sizes. A rejected write can never succeed in this shard. */
@@ -115,34 +98,6 @@ export function checkWriteLimits({ mutations, checks = [] }: WriteCommand): Type
     );
   }
   return null;
-}
-
-/** Rejects a write that the replicas of an earlier release could not apply. */
-export function checkVersion(write: ShardWrite, { active, required }: ClusterVersion): TypedError | null {
-  if (active >= memberRevisionVersion) return null;
-  const needed = findNewestFeature(write);
-  if (needed === null || active >= needed.version) return null;
-  const { feature, version } = needed;
-  // The client may have learned of the new cluster version before this store.
-  if (required >= version) return serverIsBusy('cluster_version', busyRetryAfterMs);
-  const problem = `${feature} needs cluster version ${version}, but the cluster has version ${active}`;
-  return failedPrecondition('VERSION_TOO_LOW', `${problem}: upgrade all servers, and see \`skerry cluster version\``);
-}
-
-function findNewestFeature({ command, mutations, step }: ShardWrite): { feature: string; version: number } | null {
-  if (findWriters(step) !== undefined) return { feature: 'this group commit', version: memberRevisionVersion };
-  if (step?.content.$case === 'commit' && step.content.value.group !== undefined) {
-    return { feature: 'a group commit', version: groupCommitVersion };
-  }
-  if (command.follows !== undefined) return { feature: 'a chained write run', version: chainedRunVersion };
-  if (step?.content.$case === 'commit' && step.content.value.prepared !== undefined) {
-    return { feature: 'a commit with a ticket', version: ticketVersion };
-  }
-  if (mutations.some((mutation) => 'keepExpiry' in mutation && mutation.keepExpiry)) {
-    return { feature: 'keepExpiry', version: keepExpiryVersion };
-  }
-  if (step === null || !needsInteractiveVersion(step)) return null;
-  return { feature: 'this transaction', version: interactiveTransactionVersion };
 }
 
 function invalidMutation(reason: string, message: string): TypedError {

@@ -42,7 +42,7 @@ const linearizableGet = { consistency: Consistency.LINEARIZABLE };
 
 export interface KvServiceOptions extends Pick<
   StoreParts,
-  'clusterId' | 'storeId' | 'runtime' | 'uptimeMs' | 'clusterVersion' | 'ancestry' | 'memory'
+  'clusterId' | 'storeId' | 'runtime' | 'uptimeMs' | 'ancestry' | 'memory'
 > {
   readonly clock: ClusterClock;
   readonly replicas: Replicas;
@@ -93,7 +93,7 @@ export class KvService {
   readonly #pipeline: RequestPipeline;
 
   constructor(options: KvServiceOptions) {
-    const { runtime, clock, clusterVersion, ancestry, memory, replicas, restored } = options;
+    const { runtime, clock, ancestry, memory, replicas, restored } = options;
     const { access, meter, audit, lockConflict, forward, fatal } = options;
     this.admission = new StoreAdmission(memory);
     this.clusterId = options.clusterId;
@@ -123,11 +123,10 @@ export class KvService {
     const batcher = this.#batcher;
     const context = { admission, counters, deadlines, load, lockConflict, meter, reservations };
     this.#reads = new KvReads({ runtime, clock, replicas, context, batcher, freshness: this.#freshness, watches });
-    const revisionBounds = new RevisionBounds(clock, clusterVersion);
+    const revisionBounds = new RevisionBounds(clock);
     this.history = new HistoryService({
       runtime,
       clock,
-      clusterVersion,
       ancestry,
       replicas,
       restored,
@@ -137,12 +136,11 @@ export class KvService {
       deadlines,
       revisionBounds,
     });
-    this.readSnapshots = new ReadSnapshots({ runtime, clusterVersion, memory, replicas, admission, deadlines, fatal });
+    this.readSnapshots = new ReadSnapshots({ runtime, memory, replicas, admission, deadlines, fatal });
     this.sessionQuota = new SessionQuota({ runtime, diskBytes: options.diskBytes, replicas, access, fatal });
-    this.sessionArchiver = new SessionArchiver({ clusterVersion, replicas, access });
+    this.sessionArchiver = new SessionArchiver({ replicas, access });
     const operations = buildOperationTable({
       clock,
-      clusterVersion,
       memory,
       replicas,
       restored,

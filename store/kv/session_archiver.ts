@@ -1,12 +1,10 @@
 import type { SessionStride } from '../../src/gen/skerry/v1/kv.js';
-import { sessionArchiveVersion } from '../../src/model/cluster_version.js';
 import { collectArchives } from '../replicas/archive_collector.js';
 import type { Replicas } from '../replicas/replicas.js';
 import { proposeAdmin } from '../shard/own_proposals.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
-import type { StoreParts } from '../store_parts.js';
 
-interface SessionArchiverOptions extends Pick<StoreParts, 'clusterVersion'> {
+interface SessionArchiverOptions {
   readonly replicas: Replicas;
   readonly access: { readonly sessionEras: readonly SessionStride[] };
 }
@@ -29,8 +27,7 @@ export class SessionArchiver {
     if (!machine.state.sessions.hasSurplus || machine.isMerging || this.#proposing.has(machine)) return;
     const { replicas, access } = this.#options;
     const group = replicas.group(machine.shardId);
-    const mayArchive = this.#isEnabled || machine.state.sessions.archives.length > 0;
-    if (!mayArchive || group?.isLeader() !== true) return;
+    if (group?.isLeader() !== true) return;
     this.#proposing.add(machine);
     const value = { strides: [...access.sessionEras] };
     proposeAdmin(group, { $case: 'archiveSessions', value }, () => this.#proposing.delete(machine));
@@ -38,7 +35,7 @@ export class SessionArchiver {
 
   /** The store calls this periodically. If it fails, the next call repeats the work. */
   async sweep(): Promise<void> {
-    if (!this.#isEnabled || this.#isCollecting) return;
+    if (this.#isCollecting) return;
     const { replicas } = this.#options;
     for (const machine of replicas.machines()) this.archiveSurplus(machine);
     this.#isCollecting = true;
@@ -47,9 +44,5 @@ export class SessionArchiver {
     } finally {
       this.#isCollecting = false;
     }
-  }
-
-  get #isEnabled(): boolean {
-    return this.#options.clusterVersion.current.active >= sessionArchiveVersion;
   }
 }

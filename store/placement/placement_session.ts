@@ -240,7 +240,6 @@ export class PlacementSession {
     if (response.memberList !== undefined) this.#reportWhenDurable(addresses.updateMembers(response.memberList));
     if (response.access !== undefined) this.#reportWhenDurable(access.update(response.access));
     if (response.allowances !== undefined) this.#options.limiters.update(response.allowances);
-    // A new cluster version can also make the limits due for saving.
     this.#options.limiters.save().catch(fatal);
     if (response.leaderRankings !== undefined) this.#options.leaderRanks.update(response.leaderRankings).catch(fatal);
     if (response.snapshotBytesPerSecond !== undefined)

@@ -6,7 +6,6 @@ import {
   type KeyspaceRate,
   type RateReport,
 } from '../../src/gen/skerry/v1/placement.js';
-import { storedLimitsVersion } from '../../src/model/cluster_version.js';
 import { storeKey } from '../../src/storage/keys.js';
 import { activityIntervalMsMin } from '../activity/limits.js';
 import type { Priority } from '../kv/write_priority.js';
@@ -148,8 +147,8 @@ export class KeyspaceLimiters {
   }
 
   /** Persists the limits if they have changed. Rejects only if the engine has failed. */
-  async save({ engine, clusterVersion }: Pick<StoreParts, 'engine' | 'clusterVersion'>): Promise<void> {
-    if (!this.#hasUnsavedLimits || clusterVersion.current.active < storedLimitsVersion) return;
+  async save({ engine }: Pick<StoreParts, 'engine'>): Promise<void> {
+    if (!this.#hasUnsavedLimits) return;
     this.#hasUnsavedLimits = false;
     // A share follows the load of the moment, and an outdated one could starve the keyspace.
     const keyspaces = this.all().map(({ allowance }) => ({ ...allowance, requestShare: allowance.requestsPerSecond }));

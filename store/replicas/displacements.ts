@@ -4,7 +4,6 @@ import type { MultiRaft } from '../../src/consensus/host/multiraft.js';
 import { RaftLogError } from '../../src/consensus/log/log_error.js';
 import { ReplicaState } from '../../src/gen/skerry/v1/kv.js';
 import { ReplicaRole, type Shard } from '../../src/gen/skerry/v1/meta.js';
-import { displacementVersion } from '../../src/model/cluster_version.js';
 import { rangesOverlap } from '../../src/model/encoded_key.js';
 import { initialPosition } from '../../src/model/initial_position.js';
 import { displacedAdmits, snapshotDisplaces } from '../../src/model/shard_lifecycle.js';
@@ -106,7 +105,6 @@ export class Displacements {
   /** Begins to displace the replicas that block a snapshot, as far as the rule allows it. */
   makeRoom(snapshot: Shard, hasCommitted: boolean, blockerIds: readonly number[]): void {
     const replicas = this.#replicas;
-    if (replicas.time.clusterVersion.current.active < displacementVersion) return;
     // No majority needs a learner.
     if ((replicaOn(snapshot, replicas.storeId)?.role ?? ReplicaRole.LEARNER) === ReplicaRole.LEARNER) return;
     for (const shardId of blockerIds) {

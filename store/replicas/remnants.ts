@@ -2,7 +2,6 @@ import { must } from '../../src/base/assert.js';
 import { RemnantRecord, SessionRecord } from '../../src/gen/skerry/v1/kv.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { RemnantQuery } from '../../src/gen/skerry/v1/placement.js';
-import { lifecycleVersion, remnantPositionVersion } from '../../src/model/cluster_version.js';
 import { inRange, isBelow, rangesOverlap } from '../../src/model/encoded_key.js';
 import { asBuffer, decodeUnbounded, encodeGenerated } from '../../src/net/wire/generated_messages.js';
 import type { Engine, EngineBatch } from '../../src/storage/engine.js';
@@ -81,9 +80,8 @@ export class Remnants implements RemnantHost {
     const { replicaId, shard, applied, isDamaged } = former;
     const parts = except === undefined ? [shard] : subtract(shard, except);
     if (parts.length === 0) return;
-    const { active } = this.#time.clusterVersion.current;
     // A replica with missing rows is damaged, or reports nothing as applied (load_replicas.ts).
-    if (isDamaged || applied.index === 0 || active < lifecycleVersion) {
+    if (isDamaged || applied.index === 0) {
       for (const part of parts) dropRows(batch, part);
       return;
     }
@@ -91,8 +89,7 @@ export class Remnants implements RemnantHost {
       rowId: BigInt(id).toString(),
       record: encodeSessionRecord(row),
     }));
-    const hasOwnPosition = active >= remnantPositionVersion ? true : undefined;
-    const record = { replicaId, appliedIndex: applied.index, appliedTerm: applied.term, hasOwnPosition, state };
+    const record = { replicaId, appliedIndex: applied.index, appliedTerm: applied.term, hasOwnPosition: true, state };
     for (const part of parts) this.#add(batch, { ...record, shard: part, sinceMs: this.#time.runtime.nowMs() });
   }
 

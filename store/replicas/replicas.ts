@@ -3,7 +3,6 @@ import { assert } from '../../src/base/assert.js';
 import { BoundedMap } from '../../src/base/bounded_map.js';
 import { markReached } from '../../src/base/coverage_marks.js';
 import { RepeatFilter } from '../../src/base/repeat_filter.js';
-import { lifecycleVersion } from '../../src/model/cluster_version.js';
 import { failedPrecondition, type TypedError } from '../../src/model/wire_errors.js';
 import { initialPosition } from '../../src/model/initial_position.js';
 import { emptyTombstoneId } from '../../src/model/shard_lifecycle.js';
@@ -128,7 +127,7 @@ export class Replicas implements ShardHost<ShardStateMachine> {
     this.quarantines = new Quarantines(options.engine, options.incarnation);
     this.fences = new RecoveryFences(options.engine);
     this.remnants = new Remnants(options.engine, options.time);
-    this.tombstones = new Tombstones(options.engine, options.runtime, options.time.clusterVersion);
+    this.tombstones = new Tombstones(options.engine, options.runtime);
     this.#entries = new ReplicaEntries(this.tombstones);
     this.fail = options.fatal;
     this.takeChecksum = options.onChecksumRequest;
@@ -287,9 +286,9 @@ export class Replicas implements ShardHost<ShardStateMachine> {
     this.#setQuarantined(entry.machine, reason);
   }
 
-  /** Whether only an administrator may destroy the replica. Earlier releases have no command for that. */
+  /** Whether only an administrator may destroy the replica. */
   mustKeep(replicaId: number): boolean {
-    return this.quarantines.isContradicted(replicaId) && this.time.clusterVersion.current.active >= lifecycleVersion;
+    return this.quarantines.isContradicted(replicaId);
   }
 
   /** Adds a replica found on disk that must not be started. */

@@ -4,13 +4,12 @@ import type { GroupSpec } from '../../src/consensus/host/host.js';
 import type { MultiRaft } from '../../src/consensus/host/multiraft.js';
 import { ReplicaState } from '../../src/gen/skerry/v1/kv.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
-import { timelineVersion } from '../../src/model/cluster_version.js';
 import { timelineIdEnd } from '../../src/model/timeline.js';
 import { initialPosition } from '../../src/model/initial_position.js';
 import type { EngineBatch, Row } from '../../src/storage/engine.js';
 import { dataKey, keyedRanges, lockKey, replicaKey, sessionKey } from '../../src/storage/keys.js';
 import { rebuildTtlIndex } from '../expiry/ttl_index.js';
-import { applyHistoryCommand, restartLog } from '../history/shard_history.js';
+import { applyHistoryCommand } from '../history/shard_history.js';
 import { markDamaged } from '../mirror/shard_mirror.js';
 import { readPosition, startTimeline, type TimelineTarget } from '../shard/apply_timeline.js';
 import { dropRows, encodeReplicaRecord, encodeSessionRecord, tombstoneReplica } from '../shard/replica_records.js';
@@ -166,11 +165,7 @@ function divideState(
 /** The lost majority may have delivered changes that this replica lacks, so all cursors must expire. */
 function markLostHistory({ replicas: { time }, runtime }: RestartOptions, part: TimelineTarget): void {
   const { state } = part;
-  const hasTimelines = time.clusterVersion.current.active >= timelineVersion;
-  if (hasTimelines || state.history !== null) {
-    state.clock.advancePast(Math.max(state.clock.revision, Math.floor(time.clock.nowMs()) * 1000));
-  }
+  state.clock.advancePast(Math.max(state.clock.revision, Math.floor(time.clock.nowMs()) * 1000));
   state.setMirror(markDamaged(state.mirror));
-  if (hasTimelines) startTimeline(part, { id: randomInt(runtime, 1, timelineIdEnd), position: readPosition(part) });
-  else if (state.history !== null) state.setHistory(restartLog(state.history, state.clock.revision));
+  startTimeline(part, { id: randomInt(runtime, 1, timelineIdEnd), position: readPosition(part) });
 }

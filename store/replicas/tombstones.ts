@@ -1,10 +1,8 @@
 import { BoundedMap } from '../../src/base/bounded_map.js';
 import type { Runtime } from '../../src/base/runtime.js';
 import type { HeldReplica, ReplicaVerdicts } from '../../src/gen/skerry/v1/placement.js';
-import { tombstoneDeletionVersion } from '../../src/model/cluster_version.js';
 import type { Engine } from '../../src/storage/engine.js';
 import { replicaKey, storeKey } from '../../src/storage/keys.js';
-import type { TimeSource } from '../clock/leader_clock.js';
 import { queriedReplicasMax, tombstoneRetentionMs } from '../limits.js';
 
 const watermarkKey = storeKey('tombstone-watermark');
@@ -33,7 +31,6 @@ export interface Tombstone {
 export class Tombstones {
   readonly #engine: Engine;
   readonly #runtime: Pick<Runtime, 'nowMs'>;
-  readonly #clusterVersion: TimeSource['clusterVersion'];
   /** By shard, in the order of `sinceMs`. */
   readonly #byShard = new Map<number, Tombstone>();
   #watermark = 0;
@@ -42,10 +39,9 @@ export class Tombstones {
   /** The confirmed members that have not been created yet, by shard and oldest first. */
   readonly #confirmed = new BoundedMap<number, Pick<Tombstone, 'replicaId' | 'sinceMs'>>(queriedReplicasMax);
 
-  constructor(engine: Engine, runtime: Pick<Runtime, 'nowMs'>, clusterVersion: TimeSource['clusterVersion']) {
+  constructor(engine: Engine, runtime: Pick<Runtime, 'nowMs'>) {
     this.#engine = engine;
     this.#runtime = runtime;
-    this.#clusterVersion = clusterVersion;
   }
 
   get size(): number {
@@ -91,8 +87,6 @@ export class Tombstones {
     const dueMs = this.#runtime.nowMs() - tombstoneRetentionMs;
     // The shard of an unused confirmation may be gone. If it is not, its next message causes another query.
     for (const [shardId, { sinceMs }] of this.#confirmed) if (sinceMs <= dueMs) this.#confirmed.delete(shardId);
-    // An earlier release would ignore the watermark.
-    if (this.#clusterVersion.current.active < tombstoneDeletionVersion) return waiting;
     const due: [number, Tombstone][] = [];
     for (const entry of this.#byShard) if (entry[1].sinceMs > dueMs || due.push(entry) === queriedReplicasMax) break;
     for (const [shardId, tombstone] of due) this.#putLast(shardId, { ...tombstone, isQueried: true });

@@ -1,4 +1,3 @@
-import { evictionAgingVersion, sessionExpiryVersion } from '../../src/model/cluster_version.js';
 import type { Group } from '../../src/consensus/host/host.js';
 import { sessionExpiriesPerSweepMax, sessionIdleMs } from '../limits.js';
 import type { StoreParts } from '../store_parts.js';
@@ -7,7 +6,7 @@ import type { SessionArchive } from './session_archive.js';
 import { selectDroppable } from './session_archives.js';
 import type { ShardStateMachine } from './shard_state_machine.js';
 
-interface SessionSweeperOptions extends Pick<StoreParts, 'runtime' | 'clusterVersion'> {
+interface SessionSweeperOptions extends Pick<StoreParts, 'runtime'> {
   readonly replicas: {
     machines(): Iterable<ShardStateMachine>;
     group(shardId: number): Group | undefined;
@@ -49,9 +48,7 @@ export class SessionSweeper {
   }
 
   sweep(): void {
-    const { runtime, replicas, clusterVersion } = this.#options;
-    const { active } = clusterVersion.current;
-    if (active < sessionExpiryVersion) return;
+    const { runtime, replicas } = this.#options;
     const nowMs = runtime.nowMs();
     this.#noteDigests(nowMs);
     let proposalsLeft = sessionExpiriesPerSweepMax;
@@ -63,7 +60,7 @@ export class SessionSweeper {
     };
     for (const machine of replicas.machines()) {
       propose(machine, this.#planExpiry(machine, nowMs));
-      if (active >= evictionAgingVersion) propose(machine, planAging(machine, nowMs));
+      propose(machine, planAging(machine, nowMs));
     }
   }
 

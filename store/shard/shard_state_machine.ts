@@ -1,5 +1,4 @@
 import { assert } from '../../src/base/assert.js';
-import { stagedTablesVersion } from '../../src/model/cluster_version.js';
 import { noKey } from '../../src/model/encoded_key.js';
 import { initialPosition } from '../../src/model/initial_position.js';
 import { cacheOf } from '../../src/storage/cached_engine.js';
@@ -373,9 +372,8 @@ export class ShardStateMachine implements StateMachine<WriteOutcome>, Required<S
   }
 
   wrapStagingFile(descriptor: Buffer, file: StagingFile): StagingWriter {
-    const { engine, time } = this.#host;
-    const stagesTables = engine.stats.isAccelerated && time.clusterVersion.current.active >= stagedTablesVersion;
-    return stagesTables ? new TableStaging(engine, Shard.decode(descriptor), file) : file;
+    const { engine } = this.#host;
+    return engine.stats.isAccelerated ? new TableStaging(engine, Shard.decode(descriptor), file) : file;
   }
 
   async installSnapshot(meta: SnapshotMeta, descriptor: Buffer, staged: StagedSnapshot): Promise<void> {

@@ -96,10 +96,3 @@ export function findLockOwner(step: KeyedStep | null): TransactionId | undefined
   const content = step?.content;
   return content?.$case === 'prepare' || content?.$case === 'lockRanges' ? content.value.id : undefined;
 }
-
-/** Whether stores of cluster version 2 would misread the step. */
-export function needsInteractiveVersion({ content }: KeyedStep): boolean {
-  if (content.$case === 'settle' || content.$case === 'reserve') return false;
-  if (content.$case === 'lockRanges' || content.$case === 'release') return true;
-  return content.value.lifetimeMs !== undefined || (content.$case === 'commit' && content.value.span !== undefined);
-}

@@ -2,7 +2,6 @@ import { must } from '../../src/base/assert.js';
 import { BoundedMap } from '../../src/base/bounded_map.js';
 import { divideBySize } from '../../src/base/chunks.js';
 import { markReached } from '../../src/base/coverage_marks.js';
-import { earlyRollbackVersion } from '../../src/model/cluster_version.js';
 import { decodeKey, encodeKey } from '../../src/model/encoded_key.js';
 import { transactionMsMax } from '../../src/base/limits.js';
 import {
@@ -25,9 +24,7 @@ import { statusFromResult } from '../../src/net/wire/transaction_status.js';
 import type { StepContent } from './keyed_step.js';
 
 interface LockResolverOptions
-  extends
-    LeaderAccess,
-    Pick<StoreParts, 'clusterId' | 'clusterVersion' | 'runtime' | 'logger' | 'members' | 'connector'> {
+  extends LeaderAccess, Pick<StoreParts, 'clusterId' | 'runtime' | 'logger' | 'members' | 'connector'> {
   readonly replicas: Pick<Replicas, 'ranges' | 'machine' | 'group'>;
 }
 
@@ -127,8 +124,7 @@ export class LockResolver {
     if (status.kind === 'pending') return;
     // Another store may have rolled the transaction back early. Releasing read locks at its deadline would
     // then move this shard's revisions ahead of the clock, so the primary is asked for a closer bound.
-    const mayBeEarly = !isOverdue && this.#options.clusterVersion.current.active >= earlyRollbackVersion;
-    if (status.kind === 'expired' && !rollBack && mayBeEarly)
+    if (status.kind === 'expired' && !rollBack && !isOverdue)
       return this.#resolveTransaction(shard, held, true, execute);
     if (status.kind !== 'committed') markReached('orphan-rolled-back');
     const commitRevision = status.kind === 'committed' ? status.revision : 0;

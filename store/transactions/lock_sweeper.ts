@@ -1,7 +1,6 @@
 import pLimit from 'p-limit';
 import { transactionMsMax } from '../../src/base/limits.js';
 import { appendTo } from '../../src/base/maps.js';
-import { earlyRollbackVersion } from '../../src/model/cluster_version.js';
 import type { Runtime, TimerHandle } from '../../src/base/runtime.js';
 import { lockResolutionsMax, lockSweepMs } from '../limits.js';
 import type { Replicas } from '../replicas/replicas.js';
@@ -36,7 +35,6 @@ export class LockSweeper {
   readonly #tracked = new Map<number, Checkpoint | null>();
   /** Shards whose orphaned locks are being resolved. */
   readonly #resolving = new Set<number>();
-  readonly #clusterVersion: StoreParts['clusterVersion'];
   /** The sessions whose locks wait to be resolved, for each shard in which that is in progress. */
   readonly #abandoned = new Map<number, Set<number>>();
   readonly #limit = pLimit(lockResolutionsMax);
@@ -44,12 +42,11 @@ export class LockSweeper {
   #stopped = false;
 
   constructor(
-    { runtime, clusterVersion }: Pick<StoreParts, 'runtime' | 'clusterVersion'>,
+    { runtime }: Pick<StoreParts, 'runtime'>,
     replicas: Pick<Replicas, 'machine' | 'group'>,
     resolver: Pick<LockResolver, 'conflict' | 'resolve'>,
   ) {
     this.#runtime = runtime;
-    this.#clusterVersion = clusterVersion;
     this.#replicas = replicas;
     this.#resolver = resolver;
   }
@@ -78,7 +75,7 @@ export class LockSweeper {
    * safe if the client is alive, because the primary then rejects the commit. If it fails, a sweep follows.
    */
   abandon(shardId: number, sessionId: number): void {
-    if (this.#stopped || this.#clusterVersion.current.active < earlyRollbackVersion) return;
+    if (this.#stopped) return;
     const isInProgress = this.#abandoned.has(shardId);
     const sessionIds = this.#abandoned.get(shardId) ?? new Set();
     this.#abandoned.set(shardId, sessionIds.add(sessionId));

@@ -1,6 +1,5 @@
 import t from 'tap';
 import { must } from '../../src/base/assert.js';
-import { lifecycleVersion } from '../../src/model/cluster_version.js';
 import type { EngineBatch } from '../../src/storage/engine.js';
 import { dataKey, originRange } from '../../src/storage/keys.js';
 import { SessionArchive } from '../../store/shard/session_archive.js';
@@ -12,8 +11,8 @@ const keys = ['a', 'g', 'z'];
 const toRow = (key: string): Buffer => dataKey(1, Buffer.from(key));
 
 /** Starts a store that cannot reach placement, with one replica that has all keys. */
-async function start(clusterVersion = lifecycleVersion) {
-  const world = await StoreWorld.start(1, 1, { clusterVersion });
+async function start() {
+  const world = await StoreWorld.start(1, 1);
   await world.create(world.shard(1, [1]));
   world.placement.reachable = false;
   const replicas = () => world.store(1).store.replicas;
@@ -57,12 +56,6 @@ t.test('a record that a rebuild has brought back takes no rows from a replica', 
   await restart();
   await drop();
   t.strictSame(await listKeys(), keys);
-});
-
-t.test('a store keeps no remnant while it may return to an earlier release', async (t) => {
-  const { world, replicas, listKeys, listIds } = await start(lifecycleVersion - 1);
-  await world.clock.resolve(replicas().destroy([{ shardId: 1, replicaId: 11 }], { kind: 'discarded' }));
-  t.strictSame([await listKeys(), listIds()], [[], []]);
 });
 
 t.test('a store starts with a remnant that has a history, whose row id is no safe integer', async (t) => {

@@ -1,5 +1,4 @@
-import { findVersionLack, timelineVersion } from '../../../src/model/cluster_version.js';
-import { diskFull, failedPrecondition, serverIsBusy, type TypedError } from '../../../src/model/wire_errors.js';
+import { diskFull, serverIsBusy, type TypedError } from '../../../src/model/wire_errors.js';
 import { isOnlyCopy } from '../../../src/model/shard_rules.js';
 import { decodeWriteCommand } from '../../../src/net/wire/kv_codec.js';
 import { mutationSize } from '../../../src/net/wire/mutation_codec.js';
@@ -16,14 +15,14 @@ import type { ShardStateMachine } from '../../shard/shard_state_machine.js';
 import { ShardWrite } from '../../shard/shard_write.js';
 import type { StoreParts } from '../../store_parts.js';
 import type { Reservations } from '../../transactions/reservations.js';
-import { checkVersion, checkWrite, writeTooLarge } from '../kv_checks.js';
+import { checkWrite, writeTooLarge } from '../kv_checks.js';
 import type { KvWrites } from '../kv_writes.js';
 import type { SessionArchiver } from '../session_archiver.js';
 import type { SessionQuota } from '../session_quota.js';
 import type { ShardOperation } from '../shard_operation.js';
 import { checkTime } from '../time_checks.js';
 
-export interface WriteParts extends Pick<StoreParts, 'clusterVersion' | 'memory'> {
+export interface WriteParts extends Pick<StoreParts, 'memory'> {
   readonly restored: Pick<RestoredReplicas, 'awaitsTimeline'>;
   readonly clock: ClusterClock;
   readonly replicas: Replicas;
@@ -38,7 +37,7 @@ export interface WriteParts extends Pick<StoreParts, 'clusterVersion' | 'memory'
 
 /** A write to one shard, or a step of a transaction. */
 export function writeOperation(parts: WriteParts): ShardOperation<ShardWrite> {
-  const { clock, clusterVersion, revisionBounds, reservations, sessionArchiver, sessionQuota, writes } = parts;
+  const { clock, revisionBounds, reservations, sessionArchiver, sessionQuota, writes } = parts;
   return {
     isLeaderOnly: true,
     forwardedFor: 'everyone',
@@ -47,7 +46,6 @@ export function writeOperation(parts: WriteParts): ShardOperation<ShardWrite> {
     authorize: (write, machine, permissions) => authorizeWrite(permissions, machine, write, revisionBounds),
     validate: (write, machine) =>
       checkWrite(machine.shard, machine.shardKeys, write, revisionBounds) ??
-      checkVersion(write, clusterVersion.current) ??
       checkDamage(parts, machine, write) ??
       checkTime(clock, machine, write) ??
       checkRestore(parts, machine, write) ??
@@ -78,16 +76,14 @@ function checkDamage({ replicas }: WriteParts, machine: ShardStateMachine, write
 
 /** A mirror that has outlived a restore must not continue from a cursor that the shard has not reached. */
 function checkRestore(
-  { restored, clusterVersion }: WriteParts,
+  { restored }: WriteParts,
   machine: ShardStateMachine,
   { command }: ShardWrite,
 ): TypedError | null {
   if (command.mirror === undefined) return null;
   const { mirror } = machine.state;
-  if (!restored.awaitsTimeline(machine))
-    return mirror?.predatesTimeline === true ? mirrorError('fenced', mirror) : null;
-  const lack = findVersionLack(clusterVersion.current, timelineVersion, 'mirroring into a restored store');
-  return lack === null ? serverIsBusy('restore', busyRetryAfterMs) : failedPrecondition('VERSION_TOO_LOW', lack);
+  if (restored.awaitsTimeline(machine)) return serverIsBusy('restore', busyRetryAfterMs);
+  return mirror?.predatesTimeline === true ? mirrorError('fenced', mirror) : null;
 }
 
 function measureWrite({ mutations }: ShardWrite): number {

@@ -1,6 +1,7 @@
 import t from 'tap';
 import { SessionRecord } from '../../../src/gen/skerry/v1/kv.js';
 import { findEvictionDates } from '../../../src/migration/shards/evictions.js';
+import { supportedVersions } from '../../../src/model/cluster_version.js';
 import { OpKind } from '../../../src/net/wire/kv_codec.js';
 import { sessionIdleMs, sessionSweepMs, shardSessionsMax } from '../../../store/limits.js';
 import { encodeSessionRecord } from '../../../store/shard/replica_records.js';
@@ -78,29 +79,24 @@ t.test('the dates of one log do not count in another, after a split or a merge',
   }
 });
 
-for (const clusterVersion of [9, 10]) {
-  t.test(`retries of an old client after a burst of sessions, in cluster version ${clusterVersion}`, async (t) => {
-    const world = await StoreWorld.withShard(3, 1, { clusterVersion });
-    const write = async (session: object) => world.write(await world.leaderOf(1), [set('a', '1')], session);
-    await write(first(id(1), 1));
-    const leader = await world.leaderOf(1);
-    for (let from = 0; from < shardSessionsMax; from += 256) {
-      const sessions = Array.from({ length: 256 }, (_, at) => first(id(2 + from + at), 1));
-      const bodies = sessions.map((session) => encodeWrite([set('b', '1')], session).bytes);
-      await world.clock.resolve(Promise.all(bodies.map((body) => world.submit(leader, OpKind.write, body))));
-    }
-    await write(first(id(1), 2));
-    await world.clock.advance(2 * sessionSweepMs);
-    await idle(world, sessionIdleMs / 2);
-    t.strictSame(await write(recent(id(1), 3)), { error: 'sessionExpired' }, 'the eviction is too young');
-    await write(first(id(1), 4));
-    await idle(world, sessionIdleMs / 2);
-    assertMatch(
-      t,
-      await write(recent(id(1), 5)),
-      clusterVersion < 10 ? { error: 'sessionExpired' } : { applied: true },
-    );
-    t.strictSame(await write(retry(id(1), 1)), { error: 'sessionExpired' }, 'a forgotten write is not applied again');
-    await world.close();
-  });
-}
+t.test('an old client regains its safe retries after the raise, once the eviction has aged', async (t) => {
+  const world = await StoreWorld.withShard(3, 1, { clusterVersion: 11 });
+  const write = async (session: object) => world.write(await world.leaderOf(1), [set('a', '1')], session);
+  await write(first(id(1), 1));
+  const leader = await world.leaderOf(1);
+  for (let from = 0; from < shardSessionsMax; from += 256) {
+    const sessions = Array.from({ length: 256 }, (_, at) => first(id(2 + from + at), 1));
+    const bodies = sessions.map((session) => encodeWrite([set('b', '1')], session).bytes);
+    await world.clock.resolve(Promise.all(bodies.map((body) => world.submit(leader, OpKind.write, body))));
+  }
+  await write(first(id(1), 2));
+  for (const storeId of world.stores.keys()) world.placement.raiseVersion(storeId, supportedVersions.max);
+  await world.clock.advance(2 * sessionSweepMs);
+  await idle(world, sessionIdleMs / 2);
+  t.strictSame(await write(recent(id(1), 3)), { error: 'sessionExpired' }, 'the eviction is too young');
+  await write(first(id(1), 4));
+  await idle(world, sessionIdleMs / 2);
+  assertMatch(t, await write(recent(id(1), 5)), { applied: true });
+  t.strictSame(await write(retry(id(1), 1)), { error: 'sessionExpired' }, 'a forgotten write is not applied again');
+  await world.close();
+});

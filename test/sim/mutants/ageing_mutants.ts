@@ -42,7 +42,7 @@ export const ageingMutants: readonly SimMutant[] = [
     name: 'tombstones-stay',
     area: 'membership',
     file: 'store/replicas/tombstones.js',
-    find: 'this.#clusterVersion.current.active < tombstoneDeletionVersion',
+    find: 'entry[1].sinceMs > dueMs',
     replace: 'true',
     about: 'the tombstones of replicas are never deleted',
     foundBy: { focus: 'age', steps: 150, attempts: 100 },

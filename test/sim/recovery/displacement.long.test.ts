@@ -1,9 +1,7 @@
 import t, { type Test } from 'tap';
 import { assert, must } from '../../../src/base/assert.js';
 import { Peer } from '../../../src/consensus/host/replica/peer.js';
-import { displacementVersion } from '../../../src/model/cluster_version.js';
 import { tombstoneRetentionMs } from '../../../store/limits.js';
-import { holdStoresAtVersion } from '../../support/held_version.js';
 import { createSource, pick } from '../draws.js';
 import { RecoveryCluster } from './recovery_cluster.js';
 
@@ -307,13 +305,5 @@ t.test('the source of a merge stays for its target, which catches up from the lo
   await cluster.boot(cluster.machine(3));
   await cluster.clock.advance(settleMs);
   t.strictSame([cluster.replica(3, sourceId)?.phase, cluster.replica(3, sourceId)?.isMerging], ['normal', false]);
-  await checkParentReturns(t, cluster, parent, 4);
-});
-
-t.test('no replica is displaced while a rollback is possible', async (t) => {
-  holdStoresAtVersion(t, displacementVersion - 1);
-  const { cluster, parent } = await loseParent('m');
-  await cluster.clock.advance(settleMs);
-  t.equal(cluster.replica(3, parent)?.phase, 'normal');
   await checkParentReturns(t, cluster, parent, 4);
 });

@@ -1,5 +1,6 @@
 import t, { type Test } from 'tap';
 import { must } from '../../../src/base/assert.js';
+import { supportedVersions } from '../../../src/model/cluster_version.js';
 import { plainStamp } from '../../../src/net/wire/entry_codec.js';
 import { type Mutation, OpKind } from '../../../src/net/wire/kv_codec.js';
 import { proposeAdmin } from '../../../store/shard/own_proposals.js';
@@ -57,7 +58,7 @@ async function shardAhead(t: Test): Promise<StoreWorld> {
   const { store, runtime } = world.store(1);
   await world.write(1, [setFor('late', 10_000)], { after: (runtime.wallMs() + 50_000) * 1000 });
   assertMatch(t, store.timeRepair.report(), { shardsAhead: 1 });
-  for (const storeId of world.stores.keys()) world.placement.raiseVersion(storeId, 2);
+  for (const storeId of world.stores.keys()) world.placement.raiseVersion(storeId, supportedVersions.max);
   return world;
 }
 

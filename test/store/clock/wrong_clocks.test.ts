@@ -176,11 +176,10 @@ for (const withRestart of variants([false, true])) {
   });
   await t.test('users without the admin grant can still write across shards afterwards', async (t) => {
     const { store } = must(world.cluster.running()[0], 'a store');
-    const bounds = (active: number) => new RevisionBounds(store.clock, { current: { active } });
+    const bounds = new RevisionBounds(store.clock);
     const highest = store.clock.highestKnownRevision;
-    t.ok(bounds(2).allows(highest + 5_000_000, 5_000));
-    t.notOk(bounds(2).allows(highest + hourMs * 1000, 5_000));
-    t.notOk(bounds(1).allows(highest, 5_000), 'in cluster version 1 revisions decide expiry');
+    t.ok(bounds.allows(highest + 5_000_000, 5_000));
+    t.notOk(bounds.allows(highest + hourMs * 1000, 5_000));
   });
 }
 

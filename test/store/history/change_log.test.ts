@@ -46,13 +46,6 @@ async function withHistory(): Promise<{ world: StoreWorld; after: number }> {
   return { world, after: succeeded(await call(world, { $case: 'setRetention', value: dayMs })).revision };
 }
 
-t.test('below cluster version 3 nothing is proposed', async (t) => {
-  const world = await StoreWorld.withShard(3, 1, { clusterVersion: 2 });
-  t.equal(await call(world, { $case: 'setRetention', value: dayMs }), 'VERSION_TOO_LOW');
-  t.equal(await call(world, { $case: 'close', value: 1 }), 'VERSION_TOO_LOW');
-  t.equal(world.store(1).store.replicas.machine(1)?.state.history, null);
-});
-
 t.test('the changes of one write keep their order around a range deletion, in pages of any size', async (t) => {
   const { world, after: start } = await withHistory();
   const range = { kind: 'deleteRange', key: Buffer.from('a'), end: Buffer.from('y') } as const;

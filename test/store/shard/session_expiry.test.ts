@@ -118,14 +118,6 @@ t.test('all replicas of an idle shard drop the same sessions, and then log nothi
   await world.close();
 });
 
-t.test('sessions do not expire before cluster version 3', async (t) => {
-  const world = await StoreWorld.withShard(3, 1, { clusterVersion: 2 });
-  await world.write(await world.leaderOf(1), [set('a', '1')], first(1, 1));
-  for (let round = 0; round < 2; round++) await idle(world, sessionIdleMs);
-  t.strictSame(countSessions(world), [1, 1, 1]);
-  await world.close();
-});
-
 t.test('a client whose session has expired still retries a write through a failover', async (t) => {
   const cluster = await CrashableCluster.start(1);
   await cluster.createKeyspace('orders', { replicas: 3 });

@@ -4,7 +4,6 @@ import t, { type Test } from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { openStagedSnapshot, StagedFileWriter } from '../../../src/consensus/host/snapshots/staging.js';
 import { NodeDisk } from '../../../src/consensus/log/node_disk.js';
-import { stagedTablesVersion } from '../../../src/model/cluster_version.js';
 import type { Engine } from '../../../src/storage/engine.js';
 import { ingestAfterBytes, ingestedFileBytes } from '../../../src/storage/limits.js';
 import { MemoryEngine } from '../../../src/storage/memory/memory_engine.js';
@@ -38,7 +37,7 @@ async function makeSnapshot(bytes: number): Promise<Snapshot> {
   return readSnapshot(leader.engine);
 }
 
-async function openReceiver(t: Test, accelerator: boolean, clusterVersion = stagedTablesVersion) {
+async function openReceiver(t: Test, accelerator: boolean) {
   const directory = mkdtempSync(join(root, 'store-'));
   const staging = join(directory, 'staging');
   const engine = await openRocksdbEngine({
@@ -48,7 +47,6 @@ async function openReceiver(t: Test, accelerator: boolean, clusterVersion = stag
   });
   t.teardown(() => engine.close());
   const driver = new MachineDriver(engine);
-  driver.host.time.clusterVersion.current.active = clusterVersion;
   await driver.entry(write([set('stale', 'value')]));
   return {
     machine: driver.machine,
@@ -68,25 +66,20 @@ async function openReceiver(t: Test, accelerator: boolean, clusterVersion = stag
 
 const [small, large] = [await makeSnapshot(1), await makeSnapshot(1.5 * ingestAfterBytes)];
 
-void t.test(
-  'only a large snapshot is staged as tables, with the accelerator and from its version',
-  { skip },
-  async (t) => {
-    const cases = [
-      { snapshot: large, accelerator: true, version: stagedTablesVersion, tables: 1 },
-      { snapshot: small, accelerator: true, version: stagedTablesVersion, tables: 0 },
-      { snapshot: large, accelerator: false, version: stagedTablesVersion, tables: 0 },
-      { snapshot: large, accelerator: true, version: stagedTablesVersion - 1, tables: 0 },
-    ];
-    for (const { snapshot, accelerator, version, tables } of cases) {
-      const receiver = await openReceiver(t, accelerator, version);
-      const staged = await (await receiver.receive(snapshot)).finish();
-      t.strictSame([receiver.listStaged().length, staged.attachments !== undefined], [1 + tables, tables > 0]);
-      await receiver.machine.installSnapshot(snapshot.meta, snapshot.descriptor, staged);
-      t.ok(await receiver.hasRowsOf(snapshot));
-    }
-  },
-);
+void t.test('only a large snapshot is staged as tables, with the accelerator', { skip }, async (t) => {
+  const cases = [
+    { snapshot: large, accelerator: true, tables: 1 },
+    { snapshot: small, accelerator: true, tables: 0 },
+    { snapshot: large, accelerator: false, tables: 0 },
+  ];
+  for (const { snapshot, accelerator, tables } of cases) {
+    const receiver = await openReceiver(t, accelerator);
+    const staged = await (await receiver.receive(snapshot)).finish();
+    t.strictSame([receiver.listStaged().length, staged.attachments !== undefined], [1 + tables, tables > 0]);
+    await receiver.machine.installSnapshot(snapshot.meta, snapshot.descriptor, staged);
+    t.ok(await receiver.hasRowsOf(snapshot));
+  }
+});
 
 void t.test('several tables are installed, also after a restart without the accelerator', { skip }, async (t) => {
   const snapshot = await makeSnapshot(ingestedFileBytes + ingestAfterBytes);

@@ -11,17 +11,10 @@ import {
   encodeWriteResult,
   ResultKind,
 } from '../../../src/net/wire/kv_codec.js';
-import { earlyRollbackVersion } from '../../../src/model/cluster_version.js';
 import { statusToResult } from '../../../src/net/wire/transaction_status.js';
-import { RecordedVersion } from '../../../store/placement/recorded_version.js';
 import { PlacementCalls } from '../../../store/placement/placement_calls.js';
 import { LockResolver } from '../../../store/transactions/lock_resolver.js';
 import { StoreWorld } from '../support/store_world.js';
-
-const clusterVersion = new RecordedVersion(
-  { active: earlyRollbackVersion, required: earlyRollbackVersion },
-  () => undefined,
-);
 
 t.test('orphaned locks are resolved before their commit record, and within the deadline', async (t) => {
   const world = await StoreWorld.start();
@@ -31,7 +24,6 @@ t.test('orphaned locks are resolved before their commit record, and within the d
   const settled: string[] = [];
   const lockResolver = new LockResolver({
     clusterId: 1,
-    clusterVersion,
     storeId: store.kv.storeId,
     runtime,
     logger: silentLogger,
@@ -92,7 +84,6 @@ t.test('a read lock whose transaction another store rolled back is not released 
   const settledAt: number[] = [];
   const lockResolver = new LockResolver({
     clusterId: 1,
-    clusterVersion,
     storeId: store.kv.storeId,
     runtime,
     logger: silentLogger,

@@ -8,7 +8,7 @@ import { assertMatch } from '../../support/assertions.js';
 import { set, write } from '../support/machine_driver.js';
 import { type OpResult, StoreWorld } from '../support/store_world.js';
 
-const world = await StoreWorld.withShard(3, 1, { clusterVersion: 11 });
+const world = await StoreWorld.withShard();
 t.teardown(() => world.close());
 const leader = await world.leaderOf(1);
 const key = Buffer.from('k');

@@ -12,7 +12,6 @@ import { forcePromotion, rehearseSwitchover, switchOver } from '../../../src/too
 import { inspect, resetStandby } from '../../../src/tools/mirror/standby.js';
 import { classifyDataLoss, classifyLineage } from '../../../src/tools/mirror/statements.js';
 import { assertRejects } from '../../support/assertions.js';
-import { holdStoresAtVersion } from '../../support/held_version.js';
 import { type Tamper, withReason } from './support/mirror_rig.js';
 import { ModelSite } from './support/model_sites.js';
 
@@ -77,35 +76,21 @@ async function startRig(t: Test, restored: 'source' | 'standby' = 'source') {
   return { clock, source, standby, store, options: standby.options(source), ...steps };
 }
 
-/** Below cluster version 9, this makes the source look like one whose stores are of release 0.3.0. */
-const hideEvidence: Tamper = ({ mirror }) => {
-  const inspect = mirror.inspect.bind(mirror);
-  mirror.inspect = async (...args) => ({ ...(await inspect(...args)), restoredAtMs: 0 });
-};
-
-const situations = ['of old stores', 'after a write and a restart', 'after both at version 8'] as const;
-for (const situation of situations) {
-  for (const command of ['mirror', 'switchover', 'dry run'] as const) {
-    t.test(`a ${command} finds the rollback of one shard ${situation}`, async (t) => {
-      if (situation !== 'after a write and a restart') holdStoresAtVersion(t, 8);
-      const { clock, source, standby, store, mirrorFor, mirrorWrites, write, restart } = await startRig(t);
-      const rollBack = await mirrorWrites();
-      await rollBack();
-      const tamper = situation === 'of old stores' ? hideEvidence : undefined;
-      if (situation !== 'of old stores') {
-        await write('a-new');
-        await restart(store);
-      }
-      const options = standby.options(source, undefined, tamper);
-      const commands = {
-        mirror: () => mirrorFor(10_000, tamper),
-        switchover: () => switchOver(options),
-        'dry run': () => rehearseSwitchover(options),
-      };
-      await assertRejects(t, clock.resolve<unknown>(commands[command]()), forked);
-      if (command === 'dry run') await assertRejects(t, clock.resolve(switchOver(options)), forked);
-    });
-  }
+for (const command of ['mirror', 'switchover', 'dry run'] as const) {
+  t.test(`a ${command} finds the rollback of one shard after a write and a restart`, async (t) => {
+    const { clock, options, store, mirrorFor, mirrorWrites, write, restart } = await startRig(t);
+    const rollBack = await mirrorWrites();
+    await rollBack();
+    await write('a-new');
+    await restart(store);
+    const commands = {
+      mirror: () => mirrorFor(10_000),
+      switchover: () => switchOver(options),
+      'dry run': () => rehearseSwitchover(options),
+    };
+    await assertRejects(t, clock.resolve<unknown>(commands[command]()), forked);
+    if (command === 'dry run') await assertRejects(t, clock.resolve(switchOver(options)), forked);
+  });
 }
 
 t.test('a rollback is found after the shards have moved to a store that was not restored', async (t) => {
@@ -122,27 +107,18 @@ t.test('a rollback is found after the shards have moved to a store that was not 
   await assertRejects(t, clock.resolve(mirrorFor(10_000)), forked);
 });
 
-for (const version of [8, 9]) {
-  t.test(`at version ${version}, a restore that loses a write from before the copy needs a reset`, async (t) => {
-    const release = holdStoresAtVersion(t, version);
-    const { clock, options, mirrorFor, takeSnapshot, write, writeLaterChanges, lineage } = await startRig(t);
-    const rollBack = takeSnapshot();
-    await write('a-lost');
-    await writeLaterChanges();
-    await clock.resolve(mirrorFor(3_000));
-    await rollBack();
-    if (version === 8) {
-      t.equal(classifyLineage((await clock.resolve(rehearseSwitchover(options))).record), 'unknown');
-      await clock.resolve(mirrorFor(3_000));
-      t.equal(await lineage(), 'unknown');
-      release();
-    }
-    await assertRejects(t, clock.resolve(mirrorFor(3_000)), forked);
-    await clock.resolve(resetStandby(options, () => undefined));
-    await clock.resolve(mirrorFor(3_000));
-    t.equal(classifyDataLoss(await clock.resolve(switchOver(options))), 'none');
-  });
-}
+t.test('a restore that loses a write from before the copy needs a reset', async (t) => {
+  const { clock, options, mirrorFor, takeSnapshot, write, writeLaterChanges } = await startRig(t);
+  const rollBack = takeSnapshot();
+  await write('a-lost');
+  await writeLaterChanges();
+  await clock.resolve(mirrorFor(3_000));
+  await rollBack();
+  await assertRejects(t, clock.resolve(mirrorFor(3_000)), forked);
+  await clock.resolve(resetStandby(options, () => undefined));
+  await clock.resolve(mirrorFor(3_000));
+  t.equal(classifyDataLoss(await clock.resolve(switchOver(options))), 'none');
+});
 
 t.test('a failback finds the rollback of one shard of the promoted keyspace', async (t) => {
   const { clock, source, standby, options, mirrorFor, mirrorWrites, write } = await startRig(t);

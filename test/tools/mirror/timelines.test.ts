@@ -60,16 +60,6 @@ t.test('a restored standby is damaged until a reset', async (t) => {
   t.equal(await copyAgain(), 'none');
 });
 
-t.test('a standby that is restored below cluster version 9 is damaged, and its copy needs that version', async (t) => {
-  const release = holdStoresAtVersion(t, 8);
-  const { standby, mirror, restore, copyAgain } = await startRig(t);
-  await restore(standby);
-  await assertRejects(t, mirror(), withReason('STANDBY_DAMAGED'));
-  await assertRejects(t, copyAgain(), withReason('VERSION_TOO_LOW'));
-  release();
-  t.equal(await copyAgain(), 'none');
-});
-
 t.test('a standby from below cluster version 9 adopts the timeline, and stays verified', async (t) => {
   const release = holdStoresAtVersion(t, 8);
   const { clock, standby, mirror } = await startRig(t);

@@ -4,7 +4,6 @@ import { connect, type Kv } from '../../../../src/client/index.js';
 import { FeedCursor } from '../../../../src/gen/skerry/v1/history.js';
 import type { StoreMachine } from '../../../../src/testing/machines/store_machine.js';
 import { assertMatch, assertRejects } from '../../../support/assertions.js';
-import { holdStoresAtVersion } from '../../../support/held_version.js';
 import { SimWorld } from '../../support/sim_world.js';
 import { cursorNow, dayMs, describe, mergeFirstTwo, split, take, until, withAdmin } from './support.js';
 
@@ -52,10 +51,6 @@ function createRig(world: SimWorld) {
     });
   const timeline = (): Promise<number | null> => use(async (kv) => (await kv.raw.history.status()).timeline);
   return { world, stores, use, boot, copyDisks, follow, timeline };
-}
-
-function readTimeline(cursor: string): number | undefined {
-  return FeedCursor.decode(Buffer.from(cursor.slice('v1.'.length), 'base64url').subarray(4)).timeline;
 }
 
 t.test('a lease ends if a restore has lost its entry, but not if a client deletes one', (t) =>
@@ -203,34 +198,3 @@ t.test('a shard recovery starts a timeline', (t) =>
     await follow(await use(cursorNow), 'c');
   }),
 );
-
-t.test('a cursor has no timeline below cluster version 9, and gets one after the upgrade', (t) => {
-  const release = holdStoresAtVersion(t, 8);
-  return run(t, async ({ use, follow, timeline }) => {
-    const old = await follow(await use(cursorNow), 'a');
-    t.strictSame([readTimeline(old), await timeline()], [undefined, null]);
-    await use(async (kv) => {
-      const feed = kv.changes({ start: 'x' });
-      await take(feed, 0);
-      release();
-      await kv.set('x', 1);
-      t.equal(readTimeline((await take(feed, 1)).cursor), 0, 'a running feed');
-      const resumed = kv.changes({}, { after: old });
-      t.equal(readTimeline((await take(resumed, 1)).cursor), 0, 'a resumed feed');
-    });
-  });
-});
-
-t.test('a restore below cluster version 9 expires the cursors when that version becomes active', (t) => {
-  const release = holdStoresAtVersion(t, 8);
-  return run(t, async ({ stores, use, boot, copyDisks, follow }) => {
-    const restore = copyDisks();
-    const cursor = await follow(await use(cursorNow), 'lost');
-    restore('monday');
-    await boot(stores);
-    for (const machine of stores) machine.powerCut();
-    release();
-    await boot(stores);
-    await assertRejects(t, follow(cursor, 'a'), expired);
-  });
-});
