@@ -16,8 +16,7 @@ import { tokenBytes } from '../src/model/encoded_key.js';
 /** Limits of the store server. The tests of each part show what happens when its limits are exceeded. */
 
 /**
- * Active client sessions per shard, about 200 bytes each. Above this, the least recently used ones are archived,
- * or evicted below cluster version 13.
+ * Active client sessions per shard, about 200 bytes each. Above this, the least recently used ones are archived.
  */
 export const shardSessionsMax = 4_096;
 /** An archive of sessions is closed at this size, so that it can expire soon after its oldest session. */
@@ -39,13 +38,13 @@ export const sessionSweepMs = 10_000;
  */
 export const sessionExpiriesPerSweepMax = 256;
 /**
- * The writes that a client may number for a shard from its oldest unfinished one on. A shard keeps so many
- * sequences per session, or twice as many from cluster version 12. Above that, the low watermark rises.
+ * The writes that a client may number for a shard from its oldest unfinished one on. A shard keeps twice so many
+ * sequences per session. Above that, the low watermark rises.
  */
 export const sessionSequencesMax = 4_096;
 /**
  * Low watermarks by key range that a session keeps through merges until its client's next write. Each has a
- * key. Above this, the session is archived. Below cluster version 13, the highest one applies to all keys.
+ * key. Above this, the session is archived.
  */
 export const sessionKeyWatermarksMax = 16;
 /**
@@ -55,12 +54,12 @@ export const sessionKeyWatermarksMax = 16;
 export const sessionResultsMax = 64 * commandOpsMax;
 
 /**
- * How far a write may advance its shard's clock, in microseconds. In cluster version 1, a clock that is far
- * ahead expires entries early. All stores of a cluster need the same value.
+ * How far a write may advance its shard's clock, in microseconds. A clock without a time of its own
+ * expires entries early if it is far ahead. All stores of a cluster need the same value.
  */
 export const clockLeadUsMax: number = 60_000_000;
 /**
- * From cluster version 2 on revisions do not decide expiry, and a write may raise them this far above the
+ * If a shard has its own time, revisions do not decide expiry, and a write may raise them this far above the
  * shard's time, in microseconds: 50 years. A restore needs that if the backup's cluster once had a wrong
  * time.
  */
@@ -76,7 +75,8 @@ export const boundBytesMax: number = keyBytesMax + tokenBytes + 1;
 export const deletedRangesMax = 8;
 /**
  * The number and size of a shard's locks and commit records, including the prepared values. At this limit, a
- * new transaction must wait. From cluster version 3 on, there is room for the largest transaction and others.
+ * new transaction must wait. The large limits have room for the largest transaction and others. The small ones
+ * apply to the commit records of one key.
  */
 export const lockTableLimits = Object.freeze({ count: 16_384, bytes: 2 * commandBytesMax });
 export const largeLockTableLimits = Object.freeze({ count: 300_000, bytes: 320 * 1024 * 1024 });
@@ -332,7 +332,7 @@ export const checksumPageRowsMax = 1_024;
 export const checksumPageBytesMax = 256 * 1024;
 /** Checksum reports queued for the placement session. Above this, the oldest is dropped. */
 export const checksumReportsMax = 256;
-/** Merged shards that a descriptor lists. From cluster version 12, only messages depend on the list. */
+/** Merged shards that a descriptor lists. Only messages and merges without marks depend on the list. */
 export const mergedShardsMax = 16;
 /** How long a merge waits for all source replicas to receive the last entry before it aborts, in milliseconds. */
 export const mergeRollbackAfterMs = 5_000;

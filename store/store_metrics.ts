@@ -106,7 +106,6 @@ function hostMetrics({ counter, gauge }: Meter, store: Store): void {
 function logMetrics({ counter, gauge, histogram }: Meter, raftLog: RaftLog): void {
   const log = (): ReturnType<RaftLog['stats']> => raftLog.stats();
   counter('raftlog_syncs_total', 'Syncs of the Raft log, one for each batch.', () => log().syncs);
-  counter('raftlog_batches_total', 'Deprecated: use skerry_raftlog_syncs_total, which is equal.', () => log().syncs);
   counter('raftlog_entries_total', 'Entries written to the Raft log.', () => log().entries);
   counter('raftlog_written_bytes_total', 'Bytes written to the Raft log.', () => log().bytesWritten);
   gauge('raftlog_disk_bytes', 'Bytes of the Raft log on disk.', () => log().diskBytes);

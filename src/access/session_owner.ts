@@ -9,7 +9,7 @@ import type { HashedOwners, HashOwners, SessionEra, User } from '../gen/skerry/v
  *
  *     id * ownerTags + tag
  *
- * More tags do not fit into 53 bits. From cluster version 12, the users that share a tag take turns instead:
+ * More tags do not fit into 53 bits. The users that share a tag take turns instead:
  * each gets only the ids with its own remainder modulo a stride. The stride doubles as users are created, and
  * the access rules list the id from which each stride applies (an era). A session id thus names its whole
  * user, and neither commands nor session tables need another field.
@@ -35,9 +35,7 @@ export const serverNumber = -1;
  * Only the first user with that hash may use such a session. The client of a later one is rejected until it
  * reconnects, because the first user could have its writes dropped as duplicates.
  *
- * Stores of earlier releases see an ordinary session without an owner.
- *
- * From cluster version 13, the tag of a reserved session holds ten more bits of the hash. Such a **hashed**
+ * The tag of a newly reserved session holds ten more bits of the hash. Such a **hashed**
  * session likewise belongs to the first new user with that hash, but two given names share one with a probability
  * of only one in a million. Placement keeps nothing for a name until it becomes a user.
  */

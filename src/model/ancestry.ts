@@ -74,7 +74,7 @@ function judgeOtherLog(presented: Ancestry, witnessed: Ancestry): AncestryVerdic
   const lead =
     (presented.generation ?? 0) - (witnessed.generation ?? 0) || presented.restoredAtMs - witnessed.restoredAtMs;
   if (lead > 0) return 'continues';
-  // Earlier releases dated no log and let a server replace its own, which a witness may have missed.
+  // A log without a date is from when a server could replace its own, which a witness may have missed.
   if (presented.createdAtMs === undefined && witnessed.createdAtMs === undefined) return 'continues';
   if (lead < 0 || (presented.createdAtMs ?? 0) >= (witnessed.createdAtMs ?? 0)) return 'copy';
   return presented.acceptedSequence > 0 ? 'original' : 'displaced';

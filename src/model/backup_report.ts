@@ -44,7 +44,7 @@ export function readBackupReport(value: Buffer): BackupReport | null {
   if (!isReportTime(endedAtMs) || (problem !== null && typeof problem !== 'string')) return null;
   if (isReportTime(succeededAtMs)) return { endedAtMs, problem, succeededAtMs };
   if (succeededAtMs !== undefined) return null;
-  // The reports of earlier releases describe only the last attempt.
+  // A stored report without that field describes only the last attempt.
   return { endedAtMs, problem, succeededAtMs: problem === null ? endedAtMs : 0 };
 }
 

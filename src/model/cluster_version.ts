@@ -67,9 +67,6 @@ export const scaledLimitsVersion: number = gradualDropVersion;
 /** The first version in which session ids follow the clock, and a restore skips all kinds of ids. */
 export const uniqueIdsVersion = 9;
 
-/** The first version in which stores delete the tombstones of replicas, and keep a watermark instead. */
-export const tombstoneDeletionVersion = 10;
-
 /** The first version with policies for ranges, and with replica overrides instead of shard targets. */
 export const rangePolicyVersion = 10;
 

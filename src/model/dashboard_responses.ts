@@ -207,8 +207,8 @@ export interface KeyspaceSummary {
   readonly writesPerS: number;
   /** The retention of the change log. It is 0 if only a backup keeps the log, and null if there is no log. */
   readonly retainMs: number | null;
-  /** It is null for an ordinary keyspace, and absent if placement is of an earlier release. */
-  readonly mirror?: MirrorSummary | null;
+  /** It is null for an ordinary keyspace. */
+  readonly mirror: MirrorSummary | null;
 }
 
 export interface MirrorSummary {
@@ -379,7 +379,7 @@ export interface ShardDetail {
   readonly operators: readonly OperatorRow[];
 }
 
-/** See CopyProgress in admin.proto. A placement leader of release 0.5.0 omits the fields of this type. */
+/** See CopyProgress in admin.proto. */
 export interface CopyView {
   readonly state: string;
   readonly copiedBytes: number;

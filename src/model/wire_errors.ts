@@ -152,8 +152,8 @@ export function diskFull(storeId: number): TypedError {
 }
 
 /**
- * The errors of keyspace limits use details that clients of earlier releases know. Those clients would treat
- * a new detail as a write with an unknown outcome.
+ * The errors of keyspace limits use general details, because a client treats a detail that it does not know as a
+ * write with an unknown outcome.
  */
 export const quotaExceededReason = 'QUOTA_EXCEEDED';
 export const keyspaceRateLimit = 'keyspace_rate';

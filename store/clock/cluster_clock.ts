@@ -59,8 +59,8 @@ export class ClusterClock implements ClockExchange {
   isStepping = false;
   readonly #otherStoreIds: () => readonly number[] | null;
   readonly #startedMs: number;
-  /** By store id. The value is null for a store of cluster version 1, which sends no samples. */
-  readonly #peers = new Map<number, PeerClock | null>();
+  /** By store id. */
+  readonly #peers = new Map<number, PeerClock>();
   /** The last sample from each store, to be echoed. */
   readonly #lastReceived = new Map<number, { sentMs: number; generation: number; atMs: number }>();
   /** The cluster time minus elapsedMs(), or null until it has been verified. */
@@ -146,12 +146,8 @@ export class ClusterClock implements ClockExchange {
    * slowly.
    */
   receive(storeId: number, sample: ClockSample | undefined): void {
+    if (sample === undefined) return;
     const peer = this.#peers.get(storeId);
-    if (sample === undefined) {
-      this.#peers.set(storeId, null);
-      if (peer !== null) this.update();
-      return;
-    }
     this.#highestPeerRevision = Math.max(this.#highestPeerRevision, sample.highestRevision);
     const receivedAtMs = this.trusted.elapsedMs();
     this.#lastReceived.set(storeId, { sentMs: sample.sentMs, generation: sample.generation, atMs: receivedAtMs });
@@ -221,7 +217,7 @@ export class ClusterClock implements ClockExchange {
   #computeOffset(): void {
     const listed = this.#otherStoreIds();
     this.#isAlone = listed?.length === 0 && this.#peers.size === 0;
-    const knownClocks = [...this.#peers.values()].filter((peer) => peer !== null);
+    const knownClocks = [...this.#peers.values()];
     const silentCount = (listed ?? []).filter((storeId) => !this.#peers.has(storeId)).length;
     const offsets = [this.trusted.offsetMs, ...knownClocks.map((peer) => peer.offsetMs)].sort((a, b) => a - b);
     const voters = offsets.length + silentCount;

@@ -27,8 +27,8 @@ function encodeCaller({ identity, tokenHash }: Requester): Buffer {
 }
 
 /**
- * Returns the credentials in a payload from another store. Without any, the store acts for itself, or is of
- * 0.6.0 or earlier and has authorized its client alone. Credentials can thus only take permissions away.
+ * Returns the credentials in a payload from another store. Without any, the store acts for itself.
+ * Credentials can thus only take permissions away.
  * @throws WireError
  */
 export function decodeCaller(payload: Buffer): Credentials {

@@ -226,8 +226,8 @@ export class RequestPipeline {
     const notLeader = leaderError(machine, group);
     const isElsewhere = storeId !== 0 && storeId !== this.#parts.replicas.storeId;
     if (!op.allowForward || operation?.forwardedFor === 'nobody' || !isElsewhere) return notLeader;
-    // Authorize here too, because a leader of 0.6.0 or earlier ignores the client's credentials.
-    const denied = permissions === null ? null : authorizeForwarding(operation, op, machine, permissions);
+    // The leader authorizes the operation itself, with the client's credentials.
+    const denied = permissions === null ? null : authorizeForwarding(operation, machine, permissions);
     const write = op.kind === OpKind.write ? decodeWriteCommand(op.body) : null;
     const mutations = write?.mutations ?? noMutations;
     // If the leader's rejection were lost, an invalid write would end as undetermined.
@@ -334,25 +334,15 @@ function admitRun(
   return followingCommands(op, first, machine.shardKeys, isAcceptable);
 }
 
-/** @throws WireError */
 function authorizeForwarding(
   operation: ShardOperation | null,
-  op: WireOp,
-  machine: ShardStateMachine,
-  permissions: Permissions,
+  { shard }: ShardStateMachine,
+  { user }: Permissions,
 ): TypedError | null {
-  if (operation?.forwardedFor !== 'everyone') {
-    return permissionDenied(permissions.user, requirements.server, machine.shard.keyspaceId);
-  }
-  const following = op.kind === OpKind.write ? (op.followingWrites ?? []) : [];
-  for (const body of [op.body, ...following]) {
-    const denied = operation.authorize(operation.decode({ ...op, body }, machine), machine, permissions);
-    if (denied !== null) return denied;
-  }
-  return null;
+  return operation?.forwardedFor === 'everyone' ? null : permissionDenied(user, requirements.server, shard.keyspaceId);
 }
 
-/** A forwarded range delete is recorded by the store that forwarded it, because its leader may be of 0.6.0. */
+/** A forwarded range delete is recorded by the store that forwarded it. Its leader may be of 0.7.0, which does not. */
 function isAudited(caller: Caller, mutations: readonly Mutation[]): boolean {
   return deletesRange(mutations) && caller.isRelayed !== true;
 }

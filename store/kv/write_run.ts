@@ -59,8 +59,7 @@ function mayFollow({ command: previous }: ShardWrite, { command }: ShardWrite): 
 }
 
 /**
- * Whether a run consists of single unconditional sets and deletes. Their revisions are then the whole result,
- * and clients of earlier releases, which send only such runs, can read it.
+ * Whether a run consists of single unconditional sets and deletes. Their revisions are then the whole result.
  */
 export function isPlainRun(first: ShardWrite, following: readonly Command[]): boolean {
   return isPlain(first) && following.every(({ content }) => isPlain(content as ShardWrite));

@@ -84,8 +84,8 @@ export function markNewTimeline(mirror: ShardMirror | null): ShardMirror | null 
 }
 
 /**
- * Returns the state that a leader reports. Commands of earlier releases know no timelines, but they stop at
- * a damaged record. A copy without a cursor starts over, so it has nothing to lose.
+ * Returns the state that a leader reports. A mirror stops at a damaged record, even if it has not compared the
+ * timelines. A copy without a cursor starts over, so it has nothing to lose.
  */
 export function reportDamage(mirror: ShardMirror | null): ShardMirror | null {
   if (mirror?.record === undefined || mirror.predatesTimeline !== true || !claimsWrites(mirror.record)) return mirror;

@@ -8,7 +8,7 @@ import type { StoreParts } from '../store_parts.js';
 const membersKey = storeKey('placement_members');
 const storesKey = storeKey('peer_addresses');
 
-/** Stores of cluster version 1 neither write nor read the third element. */
+/** A stored entry may lack the third element. */
 type SavedStore = readonly [storeId: number, address: string, isReplaced?: boolean];
 
 interface KnownAddressesOptions extends Pick<StoreParts, 'storeId' | 'engine' | 'logger' | 'members' | 'registration'> {

@@ -2,7 +2,7 @@ import type { Engine } from '../../src/storage/engine.js';
 import { storeKey } from '../../src/storage/keys.js';
 import { rowsIn } from '../snapshots/shard_snapshot.js';
 
-/** Each kind is also the prefix of its rows. Earlier releases read the keys of the first, and ignore the rest. */
+/** Each kind is also the prefix of its rows. */
 const kinds = ['contradicted', 'corrupt'] as const;
 export type QuarantineKind = (typeof kinds)[number];
 

@@ -31,8 +31,7 @@ import { packArchives } from './archive_transfer.js';
  *   log       key = shard id u64 ‖ position, value = the change (store/history/log_rows.ts)
  *   archived  key = location ‖ session id u64, value = SessionRecord (archive_transfer.ts)
  *
- * Only a shard with history has log rows, so they do not occur before cluster version 3. Archived
- * sessions do not occur before version 13.
+ * Only a shard with history has log rows.
  */
 export const snapshotFormatVersion = 2;
 

@@ -6,7 +6,7 @@ import type { Runtime } from '../../src/base/runtime.js';
 import { Claim, WaitQueue } from '../../src/model/wait_queue.js';
 import { keyLocked, serverIsBusy } from '../../src/model/wire_errors.js';
 import { toEncodedKey } from '../../src/storage/keys.js';
-import type { EncodedRange, ReserveStep } from '../../src/gen/skerry/v1/kv.js';
+import type { EncodedRange, Loss, ReserveStep } from '../../src/gen/skerry/v1/kv.js';
 import { encodeWriteResult, ResultKind } from '../../src/net/wire/kv_codec.js';
 import { readRevision } from '../../src/net/wire/row_codec.js';
 import type { KvCall, LockNeeds } from '../kv/kv_call.js';
@@ -91,8 +91,8 @@ export class Reservations {
   }
 
   execute(call: KvCall, step: ReserveStep): void {
-    if (step.loss !== undefined || step.admitsSession || step.writer !== 0) {
-      this.#executeLoss(call, step);
+    if (step.loss !== undefined) {
+      this.#executeLoss(call, step.loss, step.writes);
       return;
     }
     const name = reservationName(call.op.shardId, step.id?.sessionId ?? 0, step.id?.number ?? 0);
@@ -104,13 +104,12 @@ export class Reservations {
     else call.complete(ResultKind.write, encodeWriteResult({ ...emptyResult, applied: existing !== undefined }));
   }
 
-  #executeLoss(call: KvCall, { id, loss, writes, writer: oldWriter }: ReserveStep): void {
+  #executeLoss(call: KvCall, loss: Loss, writes: ReserveStep['writes']): void {
     const { shardId } = call.op;
-    const writer = writerName(shardId, loss?.writer ?? id?.sessionId ?? 0);
-    // The writes of a gateway of 0.4.0 do not name their writer, so they could not use a hold.
-    const keys = oldWriter === 0 ? new Set(writes.map(bytesToMapKey)) : emptyKeySet;
+    const writer = writerName(shardId, loss.writer);
+    const keys = new Set(writes.map(bytesToMapKey));
     call.key = writes[0] && call.machine.shardKeys.fromEncoded(writes[0]);
-    this.#holds.recordLoss(call, { shardId, writer, keys, version: loss?.revision ?? 0, isReported: true }, (applied) =>
+    this.#holds.recordLoss(call, { shardId, writer, keys, version: loss.revision, isReported: true }, (applied) =>
       call.complete(ResultKind.write, encodeWriteResult({ ...emptyResult, applied })),
     );
   }

@@ -41,6 +41,9 @@ export function checkStep(
     return invalidStep('BATCH_TOO_LARGE', `the writes of a group commit can have at most ${commandOpsMax} results`);
   }
   const writers = findWriters(step);
+  if (writers === undefined && content.$case === 'commit' && content.value.group !== undefined) {
+    return invalidStep('MALFORMED', 'a group commit must name its writers: upgrade the client to 0.7.0 or later');
+  }
   const problem =
     writers && checkWriters(mutations, writers, content.$case === 'commit' ? members.length : commandOpsMax);
   if (problem !== undefined) return problem;

@@ -147,7 +147,7 @@ export function checkEntry(b: Buffer, at: number, groupId: number, index: number
   const entry: LogEntry = { term: termAt(b, at), index, type, data: b.subarray(start, start + length) };
   const crc = continueCrc32(entry.data, entrySeed(groupId, index, entry.term, type, length));
   const stored = b.readUInt32LE(at);
-  // Earlier releases could store 0 for an empty entry (see continueCrc32). Zeroed bytes have no term.
+  // A stored log may have 0 for an empty entry (see continueCrc32). Zeroed bytes have no term.
   return stored === crc || (stored === 0 && length === 0 && entry.term > 0) ? entry : null;
 }
 

@@ -18,7 +18,7 @@ const thresholds = {
 const quiet = { ms: 4_000, share: 0.05 } as const;
 /** The estimate of the live bytes may be too low by this factor. */
 const liveMargin = 1.25;
-/** A row with the estimate of the hidden bytes, so that it survives a restart. Earlier releases ignore it. */
+/** A row with the estimate of the hidden bytes, so that it survives a restart. */
 const hiddenKey = Buffer.from('\0hidden');
 /** The row is rewritten when the estimate has changed by this much. */
 const savedBytesStep = 16 * mib;
@@ -39,7 +39,7 @@ export class PlainCollector implements SpaceCollector {
   readonly #hidden: HiddenBytes;
   #push: (PushProgress & { readonly mark: number }) | null = null;
   #isRelocating = false;
-  /** A full disk gets one push regardless of the estimate, which an earlier release did not keep. */
+  /** A full disk gets one push regardless of the estimate, which a directory may lack. */
   #hasPushed = false;
   /** The value of the row, and the total of released bytes when it was written. */
   #saved: { readonly hiddenBytes: number; readonly releasedBytes: number };

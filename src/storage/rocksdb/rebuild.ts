@@ -24,7 +24,7 @@ import type { RowRange } from '../keys.js';
  */
 const markerName = 'DAMAGED';
 const lostName = 'LOST';
-/** Narrows the single range in LOST. Releases up to 0.2.0 ignore it, and so replace more replicas. */
+/** Narrows the single range in LOST. */
 const partsName = 'LOST_PARTS';
 
 /** The range [start, end) that covers all lost rows. */

@@ -3,4 +3,4 @@
  * reports. Each is absent from that release's manual, or has an upgrade step in CHANGELOG.md. Empty the list when
  * you pin a release.
  */
-export const allowedRemovals: readonly RegExp[] = [/^\. SkerryClient\.getLocked$/];
+export const allowedRemovals: readonly RegExp[] = [/^\. SkerryClient\.getLocked$/, /\bskerry_raftlog_batches_total\b/];

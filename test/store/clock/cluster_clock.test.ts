@@ -206,12 +206,6 @@ t.test('delayed samples do not count, even as the first ones', async (t) => {
   t.notOk(clock.isVerified);
 });
 
-t.test('stores of cluster version 1 send no samples and do not count', async (t) => {
-  const clocks = new Clocks([0, null, null]);
-  for (const id of [1, 2]) clocks.at(0).clock.receive(id, undefined);
-  t.strictSame(clocks.errors(), [0]);
-});
-
 t.test('one of two stores waits a while for the other before it trusts its own clock', async (t) => {
   const clocks = new Clocks([hourMs, null]);
   await clocks.run(1_000);

@@ -51,6 +51,7 @@ t.test('a group commit has a limited number of members', async (t) => {
       latest: 0,
       keys: [],
       group,
+      writers: { keys: [{ laterWrites: [0], operands: Buffer.alloc(0) }] },
     };
     const transaction = Buffer.from(TransactionStep.encode({ step: { $case: 'commit', value } }).finish());
     return validate([set('a', '1')], { transaction });
@@ -83,6 +84,13 @@ t.test('the writers of a group commit must match its mutations and members', asy
     outcome(delRange('a', 'b'), [writers(0)]),
   ];
   for (const error of refused) assertMatch(t, error, { detail: { value: { reason: 'MALFORMED' } } });
+});
+
+t.test('a group commit without writers is rejected with the remedy', async (t) => {
+  const value = { id: { sessionId: 1, number: 1 }, primaryKey: Buffer.from('a'), group: { members: [{}, {}] } };
+  const step = TransactionStep.fromPartial({ step: { $case: 'commit', value } });
+  const error = validate([set('a', '1')], { transaction: Buffer.from(TransactionStep.encode(step).finish()) });
+  assertMatch(t, error, { message: /upgrade the client to 0\.7\.0/, detail: { value: { reason: 'MALFORMED' } } });
 });
 
 t.test('a write may touch a limited number of entries, each only once', async (t) => {

@@ -69,14 +69,6 @@ await t.test('a transaction of a released client does not wait for its own hold'
   t.notOk(await isDelayed(() => reserve(loser)));
 });
 
-await t.test('a client of 0.4.0 gets the hold that it requests, and its gateway blocks no write', async (t) => {
-  await reserve(loser, { writer: 5 });
-  t.notOk(await isDelayed(put(rival)));
-  await reserve(loser, { admitsSession: true });
-  t.notOk(await isDelayed(put(loser)));
-  t.ok(await isDelayed(put(rival)));
-});
-
 await t.test('a failed check is returned before its deadline if the key stays reserved', async (t) => {
   await lose(1);
   await reserve(rival);

@@ -13,7 +13,7 @@ export function listFirstPromotions({ voters, votersOutgoing, learners }: ConfSt
     .map(({ replicaId }) => replicaId);
 }
 
-/** Makes a learner's acknowledgement say how much it has applied. Release 0.6.0 sends 0 instead. */
+/** Makes a learner's acknowledgement say how much it has applied. */
 export function reportApplied(host: HostContext, response: Message, appliedIndex: number): void {
   if (response.type !== MsgType.MsgAppResp || response.reject) return;
   // For a while after a stall of its disk, a host refuses to lead. It then claims as little as it can.
@@ -39,8 +39,7 @@ interface Round {
  * tick, or that was no shorter than the one before, because then only the round trip remains. It is dropped if a round
  * takes an election timeout.
  *
- * A learner sends its applied index in the field `rejectHint`, which Raft does not use in an acknowledgement. Without
- * it, only the sync counts.
+ * A learner sends its applied index in the field `rejectHint`, which Raft does not use in an acknowledgement.
  */
 export class PromotionGate {
   readonly #host: HostContext;
@@ -67,7 +66,7 @@ export class PromotionGate {
   onMessage({ type, term, from, reject, index, rejectHint: applied }: Message): void {
     const { syncIndex, applyIndex, startedMs, waitsFor } = this.#round;
     if (type !== MsgType.MsgAppResp || reject || term !== this.#term) return;
-    if (index < syncIndex || (applied !== 0 && applied < applyIndex)) return;
+    if (index < syncIndex || applied < applyIndex) return;
     if (!waitsFor.delete(from) || waitsFor.size > 0) return;
     const roundMs = this.#host.runtime.nowMs() - startedMs;
     const failure = this.#findFailure();

@@ -52,7 +52,7 @@ export interface AncestryOptions extends FileLocation {
 
 /**
  * Keeps the ancestry of this data directory, and the records of other servers (src/model/ancestry.ts).
- * Both are files in the directory of the Raft log, which earlier releases ignore.
+ * Both are files in the directory of the Raft log.
  *
  * A witness only refuses connections, and returns its record. A server exits only if its current ancestry
  * confirms that it is on a copy. A delayed message therefore cannot stop a healthy server.

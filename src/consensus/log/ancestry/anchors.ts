@@ -21,7 +21,7 @@ export class AnchorTable {
   #isExhausted = false;
   readonly #run: Run;
 
-  /** `saved` is absent in a new directory, after an earlier release has run, and if the file was corrupt. */
+  /** `saved` is absent if the directory has no anchors yet, or if their file was corrupt. */
   constructor(saved: Anchors | undefined, run: Run) {
     this.#run = run;
     const ended = Object.entries(saved?.byWitnessId ?? {}).map(([witnessId, anchor]): [string, Anchor] => [

@@ -11,7 +11,7 @@ import { ancestryRunsMax } from '../../../model/ancestry.js';
  * - When an isolated run is dropped, its successor inherits its start.
  * - Isolated runs report no position beyond that start, so that no witness takes the original for a copy.
  *
- * That needs no anchor, so it also works with earlier releases. Isolated runs do not displace accepted ones
+ * That needs no anchor. Isolated runs do not displace accepted ones
  * either, which stay as links. A witness that admits a copy after a crash loop thus learns where it forked, and
  * can still recognize the original.
  */
