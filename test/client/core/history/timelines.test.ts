@@ -1,7 +1,6 @@
 import t, { type Test } from 'tap';
 import { must } from '../../../../src/base/assert.js';
 import { connect, type Kv } from '../../../../src/client/index.js';
-import { FeedCursor } from '../../../../src/gen/skerry/v1/history.js';
 import type { StoreMachine } from '../../../../src/testing/machines/store_machine.js';
 import { assertMatch, assertRejects } from '../../../support/assertions.js';
 import { SimWorld } from '../../support/sim_world.js';
