@@ -64,7 +64,7 @@ export const catalogBytesMax = Object.freeze({
   overrides: 4 * rangeBytesMax,
   labels: 4 * 1024 * 1024,
 });
-/** Maximum bytes that these parts take in that frame together. Only policies of earlier releases can reach it. */
+/** Maximum bytes that these parts take in that frame together. Only restored or old policies can reach it. */
 export const catalogFrameBytesMax: number = frameBytesMax - 4 * 1024 * 1024;
 /** A restored policy leaves this much of it to new stores and manual moves. */
 export const restoreMarginBytes: number = 4 * 1024 * 1024;
@@ -199,14 +199,8 @@ export const requestWindowMs: number = 15 * 60_000;
  */
 export const requestTableBytesMax: number = 64 * 1024 * 1024;
 export const requestRowBytesMin = 1_024;
-/**
- * Below requestExpiryVersion: how many results are kept, and the total bytes of their responses. Above either
- * limit, the oldest request ids expire.
- */
-export const requestRecordsMax = 4_096;
-export const requestRecordBytesMax: number = 8 * 1024 * 1024;
 /** The texts of a larger response are shortened for its record, so that it cannot displace the other records. */
-export const recordedResponseBytesMax: number = requestRecordBytesMax / 256;
+export const recordedResponseBytesMax: number = 32 * 1024;
 
 /** How many finished operators are kept in the history. */
 export const operatorHistoryMax = 512;
@@ -230,7 +224,7 @@ export const stepTimeoutMsTransfer = 15_000;
 export const stepTimeoutMsCopy = 15 * 60_000;
 /**
  * The additional milliseconds of that step for each MiB of the shard. The installation of a snapshot shows no
- * progress, and neither does the copy from a store of an earlier release.
+ * progress.
  */
 export const stepCopyMsPerMib = 1_000;
 /** Health names a step that has stalled for this many milliseconds, plus the allowance for the data it copies. */

@@ -52,8 +52,6 @@ export function placementRegistry(member: PlacementMember): Registry {
   gauge('backups_failed', 'Backup destinations whose most recent backup failed.', () => {
     return backups().filter(({ problem }) => problem !== null).length;
   });
-  const lastBackupS = (): number => Math.max(0, ...backups().map(({ succeededAtMs }) => succeededAtMs / 1000));
-  gauge('last_backup_seconds', 'Deprecated: the highest value of backup_timestamp_seconds, or 0.', lastBackupS);
   gauge(
     'backup_timestamp_seconds',
     'Unix time at which the last successful backup finished, by destination.',

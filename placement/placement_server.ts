@@ -59,7 +59,7 @@ import { inspectProcess } from '../src/net/transport/port/inspect_process.js';
 import { supportedVersions } from '../src/model/cluster_version.js';
 import { local } from './services/unary.js';
 import { listenAddress, ownAddress, type PlacementConfig, placementConfigProblems } from './placement_config.js';
-import { PlacementMember } from './group/placement_member.js';
+import { PlacementMember, type PlacementMigration } from './group/placement_member.js';
 import { Schedules } from './clock/schedules.js';
 import { type Assets, readAssets } from './dashboard/assets.js';
 import { type DashboardHandlers, dashboardService } from './dashboard/dashboard_service.js';
@@ -84,6 +84,7 @@ export interface PlacementServerOptions extends ServerHost {
   readonly newTransportId?: number;
   /** Ends the start by throwing. It sees the stored state, and then each state until a sole member leads. */
   readonly checkState?: (member: PlacementMember) => void;
+  readonly migration: PlacementMigration;
   /** Runs before the member contacts its group (src/migration/upgrade). Without it, an old cluster stays outdated. */
   readonly prepareUpgrade?: (member: PlacementMember, dial: Dial) => Promise<void>;
 }
@@ -186,6 +187,7 @@ export class PlacementServer {
     const about = { ...self, raftTiming: resolveRaftTiming(config.raft), requiredVersion, runtime, logger };
     const transport = new TcpTransport(about, this.#tls?.dialling('placement'), network.connect);
     const member = await PlacementMember.open({
+      migration: this.#options.migration,
       runtime,
       logger,
       memberId,
@@ -280,7 +282,6 @@ export class PlacementServer {
     const others = otherMemberIds(members, memberId);
     const send: Introduction['sendIntroduction'] = (id, request) =>
       this.#connections.unary(id, MembersService.meet, request, memberCallTimeoutMs);
-    const { lastIndex } = member.groupStatus();
     const unknownMembers = new Set<number>();
     const onUnknownMember = (id: number): void => {
       if (unknownMembers.has(id)) return;
@@ -307,7 +308,6 @@ export class PlacementServer {
       transportId,
       directories,
       ancestry,
-      lastIndex,
       others,
       sendIntroduction: send,
       onUnknownMember,

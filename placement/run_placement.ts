@@ -5,6 +5,7 @@ import { tcpNetwork } from '../src/server/tcp_network.js';
 import { MemberDirectoryError } from './group/member_directory.js';
 import { placementConfigSchema } from './placement_config.js';
 import { checkOldDirectory, Format1DirectoryError } from '../src/migration/upgrade/old_directories.js';
+import { placementMigration } from '../src/migration/placement/index.js';
 import { prepareUpgrade } from '../src/migration/upgrade/prepare_upgrade.js';
 import { PlacementServer } from './placement_server.js';
 
@@ -29,6 +30,7 @@ export function main(argv: readonly string[]): Promise<void> {
         return new PlacementServer({
           ...options,
           network: tcpNetwork,
+          migration: placementMigration,
           prepareUpgrade,
           removed: () => stop('this member was removed from the placement group; its directory can be deleted'),
         });

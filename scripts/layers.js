@@ -87,6 +87,7 @@ const entryFiles = [
   'src/testing/machines/store_machine.ts',
   ...['store/run_store.ts', 'placement/run_placement.ts', 'src/embedded/server_pair.ts'],
   ...['src/tools/salvage/index.ts', 'src/tools/cli/commands/recover_placement_command.ts'],
+  'src/testing/machines/placement_machine.ts',
 ];
 
 const isWithin = (path, prefix) => path === prefix || path.startsWith(`${prefix}/`);

@@ -51,7 +51,7 @@ const partNames = Object.keys(parts) as CatalogPart[];
  * Limits what the state stores after a command, so that each row fits a snapshot chunk, and the catalog a frame.
  *
  * The leader decides this before it proposes. How members apply a command thus stays the same in all releases. A
- * command that adds nothing always passes, so whatever an earlier release has stored can be set again or reduced.
+ * command that adds nothing always passes, so whatever is already stored can be set again or reduced.
  */
 export class CatalogSpace {
   readonly #state: () => ClusterState;
@@ -118,7 +118,7 @@ function measureGrowth(state: ClusterState, command: PlacementCommand, limits: P
       return { keyspaces: measureKeyspaceGrowth(measureRecord(before), withRules(before, command)) };
     }
     case 'setMetadata': {
-      const name = state.recordsRestores ? findRestoredName(command.key) : null;
+      const name = findRestoredName(command.key);
       if (name === null || (state.keyspaces.named(name) ?? state.keyspaces.reservation(name)) !== undefined) return {};
       return { keyspaces: measureRecord(toReservation(0, name)) };
     }

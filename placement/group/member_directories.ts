@@ -2,11 +2,7 @@ import type { AncestryTracker } from '../../src/consensus/log/ancestry/ancestry_
 import { readableVersions } from '../../src/model/cluster_version.js';
 import { failedPrecondition, type TypedError } from '../../src/model/wire_errors.js';
 import { DirectoryFault } from '../../src/model/only_copy.js';
-import {
-  type MemberDirectoryId,
-  type MembersMeetRequest,
-  MembersMeetResponse,
-} from '../../src/gen/skerry/v1/members.js';
+import { type MemberDirectoryId, MembersMeetRequest, MembersMeetResponse } from '../../src/gen/skerry/v1/members.js';
 import { responseOrNull } from '../members/member_connections.js';
 import { type FirstDirectory, MemberDirectoryError, type MemberIdentity } from './member_directory.js';
 
@@ -147,8 +143,6 @@ export interface Introduced {
 }
 
 export interface Introduction extends Introduced {
-  /** Index of the last entry in its log. Only members of earlier releases check it. */
-  readonly lastIndex: number;
   /** The ids of all other members. */
   readonly others: readonly number[];
   /** Sends the introduction to another member. Rejects with RpcError if it does not respond. */
@@ -199,12 +193,13 @@ function mayFormGroup(introduction: Introduction, responses: readonly MembersMee
 
 /** Returns null if the member does not respond, or has an unexpected id or directory. */
 async function introduceTo(
-  { memberId, transportId, directories, ancestry, lastIndex, sendIntroduction, onUnknownMember }: Introduction,
+  { memberId, transportId, directories, ancestry, sendIntroduction, onUnknownMember }: Introduction,
   otherId: number,
 ): Promise<MembersMeetResponse | 'unknownMember' | null> {
   // A member whose state is old must not turn this one away. The Raft handshake keeps their releases apart.
   const supportedVersions = readableVersions;
-  const request = { transportId, memberId, directoryId: directories.directoryId, lastIndex, supportedVersions };
+  const { directoryId } = directories;
+  const request = MembersMeetRequest.create({ transportId, memberId, directoryId, supportedVersions });
   const response = await responseOrNull(sendIntroduction(otherId, request));
   if (response === null) return null;
   if (response.error?.detail?.$case === 'failedPrecondition') throw new MemberDirectoryError(response.error.message);

@@ -24,7 +24,6 @@ import { LeaderTable } from '../view/leader_table.js';
 import { FenceReview } from '../leader/fence_review.js';
 import { removeKeyspace } from '../leader/keyspace_drops.js';
 import { LeaderWork, type LeaderWorkSettings } from '../leader/leader_work.js';
-import { OldMerges } from '../leader/old_merges.js';
 import { RequestExpiry } from '../leader/request_expiry.js';
 import { proposeSkip, VersionUpgrade } from '../leader/version_upgrade.js';
 import { leaderInitRetryMs } from '../limits.js';
@@ -47,6 +46,7 @@ import { slowMarksKey } from '../state/slow_marks.js';
 import type { StateChanges } from '../state/state_changes.js';
 import { Waiters } from './waiters.js';
 import { TypedFailure } from '../typed_failure.js';
+import type { StateMigration } from '../state/apply_rules.js';
 
 /** The only group of a placement host. */
 export const placementGroupId = 1;
@@ -61,7 +61,19 @@ export const emptyConfState: ConfState = Object.freeze({
   autoLeave: false,
 });
 
+/** What a member needs for the data of older cluster versions. The entry files pass src/migration/placement. */
+export interface PlacementMigration extends StateMigration {
+  readonly startLeaderTask: (member: PlacementMember, work: LeaderWork) => MigrationTask;
+}
+
+/** Finishes pending work while this member leads. */
+interface MigrationTask {
+  shardChanged(shardId: number): void;
+  close(): void;
+}
+
 export interface PlacementMemberOptions {
+  readonly migration: PlacementMigration;
   readonly runtime: Runtime;
   readonly logger: Logger;
   readonly memberId: number;
@@ -122,7 +134,7 @@ export class PlacementMember {
   #work: LeaderWork | null = null;
   #membership: Membership | null = null;
   #upgrade: VersionUpgrade | null = null;
-  #oldMerges: OldMerges | null = null;
+  #migrationTask: MigrationTask | null = null;
   #fenceReview: FenceReview | null = null;
   #requestExpiry: RequestExpiry | null = null;
   /** Runs even before start(), because members can be removed while this one still waits to participate. */
@@ -200,7 +212,7 @@ export class PlacementMember {
     const { memberId, members, engine, log, transport, runtime, logger, disk, stagingDirectory } = options;
     // A kill can leave an unsynced snapshot, for which the log would discard its entries (INV-27).
     await engine.sync();
-    const machine = await PlacementStateMachine.load(engine);
+    const machine = await PlacementStateMachine.load(engine, options.migration);
     const voters = members.map((m) => m.memberId).sort((a, b) => a - b);
     // A joining member has no state until its first snapshot. If it bootstrapped itself, it would form a
     // separate group.
@@ -469,7 +481,7 @@ export class PlacementMember {
     }
     for (const shardId of changes.shards) {
       this.feed.routeChanged(shardId);
-      this.#oldMerges?.shardChanged(shardId);
+      this.#migrationTask?.shardChanged(shardId);
     }
     for (const keyspaceId of changes.keyspaces) this.#publishNewShards(keyspaceId);
     if (changes.members.size > 0) this.#followMembers();
@@ -551,7 +563,7 @@ export class PlacementMember {
     });
     this.#requestExpiry = new RequestExpiry({ ...this.options, state: () => this.state, proposer: this.proposer });
     this.#fenceReview = new FenceReview(this, this.#work);
-    this.#oldMerges = new OldMerges(this, this.#work);
+    this.#migrationTask = this.options.migration.startLeaderTask(this, this.#work);
     this.#upgrade = new VersionUpgrade({
       ...this.options,
       view: this.#work.view,
@@ -605,9 +617,9 @@ export class PlacementMember {
     this.#work = null;
     this.#membership?.close();
     this.#membership = null;
-    for (const task of [this.#upgrade, this.#oldMerges, this.#fenceReview, this.#requestExpiry]) task?.close();
+    for (const task of [this.#upgrade, this.#migrationTask, this.#fenceReview, this.#requestExpiry]) task?.close();
     this.#upgrade = null;
-    this.#oldMerges = null;
+    this.#migrationTask = null;
     this.#fenceReview = null;
     this.#requestExpiry = null;
     this.options.logger.info({ term: this.#group.term() }, 'no longer leading the placement group');

@@ -2,8 +2,8 @@ import { assert } from '../../src/base/assert.js';
 import type { Row } from '../../src/storage/engine.js';
 
 /**
- * A snapshot is a sequence of rows: key length u16 ‖ value length u32 ‖ key ‖ value, little-endian. From
- * dividedRowsVersion, a chunk can end within a row.
+ * A snapshot is a sequence of rows: key length u16 ‖ value length u32 ‖ key ‖ value, little-endian. A chunk can
+ * end within a row.
  */
 const headBytes = 6;
 

@@ -1,5 +1,5 @@
 import { assert, must } from '../../src/base/assert.js';
-import { dividedRowsVersion, readableVersions, versionConflict } from '../../src/model/cluster_version.js';
+import { readableVersions, versionConflict } from '../../src/model/cluster_version.js';
 import type { RangePage, Engine, EngineView } from '../../src/storage/engine.js';
 import { cutChunks } from '../../src/storage/packed_rows.js';
 import { pagesIn, valueIn } from '../../src/storage/scan_options.js';
@@ -16,6 +16,7 @@ import { decodeCommand } from '../state/command_codec.js';
 import type { CommandOutcome } from '../state/commands.js';
 import { appliedKey, changedRows, isAppliedKey, restoreRow, rowRange, rowsWithoutOperators } from '../state/rows.js';
 import type { StateChanges } from '../state/state_changes.js';
+import type { StateMigration } from '../state/apply_rules.js';
 
 /** Administrative commands are the only kind in the placement group. */
 export const placementCommandKind = 'admin';
@@ -51,8 +52,8 @@ export class PlacementStateMachine implements StateMachine<CommandOutcome> {
   }
 
   /** Restores the state from the rows in the engine. */
-  static async load(engine: Engine): Promise<PlacementStateMachine> {
-    const state = new ClusterState();
+  static async load(engine: Engine, migration: StateMigration): Promise<PlacementStateMachine> {
+    const state = new ClusterState(migration);
     let applied: SnapshotMeta | null = null;
     for await (const { rows } of readSnapshotPages(engine)) {
       for (const { key, value } of rows) {
@@ -126,7 +127,7 @@ export class PlacementStateMachine implements StateMachine<CommandOutcome> {
   async openSnapshot(): Promise<StateSnapshot> {
     const view = await this.#engine.openView();
     const applied = parseApplied(must(await valueIn(view, appliedKey), 'the applied position in a view'));
-    const chunks = readChunks(view, { dividesRows: this.#current.clusterVersion.active >= dividedRowsVersion });
+    const chunks = readChunks(view);
     return {
       meta: { index: applied.index, term: applied.term, confState: applied.confState },
       descriptor: Buffer.alloc(0),
@@ -138,7 +139,7 @@ export class PlacementStateMachine implements StateMachine<CommandOutcome> {
 
   /** Uses one atomic batch, so a crash leaves either the old or the new state. The state fits in memory. */
   async installSnapshot(meta: SnapshotMeta, _descriptor: Buffer, staged: StagedSnapshot): Promise<void> {
-    const state = new ClusterState();
+    const state = new ClusterState(this.#current.migration);
     const batch = this.#engine.newBatch();
     const range = rowRange();
     batch.deleteRange(range.start, range.end);
@@ -178,15 +179,11 @@ function readSnapshotPages(source: Pick<Engine, 'scan'>): AsyncIterable<RangePag
 }
 
 /** Encodes all rows except the applied position, which is in the snapshot's metadata. */
-async function* readChunks(
-  view: EngineView,
-  { dividesRows }: { readonly dividesRows: boolean },
-): AsyncGenerator<Buffer, undefined> {
+async function* readChunks(view: EngineView): AsyncGenerator<Buffer, undefined> {
   for await (const page of readSnapshotPages(view)) {
     const rows = page.rows.filter((row) => !isAppliedKey(row.key));
     if (rows.length === 0) continue;
-    const bytes = encodeSnapshotRows(rows);
-    yield* dividesRows ? cutChunks(bytes, snapshotChunkBytesMax) : [bytes];
+    yield* cutChunks(encodeSnapshotRows(rows), snapshotChunkBytesMax);
   }
 }
 

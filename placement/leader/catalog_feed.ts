@@ -1,5 +1,4 @@
 import { createHash } from 'node:crypto';
-import { placementRecoveryVersion } from '../../src/model/cluster_version.js';
 import type { CatalogRow, CatalogUpdate } from '../../src/gen/skerry/v1/placement.js';
 import { catalogCounterStep } from '../limits.js';
 import type { ClusterState } from '../state/cluster_state.js';
@@ -41,11 +40,6 @@ export class CatalogFeed {
     this.#meta = state.metaRecord;
     this.#announcedCounters = sumCounters(state.metaRecord);
     this.#mirror(catalogRows(state));
-  }
-
-  /** Stores of earlier cluster versions do not keep a catalog. */
-  get isEnabled(): boolean {
-    return this.#meta.clusterVersion.active >= placementRecoveryVersion;
   }
 
   /** The log index as of which update() describes the catalog. */

@@ -8,7 +8,6 @@ import {
   snakeCase,
 } from '../../src/base/config/config_schema.js';
 import { parseDuration } from '../../src/base/duration_text.js';
-import { scaledLimitsVersion } from '../../src/model/cluster_version.js';
 import type { ClusterSetting } from '../../src/gen/skerry/v1/admin.js';
 import { snapshotBytesPerSecondMin } from '../limits.js';
 import { findSizeProblems, moveLimits, type PlanningSettings, shardSizes } from '../planning/planning_settings.js';
@@ -20,9 +19,6 @@ import type { StoreTimes } from '../view/cluster_view.js';
 
 const recordName = 'settings';
 export const settingsKey = clusterRecordPrefix + recordName;
-
-/** A value of 0 makes these scale with the cluster. An older leader would start no copy at all. */
-const scaledLimits = ['limits.repairs_per_store', 'limits.moves_in_cluster'];
 
 export const activities = ['balancing', 'splits', 'merges', 'evictions', 'policyMoves'] as const;
 export type Activity = (typeof activities)[number];
@@ -125,10 +121,6 @@ export class ClusterSettings {
     }
     const record = Object.fromEntries(overrides);
     const problems = this.#findProblems(this.#merge(record));
-    if (this.#state().clusterVersion.active < scaledLimitsVersion) {
-      for (const name of scaledLimits.filter((one) => record[one] === 0))
-        problems.push(`${name}: 0 needs cluster version ${scaledLimitsVersion}; reset the setting instead`);
-    }
     if (problems.length > 0) rejectArgument('values', 'INVALID_SETTING', problems.join('; '));
     return setRecord(recordName, record, this.#state().metadata.get(settingsKey)?.version ?? 0);
   }

@@ -37,7 +37,6 @@ import type { LeaderContext } from '../services/unary.js';
 import { storeLoads } from '../view/store_loads.js';
 import { rejectArgument, rejectPrecondition, TypedFailure } from '../typed_failure.js';
 import { plural } from '../../src/base/plural.js';
-import { placedAtVersion } from '../../src/model/cluster_version.js';
 import { nameRange } from '../../src/model/range_policy.js';
 import { ResolvedPolicy } from '../planning/rules/resolved_policy.js';
 import { type HexSpan, toKeySpan } from '../state/hex_spans.js';
@@ -88,8 +87,7 @@ export function checkKeyspaceRequest(
   const { partitioning, startKeys } = checkPartitioning(request);
   const rules = policy ?? plainRules(replicaCount === 0 ? defaultCount : replicaCount);
   const { isRestore } = request;
-  // The restores of 0.6.0 and earlier do not set the field, and later clients always do.
-  const limits = isRestore === false ? 'current' : 'released';
+  const limits = isRestore === true ? 'released' : 'current';
   return {
     name,
     partitioning,
@@ -175,9 +173,7 @@ function toCreateCommand({ member }: LeaderContext, spec: KeyspaceSpec): Placeme
     ...(spec.resolved?.ranges && { ranges: spec.resolved.ranges }),
     ...(spec.overrides && { overrides: spec.overrides }),
     ...(spec.isRestore && { isRestore: true }),
-    ...(member.state.clusterVersion.active >= placedAtVersion && {
-      placedAtMs: Math.ceil(member.options.runtime.wallMs()),
-    }),
+    placedAtMs: Math.ceil(member.options.runtime.wallMs()),
   };
 }
 

@@ -1,5 +1,4 @@
 import { appendTo, getOrInsert } from '../../src/base/maps.js';
-import { gradualDropVersion } from '../../src/model/cluster_version.js';
 import type { DropKeyspace } from '../../src/gen/skerry/v1/placement.js';
 import type { Proposer } from '../group/proposer.js';
 import { dropResumeMs, shardsPerDropMax } from '../limits.js';
@@ -19,8 +18,7 @@ export async function removeKeyspace(
 ): Promise<void> {
   const { state, proposer } = member;
   const { keyspaceId } = command;
-  const isLarge = state.shards.countShards(keyspaceId) > shardsPerDropMax;
-  if (!isLarge || state.clusterVersion.active < gradualDropVersion) {
+  if (state.shards.countShards(keyspaceId) <= shardsPerDropMax) {
     await proposeFirst(command);
     return;
   }

@@ -1,5 +1,4 @@
 import { getOrInsert } from '../../src/base/maps.js';
-import { leaderPolicyVersion } from '../../src/model/cluster_version.js';
 import { encodeRankedSpans } from '../../src/model/ranked_spans.js';
 import type { LeaderRanking, LeaderRankings, RangeRankings } from '../../src/gen/skerry/v1/placement.js';
 import { hasLeaderRules, leaderPreferences, leaderRank, neverRank } from '../planning/rules/leader_rank.js';
@@ -11,10 +10,9 @@ import { identifyFields } from '../planning/rules/rule_ids.js';
 
 /**
  * Resolves the leader rules of all keyspaces to store ids, which is how the stores receive them. Keyspaces
- * with equal rules share a ranking. Returns undefined while the cluster version has no rankings.
+ * with equal rules share a ranking.
  */
-export function buildLeaderRankings(state: ClusterState): LeaderRankings | undefined {
-  if (state.clusterVersion.active < leaderPolicyVersion) return undefined;
+export function buildLeaderRankings(state: ClusterState): LeaderRankings {
   const stores = [...state.stores.all()].filter((store) => store.state !== 'tombstone');
   const rankings = new Map<string, LeaderRanking>();
   const ranges: RangeRankings[] = [];

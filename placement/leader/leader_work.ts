@@ -365,8 +365,7 @@ export class LeaderWork {
     this.eventWatch.stateChanged(changes);
     if (changes.access) this.sessions.topicChanged('access');
     if (changes.clusterVersion) this.sessions.topicChanged('version');
-    if (changes.clusterVersion || changes.stores.size + changes.keyspaces.size > 0) this.sessions.rankingsChanged();
-    for (const shardId of changes.targets) this.planner.shardChanged(shardId);
+    if (changes.stores.size + changes.keyspaces.size > 0) this.sessions.rankingsChanged();
     for (const span of changes.ruleSpans) this.planner.rulesChanged(span);
     if (changes.keyspaces.size > 0) this.#updateAllowances();
     for (const keyspaceId of changes.keyspaces) {

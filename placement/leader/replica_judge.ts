@@ -1,6 +1,5 @@
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { HeldReplica, RemnantQuery, ReplicaVerdicts } from '../../src/gen/skerry/v1/placement.js';
-import { lifecycleVersion } from '../../src/model/cluster_version.js';
 import { inRange } from '../../src/model/encoded_key.js';
 import { replicaOn } from '../../src/model/shard_rules.js';
 import { replicaQueriesMax } from '../limits.js';
@@ -70,7 +69,6 @@ export class ReplicaJudge {
   #isUnreportedHalf(shard: Shard): boolean {
     const { state } = this.#options.view;
     const { shardId, keyspaceId, startKey, epoch } = shard;
-    if (state.clusterVersion.active < lifecycleVersion) return false;
     if (state.shards.get(shardId) !== undefined || state.wasMergedOrDropped(shard)) return false;
     const parent = state.shards.at(keyspaceId, startKey);
     if (parent?.isUnconfirmed === true) return false;

@@ -1,6 +1,5 @@
 import type { Runtime, TimerHandle } from '../../src/base/runtime.js';
 import { toError } from '../../src/base/thrown.js';
-import { requestExpiryVersion } from '../../src/model/cluster_version.js';
 import type { Logger } from '../../src/base/logger.js';
 import type { Proposer } from '../group/proposer.js';
 import { requestWindowMs } from '../limits.js';
@@ -28,7 +27,7 @@ export interface RequestExpiryOptions {
 export class RequestExpiry {
   readonly #options: RequestExpiryOptions;
   readonly #timer: TimerHandle;
-  /** The records from below requestExpiryVersion have no time, and count as made when this leader first saw them. */
+  /** The records that have no time count as made when this leader first saw them. */
   #firstCheckMs: number | null = null;
   #isChecking = false;
   #isClosed = false;
@@ -45,8 +44,8 @@ export class RequestExpiry {
   }
 
   #check(): void {
-    const { state, logger, fatal } = this.#options;
-    if (this.#isChecking || state().clusterVersion.active < requestExpiryVersion) return;
+    const { logger, fatal } = this.#options;
+    if (this.#isChecking) return;
     this.#isChecking = true;
     this.#expire()
       .catch((error: unknown) => {

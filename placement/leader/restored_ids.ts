@@ -1,6 +1,4 @@
 import type { AncestryTracker } from '../../src/consensus/log/ancestry/ancestry_tracker.js';
-import { uniqueIdsVersion } from '../../src/model/cluster_version.js';
-import { recoveryCounterIncrements } from '../limits.js';
 import type { ClusterState } from '../state/cluster_state.js';
 import type { PlacementCommand } from '../state/commands.js';
 
@@ -9,12 +7,8 @@ import type { PlacementCommand } from '../state/commands.js';
  * or null if there was no restore. The stores and clients may still know these ids.
  */
 export function planSkipAfterRestore(
-  { clusterId, clusterVersion, metaRecord }: ClusterState,
-  { acceptsRestore, lastRestoreAtMs }: Pick<AncestryTracker, 'acceptsRestore' | 'lastRestoreAtMs'>,
+  { metaRecord }: ClusterState,
+  { lastRestoreAtMs }: Pick<AncestryTracker, 'lastRestoreAtMs'>,
 ): PlacementCommand | null {
-  if (clusterVersion.active >= uniqueIdsVersion) {
-    return lastRestoreAtMs > (metaRecord.restoredAtMs ?? 0) ? { kind: 'skipIds', restoredAtMs: lastRestoreAtMs } : null;
-  }
-  // Earlier versions can skip only the counter of shards, replicas and sessions.
-  return acceptsRestore && clusterId !== 0 ? { kind: 'allocateIds', count: recoveryCounterIncrements.sessions } : null;
+  return lastRestoreAtMs > (metaRecord.restoredAtMs ?? 0) ? { kind: 'skipIds', restoredAtMs: lastRestoreAtMs } : null;
 }

@@ -187,7 +187,7 @@ export class StoreSessions {
     this.#scheduleFlush();
   }
 
-  /** Called when the stores, the keyspaces or the cluster version have changed. */
+  /** Called when the stores or the keyspaces have changed. */
   rankingsChanged(): void {
     const before = this.#rankings;
     this.#rankings = buildLeaderRankings(this.#options.state());
@@ -262,7 +262,7 @@ export class StoreSessions {
   }
 
   #isCatalogDue(session: SessionState): boolean {
-    return this.#options.catalog.isEnabled && (isDue(session.catalogDue) || this.#isReportDue(session));
+    return isDue(session.catalogDue) || this.#isReportDue(session);
   }
 
   #isReportDue({ confirmedIndex }: SessionState): boolean {

@@ -1,4 +1,3 @@
-import { placementRecoveryVersion } from '../../src/model/cluster_version.js';
 import type { Runtime, TimerHandle } from '../../src/base/runtime.js';
 import { toError } from '../../src/base/thrown.js';
 import type { AncestryTracker } from '../../src/consensus/log/ancestry/ancestry_tracker.js';
@@ -170,8 +169,7 @@ export class GenerationCheck {
   }
 
   #stores(): StoreRecord[] {
-    const { clusterVersion, stores } = this.#options.state();
-    if (clusterVersion.required < placementRecoveryVersion) return [];
+    const { stores } = this.#options.state();
     return stores.withoutTombstones().filter(({ address }) => address !== '');
   }
 

@@ -1,5 +1,4 @@
 import { must } from '../../src/base/assert.js';
-import { operatorReasonVersion } from '../../src/model/cluster_version.js';
 import { isJointShard } from '../../src/model/shard_rules.js';
 import type { TypedError } from '../../src/model/wire_errors.js';
 import type { StoreCommand } from '../../src/gen/skerry/v1/placement.js';
@@ -83,7 +82,6 @@ export class OperatorController {
     const operator: Operator = { ...newOperator(operatorId, fullPlan, view.nowMs), hold };
     const shard = view.state.shards.get(plan.shardId);
     if (shard !== undefined) operator.waivers = listObjections(view, shard, operator).map(({ key }) => key);
-    operator.recordsWaivers = view.state.clusterVersion.active >= operatorReasonVersion;
     this.#add(operator);
     if (hold === null) this.#options.progressed?.(operator);
     this.#drive(operator);
@@ -104,7 +102,7 @@ export class OperatorController {
     if (lockedShards(operator.plan).some((shardId) => table.onShard(shardId) !== undefined)) return false;
     operator.hold = 'stores';
     const shard = view.state.shards.get(operator.plan.shardId);
-    if (shard !== undefined && !operator.recordsWaivers) operator.waivers = guessWaivers(view, shard, operator);
+    if (shard !== undefined && operator.lacksWaivers) operator.waivers = guessWaivers(view, shard, operator);
     this.#add(operator);
     return true;
   }
@@ -179,7 +177,7 @@ export class OperatorController {
   /** Without a rollback, the checkers remove a learner or leave a joint configuration later. */
   #needsRollback(operator: Operator, shard: ShardRecord): boolean {
     const { view } = this.#options;
-    if (view.state.clusterVersion.active < operatorReasonVersion || operator.hold === 'record') return false;
+    if (operator.hold === 'record') return false;
     if (operator.hold === null && view.findLiveLeader(shard.shardId) === undefined) return false;
     return isJointShard(shard) || listOwnLearners(operator, shard).length > 0;
   }

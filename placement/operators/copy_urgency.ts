@@ -1,5 +1,4 @@
 import { ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
-import { yieldingCopyVersion } from '../../src/model/cluster_version.js';
 import type { ShardRecord } from '../state/state_records.js';
 import type { ClusterView } from '../view/cluster_view.js';
 
@@ -8,7 +7,6 @@ import type { ClusterView } from '../view/cluster_view.js';
  * may unless the shard lacks a working voter, or one of its stores is running out of space.
  */
 export function mayCopyYield(shard: ShardRecord, view: ClusterView): boolean {
-  if (view.state.clusterVersion.active < yieldingCopyVersion) return false;
   const voters = shard.replicas.filter(({ role }) => role === ReplicaRole.VOTER);
   return (
     voters.length >= view.effectiveRules(shard).voters &&

@@ -221,7 +221,7 @@ function listLeaving({ view, effect, before, after }: Change): Objection[] {
   }));
 }
 
-/** The policy may have changed since the operator began, or release 0.6.0 may have planned it. */
+/** The policy may have changed since the operator began. */
 function listTwoVoters({ plan, slots, before }: Change): Objection[] {
   const isDue = plan.source !== 'admin' && before.voters.length === 1 && slots.rules.voters > 2;
   return isDue && plan.steps.some(({ kind }) => kind === 'promoteLearner')

@@ -98,8 +98,8 @@ export interface Operator {
   rollback: Rollback | null;
   /** The keys of the objections that existed when the operator was created (objections.ts). */
   waivers: readonly string[];
-  /** Whether its record has the waivers, which depends on the cluster version. */
-  recordsWaivers: boolean;
+  /** Set if it was resumed from a record without waivers. Each leader then guesses them. */
+  lacksWaivers: boolean;
   finishedAtMs: number;
   /** Why the operator was created or, once it has finished, why it finished. */
   reason: string;
@@ -125,7 +125,7 @@ export function newOperator(operatorId: number, plan: OperatorPlan, nowMs: numbe
     mayHaveSent: false,
     rollback: null,
     waivers: [],
-    recordsWaivers: false,
+    lacksWaivers: false,
     finishedAtMs: 0,
     reason: plan.reason,
   };

@@ -29,7 +29,7 @@ export function toRecord(operator: Operator, { nowMs, wallMs }: Clocks): Operato
     createdAtWallMs: atWall(createdAtMs),
     endedAtWallMs: isFinished(operator) ? atWall(finishedAtMs) : 0,
     ...(rollback === null || isFinished(operator) ? {} : { takingBack: rollback }),
-    ...(operator.recordsWaivers && !isFinished(operator) && { waivers: operator.waivers }),
+    ...(!operator.lacksWaivers && !isFinished(operator) && { waivers: operator.waivers }),
   };
 }
 
@@ -57,7 +57,7 @@ export function fromRecord(record: OperatorRecord, { nowMs, wallMs }: Clocks): O
     mayHaveSent: true,
     rollback: record.takingBack ?? null,
     waivers: record.waivers ?? [],
-    recordsWaivers: record.waivers !== undefined,
+    lacksWaivers: record.waivers === undefined,
     finishedAtMs: record.endedAtWallMs === 0 ? 0 : since(record.endedAtWallMs),
     reason: record.reason,
   };

@@ -115,12 +115,7 @@ export class OperatorTable {
     return this.#blocker(shardId, this.#reshapeCooldowns, nowMs);
   }
 
-  /** Returns why the shard may not be split now although it has grown, or null if it may. */
-  growthBlocker(shardId: number, nowMs: number): BlockingReason | null {
-    return this.#blocker(shardId, this.#growthCooldowns, nowMs);
-  }
-
-  /** Like growthBlocker(), but only a failed split or merge has a cooldown. */
+  /** Returns why the shard may not be split for its size now, or null. Only a failed split or merge has a cooldown. */
   retryBlocker(shardId: number, nowMs: number): BlockingReason | null {
     return this.#blocker(shardId, this.#retryCooldowns, nowMs);
   }
@@ -128,7 +123,7 @@ export class OperatorTable {
   /** Returns why the shard may not be split at a key that divides its load now, or null if it may. */
   loadSplitBlocker(shardId: number, nowMs: number): BlockingReason | null {
     const untilMs = this.#loadSplitRetries.get(shardId)?.untilMs ?? -Infinity;
-    return this.growthBlocker(shardId, nowMs) ?? (untilMs > nowMs ? { kind: 'indivisible' } : null);
+    return this.#blocker(shardId, this.#growthCooldowns, nowMs) ?? (untilMs > nowMs ? { kind: 'indivisible' } : null);
   }
 
   wasSplitForLoad(shardId: number): boolean {

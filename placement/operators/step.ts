@@ -272,7 +272,7 @@ function checkQuorum(shard: ShardRecord, view: ClusterView, change: VoterChange,
   return loss === null ? null : wait(loss.reason);
 }
 
-/** The leader checks this more strictly, unless its store runs release 0.6.0. */
+/** The shard's leader checks this again, and more strictly. */
 function checkFirstVoters(storeIds: readonly number[], shard: ShardRecord, view: ClusterView): StepState | null {
   if (shard.replicas.filter(({ role }) => role === ReplicaRole.VOTER).length > 1) return null;
   const behind = storeIds.find((id) => !view.isCaughtUp(shard.shardId, replicaOn(shard, id)?.replicaId ?? 0));

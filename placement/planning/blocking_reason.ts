@@ -11,7 +11,6 @@ const plainTexts = {
   noSuccessor: 'no other voter is caught up and on a store that accepts leaders',
   votes: 'a majority of the other voters must catch up first',
   switchedOff: 'balancing is switched off',
-  upgrading: 'automatic merges wait for cluster version 12: see `skerry cluster version`',
   windowClosed: 'no balance window is open',
   creating: 'a keyspace is being created',
   merging: 'its stores will complete or roll back the merge once the target shard has a quorum',

@@ -56,7 +56,7 @@ export interface PlanningSettings {
 export const growingShardsMax = 32;
 /**
  * The cooldown before a split for load, in milliseconds. It gives the halves of the previous split
- * time to measure their load. A split by size waits this long after a failure, and below freshSizesVersion.
+ * time to measure their load. A split by size waits this long after a failure.
  */
 export const growingCooldownMs = 10_000;
 

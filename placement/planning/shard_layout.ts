@@ -381,9 +381,7 @@ export function findSlots({ view, stores }: Pick<PlanningContext, 'view' | 'stor
   const { rules, override } = view.policyOf(shard);
   const pinned = override?.learnerStoreIds.filter((storeId) => {
     const store = stores.get(storeId);
-    if (store === undefined || store.state === 'draining' || view.isDown(storeId)) return false;
-    // A shard target keeps a learner, but does not bring it back.
-    return view.state.usesOverrides || replicaOn(shard, storeId) !== undefined;
+    return store !== undefined && store.state !== 'draining' && !view.isDown(storeId);
   });
   return compileSlots(rules, pinned);
 }

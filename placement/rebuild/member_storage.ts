@@ -9,6 +9,7 @@ import type { LogPosition } from '../leader/catalog_feed.js';
 import { survivorLogBytesMax } from '../limits.js';
 import type { ClusterState } from '../state/cluster_state.js';
 import type { ShardRecord } from '../state/state_records.js';
+import type { StateMigration } from '../state/apply_rules.js';
 
 /** The engine and the Raft log of a member that is not running. */
 export interface MemberStorage {
@@ -30,8 +31,11 @@ export interface Survivor {
  * known to be committed, because the lost majority may have acknowledged them. Returns null if the member has
  * no state.
  */
-export async function readSurvivor({ engine, log }: MemberStorage): Promise<Survivor | null> {
-  const machine = await PlacementStateMachine.load(engine);
+export async function readSurvivor(
+  { engine, log }: MemberStorage,
+  migration: StateMigration,
+): Promise<Survivor | null> {
+  const machine = await PlacementStateMachine.load(engine, migration);
   const groupLog = log.damaged.has(placementGroupId) ? undefined : log.group(placementGroupId);
   if (machine.applied === null) machine.begin(bootstrapPosition.index, bootstrapPosition.term, emptyConfState);
   const position = (): LogPosition => must(machine.applied, 'an applied position');

@@ -8,6 +8,7 @@ import { type RebuildInput, rebuildState, type RebuiltState } from './rebuilt_st
 import { findGaps } from './reconcile_shards.js';
 import { PlacementRecoveryError } from './recovery_error.js';
 import { fenceStores, type StoreSurvey, surveyStores } from './store_survey.js';
+import type { StateMigration } from '../state/apply_rules.js';
 
 /**
  * Recovers a placement service that has permanently lost its majority (INV-58). It runs in place of one
@@ -21,6 +22,7 @@ import { fenceStores, type StoreSurvey, surveyStores } from './store_survey.js';
  */
 export interface RebuildOptions {
   readonly runtime: Pick<Runtime, 'wallMs' | 'random'>;
+  readonly migration: StateMigration;
   /** Dials stores. */
   readonly dial: Dial;
   /** The addresses of some stores. They are required if there is no survivor. */
@@ -108,7 +110,7 @@ export async function applyPlacementRecovery(options: RebuildOptions, planId: st
   return { plan, state: rebuilt.state, memberId, transportId };
 }
 
-async function collectInput({ dial, seeds, found, member, runtime }: RebuildOptions): Promise<RebuildInput> {
+async function collectInput({ migration, dial, seeds, found, member, runtime }: RebuildOptions): Promise<RebuildInput> {
   // A member that was restarted on an empty disk has created a new cluster without stores. It is discarded.
   const survivor = found !== null && found.state.metaRecord.nextStoreId > 1 ? found : null;
   if (survivor === null && seeds.length === 0) {
@@ -120,7 +122,7 @@ async function collectInput({ dial, seeds, found, member, runtime }: RebuildOpti
   checkPlacementIsDown(survey);
   const generations = survey.stores.map(({ memberList }) => memberList?.generation ?? 0);
   const generation = 1 + Math.max(survivor?.state.generation ?? 0, survey.catalog?.generation ?? 0, ...generations);
-  return { survivor, survey, member, generation, wallMs: runtime.wallMs() };
+  return { migration, survivor, survey, member, generation, wallMs: runtime.wallMs() };
 }
 
 function checkPlacementIsDown({ stores }: StoreSurvey): void {

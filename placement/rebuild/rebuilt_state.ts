@@ -13,8 +13,10 @@ import type { Survivor } from './member_storage.js';
 import { findGaps, reconcileShards, type ShardEvidence } from './reconcile_shards.js';
 import { PlacementRecoveryError } from './recovery_error.js';
 import { comparePositions, type StoreSurvey, type SurveyedStore } from './store_survey.js';
+import type { StateMigration } from '../state/apply_rules.js';
 
 export interface RebuildInput {
+  readonly migration: StateMigration;
   readonly survivor: Survivor | null;
   readonly survey: StoreSurvey;
   /** The only member of the new group. With the id 0, it gets a new id. */
@@ -52,7 +54,7 @@ export function rebuildState(input: RebuildInput): RebuiltState {
   const { survivor, survey } = input;
   const source = newestRecords(input);
   const isSurvivorBehind = survivor !== null && source !== survivor.state;
-  const state = new ClusterState();
+  const state = new ClusterState(input.migration);
   const stores = survey.stores.filter(({ storeId }) => !source.wasRemoved(storeId));
   copyStores(state, source, stores);
   const isAbsent = (storeId: number): boolean => !stores.some((store) => store.storeId === storeId);
@@ -78,6 +80,8 @@ export function rebuildState(input: RebuildInput): RebuiltState {
   if (absentStoreIds.length === 0) planMissingShards(state);
   copyShardRecords(state, source, survivor?.state ?? null);
   copyMetadata(state, source, survivor?.state ?? null);
+  // A store may know of a later cluster version than the records.
+  state.convertFrom(source.clusterVersion.active);
   state.access.restore(skipAccessCounters(source.access.rules, generationsSince(input, source)));
   return { state, memberId, isSurvivorBehind, absentStoreIds, ...keyspaces };
 }
@@ -243,15 +247,13 @@ function planMissingShards(state: ClusterState): void {
 /** Copies the survivor's metadata table, and keeps the names of unfinished restores hidden (restore_phase.ts). */
 function copyMetadata(state: ClusterState, source: ClusterState, survivor: ClusterState | null): void {
   // An outdated marker would let a restore write to a keyspace that applications already use.
-  const skipsMarkers = source.recordsRestores && source !== survivor;
+  const skipsMarkers = source !== survivor && !state.migration.dependsOnMarkers(source);
   for (const entry of survivor?.metadata.list('', '') ?? []) {
     if (!skipsMarkers || !entry.key.startsWith(restoreMarkerPrefix)) state.metadata.set(entry);
   }
   for (const { name, isRestoring } of [...source.keyspaces.all(), ...source.keyspaces.reservations()]) {
     if (isRestoring === true && state.keyspaces.named(name) === undefined) state.restores.reserve(name);
   }
-  // A store may know of a later cluster version than the records.
-  if (state.recordsRestores && !source.recordsRestores) state.restores.adoptMarkers();
 }
 
 /** Copies the records that belong to single shards or to their keys. */
@@ -261,8 +263,6 @@ function copyShardRecords(state: ClusterState, source: ClusterState, survivor: C
   for (const override of source.overrides.all()) {
     if (state.keyspaces.get(override.keyspaceId) !== undefined) state.overrides.put(override);
   }
-  // A store may know of a later cluster version than the records.
-  state.convertTargets();
   for (const verdict of [...(survivor?.scrubResults.all() ?? [])].filter(exists)) state.scrubResults.put(verdict);
   for (const recovery of source.recoveries.all()) {
     const confVer = state.shards.get(recovery.shardId)?.epoch.confVer ?? 0;

@@ -35,11 +35,13 @@ import {
   type RecoveredGroup,
 } from './rebuild_placement.js';
 import { PlacementRecoveryError } from './recovery_error.js';
+import type { StateMigration } from '../state/apply_rules.js';
 
 export interface RecoverMemberOptions {
   /** The configuration of the stopped member. */
   readonly config: PlacementConfig;
   readonly runtime: Runtime;
+  readonly migration: StateMigration;
   /** The addresses of some stores. */
   readonly seeds: readonly string[];
   /** The id of the plan to apply, or null to only create a plan. */
@@ -78,19 +80,19 @@ async function recoverLocked(
   address: string,
   dial: Dial,
 ): Promise<PlacementRecoveryPlan> {
-  const { config, runtime, seeds, planId } = options;
+  const { config, runtime, migration, seeds, planId } = options;
   const identity = await loadIdentity(config.dataDir);
   if (identity !== null && config.join.length === 0) checkOwner(config.dataDir, identity, config.memberId);
   const member = { memberId: identity?.memberId ?? config.memberId, address };
   const recover = async (old: MemberStorage | null): Promise<PlacementRecoveryPlan> => {
-    const found = old === null ? null : await readSurvivor(old);
-    const rebuild = { runtime, dial, seeds, found, member };
+    const found = old === null ? null : await readSurvivor(old, migration);
+    const rebuild = { runtime, migration, dial, seeds, found, member };
     if (planId === null) return planPlacementRecovery(rebuild);
     const group = await applyPlacementRecovery(rebuild, planId);
     await installGroup(options, identity, group);
     return group.plan;
   };
-  // The old engine stays open throughout, because only its lock keeps a member of 0.3.0 from being started.
+  // The old engine stays open throughout, because only its lock keeps every old member from being started.
   return identity === null ? recover(null) : withStorage(options, identity, (old) => recover(old));
 }
 

@@ -41,7 +41,7 @@ export function isRemnant({ replica }: Copy): boolean {
   return replica.isRemnant === true;
 }
 
-/** Below remnantPositionVersion, a remnant may have a position in the log of another shard. */
+/** A remnant without the flag may have a position in the log of another shard. */
 export function hasOwnPosition(copy: Copy): boolean {
   return !isRemnant(copy) || copy.replica.hasOwnPosition === true;
 }

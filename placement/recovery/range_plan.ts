@@ -11,7 +11,7 @@ import type { KeyspaceRecord, RangeRecovery, RecoveryRecord, ShardRecord } from 
 import { hasOwnPosition, isRemnant, sortCopies } from './copy_order.js';
 import { KeyOwners } from './key_owners.js';
 import { describeSpan, unassignedId } from './range_records.js';
-import type { RecoveryInput, RecoveryPlan, ShardRecovery, Unrecoverable } from './recovery_plan.js';
+import type { RecoveryPlan, ShardRecovery, Unrecoverable } from './recovery_plan.js';
 import {
   compareLogs,
   type Copy,
@@ -49,7 +49,9 @@ import {
  * and the stores delete the replicas that were not chosen. A step could thus destroy the older replica that
  * another step needs. Older replicas therefore get lower versions, and go first (recovery_driver.ts).
  */
-export interface RangeFacts extends GroupFacts, Pick<RecoveryInput, 'lastKnown'> {
+export interface RangeFacts extends GroupFacts {
+  /** The last term and index that a leader of the shard reported for itself, or 0 if none has reported. */
+  readonly lastKnown: (shardId: number) => { readonly term: number; readonly index: number };
   readonly keyspaces: readonly Pick<KeyspaceRecord, 'keyspaceId' | 'phase' | 'partitioning'>[];
   /** The gaps between `records`. */
   readonly gaps: GapTable;

@@ -43,9 +43,9 @@ interface Progress {
  * A restart discards first, so that no key is served twice. A renewal discards last, because only its success
  * proves that the shard was not merely behind, unless a forked member has proved the fork. Such a member is
  * deleted after the displaced shards, and before the renewal. A step also ends if it can never succeed, and the
- * next plan then covers its keys. Below cluster version 12, the only step is ForceReplica.
+ * next plan then covers its keys.
  *
- * From version 13, the displaced shards are fenced before any step is recorded (store/replicas/recovery_fences.ts).
+ * The displaced shards are fenced before any step is recorded (store/replicas/recovery_fences.ts).
  */
 export class RecoveryDriver {
   readonly #options: RecoveryDriverOptions;
@@ -131,14 +131,14 @@ export class RecoveryDriver {
   }
 
   #advance(record: RecoveryRecord, progress: Progress): void {
-    const { nowMs, send, newId, save } = this.#options;
+    const { state, nowMs, send, newId, save } = this.#options;
     if (nowMs() - progress.sentAtMs < commandResendMs) return;
     progress.sentAtMs = nowMs();
     progress.sent.clear();
-    const { shardId, replicaId, storeId, epoch, term, range } = record;
+    const { shardId, storeId, epoch, range } = record;
     const orders: Order[] =
       range === undefined
-        ? [{ storeId, command: { $case: 'forceReplica', value: { shardId, replicaId, epoch, term } } }]
+        ? [{ storeId, command: state().migration.orderRecovery(record) }]
         : this.#listOrders(record, range, progress);
     if (orders.length === 0) save({ kind: 'endRecovery', shardId, version: epoch.version });
     for (const order of orders) {

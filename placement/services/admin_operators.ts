@@ -1,7 +1,7 @@
 import { inRange } from '../../src/model/encoded_key.js';
 import { keyBytesMax } from '../../src/base/limits.js';
 import { alreadyExists, failedPrecondition, operatorNotFound } from '../../src/model/wire_errors.js';
-import { isJointShard, mayMergeAt, replicaOn } from '../../src/model/shard_rules.js';
+import { isJointShard, replicaOn } from '../../src/model/shard_rules.js';
 import type { PlanReplicaChangeRequest } from '../../src/gen/skerry/v1/admin.js';
 import { Partitioning, type Replica, ReplicaRole, StoreState } from '../../src/gen/skerry/v1/meta.js';
 import { rejectionTexts } from '../planning/blocking_reason.js';
@@ -22,21 +22,20 @@ import {
   stepEffect,
 } from '../operators/step.js';
 import { toHexSpan } from '../state/hex_spans.js';
-import type { DesiredReplicas, OverrideChange, ReplicaRequest, ShardRecord } from '../state/state_records.js';
+import type { OverrideChange, ReplicaRequest, ShardRecord } from '../state/state_records.js';
 import type { ClusterView } from '../view/cluster_view.js';
 import { storeLoads } from '../view/store_loads.js';
 import { findNeverRule } from '../planning/rules/leader_rank.js';
 import { labelsText } from '../planning/rules/placement_rules.js';
 import { rejectPrecondition, rejectArgument, TypedFailure } from '../typed_failure.js';
 import { operatorToWire } from './convert.js';
-import { type ChangeContext, hasRequestId } from './changes.js';
+import type { ChangeContext } from './changes.js';
 import { waitForShardLeader } from './first_reports.js';
 import type { OperatorResponse } from './operator_waits.js';
 import type { LeaderContext } from './unary.js';
 import { judgeManualChange } from '../planning/manual_change.js';
 import { readLayout } from '../planning/rules/fit.js';
 import { ShardLayout } from '../planning/shard_layout.js';
-import { adminRequestVersion, lifecycleVersion, lostVoterVersion } from '../../src/model/cluster_version.js';
 
 /**
  * Operators that administrators request.
@@ -66,6 +65,8 @@ interface StartOptions {
   readonly partnerShardId?: number;
   readonly voters?: VoterChange;
   readonly force?: boolean | undefined;
+  /** For a request without `force`, whose caller could not insist: a conflict with a stop is only a warning. */
+  readonly toleratesStops?: true;
 }
 
 /** Starts a requested operator. */
@@ -73,7 +74,7 @@ export async function startOperator(
   ctx: ChangeContext<OperatorResponse>,
   shardId: number,
   changeFor: ChangeFor,
-  { partnerShardId = shardId, voters, force }: StartOptions = {},
+  { partnerShardId = shardId, voters, force = false, toleratesStops }: StartOptions = {},
 ): Promise<OperatorResponse> {
   const { member } = ctx;
   member.state.shards.find(shardId);
@@ -83,11 +84,9 @@ export async function startOperator(
   if (partnerShardId !== shardId) await waitUntilFree(ctx, partnerShardId);
   // Read the shard after waiting, because the previous operator may have changed it.
   const shard = member.state.shards.find(shardId);
-  // A client that cannot force a change must not lose it. Clients of 0.6.0 can, but omit `force` unless it is
-  // true. Their request id tells them from earlier ones.
-  const change = checkChange(ctx, shard, changeFor, force ?? !hasRequestId(ctx));
-  // Servers up to 0.6.0 made such a change, and only later clients send false.
-  if (change.stopConflict !== undefined && force === false) throw stopConflictError(shardId, change.stopConflict);
+  const change = checkChange(ctx, shard, changeFor, force);
+  if (change.stopConflict !== undefined && !force && toleratesStops !== true)
+    throw stopConflictError(shardId, change.stopConflict);
   return begin(ctx, shard, change);
 }
 
@@ -157,7 +156,7 @@ function toVoterChange({ steps }: RequestedChange): VoterChange {
 /** Returns the steps and the risks of a change, or rejects it as a forced change would be rejected. */
 export async function planReplicaChange(
   ctx: LeaderContext,
-  { shardId, addStoreId, removeStoreId, learner, force }: PlanReplicaChangeRequest,
+  { shardId, addStoreId, removeStoreId, learner, force = false }: PlanReplicaChangeRequest,
 ): Promise<{ steps: string[]; warnings: string[] }> {
   const { view } = ctx.work;
   const added = addStoreId === 0 || learner ? [] : [addStoreId];
@@ -171,17 +170,9 @@ export async function planReplicaChange(
   if (removeStoreId === 0) changeFor = addReplica(ctx, addStoreId, learner);
   else if (addStoreId === 0) changeFor = removeReplica(ctx, removeStoreId);
   const plan = checkChange(ctx, shard, changeFor, true);
-  const needsForce = plan.isUndone === true || (plan.stopConflict !== undefined && force === false);
-  const rejection = needsForce ? predictRejection(ctx, force) : [];
+  const needsForce = plan.isUndone === true || plan.stopConflict !== undefined;
+  const rejection = needsForce && !force ? ['the change will be rejected without --force'] : [];
   return { steps: describePlannedSteps(plan.steps), warnings: [...plan.warnings, ...rejection] };
-}
-
-/** A dry run has no request id, so without `force` it does not show which release its client has. */
-function predictRejection({ member }: LeaderContext, force: boolean | undefined): string[] {
-  const warning = 'the change will be rejected without --force';
-  if (force !== undefined) return force ? [] : [warning];
-  const hasRequestIds = member.state.clusterVersion.active >= adminRequestVersion;
-  return hasRequestIds ? [`${warning}, unless the client is older than 0.6.0`] : [];
 }
 
 /** The operator reserves the shard immediately, but sends no command until it is recorded in the log. */
@@ -196,14 +187,15 @@ async function begin(
   const admission = controller.admit({ ...buildAdminPlan(shard, change), ...(user !== '' && { user }) }, 'record');
   if (!admission.ok) rejectPrecondition(admission.reason, `no operator could be started on shard ${shard.shardId}`);
   const { operator } = admission;
-  const desired = toDesiredReplicas(ctx, shard, change.request);
+  const override = change.request && toOverride(ctx, shard, change.request);
+  const desired = { target: null, ...(override && { override }) };
   const warnings = change.warnings.length > 0 && { warnings: { values: change.warnings } };
   const toResponse = (): OperatorResponse => ({
     operator: { ...operatorToWire(operator, work.view), ...warnings },
   });
   try {
     await Promise.all([
-      desired.override && recordEndedOperators(ctx, shard.shardId),
+      override && recordEndedOperators(ctx, shard.shardId),
       ctx.commit({ kind: 'startOperator', operator: toRecord(operator, work.clocks()), ...desired }, toResponse()),
     ]);
   } catch (error) {
@@ -281,25 +273,11 @@ async function waitUntilFree({ work, until }: LeaderContext, shardId: number): P
   rejectPrecondition('OPERATOR_RUNNING', message);
 }
 
-/**
- * Converts a request to an override, or below rangePolicyVersion to a shard target. Neither records a number
- * of voters that equals the policy's.
- */
-function toDesiredReplicas(
-  { work: { view } }: LeaderContext,
-  shard: ShardRecord,
-  request: ReplicaRequest | undefined,
-): { readonly target: DesiredReplicas | null; readonly override?: OverrideChange } {
-  if (request === undefined) return { target: null };
-  const { rules, policyVoters, override, boundary } = view.policyOf(shard);
-  if (view.state.usesOverrides) {
-    const usual = request.voters === policyVoters && boundary === undefined ? { voters: 0 } : {};
-    return { target: null, override: { keyspaceId: shard.keyspaceId, ...toHexSpan(shard), ...request, ...usual } };
-  }
-  const { voters = rules.voters, addLearnerOn, removeLearnerOn } = request;
-  const learnerStoreIds = (override?.learnerStoreIds ?? []).filter((storeId) => storeId !== removeLearnerOn);
-  if (addLearnerOn !== undefined) learnerStoreIds.push(addLearnerOn);
-  return { target: { voters: voters === policyVoters && learnerStoreIds.length === 0 ? 0 : voters, learnerStoreIds } };
+/** The override records no number of voters that equals the policy's. */
+function toOverride({ work: { view } }: LeaderContext, shard: ShardRecord, request: ReplicaRequest): OverrideChange {
+  const { policyVoters, boundary } = view.policyOf(shard);
+  const usual = request.voters === policyVoters && boundary === undefined ? { voters: 0 } : {};
+  return { keyspaceId: shard.keyspaceId, ...toHexSpan(shard), ...request, ...usual };
 }
 
 /** Checks that the store may get a replica of the shard. */
@@ -380,7 +358,6 @@ export function moveReplica(ctx: LeaderContext, fromStoreId: number, toStoreId: 
 
 /** Whether the voter is dead, and the policy needs a replacement for it. */
 function isLostVoter({ work: { view } }: LeaderContext, shard: ShardRecord, { storeId, replicaId }: Replica): boolean {
-  if (view.state.clusterVersion.active < lostVoterVersion) return false;
   const isDead = (view.isWarmedUp() && !view.isReachable(storeId)) || view.isQuarantined(replicaId);
   return isDead && countVoters(shard) <= view.policyOf(shard).policyVoters;
 }
@@ -444,8 +421,6 @@ export function mergeShards(ctx: LeaderContext, targetShardId: number): ChangeFo
     const target = ctx.member.state.shards.find(targetShardId);
     const blocker = mergeBlocker(shard, target);
     if (blocker !== null) rejectPrecondition('NOT_MERGEABLE', blocker);
-    if (!mayMergeAt(shard, ctx.member.state.clusterVersion.active))
-      rejectPrecondition('NOT_MERGEABLE', `a merge of shards with learners needs cluster version ${lifecycleVersion}`);
     if (ctx.work.view.areSeparated(shard, target)) {
       const problem = `a boundary of a range or an override separates shards ${shard.shardId} and ${targetShardId}`;
       rejectPrecondition('NOT_MERGEABLE', `${problem}: change the policy, or remove the override`);

@@ -34,32 +34,22 @@ import { getActivity, listSlowRequests } from './activity_service.js';
 import { clusterStatus, examineCluster, examineWithoutLeader } from './cluster_status.js';
 import { keyspaceToWire, operatorToWire, shardStatusToWire, storeToWire } from './convert.js';
 import { timeoutError } from '../leader/leader_call.js';
-import { catchUp, type UnaryContext, atLeader, type LeaderContext, local, type ResponseBody } from './unary.js';
-import {
-  type ChangeContext,
-  type CommittedChange,
-  hasRequestId,
-  newRequestId,
-  requireRequestIds,
-  serveChange,
-} from './changes.js';
+import { atLeader, type LeaderContext, local, type ResponseBody } from './unary.js';
+import { type ChangeContext, type CommittedChange, hasRequestId, newRequestId, serveChange } from './changes.js';
 import { awaitOutcome, waitOperator } from './operator_waits.js';
 import { getLimits, setLimits } from './limits_service.js';
 import { replicaRemoval } from './replica_removal.js';
 import { checkPolicy, checkPolicyFits, checkRangeRules, findNewContradiction } from './rule_checks.js';
 import { getPolicy } from './policy_service.js';
-import { checkRevisionVersion, removeRange, setPolicy, setRange } from './policy_edits.js';
+import { removeRange, setPolicy, setRange } from './policy_edits.js';
 import { getPolicyStatus, locateKey } from './policy_status.js';
 import { balanceStatus, decisionsToWire, verifyShard } from './admin_responses.js';
 import { explainShard, explainStore } from '../planning/explain.js';
 import { setSettings } from './settings_service.js';
 import { repairTime } from './time_service.js';
-import { conditionalDropVersion, rangePolicyVersion } from '../../src/model/cluster_version.js';
-import { rangePolicyName } from '../../src/model/range_policy.js';
 import { getOverrides, removeOverrides } from './override_service.js';
 import { checkOverrides, checkRanges } from './range_checks.js';
-import { requireClusterVersion } from './version_check.js';
-import { adminMethods, hasRanges, readRanges } from './encoded_ranges.js';
+import { adminMethods, readRanges } from './encoded_ranges.js';
 import { checkStoreRemoval } from './store_removal.js';
 import { drainCalls } from './drain_service.js';
 
@@ -67,22 +57,14 @@ import { drainCalls } from './drain_service.js';
 export function adminService(member: PlacementMember): AdminServer {
   const methods = adminMethods;
   return {
-    newRequestId: atLeader(
-      member,
-      methods.newRequestId,
-      (_request, ctx) => newRequestId(ctx),
-      'repeatable',
-      (_request, ctx) => requireRequestIds(ctx),
-    ),
+    newRequestId: atLeader(member, methods.newRequestId, (_request, ctx) => newRequestId(ctx)),
     createKeyspace: serveChange(member, methods.createKeyspace, {
       apply: (request, ctx) => makeKeyspace(ctx, request),
       finish: awaitKeyspace,
-      beforeForwarding: checkRangeVersion,
     }),
     dropKeyspace: serveChange(member, methods.dropKeyspace, {
       apply: dropKeyspace,
       finish: awaitDrop,
-      beforeForwarding: checkDropVersion,
     }),
     listKeyspaces: local(member, methods.listKeyspaces, () => ({
       keyspaces: [...member.state.keyspaces.all()].filter((k) => k.phase !== 'planning').map(keyspaceToWire),
@@ -161,10 +143,6 @@ function policyCalls(member: PlacementMember): Pick<AdminServer, PolicyCall> {
   return {
     setKeyspacePolicy: serveChange(member, methods.setKeyspacePolicy, {
       apply: (request, ctx) => setPolicy(ctx, request),
-      beforeForwarding: async (request, ctx) => {
-        await checkRangeVersion(request, ctx);
-        await checkRevisionVersion(request, ctx);
-      },
     }),
     setKeyspaceRange: serveChange(member, methods.setKeyspaceRange, {
       apply: (request, ctx) => setRange(ctx, request),
@@ -206,7 +184,10 @@ function operatorCalls(member: PlacementMember): Pick<AdminServer, OperatorCall>
   return {
     mergeShards: serveChange(member, methods.mergeShards, {
       apply: ({ shardId, targetShardId }, ctx) =>
-        startOperator(ctx, shardId, mergeShards(ctx, targetShardId), { partnerShardId: targetShardId }),
+        startOperator(ctx, shardId, mergeShards(ctx, targetShardId), {
+          partnerShardId: targetShardId,
+          toleratesStops: true,
+        }),
       finish: awaitOutcome,
     }),
     splitShard: serveChange(member, methods.splitShard, {
@@ -274,23 +255,6 @@ function getClusterStatus(member: PlacementMember): AdminServer['getClusterStatu
   };
 }
 
-/** The leader may be of an earlier release, and would ignore the ranges of a request that is forwarded. */
-async function checkRangeVersion(
-  { ranges, overrides }: Pick<CreateKeyspaceRequest, 'ranges' | 'overrides'>,
-  ctx: UnaryContext,
-): Promise<void> {
-  const needsVersion = hasRanges(ranges) || (overrides?.overrides.length ?? 0) > 0;
-  if (!needsVersion || ctx.member.state.usesOverrides) return;
-  await catchUp(ctx);
-  requireClusterVersion(ctx.member.state, rangePolicyVersion, rangePolicyName);
-}
-
-async function checkDropVersion({ keyspaceId }: DropKeyspaceRequest, ctx: UnaryContext): Promise<void> {
-  if (keyspaceId === undefined || ctx.member.state.clusterVersion.active >= conditionalDropVersion) return;
-  await catchUp(ctx);
-  requireClusterVersion(ctx.member.state, conditionalDropVersion, 'a drop by keyspace id');
-}
-
 type NewKeyspace = ResponseBody<CreateKeyspaceResponse>;
 type DroppedKeyspace = ResponseBody<DropKeyspaceResponse>;
 
@@ -305,7 +269,6 @@ async function makeKeyspace(ctx: ChangeContext<NewKeyspace>, request: CreateKeys
   const contradiction = await member.paced.run(findNewContradiction(name, resolved));
   if (contradiction !== null) rejectPrecondition('RULES_CONFLICT', contradiction);
   const overrides = checkOverrides(member.state, request.overrides?.overrides ?? [], partitioning);
-  if (overrides.length > 0) requireClusterVersion(member.state, rangePolicyVersion, 'a keyspace with overrides');
   const spec = withRanges(basic, resolved, overrides);
   if (request.plan) return { keyspace: undefined, changes: await previewKeyspace(ctx, spec) };
   // A new leader may still be removing what an earlier attempt had begun.

@@ -1,7 +1,6 @@
 import type { MethodDefinition } from '@grpc/grpc-js';
 import { abbreviateTexts } from '../../src/base/abbreviate.js';
 import { assert } from '../../src/base/assert.js';
-import { adminRequestVersion, requestExpiryVersion } from '../../src/model/cluster_version.js';
 import { requestIdKey } from '../../src/net/rpc/member_rotation.js';
 import type { PlacementMember } from '../group/placement_member.js';
 import { quotedTextMax, recordedResponseBytesMax } from '../limits.js';
@@ -13,7 +12,6 @@ import { findMentionedKeyspaces, findRequestKeyspace } from './request_keyspaces
 import { timeoutError } from '../leader/leader_call.js';
 import { atLeader, catchUp } from './unary.js';
 import type { LeaderContext, ResponseBody, UnaryContext, UnaryHandler, UnaryReply } from './unary.js';
-import { requireClusterVersion } from './version_check.js';
 
 /**
  * Serves the administrative calls that change something, at most once for each request id.
@@ -50,7 +48,6 @@ export interface ChangeHandler<Q, Body> {
   readonly apply: (request: Q, ctx: ChangeContext<Body>) => Promise<Body>;
   /** Waits if requested, and adds what was unknown before the commit. It also runs for every retry. */
   readonly finish?: (request: Q, ctx: LeaderContext, committed: CommittedChange<Body>) => Promise<Body> | Body;
-  readonly beforeForwarding?: (request: Q, ctx: UnaryContext) => Promise<void>;
 }
 
 type RequestIdentity = Omit<RequestClaim, 'response'>;
@@ -73,25 +70,15 @@ export function serveChange<Q extends object, A extends UnaryReply>(
     const committed = await (identity === null ? attempt.runUnrecorded() : attempt.runOnce(identity, inFlight));
     return handler.finish === undefined ? committed.response : handler.finish(request, ctx, committed);
   };
-  return atLeader(member, method, handle, 'repeatable', async (request, ctx) => {
-    if (hasRequestId(ctx)) await requireRequestIds(ctx);
-    await handler.beforeForwarding?.(request, ctx);
-  });
+  return atLeader(member, method, handle);
 }
 
-export async function newRequestId(ctx: LeaderContext): Promise<{ requestId: string }> {
-  await requireRequestIds(ctx);
+export function newRequestId(ctx: LeaderContext): { requestId: string } {
   return { requestId: issueRequestId(ctx.member.state, ctx.member.options.runtime) };
 }
 
 export function hasRequestId({ metadata }: UnaryContext): boolean {
   return readRequestId(metadata) !== undefined;
-}
-
-/** A follower checks this too, because a leader of an earlier release would ignore the id. */
-export async function requireRequestIds(ctx: UnaryContext): Promise<void> {
-  if (ctx.member.state.clusterVersion.active < adminRequestVersion) await catchUp(ctx);
-  requireClusterVersion(ctx.member.state, adminRequestVersion, 'a request id');
 }
 
 function identifyRequest<Q extends object, A>(
@@ -101,10 +88,8 @@ function identifyRequest<Q extends object, A>(
 ): RequestIdentity | null {
   const requestId = readRequestId(metadata);
   if (requestId === undefined) return null;
-  requireClusterVersion(member.state, adminRequestVersion, 'a request id');
   const key = toRequestKey(requestId, caller.author.user);
   const identity = { ...parseRequestId(requestId), key, path, fingerprint: hashRequest(requestSerialize, request) };
-  if (member.state.clusterVersion.active < requestExpiryVersion) return identity;
   const keyspaceId = findRequestKeyspace(member.state, request);
   return { ...identity, keyspaceIds: keyspaceId === undefined ? [] : [keyspaceId] };
 }
@@ -226,7 +211,6 @@ class ChangeAttempt<Q, A extends UnaryReply> {
     fields: object,
   ): Pick<RequestClaim, 'atMs' | 'keyspaceIds'> {
     const { state, options } = this.#ctx.member;
-    if (state.clusterVersion.active < requestExpiryVersion) return {};
     // The response to a drop has no keys, and its retry comes when the keyspace is gone.
     const isDrop = kind === 'dropKeyspace' || kind === 'shrinkKeyspace';
     const all = isDrop ? [] : [...keyspaceIds, ...findMentionedKeyspaces(state, fields)];

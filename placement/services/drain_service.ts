@@ -6,25 +6,22 @@ import type {
   PlanDrainResponse,
   StopCheck,
 } from '../../src/gen/skerry/v1/admin.js';
-import { forcedDrainVersion, groupDrainVersion } from '../../src/model/cluster_version.js';
 import { stopStoresMax } from '../../src/model/stop_check.js';
 import type { TypedError } from '../../src/model/wire_errors.js';
 import type { PlacementMember } from '../group/placement_member.js';
 import { type DrainForecast, forecastDrains } from '../planning/drain_forecast.js';
 import { examineStop } from '../planning/examine_stop.js';
 import type { PlacementCommand } from '../state/commands.js';
-import { listForcedDrains, withListedForce } from '../state/forced_drains.js';
 import { storeRemoved } from '../state/store_table.js';
 import { rejectArgument, rejectPrecondition, TypedFailure } from '../typed_failure.js';
 import { drainStatus } from './admin_responses.js';
 import { ChangeQueues } from './change_queues.js';
-import { type ChangeContext, hasRequestId, serveChange } from './changes.js';
+import { type ChangeContext, serveChange } from './changes.js';
 import { storeToWire } from './convert.js';
 import { adminMethods } from './encoded_ranges.js';
 import { waitForLeaderCount, waitForShardReports, waitForStoreReports } from './first_reports.js';
 import { timeoutError } from '../leader/leader_call.js';
 import { atLeader, catchUp, type LeaderContext, type ResponseBody } from './unary.js';
-import { requireClusterVersion } from './version_check.js';
 import { findDrainWarnings } from './zone_warnings.js';
 
 type DrainCall = 'drainStore' | 'planDrain' | 'getDrain' | 'checkStop';
@@ -71,9 +68,7 @@ async function drainStore(request: DrainStoreRequest, ctx: ChangeContext<DrainRe
 
 async function startDrains(request: DrainStoreRequest, ctx: ChangeContext<DrainResult>): Promise<DrainResult> {
   const [storeId, ...otherStoreIds] = readStoreIds(ctx, request);
-  // A client that cannot force a drain must not lose it. Those of 0.6.0 and later send a request id.
-  const mayBreakRules = request.force ?? !hasRequestId(ctx);
-  const { isForced, warnings } = await checkDrains(ctx, [storeId, ...otherStoreIds], { ...request, mayBreakRules });
+  const { isForced, warnings } = await checkDrains(ctx, [storeId, ...otherStoreIds], request);
   const options = { ...(isForced && { isDrainForced: isForced }), ...(otherStoreIds.length > 0 && { otherStoreIds }) };
   return commitState(ctx, { kind: 'setStoreState', storeId, state: 'draining', ...options }, warnings);
 }
@@ -83,17 +78,12 @@ async function commitState(
   command: Extract<PlacementCommand, { kind: 'setStoreState' }>,
   warnings: string[],
 ): Promise<DrainResult> {
-  const { isDrainForced = false, ...unforced } = command;
   const { storeId, otherStoreIds = [], state } = command;
-  const hasFlag = member.state.clusterVersion.active >= forcedDrainVersion;
-  // The list comes first, so that no drain starts without its force, or with that of an earlier one.
-  const listing = listForcedDrains(member.state, [storeId, ...otherStoreIds], { isListed: isDrainForced && !hasFlag });
+  const listing = member.state.migration.unlistDrains(member.state, [storeId, ...otherStoreIds]);
   if (listing !== null) await member.proposer.propose(listing);
   const store = storeToWire({ ...member.state.stores.find(storeId), state }, member.state, work.view);
   const subjects = [storeId, ...otherStoreIds].map((id) => `store ${id}` as const);
-  await work.eventWatch.onBehalfOf(caller.author.user, subjects, () =>
-    commit(hasFlag ? command : unforced, { store, warnings }),
-  );
+  await work.eventWatch.onBehalfOf(caller.author.user, subjects, () => commit(command, { store, warnings }));
   return { store, warnings };
 }
 
@@ -105,7 +95,6 @@ function readStoreIds({ member }: LeaderContext, { storeId, storeIds }: PlanDrai
   const [first = storeId, ...others] = new Set(storeIds);
   for (const id of [first, ...others])
     if (member.state.stores.find(id).state === 'tombstone') throw new TypedFailure(storeRemoved(id));
-  if (others.length > 0) requireClusterVersion(member.state, groupDrainVersion, 'a drain of several stores at once');
   return [first, ...others];
 }
 
@@ -117,7 +106,7 @@ interface DrainPlan extends ResponseBody<PlanDrainResponse> {
 async function checkDrains(
   ctx: LeaderContext,
   storeIds: readonly number[],
-  { force, mayBreakRules }: { readonly force?: boolean | undefined; readonly mayBreakRules: boolean },
+  { force = false }: Pick<PlanDrainRequest, 'force'>,
 ): Promise<DrainPlan> {
   const { member, work } = ctx;
   await waitForShardReports(ctx);
@@ -127,22 +116,19 @@ async function checkDrains(
     return result;
   };
   const wasForced = storeIds.every(
-    (id) => withListedForce(member.state, member.state.stores.find(id)).isDrainForced === true,
+    (id) => member.state.migration.withListedForce(member.state, member.state.stores.find(id)).isDrainForced === true,
   );
   let forecast = await runForecast(false);
   const { rejection: breach } = forecast;
   if (breach !== null) {
     forecast = await runForecast(true);
     if (forecast.rejection !== null) throw new TypedFailure(breach);
-    if (!mayBreakRules && !wasForced) throw suggestForce(breach);
+    if (!force && !wasForced) throw suggestForce(breach);
   }
   const { conflict, replicas, blockedReplicas, barelyFits } = forecast;
-  // Released clients could start such a drain, and have no way to insist on it.
-  if (conflict !== null && force === false) throw suggestForce(conflict);
+  if (conflict !== null && !force) throw suggestForce(conflict);
   const warnings = [...findDrainWarnings(work.view, storeIds), ...forecast.warnings];
-  const remark = force === undefined ? ' (a client older than 0.6.0 always forces a drain)' : '';
-  for (const error of [conflict, breach])
-    if (error !== null) warnings.push(`without --force, ${error.message}${remark}`);
+  for (const error of [conflict, breach]) if (error !== null) warnings.push(`without --force, ${error.message}`);
   return { isForced: breach !== null, replicas, blockedReplicas, barelyFits, warnings };
 }
 
@@ -152,12 +138,10 @@ function suggestForce(rejection: TypedError): TypedFailure {
 
 /** Returns what drains would move and their risks, or rejects them as the drains themselves would be rejected. */
 async function planDrain(ctx: LeaderContext, request: PlanDrainRequest): Promise<ResponseBody<PlanDrainResponse>> {
-  // A dry run has no request id, so without `force` it does not show which release its client has.
-  const options = { ...request, mayBreakRules: request.force ?? true };
   const { replicas, blockedReplicas, barelyFits, warnings } = await checkDrains(
     ctx,
     readStoreIds(ctx, request),
-    options,
+    request,
   );
   return { replicas, blockedReplicas, barelyFits, warnings };
 }

@@ -37,10 +37,6 @@ const listField = 1;
 /** rangeBytesMax counts UTF-16 code units, and the wire format has UTF-8. */
 const bytesPerCharacterMax = 3;
 
-export function hasRanges(list: RangePolicies | undefined): boolean {
-  return list instanceof EncodedRanges || (list?.ranges.length ?? 0) > 0;
-}
-
 /** Decodes one range at a time. @throws TypedFailure InvalidArgument */
 export function* readRanges(list: RangePolicies | undefined): Generator<RangePolicy, void, undefined> {
   if (!(list instanceof EncodedRanges)) {

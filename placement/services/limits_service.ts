@@ -1,11 +1,9 @@
 import { must } from '../../src/base/assert.js';
-import { keyspaceLimitsVersion } from '../../src/model/cluster_version.js';
 import type { HealthWarning, KeyspaceLimitsStatus, SetKeyspaceLimitsRequest } from '../../src/gen/skerry/v1/admin.js';
 import type { LeaderWork } from '../leader/leader_work.js';
 import { quotaWarningShare } from '../limits.js';
 import type { ChangeContext } from './changes.js';
 import type { LeaderContext } from './unary.js';
-import { requireClusterVersion } from './version_check.js';
 
 export async function setLimits(
   ctx: ChangeContext<{ status: KeyspaceLimitsStatus }>,
@@ -13,7 +11,6 @@ export async function setLimits(
 ): Promise<{ status: KeyspaceLimitsStatus }> {
   const { state } = ctx.member;
   const { keyspaceId } = state.keyspaces.findNamed(name);
-  requireClusterVersion(state, keyspaceLimitsVersion, 'setting keyspace limits');
   const { status } = getLimits(ctx, name);
   status.storageBytes = storageBytes ?? status.storageBytes;
   status.requestsPerSecond = requestsPerSecond ?? status.requestsPerSecond;

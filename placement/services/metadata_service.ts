@@ -32,7 +32,7 @@ export function metadataService(member: PlacementMember): MetadataServer {
         checkValue(value);
         const command = { kind: 'setMetadata', key, value: Buffer.from(value), ifVersion } as const;
         const version = await member.proposer.proposeOnce(command);
-        if (changesRestorePhase(member, command)) await awaitStoredCatalog(ctx);
+        if (changesRestorePhase(command)) await awaitStoredCatalog(ctx);
         return { version };
       },
       'once',
@@ -60,8 +60,8 @@ export function metadataService(member: PlacementMember): MetadataServer {
 }
 
 /** Whether the entry is a marker that reserves a name or ends a restore. A repeated write counts too. */
-function changesRestorePhase({ state }: PlacementMember, { key, value }: { key: string; value: Buffer }): boolean {
-  if (!state.recordsRestores || findRestoredName(key) === null) return false;
+function changesRestorePhase({ key, value }: { key: string; value: Buffer }): boolean {
+  if (findRestoredName(key) === null) return false;
   const { keyspaceId, isComplete } = parseFields(value);
   return isComplete === true || keyspaceId === 0;
 }

@@ -1,17 +1,14 @@
 import { plural } from '../../src/base/plural.js';
 import type { RemoveReplicaOverridesRequest, ReplicaOverride } from '../../src/gen/skerry/v1/admin.js';
-import { rangePolicyVersion } from '../../src/model/cluster_version.js';
 import type { ClusterState } from '../state/cluster_state.js';
 import { type HexSpan, toHexSpan, wholeKeyspace } from '../state/hex_spans.js';
 import type { KeyspaceRecord } from '../state/state_records.js';
 import { rejectArgument, rejectPrecondition } from '../typed_failure.js';
 import type { ChangeContext } from './changes.js';
-import { requireClusterVersion } from './version_check.js';
 import { listOverrides } from '../state/policy_export.js';
 
 export function getOverrides(state: ClusterState, name: string): { overrides: ReplicaOverride[] } {
   const keyspace = state.keyspaces.findNamed(name);
-  requireClusterVersion(state, rangePolicyVersion, 'listing overrides');
   return { overrides: listOverrides(state, keyspace) };
 }
 
@@ -21,7 +18,6 @@ export async function removeOverrides(
 ): Promise<{ removed: number }> {
   const { state } = member;
   const keyspace = state.keyspaces.findNamed(request.keyspace);
-  requireClusterVersion(state, rangePolicyVersion, 'removing an override');
   const { start, end } = selectKeys(state, keyspace, request);
   const removed = await commit({ kind: 'removeOverrides', keyspaceId: keyspace.keyspaceId, start, end }, {});
   if (removed > 0) {

@@ -6,7 +6,6 @@ import type {
   SetKeyspacePolicyRequest,
   SetKeyspaceRangeRequest,
 } from '../../src/gen/skerry/v1/admin.js';
-import { policyEditVersion, sharedCommandVersion } from '../../src/model/cluster_version.js';
 import { nameRange } from '../../src/model/range_policy.js';
 import { keyspaceRowBytesMax, listedIssuesMax, recordedResponseBytesMax } from '../limits.js';
 import type { PlacementRules } from '../planning/rules/placement_rules.js';
@@ -18,7 +17,7 @@ import { withRules } from '../state/keyspace_table.js';
 import { listRanges } from '../state/policy_export.js';
 import type { KeyspaceRecord, RangeRecord, RangeSet } from '../state/state_records.js';
 import { rejectArgument, rejectPrecondition } from '../typed_failure.js';
-import { type ChangeContext, hasRequestId, isRejection } from './changes.js';
+import { type ChangeContext, isRejection } from './changes.js';
 import { readRanges } from './encoded_ranges.js';
 import { comparePolicies, computeRevision, describeDifferences, type PolicyDifference } from './policy_diff.js';
 import { checkPolicy, checkPolicyFits, checkRangeRules, findNewContradiction } from './rule_checks.js';
@@ -26,8 +25,7 @@ import { findWildcardHint } from './policy_status.js';
 import { checkKeys, checkRanges } from './range_checks.js';
 import { commitTogether, type PreparedChange } from './shared_commit.js';
 import { timeoutError } from '../leader/leader_call.js';
-import { catchUp, type LeaderContext, type UnaryContext } from './unary.js';
-import { requireClusterVersion } from './version_check.js';
+import type { LeaderContext } from './unary.js';
 import { ChangeQueues } from './change_queues.js';
 
 /**
@@ -85,13 +83,6 @@ export function removeRange(ctx: ChangeContext<EditResult>, request: RemoveKeysp
   });
 }
 
-/** The leader may be of an earlier release, and would ignore the revision in a request that is forwarded. */
-export async function checkRevisionVersion({ expectedRevision }: EditRequest, ctx: UnaryContext): Promise<void> {
-  if (expectedRevision === undefined || ctx.member.state.clusterVersion.active >= policyEditVersion) return;
-  await catchUp(ctx);
-  requireClusterVersion(ctx.member.state, policyEditVersion, 'an expected revision');
-}
-
 /** The position is -1 if no range has exactly these keys. */
 function findRange({ ranges }: KeyspaceRecord, range: RangePolicy | undefined): { position: number; span: HexSpan } {
   if (range === undefined) rejectArgument('range', 'RANGE_INVALID', 'a range is required');
@@ -143,7 +134,7 @@ async function enqueueEdit(ctx: ChangeContext<EditResult>, request: EditRequest,
 async function runBatch(first: WaitingEdit, queued: ReadonlySet<WaitingEdit>): Promise<void> {
   const { member, work } = first.ctx;
   const { runtime } = member.options;
-  const isShared = member.state.clusterVersion.active >= sharedCommandVersion && first.mustRunAlone !== true;
+  const isShared = first.mustRunAlone !== true;
   const endMs = runtime.nowMs() + batchMs;
   const prepared: PreparedEdit[] = [];
   // A rejection can be due to an earlier edit of the batch, so it too holds only after the commit.
@@ -193,16 +184,15 @@ async function prepareEdit(
   const ranges = requested ? await paced.run(checkRanges(requested, partitioning)) : keyspace.ranges;
   const resolved = await paced.run(checkRangeRules(member, name, rules, ranges));
   // The command also stands for the earlier edits of its batch, which may have changed the ranges.
-  const replaced = (requested ?? draft) !== undefined && member.state.usesOverrides ? { ranges: ranges ?? null } : {};
+  const replaced = (requested ?? draft) !== undefined ? { ranges: ranges ?? null } : {};
   const command = { kind: 'setKeyspaceRules', keyspaceId, rules, ...replaced } as const;
   if (request.plan) member.catalogSpace.check(command);
   const contradiction = await paced.run(findNewContradiction(name, resolved, old));
-  // Clients before 0.6.0 could set such rules, so they only get a warning. They send no request id.
-  if (contradiction !== null && !request.plan && hasRequestId(ctx)) rejectPrecondition('RULES_CONFLICT', contradiction);
+  if (contradiction !== null && !request.plan) rejectPrecondition('RULES_CONFLICT', contradiction);
   const found = await paced.run(comparePolicies(old, resolved));
   const differences = describeDifferences(found);
   const changes = [
-    ...(contradiction === null ? [] : [(request.plan ? 'the policy would be rejected, because ' : '') + contradiction]),
+    ...(contradiction === null ? [] : [`the policy would be rejected, because ${contradiction}`]),
     ...(await paced.run(planPolicy(work.planner.context(), keyspace, resolved, span))),
     ...describeKept(member.state, keyspace, requested === undefined ? 'kept' : ranges),
     ...listWildcards(found),

@@ -1,27 +1,25 @@
 import { createHash } from 'node:crypto';
 import type { FullSurvey } from '../../src/gen/skerry/v1/placement.js';
 import type { DeletedCopy, ShardRecovery as WireRecovery } from '../../src/gen/skerry/v1/recover.js';
-import { lifecycleVersion, recoveredRetentionVersion, recoveryFenceVersion } from '../../src/model/cluster_version.js';
 import { serverIsBusy } from '../../src/model/wire_errors.js';
 import { type LeaderCall, timeoutError } from '../leader/leader_call.js';
 import { shardsPerCommandMax } from '../limits.js';
 import { findUnconfirmed, listKeys } from '../recovery/confirmed_plan.js';
 import { isRemnant } from '../recovery/copy_order.js';
-import { planRanges, type RangePlan } from '../recovery/range_plan.js';
+import { planRanges, type RangeFacts, type RangePlan } from '../recovery/range_plan.js';
 import { assignIds, countNewIds, describeRecovery } from '../recovery/range_records.js';
-import { planRecovery, type RecoveryInput, type RecoveryPlan, type ShardRecovery } from '../recovery/recovery_plan.js';
+import type { RecoveryPlan, ShardRecovery } from '../recovery/recovery_plan.js';
 import { addRetentions } from '../recovery/retentions.js';
 import type { Copy, SurvivingReplica } from '../recovery/shard_groups.js';
 import { GapTable } from '../state/gap_table.js';
 import type { RecoveryRecord } from '../state/state_records.js';
-import { rejectArgument, rejectPrecondition, TypedFailure } from '../typed_failure.js';
+import { rejectPrecondition, TypedFailure } from '../typed_failure.js';
 
 /** The surveys for one application of a plan. Most need two, and each split in the tail of a log adds one. */
 const surveyRoundsMax = 16;
 const planIdDigits = 16;
 
-/** The fields of RangePlan are absent below lifecycleVersion. */
-interface SurveyedPlan extends RecoveryPlan, Partial<Omit<RangePlan, keyof RecoveryPlan>> {
+interface SurveyedPlan extends RangePlan {
   readonly planId: string;
   readonly deadStoreIds: readonly number[];
   readonly shards: WireRecovery[];
@@ -34,8 +32,7 @@ export async function makePlan(
   full: FullSurvey = { commitReplicaIds: [], fenceShardIds: [] },
 ): Promise<SurveyedPlan> {
   const deadStoreIds = [...new Set(requestedIds)].sort((a, b) => a - b);
-  const isByRange = ctx.member.state.clusterVersion.active >= lifecycleVersion;
-  const plan = await (isByRange ? planByRange(ctx, deadStoreIds, full) : planByShard(ctx, deadStoreIds));
+  const plan = await planByRange(ctx, deadStoreIds, full);
   return { ...plan, deadStoreIds, planId: computePlanId(deadStoreIds, plan), shards: plan.recoveries.map(toWire) };
 }
 
@@ -44,7 +41,7 @@ export async function applyPlan(ctx: LeaderCall, confirmed: SurveyedPlan): Promi
   const { member, work } = ctx;
   // Tombstone the stores first, so that a lost majority cannot return alongside the recovered shard.
   await member.proposer.propose({ kind: 'buryStores', storeIds: confirmed.deadStoreIds });
-  const plan = confirmed.unappliedLogs === undefined ? confirmed : await planUntilStable(ctx, confirmed);
+  const plan = await planUntilStable(ctx, confirmed);
   let records = plan.recoveries.map(({ record }) => record);
   const count = countNewIds(records);
   if (count > 0) records = assignIds(records, await member.proposer.propose({ kind: 'allocateIds', count }));
@@ -66,7 +63,7 @@ async function planUntilStable(ctx: LeaderCall, confirmed: SurveyedPlan): Promis
   const committed = new Set<number>();
   const fenced = new Set<number>();
   const listPending = (plan: SurveyedPlan): number[] =>
-    plan.unappliedLogs?.flatMap((ids) => ids.find((id) => !committed.has(id)) ?? []) ?? [];
+    plan.unappliedLogs.flatMap((ids) => ids.find((id) => !committed.has(id)) ?? []);
   let previous = confirmed;
   for (let round = 0; round < surveyRoundsMax; round++) {
     const plan = await makePlan(ctx, confirmed.deadStoreIds);
@@ -75,8 +72,7 @@ async function planUntilStable(ctx: LeaderCall, confirmed: SurveyedPlan): Promis
     if (!isAgreed) continue;
     await checkConfirmed(ctx, confirmed, plan);
     const commitReplicaIds = listPending(plan);
-    const canFence = ctx.member.state.clusterVersion.active >= recoveryFenceVersion;
-    const fenceShardIds = plan.displacedIds?.filter((shardId) => canFence && !fenced.has(shardId)) ?? [];
+    const fenceShardIds = plan.displacedIds.filter((shardId) => !fenced.has(shardId));
     if (commitReplicaIds.length + fenceShardIds.length === 0) return plan;
     for (const replicaId of commitReplicaIds) committed.add(replicaId);
     for (const shardId of fenceShardIds) fenced.add(shardId);
@@ -97,7 +93,7 @@ function rejectChangedPlan({ deadStoreIds }: SurveyedPlan, cause: string): never
   return rejectPrecondition('PLAN_CHANGED', `${cause}; ${removal}no replica was restarted or deleted: ${remedy}`);
 }
 
-async function planByRange(ctx: LeaderCall, deadStoreIds: readonly number[], full: FullSurvey): Promise<RecoveryPlan> {
+async function planByRange(ctx: LeaderCall, deadStoreIds: readonly number[], full: FullSurvey): Promise<RangePlan> {
   const { state } = ctx.member;
   const liveStoreIds = liveStores(ctx, deadStoreIds);
   const records = [...state.shards.all()];
@@ -119,25 +115,10 @@ async function planByRange(ctx: LeaderCall, deadStoreIds: readonly number[], ful
     lastKnown: (shardId) => findLastKnown(ctx, shardId),
   });
   const plan = await ctx.member.paced.run(steps);
-  if (state.clusterVersion.active < recoveredRetentionVersion) return plan;
   return { ...plan, recoveries: addRetentions(plan.recoveries, replicas) };
 }
 
-async function planByShard(ctx: LeaderCall, deadStoreIds: readonly number[]): Promise<RecoveryPlan> {
-  if (deadStoreIds.length === 0) {
-    const message = `specify at least one dead store, or finish the upgrade to cluster version ${lifecycleVersion}`;
-    rejectArgument('dead_store_ids', 'NO_STORES', message);
-  }
-  return planRecovery({
-    replicas: await survey(ctx, liveStores(ctx, deadStoreIds), deadStoreIds),
-    state: ctx.member.state,
-    deadStoreIds: new Set(deadStoreIds),
-    hasLiveLeader: (shardId) => ctx.work.view.findLiveLeader(shardId) !== undefined,
-    lastKnown: (shardId) => findLastKnown(ctx, shardId),
-  });
-}
-
-function findLastKnown({ work: { view } }: LeaderCall, shardId: number): ReturnType<RecoveryInput['lastKnown']> {
+function findLastKnown({ work: { view } }: LeaderCall, shardId: number): ReturnType<RangeFacts['lastKnown']> {
   return {
     term: view.leaders.get(shardId)?.term ?? 0,
     index: Math.max(0, ...(view.status(shardId)?.progress.map((p) => p.matchIndex) ?? [])),
@@ -148,7 +129,7 @@ async function survey(
   ctx: LeaderCall,
   liveStoreIds: readonly number[],
   deadStoreIds: readonly number[],
-  full?: FullSurvey,
+  full: FullSurvey,
 ): Promise<SurvivingReplica[]> {
   const { surveys } = ctx.work;
   const running = surveys.begin(liveStoreIds, deadStoreIds, full);

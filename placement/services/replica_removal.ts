@@ -1,6 +1,5 @@
 import { Operator, OperatorState, type RemoveReplicaRequest } from '../../src/gen/skerry/v1/admin.js';
 import type { HeldReplica } from '../../src/gen/skerry/v1/placement.js';
-import { lifecycleVersion } from '../../src/model/cluster_version.js';
 import { removeReplica, startOperator } from './admin_operators.js';
 import type { ChangeContext, ChangeHandler } from './changes.js';
 import { awaitOutcome, type OperatorResponse } from './operator_waits.js';
@@ -51,6 +50,5 @@ function findContradicted(
   shardId: number,
   storeId: number,
 ): HeldReplica | undefined {
-  if (view.state.clusterVersion.active < lifecycleVersion) return undefined;
   return view.report(storeId)?.contradicted.find((replica) => replica.shardId === shardId);
 }

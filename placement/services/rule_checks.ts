@@ -1,6 +1,3 @@
-import { rangePolicyName } from '../../src/model/range_policy.js';
-import { leaderPolicyVersion, rangePolicyVersion, slotRulesVersion } from '../../src/model/cluster_version.js';
-import { hasRefinedRules, hasSlotRules, refinedRulesName, slotRulesName } from '../../src/model/placement_policy.js';
 import { hostLabelKey } from '../../src/model/store_labels.js';
 import type { LabelRule, PlacementPolicy } from '../../src/gen/skerry/v1/admin.js';
 import {
@@ -22,7 +19,6 @@ import { rejectArgument } from '../typed_failure.js';
 import { checkRangeSpace, checkRuleCount } from './range_checks.js';
 import { checkLeaderLabels, checkSpreadLabels } from './policy_labels.js';
 import { checkRuleTexts } from './text_checks.js';
-import { requireClusterVersion } from './version_check.js';
 import { findContradiction } from '../planning/rules/contradictions.js';
 import { compileSlots } from '../planning/rules/slots.js';
 import { namePolicy } from '../planning/rules/shard_policy.js';
@@ -41,7 +37,6 @@ export function* checkRangeRules(
   if (limits === 'current') yield* checkRuleTexts(member.state, name, { rules: base, ranges });
   const resolved = new ResolvedPolicy(base, ranges);
   if (ranges === undefined) return resolved;
-  requireClusterVersion(member.state, rangePolicyVersion, rangePolicyName);
   checkRangeSpace(member.state, name, ranges);
   checkRuleCount(resolved.distinct.size - 1);
   yield ranges.list.length;
@@ -120,7 +115,7 @@ export function* findNewContradiction(
   return null;
 }
 
-/** Returns the rules of cluster version 6 that the policy has. Empty lists are omitted. */
+/** Returns the policy's nested spread and further leader rules. Empty lists are omitted. */
 function checkRefinedRules(policy: PlacementPolicy, spread: string): Partial<PlacementRules> {
   const keys = policy.spreadWithin?.keys ?? [];
   const fallbacks = policy.leaderFallbacks?.selectors ?? [];
@@ -150,10 +145,8 @@ function checkRefinedRules(policy: PlacementPolicy, spread: string): Partial<Pla
   };
 }
 
-/** @throws TypedFailure FailedPrecondition if the cluster's version or labels do not fit the rules */
+/** @throws TypedFailure FailedPrecondition if the cluster's labels do not fit the rules */
 export function checkPolicyFits({ state }: PlacementMember, rules: PlacementRules): void {
-  if (hasRefinedRules(rules)) requireClusterVersion(state, leaderPolicyVersion, refinedRulesName);
-  if (hasSlotRules(rules)) requireClusterVersion(state, slotRulesVersion, slotRulesName);
   const stores = [...state.stores.all()].filter((store) => store.state !== 'tombstone');
   checkSpreadLabels(stores, rules);
   checkLeaderLabels(stores, rules);

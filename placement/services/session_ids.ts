@@ -1,5 +1,4 @@
 import { sessionIdFor, sessionKindFor } from '../../src/access/session_owner.js';
-import { sessionOwnerVersion, uniqueIdsVersion } from '../../src/model/cluster_version.js';
 import type { PlacementMember } from '../group/placement_member.js';
 import { lowestSessionId } from '../state/user_sessions.js';
 import type { KnownCaller } from './call_guard.js';
@@ -11,19 +10,13 @@ import type { KnownCaller } from './call_guard.js';
  * @throws TypedFailure
  */
 export async function allocateSession(
-  { state, proposer, options }: PlacementMember,
+  { proposer, options }: PlacementMember,
   { userNumber, author }: KnownCaller,
 ): Promise<number> {
   const wallMs = options.runtime.wallMs();
-  // The version may become active before the command is applied. Every member knows it once it is required.
-  if (state.clusterVersion.required >= sessionOwnerVersion && author.user !== '') {
-    return proposer.propose({ kind: 'allocateUserSession', user: author.user, wallMs });
-  }
+  if (author.user !== '') return proposer.propose({ kind: 'allocateUserSession', user: author.user, wallMs });
   const sessionKind = sessionKindFor(userNumber, author.user);
-  const id = await proposer.propose(
-    state.clusterVersion.active >= uniqueIdsVersion
-      ? { kind: 'allocateSession', sessionKind, atLeast: lowestSessionId(sessionKind, wallMs) }
-      : { kind: 'allocateIds', count: 1 },
-  );
+  const atLeast = lowestSessionId(sessionKind, wallMs);
+  const id = await proposer.propose({ kind: 'allocateSession', sessionKind, atLeast });
   return sessionIdFor(id, userNumber, author.user);
 }

@@ -11,7 +11,7 @@ export interface PreparedChange<Body> {
 
 /**
  * Commits changes with the command of the last one, which carries the records of all. They all succeed or fail
- * together. More than one change needs sharedCommandVersion.
+ * together.
  * @throws TypedFailure
  */
 export async function commitTogether<Body>(changes: readonly PreparedChange<Body>[]): Promise<void> {

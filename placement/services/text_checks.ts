@@ -11,7 +11,7 @@ import type { KeyspaceRecord, StoreRecord } from '../state/state_records.js';
 import { rejectArgument } from '../typed_failure.js';
 
 /*
- * Limits the free texts that placement stores and shows: labels, rules and addresses. What an earlier release has
+ * Limits the free texts that placement stores and shows: labels, rules and addresses. What is already
  * stored is exempt, so that a store still starts, and a policy can still be edited or restored.
  */
 

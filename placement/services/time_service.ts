@@ -1,15 +1,12 @@
 import { markReached } from '../../src/base/coverage_marks.js';
-import { shardTimeVersion } from '../../src/model/cluster_version.js';
 import type { RepairTimeResponse } from '../../src/gen/skerry/v1/admin.js';
 import type { ClockReport } from '../../src/gen/skerry/v1/placement.js';
 import { timeRepairWaitMs } from '../limits.js';
 import type { LeaderContext } from './unary.js';
-import { requireClusterVersion } from './version_check.js';
 
 /** Tells every connected store to repair the time of the shards that it leads, and waits for the reports. */
 export async function repairTime(ctx: LeaderContext, acceptClock: boolean): Promise<Omit<RepairTimeResponse, 'error'>> {
   const { member, work } = ctx;
-  requireClusterVersion(member.state, shardTimeVersion, 'a time repair');
   await ctx.until(() => work.view.isWarmedUp());
   const repairId = 1 + Math.floor(member.options.runtime.random() * 2 ** 51);
   const storeIds = member.state.stores.withoutTombstones().map(({ storeId }) => storeId);

@@ -98,7 +98,6 @@ export function atLeader<Q extends object, A extends UnaryReply>(
   method: Method<Q, A>,
   handle: (request: Q, ctx: LeaderContext) => Promise<ResponseBody<A>> | ResponseBody<A>,
   repetition: Repetition = 'repeatable',
-  beforeForwarding?: (request: NoInfer<Q>, ctx: UnaryContext) => Promise<void>,
 ): UnaryHandler<Q, A> {
   return serve(member, method, async (request, ctx, forwarded) => {
     const known = (): boolean => member.leading !== null || (!forwarded && knowsOtherLeader(member));
@@ -113,7 +112,6 @@ export function atLeader<Q extends object, A extends UnaryReply>(
       };
       return handle(request, { ...ctx, work, until });
     }
-    if (!forwarded && beforeForwarding !== undefined) await beforeForwarding(request, ctx);
     if (forwarded || !knowsOtherLeader(member)) throw new TypedFailure(placementUnavailable(member.leaderAddress()));
     return forward(member, method, request, ctx, repetition);
   });

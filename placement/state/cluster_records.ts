@@ -5,7 +5,7 @@ import type { MetadataEntry } from './metadata_table.js';
 
 /**
  * Placement keeps its settings, events and load history as JSON in the metadata table, under this prefix. The
- * Metadata service hides them. Members of earlier releases replicate them like any other entry.
+ * Metadata service hides them.
  */
 export const clusterRecordPrefix = 'skerry/placement-records/';
 

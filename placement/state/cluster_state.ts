@@ -1,16 +1,5 @@
 import { assert, must } from '../../src/base/assert.js';
-import {
-  type ClusterVersion,
-  keylessHistoryVersion,
-  lifecycleVersion,
-  rangePolicyVersion,
-  requestExpiryVersion,
-  restorePhaseVersion,
-  versionConflict,
-  versionHoldKey,
-  sessionOwnerVersion,
-  uniqueIdsVersion,
-} from '../../src/model/cluster_version.js';
+import { type ClusterVersion, versionConflict, versionHoldKey } from '../../src/model/cluster_version.js';
 import { findOwnId, sessionIdFor, sessionKindFor, toHashedSession } from '../../src/access/session_owner.js';
 import type { AccessRules } from '../../src/gen/skerry/v1/access.js';
 import { membersMax, reportedIdMax, inconsistenciesMax } from '../limits.js';
@@ -54,7 +43,14 @@ import { skipAccessCounters, skipCounters } from './skipped_ids.js';
 import { StateChanges } from './state_changes.js';
 import { storeRemoved, StoreTable } from './store_table.js';
 import { rejectPrecondition, TypedFailure } from '../typed_failure.js';
-import { expectUser, findStride, findUserNumber, lowestSessionId, widenStride } from './user_sessions.js';
+import { findStride, findUserNumber, lowestSessionId } from './user_sessions.js';
+import {
+  type CommandRules,
+  presentRules,
+  type StateEditor,
+  type StateMigration,
+  withoutMigration,
+} from './apply_rules.js';
 
 type CommandKind = PlacementCommand['kind'];
 type StateCommand<K extends CommandKind> = { [P in K]: Extract<PlacementCommand, { kind: P }> }[K];
@@ -68,10 +64,9 @@ export class ClusterState {
   readonly stores = new StoreTable();
   readonly keyspaces = new KeyspaceTable();
   readonly shards = new ShardTable();
-  /** Empty below lifecycleVersion. */
   readonly gaps = new GapTable();
   readonly overrides = new OverrideTable();
-  /** Empty from rangePolicyVersion. */
+  /** Only src/migration adds targets, and its conversion removes them all. */
   readonly targets = new ShardRecords<ShardTarget>();
   readonly recoveries = new ShardRecords<RecoveryRecord>();
   /** Shards whose replicas were found to differ. */
@@ -85,13 +80,26 @@ export class ClusterState {
     nextId: () => this.#nextKeyspaceId(),
     changed: (keyspaceId) => this.#changes.keyspaces.add(keyspaceId),
   });
-  readonly #overrideCommands: OverrideCommands = new OverrideCommands(
-    this,
-    () => this.#changes,
-    () => this.#nextOverrideId(),
-  );
+  readonly migration: StateMigration;
+  readonly #editor: StateEditor = {
+    state: this,
+    changes: () => this.#changes,
+    putShard: (shard) => this.#putShard(shard),
+    dropShard: (shard) => this.#dropShard(shard),
+    putByVersion: (shard) => this.#putByVersion(shard),
+    putOverrides: (span, parts) => this.#overrideCommands.putOverrides(span, parts),
+    allocateIds: (count) => this.#allocate(count),
+    allocateOwnSession: (user, wallMs) => this.#allocateOwnSession(user, wallMs),
+  };
+  readonly #overrideCommands: OverrideCommands = new OverrideCommands(this.#editor, () => this.#nextOverrideId());
   #meta = firstMeta;
   #changes = new StateChanges();
+  /** The rules of the command that is being applied. */
+  #rules: CommandRules = presentRules;
+
+  constructor(migration: StateMigration = withoutMigration) {
+    this.migration = migration;
+  }
 
   get clusterId(): number {
     return this.#meta.clusterId;
@@ -125,16 +133,6 @@ export class ClusterState {
     return this.keyspaces.get(keyspaceId) === undefined && containsId(this.#meta.skippedKeyspaceIds, keyspaceId);
   }
 
-  /** Whether manual changes of replicas are recorded as overrides, and no longer as shard targets. */
-  get usesOverrides(): boolean {
-    return this.clusterVersion.active >= rangePolicyVersion;
-  }
-
-  /** Whether the record of a keyspace says that it is being restored, and no longer only its marker. */
-  get recordsRestores(): boolean {
-    return this.clusterVersion.active >= restorePhaseVersion;
-  }
-
   /** Whether the store belonged to this cluster and was removed. */
   wasRemoved(storeId: number): boolean {
     const store = this.stores.get(storeId);
@@ -150,6 +148,7 @@ export class ClusterState {
   }
 
   apply(command: PlacementCommand): CommandOutcome {
+    this.#rules = this.migration.selectRules(this);
     try {
       const { claim, earlierClaims = [] } = command;
       const claims = claim === undefined ? earlierClaims : [...earlierClaims, claim];
@@ -167,8 +166,7 @@ export class ClusterState {
     // The keyspace may have been dropped while the request was being served.
     const records = claims.flatMap(({ key }) => requests.withKey(key) ?? []);
     requests.erase(records, (id) => this.wasDropped(id), changed);
-    if (this.clusterVersion.active < requestExpiryVersion) requests.evict(changed);
-    else requests.fit(changed);
+    this.#rules.limitRequests(requests, changed);
     return result;
   }
 
@@ -284,10 +282,7 @@ export class ClusterState {
     const { active } = this.clusterVersion;
     if (version <= active) return active;
     this.#setClusterVersion({ active: version, required: version });
-    this.convertTargets();
-    if (active < lifecycleVersion && version >= lifecycleVersion) this.#dropAllSuperseded();
-    if (active < restorePhaseVersion && version >= restorePhaseVersion) this.restores.adoptMarkers();
-    if (active < keylessHistoryVersion && version >= keylessHistoryVersion) this.#overrideCommands.eraseHistoryKeys();
+    this.convertFrom(active);
     return version;
   }
 
@@ -333,7 +328,7 @@ export class ClusterState {
     if (this.keyspaces.named(name) !== undefined) {
       throw new TypedFailure(alreadyExists(`keyspace ${JSON.stringify(name)}`));
     }
-    const isRestoring = this.restores.admitCreation(name, command.isRestore === true);
+    const isRestoring = this.#rules.admitCreation(this, name, command.isRestore === true);
     const requested = {
       ...(isRestoring && { isRestoring }),
       ...(rules && { rules }),
@@ -388,7 +383,7 @@ export class ClusterState {
     // The drop of a reserved name gives its restore up.
     if (keyspace.phase === 'reserved')
       this.#deleteMetadata({ key: restoreMarkerPrefix + keyspace.name, ifVersion: undefined });
-    else this.restores.keyspaceRemoved(keyspace);
+    else this.#rules.keyspaceRemoved(this, keyspace.name);
     return keyspaceId;
   }
 
@@ -450,9 +445,7 @@ export class ClusterState {
     if (this.wasMergedOrDropped(shard)) return false;
     const highest = Math.max(shard.shardId, ...shard.replicas.map((r) => r.replicaId));
     if (highest > reportedIdMax) return false;
-    const isStored =
-      this.clusterVersion.active >= lifecycleVersion ? this.#putByVersion(shard) : this.#putByList(shard);
-    if (!isStored) return false;
+    if (!this.#rules.storeShard(this.#editor, shard)) return false;
     const recovery = this.recoveries.get(shard.shardId);
     if (recovery !== undefined && isCompletedBy(recovery, shard)) this.#endRecovery(shard.shardId);
     // Keep the counter above all reported ids, so that no id is allocated twice (INV-43).
@@ -475,27 +468,6 @@ export class ClusterState {
       if (record !== undefined && this.gaps.raiseVersions(this.shards, record)) this.#changes.gaps.add(keyspaceId);
     }
     return true;
-  }
-
-  /** Stores a descriptor as the members of earlier releases do, which may be applying the same log. */
-  #putByList(shard: ShardRecord): boolean {
-    for (const { shardId } of shard.merge?.merged ?? []) {
-      const removed = this.shards.get(shardId);
-      if (removed !== undefined) this.#dropShard(removed);
-    }
-    const holder = this.shards.startingAt(shard.keyspaceId, shard.startKey);
-    if (holder !== undefined && holder.shardId !== shard.shardId) return false;
-    this.#putShard(shard);
-    return true;
-  }
-
-  /** Deletes the records of merged shards that the lists of merges had forgotten. */
-  #dropAllSuperseded(): void {
-    for (const { keyspaceId } of this.keyspaces.all()) {
-      for (const shard of this.shards.findOverlapping(keyspaceId)) {
-        if (this.shards.get(shard.shardId) !== undefined) this.#putByVersion(shard);
-      }
-    }
   }
 
   #versionAt(keyspaceId: number, encodedKey: Uint8Array): number {
@@ -540,9 +512,9 @@ export class ClusterState {
     return requested.length;
   }
 
-  /** Converts all shard targets to overrides, if the cluster version has overrides. */
-  convertTargets(): void {
-    this.#overrideCommands.convertTargets();
+  /** Converts the records of an older cluster version to the active one. */
+  convertFrom(version: number): void {
+    this.migration.convert(this.#editor, version);
   }
 
   #recordScrubResult({ shardId, verdict }: ScrubResult): boolean {
@@ -558,7 +530,7 @@ export class ClusterState {
 
   #setMetadata({ key, value, ifVersion }: StateCommand<'setMetadata'>): number {
     this.metadata.checkSet(key, value, ifVersion);
-    this.restores.followMarker(key, value);
+    this.#rules.followMarker(this, key, value);
     const version = this.#nextMetadataVersion();
     this.metadata.set({ key, value, version });
     this.#changes.metadata.add(key);
@@ -567,7 +539,7 @@ export class ClusterState {
 
   #deleteMetadata({ key, ifVersion }: Omit<StateCommand<'deleteMetadata'>, 'kind'>): number {
     const existed = this.metadata.delete(key, ifVersion);
-    const endsRestore = this.restores.followMarker(key, null);
+    const endsRestore = this.#rules.followMarker(this, key, null);
     if (!existed) return Number(endsRestore);
     this.#nextMetadataVersion();
     this.#changes.metadata.add(key);
@@ -633,11 +605,14 @@ export class ClusterState {
 
   #allocateUserSession({ user, wallMs }: StateCommand<'allocateUserSession'>): number {
     const nextReservedId = this.#meta.nextSessionIds?.reserved ?? this.#meta.nextId;
-    const expected = expectUser(this.access.rules, user, nextReservedId, this.clusterVersion.active);
+    const expected = this.#rules.expectUser(this.access.rules, user, nextReservedId);
     this.#separateUsers(expected, this.access.rules.lastUserNumber, wallMs);
+    return this.#rules.allocateUserSession(this.#editor, user, wallMs);
+  }
+
+  #allocateOwnSession(user: string, wallMs: number): number {
     const { rules } = this.access;
     const number = findUserNumber(rules, user);
-    if (this.clusterVersion.active < uniqueIdsVersion) return sessionIdFor(this.#allocate(1), number, user);
     const sessionKind = sessionKindFor(number, user);
     const atLeast =
       number === 0
@@ -647,10 +622,9 @@ export class ClusterState {
     return number === 0 && rules.sessions?.hasHashedIds === true ? toHashedSession(id, user) : id;
   }
 
-  /** Adopts rules that may have new users, with the era that they need, if the cluster version allows it. */
+  /** Adopts rules that may have new users, with the era that they need. */
   #separateUsers(rules: AccessRules, usersBefore: number, wallMs: number): void {
-    if (this.clusterVersion.active < sessionOwnerVersion) return;
-    const widened = widenStride(rules, this.#findFreeSessionId(wallMs), usersBefore);
+    const widened = this.#rules.widenStride(rules, this.#findFreeSessionId(wallMs), usersBefore);
     if (widened === this.access.rules) return;
     this.access.restore({ ...widened, version: widened.version + 1 });
     this.#changes.access = true;
@@ -704,7 +678,7 @@ export class ClusterState {
 
   /** Loads a row. As in all tables, loading does not count as a change. */
   restoreMeta(meta: MetaRecord): void {
-    // A record written by an earlier version lacks the newer fields, so fill in their defaults.
+    // A stored record can lack the newer fields, so fill in their defaults.
     this.#meta = { ...firstMeta, ...meta };
   }
 }

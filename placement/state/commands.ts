@@ -22,14 +22,14 @@ import type {
 export type PlacementCommand = CommandBody & {
   /** The administrative request that this command completes. */
   readonly claim?: RequestClaim;
-  /** Further requests that it completes, which precede `claim`. It needs sharedCommandVersion. */
+  /** Further requests that it completes, which precede `claim`. */
   readonly earlierClaims?: readonly RequestClaim[];
 };
 
 type CommandBody =
   /** Records only its claim, for a request that was rejected or needed no other command. Result: 0. */
   | { readonly kind: 'recordRequest' }
-  /** Removes the records of requests up to a sequence number. It needs requestExpiryVersion. Result: 0. */
+  /** Removes the records of requests up to a sequence number. Result: 0. */
   | { readonly kind: 'expireRequests'; readonly throughSequence: number; readonly wallMs: number }
   /**
    * Gives the cluster its id and its first version, unless it has an id. It is a kind of its own because a
@@ -76,7 +76,7 @@ type CommandBody =
       readonly storeId: number;
       readonly state: StoredStoreState;
       readonly isDrainForced?: true;
-      /** Further stores that get the same state. It needs groupDrainVersion. */
+      /** Further stores that get the same state. */
       readonly otherStoreIds?: readonly number[];
     }
   /** Removes a store without replicas. Its id is never used again. Result: the store id. */
@@ -90,12 +90,10 @@ type CommandBody =
       readonly initialShards: number;
       /** If absent, each shard has `replicaCount` voters on any stores. */
       readonly rules?: PlacementRules;
-      /** These two need rangePolicyVersion. */
       readonly ranges?: RangeSet;
       readonly overrides?: readonly OverrideSpan[];
-      /** It needs placedAtVersion. */
       readonly placedAtMs?: number;
-      /** Set if a restore creates the keyspace. It is ignored below restorePhaseVersion. */
+      /** Set if a restore creates the keyspace. */
       readonly isRestore?: true;
     }
   /** Adds shards in key order. The last shard ends the phase `planning`. Result: the number of shards so far. */
@@ -106,14 +104,14 @@ type CommandBody =
   | { readonly kind: 'dropKeyspace'; readonly keyspaceId: number }
   /**
    * Hides a keyspace and removes `count` of its shards, and the keyspace with the last ones. Result: the
-   * number of shards that are left. It needs gradualDropVersion.
+   * number of shards that are left.
    */
   | { readonly kind: 'shrinkKeyspace'; readonly keyspaceId: number; readonly count: number }
   /** Result: the keyspace id. */
   | { readonly kind: 'markKeyspaceReady'; readonly keyspaceId: number }
   /**
    * Sets the keyspace's placement rules, including its replica count. Its ranges are kept if `ranges` is
-   * absent, and removed if it is null. That field needs rangePolicyVersion. Result: the keyspace id.
+   * absent, and removed if it is null. Result: the keyspace id.
    */
   | {
       readonly kind: 'setKeyspaceRules';
@@ -121,10 +119,10 @@ type CommandBody =
       readonly rules: PlacementRules;
       readonly ranges?: RangeSet | null;
     }
-  /** It needs rangePolicyVersion. Result: the number of overrides that were removed or narrowed. */
+  /** Result: the number of overrides that were removed or narrowed. */
   | ({ readonly kind: 'removeOverrides' } & KeyspaceSpan)
   /**
-   * Changes the limits that are present, and keeps the others. 0 removes a limit. It needs cluster version 4.
+   * Changes the limits that are present, and keeps the others. 0 removes a limit.
    * Result: the keyspace id.
    */
   | {
@@ -144,8 +142,8 @@ type CommandBody =
   /** Skips the ids that may have been allocated before a restore, once for each restore. Result: 0. */
   | { readonly kind: 'skipIds'; readonly restoredAtMs: number }
   /**
-   * Records a requested operator together with its change of the overrides. Below rangePolicyVersion, it has
-   * the shard's new target instead: 0 voters remove the target, and null keeps it. Result: the operator id.
+   * Records a requested operator together with its change of the overrides. Only an old log has a `target`, but
+   * members of 0.7.0 need the null. Result: the operator id.
    */
   | {
       readonly kind: 'startOperator';
@@ -167,7 +165,7 @@ type CommandBody =
    * as its store is in the cluster. Result: the number of choices accepted.
    */
   | { readonly kind: 'recoverShards'; readonly shards: readonly RecoveryRecord[] }
-  /** Deletes the record of a recovery by key range, if it has this version. From lifecycleVersion. */
+  /** Deletes the record of a recovery by key range, if it has this version. */
   | { readonly kind: 'endRecovery'; readonly shardId: number; readonly version: number }
   /**
    * Sets an entry. With `ifVersion`, it must have that version, or not exist if 0. This command and the next also

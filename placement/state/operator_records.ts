@@ -18,7 +18,7 @@ export interface OperatorRecord {
   readonly source: string;
   /** Why the operator was created. */
   readonly planReason: string;
-  /** The administrator who requested the operator. Earlier releases neither write nor read it. */
+  /** The administrator who requested the operator. */
   readonly user?: string;
   readonly steps: readonly unknown[];
   readonly currentStep: number;
@@ -28,13 +28,13 @@ export interface OperatorRecord {
   readonly createdAtWallMs: number;
   /** When the operator finished, or 0 while it is running. */
   readonly endedAtWallMs: number;
-  /** From operatorReasonVersion: the objections that do not end the operator (operators/objections.ts). */
+  /** The objections that do not end the operator (operators/objections.ts). */
   readonly waivers?: readonly string[];
-  /** Set during a rollback, with the operator's final state. Below operatorReasonVersion, only a merge has one. */
+  /** Set during a rollback, with the operator's final state. */
   readonly takingBack?: { readonly to: 'canceled' | 'timeout'; readonly why: string };
-  /** The target to restore if the operator fails (0 voters for no target). Absent if it changes no target. */
+  /** The shard target to restore if the operator fails. Only src/migration sets it. */
   readonly targetBefore?: DesiredReplicas;
-  /** From rangePolicyVersion: the keys whose overrides the operator has changed, and what to restore if it fails. */
+  /** The keys whose overrides the operator has changed, and what to restore if it fails. */
   readonly overridesBefore?: (KeyspaceSpan & { readonly parts: readonly OverrideSpan[] }) | undefined;
 }
 

@@ -1,7 +1,7 @@
 import { must } from '../../src/base/assert.js';
 import { getOrInsert } from '../../src/base/maps.js';
 import { failedPrecondition, requestExpiredReason, serverIsBusy } from '../../src/model/wire_errors.js';
-import { requestRecordBytesMax, requestRecordsMax, requestRowBytesMin, requestTableBytesMax } from '../limits.js';
+import { requestRowBytesMin, requestTableBytesMax } from '../limits.js';
 import { TypedFailure } from '../typed_failure.js';
 import { checkRowFits } from './row_sizes.js';
 
@@ -13,7 +13,7 @@ export interface RequestOrigin {
   readonly afterSequence: number;
 }
 
-/** What a command carries in order to be applied at most once. It needs adminRequestVersion. */
+/** What a command carries in order to be applied at most once. */
 export interface RequestClaim extends RequestOrigin {
   /** The request id and its user (toRequestKey). */
   readonly key: string;
@@ -23,7 +23,7 @@ export interface RequestClaim extends RequestOrigin {
   readonly fingerprint: string;
   /** The encoded response in base64, as far as it was known before the command was applied. */
   readonly response: string;
-  /** The leader's wall time. This field and the next need requestExpiryVersion. */
+  /** The leader's wall time. A stored record can lack this field and the next. */
   readonly atMs?: number;
   /** The keyspaces whose keys the response may contain. */
   readonly keyspaceIds?: readonly number[];
@@ -73,7 +73,6 @@ export class RequestTable {
   readonly #byKey = new Map<string, RequestRecord>();
   readonly #byUser = new Map<string, UserRecords>();
   #lastSequence = 0;
-  #responseBytes = 0;
   #bytes = 0;
 
   get lastSequence(): number {
@@ -110,7 +109,7 @@ export class RequestTable {
       // The caller's next attempt finds the record.
       if (this.#byKey.has(claim.key)) throw new TypedFailure(serverIsBusy('placement.request_id', 0));
       if (!this.isCompleteSince(claim, generation)) rejectExpiredRequest();
-      // Only a rejection of an earlier release is that long, and its result is 0.
+      // Only a rejection in an old log is that long, and its result is 0.
       checkRowFits({ ...claim, sequence: this.#lastSequence + 1, result: 0 });
     }
     const result = execute();
@@ -118,24 +117,14 @@ export class RequestTable {
     return result;
   }
 
-  /** Removes the oldest records above the limits, as all members do below requestExpiryVersion. */
-  evict(changed: Set<number>): void {
-    for (const oldest of this.#bySequence.values()) {
-      const fits = this.#bySequence.size <= requestRecordsMax && this.#responseBytes <= requestRecordBytesMax;
-      // The newest row always remains, because it stores the counter.
-      if (fits || oldest.sequence === this.#lastSequence) break;
-      this.#remove(oldest, changed);
-    }
-  }
-
-  /** Keeps the table within its size from requestExpiryVersion on. */
+  /** Keeps the table within its size. */
   fit(changed: Set<number>): void {
     while (this.#bytes > requestTableBytesMax && this.#bySequence.size > 1) {
       const [first = 0, second = 0] = this.#findLargestUser().sequences;
       const next = this.get(second);
       // A user's only record has no successor that could remember it. The oldest of all records needs none.
       const [oldest] = this.#bySequence.values();
-      this.#remove(must(next === undefined ? oldest : this.get(first), 'a record'), changed);
+      this.remove(must(next === undefined ? oldest : this.get(first), 'a record'), changed);
       if (next !== undefined) this.#replace(next, { evictedSequence: first }, changed);
     }
   }
@@ -153,7 +142,7 @@ export class RequestTable {
     if (throughSequence === this.#lastSequence) this.#append({ ...blankClaim, atMs: wallMs }, 0, changed);
     for (const oldest of this.#bySequence.values()) {
       if (oldest.sequence > throughSequence) break;
-      this.#remove(oldest, changed);
+      this.remove(oldest, changed);
     }
   }
 
@@ -187,7 +176,7 @@ export class RequestTable {
     changed.add(record.sequence);
   }
 
-  #remove(record: RequestRecord, changed: Set<number>): void {
+  remove(record: RequestRecord, changed: Set<number>): void {
     this.#bySequence.delete(record.sequence);
     this.#byKey.delete(record.key);
     this.#account(record, -1);
@@ -199,7 +188,6 @@ export class RequestTable {
 
   #account(record: RequestRecord, sign: 1 | -1): void {
     const bytes = sign * Math.max(requestRowBytesMin, record.response.length);
-    this.#responseBytes += sign * record.response.length;
     this.#bytes += bytes;
     this.#getUser(record).bytes += bytes;
   }

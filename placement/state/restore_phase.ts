@@ -11,8 +11,6 @@ import { keyspaceNamePattern, type KeyspaceRecord } from './state_records.js';
 export interface RestoreTables {
   readonly keyspaces: KeyspaceTable;
   readonly metadata: MetadataTable;
-  /** False below restorePhaseVersion, where the marker alone hides a keyspace. */
-  readonly recordsRestores: boolean;
 }
 
 export interface KeyspaceWriter {
@@ -32,8 +30,8 @@ export interface KeyspaceWriter {
  *
  * A run of a restore keeps its lease and its progress in a marker in the metadata table
  * (src/tools/backup/restore_claim.ts). The command that writes or deletes the marker also changes the phase. The
- * marker's version therefore keeps a run that has lost its lease from ending the phase, and the tools of all
- * releases get the same protection. A rebuild may lose the marker, which leaves the phase as it is.
+ * marker's version therefore keeps a run that has lost its lease from ending the phase. A rebuild may lose the
+ * marker, which leaves the phase as it is.
  */
 export class RestorePhase {
   readonly #tables: RestoreTables;
@@ -44,22 +42,20 @@ export class RestorePhase {
     this.#writer = writer;
   }
 
-  hides({ name, keyspaceId, isRestoring }: KeyspaceRecord): boolean {
-    return this.#tables.recordsRestores ? isRestoring === true : this.#isMarked(name, keyspaceId);
+  hides({ isRestoring }: KeyspaceRecord): boolean {
+    return isRestoring === true;
   }
 
   /** Whether a restore has reserved the name, and has yet to create its keyspace. */
   isReserved(name: string): boolean {
-    const { keyspaces, recordsRestores } = this.#tables;
+    const { keyspaces } = this.#tables;
     const keyspace = keyspaces.named(name);
     if (keyspace !== undefined) return keyspace.phase === 'planning' && this.hides(keyspace);
-    return recordsRestores ? keyspaces.reservation(name) !== undefined : this.#isMarked(name, 0);
+    return keyspaces.reservation(name) !== undefined;
   }
 
   listReservedNames(): string[] {
-    const { keyspaces, recordsRestores } = this.#tables;
-    if (recordsRestores) return Array.from(keyspaces.reservations(), ({ name }) => name);
-    return this.#listMarkedNames().filter((name) => keyspaces.named(name) === undefined);
+    return Array.from(this.#tables.keyspaces.reservations(), ({ name }) => name);
   }
 
   /**
@@ -67,9 +63,9 @@ export class RestorePhase {
    * @throws TypedFailure if the marker would reserve a name that is in use
    */
   followMarker(key: string, value: Buffer | null): boolean {
-    const { keyspaces, recordsRestores } = this.#tables;
+    const { keyspaces } = this.#tables;
     const name = findRestoredName(key);
-    if (!recordsRestores || name === null) return false;
+    if (name === null) return false;
     const marks = (keyspaceId: number): boolean => value !== null && marksIncompleteRestore(value, keyspaceId);
     const keyspace = keyspaces.named(name);
     if (keyspace !== undefined) {
@@ -91,30 +87,19 @@ export class RestorePhase {
    * @throws TypedFailure if a restore has yet to create the name, and the creator is not that restore
    */
   admitCreation(name: string, isRestore: boolean): boolean {
-    const { keyspaces, metadata, recordsRestores } = this.#tables;
-    if (!recordsRestores) return false;
+    const { keyspaces, metadata } = this.#tables;
     if (isRestore || keyspaces.reservation(name) === undefined) return isRestore;
     const marker = metadata.get(restoreMarkerPrefix + name);
-    const { owner, keyspaceId, flagsCreation } = marker === undefined ? {} : parseFields(marker.value);
+    const { keyspaceId } = marker === undefined ? {} : parseFields(marker.value);
     // A restore clears the id before its own drop, so an administrator has dropped this keyspace to give it up.
     if (typeof keyspaceId === 'number' && keyspaceId !== 0) return false;
-    // The tools up to 0.6.0 do not flag their request. They send it when their marker has an owner and no keyspace.
-    if (flagsCreation !== true && keyspaceId === 0 && typeof owner === 'number' && owner >= 0) return true;
     throw new TypedFailure(keyspaceRestoring(name, false));
   }
 
   /** Clients stay rejected while the marker remains, because a restore that starts over drops its keyspace too. */
-  keyspaceRemoved({ name }: KeyspaceRecord): void {
-    if (this.#tables.recordsRestores && this.#isMarked(name, 0)) this.reserve(name);
-  }
-
-  /** Gives the phase to the keyspaces and names that markers have hidden below restorePhaseVersion. */
-  adoptMarkers(): void {
-    for (const name of this.#listMarkedNames()) {
-      const keyspace = this.#tables.keyspaces.named(name);
-      if (keyspace === undefined) this.reserve(name);
-      else if (this.#isMarked(name, keyspace.keyspaceId)) this.#put({ ...keyspace, isRestoring: true });
-    }
+  keyspaceRemoved(name: string): void {
+    const marker = this.#tables.metadata.get(restoreMarkerPrefix + name);
+    if (marker !== undefined && marksIncompleteRestore(marker.value, 0)) this.reserve(name);
   }
 
   /**
@@ -136,16 +121,6 @@ export class RestorePhase {
   #put(keyspace: KeyspaceRecord): void {
     this.#tables.keyspaces.put(keyspace);
     this.#writer.changed(keyspace.keyspaceId);
-  }
-
-  #isMarked(name: string, keyspaceId: number): boolean {
-    const marker = this.#tables.metadata.get(restoreMarkerPrefix + name);
-    return marker !== undefined && marksIncompleteRestore(marker.value, keyspaceId);
-  }
-
-  #listMarkedNames(): string[] {
-    const markers = [...this.#tables.metadata.list(restoreMarkerPrefix, '')];
-    return markers.flatMap(({ key, value }) => (marksIncompleteRestore(value, 0) ? (findRestoredName(key) ?? []) : []));
   }
 }
 

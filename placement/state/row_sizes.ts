@@ -12,9 +12,8 @@ export function measureRecord(record: object): number {
 }
 
 /**
- * Rejects a command whose row the engine cannot store. Only a leader of an earlier release proposes one.
- * The far lower limits of group/catalog_space.ts must not apply here, because members of earlier releases accept
- * every row up to this size from the same log. They exit on a larger one, so they never disagree with a rejection.
+ * Rejects a command whose row the engine cannot store. Only an old log has one. The far lower limits of
+ * group/catalog_space.ts must not apply here, because other members may have accepted any row up to this size.
  * @throws TypedFailure FailedPrecondition
  */
 export function checkRowFits(record: object): void {

@@ -97,17 +97,6 @@ export class ShardTable extends RecordTable<ShardRecord> {
     return [...this.in(shard.keyspaceId, shard.startKey, shard.endKey)].filter((other) => supersedes(shard, other));
   }
 
-  /** The records of a keyspace that reach into the next one. */
-  findOverlapping(keyspaceId: number): ShardRecord[] {
-    const overlapping: ShardRecord[] = [];
-    let previous: ShardRecord | undefined;
-    for (const shard of this.in(keyspaceId)) {
-      if (previous !== undefined && inRange(shard.startKey, open, previous.endKey)) overlapping.push(previous);
-      previous = shard;
-    }
-    return overlapping;
-  }
-
   /** Adds a new shard, or a newer descriptor of one. Its start key must be free. */
   put(shard: ShardRecord): void {
     const before = this.byId.get(shard.shardId);

@@ -38,11 +38,11 @@ export interface KeyspaceRecord {
   readonly ranges?: RangeSet | undefined;
   /** Absent if the keyspace has neither a quota nor a rate limit. */
   readonly limits?: Readonly<KeyspaceLimits> | undefined;
-  /** The leader's wall time when it had chosen the stores. Absent if that was below placedAtVersion. */
+  /** The leader's wall time when it had chosen the stores. A stored record can lack it. */
   readonly placedAtMs?: number;
   /** Set while the shards of a dropped keyspace are being removed. Its phase is then `planning`. */
   readonly isDropped?: true | undefined;
-  /** Set from the reservation of the name until its restore ends (restore_phase.ts). It needs restorePhaseVersion. */
+  /** Set from the reservation of the name until its restore ends (restore_phase.ts). */
   readonly isRestoring?: true | undefined;
 }
 
@@ -104,10 +104,7 @@ export interface ReplicaRequest {
 
 export interface OverrideChange extends KeyspaceSpan, ReplicaRequest {}
 
-/**
- * Below rangePolicyVersion, a manual change belongs to one shard, and always fixes its number of voters. The
- * activation of that version converts all targets to overrides.
- */
+/** A manual change of one shard in an old state (src/migration/placement/shard_targets.ts). */
 export interface ShardTarget extends DesiredReplicas {
   readonly shardId: number;
 }
@@ -124,7 +121,7 @@ export interface RecoveryRecord {
   /** The shard's epoch after the recovery. */
   readonly epoch: Epoch;
   readonly term: number;
-  /** Present from lifecycleVersion. The ids above are then those of the first part. */
+  /** Absent only in an old record. The ids above are those of the first part. */
   readonly range?: RangeRecovery;
 }
 
@@ -135,7 +132,7 @@ export interface RangeRecovery extends KeyspaceSpan {
     | { readonly kind: 'renew'; readonly startsTimeline: boolean; readonly storeIds: readonly number[] };
   /** The chosen replica before the recovery. */
   readonly from: { readonly shardId: number; readonly replicaId: number; readonly epoch: Epoch };
-  /** The history retention of restarted shards (recovery/retentions.ts). It needs recoveredRetentionVersion. */
+  /** The history retention of restarted shards (recovery/retentions.ts). */
   readonly retainMs?: number;
   /** The resulting shards, in key order. */
   readonly parts: readonly RecoveredPart[];
@@ -173,7 +170,7 @@ export interface MetaRecord {
   readonly clusterId: number;
   /** The next id of a shard, replica or operator. */
   readonly nextId: number;
-  /** The next id of each kind of session. Before cluster version 9, sessions take their ids from `nextId`. */
+  /** The next id of each kind of session. While it is absent, both counters equal `nextId`. */
   readonly nextSessionIds?: Readonly<Record<SessionKind, number>>;
   /** The time of the last accepted restore for which the counters have skipped ids. */
   readonly restoredAtMs?: number;

@@ -6,13 +6,12 @@ import {
   type SessionKind,
 } from '../../src/access/session_owner.js';
 import type { AccessRules, SessionOwnership, User } from '../../src/gen/skerry/v1/access.js';
-import { hashedSessionVersion } from '../../src/model/cluster_version.js';
 import { hashedOwnersMax, recoveryCounterIncrements, sessionClockOriginMs, sessionClockStepMs } from '../limits.js';
 
 /* The part of the access rules that gives each session id one user (src/access/session_owner.ts). */
 
 /** Without access control, any number of names can connect, and every server keeps the expected ones. */
-const expectedUsersMax = 1_024;
+export const expectedUsersMax = 1_024;
 const noOwnership: SessionOwnership = { eras: [], expectedUsers: [] };
 
 export function lowestSessionId(kind: SessionKind, wallMs: number): number {
@@ -32,21 +31,11 @@ export function findStride({ sessions }: AccessRules): number {
 }
 
 /** Gives a number to a name that has none. If too many users are expected, its hash stands for it instead. */
-export function expectUser(
-  rules: AccessRules,
-  name: string,
-  nextReservedId: number,
-  clusterVersion: number,
-): AccessRules {
+export function expectUser(rules: AccessRules, name: string): AccessRules {
   if (findUserNumber(rules, name) !== 0) return rules;
   const { sessions = noOwnership } = rules;
-  if (sessions.expectedUsers.length >= expectedUsersMax) {
-    if (clusterVersion >= hashedSessionVersion)
-      return sessions.hasHashedIds === true ? rules : { ...rules, sessions: { ...sessions, hasHashedIds: true } };
-    if (sessions.hashOwners !== undefined) return rules;
-    const hashOwners = assignHashes({ firstId: nextReservedId, userNumbers: [] }, rules.users);
-    return { ...rules, sessions: { ...sessions, hashOwners } };
-  }
+  if (sessions.expectedUsers.length >= expectedUsersMax)
+    return sessions.hasHashedIds === true ? rules : { ...rules, sessions: { ...sessions, hasHashedIds: true } };
   const number = rules.lastUserNumber + 1;
   const expectedUsers = [...sessions.expectedUsers, { name, roles: [], number }];
   return { ...rules, lastUserNumber: number, sessions: { ...sessions, expectedUsers } };

@@ -25,7 +25,7 @@ const rolesInOrder = [
   MirrorRole.PROMOTED,
 ] as const;
 
-/** Without a view, or with stores of release 0.3.0, only the standbys with a report are known. */
+/** Without a view, only the standbys with a report are known. */
 export function listMirrors(state: ClusterState, view: ClusterView | null, wallMs: number): NamedMirror[] {
   const mirrors = [...state.keyspaces.all()].flatMap((keyspace) => findMirror(state, view, keyspace, wallMs) ?? []);
   return mirrors.sort((a, b) => (a.keyspace < b.keyspace ? -1 : 1));

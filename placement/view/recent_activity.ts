@@ -88,7 +88,7 @@ export class RecentActivity {
   /** Returns null if the store is not connected or has not measured its load yet. */
   summarize(storeId: number): StoreSummary | null {
     const intervals = this.#window(storeId);
-    if (intervals.length === 0) return this.#summarizeWithoutActivity(storeId);
+    if (intervals.length === 0) return null;
     const seconds = sumSeconds(intervals);
     const sum = (read: (activity: StoreActivity) => number): number =>
       intervals.reduce((total, { activity }) => total + read(activity), 0);
@@ -177,23 +177,6 @@ export class RecentActivity {
     const last = intervals.at(-1);
     const isCurrent = last !== undefined && this.#view.nowMs - last.atMs < activityWindowMs + last.activity.intervalMs;
     return isCurrent && this.#view.isConnected(storeId) ? intervals : [];
-  }
-
-  /** A store of version 3 or older reports only a part of the measurements. */
-  #summarizeWithoutActivity(storeId: number): StoreSummary | null {
-    const load = this.#view.isPresent(storeId) ? this.#view.report(storeId)?.load : undefined;
-    if (load === undefined) return null;
-    return {
-      perSecond: { ...zeroCounts(), reads: load.readsPerS, writes: load.writesPerS },
-      errorsPerS: 0,
-      slowPerS: 0,
-      readBuckets: [],
-      writeBuckets: load.writeBuckets,
-      syncMs: null,
-      lagMs: load.eventLoopLagP99Us / 1_000,
-      cpuCores: null,
-      residentBytes: null,
-    };
   }
 }
 

@@ -323,7 +323,7 @@ export class ShardCensus {
       isUnderReplicated: healthy < required,
       isExposed: spreadLabel !== null && dependsOnOneZone(voters, spreadLabel),
       missingCopies: countMissingCopies(view.state, shard, policy),
-      isLowered: view.state.usesOverrides && rules.voters < policy.policyVoters,
+      isLowered: rules.voters < policy.policyVoters,
       unmetIn: isUnmet ? toRangeId(range) : null,
       machines: findDependentMachines(shard, this.#machineOf),
       range: hasRanges ? { rangeId: toRangeId(range), rules, replicas: shard.replicas } : null,

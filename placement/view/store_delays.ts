@@ -98,7 +98,6 @@ export class StoreDelays {
   }
 
   record(storeId: number, activity: StoreActivity, load: StoreLoad | undefined, nowMs: number): void {
-    // Stores of earlier releases do not measure enough to tell the causes apart.
     if (activity.delays === undefined) return;
     const { intervalMs, uptimeMs, cpuUs, syncUs, delays } = activity;
     const toMs = (us: number | undefined): number | undefined => (us === undefined ? undefined : us / 1_000);

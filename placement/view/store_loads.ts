@@ -3,7 +3,6 @@ import { diskBalanceRatioMax } from '../limits.js';
 import type { ClusterView } from './cluster_view.js';
 import { computePlanEffect, type OperatorPlan } from '../operators/operator.js';
 import type { OperatorTable } from '../operators/operator_table.js';
-import { withListedForce } from '../state/forced_drains.js';
 import type { StoreRecord } from '../state/state_records.js';
 import { countKeptBytes } from './store_space.js';
 
@@ -48,7 +47,7 @@ export function storeLoads(view: ClusterView, operators: OperatorTable): Map<num
   const weights = weighCapacities(stores.map(readCapacity));
   for (const store of stores) {
     loads.set(store.storeId, {
-      store: withListedForce(view.state, store),
+      store: view.state.migration.withListedForce(view.state, store),
       // A store that has not reported its capacity gets the highest weight until its next heartbeat.
       weight: weights.get(readCapacity(store)) ?? 1,
       replicas: view.state.shards.idsOn(store.storeId).size,

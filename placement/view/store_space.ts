@@ -3,8 +3,8 @@ import type { StoreReport } from '../../src/gen/skerry/v1/placement.js';
 import { fullDiskMarginShare } from '../limits.js';
 
 /**
- * Interprets the account of disk space in a store's report. A store of 0.6.0 or earlier sends none, so all its
- * bytes count as live, and only its capacity limits it.
+ * Interprets the account of disk space in a store's report. Without one, all its bytes count as live, and only its
+ * capacity limits it.
  */
 
 /** The bytes that stay after collection. Nothing says when a snapshot closes, so those that it pins count. */

@@ -4,9 +4,8 @@ import { clockToleranceMs } from '../limits.js';
 const storesMin = 3;
 
 /**
- * Tracks the offsets between the stores' wall clocks. A store whose clock is wrong should not lead: at
- * cluster version 1 it expires entries by its own clock, and at any version it validates certificates with
- * it.
+ * Tracks the offsets between the stores' wall clocks. A store whose clock is wrong should not lead, because
+ * it validates certificates with that clock.
  */
 export class WallClocks {
   /** The offset of each store's clock from a common reference clock, in milliseconds. */

@@ -15,10 +15,11 @@ import { toError } from '../base/thrown.js';
 import { storeMigration } from '../migration/shards/index.js';
 import { DirectoryFault } from '../model/only_copy.js';
 import { DatabaseUnusableError, findPaths, isDatabase } from './layout.js';
+import { placementMigration } from '../migration/placement/index.js';
 import { markIfOutdated, prepareUpgrade } from '../migration/upgrade/prepare_upgrade.js';
 import { adviseOnlyCopy } from './advice.js';
 
-export interface ServerPairOptions extends Omit<PlacementServerOptions, 'config' | 'isSeed' | 'newTransportId'> {
+export interface ServerPairOptions extends Omit<PlacementServerOptions, 'config' | 'migration' | 'isSeed' | 'newTransportId'> {
   readonly root: string;
   readonly placement: PlacementConfig;
   /** The store gets the address of placement once that is bound. */
@@ -86,6 +87,7 @@ export class ServerPair {
       isSeed: true,
       newTransportId,
       // The lock of an embedded database already proves that its servers are stopped.
+      migration: placementMigration,
       prepareUpgrade: options.isEmbedded === true ? markIfOutdated : prepareUpgrade,
     });
   }

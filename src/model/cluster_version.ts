@@ -32,23 +32,11 @@ export const supportedVersions: VersionRange = Object.freeze({ min: 13, max: 14 
 /** The versions of the data that it opens. It upgrades an older cluster before it serves (src/migration/upgrade). */
 export const readableVersions: VersionRange = Object.freeze({ min: 1, max: supportedVersions.max });
 
-/** The first version in which a shard's expiry time is separate from its revisions. */
-export const shardTimeVersion = 2;
-
 /** The first version with range locks and large transactions. */
 export const interactiveTransactionVersion = 3;
 
-/** The first version in which the stores keep a catalog from which placement can be rebuilt. */
-export const placementRecoveryVersion = 3;
-
 /** The first version with Redis databases other than 0, the rank index of sorted sets and consumer groups. */
 export const redisLayoutVersion = 3;
-
-/** The first version in which a keyspace can have a storage quota and a request rate limit. */
-export const keyspaceLimitsVersion = 4;
-
-/** The first version in which no store reports the size that a shard had before its last split or merge. */
-export const freshSizesVersion = 4;
 
 /** The first version in which a keyspace can be a standby, or be frozen for a switchover. */
 export const mirrorVersion = 6;
@@ -58,14 +46,6 @@ export const leaderPolicyVersion = 6;
 
 /** The first version in which a standby stores its lineage and the address of its peer. */
 export const mirrorLineageVersion = 7;
-
-/** The first version in which placement removes the shards of a dropped keyspace with several commands. */
-export const gradualDropVersion = 8;
-/** The first version in which a stored limit of 0 on repairs or moves scales with the cluster. */
-export const scaledLimitsVersion: number = gradualDropVersion;
-
-/** The first version in which session ids follow the clock, and a restore skips all kinds of ids. */
-export const uniqueIdsVersion = 9;
 
 /** The first version with policies for ranges, and with replica overrides instead of shard targets. */
 export const rangePolicyVersion = 10;
@@ -85,53 +65,14 @@ export const policyEditVersion = 12;
 /** The first version in which placement records the results of administrative requests by their ids. */
 export const adminRequestVersion = 12;
 
-/** The first version in which an override records that the voter which it removed was dead. */
-export const lostVoterVersion = 12;
-
-/** The first version in which no two users share a session id (src/access/session_owner.ts). */
-export const sessionOwnerVersion = 12;
-
-/** The first version in which the record of a store can say that its drain is forced. */
-export const forcedDrainVersion = 13;
-
 /** The first version in which one log command can start the drains of several stores. */
 export const groupDrainVersion = 13;
-
-/** The first version in which the journal records the waivers of an operator, and the rollback of a move. */
-export const operatorReasonVersion = 13;
-
-/** The first version in which one placement command can complete several administrative requests. */
-export const sharedCommandVersion = 13;
-
-/** The first version in which the record of a keyspace says when its stores were chosen. */
-export const placedAtVersion = 13;
-
-/** The first version in which a recovery gives a restarted shard the history retention of its keyspace. */
-export const recoveredRetentionVersion = 13;
-
-/** The first version in which the stores fence the shards that a recovery displaces. */
-export const recoveryFenceVersion = 13;
-
-/** The first version in which a remnant says that its position is one in the log of its own shard. */
-export const remnantPositionVersion = 13;
 
 /** The first version in which the shards apply each write of a group commit at a revision of its own. */
 export const memberRevisionVersion = 13;
 
-/** The first version in which the copies for moves yield to callers. */
-export const yieldingCopyVersion = 13;
-
 /** The first version in which a drop of a keyspace can name its id. Earlier leaders would ignore the id. */
 export const conditionalDropVersion = 13;
-
-/** The first version in which the record of a keyspace says that it is being restored. */
-export const restorePhaseVersion = 13;
-
-/** The first version in which the results of administrative requests expire by age, and with their keyspace. */
-export const requestExpiryVersion = 13;
-
-/** The first version in which the records of finished operators contain no keys. */
-export const keylessHistoryVersion = 13;
 
 /** The first version in which all stores accept a write run that checks keys which it does not change. */
 export const checkingRunVersion = 13;
@@ -148,14 +89,8 @@ export const sessionArchiveVersion = 13;
 /** The first version in which a session keeps the reasons of its rejections. */
 export const keptRejectionVersion = 13;
 
-/** The first version in which a session id can end in the hash of a name (src/access/session_owner.ts). */
-export const hashedSessionVersion = 13;
-
 /** The first version in which all stores check the grants for a range deletion from the start of the whole range. */
 export const rangeStartVersion = 13;
-
-/** The first version in which a row of a placement snapshot can span several chunks. */
-export const dividedRowsVersion = 13;
 
 /** The version of stored data that names none. */
 export const initialClusterVersion: ClusterVersion = Object.freeze({ active: 1, required: 1 });

@@ -1,5 +1,4 @@
 import { type Replica, ReplicaRole, type Shard } from '../gen/skerry/v1/meta.js';
-import { lifecycleVersion } from './cluster_version.js';
 
 /*
  * Rules about shard descriptors on which stores and placement must agree. Placement uses them to plan a
@@ -43,9 +42,4 @@ export function unmetMergePrecondition(source: Shard, target: Shard): MergePreco
   if (isJointShard(source) || isJointShard(target)) return 'notJoint';
   if (source.replicas.length !== target.replicas.length) return 'sameStores';
   return source.replicas.every((r) => replicaOn(target, r.storeId)?.role === r.role) ? null : 'sameStores';
-}
-
-/** Servers of earlier versions reject the merge of a shard that has learners. */
-export function mayMergeAt({ replicas }: Shard, clusterVersion: number): boolean {
-  return clusterVersion >= lifecycleVersion || replicas.every(({ role }) => role !== ReplicaRole.LEARNER);
 }

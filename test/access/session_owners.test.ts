@@ -17,13 +17,14 @@ import {
 import { must } from '../../src/base/assert.js';
 import { AccessRules } from '../../src/gen/skerry/v1/access.js';
 import { createRandom } from '../support/random.js';
+import { placementMigration } from '../../src/migration/placement/index.js';
 
 const wallMs = Date.parse('2026-01-01');
 const userTags = 1_022;
 
 /** The state of placement, and the verdicts of a store that has its rules. */
 class Cluster {
-  readonly state = new ClusterState();
+  readonly state = new ClusterState(placementMigration);
   readonly #store = new Authenticator();
 
   constructor(version: number) {

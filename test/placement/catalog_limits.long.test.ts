@@ -98,7 +98,7 @@ t.test('restored policies can fill the catalog only as far as it reaches a new m
     return reasonOf((await cluster.call(AdminService.createKeyspace, { name, policy, ...part })).error);
   };
   t.equal(await restore('a', 40, { isRestore: true }), 'none');
-  t.equal(await restore('b', 15), 'none', 'the tools of 0.6.0 do not flag a restore');
+  t.equal(await restore('b', 15, { isRestore: true }), 'none');
   t.equal(await restore('c', 2, { isRestore: true }), full);
   t.equal(await restore('c', 2, { isRestore: true, plan: true }), full);
 

@@ -10,6 +10,8 @@ import { ShardRanges } from '../../placement/state/shard_ranges.js';
 import { changedRows, restoreRow } from '../../placement/state/rows.js';
 import { resolvePolicy } from '../../placement/planning/rules/resolved_policy.js';
 import { findShardPolicy } from '../../placement/planning/rules/shard_policy.js';
+import { placementMigration } from '../../src/migration/placement/index.js';
+import { supportedVersions } from '../../src/model/cluster_version.js';
 
 type Registration = Extract<PlacementCommand, { kind: 'registerStore' }>;
 
@@ -32,7 +34,7 @@ function plan(start: string, end: string): Extract<PlacementCommand, { kind: 'ad
 
 /** Two stores and a keyspace with shards ['', f), [f, m), [m, '') that have the ids 1, 4 and 7. */
 function populated(): ClusterState {
-  const state = new ClusterState();
+  const state = new ClusterState(placementMigration);
   const commands: PlacementCommand[] = [
     { kind: 'bootstrap', clusterId: 77 },
     registration('d1'),
@@ -73,14 +75,14 @@ function targeted(shardId: number, voters: number, learnerStoreIds: readonly num
 }
 
 t.test('the first bootstrap sets the cluster id, and later ones change nothing', async (t) => {
-  const state = new ClusterState();
+  const state = new ClusterState(placementMigration);
   t.equal(ok(state.apply({ kind: 'bootstrap', clusterId: 5 })), 5);
   t.equal(ok(state.apply({ kind: 'bootstrap', clusterId: 6 })), 5);
   t.equal(state.clusterId, 5);
 });
 
 t.test('a store is identified by its directory, and an address can be reassigned', async (t) => {
-  const state = new ClusterState();
+  const state = new ClusterState(placementMigration);
   t.equal(ok(state.apply(registration('d1'))), 1);
   t.equal(ok(state.apply(registration('d2'))), 2);
   t.equal(ok(state.apply(registration('d1', { address: 'd2:1' }))), 1);
@@ -90,7 +92,7 @@ t.test('a store is identified by its directory, and an address can be reassigned
 });
 
 t.test('rejects new stores above the limit', async (t) => {
-  const state = new ClusterState();
+  const state = new ClusterState(placementMigration);
   for (let i = 0; i < storesMax; i++) ok(state.apply(registration(`d${i}`)));
   t.equal(rejection(state.apply(registration('one-more'))), 'TOO_MANY_STORES');
   t.equal(ok(state.apply(registration('d7'))), 8, 'known stores can still register');
@@ -130,7 +132,7 @@ t.test('a store without replicas can be removed, and is rejected if it registers
 });
 
 t.test('a keyspace is planned in chunks, created, and ready', async (t) => {
-  const state = new ClusterState();
+  const state = new ClusterState(placementMigration);
   ok(state.apply(registration('d1')));
   ok(state.apply(registration('d2')));
   ok(state.apply(creation));
@@ -166,7 +168,7 @@ t.test('dropping a keyspace removes its shards, and a new keyspace of the same n
 });
 
 t.test('an abandoned keyspace leaves nothing behind, and its name is free', async (t) => {
-  const state = new ClusterState();
+  const state = new ClusterState(placementMigration);
   ok(state.apply(registration('d1')));
   ok(state.apply(creation));
   ok(state.apply({ kind: 'addShards', keyspaceId: 1, shards: [plan('', 'f')] }));
@@ -249,8 +251,9 @@ t.test('lookups by key and by range find exactly the matching shards', async (t)
   t.equal(state.shards.at(9, Buffer.from('a')), undefined);
 });
 
-t.test('a shard target overrides the keyspace until it is cleared', async (t) => {
+t.test('a shard target from before a raise overrides the keyspace until it is cleared', async (t) => {
   const state = populated();
+  state.apply({ kind: 'skipToVersion', version: supportedVersions.max });
   const countVoters = (): number =>
     findShardPolicy(state, resolvePolicy(state.keyspaces.find(1)), state.shards.find(1)).rules.voters;
   t.equal(countVoters(), 2);
@@ -284,7 +287,7 @@ t.test('every command survives an encoding round trip', async (t) => {
 
 t.test('loading the changed rows restores the same state', async (t) => {
   const engine = new MemoryEngine();
-  const state = new ClusterState();
+  const state = new ClusterState(placementMigration);
   const reference = populated();
   const commands: PlacementCommand[] = [
     { kind: 'bootstrap', clusterId: 77 },
@@ -307,7 +310,7 @@ t.test('loading the changed rows restores the same state', async (t) => {
     await engine.write(batch);
   }
   t.not(state.shards.size, 0);
-  const loaded = new ClusterState();
+  const loaded = new ClusterState(placementMigration);
   const everything = { start: Buffer.from('p'), end: Buffer.from('q') };
   const page = await engine.scan({ ...everything, limit: 100, maxBytes: 1e6, reverse: false });
   for (const { key, value } of page.rows) restoreRow(loaded, key, value);
@@ -323,7 +326,7 @@ t.test('loading the changed rows restores the same state', async (t) => {
 });
 
 t.test('a keyspace of 16,384 shards is planned in chunks', async (t) => {
-  const state = new ClusterState();
+  const state = new ClusterState(placementMigration);
   ok(state.apply(registration('d1')));
   ok(state.apply({ ...creation, initialShards: 16_384 }));
   for (let first = 0; first < 16_384; first += 512) {
@@ -374,7 +377,7 @@ t.test('a rebuilt record stays unconfirmed, also on disk, until a leader reports
   state.shards.put({ ...shard, isUnconfirmed: true });
   const changes = state.takeChanges();
   const isUnconfirmedOnDisk = (): boolean => {
-    const loaded = new ClusterState();
+    const loaded = new ClusterState(placementMigration);
     for (const { key, value } of changedRows(state, changes)) if (value !== null) restoreRow(loaded, key, value);
     return loaded.shards.find(1).isUnconfirmed === true;
   };

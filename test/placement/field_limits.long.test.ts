@@ -46,16 +46,13 @@ const services: readonly ServiceDefinition[] = [
 
 interface Call {
   readonly method: Method;
-  /** Up to 0.6.0, a restore cannot be told from a creation, so both keep the limits of those releases. */
-  readonly isOldCreation?: boolean;
+  /** A restore has higher limits, because a backup can have any policy that reached the stores. */
+  readonly isRestore?: boolean;
 }
 
 const calls: readonly Call[] = services
   .flatMap((service) => Object.values<Method>(service))
-  .flatMap((method) => [
-    { method },
-    ...(method.path.endsWith('/CreateKeyspace') ? [{ method, isOldCreation: true }] : []),
-  ]);
+  .flatMap((method) => [{ method }, ...(method.path.endsWith('/CreateKeyspace') ? [{ method, isRestore: true }] : [])]);
 
 const policyCalls = /(Create|Set|Remove)Keyspace(Policy|Range)?$/;
 const keyspace = 'app';
@@ -87,7 +84,7 @@ function chooseValues(cluster: ScriptedCluster, shardIds: readonly number[], cal
   };
   let serial = 0;
   const byType: Record<string, (varied?: string) => Fields> = {
-    CreateKeyspaceRequest: () => ({ name: `k${serial}`, ...(call.isOldCreation !== true && { isRestore: 0 }) }),
+    CreateKeyspaceRequest: () => ({ name: `k${serial}`, isRestore: Number(call.isRestore === true) }),
     SetKeyspacePolicyRequest: () => ({ policy: { voters: 1 } }),
     SetKeyspaceRangeRequest: () => ({ range: { prefix: 'p' } }),
     RemoveKeyspaceRangeRequest: () => ({ range: { prefix: 'p' } }),
@@ -160,8 +157,8 @@ class Sweep {
     return group.memberOf(group.leader).state;
   }
 
-  async run({ method, isOldCreation = false }: Call, values: SweepValues): Promise<void> {
-    const rowBytesMax = isOldCreation ? limits.catalogFrameBytesMax : limits.keyspaceRowBytesMax;
+  async run({ method, isRestore = false }: Call, values: SweepValues): Promise<void> {
+    const rowBytesMax = isRestore ? limits.catalogFrameBytesMax : limits.keyspaceRowBytesMax;
     for (const { field, bytes } of sweepFields(method.path, values)) {
       const { keyspaces, metaRecord, requests } = this.#state;
       const { nextKeyspaceId } = metaRecord;
@@ -274,8 +271,8 @@ class Sweep {
 }
 
 for (const call of calls) {
-  const { method, isOldCreation = false } = call;
-  await t.test(`${method.path}${isOldCreation ? ' of 0.6.0' : ''} with seed ${firstSeed}`, async (t) => {
+  const { method, isRestore = false } = call;
+  await t.test(`${method.path}${isRestore ? ' of a restore' : ''} with seed ${firstSeed}`, async (t) => {
     const cluster = await ScriptedCluster.start(0, withoutBalance);
     for (const [at, disk] of ['ssd', 'ssd', 'hdd', 'hdd'].entries())
       await cluster.addStore(`store-${at}`, parseLabels(`zone=a,disk=${disk}`));

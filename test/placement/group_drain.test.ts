@@ -40,7 +40,7 @@ t.test('several drains start together or not at all, also in the first seconds o
   t.strictSame(await listHolders(), [...holders.slice(2), ...spares].sort());
 });
 
-t.test('the drain of a store that a running drain needs is rejected, unless its client cannot force it', async (t) => {
+t.test('the drain of a store that a running drain needs is rejected, unless it is forced', async (t) => {
   const { cluster, admin, holders, spares } = await setUp(t, 4);
   const [[storeId = 0], [spare = 0]] = [holders, spares];
   const started = admin.drainStore(storeId);
@@ -49,5 +49,8 @@ t.test('the drain of a store that a running drain needs is rejected, unless its 
   const caller = new AdminCaller(await connectToPlacement(cluster.connection), 60_000);
   t.teardown(() => caller.connection.placement.close());
   const request = { storeId: spare, storeIds: [], cancel: false, leadersOnly: false, stoppingWith: [] };
-  assertMatch(t, await caller.change(AdminService.drainStore, request), { store: { state: StoreState.DRAINING } });
+  await assertRejects(t, caller.change(AdminService.drainStore, request), tooFew, 'an absent force is false');
+  assertMatch(t, await caller.change(AdminService.drainStore, { ...request, force: true }), {
+    store: { state: StoreState.DRAINING },
+  });
 });

@@ -66,7 +66,7 @@ for (const [cluster, isNew, expected] of [
     const { view, state } = fixedView({ stores: [{}], shards: [] });
     const toLog = { propose: () => Promise.resolve(), failed: (error: unknown) => void t.error(error) };
     const log = new EventLog(state.metadata, () => 0, toLog);
-    state.restoreMeta({ ...state.metaRecord, clusterId: isNew ? 0 : 7 });
+    state.restoreMeta({ ...state.metaRecord, clusterId: isNew ? 0 : 7, clusterVersion: { active: 13, required: 13 } });
     const watch = new EventWatch(view, log);
     const { max } = supportedVersions;
     state.restoreMeta({ ...state.metaRecord, clusterId: 7, clusterVersion: { active: max, required: max } });

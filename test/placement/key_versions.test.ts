@@ -6,7 +6,7 @@ import { changedRows, restoreRow } from '../../placement/state/rows.js';
 import { must } from '../../src/base/assert.js';
 import { Partitioning, type Shard } from '../../src/gen/skerry/v1/meta.js';
 import { isMergeAborted } from '../../src/migration/shards/unmarked_merges.js';
-import { lifecycleVersion } from '../../src/model/cluster_version.js';
+import { firstVersions } from '../../src/migration/placement/first_versions.js';
 import { inRange } from '../../src/model/encoded_key.js';
 import { snapshotReplaces } from '../../src/model/shard_lifecycle.js';
 import { getEpoch } from '../../store/shard/descriptor.js';
@@ -14,6 +14,7 @@ import { commitMerge, forbidMerge, rollbackMerge } from '../../store/shard/merge
 import { splitShard } from '../../store/shard/split_shard.js';
 import { rulesOf } from '../store/support/old_rules.js';
 import { rounds } from '../support/rounds.js';
+import { placementMigration } from '../../src/migration/placement/index.js';
 
 const keys = ['', 'b', 'c', 'd', 'e', 'f'].map((key) => Buffer.from(key));
 const kinds = ['split', 'split', 'left', 'right', 'commit', 'commit', 'commit', 'forbid', 'rollback'] as const;
@@ -21,12 +22,12 @@ const steps = fc.array(fc.tuple(fc.constantFrom(...kinds), fc.constantFrom(...ke
 
 function activate(state: ClusterState): void {
   const { nextStoreId, membersVersion } = state.metaRecord;
-  state.apply({ kind: 'requireVersion', version: lifecycleVersion, nextStoreId, membersVersion });
-  state.apply({ kind: 'activateVersion', version: lifecycleVersion, nextStoreId });
+  state.apply({ kind: 'requireVersion', version: firstVersions.keyVersions, nextStoreId, membersVersion });
+  state.apply({ kind: 'activateVersion', version: firstVersions.keyVersions, nextStoreId });
 }
 
 function createState(): ClusterState {
-  const state = new ClusterState();
+  const state = new ClusterState(placementMigration);
   const partitioning = Partitioning.RANGE;
   state.apply({ kind: 'createKeyspace', name: 'ks', partitioning, replicaCount: 1, initialShards: 1 });
   const shards = [{ startKey: Buffer.alloc(0), endKey: Buffer.alloc(0), storeIds: [1] }];
@@ -113,7 +114,7 @@ t.test('whatever the order of the reports, no key goes back, and placement ends 
       }
       // The member restarts after each report.
       for (const { key, value } of changedRows(state, state.takeChanges())) rows.set(key.toString('hex'), value);
-      state = new ClusterState();
+      state = new ClusterState(placementMigration);
       for (const [key, value] of rows) if (value !== null) restoreRow(state, Buffer.from(key, 'hex'), value);
       gaps += state.gaps.size;
     }

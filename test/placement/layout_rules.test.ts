@@ -132,7 +132,7 @@ t.test('a manual change is rejected only if placement would undo it', async (t) 
   assertMatch(t, added.warnings?.values, [/would not meet its policy/], 'no store in eu could take a fourth voter');
 });
 
-t.test('a request with neither `force` nor a request id is from a client that cannot force it', async (t) => {
+t.test('an absent `force` is false, with and without a request id', async (t) => {
   const whole = await setUp(t, 'eu eu eu us', '{ voters: 3, on: { region: eu } }');
   const { cluster, clock, find, shard, admin, runtime, dial } = whole;
   const options = { placement: cluster.environment.placementSeeds(), runtime, dial };
@@ -142,10 +142,11 @@ t.test('a request with neither `force` nor a request id is from a client that ca
   const sendWithoutId = (force?: boolean) =>
     clock.resolve(caller.call(AdminService.moveReplica, { ...move, force }, caller.limits(false, false)));
   await assertRejects(t, sendWithoutId(false), undone);
-  await assertRejects(t, clock.resolve(caller.change(AdminService.moveReplica, move)), undone, 'as 0.6.0 sends it');
+  await assertRejects(t, clock.resolve(caller.change(AdminService.moveReplica, move)), undone);
+  await assertRejects(t, sendWithoutId(), undone);
   const { warnings } = await admin((a) => a.moveReplica({ ...move, dryRun: true }));
-  t.equal(warnings.at(-1), 'the change will be rejected without --force', 'the current client sends false');
-  assertMatch(t, (await sendWithoutId()).operator?.warnings?.values, [/placement would undo/]);
+  t.equal(warnings.at(-1), 'the change will be rejected without --force');
+  assertMatch(t, (await sendWithoutId(true)).operator?.warnings?.values, [/placement would undo/]);
 });
 
 t.test('shards with learners are merged, and a learner replaces a lost voter until it returns', async (t) => {

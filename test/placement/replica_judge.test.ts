@@ -63,7 +63,7 @@ t.test('no tombstone can go while a split has left a gap, whatever its shard and
 t.test(
   'the members of an unknown shard are confirmed only if its keys have the version before its split',
   async (t) => {
-    for (const holder of ['parent', 'gap', 'unconfirmed', 'nothing', 'dropped', 'old cluster'] as const) {
+    for (const holder of ['parent', 'gap', 'unconfirmed', 'nothing', 'dropped'] as const) {
       const { view, state } = makeView();
       const parent = { ...state.shards.find(2), epoch: { confVer: 1, version: 5 } };
       state.shards.drop(state.shards.find(2));
@@ -71,8 +71,6 @@ t.test(
       else if (holder === 'unconfirmed') state.shards.put({ ...parent, isUnconfirmed: true });
       else if (holder !== 'nothing') state.shards.put(parent);
       if (holder === 'dropped') state.keyspaces.put({ ...state.keyspaces.find(1), isDropped: true });
-      if (holder === 'old cluster')
-        state.restoreMeta({ ...state.metaRecord, clusterVersion: { active: 11, required: 11 } });
       const confirmed: string[] = [];
       for (const shardId of [1, 9]) {
         for (let version = 1; version <= 7; version++) {

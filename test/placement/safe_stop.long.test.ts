@@ -143,12 +143,10 @@ t.test('a change that makes a shard depend on a store in maintenance can be forc
   t.equal(plan.warnings.at(-1), 'the change will be rejected without --force');
 
   const forced = await admin((client) => client.removeReplica({ ...removal(0), force: true }));
-  const of060 = await clock.resolve(caller.operator(AdminService.removeReplica, removal(1)));
-  const of050 = await clock.resolve(caller.call(AdminService.removeReplica, removal(2), caller.limits(false, true)));
-  for (const operator of [forced, of060, of050.operator]) {
-    t.equal(operator?.state, OperatorState.SUCCESS);
-    t.match(operator?.warnings?.values.join(), /would depend on a store that may be stopped/);
-  }
+  t.equal(forced.state, OperatorState.SUCCESS);
+  t.match(forced.warnings?.values.join(), /would depend on a store that may be stopped/);
+  const withoutForce = clock.resolve(caller.operator(AdminService.removeReplica, removal(1)));
+  await assertRejects(t, withoutForce, { details: { reason: 'QUORUM_AT_RISK' } }, 'an absent force is false');
 });
 
 t.test('no manual change makes a shard depend on a store that is being drained', async (t) => {

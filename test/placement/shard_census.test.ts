@@ -13,6 +13,7 @@ import { dependsOnOneZone, findSharedMachine, findSpreadLabel } from '../../plac
 import { LeaderTable } from '../../placement/view/leader_table.js';
 import { Prng } from '../../src/base/prng.js';
 import { rounds } from '../support/rounds.js';
+import { toHexSpan } from '../../placement/state/hex_spans.js';
 
 const storeIds = [1, 2, 3, 4, 5, 6, 7, 8, 9, 10];
 const keyspaceIds = [1, 2, 3];
@@ -20,6 +21,7 @@ const keyspaceIds = [1, 2, 3];
 /** Changes a state and its view at random, and notifies the view as the leader does. */
 class RandomCluster {
   readonly state = new ClusterState();
+  #overrideId = 0;
   readonly view = new ClusterView({
     state: () => this.state,
     leaders: new LeaderTable(),
@@ -64,7 +66,11 @@ class RandomCluster {
       storeId,
       role: this.pick([VOTER, VOTER, VOTER, VOTER, LEARNER, INCOMING_VOTER]),
     }));
-    const range = { startKey: Buffer.from(`${shardId}`), endKey: Buffer.alloc(0), partitioning: Partitioning.RANGE };
+    const range = {
+      startKey: Buffer.from(`${shardId}`),
+      endKey: Buffer.from(`${shardId}!`),
+      partitioning: Partitioning.RANGE,
+    };
     const epoch = { confVer: 1, version: 1 };
     this.state.shards.put({ shardId, keyspaceId: 1 + (shardId % 3), ...range, epoch, replicas, merge: undefined });
     this.view.shardChanged(shardId);
@@ -108,7 +114,10 @@ class RandomCluster {
       () => view.setTime(view.nowMs + this.below(4_000)),
       () => view.noLongerLed(view.findLeader(shardId)?.leaderStoreId ?? storeId, shardId),
       () => {
-        state.targets.put({ shardId, voters: 1 + this.below(4), learnerStoreIds: [] });
+        if (shard === undefined) return;
+        const span = { keyspaceId: shard.keyspaceId, ...toHexSpan(shard) };
+        const override = { ...span, voters: 1 + this.below(4), learnerStoreIds: [] };
+        state.overrides.replace(span, [override], () => ++this.#overrideId);
         view.shardChanged(shardId);
       },
       () => {

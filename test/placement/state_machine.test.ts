@@ -12,6 +12,7 @@ import { plainRules } from '../../placement/planning/rules/placement_rules.js';
 import { Partitioning } from '../../src/gen/skerry/v1/meta.js';
 import { snapshotChunkBytesMax } from '../../src/net/transport/limits.js';
 import { assertMatch } from '../support/assertions.js';
+import { placementMigration } from '../../src/migration/placement/index.js';
 
 const confState: ConfState = {
   voters: [1, 2, 3],
@@ -48,7 +49,7 @@ function registration(directoryId: string): PlacementCommand {
 }
 
 async function freshMachine(engine: Engine): Promise<PlacementStateMachine> {
-  const machine = await PlacementStateMachine.load(engine);
+  const machine = await PlacementStateMachine.load(engine, placementMigration);
   machine.begin(5, 5, confState);
   return machine;
 }
@@ -62,7 +63,7 @@ t.test('the state and the applied position are restored together', async (t) => 
     { ok: true, value: 1 },
   ]);
   await applyAll(machine, engine, 7, []);
-  const again = await PlacementStateMachine.load(engine);
+  const again = await PlacementStateMachine.load(engine, placementMigration);
   assertMatch(t, again.applied, { index: 7, term: 6, confState });
   t.equal(again.state.clusterId, 9);
   t.equal(again.state.stores.get(1)?.address, 'a');
@@ -111,7 +112,7 @@ t.test("a snapshot contains the whole state and replaces the receiver's state", 
   };
   await other.installSnapshot(snapshot.meta, snapshot.descriptor, staged);
   t.strictSame(received, [null], 'everything may have changed');
-  for (const found of [other, await PlacementStateMachine.load(target)]) {
+  for (const found of [other, await PlacementStateMachine.load(target, placementMigration)]) {
     assertMatch(t, found.applied, { index: 6, term: 6 });
     t.equal(found.state.clusterId, 9);
     t.equal([...found.state.stores.all()].length, 5_000);
@@ -127,19 +128,12 @@ async function readSnapshot(machine: PlacementStateMachine) {
   return { ...snapshot, chunks };
 }
 
-t.test('from cluster version 13, a snapshot carries a row that is larger than a chunk', async (t) => {
+t.test('a snapshot carries a row that is larger than a chunk', async (t) => {
   const source = new MemoryEngine();
   const machine = await freshMachine(source);
   const rules = { ...plainRules(1), spread: 's'.repeat(snapshotChunkBytesMax) };
   const keyspace = { name: 'k', partitioning: Partitioning.RANGE, replicaCount: 1, initialShards: 1, rules };
   await applyAll(machine, source, 6, [{ kind: 'createKeyspace', ...keyspace }, registration('a')]);
-  for (const chunk of (await readSnapshot(machine)).chunks) {
-    const reader = new SnapshotRowReader();
-    reader.push(chunk);
-    t.doesNotThrow(() => reader.finish(), 'earlier releases read only whole rows');
-  }
-
-  machine.state.restoreMeta({ ...machine.state.metaRecord, clusterVersion: { active: 13, required: 13 } });
   const { meta, descriptor, chunks } = await readSnapshot(machine);
   t.ok(chunks.every(({ length }) => length <= snapshotChunkBytesMax));
   const other = await freshMachine(new MemoryEngine());

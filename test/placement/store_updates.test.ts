@@ -6,8 +6,6 @@ import { streamedNumbersMax } from '../../src/net/transport/limits.js';
 import { deferDecoding, DeferredRequest } from '../../src/net/transport/port/deferred_request.js';
 import { limitRequests } from '../../src/net/transport/port/request_bounds.js';
 import { MemoryEngine } from '../../src/storage/memory/memory_engine.js';
-import { ClusterSettings } from '../../placement/leader/cluster_settings.js';
-import type { ClusterState } from '../../placement/state/cluster_state.js';
 import { KeyspaceAllowances } from '../../placement/leader/keyspace_allowances.js';
 import { allowanceIntervalMs, quotaSizesWaitMs, shardsPerDropMax, waitingFramesMax } from '../../placement/limits.js';
 import { StoredCatalog } from '../../store/placement/stored_catalog.js';
@@ -161,23 +159,6 @@ t.test('the leader finishes a drop whose request has failed halfway', async (t) 
   await scripted.group.clock.resolve(member.proposer.propose({ kind: 'shrinkKeyspace', keyspaceId, count: 1 }));
   await scripted.until('the keyspace is gone', () => member.state.wasDropped(keyspaceId));
   t.equal(member.state.shards.size, 0);
-});
-
-t.test('a limit of 0 is rejected while a member of release 0.3.0 could take it literally', async (t) => {
-  const { member, work } = await SeededCluster.start(3);
-  const older = new ClusterSettings(
-    () =>
-      Object.create(member.state, {
-        clusterVersion: { value: { active: 7, required: 7 } },
-        metadata: { value: member.state.metadata },
-      }) as ClusterState,
-    () => 0,
-    { ...work.settings.values, sizes: work.settings.values.shards, times: work.view.times },
-  );
-  for (const name of ['limits.repairs_per_store', 'limits.moves_in_cluster']) {
-    t.throws(() => older.toCommand({ [name]: '0' }), /cluster version 8/);
-    t.doesNotThrow(() => work.settings.toCommand({ [name]: '0' }));
-  }
 });
 
 t.test('a new leader does not lift a quota while the first reports are still arriving', async (t) => {

@@ -10,6 +10,7 @@ import { tcpNetwork } from '../../src/server/tcp_network.js';
 import { storeConfigProblems, storeConfigSchema } from '../../store/store_config.js';
 import { StoreServer } from '../../store/store_server.js';
 import { testDirectory } from '../support/test_directory.js';
+import { placementMigration } from '../../src/migration/placement/index.js';
 
 /* Runs real servers with each numeric setting at the lowest and highest values that --check accepts. */
 
@@ -81,7 +82,14 @@ async function run(t: Test, server: Server, values: Values, serves: boolean): Pr
   process.on('warning', fatal);
   try {
     const removed = (): void => fatal(new Error('removed'));
-    const member = keep(new PlacementServer({ ...parts, config: configurePlacement(valuesOf('placement')), removed }));
+    const member = keep(
+      new PlacementServer({
+        ...parts,
+        migration: placementMigration,
+        config: configurePlacement(valuesOf('placement')),
+        removed,
+      }),
+    );
     await member.start();
     if (!serves && server === 'placement') return;
     const placement = [member.address];

@@ -9,6 +9,7 @@ import type { SimCluster } from './cluster.js';
 import { PlacementChanges } from './placement_changes.js';
 import type { Plan } from './plan.js';
 import { SafetyError } from './verdict.js';
+import { placementMigration } from '../../src/migration/placement/index.js';
 
 type LossPlan = Pick<Plan, 'placementLosses' | 'placementSeed' | 'steps'>;
 
@@ -108,7 +109,7 @@ export class PlacementLoss {
         const member = { memberId: target.memberId, address: target.name };
         for (;;) {
           const seed = must(stores[this.#prng.int(0, stores.length - 1)], 'a store');
-          const options = { runtime, dial, seeds: [seed.name], found, member };
+          const options = { runtime, migration: placementMigration, dial, seeds: [seed.name], found, member };
           try {
             const plan = await planPlacementRecovery(options);
             // The administrator accepts absent stores, but waits for them if keys would be missing.

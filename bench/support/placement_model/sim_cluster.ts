@@ -24,7 +24,7 @@ import { IdPool } from '../../../placement/operators/id_pool.js';
 import type { Operator } from '../../../placement/operators/operator.js';
 import { Planner } from '../../../placement/planning/planner.js';
 import { type PlacementRules, plainRules } from '../../../placement/planning/rules/placement_rules.js';
-import { lifecycleVersion } from '../../../src/model/cluster_version.js';
+import { supportedVersions } from '../../../src/model/cluster_version.js';
 import { ClusterState } from '../../../placement/state/cluster_state.js';
 import { storeLoads } from '../../../placement/view/store_loads.js';
 import { failedPrecondition, type TypedError } from '../../../src/model/wire_errors.js';
@@ -122,7 +122,7 @@ export class SimCluster {
   constructor(options: SimOptions = {}) {
     this.state.restoreMeta({
       ...this.state.metaRecord,
-      clusterVersion: { active: lifecycleVersion, required: lifecycleVersion },
+      clusterVersion: { active: supportedVersions.max, required: supportedVersions.max },
     });
     this.#timed = options.timed ?? ((_what, run) => run());
     this.#random = new Prng(options.seed ?? 1);

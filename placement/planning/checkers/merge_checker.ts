@@ -1,7 +1,6 @@
 import { formatSize } from '../../../src/base/format_size.js';
 import type { ClusterView } from '../../view/cluster_view.js';
 import type { NeighbourRejection, NeighbourRejectionKind } from '../blocking_reason.js';
-import { lifecycleVersion } from '../../../src/model/cluster_version.js';
 import { isMerge } from '../../operators/operator.js';
 import { mergeSteps } from '../../operators/plans.js';
 import { findRegression, readLayout } from '../rules/fit.js';
@@ -31,9 +30,6 @@ export function checkMerge(context: PlanningContext, shard: ShardRecord): CheckR
   if (reason === null || !hasSpareShards(context, shard)) return healthy;
   const desired = { kind, reason };
   if (context.isPaused('merges')) return { kind: 'deferred', desired, blocker: { kind: 'paused', activity: 'merges' } };
-  // A merge that leaves no marks could erase the proof that a neighbour needs for its rollback.
-  if (view.state.clusterVersion.active < lifecycleVersion)
-    return { kind: 'deferred', desired, blocker: { kind: 'upgrading' } };
   if (view.ageMs < sizes.restMs) {
     const untilMs = view.nowMs - view.ageMs + sizes.restMs;
     return { kind: 'deferred', desired, blocker: { kind: 'resting', untilMs } };
@@ -79,13 +75,9 @@ function hasSpareShards(context: PlanningContext, shard: ShardRecord): boolean {
   return count - merging > initial;
 }
 
-/** Whether the shard is settled, has no shard target and is not being merged. */
+/** Whether the shard is settled and is not being merged. */
 function isStable(context: PlanningContext, shard: ShardRecord): boolean {
-  return (
-    isSettled(context, shard) &&
-    context.view.state.targets.get(shard.shardId) === undefined &&
-    shard.merge?.into === undefined
-  );
+  return isSettled(context, shard) && shard.merge?.into === undefined;
 }
 
 /** Whether a combined value stays within the allowed fraction of a split threshold. 0 means no threshold. */

@@ -1,10 +1,8 @@
 import { formatSize } from '../../../src/base/format_size.js';
-import { freshSizesVersion } from '../../../src/model/cluster_version.js';
 import { replicaOn } from '../../../src/model/shard_rules.js';
 import { Partitioning } from '../../../src/gen/skerry/v1/meta.js';
 import type { Step } from '../../operators/step.js';
 import type { ShardStatus } from '../../view/cluster_view.js';
-import type { BlockingReason } from '../blocking_reason.js';
 import type { ShardSizes } from '../planning_settings.js';
 import type { ShardRecord } from '../../state/state_records.js';
 import type { PlanningContext } from '../planning_context.js';
@@ -23,7 +21,6 @@ const tokensPerSlot = 4;
  * values.
  *
  * For load, the leader's store splits at a key that divides the requests, and refuses if there is none. A
- * store of an earlier release splits in the middle, which may not help, so that split has a long cooldown. A
  * shard that has grown waits only until it reports its new size: with ascending keys, the last shard receives
  * all writes and is soon full again.
  */
@@ -38,10 +35,10 @@ export function checkSplit(context: PlanningContext, shard: ShardRecord): CheckR
   if (reason === null || maxParts(shard) < 2) return healthy;
   const desired = { kind, reason };
   if (context.isPaused('splits')) return { kind: 'deferred', desired, blocker: { kind: 'paused', activity: 'splits' } };
-  const byLoad = excessSize === null && isSplitByLoadSupported(context, shard);
+  const byLoad = excessSize === null;
   const blocker = byLoad
     ? context.operators.loadSplitBlocker(shard.shardId, view.nowMs)
-    : findCooldown(context, shard, excessSize !== null, share < 1);
+    : context.operators.retryBlocker(shard.shardId, view.nowMs);
   if (blocker !== null) return { kind: 'deferred', desired, blocker };
   if (!isReadyToSplit(context, shard)) return { kind: 'deferred', desired, blocker: { kind: 'unhealthy' } };
   const leader = replicaOn(shard, view.findLeader(shard.shardId)?.leaderStoreId ?? 0);
@@ -98,26 +95,10 @@ export function splitStep(
 /** Whether a scheduler may split the shard at a key that divides its load now. */
 export function mayDivideLoad(context: PlanningContext, shard: ShardRecord): boolean {
   const { view, operators, sizes } = context;
-  if (sizes.splitWork === 0 || context.isPaused('splits') || !isSplitByLoadSupported(context, shard)) return false;
+  if (sizes.splitWork === 0 || context.isPaused('splits')) return false;
   return (
     maxParts(shard) >= 2 && view.isHealthy(shard) && operators.loadSplitBlocker(shard.shardId, view.nowMs) === null
   );
-}
-
-function isSplitByLoadSupported({ view }: PlanningContext, { shardId }: ShardRecord): boolean {
-  return view.report(view.findLeader(shardId)?.leaderStoreId ?? 0)?.splitsByLoad === true;
-}
-
-function findCooldown(
-  { view, operators }: PlanningContext,
-  { shardId }: ShardRecord,
-  isForSize: boolean,
-  isEarly: boolean,
-): BlockingReason | null {
-  if (isForSize && view.state.clusterVersion.active >= freshSizesVersion)
-    return operators.retryBlocker(shardId, view.nowMs);
-  if (isForSize || isEarly) return operators.growthBlocker(shardId, view.nowMs);
-  return operators.reshapeBlocker(shardId, view.nowMs);
 }
 
 /** Describes the size threshold that the shard exceeds, or returns null if there is none. */

@@ -34,9 +34,8 @@ export interface ShardPolicy {
 export function findShardPolicy(state: ClusterState, policy: ResolvedPolicy, shard: ShardRecord): ShardPolicy {
   if (policy.ranges !== undefined || state.overrides.of(shard.keyspaceId).length > 0)
     return findSpanPolicy(state, policy, shard.keyspaceId, toHexSpan(shard));
-  const override = state.targets.get(shard.shardId);
-  const rules = applyOverride(policy.base, override);
-  return { rules, policyVoters: policy.base.voters, range: undefined, override, boundary: undefined };
+  const rules = policy.base;
+  return { rules, policyVoters: rules.voters, range: undefined, override: undefined, boundary: undefined };
 }
 
 export function findSpanPolicy(

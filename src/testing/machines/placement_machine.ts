@@ -25,6 +25,7 @@ import { recoverService } from '../../../placement/services/recover_service.js';
 import type { VirtualRuntime } from '../simulated/virtual_runtime.js';
 import { logDirectory, Machine } from './machine.js';
 import { adminMethods } from '../../../placement/services/encoded_ranges.js';
+import { placementMigration } from '../../migration/placement/index.js';
 
 const firstTransportId = 4_711;
 
@@ -87,6 +88,7 @@ export class PlacementMachine extends Machine {
     const host = { hostId: memberId, clusterId: transportId, incarnation: ++this.#incarnation };
     const parts = await this.raftParts(runtime, net.placementRaft, host, { generation });
     const member = await PlacementMember.open({
+      migration: placementMigration,
       runtime,
       logger: silentLogger,
       memberId,
@@ -121,7 +123,10 @@ export class PlacementMachine extends Machine {
   /** Like the command, this writes a new engine and log, and switches to them when they are durable. */
   async #recover(runtime: VirtualRuntime, recovery: Recovery): Promise<void> {
     const old = await this.openLog(runtime, this.logPath);
-    const group = await recovery.run(runtime, await readSurvivor({ engine: this.engine, log: old.log }));
+    const group = await recovery.run(
+      runtime,
+      await readSurvivor({ engine: this.engine, log: old.log }, placementMigration),
+    );
     await old.log.close();
     const { state, memberId, transportId } = group;
     const logPath = `${logDirectory}-${state.generation}`;

@@ -45,6 +45,7 @@ import {
 import { readPlacementState } from './stopped_placement.js';
 import { loadRemnants } from './stopped_remnants.js';
 import { StoppedStore } from './stopped_store.js';
+import { placementMigration } from '../../migration/placement/index.js';
 
 export interface SalvageOptions extends LocationOptions {
   /** The data directories of stores and placement members of one cluster, in any order. */
@@ -138,7 +139,7 @@ class SalvageRun {
     const backup = newBackupName(runtime.wallMs(), runtime.random(), (await backupNames(target)).at(-1));
     const storesClusterId = await this.#openStores();
     const members = this.#sources.filter(({ kind }) => kind === 'placement');
-    const placement = await readPlacementState(members, this.#workPath, this.#warn);
+    const placement = await readPlacementState(members, this.#workPath, placementMigration, this.#warn);
     const clusterId = storesClusterId ?? placement?.state.clusterId ?? 0;
     if (placement !== null && placement.state.clusterId !== clusterId)
       throw differentClusters('the stores', 'placement');

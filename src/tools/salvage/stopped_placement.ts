@@ -8,6 +8,7 @@ import { closeEngineCopy, openEngineCopy } from './engine_copy.js';
 import { SalvageError } from './salvage_error.js';
 import type { SourceDirectory } from './source_directory.js';
 import { type StoppedLogPosition, type ReplicaLog, StoppedLog } from './stopped_log.js';
+import type { StateMigration } from '../../../placement/state/apply_rules.js';
 
 const placementGroupId = 1;
 
@@ -34,6 +35,7 @@ interface StoppedMember {
 export async function readPlacementState(
   sources: readonly SourceDirectory[],
   workPath: string,
+  migration: StateMigration,
   warn: (text: string) => void,
 ): Promise<PlacementCopy | null> {
   const logs: StoppedLog[] = [];
@@ -43,7 +45,7 @@ export async function readPlacementState(
       const log = await StoppedLog.open(source.logPath, [source.format]);
       logs.push(log);
       for (const problem of log.problems) warn(`${source.path}: ${problem}`);
-      await loadMember(source, log, workPath).then(
+      await loadMember(source, log, workPath, migration).then(
         (member) => members.push(member),
         (error: unknown) => warn(`${source.path} is skipped: ${describeProblem(error)}`),
       );
@@ -58,11 +60,16 @@ export async function readPlacementState(
   }
 }
 
-async function loadMember(source: SourceDirectory, log: StoppedLog, workPath: string): Promise<StoppedMember> {
+async function loadMember(
+  source: SourceDirectory,
+  log: StoppedLog,
+  workPath: string,
+  migration: StateMigration,
+): Promise<StoppedMember> {
   const { engine, lostRows } = await openEngineCopy(source, workPath);
   try {
     if (lostRows !== null) throw new Error('its engine has lost rows');
-    const { state, applied: recorded } = await PlacementStateMachine.load(engine);
+    const { state, applied: recorded } = await PlacementStateMachine.load(engine, migration);
     const applied = recorded ?? log.startPosition(placementGroupId);
     if (applied === null) throw new Error('it has no placement state');
     return {

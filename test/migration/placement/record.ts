@@ -1,6 +1,5 @@
 import { join, resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
-import type { PlacementStateMachine } from '../../../placement/group/placement_state_machine.js';
 import { MemoryEngine } from '../../../src/storage/memory/memory_engine.js';
 import { LogAuthor } from './log_author.js';
 import { listLogs, writeLog } from './recorded_log.js';
@@ -16,7 +15,7 @@ import { scenarios } from './scenarios.js';
 const [checkout] = process.argv.slice(2);
 if (checkout === undefined) throw new Error('usage: record.js CHECKOUT, where CHECKOUT is a built release');
 const url = pathToFileURL(join(resolve(checkout), 'dist/placement/group/placement_state_machine.js')).href;
-const release = (await import(url)) as { readonly PlacementStateMachine: typeof PlacementStateMachine };
+const release = (await import(url)) as { readonly PlacementStateMachine: { readonly load: LoadMachine } };
 const load: LoadMachine = (engine) => release.PlacementStateMachine.load(engine);
 const recorded = new Set(listLogs());
 for (const { name, write } of scenarios.filter((one) => !recorded.has(one.name))) {

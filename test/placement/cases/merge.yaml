@@ -59,7 +59,7 @@ cases:
     stores: [up, up, up, up]
     initialShards: 1
     shards: [{ replicas: '1 2 3', bytes: 1 MiB }, { replicas: '1 2 3 4', bytes: 1 MiB, target: { voters: 4 } }]
-    finds: 'deferred: less than 16.0 MiB and 200000 keys; shard 2 is not ready to merge: its replicas must be up to date and in their final roles, and its size must be known'
+    finds: 'deferred: less than 16.0 MiB and 200000 keys; shard 2 is beyond a boundary of a range or an override'
   - name: a shard under load is not merged
     stores: [up, up, up]
     initialShards: 1

@@ -11,7 +11,7 @@ cases:
   - name: a shard with too much load is split
     stores: [up, up, up]
     shards: [{ replicas: '1 2 3', reads: 15000, writes: 6000 }]
-    finds: 'split-shard: split near the middle'
+    finds: 'split-shard: split where the load divides'
   - name: a shard exactly at the size threshold is not split
     stores: [up, up, up]
     shards: [{ replicas: '1 2 3', bytes: 256 MiB, keys: 4000000, reads: 20000 }]
@@ -38,7 +38,7 @@ cases:
     stores: [up, up, up]
     perStore: 4
     shards: [{ replicas: '1 2 3', writes: 1700 }]
-    finds: 'split-shard: split near the middle'
+    finds: 'split-shard: split where the load divides'
   - name: a keyspace that has its target shard count uses the normal thresholds
     stores: [up]
     replicaCount: 1

@@ -8,8 +8,6 @@ import { AdminService, PlacementPolicy, RangePolicy } from '../../../src/gen/ske
 import { type Dial, RpcError, type RpcMethod } from '../../../src/net/rpc/channel.js';
 import { requestIdKey } from '../../../src/net/rpc/member_rotation.js';
 import {
-  requestRecordBytesMax,
-  requestRecordsMax,
   requestRowBytesMin,
   requestTableBytesMax,
   requestWindowMs,
@@ -28,6 +26,8 @@ import { changedRows, restoreRow } from '../../../placement/state/rows.js';
 import type { VirtualClock } from '../../../src/testing/simulated/virtual_runtime.js';
 import { assertRejects } from '../../support/assertions.js';
 import { reasonOf, ScriptedCluster, withoutBalance } from '../support/scripted_cluster.js';
+import { placementMigration } from '../../../src/migration/placement/index.js';
+import { requestRecordBytesMax, requestRecordsMax } from '../../../src/migration/placement/request_eviction.js';
 
 const expired = 'failedPrecondition REQUEST_ID_EXPIRED';
 
@@ -75,9 +75,9 @@ function expireAll(state: ClusterState): void {
 }
 
 t.test('below version 13, no command is applied twice, whether its record is kept, evicted or reloaded', (t) => {
-  const state = new ClusterState();
+  const state = new ClusterState(placementMigration);
   evictAll(state);
-  const loaded = new ClusterState();
+  const loaded = new ClusterState(placementMigration);
   for (const { key, value } of changedRows(state, state.takeChanges()))
     if (value !== null) restoreRow(loaded, key, value);
   for (const one of [state, loaded]) {

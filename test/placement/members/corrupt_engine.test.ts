@@ -9,6 +9,7 @@ import { markCorrupt } from '../../../src/storage/rocksdb/rebuild.js';
 import { assertRejects } from '../../support/assertions.js';
 import { startMember } from '../support/running_members.js';
 import { testDirectory } from '../../support/test_directory.js';
+import { placementMigration } from '../../../src/migration/placement/index.js';
 
 t.test('a member whose engine lost rows in a rebuild neither starts nor serves as a survivor', async (t) => {
   const root = testDirectory(t);
@@ -29,7 +30,13 @@ t.test('a member whose engine lost rows in a rebuild neither starts nor serves a
   }
   // A plan does not bind this address.
   const config = placementConfigSchema.parse({ memberId: 1, members: { 1: '127.0.0.1:4000' }, dataDir });
-  const plan = recoverMember({ config, runtime: nodeRuntime(), seeds: [], planId: null });
+  const plan = recoverMember({
+    config,
+    runtime: nodeRuntime(),
+    migration: placementMigration,
+    seeds: [],
+    planId: null,
+  });
   await assertRejects(t, plan, /lost rows.*use another surviving member/);
 });
 
@@ -39,7 +46,13 @@ t.test('neither a member nor a recovery writes to a locked directory', async (t)
   const lock = lockMemberDirectory(dataDir);
   await assertRejects(t, startMember(root), { name: 'DirectoryInUseError' });
   const config = placementConfigSchema.parse({ memberId: 1, members: { 1: '127.0.0.1:4000' }, dataDir });
-  const recovery = recoverMember({ config, runtime: nodeRuntime(), seeds: [], planId: 'any' });
+  const recovery = recoverMember({
+    config,
+    runtime: nodeRuntime(),
+    migration: placementMigration,
+    seeds: [],
+    planId: 'any',
+  });
   await assertRejects(t, recovery, { name: 'PlacementRecoveryError', message: /is running in/ });
   t.strictSame(readdirSync(dataDir), []);
   lock.release();

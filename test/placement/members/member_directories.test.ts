@@ -92,7 +92,6 @@ class Group {
       const onUnknownMember = (id: number): void => void this.unknownMembers.push(id);
       const takesPart = await introduce({
         ...self,
-        lastIndex: 0,
         others,
         sendIntroduction,
         onUnknownMember,

@@ -189,32 +189,25 @@ t.test('a merge that the stores have started is rolled back when it is canceled'
   await assertRejects(t, clock.resolve(admin.cancelOperator(999_999)), unknown);
 });
 
-t.test(
-  'a caller that waits during a failover gets UNDETERMINED, and the next leader completes the operator',
-  async (t) => {
-    const stage = await Stage.begin();
-    const { target } = stage;
-    stage.cutOff(target);
-    const waiting = stage.admin.addReplica({
-      shardId: stage.shard.shardId,
-      storeId: target.storeId,
-      learner: false,
-      wait: true,
-    });
-    const outcome = waiting.then(
-      () => 'done',
-      (error: unknown) => (error instanceof SkerryError ? error.code : 'another error'),
-    );
-    await stage.untilHeldBy(target.storeId);
-    const [running] = await stage.operators();
-    await stage.failOver();
-    stage.cluster.net.healAll();
-    t.equal(
-      await stage.clock.resolve(outcome),
-      'UNDETERMINED',
-      'the contacted member crashed, and the client does not retry',
-    );
-    const ended = await stage.ended(must(running, 'an operator').operatorId);
-    t.equal(ended.state, OperatorState.SUCCESS, ended.reason);
-  },
-);
+t.test('a caller that waits during a failover gets the outcome from the next leader', async (t) => {
+  const stage = await Stage.begin();
+  const { target } = stage;
+  stage.cutOff(target);
+  const waiting = stage.admin.addReplica({
+    shardId: stage.shard.shardId,
+    storeId: target.storeId,
+    learner: false,
+    wait: true,
+  });
+  const outcome = waiting.then(
+    () => 'done',
+    (error: unknown) => (error instanceof SkerryError ? error.code : 'another error'),
+  );
+  await stage.untilHeldBy(target.storeId);
+  const [running] = await stage.operators();
+  await stage.failOver();
+  stage.cluster.net.healAll();
+  t.equal(await stage.clock.resolve(outcome), 'done', 'the client retries with its request id');
+  const ended = await stage.ended(must(running, 'an operator').operatorId);
+  t.equal(ended.state, OperatorState.SUCCESS, ended.reason);
+});

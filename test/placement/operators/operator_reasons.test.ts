@@ -13,7 +13,6 @@ import type { StoredStoreState } from '../../../placement/state/state_records.js
 import { must } from '../../../src/base/assert.js';
 import { ReplicaRole } from '../../../src/gen/skerry/v1/meta.js';
 import { ShardReport, SnapshotProgress } from '../../../src/gen/skerry/v1/placement.js';
-import { supportedVersions } from '../../../src/model/cluster_version.js';
 import { parsePolicy } from '../../../src/tools/cli/placement_policy.js';
 import { drive, type Driven } from '../support/driven_controller.js';
 import { fixedView, type StoreSpec } from '../support/fixed_view.js';
@@ -31,10 +30,8 @@ class Stage {
   #term = 6;
   #executed = 0;
 
-  constructor(stores: readonly StoreSpec[], rules = plainRules(3), version = supportedVersions.max) {
+  constructor(stores: readonly StoreSpec[], rules = plainRules(3)) {
     this.driven = drive(fixedView({ stores, rules, shards: [{ replicas: { 1: 'v', 2: 'v', 3: 'v' } }] }));
-    const { state } = this.driven;
-    state.restoreMeta({ ...state.metaRecord, clusterVersion: { active: version, required: version } });
     stores.forEach((store, at) => store.state === 'down' && this.#silent.add(at + 1));
   }
 
@@ -230,18 +227,6 @@ t.test('a canceled move says truthfully whether the replica moves, at every step
   const stayed = '1 2 3: canceled, enough';
   // A learner that arrives after the end is left to the learner checker.
   t.strictSame(outcomes, ['1 2 3 4l: canceled, enough', stayed, moved, stayed, moved, moved]);
-});
-
-t.test('below cluster version 13, an operator ends at once, and its record has the earlier format', async (t) => {
-  const stage = new Stage(four, plainRules(3), 12);
-  const operator = stage.move('move-replica', 'admin');
-  stage.execute();
-  stage.setCopied(4, null);
-  stage.tick();
-  t.notOk('waivers' in toRecord(operator, { nowMs: 0, wallMs: 0 }));
-  stage.driven.controller.cancel(operator.operatorId, 'enough');
-  t.equal(operator.state, 'canceled');
-  t.match(operator.reason, /^enough; the step "enter joint: .*" was sent, and may still take effect$/);
 });
 
 t.test('the next leader knows which rules an operator may break', async (t) => {

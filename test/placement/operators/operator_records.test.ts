@@ -22,6 +22,7 @@ import { changedRows, restoreRow } from '../../../placement/state/rows.js';
 import { TypedFailure } from '../../../placement/typed_failure.js';
 import { finish } from '../../../placement/paced_work.js';
 import { driveNeighbours } from '../support/driven_controller.js';
+import { placementMigration } from '../../../src/migration/placement/index.js';
 
 const shardId = 1;
 const move: readonly Step[] = [
@@ -44,7 +45,7 @@ function recordOf(operatorId: number, part: Partial<OperatorRecord> = {}): Opera
 
 /** A state with one shard, in a keyspace with two voters per shard. */
 function stateWithShard(): ClusterState {
-  const state = new ClusterState();
+  const state = new ClusterState(placementMigration);
   const partitioning = Partitioning.RANGE;
   const none = Buffer.alloc(0);
   apply(state, { kind: 'createKeyspace', name: 'ks', partitioning, replicaCount: 2, initialShards: 1 });
@@ -58,7 +59,7 @@ function apply(state: ClusterState, command: PlacementCommand): CommandOutcome {
 }
 
 function reloaded(state: ClusterState): ClusterState {
-  const copy = new ClusterState();
+  const copy = new ClusterState(placementMigration);
   for (const { key, value } of changedRows(state, state.takeChanges())) {
     if (value !== null) restoreRow(copy, key, value);
   }

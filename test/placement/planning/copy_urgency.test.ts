@@ -1,15 +1,13 @@
 import t from 'tap';
 import { evaluateStep } from '../../../placement/operators/step.js';
 import { must } from '../../../src/base/assert.js';
-import { yieldingCopyVersion } from '../../../src/model/cluster_version.js';
 import { fixedView, type ReplicaSpec, type StoreSpec } from '../support/fixed_view.js';
 
 const healthy: ReplicaSpec = { 1: 'v', 2: 'v', 3: 'v' };
 
 /** Whether the command that adds a learner on store 4 lets its copy yield. */
-function yields(replicas: ReplicaSpec, third: StoreSpec = {}, active = yieldingCopyVersion): boolean {
+function yields(replicas: ReplicaSpec, third: StoreSpec = {}): boolean {
   const { view, state } = fixedView({ stores: [{}, {}, third, {}], shards: [{ replicas }], replicaCount: 3 });
-  state.restoreMeta({ ...state.metaRecord, clusterVersion: { active, required: active } });
   const step = { kind: 'addLearner', storeId: 4, replicaId: 1_000 } as const;
   const at = evaluateStep(step, must(state.shards.get(1), 'a shard'), view);
   if (at.state !== 'send' || at.command.$case !== 'changeReplicas') throw new Error(`the step is in ${at.state}`);
@@ -26,5 +24,4 @@ t.test('balancing and draining yield to callers, and repairs do not', async (t) 
   t.notOk(yields({ ...healthy, 3: 'v!' }), 'a voter that is far behind');
   t.notOk(yields({ ...healthy, 3: 'vx' }), 'a voter that lost data');
   t.notOk(yields(healthy, { capacity: 1e9, used: 0.99e9 }), 'a disk that is nearly full');
-  t.notOk(yields(healthy, {}, yieldingCopyVersion - 1), 'during an upgrade');
 });

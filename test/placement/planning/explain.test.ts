@@ -171,8 +171,9 @@ t.test('says why leaders stay on a store in maintenance, and replicas on a full 
 });
 
 t.test('says what would relieve a busy store, or why nothing does', async (t) => {
-  const ask = (shards: ViewSpec['shards']): string[] => {
-    const fixed = fixedView({ stores: [{}, {}, {}, {}], shards });
+  const ask = (shards: ViewSpec['shards'], sizes = {}): string[] => {
+    const view = fixedView({ stores: [{}, {}, {}, {}], shards });
+    const fixed = { ...view, context: () => view.context(sizes) };
     const shard = fixed.state.shards.find(1);
     const decisions = [
       ...finish(explainStore(contextIn(fixed), fixed.state.stores.find(1))),
@@ -188,7 +189,8 @@ t.test('says what would relieve a busy store, or why nothing does', async (t) =>
   t.strictSame(ask([{ replicas: three }]), [], 'an idle store does not concern the scheduler');
   t.strictSame(ask([busy, busy]), twice('move-hot-leader undefined'));
   t.strictSame(ask([single, single]), twice('move-hot-replica briefOverload'));
-  t.strictSame(ask([busy]), twice('relieve noRelief'), 'its move would only shift the overload');
+  t.strictSame(ask([busy]), twice('split-hot-shard briefOverload'));
+  t.strictSame(ask([busy], { splitWork: 0 }), twice('relieve noRelief'), 'its move would only shift the overload');
 });
 
 t.test('a dry run counts the changes that a policy would cause, and changes nothing', async (t) => {

@@ -71,9 +71,3 @@ t.test('limits concurrent merges, except those of administrators', async (t) => 
   t.strictSame(reached(2, 'checker'), { kind: 'limit', limit: 'mergesInCluster', storeId: 0, max: 2 });
   t.equal(reached(2, 'admin'), null);
 });
-
-t.test('automatic merges wait for the cluster version at which bounds have marks', async (t) => {
-  const fixed = smallShards(6, 4);
-  t.intercept(fixed.view.state, 'clusterVersion', { value: { active: 11, required: 12 } });
-  assertMatch(t, checkResult(fixed, 1), { kind: 'deferred', blocker: { kind: 'upgrading' } });
-});

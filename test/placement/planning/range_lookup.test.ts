@@ -20,6 +20,7 @@ import { createRandom } from '../../support/random.js';
 import { adminMethods, readRanges, writeRanges } from '../../../placement/services/encoded_ranges.js';
 import { AdminService, CreateKeyspaceRequest, SetKeyspacePolicyRequest } from '../../../src/gen/skerry/v1/admin.js';
 import { assertThrows } from '../../support/assertions.js';
+import { placementMigration } from '../../../src/migration/placement/index.js';
 
 const keys = ['', '01', '0100', '02', '03', '04', '05', '06', 'ff'];
 const contains = ({ start, end }: HexSpan, key: string): boolean => start <= key && isBeforeEnd(key, end);
@@ -120,7 +121,7 @@ function operator(operatorId: number, shardId: number, ended?: string): Operator
 
 /** A keyspace of two voters just below rangePolicyVersion. Its shards 1, 4 and 7 begin at '', f and m. */
 function createState() {
-  const state = new ClusterState();
+  const state = new ClusterState(placementMigration);
   const apply = (command: PlacementCommand): void => void t.ok(state.apply(decodeCommand(encodeCommand(command))).ok);
   for (const name of ['a', 'b', 'c', 'd'])
     apply({ kind: 'registerStore', storeId: 0, address: name, labels: [], version: '', engine: '', directoryId: name });
@@ -155,7 +156,7 @@ t.test('the activation of the version converts targets, also those of operators 
   t.strictSame(list(), ['-6d 3 []', '6d- 0 [4]'], 'a command that was proposed before the activation');
   apply({ kind: 'recordOperators', operators: [operator(100, 1, 'timeout')] });
   t.strictSame(list(), ['66-6d 3 []', '6d- 0 [4]']);
-  const copy = new ClusterState();
+  const copy = new ClusterState(placementMigration);
   for (const { key, value } of catalogRows(state)) if (value !== null) restoreRow(copy, key, value);
   t.strictSame(list(copy), list(), 'the catalog has them');
   apply({ kind: 'removeStore', storeId: 4 });

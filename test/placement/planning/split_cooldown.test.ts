@@ -3,24 +3,16 @@ import { newOperator, transition } from '../../../placement/operators/operator.j
 import { checkSplit } from '../../../placement/planning/checkers/split_checker.js';
 import { growingCooldownMs, shardSizesDefault } from '../../../placement/planning/planning_settings.js';
 import { must } from '../../../src/base/assert.js';
-import { freshSizesVersion } from '../../../src/model/cluster_version.js';
 import { Shard } from '../../../src/gen/skerry/v1/meta.js';
 import { ShardReport } from '../../../src/gen/skerry/v1/placement.js';
 import { fixedView, nowMs, type ShardSpec } from '../support/fixed_view.js';
 
-const { splitBytes, splitKeys, splitWork, restMs } = shardSizesDefault;
+const { splitBytes, splitKeys, splitWork } = shardSizesDefault;
 const replicas = { 1: 'v', 2: 'v', 3: 'v' };
 
 /** Returns what the checker decides for a shard whose last split ended `agoMs` ago. */
-function decide(
-  status: Omit<ShardSpec, 'replicas'>,
-  agoMs: number,
-  perStore = 0,
-  succeeded = true,
-  version = freshSizesVersion,
-): string {
+function decide(status: Omit<ShardSpec, 'replicas'>, agoMs: number, perStore = 0, succeeded = true): string {
   const view = fixedView({ stores: [{}, {}, {}], shards: [{ replicas, ...status }] });
-  t.intercept(view.state, 'clusterVersion', { value: { active: version, required: version } });
   const context = view.context({ perStore });
   const shard = must(view.shards[0], 'a shard');
   const first = checkSplit(context, shard);
@@ -39,12 +31,10 @@ t.test('a shard that outgrows its limits again, as with ascending keys, is split
   for (const status of oversized) t.equal(decide(status, 0), 'plan');
 });
 
-t.test('a split by size waits briefly after a failure, and while stores may report outdated sizes', async (t) => {
+t.test('a split by size waits briefly after a failure', async (t) => {
   for (const status of oversized) {
     t.equal(decide(status, growingCooldownMs - 1, 0, false), 'wait 1');
     t.equal(decide(status, growingCooldownMs, 0, false), 'plan');
-    t.equal(decide(status, growingCooldownMs - 1, 0, true, freshSizesVersion - 1), 'wait 1');
-    t.equal(decide(status, growingCooldownMs, 0, true, freshSizesVersion - 1), 'plan');
   }
 });
 
@@ -55,16 +45,12 @@ t.test('a shard whose last report predates its descriptor is not split', async (
   t.equal(checkSplit(context(), { ...shard, epoch }).kind, 'healthy');
 });
 
-t.test('a shard that is still busy after a split waits for the full cooldown', async (t) => {
-  t.equal(decide({ writes: splitWork + 1 }, restMs - 1), 'wait 1');
-  t.equal(decide({ writes: splitWork + 1 }, restMs), 'plan');
-});
-
-t.test('early splits wait briefly, after a success and after a failure', async (t) => {
-  for (const succeeded of [true, false]) {
-    t.equal(decide({ writes: splitWork }, growingCooldownMs - 1, 4, succeeded), 'wait 1');
-    t.equal(decide({ writes: splitWork }, growingCooldownMs, 4, succeeded), 'plan');
-  }
+t.test('a split for load waits briefly, and twice as long after a failure', async (t) => {
+  const busy = { writes: splitWork };
+  for (const succeeded of [true, false]) t.equal(decide(busy, growingCooldownMs - 1, 4, succeeded), 'wait 1');
+  t.equal(decide(busy, growingCooldownMs, 4), 'plan');
+  t.equal(decide(busy, 2 * growingCooldownMs - 1, 4, false), 'deferred');
+  t.equal(decide(busy, 2 * growingCooldownMs, 4, false), 'plan');
 });
 
 t.test('a size from before a split causes no further split', async (t) => {

@@ -15,10 +15,11 @@ import { checkCover } from '../../sim/shard_oracle.js';
 import { assertMatch, assertRejects } from '../../support/assertions.js';
 import { startWholeCluster, type WholeCluster } from '../support/whole_cluster.js';
 import { furtherTest } from '../../support/rounds.js';
+import { placementMigration } from '../../../src/migration/placement/index.js';
 
 /** The options of a recovery without a survivor. */
 function fromStores({ runtime, dial, store, member }: WholeCluster, seed = store(0).name) {
-  return { runtime, dial, seeds: [seed], found: null, member: { memberId: 1, address: member(0).name } };
+  return { runtime, migration: placementMigration, dial, seeds: [seed], found: null, member: { memberId: 1, address: member(0).name } };
 }
 
 /** Stops the members, recovers `target` with whatever its disk holds, and waits until it leads. */

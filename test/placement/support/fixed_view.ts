@@ -14,11 +14,12 @@ import { PlanningContext } from '../../../placement/planning/planning_context.js
 import type { PlacementRules } from '../../../placement/planning/rules/placement_rules.js';
 import { slowAfterMs, slowDiskSyncMs, slowSamplesMin } from '../../../placement/limits.js';
 import { StoreActivity } from '../../../src/gen/skerry/v1/activity.js';
-import { lifecycleVersion } from '../../../src/model/cluster_version.js';
+import { supportedVersions } from '../../../src/model/cluster_version.js';
 import { ClusterState } from '../../../placement/state/cluster_state.js';
 import type { ShardRecord, StoredStoreState } from '../../../placement/state/state_records.js';
 import { storeLoads } from '../../../placement/view/store_loads.js';
 import type { StoreLoad } from '../../../placement/view/store_loads.js';
+import { toHexSpan } from '../../../placement/state/hex_spans.js';
 
 /**
  * The replicas by store id. Each has a role (v voter, l learner, i incoming, o outgoing), optionally followed
@@ -92,7 +93,10 @@ export interface FixedView {
 /** Builds a static cluster from a specification. Replica ids are 100 × shard id + store id. */
 export function fixedView(spec: ViewSpec): FixedView {
   const state = new ClusterState();
-  state.restoreMeta({ ...state.metaRecord, clusterVersion: { active: lifecycleVersion, required: lifecycleVersion } });
+  state.restoreMeta({
+    ...state.metaRecord,
+    clusterVersion: { active: supportedVersions.max, required: supportedVersions.max },
+  });
   const view = new ClusterView({ state: () => state, leaders: new LeaderTable(), times, sinceMs: 0 });
   spec.stores.forEach((store, i) => restoreStore(state, i + 1, store));
   const heard = spec.stores.map((store, i) => ({
@@ -198,7 +202,9 @@ function addShard(state: ClusterState, view: ClusterView, shardId: number, spec:
   };
   state.shards.put(shard);
   if (spec.target !== undefined) {
-    state.targets.put({ shardId, voters: spec.target.voters, learnerStoreIds: spec.target.learners ?? [] });
+    const span = { keyspaceId: keyspace, ...toHexSpan(shard) };
+    const override = { ...span, voters: spec.target.voters, learnerStoreIds: spec.target.learners ?? [] };
+    state.overrides.replace(span, [override], () => shardId);
   }
   for (const { storeId, mark } of entries) {
     const report = view.report(storeId);

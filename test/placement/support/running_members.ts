@@ -8,6 +8,7 @@ import { freePorts } from '../../../src/tools/local_cluster/free_ports.js';
 import { AddressInUseError } from '../../../src/net/transport/port/host_port.js';
 import { placementConfigSchema } from '../../../placement/placement_config.js';
 import { PlacementServer } from '../../../placement/placement_server.js';
+import { placementMigration } from '../../../src/migration/placement/index.js';
 
 type Settings = Record<string, unknown>;
 
@@ -40,6 +41,7 @@ export async function startMember(
   const fatal: Error[] = [];
   const removed = (): void => void fatal.push(new Error('removed'));
   const server = new PlacementServer({
+    migration: placementMigration,
     config,
     network: tcpNetwork,
     logger: silentLogger,

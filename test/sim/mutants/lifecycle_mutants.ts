@@ -33,9 +33,9 @@ export const lifecycleMutants: readonly SimMutant[] = [
   {
     name: 'records-follow-the-list',
     area: 'routing',
-    file: 'placement/state/cluster_state.js',
-    find: '? this.#putByVersion(shard) :',
-    replace: '? this.#putByList(shard) :',
+    file: 'src/migration/placement/index.js',
+    find: 'version < firstVersions.keyVersions',
+    replace: 'true',
     about: 'a late report leaves placement with the record of a merged shard (rule 2)',
     foundBy: { test: 'placement/key_versions' },
   },

@@ -10,8 +10,10 @@ export const recordMutants: readonly SimMutant[] = [
     name: 'marker-alone-hides-restore',
     area: 'placement',
     file: 'placement/state/restore_phase.js',
-    find: 'this.#tables.recordsRestores ? isRestoring === true : this.#isMarked(name, keyspaceId)',
-    replace: 'this.#isMarked(name, keyspaceId)',
+    find: 'hides({ isRestoring }) {',
+    replace:
+      'hides({ name, keyspaceId }) { const marker = this.#tables.metadata.get(restoreMarkerPrefix + name); ' +
+      'const isRestoring = marker !== undefined && marksIncompleteRestore(marker.value, keyspaceId);',
     about: 'a rebuild of placement shows the keyspace of an interrupted restore',
     foundBy: byRestores,
   },
@@ -36,7 +38,7 @@ export const recordMutants: readonly SimMutant[] = [
   {
     name: 'old-merge-never-ends',
     area: 'merge',
-    file: 'placement/leader/old_merges.js',
+    file: 'src/migration/placement/old_merges.js',
     find: 'steps.add(step);',
     replace: ';',
     about: 'the source of a merge from below cluster version 12 waits for a proof that no list has',
@@ -45,9 +47,9 @@ export const recordMutants: readonly SimMutant[] = [
   {
     name: 'responses-evicted-by-count',
     area: 'placement',
-    file: 'placement/state/cluster_state.js',
-    find: 'this.clusterVersion.active < requestExpiryVersion',
-    replace: 'true',
+    file: 'src/migration/placement/index.js',
+    find: '?? presentRules',
+    replace: '?? { ...presentRules, limitRequests: evictRequests }',
     about: 'other requests cost a retry its result',
     foundBy: byRequestIds,
   },

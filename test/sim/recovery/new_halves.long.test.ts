@@ -1,6 +1,5 @@
 import t, { type Test } from 'tap';
 import { must } from '../../../src/base/assert.js';
-import { recoveryFenceVersion, versionHoldKey } from '../../../src/model/cluster_version.js';
 import type { Machine, Storage } from '../../../src/testing/machines/machine.js';
 import { listWriterWarnings } from '../../../src/tools/cli/commands/recover_command.js';
 import { tombstoneRetentionMs } from '../../../store/limits.js';
@@ -33,16 +32,6 @@ function listFenced(cluster: RecoveryCluster): number[] {
   return cluster.running().flatMap(({ store: { replicas } }) => (replicas.fences.count > 0 ? replicas.storeId : []));
 }
 
-/** Takes placement back to the last cluster version in which only the order of the steps protects the writes. */
-async function disableFences(cluster: RecoveryCluster): Promise<void> {
-  const member = Object.defineProperty(must(cluster.placement.member, 'a member'), 'isOutdated', { value: false });
-  const { state, proposer } = member;
-  const hold = { key: versionHoldKey, value: Buffer.alloc(0), ifVersion: undefined };
-  await cluster.run(proposer.propose({ kind: 'setMetadata', ...hold }));
-  const version = recoveryFenceVersion - 1;
-  state.restoreMeta({ ...state.metaRecord, clusterVersion: { active: version, required: version } });
-}
-
 /** Applies a plan, delays the renewal of one shard, and writes to the keys of the half meanwhile. */
 async function checkSlowRenewal(t: Test, cluster: RecoveryCluster, slowId: number): Promise<void> {
   const { clock } = cluster;
@@ -60,8 +49,7 @@ async function checkSlowRenewal(t: Test, cluster: RecoveryCluster, slowId: numbe
     pending().map(({ shardId }) => shardId),
     [slowId],
   );
-  const { active } = must(cluster.placement.member, 'a member').state.clusterVersion;
-  t.equal(listFenced(cluster).length > 0, active >= recoveryFenceVersion);
+  t.ok(listFenced(cluster).length > 0);
   t.strictSame(cluster.listOverlaps(), []);
   const kv = await cluster.newClient();
   const outcome = await cluster.run(kv.set('z', 'later').then(() => 'later', toCode));
@@ -113,7 +101,6 @@ async function checkWithoutWriters(t: Test, cluster: RecoveryCluster): Promise<v
 
 t.test('a half that a recovery discards never serves, even if its left neighbour is renewed first', async (t) => {
   const { cluster, right } = await restoreBlockedHalf(t);
-  await disableFences(cluster);
   await checkSlowRenewal(t, cluster, right);
 });
 
@@ -263,7 +250,6 @@ t.test('nor does it serve in the place of a forked member, which the recovery de
     await cluster.boot(machine);
     await clock.advance(settleMs);
   }
-  await disableFences(cluster);
   await checkSlowRenewal(t, cluster, parent);
 });
 

@@ -11,6 +11,7 @@ import { VirtualRuntime } from '../../../src/testing/simulated/virtual_runtime.j
 import type { ShardStateMachine } from '../../../store/shard/shard_state_machine.js';
 import { printShard } from '../../support/print_shard.js';
 import { SimClock } from '../sim_clock.js';
+import { placementMigration } from '../../../src/migration/placement/index.js';
 
 export type Plan = Awaited<ReturnType<AdminClient['planRecovery']>>;
 
@@ -118,7 +119,7 @@ export class RecoveryCluster extends MachineCluster {
       run: async (runtime, found) => {
         const member = { memberId: placement.memberId, address: placement.name };
         const dial = this.net.rpc.dial(placement.name, runtime);
-        const options = { runtime, dial, seeds: [this.machine(1).name], found, member };
+        const options = { runtime, migration: placementMigration, dial, seeds: [this.machine(1).name], found, member };
         return applyPlacementRecovery(options, (await planPlacementRecovery(options)).planId);
       },
       done: () => undefined,

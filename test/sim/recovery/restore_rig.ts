@@ -15,6 +15,7 @@ import { removeMarkers, reserveNames } from '../../../src/tools/backup/restore_c
 import { planBackup, type RestorePlan } from '../../../src/tools/backup/restore_plan.js';
 import { fullBackup, listEntries, memoryTarget, plainRestore } from '../../tools/backup/support/backup_rig.js';
 import { RecoveryCluster } from './recovery_cluster.js';
+import { placementMigration } from '../../../src/migration/placement/index.js';
 
 // Virtual time would race with the thread pool, so this process compresses synchronously.
 for (const name of ['brotliCompress', 'brotliDecompress'] as const) {
@@ -30,8 +31,6 @@ class Killed extends Error {}
 export interface RunOptions {
   /** The run is killed at this step. Each of its calls has one step before it is sent, and one after its result. */
   readonly killedAt?: number;
-  /** Sends what the tool of 0.6.0 sends, which flags neither its marker nor its creation. */
-  readonly isOldTool?: boolean;
 }
 
 export interface RunResult {
@@ -102,7 +101,7 @@ export class RestoreRig {
   }
 
   /** Restores the backup as `skerry backup restore` does. */
-  async restore(name: string, { killedAt = Infinity, isOldTool = false }: RunOptions = {}): Promise<RunResult> {
+  async restore(name: string, { killedAt = Infinity }: RunOptions = {}): Promise<RunResult> {
     let steps = 0;
     let reached: RunResult['reached'] = 'nothing';
     const step = async <T>(call: () => Promise<T>): Promise<T> => {
@@ -117,15 +116,14 @@ export class RestoreRig {
         const { admin, meta } = clients;
         const [create, drop] = [admin.createKeyspace.bind(admin), admin.dropKeyspace.bind(admin)];
         Object.assign(admin, {
-          createKeyspace: (one: string, options: object) =>
-            step(() => create(one, { ...options, ...(isOldTool && { isRestore: undefined }) })),
+          createKeyspace: (one: string, options: object) => step(() => create(one, options)),
           dropKeyspace: (one: string) => step(() => drop(one)),
         });
         const set: BackupCluster['meta']['set'] = (key, value, options) =>
           step(async () => {
-            const marker = { ...parseFields(Buffer.from(value)), ...(isOldTool && { flagsCreation: undefined }) };
-            const version = await meta.set(key, JSON.stringify(marker), options);
-            reached = 'isComplete' in marker && marker.isComplete === true ? 'complete' : 'reserved';
+            const marker = parseFields(Buffer.from(value));
+            const version = await meta.set(key, value, options);
+            reached = marker['isComplete'] === true ? 'complete' : 'reserved';
             return version;
           });
         const remove: BackupCluster['meta']['delete'] = (key, options) => step(() => meta.delete(key, options));
@@ -155,7 +153,14 @@ export class RestoreRig {
         const member = { memberId: placement.memberId, address: placement.name };
         // Store 4 is asked first, because it may have the oldest catalog.
         const seeds = stores.map(({ name }) => name).reverse();
-        const options = { runtime, dial: net.rpc.dial(placement.name, runtime), seeds, found, member };
+        const options = {
+          runtime,
+          migration: placementMigration,
+          dial: net.rpc.dial(placement.name, runtime),
+          seeds,
+          found,
+          member,
+        };
         return applyPlacementRecovery(options, (await planPlacementRecovery(options)).planId);
       },
       done: () => undefined,

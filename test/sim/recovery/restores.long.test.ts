@@ -2,7 +2,6 @@ import t, { type Test } from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { Prng } from '../../../src/base/prng.js';
 import { restoreMarkerPrefix } from '../../../src/model/backup_report.js';
-import { restorePhaseVersion, versionHoldKey } from '../../../src/model/cluster_version.js';
 import { listSeeds } from '../../support/seeds.js';
 import { RestoreRig, type RunResult, toReason } from './restore_rig.js';
 
@@ -31,28 +30,26 @@ async function checkRepeatedRestore(t: Test, rig: RestoreRig, name: string, { re
 }
 
 for (const seed of listSeeds(1)) {
-  for (const isOldTool of [false, true]) {
-    t.test(`seed ${seed}: a killed restore${isOldTool ? ' of 0.6.0' : ''} and a rebuild of placement`, async (t) => {
-      const rig = await RestoreRig.start(seed);
-      const { cluster } = rig;
-      const prng = new Prng(seed);
-      const stages = new Set<string>();
-      for (let killedAt = 1, wasKilled = true; wasKilled; killedAt++) {
-        const name = `killed-at-${killedAt}`;
-        const earlier = cluster.placement.copyStorage();
-        const result = await rig.restore(name, { killedAt, isOldTool });
-        wasKilled = result.wasKilled;
-        stages.add(result.reached);
-        const source = prng.chance(0.6) ? null : prng.chance(0.5) ? earlier : cluster.placement.copyStorage();
-        await rig.rebuildPlacement(source);
-        const found = await rig.open(name);
-        t.ok(allowed[result.reached].includes(found), `${name} had reached ${result.reached}, and is ${found}`);
-        await checkRepeatedRestore(t, rig, name, result);
-      }
-      t.strictSame([...stages], ['nothing', 'reserved', 'complete']);
-      t.strictSame(cluster.failures, []);
-    });
-  }
+  t.test(`seed ${seed}: a killed restore and a rebuild of placement`, async (t) => {
+    const rig = await RestoreRig.start(seed);
+    const { cluster } = rig;
+    const prng = new Prng(seed);
+    const stages = new Set<string>();
+    for (let killedAt = 1, wasKilled = true; wasKilled; killedAt++) {
+      const name = `killed-at-${killedAt}`;
+      const earlier = cluster.placement.copyStorage();
+      const result = await rig.restore(name, { killedAt });
+      wasKilled = result.wasKilled;
+      stages.add(result.reached);
+      const source = prng.chance(0.6) ? null : prng.chance(0.5) ? earlier : cluster.placement.copyStorage();
+      await rig.rebuildPlacement(source);
+      const found = await rig.open(name);
+      t.ok(allowed[result.reached].includes(found), `${name} had reached ${result.reached}, and is ${found}`);
+      await checkRepeatedRestore(t, rig, name, result);
+    }
+    t.strictSame([...stages], ['nothing', 'reserved', 'complete']);
+    t.strictSame(cluster.failures, []);
+  });
 }
 
 /** The steps at which a restore has only reserved its name, has taken its marker, and is writing entries. */
@@ -92,39 +89,10 @@ t.test('only its restore creates a reserved name', async (t) => {
   const rig = await RestoreRig.start(1);
   const create = (name: string): Promise<string> =>
     rig.use(({ admin }) => admin.createKeyspace(name)).then(({ isRestoring }) => `created ${isRestoring}`, toReason);
-  for (const isOldTool of [false, true]) {
-    for (const killedAt of [reservedStep, takenStep]) {
-      const name = `name-${isOldTool}-${killedAt}`;
-      await rig.restore(name, { killedAt, isOldTool });
-      // At this step, the request cannot be told from that of the old tool.
-      t.equal(await create(name), isOldTool && killedAt === takenStep ? 'created true' : hidden, name);
-      t.equal(await rig.open(name), hidden);
-    }
+  for (const killedAt of [reservedStep, takenStep]) {
+    const name = `name-${killedAt}`;
+    await rig.restore(name, { killedAt });
+    t.equal(await create(name), hidden, name);
+    t.equal(await rig.open(name), hidden);
   }
-});
-
-t.test('the markers that exist when the version rises become records', async (t) => {
-  const rig = await RestoreRig.start(1);
-  // This member stands in for one of an earlier release, which serves at that version.
-  const member = must(rig.cluster.placement.member, 'a member');
-  const { state, proposer } = Object.defineProperty(member, 'isOutdated', { value: false });
-  await rig.use(({ meta }) => meta.set(versionHoldKey, ''));
-  const before = restorePhaseVersion - 1;
-  state.restoreMeta({ ...state.metaRecord, clusterVersion: { active: before, required: before } });
-  await rig.restore('reserved', { killedAt: reservedStep });
-  await rig.restore('partial', { killedAt: writingStep });
-  await rig.restore('whole');
-  const openAll = async (): Promise<string[]> => [
-    await rig.open('reserved'),
-    await rig.open('partial'),
-    await rig.open('whole'),
-  ];
-  t.strictSame(await openAll(), [hidden, hidden, 'complete']);
-  const records = [...state.keyspaces.all(), ...state.keyspaces.reservations()];
-  t.notOk(JSON.stringify(records).includes('isRestoring'), 'no record has the new format yet');
-  await rig.cluster.run(proposer.propose({ kind: 'skipToVersion', version: restorePhaseVersion }));
-  await rig.cluster.clock.advance(5_000);
-  t.ok(state.clusterVersion.active >= restorePhaseVersion);
-  await rig.rebuildPlacement(null);
-  t.strictSame(await openAll(), [hidden, hidden, 'complete']);
 });

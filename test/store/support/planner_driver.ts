@@ -14,11 +14,12 @@ import type { Operator } from '../../../placement/operators/operator.js';
 import { Planner } from '../../../placement/planning/planner.js';
 import { Scrubber } from '../../../placement/scrub/scrubber.js';
 import type { ScrubVerdict } from '../../../placement/scrub/verdict.js';
-import { lifecycleVersion } from '../../../src/model/cluster_version.js';
+import { supportedVersions } from '../../../src/model/cluster_version.js';
 import { ClusterState } from '../../../placement/state/cluster_state.js';
 import { epochIsNewer } from '../../../placement/state/state_records.js';
 import { finish } from '../../../placement/paced_work.js';
 import type { StoreWorld } from './store_world.js';
+import { placementMigration } from '../../../src/migration/placement/index.js';
 
 const tickMs = 100;
 const times = { storeDisconnectMs: 3_000, storeDownMs: 600_000 };
@@ -28,7 +29,7 @@ const times = { storeDisconnectMs: 3_000, storeDownMs: 600_000 };
  * but does not balance them.
  */
 export class PlannerDriver {
-  readonly state = new ClusterState();
+  readonly state = new ClusterState(placementMigration);
   readonly view: ClusterView;
   readonly finished: Operator[] = [];
   readonly scrubber: Scrubber;
@@ -39,7 +40,7 @@ export class PlannerDriver {
   constructor(world: StoreWorld, replicaCount: number, bytesPerSecond = 64 * 1024 * 1024, sizes = shardSizesDefault) {
     this.state.restoreMeta({
       ...this.state.metaRecord,
-      clusterVersion: { active: lifecycleVersion, required: lifecycleVersion },
+      clusterVersion: { active: supportedVersions.max, required: supportedVersions.max },
     });
     this.#world = world;
     const state = (): ClusterState => this.state;

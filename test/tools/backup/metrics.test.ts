@@ -30,8 +30,4 @@ t.test('metrics show the age of the last successful backup and the lag of the ar
       ['archive_lag_seconds', 's3://bucket', 200],
     ],
   );
-  t.ok(
-    page.includes(`skerry_placement_last_backup_seconds ${(nowMs - 500_000) / 1000}\n`),
-    'a failure does not reset it',
-  );
 });

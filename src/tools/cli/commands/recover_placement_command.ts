@@ -8,6 +8,7 @@ import { parseHostPort } from '../../../net/transport/port/host_port.js';
 import { noun } from '../command_context.js';
 import { CommandError, exitCodes } from '../command_errors.js';
 import { type Column, message, printJson, printLines, tableLines, wantsJson } from '../output.js';
+import { placementMigration } from '../../../migration/placement/index.js';
 
 /** `skerry recover placement` recovers a placement service that has permanently lost its majority. */
 
@@ -69,7 +70,13 @@ async function recover(
   try {
     const sources = { environmentPrefix: 'SKERRY_PLACEMENT_', environment: process.env, flags: { config: file } };
     const config = loadConfig({ schema, ...sources });
-    return await recoverMember({ config, runtime: nodeRuntime(), seeds: stores, planId });
+    return await recoverMember({
+      config,
+      runtime: nodeRuntime(),
+      migration: placementMigration,
+      seeds: stores,
+      planId,
+    });
   } catch (error) {
     if (error instanceof PlacementRecoveryError) throw new CommandError(exitCodeByReason[error.reason], error.message);
     if (error instanceof MemberDirectoryError) throw new CommandError(exitCodes.usage, error.message);

@@ -1,14 +1,14 @@
-import type { Logger } from '../../src/base/logger.js';
-import { toError } from '../../src/base/thrown.js';
-import type { Runtime, TimerHandle } from '../../src/base/runtime.js';
-import type { Shard } from '../../src/gen/skerry/v1/meta.js';
-import type { Waiters } from '../group/waiters.js';
-import { shardsPerCommandMax, surveyTimeoutMs } from '../limits.js';
-import type { ShardRecovery } from '../recovery/recovery_plan.js';
-import { makePlan } from '../services/recovery_steps.js';
-import { TypedFailure } from '../typed_failure.js';
-import { type LeaderCall, type LeadingMember, timeoutError } from './leader_call.js';
-import type { LeaderWork } from './leader_work.js';
+import type { Logger } from '../../base/logger.js';
+import { toError } from '../../base/thrown.js';
+import type { Runtime, TimerHandle } from '../../base/runtime.js';
+import type { Shard } from '../../gen/skerry/v1/meta.js';
+import type { Waiters } from '../../../placement/group/waiters.js';
+import { shardsPerCommandMax, surveyTimeoutMs } from '../../../placement/limits.js';
+import type { ShardRecovery } from '../../../placement/recovery/recovery_plan.js';
+import { makePlan } from '../../../placement/services/recovery_steps.js';
+import { TypedFailure } from '../../../placement/typed_failure.js';
+import { type LeaderCall, type LeadingMember, timeoutError } from '../../../placement/leader/leader_call.js';
+import type { LeaderWork } from '../../../placement/leader/leader_work.js';
 
 /** The pause before each attempt. It is longer than the stores need to commit or roll back a merge themselves. */
 const attemptIntervalMs = 60_000;

@@ -1,10 +1,11 @@
 import t from 'tap';
-import { keylessHistoryVersion } from '../../../src/model/cluster_version.js';
 import { fromRecord } from '../../../placement/operators/operator_record.js';
 import { describePlannedSteps } from '../../../placement/operators/step.js';
 import { ClusterState } from '../../../placement/state/cluster_state.js';
 import { type OperatorRecord, operatorRecordFormat } from '../../../placement/state/operator_records.js';
 import { changedRows } from '../../../placement/state/rows.js';
+import { placementMigration } from '../../../src/migration/placement/index.js';
+import { firstVersions } from '../../../src/migration/placement/first_versions.js';
 
 const secret = Buffer.from('secret-tenant').toString('hex');
 
@@ -34,16 +35,16 @@ function raise(state: ClusterState, version: number): void {
 }
 
 t.test('the history of operators keeps no keys, so none outlives its keyspace there', (t) => {
-  const state = new ClusterState();
+  const state = new ClusterState(placementMigration);
   const rows = new Map<string, Buffer | null>();
   const countSecrets = (): number => {
     for (const { key, value } of changedRows(state, state.takeChanges())) rows.set(key.toString('hex'), value);
     return [...rows.values()].filter((value) => value?.includes(secret) === true).length;
   };
-  raise(state, keylessHistoryVersion - 1);
+  raise(state, firstVersions.keylessHistory - 1);
   state.apply({ kind: 'recordOperators', operators: [splitRecord(1, 2), splitRecord(2, 0)] });
   t.equal(countSecrets(), 2, 'members of release 0.6.0 apply the same log');
-  raise(state, keylessHistoryVersion);
+  raise(state, firstVersions.keylessHistory);
   t.equal(countSecrets(), 1, 'the running operator still needs its key');
   state.apply({ kind: 'recordOperators', operators: [splitRecord(2, 2), splitRecord(3, 2, '')] });
   t.equal(countSecrets(), 0);
