@@ -94,8 +94,10 @@ await ordered.test(t, 'a list and a deletion cover exactly their range, for any 
     const after = Buffer.from(last).toString('base64url');
     const name = JSON.stringify({ ...range, last, reverse });
     t.strictSame(await all(kv.list(range, { after, reverse }).keys()), reverse ? rest.toReversed() : rest, name);
+    const bounds = Object.fromEntries(Object.entries(range).filter(([, key]) => key !== undefined && key !== ''));
+    if (range.start === '') t.equal(await reasonOf(() => kv.deleteRange({ ...bounds, start })), 'RANGE_UNBOUNDED');
     if (prefix === '' && start === '' && end === undefined) continue;
-    await kv.deleteRange(Object.fromEntries(Object.entries(range).filter(([, key]) => key !== undefined)));
+    await kv.deleteRange(bounds);
     t.strictSame(
       await all(kv.list({}).keys()),
       keys.filter((key) => !inside.includes(key)),
