@@ -1,6 +1,5 @@
 import { invalidArgument, type SkerryError } from '../errors.js';
 import { CallbackContext } from './callback_context.js';
-import type { KeyspaceClient } from './keyspace_client.js';
 import type { RawTransaction } from './transactions/raw_transaction.js';
 
 /*
@@ -12,7 +11,7 @@ import type { RawTransaction } from './transactions/raw_transaction.js';
  */
 
 interface Callback {
-  readonly client: KeyspaceClient;
+  readonly client: object;
   /** The error of a refused write, which also fails the transaction. */
   failure: SkerryError | null;
   /** For each transaction that the callback has started, the end of its first attempt. */
@@ -25,7 +24,7 @@ export type AttemptGuard = <T>(raw: RawTransaction, attempt: () => Promise<T>) =
 const callbacks = new CallbackContext<Callback>();
 
 /** Runs the callback of a transaction or an update. @throws SkerryError INVALID_ARGUMENT NESTED_WRITE */
-export async function runCallback<T>(client: KeyspaceClient, body: () => T | Promise<T>): Promise<T> {
+export async function runCallback<T>(client: object, body: () => T | Promise<T>): Promise<T> {
   const callback: Callback = { client, failure: null, nested: [] };
   let value: T;
   try {
@@ -40,18 +39,18 @@ export async function runCallback<T>(client: KeyspaceClient, body: () => T | Pro
 }
 
 /** Returns the outcome of a write that a callback of this client is making, or null if the write may begin. */
-export function refuseIfNested(client: KeyspaceClient): Promise<never> | null {
+export function refuseIfNested(client: object): Promise<never> | null {
   const outer = listCallbacks(client);
   return outer.length === 0 ? null : markHandled(Promise.reject(fail(outer)));
 }
 
 /** Starts a write, unless a callback of this client is making it. */
-export function guardWrite<T>(client: KeyspaceClient, write: () => Promise<T>): Promise<T> {
+export function guardWrite<T>(client: object, write: () => Promise<T>): Promise<T> {
   return refuseIfNested(client) ?? write();
 }
 
 /** Starts a transaction. If a callback of this client is making it, an attempt that writes is refused. */
-export function guardTransaction<T>(client: KeyspaceClient, start: (guard?: AttemptGuard) => Promise<T>): Promise<T> {
+export function guardTransaction<T>(client: object, start: (guard?: AttemptGuard) => Promise<T>): Promise<T> {
   const outer = listCallbacks(client);
   if (outer.length === 0) return start();
   const firstAttempt = Promise.withResolvers<undefined>();
@@ -81,7 +80,7 @@ export function isInCallback(): boolean {
   return callbacks.list().length > 0;
 }
 
-function listCallbacks(client: KeyspaceClient): readonly Callback[] {
+function listCallbacks(client: object): readonly Callback[] {
   const running = callbacks.list();
   return running.length === 0 ? running : running.filter((callback) => callback.client === client);
 }

@@ -75,7 +75,10 @@ export class ReadSnapshot {
     this.#usedAtMs = core.runtime.nowMs();
   }
 
-  /** The time limit applies to the whole call. `waitsForRoom` retries after TOO_MANY_SNAPSHOTS. See ReadSnapshotOp for `isBrief`. */
+  /**
+   * The time limit applies to the whole call. `waitsForRoom` retries after TOO_MANY_SNAPSHOTS. See ReadSnapshotOp
+   * for `isBrief`.
+   */
   static async open(
     core: ClientCore,
     span: KeySpan,
