@@ -1,7 +1,7 @@
 import type { LabelRule, PlacementPolicy } from '../gen/skerry/v1/admin.js';
 import type { RangeRules } from './range_policy.js';
 
-/** Whether a policy has rules that need leaderPolicyVersion. Earlier servers would silently ignore them. */
+/** Whether a policy has several leader preferences, `never_lead` or nested spread. */
 export function hasRefinedRules({ spreadWithin, leaderFallbacks, neverLead }: Readonly<PlacementPolicy>): boolean {
   const lists = [spreadWithin?.keys, leaderFallbacks?.selectors, neverLead?.selectors];
   return lists.some((list) => list !== undefined && list.length > 0);
@@ -17,7 +17,7 @@ export function listSelectors(rules: RangeRules): (readonly LabelRule[])[] {
   return [votersOn, leaderOn, ...lists.flatMap((list) => list?.map(({ on }) => on) ?? [])];
 }
 
-/** Whether a policy or a range has rules that need slotRulesVersion. */
+/** Whether a policy or a range has locations or excluded label values. */
 export function hasSlotRules(rules: RangeRules): boolean {
   if ((rules.locations?.rules.length ?? 0) > 0) return true;
   return listSelectors(rules).some((on) => on.some(({ excluded }) => excluded !== undefined));

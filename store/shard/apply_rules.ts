@@ -60,7 +60,7 @@ export interface AgingReplica {
 
 export interface ShardMigration {
   /** Returns the rules of any supported version. They also handle the state that older rules have left. */
-  selectRules(clusterVersion: number): ApplyRules;
+  selectRules(version: number): ApplyRules;
 }
 
 /** They throw if they meet anything that only older rules produce. */
@@ -85,12 +85,12 @@ export const presentRules: ApplyRules = {
 };
 
 /** @throws Error if the store lacks the rules */
-export function selectRules(migration: ShardMigration | undefined, clusterVersion = readableVersions.max): ApplyRules {
-  if (clusterVersion > readableVersions.max) {
+export function selectRules(migration: ShardMigration | undefined, version = readableVersions.max): ApplyRules {
+  if (version > readableVersions.max) {
     const supported = describeVersionRange(readableVersions);
-    throw new UnknownCommandError(`an entry of cluster version ${clusterVersion}, and it supports ${supported}`);
+    throw new UnknownCommandError(`an entry of cluster version ${version}, and it supports ${supported}`);
   }
-  if (migration !== undefined) return migration.selectRules(clusterVersion);
-  if (clusterVersion < readableVersions.max) failWithoutMigration(`an entry of cluster version ${clusterVersion}`);
+  if (migration !== undefined) return migration.selectRules(version);
+  if (version < readableVersions.max) failWithoutMigration(`an entry of cluster version ${version}`);
   return presentRules;
 }

@@ -1,8 +1,8 @@
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
-import { mirrorLineageVersion, mirrorVersion } from '../../../src/model/cluster_version.js';
 import { AdminCommand, TransactionStep } from '../../../src/gen/skerry/v1/kv.js';
 import { type MirrorClaim, MirrorRecord, MirrorRole } from '../../../src/gen/skerry/v1/mirror.js';
+import { firstVersions } from '../../../src/migration/shards/first_versions.js';
 import type { Command } from '../../../src/net/wire/entry_codec.js';
 import { encodeGenerated } from '../../../src/net/wire/generated_messages.js';
 import { MemoryEngine } from '../../../src/storage/memory/memory_engine.js';
@@ -120,13 +120,13 @@ t.test("before its cluster version, a mirror's mark is ignored as earlier releas
   const driver = new MachineDriver(new MemoryEngine());
   const marked = write([set('a', '1')], { mirror: Buffer.alloc(0) });
   assertMatch(t, await driver.entry(marked), [{ kind: 'mirrored', reason: 'fenced' }]);
-  driver.clusterVersion = mirrorVersion - 1;
+  driver.clusterVersion = firstVersions.mirrorClaims - 1;
   assertMatch(t, await driver.entry(marked), [{ kind: 'written' }]);
 });
 
 t.test('a shard stores the lineage and the address only once every replica knows those fields', async (t) => {
   const added = { lineage: { upTo: 1, marks: [], isPartial: false }, peer: { placement: 'a:1' } };
-  for (const version of [mirrorVersion, mirrorLineageVersion]) {
+  for (const version of [firstVersions.mirrorClaims, firstVersions.mirrorLineages]) {
     const driver = new MachineDriver(new MemoryEngine());
     driver.clusterVersion = version;
     const recordAt = (sequence: number): MirrorRecord =>
@@ -135,7 +135,10 @@ t.test('a shard stores the lineage and the address only once every replica knows
     for (const entry of [command(first, recordAt(1)), write([], { sessionId: first.sessionId, sequence: 1, mirror })]) {
       await driver.entry(entry);
       const { lineage, peer } = must(driver.machine.state.mirror?.record, 'a record');
-      t.strictSame([lineage?.upTo, peer?.placement], version === mirrorVersion ? [undefined, ''] : [1, 'a:1']);
+      t.strictSame(
+        [lineage?.upTo, peer?.placement],
+        version === firstVersions.mirrorClaims ? [undefined, ''] : [1, 'a:1'],
+      );
     }
   }
 });

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { keptRejectionVersion } from '../../../src/model/cluster_version.js';
+import { firstVersions } from '../../../src/migration/shards/first_versions.js';
 import { type Check, fenceRevision, type Mutation, type WriteCommand } from '../../../src/net/wire/kv_codec.js';
 import { MemoryEngine } from '../../../src/storage/memory/memory_engine.js';
 import { del, MachineDriver, set, write } from '../support/machine_driver.js';
@@ -34,7 +34,7 @@ const retries = (): ReturnType<typeof write>[] => [
 ];
 
 t.test('a retry gets the first rejection, and so does a fence that wants it', async (t) => {
-  const driver = await rejectAndOvertake(keptRejectionVersion);
+  const driver = await rejectAndOvertake(firstVersions.keptRejections);
   t.strictSame(await driver.entry(...retries()), [conflict, notCounter]);
   t.strictSame(await driver.entry(fence(1, { wantsReason: true }), fence(2, { wantsReason: true })), [
     { ...conflict, isReason: true },
@@ -53,7 +53,7 @@ t.test('a repeated fence still says that the write was unseen, and the write sta
 });
 
 t.test('a rejection from before the version keeps no reason, and its write is never applied', async (t) => {
-  const driver = await rejectAndOvertake(keptRejectionVersion - 1);
+  const driver = await rejectAndOvertake(firstVersions.keptRejections - 1);
   const expired = { kind: 'sessionExpired', sessionId: 1 };
   t.strictSame(await driver.entry(...retries()), [expired, expired]);
 });

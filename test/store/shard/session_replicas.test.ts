@@ -5,7 +5,7 @@ import { silentLogger } from '../../../src/base/logger.js';
 import { ApplyPass } from '../../../src/consensus/host/turn/apply_pass.js';
 import { AdminCommand } from '../../../src/gen/skerry/v1/kv.js';
 import type { ReplicaChecksum } from '../../../src/gen/skerry/v1/placement.js';
-import { sessionArchiveVersion } from '../../../src/model/cluster_version.js';
+import { supportedVersions } from '../../../src/model/cluster_version.js';
 import { toMapKey } from '../../../src/model/encoded_key.js';
 import { initialPosition } from '../../../src/model/initial_position.js';
 import { type Command, plainStamp } from '../../../src/net/wire/entry_codec.js';
@@ -76,7 +76,7 @@ class Store {
       this.readCount += declared.length;
       const batch = this.engine.newBatch();
       const pass = new ApplyPass(batch, new Map(declared.map((key, at) => [toMapKey(key), values[at] ?? null])));
-      pass.stamp = { ...plainStamp(0), clusterVersion: sessionArchiveVersion };
+      pass.stamp = { ...plainStamp(0), clusterVersion: supportedVersions.max };
       for (const entry of job) outcomes.push(...machine.apply(machine.applied.index + 1, 6, entry, pass));
       machine.finishBatch(pass);
       await this.engine.write(batch);
