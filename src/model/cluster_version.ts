@@ -38,14 +38,8 @@ export const interactiveTransactionVersion = 3;
 /** The first version with Redis databases other than 0, the rank index of sorted sets and consumer groups. */
 export const redisLayoutVersion = 3;
 
-/** The first version in which a keyspace can be a standby, or be frozen for a switchover. */
-export const mirrorVersion = 6;
-
 /** The first version with leader fallbacks, stores that never lead, and nested spread. */
 export const leaderPolicyVersion = 6;
-
-/** The first version in which a standby stores its lineage and the address of its peer. */
-export const mirrorLineageVersion = 7;
 
 /** The first version with policies for ranges, and with replica overrides instead of shard targets. */
 export const rangePolicyVersion = 10;
@@ -82,12 +76,6 @@ export const idempotencyPerKeyVersion = 13;
 
 /** The first version in which a watch can have a list of keys. Earlier stores would ignore the list. */
 export const watchedKeysVersion = 13;
-
-/** The first version in which a shard archives sessions instead of evicting them. */
-export const sessionArchiveVersion = 13;
-
-/** The first version in which a session keeps the reasons of its rejections. */
-export const keptRejectionVersion = 13;
 
 /** The first version in which all stores check the grants for a range deletion from the start of the whole range. */
 export const rangeStartVersion = 13;
