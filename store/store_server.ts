@@ -404,7 +404,6 @@ export class StoreServer {
         advertiseAddress: config.redisAdvertiseAddress ?? redisAddress,
         redirects: config.redisCluster,
         ordersPipelines: config.redisOrderedPipelines,
-        clusterVersion: () => store.clusterVersion.active,
         clockVerified: store.clock.firstVerified,
       });
     }

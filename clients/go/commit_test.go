@@ -6,7 +6,6 @@ import (
 	"strconv"
 	"testing"
 
-	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
 	"skerry/internal/pb/gatewaypb"
@@ -32,10 +31,6 @@ func (call fakeCall) reply(t *testing.T, response any) {
 
 func startClusterWithTickets(t *testing.T) (*fakeCluster, *Client) {
 	cluster := startFakeCluster(t)
-	cluster.placementHook.Store(new(func(method string, stream grpc.ServerStream) bool {
-		info := &kvpb.GetClusterInfoResponse{ClusterId: 9, ClusterVersion: &kvpb.ClusterVersion{Active: ticketVersion}}
-		return method == "GetClusterInfo" && stream.SendMsg(info) == nil
-	}))
 	db := cluster.connect(Config{})
 	db.requestTicketSession(nil)
 	eventually(t, func() bool { return db.tickets.current.Load() != nil })

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/keepalive"
@@ -17,6 +18,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"skerry/internal/pb/gatewaypb"
+	"skerry/internal/pb/kvpb"
 )
 
 func startCommit(ctx context.Context, write *Atomic) <-chan error {
@@ -112,16 +114,14 @@ func TestDistantDeadlinesAreNotSent(t *testing.T) {
 func TestOverloadIsRetriedAndExcessiveSizeIsNot(t *testing.T) {
 	cluster := startFakeCluster(t)
 	client := cluster.connect(Config{})
-	for _, tooLarge := range []error{
-		status.Error(codes.ResourceExhausted, "Received message larger than max (2 vs 1)"),
-		status.Error(codes.Internal, "Error deserializing request"),
-	} {
-		result := startCommit(t.Context(), client.Atomic().Delete("z").Delete("a"))
-		receive(t, cluster.calls).end <- status.Error(codes.ResourceExhausted, "too many large requests: try again")
-		receive(t, cluster.calls).end <- tooLarge
-		e := expectError(t, <-result, ErrInvalidArgument)
-		expect(t, e.Details["reason"] == "BATCH_TOO_LARGE" && !e.MayBeApplied, true)
-	}
+	result := startCommit(t.Context(), client.Atomic().Delete("z").Delete("a"))
+	busy, _ := status.New(codes.ResourceExhausted, "too many large requests: try again").WithDetails(&errdetails.ErrorInfo{
+		Domain: "skerry", Reason: "SERVER_BUSY", Metadata: map[string]string{"retryable": "true", "may_be_applied": "false"},
+	})
+	receive(t, cluster.calls).end <- busy.Err()
+	receive(t, cluster.calls).end <- status.Error(codes.ResourceExhausted, "Received message larger than max (2 vs 1)")
+	e := expectError(t, <-result, ErrInvalidArgument)
+	expect(t, e.Details["reason"] == "BATCH_TOO_LARGE" && !e.MayBeApplied, true)
 	write := client.Atomic()
 	write.mutations = []*gatewaypb.Mutation{{Key: make([]byte, messageBytesMax)}}
 	expect(t, expectError(t, <-startCommit(t.Context(), write), ErrInvalidArgument).Details["reason"], "BATCH_TOO_LARGE")
@@ -265,4 +265,13 @@ func TestCallsContinueAfterGoaway(t *testing.T) {
 	stream.close()
 	receive(t, conn.ctx.Done())
 	expect(t, context.Cause(conn.ctx), errConnectionLost)
+}
+
+func TestOldClusterIsRefused(t *testing.T) {
+	cluster := startFakeCluster(t)
+	cluster.placementHook.Store(new(func(_ string, stream grpc.ServerStream) bool {
+		return stream.SendMsg(&kvpb.GetClusterInfoResponse{ClusterId: 9, ClusterVersion: &kvpb.ClusterVersion{Active: 12}}) == nil
+	}))
+	_, err := Connect(t.Context(), Config{Placement: []string{cluster.placement}})
+	expect(t, expectError(t, err, ErrFailedPrecondition).Details["reason"], "VERSION_UNSUPPORTED")
 }

@@ -119,7 +119,7 @@ func (q *Queue) encodeConsumeOptions(options ConsumeOptions) (*gatewaypb.StartCo
 }
 
 // consumer is one call of Consume. A store claims the messages, and the consumer accepts each before its handler
-// starts. A store of release 0.4.0 sends no receipts, and then renews and settles the deliveries of its own stream.
+// starts.
 type consumer struct {
 	keeper *claimKeeper
 	handle func(context.Context, Message) error
@@ -178,8 +178,6 @@ func (c *consumer) runAt(target *store, conn *connection) error {
 			c.handlers.Go(func() { _ = c.keeper.record(release) })
 		}
 	}()
-	// onStream maps the id of a delivery without a receipt to the function that cancels its handler.
-	var onStream sync.Map
 	for {
 		var response gatewaypb.ConsumeResponse
 		if err := stream.receive(&response); err == io.EOF && c.running.Err() != nil {
@@ -189,21 +187,13 @@ func (c *consumer) runAt(target *store, conn *connection) error {
 		}
 		switch event := response.Response.(type) {
 		case *gatewaypb.ConsumeResponse_Delivery:
-			if delivery := event.Delivery; len(delivery.Receipt) == 0 {
-				c.deliverOnStream(stream.ctx, delivery, &onStream, send)
-			} else {
-				c.keeper.preferred.Store(target)
-				offers[delivery.DeliveryId] = offer{delivery, time.Now()}
-				send(&gatewaypb.ConsumeRequest{Request: &gatewaypb.ConsumeRequest_Accept{Accept: delivery.DeliveryId}})
-			}
+			c.keeper.preferred.Store(target)
+			offers[event.Delivery.DeliveryId] = offer{event.Delivery, time.Now()}
+			send(&gatewaypb.ConsumeRequest{Request: &gatewaypb.ConsumeRequest_Accept{Accept: event.Delivery.DeliveryId}})
 		case *gatewaypb.ConsumeResponse_Accepted:
 			if accepted, ok := offers[event.Accepted.DeliveryId]; ok {
 				delete(offers, accepted.DeliveryId)
 				c.deliver(accepted.Delivery, c.keeper.add(event.Accepted.Claim, accepted.sentAt))
-			}
-		case *gatewaypb.ConsumeResponse_Expired:
-			if cancel, ok := onStream.Load(event.Expired); ok {
-				cancel.(context.CancelCauseFunc)(expiredError())
 			}
 		case *gatewaypb.ConsumeResponse_Warning:
 			c.keeper.client.config.Logger.WarnContext(c.running, "skerry: a consumer has failed and will retry", "error", event.Warning)
@@ -260,22 +250,6 @@ func (c *consumer) finish(receipt []byte) {
 	case c.reports.wake <- struct{}{}:
 	default:
 	}
-}
-
-func (c *consumer) deliverOnStream(ctx context.Context, delivery *gatewaypb.Delivery, cancels *sync.Map, send func(*gatewaypb.ConsumeRequest)) {
-	ctx, cancel := context.WithCancelCause(ctx)
-	cancels.Store(delivery.DeliveryId, cancel)
-	c.handlers.Go(func() {
-		defer cancel(nil)
-		defer cancels.Delete(delivery.DeliveryId)
-		c.runHandler(ctx, delivery, func(failure *string) {
-			request := &gatewaypb.ConsumeRequest{Request: &gatewaypb.ConsumeRequest_Ack{Ack: delivery.DeliveryId}}
-			if failure != nil {
-				request.Request = &gatewaypb.ConsumeRequest_Fail{Fail: &gatewaypb.FailDelivery{DeliveryId: delivery.DeliveryId, Error: *failure}}
-			}
-			send(request)
-		})
-	})
 }
 
 // runHandler calls settle however the handler ends, with nil after a success.

@@ -102,16 +102,3 @@ func TestLostClaimCancelsItsHandler(t *testing.T) {
 	expectError(t, context.Cause(handler), ErrDeadlineExceeded)
 }
 
-func TestDeliveryWithoutReceiptBelongsToItsStream(t *testing.T) {
-	cluster := startFakeCluster(t)
-	handlers, finish := startConsumer(t, cluster.connect(Config{}), ConsumeOptions{})
-	call := cluster.nextCall(&gatewaypb.ConsumeRequest{})
-	call.deliver(t, 1, "")
-	receive(t, handlers)
-	finish <- true
-	expect(t, call.nextEvent(t).GetAck(), 1)
-	call.deliver(t, 2, "")
-	handler := receive(t, handlers)
-	call.end <- errBroken
-	receive(t, handler.Done())
-}

@@ -184,7 +184,7 @@ func (c *fakeCluster) servePlacement(method string, stream grpc.ServerStream) er
 	switch method {
 	case "GetClusterInfo":
 		members := &kvpb.MemberList{Generation: new(uint64(3))}
-		return stream.SendMsg(&kvpb.GetClusterInfoResponse{ClusterId: 9, MemberList: members, ClusterVersion: &kvpb.ClusterVersion{}})
+		return stream.SendMsg(&kvpb.GetClusterInfoResponse{ClusterId: 9, MemberList: members, ClusterVersion: &kvpb.ClusterVersion{Active: clusterVersionMin}})
 	case "GetKeyspace":
 		return stream.SendMsg(&kvpb.GetKeyspaceResponse{Keyspace: &kvpb.Keyspace{KeyspaceId: 1}})
 	case "AllocateIds":
@@ -245,6 +245,13 @@ func (c *fakeCluster) connect(config Config) *Client {
 	}
 	client := must(Connect(c.t.Context(), config))
 	c.t.Cleanup(func() { client.cancel() })
+	return client
+}
+
+// connectWithoutTickets returns a client that gets no session from placement, so its commits use records.
+func (c *fakeCluster) connectWithoutTickets() *Client {
+	client := c.connect(Config{})
+	c.placementHook.Store(new(func(method string, _ grpc.ServerStream) bool { return method == "AllocateIds" }))
 	return client
 }
 

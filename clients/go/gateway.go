@@ -50,14 +50,8 @@ func gatewayError(err error) *Error {
 		if strings.HasPrefix(s.Message(), "Received message larger than max") {
 			return invalidArgument("request", "BATCH_TOO_LARGE", "%s: divide the request into several", s.Message())
 		}
-		// A store of release 0.3.0 sends this text before it runs a call. Any other may come from a proxy.
-		wasRejected := strings.HasPrefix(s.Message(), "too many large requests")
-		return &Error{Code: ErrServerBusy, Message: s.Message(), Retryable: true, MayBeApplied: !wasRejected}
-	case codes.Internal:
-		// A store of release 0.3.0 cannot decode a write of more than about 16,000 keys.
-		if strings.HasPrefix(s.Message(), "Error deserializing request") {
-			return invalidArgument("request", "BATCH_TOO_LARGE", "%s: divide it, or upgrade the cluster", s.Message())
-		}
+		// It has no ErrorInfo, so it comes from a proxy.
+		return &Error{Code: ErrServerBusy, Message: s.Message(), Retryable: true, MayBeApplied: true}
 	case codes.Unauthenticated:
 		return &Error{Code: ErrUnauthenticated, Message: s.Message()}
 	case codes.PermissionDenied:

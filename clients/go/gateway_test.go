@@ -107,7 +107,7 @@ func TestFeedResumesAfterItsLastWholeBatch(t *testing.T) {
 
 func TestAtomicWriteIsRetriedElsewhereWithItsIdempotencyKey(t *testing.T) {
 	cluster := startFakeCluster(t)
-	write := cluster.connect(Config{}).Atomic().Delete("z").Increment("a", 1)
+	write := cluster.connectWithoutTickets().Atomic().Delete("z").Increment("a", 1)
 	commit := func() error { _, err := write.Commit(t.Context()); return err }
 	var first, second, third gatewaypb.WriteRequest
 	result := start(commit)

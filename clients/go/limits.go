@@ -154,7 +154,7 @@ const (
 
 	// gatewayAttemptMin is the least time that a store gets for a call before the next store is tried.
 	gatewayAttemptMin = 2 * time.Second
-	// gatewayAttemptMax is far below the 24 days at which a deadline overflows in stores of release 0.3.0.
+	// gatewayAttemptMax is the most time that a store gets for a call.
 	gatewayAttemptMax = time.Hour
 	// atomicRetryMax ends the retries of an atomic write well before its idempotency key expires.
 	atomicRetryMax = 30 * time.Minute

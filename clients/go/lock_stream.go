@@ -32,9 +32,7 @@ func openLockStream(ctx context.Context, storeID uint64, conn *connection, acqui
 		return nil, 0, err
 	}
 	// From here on, the confirmations show that the store is alive.
-	if stream.stopWatchdog != nil {
-		stream.stopWatchdog()
-	}
+	stream.stopWatchdog()
 	s := &lockStream{storeID: storeID, stream: stream, close: stream.close, responses: make(chan *gatewaypb.LockResponse)}
 	conn.calls.Add(1)
 	go func() {

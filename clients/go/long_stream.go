@@ -16,14 +16,13 @@ type longStream struct {
 	ctx    context.Context
 	cancel context.CancelCauseFunc
 	// isReceiving is false while the consumer is busy, which is not the store's silence.
-	isReceiving atomic.Bool
-	silence     atomic.Int64
-	// stopWatchdog is nil until the first heartbeat. Stores of release 0.3.0 send none.
+	isReceiving  atomic.Bool
+	silence      atomic.Int64
 	stopWatchdog context.CancelFunc
 }
 
-// openLongStream opens a stream of the Gateway service. It takes only the values of ctx, because a distant
-// deadline overflows in stores of release 0.3.0. An urgent stream may exceed longStreamsMax.
+// openLongStream opens a stream of the Gateway service. It takes only the values of ctx, because the stream
+// outlives the call that opens it. An urgent stream may exceed longStreamsMax.
 func (c *connection) openLongStream(ctx context.Context, method string, first any, isUrgent bool) (_ *longStream, err error) {
 	if c.longStreams.Add(1) > longStreamsMax && !isUrgent {
 		c.longStreams.Add(-1)
@@ -40,10 +39,9 @@ func (c *connection) openLongStream(ctx context.Context, method string, first an
 		s.close()
 		return nil, err
 	}
-	// Every store that has one of the newer streams also sends heartbeats.
-	if method != "Watch" && method != "Changes" && method != "Lock" {
-		s.startWatchdog()
-	}
+	var watching context.Context
+	watching, s.stopWatchdog = context.WithCancel(s.ctx)
+	go s.expectHeartbeats(watching)
 	return s, nil
 }
 
@@ -65,16 +63,7 @@ func (s *longStream) receive(response streamResponse) error {
 		if s.silence.Store(0); !response.GetHeartbeat() {
 			return nil
 		}
-		if s.stopWatchdog == nil {
-			s.startWatchdog()
-		}
 	}
-}
-
-func (s *longStream) startWatchdog() {
-	var ctx context.Context
-	ctx, s.stopWatchdog = context.WithCancel(s.ctx)
-	go s.expectHeartbeats(ctx)
 }
 
 // expectHeartbeats ends a silent stream. Its connection can look healthy, because a proxy may be responding.

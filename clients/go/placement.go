@@ -2,6 +2,7 @@ package skerry
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -191,6 +192,9 @@ func callMember(ctx context.Context, member *server, method string, request any,
 	return nil, false
 }
 
+// clusterVersionMin is the lowest cluster version at which the stores understand all requests of this client.
+const clusterVersionMin = 13
+
 // findCluster returns the cluster's id, and waits if the cluster is not bootstrapped yet.
 func (p *placement) findCluster(ctx context.Context) (uint64, *Error) {
 	for retries := 0; ; retries++ {
@@ -198,14 +202,21 @@ func (p *placement) findCluster(ctx context.Context) (uint64, *Error) {
 		if e := p.call(ctx, "GetClusterInfo", &kvpb.GetClusterInfoRequest{}, &info); e != nil {
 			return 0, e
 		}
-		if info.ClusterVersion == nil && info.ClusterId != 0 {
-			return 0, versionError("the cluster is too old for this client")
-		}
-		if p.learn(info.MemberList); info.ClusterId != 0 {
-			return info.ClusterId, nil
+		p.learn(info.MemberList)
+		problem := errors.New("the cluster is not bootstrapped yet: start its stores")
+		if version := max(1, info.ClusterVersion.GetActive()); info.ClusterId != 0 {
+			if version >= clusterVersionMin {
+				return info.ClusterId, nil
+			}
+			e := versionError(fmt.Sprintf("the cluster has version %d, but this client needs %d", version, clusterVersionMin))
+			// A member that supports the version may be about to reach it.
+			if info.SupportedVersions.GetMax() < clusterVersionMin {
+				return 0, e
+			}
+			problem = e
 		}
 		if sleep(ctx, nil, backoffDelay(retries)); ctx.Err() != nil {
-			return 0, interruptedError(ctx, fmt.Errorf("the cluster is not bootstrapped yet: start its stores"))
+			return 0, interruptedError(ctx, problem)
 		}
 	}
 }

@@ -92,8 +92,7 @@ func (k *keyspace) serveLookups() {
 	}
 }
 
-// findRoutes caches the routes of keys in ascending order. A member of release 0.3.0 lists all routes between
-// them, so a page may end before the last key.
+// findRoutes caches the routes of keys in ascending order. A page may end before the last key.
 func (k *keyspace) findRoutes(keys []string) *Error {
 	k.shrink()
 	for len(keys) > 0 {

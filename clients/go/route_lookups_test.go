@@ -12,7 +12,7 @@ import (
 	"skerry/internal/pb/kvpb"
 )
 
-// serveLetters gives the keyspace a shard for each letter. Like a member of release 0.3.0 with short pages, it
+// serveLetters gives the keyspace a shard for each letter. Like a member with short pages, it
 // ignores the keys of a lookup and returns the first shard of its range.
 func (c *fakeCluster) serveLetters() {
 	c.placementHook.Store(new(func(method string, stream grpc.ServerStream) bool {

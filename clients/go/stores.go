@@ -40,8 +40,8 @@ func (s *store) openBatchStream(ctx context.Context, deadline time.Time, cluster
 	return s.stream.Load(), nil
 }
 
-// greetStore fails if the address now belongs to another cluster. It uses the batch stream, because the Gateway
-// service of release 0.3.0 does not check the cluster. A store rejects an operation without a shard at once.
+// greetStore fails if the address now belongs to another cluster. A store rejects an operation without a shard
+// at once.
 func (c *connection) greetStore(clusterID, storeID uint64) error {
 	ctx, cancel := context.WithTimeout(c.ctx, connectTimeout)
 	defer cancel()

@@ -8,14 +8,9 @@ import (
 	"time"
 
 	"skerry/internal/pb/gatewaypb"
-	"skerry/internal/pb/kvpb"
 )
 
-const (
-	// ticketVersion is the first cluster version whose gateways accept tickets.
-	ticketVersion = 11
-	ticketExpired = "TICKET_EXPIRED"
-)
+const ticketExpired = "TICKET_EXPIRED"
 
 // ticketSession numbers the commits that gateways make for this client (docs/internals/protocol.md, "Tickets").
 // They can take long, so in the session of the direct writes they would hold back the watermarks.
@@ -76,7 +71,7 @@ func (u *counterUses) chooseKey(counters [][]byte, plainKey []byte) []byte {
 	return chosen
 }
 
-// issueTicket returns nil if the cluster is too old or placement is unavailable. After finish, the shards may
+// issueTicket returns nil if placement is unavailable. After finish, the shards may
 // forget the outcome.
 func (c *Client) issueTicket(ctx context.Context, key []byte) (_ *gatewaypb.Ticket, finish func()) {
 	s, t := c.awaitTicketSession(ctx), new(ticket)
@@ -127,11 +122,6 @@ func (c *Client) requestTicketSession(replaced *ticketSession) <-chan struct{} {
 func (c *Client) openTicketSession() *Error {
 	ctx, cancel := context.WithTimeout(c.ctx, ticketRequestInterval)
 	defer cancel()
-	var info kvpb.GetClusterInfoResponse
-	e := c.placement.call(ctx, "GetClusterInfo", &kvpb.GetClusterInfoRequest{}, &info)
-	if e != nil || info.ClusterId != c.clusterID || info.ClusterVersion.GetActive() < ticketVersion {
-		return e
-	}
 	id, e := c.allocateSession(ctx)
 	if e == nil {
 		c.tickets.mutex.Lock()

@@ -30,7 +30,7 @@ func (call fakeCall) nextRequest(t *testing.T) *gatewaypb.TransactionRequest {
 
 func TestLostCommitIsResolvedAtAnotherStore(t *testing.T) {
 	cluster := startFakeCluster(t)
-	db, runs := cluster.connect(Config{}), 0
+	db, runs := cluster.connectWithoutTickets(), 0
 	result := start(func() error {
 		return db.Transaction(t.Context(), func(_ context.Context, tx *Tx) error { runs++; return errors.Join(tx.Put("a", 1), tx.Put("z", 1)) })
 	})
@@ -52,7 +52,7 @@ func TestLostCommitIsResolvedAtAnotherStore(t *testing.T) {
 
 func TestInterruptedTransactionIsUndeterminedOnlyAfterItsCommit(t *testing.T) {
 	cluster := startFakeCluster(t)
-	db := cluster.connect(Config{})
+	db := cluster.connectWithoutTickets()
 	for _, reads := range []bool{true, false} {
 		ctx, cancel := context.WithCancel(t.Context())
 		result := start(func() error {

@@ -1,12 +1,6 @@
 import { must } from '../base/assert.js';
 import { hashToken, newToken } from '../access/token.js';
 import {
-  policyEditVersion,
-  rangePolicyVersion,
-  groupDrainVersion,
-  conditionalDropVersion,
-} from '../model/cluster_version.js';
-import {
   AdminService,
   type ClusterEvent,
   type ClusterSetting,
@@ -63,7 +57,6 @@ import type {
 } from './admin/options.js';
 import { applyPolicy, editRange, readPolicy, readPolicyStatus, waitForPolicy } from './admin/policy_calls.js';
 import { connectSignature, listShardsSignature, signatures } from './admin/signatures.js';
-import { checkStopFromLists } from './admin/stop_from_lists.js';
 import { type AbortOptions, validateTimeoutMs } from './core/arguments.js';
 import { connectToPlacement } from './core/connections/cluster_options.js';
 import { invalidArgument } from './errors.js';
@@ -95,8 +88,7 @@ type Flag<Name extends string> = boolean | (Partial<Readonly<Record<Name, boolea
  * is ignored silently.
  *
  * A change carries a request id and is retried until its timeout, but applied at most once. If it has no
- * result by then, the call rejects with UNDETERMINED. Below cluster version 12, a lost connection does so
- * too.
+ * result by then, the call rejects with UNDETERMINED.
  *
  * Every method takes a `signal`, in its object of options or in a last argument `{ signal }`. An abort rejects
  * with ABORTED, and `details.maybeApplied` says whether a change had been sent. It cancels no operator.
@@ -138,7 +130,7 @@ export class AdminClient implements Disposable {
 
   /** The same as planKeyspace(). */
   createKeyspace(name: string, options: KeyspaceInput & DryRun): Promise<string[]>;
-  /** Creates a keyspace. The call recovers from a lost connection (see create_keyspace.ts). */
+  /** Creates a keyspace. */
   createKeyspace(name: string, options?: KeyspaceInput): Promise<Keyspace>;
   createKeyspace(name: string, options?: KeyspaceInput): Promise<Keyspace | string[]> {
     const checked = options as Complete<CreateKeyspaceOptions>;
@@ -155,7 +147,7 @@ export class AdminClient implements Disposable {
 
   /**
    * Permanently deletes a keyspace and its keys. The name can be reused immediately, and the disk space is
-   * reclaimed shortly afterwards. With `keyspaceId`, which needs cluster version 13, a later keyspace of the same
+   * reclaimed shortly afterwards. With `keyspaceId`, a later keyspace of the same
    * name is not dropped. The result has `unconfirmedStoreIds` if some stores have not confirmed the drop. They can
    * serve the keyspace until they reach placement.
    * @throws SkerryError KEYSPACE_NOT_FOUND
@@ -165,7 +157,6 @@ export class AdminClient implements Disposable {
     options?: AbortOptions & { readonly keyspaceId?: number | undefined },
   ): Promise<Keyspace & { readonly unconfirmedStoreIds?: readonly number[] }> {
     const keyspaceId = options?.keyspaceId;
-    if (keyspaceId !== undefined) await this.#caller.requireVersion(conditionalDropVersion, 'a drop by keyspace id');
     const { keyspace, unconfirmedStoreIds } = await this.#caller.change(AdminService.dropKeyspace, {
       name,
       keyspaceId,
@@ -386,13 +377,13 @@ export class AdminClient implements Disposable {
   /**
    * Starts the full drains of all these stores, or of none. Placement checks them together with the running drains.
    * @returns the warnings of planDrain()
-   * @throws SkerryError FAILED_PRECONDITION TOO_FEW_STORES, or VERSION_TOO_LOW for several stores
+   * @throws SkerryError FAILED_PRECONDITION TOO_FEW_STORES
    */
   async drainStores(
     storeIds: number | readonly number[],
     options: Pick<DrainOptions, 'force' | 'signal'> = {},
   ): Promise<{ warnings: string[] }> {
-    const request = { ...(await this.#nameDrainedStores(storeIds)), force: options.force ?? false };
+    const request = { ...this.#nameDrainedStores(storeIds), force: options.force ?? false };
     const { warnings } = await this.#caller.change(AdminService.drainStore, {
       ...request,
       cancel: false,
@@ -410,7 +401,7 @@ export class AdminClient implements Disposable {
     storeId: number | readonly number[],
     options: Pick<DrainOptions, 'force' | 'signal'> = {},
   ): Promise<DrainPlan> {
-    const request = { ...(await this.#nameDrainedStores(storeId)), force: options.force ?? false };
+    const request = { ...this.#nameDrainedStores(storeId), force: options.force ?? false };
     const { replicas, blockedReplicas, barelyFits, warnings } = await this.#caller.read(
       AdminService.planDrain,
       request,
@@ -423,13 +414,11 @@ export class AdminClient implements Disposable {
     };
   }
 
-  async #nameDrainedStores(given: number | readonly number[]): Promise<{ storeId: number; storeIds: number[] }> {
+  #nameDrainedStores(given: number | readonly number[]): { storeId: number; storeIds: number[] } {
     const storeIds = [...new Set([given].flat())];
     const [storeId] = storeIds;
     if (storeId === undefined) throw invalidArgument('storeIds', 'OUT_OF_RANGE', 'name at least one store');
     if (storeIds.length === 1) return { storeId, storeIds: [] };
-    // Earlier servers would only say that there is no store 0.
-    await this.#caller.requireVersion(groupDrainVersion, 'a drain of several stores at once');
     return { storeId: 0, storeIds };
   }
 
@@ -441,8 +430,6 @@ export class AdminClient implements Disposable {
    */
   async checkStop(storeIds: number | readonly number[], _options?: AbortOptions): Promise<StopCheck> {
     const request = { storeIds: [storeIds].flat() };
-    const { stores, servesCheckStop } = await this.#caller.read(AdminService.listStores, {});
-    if (servesCheckStop !== true) return checkStopFromLists(this, stores, request.storeIds);
     return must((await this.#caller.read(AdminService.checkStop, request)).check, 'a check in the reply');
   }
 
@@ -587,34 +574,30 @@ export class AdminClient implements Disposable {
 
   /** Finds the shard, the stores and the rules of a key, which need not exist. */
   async locateKey(keyspace: string, key: AdminKey, _options?: AbortOptions): Promise<Omit<LocateKeyResponse, 'error'>> {
-    await this.#caller.requireVersion(policyEditVersion, 'locating a key');
     return this.#caller.read(AdminService.locateKey, { keyspace, key: encodeAdminKey(key) });
   }
 
   /**
    * Lists the ranges of keys whose replicas were added or removed manually, in key order.
-   * @throws SkerryError FAILED_PRECONDITION VERSION_TOO_LOW below cluster version 10
    */
   async listReplicaOverrides(keyspace: string, _options?: AbortOptions): Promise<ReplicaOverride[]> {
-    await this.#caller.requireVersion(rangePolicyVersion, 'listing overrides');
     return (await this.#caller.read(AdminService.listReplicaOverrides, { keyspace })).overrides;
   }
 
   /**
    * Returns keys to the keyspace's policy. Resolves with the number of overrides that were removed or
    * narrowed.
-   * @throws SkerryError FAILED_PRECONDITION OVERRIDE_NOT_FOUND, or VERSION_TOO_LOW below cluster version 10
+   * @throws SkerryError FAILED_PRECONDITION OVERRIDE_NOT_FOUND
    */
   async removeReplicaOverrides(keyspace: string, selection: OverrideSelection): Promise<number> {
     const { overrideId = 0, shardId = 0, all = false } = selection;
-    await this.#caller.requireVersion(rangePolicyVersion, 'removing an override');
     return (await this.#caller.change(AdminService.removeReplicaOverrides, { keyspace, overrideId, shardId, all }))
       .removed;
   }
 
   /**
    * Sets the storage quota or the request rate limit of a keyspace. The call is safe to retry.
-   * @throws SkerryError KEYSPACE_NOT_FOUND, or FAILED_PRECONDITION VERSION_TOO_LOW below cluster version 4
+   * @throws SkerryError KEYSPACE_NOT_FOUND
    */
   async setKeyspaceLimits(keyspace: string, limits: KeyspaceLimitsOptions): Promise<KeyspaceLimitsStatus> {
     const { storageBytes, requestsPerSecond } = limits;

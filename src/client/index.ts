@@ -106,8 +106,6 @@ export type {
 } from './core/arguments.js';
 export type { Duration, PointInTime } from './core/time_values.js';
 export type { ClientStats, KnownShard } from './core/client_core.js';
-// eslint-disable-next-line @typescript-eslint/no-deprecated -- released programs import these names
-export type { BatchMutation, KeyValue } from './deprecated_types.js';
 export { SkerryError, type SkerryErrorCode } from './errors.js';
 export type { SkerryErrorDetails } from './error_details.js';
 export type { CloseOptions } from './kv/close.js';

@@ -1,4 +1,3 @@
-import type { CopyOp, CopyPage, KeyRow } from '../net/wire/kv_codec.js';
 import type { DecodedRow } from '../net/wire/row_codec.js';
 import type {
   BatchWriteOptions,
@@ -12,6 +11,7 @@ import type {
   ValueLike,
   WatchOptions,
 } from './core/arguments.js';
+import { checkOptionNames, noOptions, writeOptionNames } from './core/arguments.js';
 import type { ClientStats, KnownShard } from './core/client_core.js';
 import type { ConnectOptions } from './core/connect_options.js';
 import { KeyspaceClient } from './core/keyspace_client.js';
@@ -22,6 +22,8 @@ import type { KeyEntry, RawTransactionOptions, SwapResult, WriteAnswer, WriteReq
 import type { RawTransaction } from './core/transactions/raw_transaction.js';
 import type { Committed } from './core/transactions/runner.js';
 import type { KeyChange } from './core/watch/watch_part.js';
+
+const transactionOptionNames: ReadonlySet<string> = new Set([...writeOptionNames, 'keys', 'report', 'after']);
 
 // This class only decides what is public. Skerry's own modules use KeyspaceClient, and add their needs there.
 
@@ -145,12 +147,11 @@ export class SkerryClient implements AsyncDisposable {
     options?: RawTransactionOptions,
   ): Promise<Committed<T>> {
     const client = this.#client;
-    // eslint-disable-next-line @typescript-eslint/no-deprecated -- the option still applies
-    if (options?.isIndependent === true) return client.transaction(body, options);
     const attempt = (raw: RawTransaction): Promise<T> => runCallback(client, () => body(raw));
-    return guardTransaction(client, (guard) =>
-      client.transaction(guard === undefined ? attempt : (raw) => guard(raw, () => attempt(raw)), options),
-    );
+    return guardTransaction(client, async (guard) => {
+      checkOptionNames(options ?? noOptions, transactionOptionNames);
+      return await client.transaction(guard === undefined ? attempt : (raw) => guard(raw, () => attempt(raw)), options);
+    });
   }
 
   /**
@@ -232,35 +233,5 @@ export class SkerryClient implements AsyncDisposable {
     await this.settled();
     this.close();
     await this.#client.released;
-  }
-
-  /** @deprecated Use getEntry(). This method works only inside the process of a store. */
-  getEntryNow(key: Buffer): DecodedRow | null | undefined {
-    return this.#client.getEntryNow(key);
-  }
-
-  /** @deprecated Use scan(). */
-  scanPages(options: ScanOptions): AsyncGenerator<readonly KeyRow[], void, undefined> {
-    return this.#client.scanPages(options);
-  }
-
-  /** @deprecated Use `kv.snapshot()` or `skerry backup create`. */
-  copyPage(request: CopyOp, options?: OperationOptions): Promise<CopyPage> {
-    return this.#client.copyPage(request, options);
-  }
-
-  /** @deprecated Use `AdminClient.listShards()`. */
-  shardOf(key: KeyLike): number {
-    return this.#client.shardOf(key);
-  }
-
-  /** @deprecated Use `AdminClient.listShards()`. */
-  leaderOf(key: KeyLike): number {
-    return this.#client.leaderOf(key);
-  }
-
-  /** @deprecated Await the work before close(). */
-  track<T>(work: Promise<T>): Promise<T> {
-    return this.#client.track(work);
   }
 }

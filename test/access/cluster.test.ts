@@ -1,8 +1,6 @@
 import t from 'tap';
 import { hashToken } from '../../src/access/token.js';
 import { must } from '../../src/base/assert.js';
-import { ClientCore } from '../../src/client/core/client_core.js';
-import { rangeStartVersion } from '../../src/model/cluster_version.js';
 import { anonymous } from '../../src/model/identity.js';
 import { SkerryError } from '../../src/client/index.js';
 import { Permission } from '../../src/gen/skerry/v1/access.js';
@@ -88,58 +86,47 @@ t.test('a range deletion beyond the grants deletes nothing, even if its first sh
   for (const one of [client, root, admin]) one.close();
 });
 
-for (const version of [rangeStartVersion - 1, rangeStartVersion]) {
-  t.test(
-    `at version ${version}, no shard deletes its part of a range beyond the grants while the first is silent`,
-    async (t) => {
-      t.capture(ClientCore.prototype, 'hasClusterVersion', (wanted: number) => wanted <= version);
-      const bytes = (text: string): Buffer => Buffer.from(text, 'latin1');
-      const splitKeys = ['p/g', 'p/\xff'].map(bytes);
-      const guarded = await GuardedWorld.start({ splitKeys });
-      const { world, admin } = guarded;
-      const root = await world.connect({ token: guarded.adminToken });
-      for (const key of splitKeys) await world.resolve(root.set(key, 'x'));
-      const [firstId = 0] = world.shardIds();
-      const { kv } = must(world.leaderOf(firstId).store, 'a running store');
-      const execute = kv.execute.bind(kv);
-      const runtime = world.newProcess();
-      kv.execute = (op, caller) => {
-        if (op.shardId === firstId && op.kind === OpKind.write) runtime.after(800, () => execute(op, caller));
-        else execute(op, caller);
-      };
-      for (const [at, prefix] of splitKeys.entries()) {
-        const client = await world.connect({ token: (await guarded.user(`user${at}`, [WRITE, prefix])).token });
-        for (const range of [
-          { prefix: 'p/' },
-          { start: 'p/a', end: 'p/h' },
-          { start: 'p/h', end: 'p0' },
-          { start: 'p' },
-        ])
-          t.equal(await guarded.outcome(() => client.deleteRange(range)), 'PERMISSION_DENIED');
-        t.equal(String(await world.resolve(root.get(prefix))), 'x');
-        t.equal(await guarded.outcome(() => client.deleteRange({ prefix })), 'ok');
-        client.close();
-      }
+t.test('no shard deletes its part of a range beyond the grants while the first is silent', async (t) => {
+  const bytes = (text: string): Buffer => Buffer.from(text, 'latin1');
+  const splitKeys = ['p/g', 'p/\xff'].map(bytes);
+  const guarded = await GuardedWorld.start({ splitKeys });
+  const { world, admin } = guarded;
+  const root = await world.connect({ token: guarded.adminToken });
+  for (const key of splitKeys) await world.resolve(root.set(key, 'x'));
+  const [firstId = 0] = world.shardIds();
+  const { kv } = must(world.leaderOf(firstId).store, 'a running store');
+  const execute = kv.execute.bind(kv);
+  const runtime = world.newProcess();
+  kv.execute = (op, caller) => {
+    if (op.shardId === firstId && op.kind === OpKind.write) runtime.after(800, () => execute(op, caller));
+    else execute(op, caller);
+  };
+  for (const [at, prefix] of splitKeys.entries()) {
+    const client = await world.connect({ token: (await guarded.user(`user${at}`, [WRITE, prefix])).token });
+    for (const range of [{ prefix: 'p/' }, { start: 'p/a', end: 'p/h' }, { start: 'p/h', end: 'p0' }, { start: 'p' }])
+      t.equal(await guarded.outcome(() => client.deleteRange(range)), 'PERMISSION_DENIED');
+    t.equal(String(await world.resolve(root.get(prefix))), 'x');
+    t.equal(await guarded.outcome(() => client.deleteRange({ prefix })), 'ok');
+    client.close();
+  }
 
-      const [, secondId = 0] = world.shardIds();
-      const secondKey = bytes('p/g');
-      const lastKey = bytes('p/\xff');
-      const { kv: second } = must(world.leaderOf(secondId).store, 'a running store');
-      const executeSecond = second.execute.bind(second);
-      second.execute = (op, caller) => {
-        if (op.shardId === secondId && op.kind === OpKind.write) runtime.after(800, () => executeSecond(op, caller));
-        else executeSecond(op, caller);
-      };
-      const startMs = world.clock.nowMs;
-      const deletion = root.deleteRange({ prefix: 'p/' });
-      await world.resolve(root.set(lastKey, 'later'));
-      t.equal(world.clock.nowMs - startMs < 400, version >= rangeStartVersion, 'the last shard waits for no other');
-      await world.resolve(deletion);
-      t.strictSame((await world.resolve(root.batchGet([secondKey, lastKey]))).map(String), ['null', 'later']);
-      for (const one of [root, admin]) one.close();
-    },
-  );
-}
+  const [, secondId = 0] = world.shardIds();
+  const secondKey = bytes('p/g');
+  const lastKey = bytes('p/\xff');
+  const { kv: second } = must(world.leaderOf(secondId).store, 'a running store');
+  const executeSecond = second.execute.bind(second);
+  second.execute = (op, caller) => {
+    if (op.shardId === secondId && op.kind === OpKind.write) runtime.after(800, () => executeSecond(op, caller));
+    else executeSecond(op, caller);
+  };
+  const startMs = world.clock.nowMs;
+  const deletion = root.deleteRange({ prefix: 'p/' });
+  await world.resolve(root.set(lastKey, 'later'));
+  t.ok(world.clock.nowMs - startMs < 400, 'the last shard waits for no other');
+  await world.resolve(deletion);
+  t.strictSame((await world.resolve(root.batchGet([secondKey, lastKey]))).map(String), ['null', 'later']);
+  for (const one of [root, admin]) one.close();
+});
 
 t.test('a permission error names the keyspace, whichever server returns it', async (t) => {
   const guarded = await GuardedWorld.start();

@@ -42,6 +42,8 @@ t.test('mistakes are rejected with their remedy', async (t) => {
     [/dry run cannot/, 'removeMember', 1, { dryRun: true }],
     [/dry run cannot/, 'setKeyspacePolicy', 'k', { voters: 3, dryRun: true }],
     [/belongs in the option policy/, 'createKeyspace', 'k', { on: { region: 'eu' } }],
+    [/unknown option ticket; known: shardId/, 'addReplica', { ...ids, ticket: 1 }],
+    [/unknown option range/, 'createKeyspace', 'k', { range: true }],
     [/same option/, 'createKeyspace', 'k', { voters: 5, replicas: 3 }],
     [/same option/, 'setKeyspacePolicy', 'k', { voters: 3, votersOn: on, on: {} }],
     [/values: must be a list/, 'setKeyspacePolicy', 'k', { voters: 3, votersOn: [{ key: 'region', values: 'eu' }] }],
@@ -55,7 +57,7 @@ t.test('mistakes are rejected with their remedy', async (t) => {
   }
 });
 
-t.test('the names of the command line, and what earlier releases converted, mean the same', async (t) => {
+t.test('the names of the command line, and values that convert unambiguously, mean the same', async (t) => {
   const move = check('moveReplica', { shardId: 1, fromStoreId: 2, toStoreId: 3, wait: true });
   t.strictSame(check('moveReplica', { shard: 1, from: 2, to: 3, wait: true }), move);
   t.strictSame(check('moveReplica', { shardId: '1', fromStoreId: 2n, toStoreId: 3, wait: 1 }), move);
@@ -67,16 +69,6 @@ t.test('the names of the command line, and what earlier releases converted, mean
   t.strictSame(
     readPolicy({ voters: 3, votersOn: [{ key: 'zone', values: 'a' }] }),
     parsePolicy('{ voters: 3, on: { zone: a } }'),
-  );
-});
-
-t.test('another unknown field causes one warning', async (t) => {
-  const warnings = t.capture(process, 'emitWarning');
-  for (const round of [1, 2])
-    t.strictSame(check('addReplica', { ...ids, ticket: round, shard: {} }), check('addReplica', ids));
-  t.strictSame(
-    warnings.args().map(([text]) => text),
-    ['ticket', 'shard'].map((name) => `AdminClient.addReplica() ignores the unknown option ${name}`),
   );
 });
 

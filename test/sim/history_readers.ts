@@ -2,6 +2,7 @@ import { inRange } from '../../src/model/encoded_key.js';
 import { holdTtlMsMax } from '../../src/base/limits.js';
 import { Prng } from '../../src/base/prng.js';
 import { isTransient, noKey, wholeKeyspace } from '../../src/client/core/history/history_calls.js';
+import { KeyspaceClient } from '../../src/client/core/keyspace_client.js';
 import { type LoggedChange, type SkerryClient, SkerryError } from '../../src/client/index.js';
 import type { MachineEnvironment } from '../../src/testing/machines/machine.js';
 import { decodeRow, mayExpire } from '../../src/net/wire/row_codec.js';
@@ -130,7 +131,7 @@ export class HistoryReaders {
     const untilMs = clock.nowMs + catchUpMs;
     this.#isChecking = true;
     const after = await clock.resolve(skerry.history.closeRevision({ timeoutMs: catchUpMs }));
-    const stored = await clock.resolve(readAll(skerry));
+    const stored = await clock.resolve(client.open((options) => KeyspaceClient.connect(options)).then(readAll));
     await clock.resolve(skerry.write({ mutations: [{ type: 'set', key: lastKey, value: '' }], after }));
     const matches = (copy: FeedCopy): boolean => copy.isComplete && findDifference(copy.rows, stored) === null;
     while ((this.#archivedUpTo < after || !this.#copies.every(matches)) && clock.nowMs < untilMs)
@@ -356,11 +357,10 @@ export class HistoryReaders {
 }
 
 /** Reads the keyspace with shard copies, which involve neither the log nor read snapshots. */
-async function readAll(skerry: SkerryClient): Promise<Rows> {
+async function readAll(skerry: KeyspaceClient): Promise<Rows> {
   const rows: Rows = new Map();
   let startKey = noKey;
   do {
-    // eslint-disable-next-line @typescript-eslint/no-deprecated -- it reads a shard as a backup does
     const page = await skerry.copyPage({ startKey, endKey: noKey, view: 0, sha256: noKey }, { timeoutMs: 60_000 });
     const content = page.content ?? noKey;
     for (let at = 0; at < content.length;) {

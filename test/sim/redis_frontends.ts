@@ -1,5 +1,4 @@
 import { assert, must } from '../../src/base/assert.js';
-import { initialClusterVersion } from '../../src/model/cluster_version.js';
 import { silentLogger } from '../../src/base/logger.js';
 import { Prng } from '../../src/base/prng.js';
 import { KeyspaceOpener } from '../../src/client/core/open_keyspace.js';
@@ -264,11 +263,9 @@ class SimFrontend {
     });
     const skerry = await keyspace.opened;
     const garbage = new GarbageCollector(skerry, runtime, silentLogger);
-    const clusterVersion = (): number => (store?.clusterVersion ?? initialClusterVersion).active;
     const queues = new SlotQueues({
       client: skerry,
       runtime,
-      clusterVersion,
       discard: (elements) => garbage.add(elements),
     });
     return new SimFrontend(queues, garbage, keyspace);

@@ -47,7 +47,6 @@ async def test_a_fence_settles_an_unknown_outcome(fake: FakeCluster, error: kv.E
 async def test_a_ticket_is_retried_until_it_is_used_up(fake: FakeCluster, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(limits, "TICKET_WAIT_MAX", 600)
     await fake.client.connect()
-    fake.client._cluster.placement.cluster_version = 11
     commit = asyncio.create_task(fake.client.atomic().put("a", 1).increment("z").commit())
     call = await fake.next_call()
     first = await call.receive()
@@ -66,7 +65,6 @@ async def test_a_ticket_takes_the_shared_counter(fake: FakeCluster, monkeypatch:
 
     monkeypatch.setattr(limits, "TICKET_WAIT_MAX", 600)
     await fake.client.connect()
-    fake.client._cluster.placement.cluster_version = 11
     for own, expected in (("a1", b"a1"), ("a2", b"z")):
         commit = asyncio.create_task(fake.client.atomic().increment(own).increment("z").commit())
         assert (await serve_write(fake)).ticket.key == expected

@@ -40,7 +40,15 @@ async def take(watch: skerry.AsyncSubscription[list[skerry.Change]], count: int)
     return [[f"{change.type} {change.key!s}" for change in await anext(watch)] for _ in range(count)]
 
 
+async def test_an_old_cluster_is_refused(fake: FakeCluster) -> None:
+    fake.version = 12
+    with pytest.raises(skerry.SkerryError, match="has version 12, but this client needs 13: upgrade the servers"):
+        await fake.client.connect()
+
+
 async def test_an_atomic_write_is_retried_with_the_same_idempotency_key(fake: FakeCluster) -> None:
+    await fake.client.connect()
+    fake.allocation = kv.AllocateIdsResponse(error=kv.Error(server_is_busy=kv.ServerIsBusy()))
     write, keys = fake.client.atomic().put("a", 1).delete("z"), []
     for attempts in (2, 1):
         commit = asyncio.create_task(write.commit())
@@ -236,20 +244,16 @@ async def test_a_congested_connection_is_kept_while_the_store_responds_on_anothe
 
 
 @pytest.mark.parametrize(
-    ("status", "message", "code"),
+    ("message", "code", "may_be_applied"),
     [
-        (grpc.StatusCode.RESOURCE_EXHAUSTED, "too many large requests: try again", "SERVER_BUSY"),
-        (grpc.StatusCode.RESOURCE_EXHAUSTED, "Received message larger than max (2 vs 1)", "INVALID_ARGUMENT"),
-        (
-            grpc.StatusCode.INTERNAL,
-            "Error deserializing request",
-            "INVALID_ARGUMENT",
-        ),
+        ("a proxy is overloaded", "SERVER_BUSY", True),
+        ("Received message larger than max (2 vs 1)", "INVALID_ARGUMENT", False),
     ],
 )
-def test_bare_rejections_say_that_nothing_was_applied(status: grpc.StatusCode, message: str, code: str) -> None:
+def test_bare_rejections_say_whether_a_write_may_be_applied(message: str, code: str, may_be_applied: bool) -> None:
+    status = grpc.StatusCode.RESOURCE_EXHAUSTED
     error = to_error(grpc.aio.AioRpcError(status, grpc.aio.Metadata(), grpc.aio.Metadata(), message, ""), is_write=True)
-    assert (error.code, error.may_be_applied, error.retryable) == (code, False, code == "SERVER_BUSY")
+    assert (error.code, error.may_be_applied, error.retryable) == (code, may_be_applied, False)
 
 
 async def test_streams_are_bounded(fake: FakeCluster, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -294,25 +298,3 @@ async def test_a_lock_is_released_after_the_tasks_of_the_client_were_cancelled(f
         task.cancel()
     assert await lock.wait_lost()
     await asyncio.gather(lock.release(), expect_release(fake, 5))
-
-
-async def test_a_delivery_without_a_receipt_belongs_to_its_stream(fake: FakeCluster) -> None:
-    messages: list[skerry.Message] = []
-
-    async def handle(message: skerry.Message) -> None:
-        messages.append(message)
-        if len(messages) > 1:
-            await asyncio.Event().wait()
-
-    consuming = asyncio.create_task(fake.client.queue("q").consume(handle, visibility_timeout=3600))
-    call = await fake.next_call()
-    await call.receive()
-    call.send(pb.ConsumeResponse(delivery=pb.Delivery(delivery_id=1)))
-    assert await call.receive() == pb.ConsumeRequest(ack=1)
-    call.send(pb.ConsumeResponse(delivery=pb.Delivery(delivery_id=2)))
-    await eventually(lambda: len(messages) == 2)
-    call.send(grpc.StatusCode.UNAVAILABLE)
-    await eventually(lambda: messages[1].expired)
-    await fake.client.close()
-    with raises("CLIENT_CLOSED"):
-        await consuming

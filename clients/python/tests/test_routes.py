@@ -14,7 +14,7 @@ BUSY = kv.ListRoutesResponse(error=kv.Error(server_is_busy=kv.ServerIsBusy(retry
 
 
 def serve_letters(fake: FakeCluster) -> None:
-    """Like a member of release 0.3.0 with short pages, it returns the first shard of the range."""
+    """Like a member with short pages, it returns the first shard of the range."""
 
     def list_routes(request: kv.ListRoutesRequest) -> kv.ListRoutesResponse:
         letter = (request.start_key + b"a")[0]

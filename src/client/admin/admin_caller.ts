@@ -1,12 +1,10 @@
 import { errorMessage } from '../../base/thrown.js';
 import { type Operator, OperatorState } from '../../gen/skerry/v1/admin.js';
-import { PlacementService } from '../../gen/skerry/v1/placement.js';
-import { findVersionLack, initialClusterVersion } from '../../model/cluster_version.js';
 import type { RpcMethod } from '../../net/rpc/channel.js';
 import { AdminChanges } from '../core/admin_changes.js';
 import type { PlacementConnection } from '../core/connections/cluster_options.js';
 import type { CallLimits, TypedReply } from '../core/connections/placement_members.js';
-import { invalidArgument, SkerryError } from '../errors.js';
+import { invalidArgument } from '../errors.js';
 import { CallAbort } from '../core/call_abort.js';
 
 /** Sends the requests of an AdminClient, each with the time limits of its kind. */
@@ -95,12 +93,5 @@ export class AdminCaller {
     wanted: OperatorState = OperatorState.SUCCESS,
   ): Promise<Operator> {
     return this.changes.runOperator(method, this.#complete(method, request), this.limits(false, request.wait), wanted);
-  }
-
-  async requireVersion(version: number, feature: string): Promise<void> {
-    const { clusterVersion = initialClusterVersion } = await this.read(PlacementService.getClusterInfo, {});
-    const message = findVersionLack(clusterVersion, version, feature);
-    if (message !== null)
-      throw new SkerryError('FAILED_PRECONDITION', message, { details: { reason: 'VERSION_TOO_LOW' } });
   }
 }

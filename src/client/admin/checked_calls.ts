@@ -4,14 +4,11 @@ import { isPlainObject, validateSignal } from '../core/arguments.js';
 
 /** Applies the shapes of a method's parameters to its arguments. */
 
-/** Each unknown field is reported once. Beyond this many, a program has had enough warnings. */
-const warningsMax = 100;
-const reported = new Set<string>();
-const surplusOptions = record({}, { isLenient: true });
+const surplusOptions = record({});
 
 /** Returns the arguments in their canonical form. @throws SkerryError INVALID_ARGUMENT */
 export function checkArguments(method: string, parameters: Fields, args: readonly unknown[]): unknown[] {
-  const at: Position = { path: [], isFile: false, warn: (name) => warnOfField(method, name) };
+  const at: Position = { path: [], isFile: false };
   const shapes = Object.entries(parameters);
   try {
     const checked = checkEach(shapes, ([name, shape], index) => shape(args[index], descend(at, name)));
@@ -61,11 +58,4 @@ export function checkCalls<Name extends string, Client extends Record<Name, (...
     };
     Object.defineProperty(prototype[name], 'name', { value: name });
   }
-}
-
-function warnOfField(method: string, name: string): void {
-  const message = `AdminClient.${method}() ignores the unknown option ${name}`;
-  if (reported.has(message) || reported.size === warningsMax) return;
-  reported.add(message);
-  process.emitWarning(message, { code: 'SKERRY_UNKNOWN_OPTION' });
 }

@@ -16,11 +16,6 @@ export interface CreateKeyspaceOptions {
   readonly splitKeys?: readonly AdminKey[] | undefined;
   /** Distributes keys evenly by hash instead of keeping them in order. */
   readonly hash?: boolean | undefined;
-  /**
-   * True makes the keyspace ordered. False makes it a hash keyspace, unless it has split keys.
-   * @deprecated Keyspaces are ordered by default. Use `hash` for a hash keyspace.
-   */
-  readonly range?: boolean | undefined;
   /** The number of shards of a hash keyspace. Implies `hash`. Default: 16. */
   readonly shards?: number | undefined;
   readonly replicas?: number | undefined;
@@ -28,7 +23,7 @@ export interface CreateKeyspaceOptions {
   readonly policy?: KeyspacePolicy | undefined;
   /** The overrides of another keyspace, as a restore passes them on. Only their bounds and voters are used. */
   readonly overrides?: readonly ReplicaOverride[] | undefined;
-  /** Hides the keyspace until its restore is complete. Only a restore itself should set it. */
+  /** @internal Hides the keyspace until its restore is complete. */
   readonly isRestore?: boolean | undefined;
   /** If true, the call resolves only when every shard has a leader. */
   readonly wait?: boolean | undefined;
@@ -47,7 +42,7 @@ export interface DrainOptions extends AbortOptions {
   readonly leadersOnly?: boolean | undefined;
   /**
    * With `leadersOnly`: fails with FAILED_PRECONDITION (QUORUM_AT_RISK) unless checkStop() finds the store safe
-   * to stop. Of two concurrent calls that conflict, only one succeeds. Servers up to 0.6.0 ignore this option.
+   * to stop. Of two concurrent calls that conflict, only one succeeds.
    */
   readonly ifSafe?: boolean | undefined;
   /**
@@ -63,7 +58,7 @@ export interface DrainOptions extends AbortOptions {
 export interface DrainPlan {
   /** The replicas on the named stores. */
   replicas: number;
-  /** The replicas that would stay on any draining store if nothing else changes. Servers up to 0.6.0 omit it. */
+  /** The replicas that would stay on any draining store if nothing else changes. */
   blockedReplicas?: number;
   /** Present if more replicas could stay, because space is so short that the order of the copies matters. */
   barelyFits?: true;
@@ -127,7 +122,7 @@ export interface PolicyOptions extends AbortOptions {
 
 export interface PolicyEntry {
   readonly policy: KeyspacePolicy;
-  /** Identifies the content of the policy. It is empty if the placement leader is of 0.5.0 or earlier. */
+  /** Identifies the content of the policy. */
   readonly revision: string;
 }
 

@@ -1,19 +1,6 @@
 import { must } from '../../base/assert.js';
 import { AdminService, PolicyState, type SetKeyspacePolicyResponse } from '../../gen/skerry/v1/admin.js';
-import {
-  leaderPolicyVersion,
-  policyEditVersion,
-  rangePolicyVersion,
-  slotRulesVersion,
-} from '../../model/cluster_version.js';
-import {
-  hasRefinedRules,
-  hasSlotRules,
-  listSelectors,
-  refinedRulesName,
-  slotRulesName,
-} from '../../model/placement_policy.js';
-import { rangePolicyName } from '../../model/range_policy.js';
+import { listSelectors } from '../../model/placement_policy.js';
 import type { RpcMethod } from '../../net/rpc/channel.js';
 import { hasErrorCode, SkerryError } from '../errors.js';
 import { decodeRanges, encodeRange, encodeRanges, type KeyspacePolicy, type PolicyRange } from '../keyspace_policy.js';
@@ -26,20 +13,6 @@ const statusPollMs = 500;
 /** A restart of a store or of placement blocks shards briefly. A wait fails if that lasts for longer. */
 const blockedMsMax = 30_000;
 
-/** An earlier placement service would ignore the rules that it lacks. */
-export async function checkPolicyVersion(
-  caller: AdminCaller,
-  policy: KeyspacePolicy | undefined,
-  overrides: readonly unknown[] = [],
-): Promise<void> {
-  const ranges = policy?.ranges ?? [];
-  if ([policy ?? {}, ...ranges].some(hasSlotRules)) await caller.requireVersion(slotRulesVersion, slotRulesName);
-  else if (ranges.length > 0) await caller.requireVersion(rangePolicyVersion, rangePolicyName);
-  else if (overrides.length > 0) await caller.requireVersion(rangePolicyVersion, 'a keyspace with overrides');
-  else if (policy !== undefined && hasRefinedRules(policy))
-    await caller.requireVersion(leaderPolicyVersion, refinedRulesName);
-}
-
 export async function applyPolicy(
   caller: AdminCaller,
   keyspace: string,
@@ -47,9 +20,6 @@ export async function applyPolicy(
   options: PolicyOptions,
 ): Promise<PolicyResult> {
   const ranges = encodeRanges(policy.ranges);
-  await checkPolicyVersion(caller, policy);
-  if (options.expectedRevision !== undefined) await caller.requireVersion(policyEditVersion, 'an expected revision');
-  if (options.wait === true) await requireStatus(caller);
   return sendEdit(caller, AdminService.setKeyspacePolicy, { keyspace, policy, ranges }, options);
 }
 
@@ -60,7 +30,6 @@ export async function editRange(
   range: PolicyRange,
   options: PolicyOptions,
 ): Promise<PolicyResult> {
-  await caller.requireVersion(policyEditVersion, 'changing a single range');
   return sendEdit(caller, AdminService[method], { keyspace, range: encodeRange(range) }, options);
 }
 
@@ -88,13 +57,8 @@ export async function readPolicy(caller: AdminCaller, keyspace: string): Promise
   return { policy, revision };
 }
 
-function requireStatus(caller: AdminCaller): Promise<void> {
-  return caller.requireVersion(policyEditVersion, 'the status of a policy');
-}
-
 /** Reads all pages, and starts again if the policy changes between them. */
 export async function readPolicyStatus(caller: AdminCaller, keyspace: string): Promise<PolicyStatus> {
-  await requireStatus(caller);
   const limits = caller.planningLimits(true);
   const readPage = (offset: number) =>
     caller.call(AdminService.getPolicyStatus, { keyspace, offset, unmetOnly: false }, limits);
@@ -134,7 +98,6 @@ export async function waitForPolicy(
 /** Returns null while placement is unavailable, because the moves continue afterwards. */
 async function pollStatus(caller: AdminCaller, keyspace: string): Promise<PolicyStatus | null> {
   try {
-    await requireStatus(caller);
     return await caller.read(AdminService.getPolicyStatus, { keyspace, offset: 0, unmetOnly: true });
   } catch (error) {
     if (hasErrorCode(error, 'PLACEMENT_UNAVAILABLE') || hasErrorCode(error, 'DEADLINE_EXCEEDED')) return null;

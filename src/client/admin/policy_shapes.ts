@@ -41,7 +41,6 @@ import {
  * A program can also use the fields of the message PlacementPolicy, which is the form of the result.
  */
 
-const lenient = { isLenient: true };
 const votersMax = 7;
 
 /** A file gets its error with a line number. A program gets the reason that placement gives. */
@@ -67,7 +66,7 @@ const valueList: Shape<string[]> = (value, at) =>
 
 const exclusion = record({ not: someTexts('a value') });
 const ruleMessages = oneOrMore(
-  record({ key: text, values: withDefault(valueList, []), excluded: optional(record({ values: valueList })) }, lenient),
+  record({ key: text, values: withDefault(valueList, []), excluded: optional(record({ values: valueList })) }),
 );
 
 function isRuleMessage(value: unknown, at: Position): boolean {
@@ -87,7 +86,7 @@ const labels: Shape<LabelRule[]> = (value, at) => {
   );
 };
 
-const selectorsMessage = record({ selectors: listOf(record({ on: labels }, lenient)) }, lenient);
+const selectorsMessage = record({ selectors: listOf(record({ on: labels })) });
 
 /** One set of labels, or several. */
 const labelSets: Shape<LabelRule[][]> = (value, at) => {
@@ -98,7 +97,7 @@ const labelSets: Shape<LabelRule[][]> = (value, at) => {
   return items.some((item) => isRuleMessage(item, at)) ? [labels(items, at)] : listOf(labels)(items, at);
 };
 
-const countList = listOf(record({ count: withDefault(count(1), 1), on: withDefault(labels, {}) }, lenient));
+const countList = listOf(record({ count: withDefault(count(1), 1), on: withDefault(labels, {}) }));
 const countsMessage = record({ rules: countList });
 const counts: Shape<LearnerRule[]> = (value, at) =>
   !at.isFile && isRecord(value) && 'rules' in value ? countsMessage(value, at).rules : countList(value, at);
@@ -119,7 +118,7 @@ const ruleFields = {
   never_lead: optional(labelSets),
   learners: optional(counts),
   spreadOver: optional(uint32),
-  spreadWithin: optional(record({ keys: valueList }, lenient)),
+  spreadWithin: optional(record({ keys: valueList })),
   leaderFallbacks: optional(labelSets),
 };
 const ruleOptions = {
@@ -177,8 +176,6 @@ const policyRecord = record(
   { ...ruleFields, voters: count(1, votersMax), ranges: optional(listOf(rangeShape)) },
   {
     ...ruleOptions,
-    ...lenient,
-    // Ignoring the first would apply the rules of a range to the whole keyspace.
     misplaced: {
       prefix: 'it belongs in an entry of ranges',
       expectedRevision: 'it belongs in the options of the call',

@@ -1,19 +1,18 @@
+import { internalOptionNames } from '../core/arguments.js';
 import { findNearMiss } from './near_miss.js';
 
 /**
  * Checks untyped values: the arguments of AdminClient, and policy files. A shape returns a value in its
  * canonical form, or throws a ShapeError. The client package has no dependencies, so it cannot use zod.
  *
- * A file is read strictly. Programs may also pass what earlier releases converted correctly, such as '7' for
- * an id or a Set for a list.
+ * A file is read strictly. Programs may also pass what converts unambiguously, such as '7' for an id or a
+ * Set for a list.
  */
 export type Shape<T> = (value: unknown, at: Position) => T;
 
 export interface Position {
   readonly path: readonly (string | number)[];
   readonly isFile: boolean;
-  /** Reports an unknown field that is ignored. */
-  readonly warn?: (name: string) => void;
 }
 
 interface ShapeProblem {
@@ -101,7 +100,7 @@ export const text: Shape<string> = (value, at) => {
 
 const trueValues: readonly unknown[] = [true, 1, '1', 'true', 'yes'];
 
-/** Absent means false. 'false' is rejected, because earlier releases took it for true. */
+/** Absent means false. 'false' is rejected, because it is truthy. */
 export const flag: Shape<boolean> = (value, at) => {
   const isSet = Boolean(value);
   return !isSet || trueValues.includes(value) ? isSet : rejectType(value, at, 'true or false');
@@ -135,10 +134,6 @@ export interface RecordOptions {
   readonly aliases?: Readonly<Record<string, string>>;
   /** The fields that a file cannot have. */
   readonly programOnly?: readonly string[];
-  /** Set if a release has ignored unknown fields here. Those that resemble no field then cause a warning. */
-  readonly isLenient?: boolean;
-  /** If one of these fields is given, a similar name cannot be meant for it, as `shard` beside `shardId`. */
-  readonly identifiers?: readonly string[];
   /** Names that belong elsewhere, each with the remedy. */
   readonly misplaced?: Readonly<Record<string, string>>;
 }
@@ -151,19 +146,13 @@ export function record<F extends Fields>(fields: F, options: RecordOptions = {})
   return (value, at) => {
     const names = at.isFile ? inFile : inProgram;
     if (!isRecord(value)) rejectType(value, at, `an object such as { ${[...inFile.keys()].slice(0, 3).join(', ')} }`);
-    const isSettled = (field = ''): boolean =>
-      options.identifiers?.includes(field) === true && value[field] !== undefined;
     const result: Record<string, unknown> = {};
     const givenAs = new Map<string, string>();
     // The known names follow, to supply the defaults and to find inherited properties.
     const given = Object.keys(value).filter((name) => value[name] !== undefined);
     checkEach([...new Set([...given, ...Object.keys(fields)])], (name, index) => {
       const field = index < given.length ? names.get(name) : name;
-      if (field === undefined || (field !== name && isSettled(field))) {
-        const candidates = [...names.keys()].filter((one) => !isSettled(names.get(one)));
-        checkUnknown(name, value[name], at, { ...options, candidates, known: [...inFile.keys()] });
-        return;
-      }
+      if (field === undefined) return rejectUnknown(name, at, [...names.keys()], [...inFile.keys()], options);
       const earlier = givenAs.get(field);
       if (earlier !== undefined && index >= given.length) return;
       givenAs.set(field, name);
@@ -177,25 +166,17 @@ export function record<F extends Fields>(fields: F, options: RecordOptions = {})
   };
 }
 
-function checkUnknown(
+function rejectUnknown(
   name: string,
-  value: unknown,
   at: Position,
-  {
-    candidates,
-    known,
-    isLenient = false,
-    misplaced = {},
-  }: RecordOptions & Record<'candidates' | 'known', readonly string[]>,
-): void {
-  const reject = (remedy: string): never =>
-    rejectValue(at, `unknown option ${name}; ${remedy}`, 'UNKNOWN_OPTION', name);
-  if (Object.hasOwn(misplaced, name)) reject(misplaced[name] ?? '');
+  candidates: readonly string[],
+  known: readonly string[],
+  { misplaced = {} }: RecordOptions,
+): never {
   const similar = findNearMiss(name, candidates);
-  if (similar !== undefined) reject(`did you mean ${similar}?`);
-  // Ignoring this one would make the change that the caller wants to avoid.
-  const isDryRun = name === 'plan' ? value === true : Boolean(value) && findNearMiss(name, ['dryRun']) !== undefined;
-  if (isDryRun) reject('a dry run cannot be requested here, and nothing was changed');
-  if (at.isFile || !isLenient) reject(`known: ${known.join(', ')}`);
-  at.warn?.(name);
+  let remedy = `known: ${known.filter((one) => !internalOptionNames.has(one)).join(', ')}`;
+  if (Object.hasOwn(misplaced, name)) remedy = misplaced[name] ?? '';
+  else if (similar !== undefined) remedy = `did you mean ${similar}?`;
+  else if (findNearMiss(name, ['dryRun', 'plan']) !== undefined) remedy = 'a dry run cannot be requested here';
+  return rejectValue(at, `unknown option ${name}; ${remedy}`, 'UNKNOWN_OPTION', name);
 }

@@ -40,36 +40,29 @@ const aliases = {
   sort: 'order',
   slowest: 'slowestFirst',
 };
-const identifiers = ['shardId', 'storeId', 'fromStoreId', 'toStoreId', 'targetShardId', 'splitKey'];
 
-function strict(fields: Fields): Shape<unknown> {
+function options(fields: Fields): Shape<unknown> {
   return record(fields, { aliases });
-}
-
-function lenient(fields: Fields): Shape<unknown> {
-  return record(fields, { aliases, identifiers, isLenient: true });
 }
 
 /** A boolean parameter, which can also be passed by name, as in `{ wait: true }`. */
 function namedFlag(name: string): Shape<unknown> {
-  const options = record({ [name]: flag }, { isLenient: true });
-  return (value, at) => (isRecord(value) ? options(value, at)[name] : flag(value, at));
+  const named = record({ [name]: flag });
+  return (value, at) => (isRecord(value) ? named(value, at)[name] : flag(value, at));
 }
 
 /** Options that have replaced a boolean parameter. */
-function flagOr(options: Shape<unknown>): Shape<unknown> {
-  return (value, at) => (isRecord(value) ? options : flag)(value, at);
+function flagOr(shape: Shape<unknown>): Shape<unknown> {
+  return (value, at) => (isRecord(value) ? shape : flag)(value, at);
 }
 
 const id = integer();
 const idOrAll = withDefault(id, 0);
 const textOrAll = withDefault(text, '');
 const limit = withDefault(uint32, 0);
-/** Earlier releases ignored a second argument, such as the index that forEach() passes. */
+/** forEach() passes an index as the second argument. */
 const dropOptions: Shape<unknown> = (value, at) =>
-  typeof value === 'object' && value !== null
-    ? record({ keyspaceId: optional(uint32) }, { isLenient: true })(value, at)
-    : undefined;
+  typeof value === 'object' && value !== null ? record({ keyspaceId: optional(uint32) })(value, at) : undefined;
 const unchecked: Shape<unknown> = (value) => value;
 const bytes: Shape<unknown> = (value, at) =>
   value instanceof Uint8Array ? value : rejectType(value, at, 'a Uint8Array');
@@ -77,7 +70,6 @@ const date: Shape<number> = (value, at) => {
   const epochMs = readEpochMs(value);
   return epochMs >= 0 ? epochMs : rejectType(value, at, 'a valid Date, Temporal.Instant or Temporal.ZonedDateTime');
 };
-/** Earlier releases converted a Date to its milliseconds. */
 const timeMs: Shape<number> = (value, at) =>
   typeof value === 'object' && value !== null ? date(value, at) : idOrAll(value, at);
 const profileMs: Shape<number> = (value, at) =>
@@ -95,7 +87,7 @@ const settings: Shape<unknown> = (value, at) => {
   return value;
 };
 
-const override = lenient({
+const override = options({
   overrideId: idOrAll,
   startKey: withDefault(keyShape, ''),
   endKey: withDefault(keyShape, ''),
@@ -110,7 +102,6 @@ const keyspaceOptions = withDefault(
       policy: optional(policyShape),
       splitKeys: optional(listOf(keyShape)),
       hash: optional(flag),
-      range: optional(flag),
       shards: optional(uint32),
       overrides: optional(listOf(override)),
       isRestore: optional(flag),
@@ -119,19 +110,18 @@ const keyspaceOptions = withDefault(
     },
     {
       aliases: { plan: 'dryRun', voters: 'replicas', replicaCount: 'replicas' },
-      isLenient: true,
       misplaced: Object.fromEntries(policyFieldNames.map((name) => [name, 'it belongs in the option policy'])),
     },
   ),
   {},
 );
 
-const grant = lenient({ permission: uint32, keyspaceId: idOrAll, prefix: withDefault(prefixShape, '') });
+const grant = options({ permission: uint32, keyspaceId: idOrAll, prefix: withDefault(prefixShape, '') });
 const accessValues = new Map<unknown, Shape<unknown>>(
   Object.entries({
-    putRole: lenient({ name: text, grants: listOf(grant) }),
-    putUser: lenient({ name: text, roles: oneOrMore(text), number: idOrAll }),
-    putToken: lenient({ user: text, hash: bytes, tokenId: idOrAll, expiresAtMs: timeMs, createdAtMs: timeMs }),
+    putRole: options({ name: text, grants: listOf(grant) }),
+    putUser: options({ name: text, roles: oneOrMore(text), number: idOrAll }),
+    putToken: options({ user: text, hash: bytes, tokenId: idOrAll, expiresAtMs: timeMs, createdAtMs: timeMs }),
     deleteRole: text,
     deleteUser: text,
     deleteToken: id,
@@ -144,7 +134,7 @@ const accessChange: Shape<unknown> = (value, at) => {
   const shape = accessValues.get(isRecord(value) ? value['$case'] : undefined);
   if (shape === undefined)
     rejectType(value, at, `{ $case, value }, with one of ${[...accessValues.keys()].join(', ')}`);
-  return lenient({ $case: text, value: shape })(value, at);
+  return options({ $case: text, value: shape })(value, at);
 };
 
 /** An omitted `force` is sent as false. Placement forces the changes of a client that does not know the field. */
@@ -152,11 +142,11 @@ const force = flag;
 const onStore = { shardId: id, storeId: id, wait: flag, force };
 const filter = { keyspace: textOrAll, storeId: idOrAll, shardId: idOrAll, limit };
 const onStatus = optional((value, at) => (typeof value === 'function' ? value : rejectType(value, at, 'a function')));
-const policyOptions = withDefault(strict({ dryRun: flag, expectedRevision: optional(text), wait: flag }), {});
+const policyOptions = withDefault(options({ dryRun: flag, expectedRevision: optional(text), wait: flag }), {});
 
 /** Programs share one object between all clients. connectToPlacement() checks the other values. */
 export const connectSignature: Fields = {
-  options: lenient({
+  options: options({
     ...Object.fromEntries([...connectOptionNames, 'codec', 'waitMs'].map((name) => [name, unchecked])),
     placement: optional(oneOrMore(text)),
   }),
@@ -172,7 +162,7 @@ export const signatures = {
   listKeyspaces: {},
   setKeyspaceLimits: {
     keyspace: text,
-    limits: strict({ storageBytes: optional(id), requestsPerSecond: optional(uint32) }),
+    limits: options({ storageBytes: optional(id), requestsPerSecond: optional(uint32) }),
   },
   getKeyspaceLimits: { keyspace: text },
 
@@ -189,7 +179,7 @@ export const signatures = {
   },
   locateKey: { keyspace: text, key: keyShape },
   listReplicaOverrides: { keyspace: text },
-  removeReplicaOverrides: { keyspace: text, selection: strict({ overrideId: idOrAll, shardId: idOrAll, all: flag }) },
+  removeReplicaOverrides: { keyspace: text, selection: options({ overrideId: idOrAll, shardId: idOrAll, all: flag }) },
 
   getShard: { shardId: id },
   verifyShard: { shardId: id },
@@ -199,21 +189,19 @@ export const signatures = {
       { shardId: id, splitKey: withDefault(keyShape, ''), wait: flag },
       {
         aliases: { ...aliases, key: 'splitKey' },
-        identifiers,
-        isLenient: true,
         misplaced: { atHex: 'pass the bytes as splitKey' },
       },
     ),
   },
-  mergeShards: { request: lenient({ shardId: id, targetShardId: id, wait: flag }) },
-  addReplica: { request: lenient({ ...onStore, learner: flag, dryRun: flag }) },
-  moveReplica: { request: lenient({ shardId: id, fromStoreId: id, toStoreId: id, wait: flag, force, dryRun: flag }) },
-  removeReplica: { request: lenient({ ...onStore, dryRun: flag }) },
-  promoteLearner: { request: lenient(onStore) },
-  transferLeader: { request: lenient(onStore) },
-  releaseShard: { request: lenient({ shardId: id, wait: flag }) },
+  mergeShards: { request: options({ shardId: id, targetShardId: id, wait: flag }) },
+  addReplica: { request: options({ ...onStore, learner: flag, dryRun: flag }) },
+  moveReplica: { request: options({ shardId: id, fromStoreId: id, toStoreId: id, wait: flag, force, dryRun: flag }) },
+  removeReplica: { request: options({ ...onStore, dryRun: flag }) },
+  promoteLearner: { request: options(onStore) },
+  transferLeader: { request: options(onStore) },
+  releaseShard: { request: options({ shardId: id, wait: flag }) },
   planReplicaChange: {
-    change: strict({ shardId: id, addStoreId: idOrAll, removeStoreId: idOrAll, learner: flag, force }),
+    change: options({ shardId: id, addStoreId: idOrAll, removeStoreId: idOrAll, learner: flag, force }),
   },
   listOperators: { history: namedFlag('history'), shardId: idOrAll },
   cancelOperator: { operatorId: id, wait: namedFlag('wait') },
@@ -223,7 +211,7 @@ export const signatures = {
   drainStore: {
     storeId: id,
     options: flagOr(
-      strict({
+      options({
         cancel: flag,
         leadersOnly: flag,
         ifSafe: flag,
@@ -234,8 +222,8 @@ export const signatures = {
     ),
     leadersOnly: namedFlag('leadersOnly'),
   },
-  drainStores: { storeIds: oneOrMore(id), options: withDefault(strict({ force }), {}) },
-  planDrain: { storeId: oneOrMore(id), options: withDefault(strict({ force }), {}) },
+  drainStores: { storeIds: oneOrMore(id), options: withDefault(options({ force }), {}) },
+  planDrain: { storeId: oneOrMore(id), options: withDefault(options({ force }), {}) },
   checkStop: { storeIds: oneOrMore(id) },
   getDrain: { storeId: id },
   getBalance: {},
@@ -248,21 +236,21 @@ export const signatures = {
   setSettings: { changes: settings },
   listSchedules: {},
   listEvents: {
-    filter: withDefault(strict({ sinceMs: timeMs, kind: textOrAll, storeId: idOrAll, shardId: idOrAll, limit }), {}),
+    filter: withDefault(options({ sinceMs: timeMs, kind: textOrAll, storeId: idOrAll, shardId: idOrAll, limit }), {}),
   },
-  getActivity: { request: withDefault(lenient({ ...filter, order }), {}) },
-  listSlowRequests: { request: withDefault(lenient({ ...filter, slowestFirst: flag }), {}) },
+  getActivity: { request: withDefault(options({ ...filter, order }), {}) },
+  listSlowRequests: { request: withDefault(options({ ...filter, slowestFirst: flag }), {}) },
   inspectServer: { address: text, profileMs: optional(profileMs) },
-  repairTime: { options: optional(lenient({ acceptClocks: flag })) },
+  repairTime: { options: optional(options({ acceptClocks: flag })) },
 
-  accessRules: { options: optional(lenient({ tokenHashes: flag })) },
+  accessRules: { options: optional(options({ tokenHashes: flag })) },
   changeAccess: { change: accessChange },
   setUser: { name: text, roles: oneOrMore(text) },
   createToken: { user: text, expiresAt: optional((value, at) => new Date(date(value, at))) },
 
   listMembers: {},
   addMember: { address: text, wait: namedFlag('wait') },
-  removeMember: { memberId: id, wait: flagOr(lenient({ wait: flag, force: flag })), force: namedFlag('force') },
+  removeMember: { memberId: id, wait: flagOr(options({ wait: flag, force: flag })), force: namedFlag('force') },
   planRecovery: { deadStoreIds: listOf(id) },
   applyRecovery: { deadStoreIds: listOf(id), planId: text, confirmation: text, wait: namedFlag('wait') },
   recoveryStatus: {},

@@ -1,8 +1,6 @@
 import { must } from '../../base/assert.js';
 import { placementCallTimeoutMs } from '../../base/limits.js';
 import { AdminService, type Operator, OperatorState } from '../../gen/skerry/v1/admin.js';
-import { ReplicaRole } from '../../gen/skerry/v1/meta.js';
-import { adminRequestVersion } from '../../model/cluster_version.js';
 import { requestExpiredReason } from '../../model/wire_errors.js';
 import type { RpcMethod } from '../../net/rpc/channel.js';
 import { hasErrorCode, SkerryError } from '../errors.js';
@@ -12,14 +10,9 @@ import type { CallAbort } from './call_abort.js';
 
 /** How long one WaitOperator call waits. The client leaves a member that does not respond soon afterwards. */
 const longPollMs = 5_000;
-/** The interval of polling in a cluster that may not have WaitOperator. */
-const operatorPollMs = 200;
 
 interface OperatorRequest {
   readonly wait: boolean;
-  readonly shardId?: number;
-  /** Only a move has this field. */
-  readonly fromStoreId?: number;
 }
 
 /** Sends administrative changes with request ids, and waits for their operators through failovers. */
@@ -32,19 +25,18 @@ export class AdminChanges {
     this.#connection = connection;
   }
 
-  /** Makes a change at most once. `limits.repeatable` applies only to a cluster without request ids. */
+  /** Makes a change at most once. However long the change may take, placement must respond within the timeout. */
   async send<Request extends object, Reply extends TypedReply>(
     method: RpcMethod<Request, Reply>,
     request: Request,
-    limits: CallLimits,
+    { deadlineMs }: Pick<CallLimits, 'deadlineMs'>,
   ): Promise<Reply> {
-    const { members, clusterId } = this.#connection.placement;
-    const { deadlineMs } = limits;
-    if (!(await this.#hasRequestIds(deadlineMs)))
-      return members.call(method, request, { ...limits, isChange: true, abort: this.#abort });
+    const { runtime, timeoutMs, placement } = this.#connection;
+    const { members, clusterId } = placement;
     const repeated = { deadlineMs, abort: this.#abort, repeatable: true };
     for (;;) {
-      const { requestId } = await members.call(AdminService.newRequestId, { clusterId }, repeated);
+      const soon = { ...repeated, deadlineMs: Math.min(deadlineMs, runtime.nowMs() + timeoutMs) };
+      const { requestId } = await members.call(AdminService.newRequestId, { clusterId }, soon);
       try {
         return await members.call(method, request, { ...repeated, requestId });
       } catch (error) {
@@ -61,50 +53,24 @@ export class AdminChanges {
     limits: CallLimits,
     wanted: OperatorState,
   ): Promise<Operator> {
-    const wait = request.wait && (await this.#mustWaitInCall(request, limits.deadlineMs));
-    let operatorId: number;
-    let warnings: Operator['warnings'];
-    try {
-      const operator = must((await this.send(method, { ...request, wait }, limits)).operator, 'an operator');
-      // A change that needed no operator has ended, and has no id to wait for.
-      if (!request.wait || operator.operatorId === 0 || (wait && hasEnded(operator))) return operator;
-      ({ operatorId, warnings } = operator);
-    } catch (error) {
-      const named = hasReason(error, 'OPERATOR_HANDED_OVER') ? /operator (\d+)/.exec(error.message) : null;
-      if (named === null) throw error;
-      operatorId = Number(named[1]);
-    }
-    const ended = await this.waitOperator(operatorId, limits.deadlineMs, wanted, request.shardId).catch(
-      (error: unknown) => {
-        if (!hasErrorCode(error, 'OPERATOR_NOT_FOUND')) throw error;
-        const message = `operator ${operatorId} has ended, but its result is no longer known: see skerry events`;
-        throw new SkerryError('UNDETERMINED', message, { details: { reason: 'OPERATOR_FORGOTTEN' } });
-      },
-    );
+    const operator = must((await this.send(method, { ...request, wait: false }, limits)).operator, 'an operator');
+    const { operatorId, warnings } = operator;
+    // A change that needed no operator has ended, and has no id to wait for.
+    if (!request.wait || operatorId === 0) return operator;
+    const ended = await this.waitOperator(operatorId, limits.deadlineMs, wanted).catch((error: unknown) => {
+      if (!hasErrorCode(error, 'OPERATOR_NOT_FOUND')) throw error;
+      const message = `operator ${operatorId} has ended, but its result is no longer known: see skerry events`;
+      throw new SkerryError('UNDETERMINED', message, { details: { reason: 'OPERATOR_FORGOTTEN' } });
+    });
     // Only the response that starts an operator has its warnings.
     return { ...ended, warnings };
   }
 
-  /**
-   * An earlier release makes a changed override durable only for a call that waits itself. Such a call does
-   * not survive a crash of placement, so the move of a voter, which is long and changes no override, is
-   * polled.
-   */
-  async #mustWaitInCall({ shardId = 0, fromStoreId }: OperatorRequest, deadlineMs: number): Promise<boolean> {
-    if (await this.#hasRequestIds(deadlineMs)) return false;
-    if (fromStoreId === undefined) return true;
-    const { members, clusterId } = this.#connection.placement;
-    const limits = { deadlineMs, abort: this.#abort, repeatable: true };
-    const { shard } = await members.call(AdminService.getShard, { clusterId, shardId }, limits);
-    return shard?.route?.shard?.replicas.find(({ storeId }) => storeId === fromStoreId)?.role !== ReplicaRole.VOTER;
-  }
-
-  /** The operator's shard, if it is known, shortens the lists that are polled from an earlier release. */
-  async waitOperator(operatorId: number, deadlineMs: number, wanted: OperatorState, shardId = 0): Promise<Operator> {
+  async waitOperator(operatorId: number, deadlineMs: number, wanted: OperatorState): Promise<Operator> {
     let status = 'continues';
     while (this.#connection.runtime.nowMs() < deadlineMs) {
       try {
-        const operator = await this.#poll(operatorId, shardId, deadlineMs);
+        const operator = await this.#poll(operatorId, deadlineMs);
         if (operator.state === wanted) return operator;
         if (hasEnded(operator)) throw toOperatorFailure(operator);
       } catch (error) {
@@ -117,28 +83,11 @@ export class AdminChanges {
   }
 
   /** Returns the operator when it has ended, or after a while. */
-  async #poll(operatorId: number, shardId: number, deadlineMs: number): Promise<Operator> {
-    const { runtime, placement } = this.#connection;
-    const { members, clusterId } = placement;
+  async #poll(operatorId: number, deadlineMs: number): Promise<Operator> {
+    const { members, clusterId } = this.#connection.placement;
     const limits = { deadlineMs, abort: this.#abort, repeatable: true, attemptMs: longPollMs + placementCallTimeoutMs };
-    if (await this.#hasRequestIds(deadlineMs)) {
-      const request = { clusterId, operatorId, timeoutMs: longPollMs };
-      return must((await members.call(AdminService.waitOperator, request, limits)).operator, 'an operator');
-    }
-    const all = await members.call(AdminService.listOperators, { clusterId, history: true, shardId }, limits);
-    const operator = all.operators.find((one) => one.operatorId === operatorId);
-    if (operator === undefined)
-      throw new SkerryError('OPERATOR_NOT_FOUND', `no operator ${operatorId}: see skerry operator list --history`);
-    if (!hasEnded(operator)) await this.#abort.sleep(runtime, operatorPollMs);
-    return operator;
-  }
-
-  /** Returns whether the cluster has request ids. Its version can rise while the client is connected. */
-  async #hasRequestIds(deadlineMs: number): Promise<boolean> {
-    return (
-      (await this.#connection.placement.activeVersion(adminRequestVersion, deadlineMs, this.#abort)) >=
-      adminRequestVersion
-    );
+    const request = { clusterId, operatorId, timeoutMs: longPollMs };
+    return must((await members.call(AdminService.waitOperator, request, limits)).operator, 'an operator');
   }
 }
 

@@ -129,13 +129,17 @@ export const scanOptionNames: ReadonlySet<string> = new Set([
   'pageSize',
 ]);
 
+/** The options that only Skerry itself passes. Messages and the published types omit them. */
+export const internalOptionNames: ReadonlySet<string> = new Set(['runtime', 'dial', 'ownStore', 'isRestore']);
+
 /** Rejects unknown options, which are most likely misspelled. */
 export function checkOptionNames(options: object, allowed: ReadonlySet<string>): void {
   if (options === noOptions) return;
   if (!isObject(options)) checkIsObject(options, `{ ${[...allowed][0] ?? ''} }`);
   for (const name in options) {
     if (!allowed.has(name)) {
-      throw invalidArgument(name, 'UNKNOWN_OPTION', `unknown option ${name}; known: ${[...allowed].join(', ')}`);
+      const known = [...allowed.difference(internalOptionNames)].join(', ');
+      throw invalidArgument(name, 'UNKNOWN_OPTION', `unknown option ${name}; known: ${known}`);
     }
   }
 }

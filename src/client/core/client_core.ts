@@ -96,7 +96,6 @@ export class ClientCore implements RouterPort, TransactionPort {
     const placement = await PlacementClient.connect(options, deadlineMs, abort);
     let core: ClientCore | undefined;
     try {
-      await placement.checkWireVersion(deadlineMs, abort);
       const keyspace = await placement.keyspace(options.keyspace, deadlineMs, options.isRestore, abort);
       core = new ClientCore(options, placement, keyspace);
       await core.#ready(Math.min(readyWaitMs, deadlineMs - options.runtime.nowMs()), abort);
@@ -342,19 +341,6 @@ export class ClientCore implements RouterPort, TransactionPort {
 
   newTransactionId(): TransactionId {
     return { sessionId: this.sessionId, number: ++this.#lastTransactionNumber };
-  }
-
-  /** Returns the active cluster version. It asks placement only if the known version is below `requested`. */
-  clusterVersion(requested: number, deadlineMs: number): Promise<number> {
-    return this.#placement.activeVersion(requested, deadlineMs);
-  }
-
-  hasClusterVersion(version: number): boolean {
-    return this.#placement.hasVersion(version, this.runtime.nowMs());
-  }
-
-  get knownClusterVersion(): number {
-    return this.#placement.knownVersion;
   }
 
   /** Makes the operation wait as its caller wants, and aborts it when the signal fires. */

@@ -15,7 +15,7 @@ export interface ConnectOptions extends ClusterOptions {
    * new one. With this option, it keeps failing with KEYSPACE_NOT_FOUND instead. Default: false.
    */
   readonly pinKeyspace?: boolean | undefined;
-  /** Opens a keyspace that is still being restored. Only a restore itself should set it. */
+  /** @internal Opens a keyspace that is still being restored. */
   readonly isRestore?: boolean | undefined;
   /**
    * The labels of the place where the client runs, such as `{ zone: 'a' }`. Reads that need no leader prefer
@@ -33,12 +33,6 @@ export interface ConnectOptions extends ClusterOptions {
    * fail with CLIENT_OVERLOADED. Default: 256 MiB.
    */
   readonly waitingBytes?: number | undefined;
-  /**
-   * The number of operations that may wait. If it is given, `waitingBytes` has no default limit, and
-   * `shedLoad` defaults to false.
-   * @deprecated Use `waitingBytes`, which bounds memory.
-   */
-  readonly waitingOps?: number | undefined;
   /**
    * By default, a call fails with CLIENT_OVERLOADED instead of waiting for more than 100 ms, once calls keep
    * arriving faster than they are served and their backlog exceeds its timeout. If this is false, calls
@@ -60,7 +54,7 @@ export interface ConnectOptions extends ClusterOptions {
    * frames in an HTTP/2 stream, for networks that allow nothing else.
    */
   readonly storeProtocol?: StoreProtocol | undefined;
-  /** Direct access to the local store, for a client that runs inside a store's process. */
+  /** @internal Direct access to the local store, for a client that runs inside a store's process. */
   readonly ownStore?: OwnStore | undefined;
 }
 
@@ -78,7 +72,6 @@ export const connectOptionNames: ReadonlySet<string> = new Set([
   'inFlightOps',
   'inFlightBytes',
   'waitingBytes',
-  'waitingOps',
   'shedLoad',
   'listedShards',
   'cachedRoutes',
@@ -94,9 +87,6 @@ export function toCoreOptions(options: ConnectOptions): CoreOptions {
   checkOptionNames(options, connectOptionNames);
   const count = (value: number | undefined, field: string, fallback: number, max?: number): number =>
     value === undefined ? fallback : validatePositiveInteger(value, field, max);
-  // eslint-disable-next-line @typescript-eslint/no-deprecated -- this implements the option
-  const waitingOps = count(options.waitingOps, 'waitingOps', Infinity);
-  const waitingBytesDefault = waitingOps === Infinity ? limits.waitingBytesMax : Infinity;
   const listedShards =
     options.listedShards === Infinity
       ? Infinity
@@ -111,9 +101,8 @@ export function toCoreOptions(options: ConnectOptions): CoreOptions {
     limits: {
       inFlightOps: count(options.inFlightOps, 'inFlightOps', limits.inFlightOpsMax, limits.inFlightOpsLimit),
       inFlightBytes: count(options.inFlightBytes, 'inFlightBytes', limits.inFlightBytesMax),
-      waitingBytes: count(options.waitingBytes, 'waitingBytes', waitingBytesDefault),
-      waitingOps,
-      shedLoad: options.shedLoad ?? waitingOps === Infinity,
+      waitingBytes: count(options.waitingBytes, 'waitingBytes', limits.waitingBytesMax),
+      shedLoad: options.shedLoad ?? true,
       cachedRoutes: Math.max(listedShards, cachedRoutes),
     },
     listedShards,

@@ -1,7 +1,6 @@
 import { assert, must } from '../../base/assert.js';
 import { divideBySize } from '../../base/chunks.js';
 import { commandBytesMax, scanRowsDefault } from '../../base/limits.js';
-import { rangeStartVersion } from '../../model/cluster_version.js';
 import {
   decodeKey,
   endOfPrefix,
@@ -50,8 +49,6 @@ class OrderedDeletion {
   readonly #scanned: KeyBounds | null;
   /** Every request names this range, so that its shard checks the user's grants for the whole deletion. */
   readonly #checked: KeySpan;
-  /** Resolves when a part has ended, which shows whether the user has those grants. */
-  readonly #firstEnd = new Latch();
   readonly #lastEnd = new Latch();
   /** The parts that wait for earlier writes, a slot or a route. */
   readonly #waiting = new Set<RangeWrite>();
@@ -59,7 +56,7 @@ class OrderedDeletion {
   readonly #applied = new Set<RangeWrite>();
   readonly #failures: unknown[] = [];
   /** Whether the part that ended first has failed, so that the others do not begin. */
-  #isRejected = false;
+  #isRejected: boolean | undefined;
 
   constructor(context: BatchContext, range: KeySpan, scanned: KeyBounds | null) {
     this.#context = context;
@@ -108,8 +105,7 @@ class OrderedDeletion {
 
   #end(failures: readonly unknown[]): void {
     this.#failures.push(...failures);
-    if (!this.#firstEnd.isOpen) this.#isRejected = failures.length > 0;
-    this.#firstEnd.open();
+    this.#isRejected ??= failures.length > 0;
     if (--this.#unfinished === 0) this.#lastEnd.open();
   }
 
@@ -133,27 +129,19 @@ class OrderedDeletion {
     await Promise.resolve();
     const starts = (await divideByShard(direct, part.span)).slice(1).map(({ startKey }) => startKey);
     this.#split(part, starts);
-    if (this.#isRejected) return;
+    if (this.#isRejected === true) return;
     if (this.#scanned !== null) {
       await this.#deleteFound(direct, part, part.span, null);
       return;
     }
-    const rangeStart = direct.core.hasClusterVersion(rangeStartVersion) ? this.#checked.startKey : undefined;
-    if (rangeStart === undefined && !(await this.#mayBeginWithoutStart(part.key))) return;
     const options = {
-      conditions: { rangeStart, rangeEnd: this.#checked.endKey },
+      conditions: { rangeStart: this.#checked.startKey, rangeEnd: this.#checked.endKey },
       onDeleted: (span: KeySpan) => part.release(span),
     };
     const { operation, result } = start(direct, part.span, true, options);
     direct.core.submit(operation, direct);
     await result;
     this.#applied.add(part);
-  }
-
-  /** Earlier stores check the grants only from a part's own start, so another part may have to go first. */
-  async #mayBeginWithoutStart(key: Buffer): Promise<boolean> {
-    if (!key.equals(this.#checked.startKey) && fitsNarrowerGrant(this.#checked, key)) await this.#firstEnd.opened;
-    return !this.#isRejected;
   }
 
   /**
@@ -239,12 +227,10 @@ interface ScannedBatch {
 }
 
 class Latch {
-  isOpen = false;
   #resolve: () => void = () => undefined;
   readonly opened = new Promise<void>((resolve) => (this.#resolve = resolve));
 
   open(): void {
-    this.isOpen = true;
     this.#resolve();
   }
 }
@@ -258,13 +244,6 @@ function findGrantEnd({ startKey, endKey }: KeySpan): Buffer {
   const sharedBytes = endKey.findIndex((byte, at) => byte !== startKey[at]);
   const isPrefix = endOfPrefix(startKey.subarray(0, sharedBytes + 1)).equals(endKey);
   return isPrefix ? endKey : endOfPrefix(startKey.subarray(0, sharedBytes));
-}
-
-/** Whether the grant for some prefix would cover a range from a later key on, but not from its start. */
-function fitsNarrowerGrant({ startKey, endKey }: KeySpan, laterKey: Buffer): boolean {
-  const sharedBytes = laterKey.findIndex((byte, at) => byte !== startKey[at]);
-  const grantEnd = endOfPrefix(laterKey.subarray(0, sharedBytes + 1));
-  return grantEnd.length === 0 || (endKey.length > 0 && endKey.compare(grantEnd) <= 0);
 }
 
 function divideByShard({ core, deadlineMs, signal }: BatchContext, span: KeySpan): KeySpan[] | Promise<KeySpan[]> {

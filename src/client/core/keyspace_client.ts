@@ -107,11 +107,6 @@ export class KeyspaceClient {
     return this.#core.keyspace.partitioning !== partitioningHash;
   }
 
-  /** Returns the active cluster version. It asks placement only if the known version is below `requested`. */
-  clusterVersion(requested: number, timeoutMs: number): Promise<number> {
-    return this.#core.clusterVersion(requested, this.runtime.nowMs() + timeoutMs);
-  }
-
   stats(): ClientStats {
     return this.#core.stats();
   }

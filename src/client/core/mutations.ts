@@ -77,7 +77,7 @@ export function toWireMutation(mutation: ClientMutation): Mutation {
         by: mutation.by,
         operand: encodeOperand(mutation.operand),
         expireInMs: check.validateExpireIn(mutation.expireInMs ?? 0),
-        // Without a TTL, every counter keeps its expiry, at any cluster version.
+        // Without a TTL, every counter keeps its expiry.
         keepExpiry: mutation.keepExpiry === true && check.validateExpireIn(mutation.expireInMs ?? 0) > 0,
       };
     case 'touch':

@@ -25,21 +25,12 @@ export interface WriteRequest {
   readonly after?: number;
 }
 
-export interface BaseTransactionOptions extends OperationOptions {
+export interface RawTransactionOptions extends OperationOptions {
   /** Keys that the transaction will read and write. It queues for them before its first attempt. */
   readonly keys?: readonly KeyLike[] | undefined;
   /** See WriteRequest. */
   readonly report?: boolean | undefined;
   readonly after?: number | undefined;
-}
-
-export interface RawTransactionOptions extends BaseTransactionOptions {
-  /** @deprecated Only Skerry's own frontends need this option. */
-  readonly allowUnlockedRanges?: boolean | undefined;
-  /** @deprecated Only Skerry's own frontends need this option. */
-  readonly requestTimeoutMs?: number | undefined;
-  /** @deprecated Only Skerry's own frontends need this option. */
-  readonly isIndependent?: boolean | undefined;
 }
 
 /** The result of write(). */

@@ -1,5 +1,5 @@
 import { validateKey, validateRevision, writeOptionNames } from './arguments.js';
-import type { BaseTransactionOptions } from './raw_types.js';
+import type { RawTransactionOptions } from './raw_types.js';
 import type { Committed, TransactionRequest } from './transactions/runner.js';
 import type { CheckedWrite } from './transactions/checked_write.js';
 import type { RoundOutcome, RoundWrite } from './write_rounds.js';
@@ -8,9 +8,9 @@ import { type Call, type SilentShardOptions, toBatchContext } from './call.js';
 /** The public options of a transaction, and the switches that the frontends need. */
 export interface TransactionCallOptions<T = unknown>
   extends
-    BaseTransactionOptions,
+    RawTransactionOptions,
     SilentShardOptions,
-    Pick<TransactionRequest<T>, 'allowUnlockedRanges' | 'requestTimeoutMs' | 'isIndependent' | 'onConflict'> {
+    Pick<TransactionRequest<T>, 'requestTimeoutMs' | 'isIndependent' | 'onConflict'> {
   /** With `mutations`, the write takes part in the rounds of a client whose callers have no writer ids. */
   readonly checked?: (CheckedWrite<T> & Partial<Pick<RoundWrite, 'mutations'>>) | undefined;
 }
@@ -29,7 +29,6 @@ export const transactionCall: Call<Body, TransactionCallOptions, Parsed, Promise
     'onSilentShard',
     'report',
     'after',
-    'allowUnlockedRanges',
   ]),
   isRefusable: true,
   describe: () => ({ operation: 'transaction', keys: [] }),
@@ -49,7 +48,6 @@ export const transactionCall: Call<Body, TransactionCallOptions, Parsed, Promise
         context,
         report: options.report,
         after,
-        allowUnlockedRanges: options.allowUnlockedRanges,
         requestTimeoutMs: options.requestTimeoutMs,
         isIndependent: options.isIndependent,
         onConflict: options.onConflict,

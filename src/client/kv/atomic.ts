@@ -220,7 +220,7 @@ export class Atomic<V = unknown, In = never> {
     try {
       return await sendWrite(this.#scope, { checks: this.#checks, mutations, leased, report }, options);
     } catch (error) {
-      throw explainCounterError(error, this.#isShared ? KeyCodec.whole : this.#scope.keys, mutations);
+      throw explainCounterError(error, this.#isShared ? KeyCodec.whole : this.#scope.keys);
     }
   }
 }

@@ -6,7 +6,7 @@ import type { EndLeaseWrite, Lease } from '../recipes/locks/lease.js';
 import { findUnconfirmed } from '../recipes/locks/unconfirmed_writes.js';
 import type { ClientMutation } from '../core/mutations.js';
 import type { AttemptGuard } from '../core/nested_writes.js';
-import type { BaseTransactionOptions } from '../core/raw_types.js';
+import type { RawTransactionOptions } from '../core/raw_types.js';
 import type { RawTransaction } from '../core/transactions/raw_transaction.js';
 import type { Committed } from '../core/transactions/runner.js';
 import { missingAwaitError } from '../core/transactions/running_callbacks.js';
@@ -214,11 +214,8 @@ export function readInOrder({ raw, order }: AttemptState, keys: readonly Buffer[
 }
 
 /** Buffers all mutations of a write, or none if they exceed a limit. The caller must have its turn. */
-export function bufferWrite(
-  state: AttemptState,
-  { content: { mutations, leased } }: Atomic,
-  { isKept = false } = {},
-): void {
+export function bufferWrite(state: AttemptState, write: Atomic, { isKept = false } = {}): void {
+  const { mutations, leased } = write.content;
   const { raw } = state;
   const savepoint = raw.savepoint();
   try {
@@ -266,7 +263,7 @@ export function lockNotHeldError(name: Key): SkerryError {
 export async function runTransaction<V, T>(
   scope: Scope,
   body: (transaction: Transaction<V>) => T | Promise<T>,
-  { readOnly = false, ...options }: TransactionOptions & BaseTransactionOptions = noOptions,
+  { readOnly = false, ...options }: TransactionOptions & RawTransactionOptions = noOptions,
   guard?: AttemptGuard,
 ): Promise<Committed<T>> {
   let mutations: AttemptState['mutations'] = [];
@@ -300,6 +297,6 @@ export async function runTransaction<V, T>(
   } catch (error) {
     hasFailed = true;
     if (leaseWrites.length > 0) endLeaseWrites(null, findUnconfirmed(mutations));
-    throw explainCounterError(error, KeyCodec.whole, mutations);
+    throw explainCounterError(error, KeyCodec.whole);
   }
 }

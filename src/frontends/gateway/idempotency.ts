@@ -20,7 +20,6 @@ import {
   WriteRequest,
   WriteResponse,
 } from '../../gen/skerry/gateway/v1/gateway.js';
-import { findVersionLack, idempotencyPerKeyVersion } from '../../model/cluster_version.js';
 import { matchHashToken } from '../../model/slot.js';
 import { idempotencyDigestBytes, idempotencyFormatVersion, idempotencyTag } from '../../net/wire/client_rows.js';
 import type { DecodedRow } from '../../net/wire/row_codec.js';
@@ -63,7 +62,6 @@ export async function writeOnce(
   { messages = [], isPerKey = false }: OnceOptions,
 ): Promise<WriteResponse> {
   const first = must(plan.mutations[0], 'a write with a record has a mutation');
-  if (isPerKey) await checkPerKeyVersion(call, client);
   const identity = [call.user, request.idempotencyKey];
   const key = toRecordKey(isPerKey ? [...identity, 'key', first.key.toString('base64')] : identity);
   if (isPerKey) matchHashToken(key, first.key);
@@ -81,13 +79,6 @@ export async function writeOnce(
       });
     },
   );
-}
-
-/** An earlier release ignores the field. It would look for another record, and apply a retry again. */
-async function checkPerKeyVersion(call: GatewayCall, client: KeyspaceClient): Promise<void> {
-  const active = await client.clusterVersion(idempotencyPerKeyVersion, call.timeoutMs());
-  const lack = findVersionLack({ active, required: active }, idempotencyPerKeyVersion, 'idempotency_per_key');
-  if (lack !== null) throw new SkerryError('FAILED_PRECONDITION', lack, { details: { reason: 'VERSION_TOO_LOW' } });
 }
 
 const putResponse: WriteResponse = {

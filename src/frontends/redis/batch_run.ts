@@ -23,8 +23,6 @@ export interface BatchTask extends BatchedCommand {
 export interface BatchOptions extends Pick<RowTransactionOptions, 'discard' | 'buildIndex' | 'memory'> {
   readonly client: KeyspaceClient;
   readonly runtime: Runtime;
-  /** Returns the active cluster version. */
-  readonly clusterVersion: () => number;
 }
 
 interface BatchResult {
@@ -43,11 +41,11 @@ interface BatchResult {
 export async function runBatch(
   transaction: RawTransaction,
   tasks: readonly BatchTask[],
-  { client, runtime, clusterVersion, discard, buildIndex, memory }: BatchOptions,
+  { client, runtime, discard, buildIndex, memory }: BatchOptions,
   writesAhead: boolean,
 ): Promise<BatchResult> {
   const writeAheadClient = writesAhead ? client : undefined;
-  const options = { discard, buildIndex, memory, clusterVersion: clusterVersion(), writeAheadClient };
+  const options = { discard, buildIndex, memory, writeAheadClient };
   const rows = tasks.flatMap(knownRows);
   if (rows.length > 0) await transaction.prefetch(rows);
   const isConcurrent = tasks.every(({ isReadOnly, scriptArgs }) => isReadOnly === true && scriptArgs === undefined);

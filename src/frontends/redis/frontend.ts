@@ -46,8 +46,6 @@ export interface Frontend {
   readonly statistics: Statistics;
   readonly slowLog: SlowLog;
   readonly census: KeyCensus;
-  /** Returns the active cluster version. */
-  readonly clusterVersion: () => number;
   readonly connections: ReadonlyMap<RedisSession, unknown>;
   /** Whether clients are redirected to the store that leads a slot, as in Redis Cluster. */
   readonly redirects: boolean;

@@ -165,8 +165,7 @@ export class Peers {
       if (!this.#isClosed) this.#logger.info({ address, reason }, 'cannot forward Pub/Sub messages to another store');
     });
     this.#links.set(address, link);
-    // A store of another cluster closes the connection. One of release 0.3.0 rejects the request, and
-    // continues.
+    // A store of another cluster closes the connection.
     void link.sendRequest(encodeRequest([peerCommand, 'CLUSTER', 'id', String(this.#nodes.clusterId)]));
     return link;
   }

@@ -47,8 +47,6 @@ export interface RedisServerOptions {
   readonly redirects: boolean;
   /** Whether pipelined commands for different slots are applied in order. Default: true. */
   readonly ordersPipelines?: boolean;
-  /** Returns the active cluster version as the store knows it. It decides which formats may be written. */
-  readonly clusterVersion: () => number;
   readonly admit: Admit;
   readonly audit?: AuditDeletion | undefined;
   readonly streams: OpenStreams;
@@ -202,11 +200,9 @@ export class RedisServer {
     const address = withPort(advertiseAddress, this.port);
     const nodes = new Nodes({ storeId, address }, client, runtime, logger);
     const garbage = new GarbageCollector(client, runtime, logger);
-    const { clusterVersion } = this.#options;
     const queues: SlotQueues = new SlotQueues({
       client,
       runtime,
-      clusterVersion,
       memory: this.#options.memory.commands,
       discard: (elements) => garbage.add(elements),
       buildIndex: (key, database) => indexBuilds.add(key, database),
@@ -270,7 +266,6 @@ export class RedisServer {
       settings,
       notifier,
       census,
-      clusterVersion,
       statistics: new Statistics(),
       slowLog: new SlowLog(),
     };

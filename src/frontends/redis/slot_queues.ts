@@ -14,7 +14,6 @@ import { BulkGate } from './bulk_gate.js';
 import type { RedisCommand } from './commands/command.js';
 import { commandMemoryLimit } from './data/memory_budget.js';
 import { keyRowIn, type RedisRow } from './data/rows.js';
-import { checkWritable } from './data/version_checks.js';
 import {
   bulkLimits,
   commandMsMax,
@@ -198,7 +197,6 @@ export class SlotQueues {
     try {
       if (found !== undefined) reply = readRow?.(found, args, runtime.wallMs());
       row = put?.(args, runtime.wallMs());
-      if (row) checkWritable(database, this.#options.clusterVersion());
     } catch {
       return false;
     }
@@ -321,7 +319,7 @@ export class SlotQueues {
 
   /**
    * Returns the last write of each row, or null if the commands need a transaction. That sends keyspace
-   * notifications, and checks the cluster version for other databases.
+   * notifications.
    */
   #toBlindWrites(tasks: readonly Task[]): ClientMutation[] | null {
     const nowMs = this.#options.runtime.wallMs();
@@ -329,7 +327,7 @@ export class SlotQueues {
     for (const { bulk, slots, database = 0 } of tasks) {
       const { command, args } = must(bulk, 'a bulk write');
       const row = command.put?.(args, nowMs) ?? null;
-      if (row === null || database !== 0) return null;
+      if (row === null) return null;
       const key = keyRowIn(must(slots[0], 'a task has a slot'), must(args[0], 'a key'), database);
       mutations.set(toMapKey(key), { type: 'set', key, value: row.value, tag: row.tag });
     }
@@ -466,7 +464,6 @@ export class SlotQueues {
         timeoutMs: commandMsMax,
         requestTimeoutMs: requestMsMax,
         onSilentShard: this.#chooseOnSilentShard(tasks),
-        allowUnlockedRanges: tasks[0]?.checked !== undefined,
         isIndependent: true,
         checked: tasks[0]?.checked,
       },

@@ -2,7 +2,6 @@ import { PeriodicTask } from '../../base/periodic_task.js';
 import { inRange } from '../../model/encoded_key.js';
 import type { Runtime } from '../../base/runtime.js';
 import { errorMessage } from '../../base/thrown.js';
-import { hasReason } from '../../client/core/history/history_calls.js';
 import type { KeyspaceHistory, LoggedChange } from '../../client/index.js';
 import type { ArchivedRangeDeletion, SavedChange } from './change_set.js';
 import { holdRenewalMs, holdTtlMs, requestTimeoutMs, revisionAheadMsMax } from './limits.js';
@@ -60,14 +59,8 @@ export class LogHold {
     );
   }
 
-  /** Returns null if the cluster's version has no change log. */
-  static async take(history: KeyspaceHistory, id: string, options: HoldOptions): Promise<LogHold | null> {
-    try {
-      return new LogHold(history, id, await history.hold({ id, ttlMs: holdTtlMs }, timeout), options);
-    } catch (error) {
-      if (hasReason(error, 'VERSION_TOO_LOW')) return null;
-      throw error;
-    }
+  static async take(history: KeyspaceHistory, id: string, options: HoldOptions): Promise<LogHold> {
+    return new LogHold(history, id, await history.hold({ id, ttlMs: holdTtlMs }, timeout), options);
   }
 
   async release(): Promise<void> {

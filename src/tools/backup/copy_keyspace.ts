@@ -11,7 +11,7 @@ import { type CopyOptions, copyShards } from './copy_shards.js';
 import { requestTimeoutMs } from './limits.js';
 import type { Cut, SavedKeyspace, SavedShard } from './manifest.js';
 
-export interface KeyspaceCopyOptions extends Omit<CopyOptions, 'client' | 'isLogged'> {
+export interface KeyspaceCopyOptions extends Omit<CopyOptions, 'client'> {
   readonly keyspaceId: number;
   /** The name under which the backup holds the change log. */
   readonly holdId: string;
@@ -45,10 +45,8 @@ export async function copyKeyspace(
     if (client.keyspaceId !== keyspaceId) return false;
     hold = await LogHold.take(client.history, options.holdId, { runtime, warn });
     // The timeline is read before the entries, so that a recovery or a restore during the copy fails it.
-    const status = hold === null ? null : await client.history.status({ timeoutMs: requestTimeoutMs });
-    await copyEntries(client, keyspace.shards, options, hold !== null);
-    if (hold === null || status === null) return true;
-    const { retainMs, timeline } = status;
+    const { retainMs, timeline } = await client.history.status({ timeoutMs: requestTimeoutMs });
+    await copyEntries(client, keyspace.shards, options);
     if (retainMs > 0) keyspace.retainMs = retainMs;
     const atLeast = keyspace.shards.reduce((highest, { revision }) => Math.max(highest, revision), hold.after);
     const cut = cutAt(await client.history.closeRevision({ atLeast, timeoutMs: requestTimeoutMs }), timeline, runtime);
@@ -74,19 +72,14 @@ export async function copyKeyspace(
   }
 }
 
-async function copyEntries(
-  client: KeyspaceClient,
-  saved: SavedShard[],
-  options: KeyspaceCopyOptions,
-  isLogged: boolean,
-) {
+async function copyEntries(client: KeyspaceClient, saved: SavedShard[], options: KeyspaceCopyOptions) {
   const starts = [
     Buffer.alloc(0),
     ...(await client.listShards()).flatMap(({ startKey }) => (startKey.length > 0 ? [startKey] : [])),
   ];
   const ranges = starts.map((start, at) => ({ start, end: starts[at + 1] ?? Buffer.alloc(0) }));
   await forEachBounded(ranges, options.parallel, async ({ start, end }) => {
-    saved.push(...(await copyShards({ ...options, client, isLogged }, start, end)));
+    saved.push(...(await copyShards({ ...options, client }, start, end)));
   });
   const startKey = ({ start }: SavedShard): Buffer => Buffer.from(start, 'base64');
   saved.sort((a, b) => startKey(a).compare(startKey(b)));

@@ -17,8 +17,6 @@ export interface CopyOptions {
   readonly keep: StoreChunk;
   /** Reports what was read and applies the rate limit, waiting as long as this many bytes require. */
   readonly throttle: (read: Pick<Chunk, 'bytes' | 'entries'>) => Promise<void>;
-  /** Whether the backup also saves the concurrent changes. The pages then need not come from one view. */
-  readonly isLogged: boolean;
 }
 
 /**
@@ -36,7 +34,7 @@ export async function copyShards(options: CopyOptions, start: Buffer, end: Buffe
 }
 
 async function copyShard(options: CopyOptions, start: Buffer, end: Buffer): Promise<SavedShard> {
-  let chunks: Chunk[] = [];
+  const chunks: Chunk[] = [];
   let from = start;
   let view = 0;
   let revision = 0;
@@ -48,13 +46,13 @@ async function copyShard(options: CopyOptions, start: Buffer, end: Buffer): Prom
     try {
       page = await readPage(options, from, end, view);
     } catch (error) {
-      // The store has failed, or the rate limit has left the view idle for too long.
+      // The store has failed, or the rate limit has left the view idle for too long. The pages need not come from
+      // one view, because the backup also saves the concurrent changes.
       if (!hasReason(error, 'VIEW_GONE') || attempts++ === copyAttemptsMax) throw error;
       view = 0;
-      if (!options.isLogged) [chunks, from] = [[], start];
       continue;
     }
-    if (options.isLogged) attempts = 1;
+    attempts = 1;
     await writing;
     if (page.entries > 0) {
       const chunk = describeChunk(options, from, page);

@@ -33,7 +33,6 @@ import { saveAccess, saveMetadata } from './saved_settings.js';
 import { StoredChunks } from './stored_chunks.js';
 import { encodeRanges } from '../../client/keyspace_policy.js';
 import { saveRanges } from './saved_ranges.js';
-import { hasReason } from '../../client/core/history/history_calls.js';
 
 /**
  * How often a running backup saves its checkpoint, in milliseconds. The checkpoint is a partial manifest. It
@@ -286,10 +285,7 @@ async function readDefinition(
   { name, partitioning, replicaCount, limits }: Keyspace,
 ): Promise<SavedKeyspace> {
   const policy = await admin.getKeyspacePolicy(name);
-  const overrides = await admin.listReplicaOverrides(name).catch((error: unknown) => {
-    if (hasReason(error, 'VERSION_TOO_LOW')) return [];
-    throw error;
-  });
+  const overrides = await admin.listReplicaOverrides(name);
   return {
     name,
     isHash: partitioning === Partitioning.HASH,

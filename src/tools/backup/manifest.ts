@@ -1,7 +1,4 @@
 import { z } from 'zod';
-import { PlacementPolicy, RangePolicies } from '../../gen/skerry/v1/admin.js';
-import { hasSlotRules } from '../../model/placement_policy.js';
-import { readRangeRules } from '../../model/range_policy.js';
 import { forEachBounded } from '../../client/core/bounded.js';
 import { BackupError, type BackupTarget } from './backup_target.js';
 import { readCheckedJson, writeCheckedJson } from './checked_json.js';
@@ -24,10 +21,7 @@ import { smallFilesInFlightMax } from './limits.js';
  *     format 5   adds the ranges of policies
  *     format 6   adds their locations and excluded label values
  *
- * A manifest is written in the lowest format that can hold it, so that a cluster that has not raised its
- * version can still go back to the earlier release with its backups. An earlier release would restore a
- * policy without the rules that it lacks, so it must reject formats 5 and 6. Writing a backup needs no
- * client, only chunk.ts and this file.
+ * All formats are read, and the latest is written. Writing a backup needs no client, only chunk.ts and this file.
  */
 const base64 = z.base64();
 
@@ -54,7 +48,7 @@ export const cutSchema = z.object({
   revision: z.int().min(0),
   /** The time of that state in milliseconds since the Unix epoch. */
   timeMs: z.int().min(0),
-  /** The timeline of the keyspace. It is absent below cluster version 9, and earlier releases ignore it. */
+  /** The timeline of the keyspace. It is absent in a backup that was made below cluster version 9. */
   timeline: z.int().min(0).optional(),
 });
 
@@ -198,14 +192,7 @@ export function writeManifest(
   manifest: Manifest,
   isCheckpoint = false,
 ): Promise<void> {
-  const has = (field: 'ranges' | 'consistent'): boolean => manifest.keyspaces.some((one) => one[field] !== undefined);
-  const format = manifest.keyspaces.some(savesSlotRules) ? 6 : has('ranges') ? 5 : has('consistent') ? 4 : 3;
-  return writeCheckedJson(target, manifestName(name, isCheckpoint), format, manifest);
-}
-
-function savesSlotRules({ policy, ranges = '' }: SavedKeyspace): boolean {
-  const ofRanges = RangePolicies.decode(Buffer.from(ranges, 'base64')).ranges.map(readRangeRules);
-  return [PlacementPolicy.decode(Buffer.from(policy, 'base64')), ...ofRanges].some(hasSlotRules);
+  return writeCheckedJson(target, manifestName(name, isCheckpoint), 6, manifest);
 }
 
 export function removeManifest(target: BackupTarget, name: string, isCheckpoint = false): Promise<void> {

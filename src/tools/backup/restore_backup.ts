@@ -1,7 +1,6 @@
 import { hasErrorCode } from '../../client/errors.js';
 import { endOfPrefix, inRange } from '../../model/encoded_key.js';
 import { forEachBounded } from '../../client/core/bounded.js';
-import { hasReason } from '../../client/core/history/history_calls.js';
 import type { KeyspaceClient } from '../../client/core/keyspace_client.js';
 import { type CreateKeyspaceOptions, SkerryError } from '../../client/index.js';
 import type { BackupCluster } from './backup_cluster.js';
@@ -233,9 +232,8 @@ async function restoreSettings(
       await change;
       log(`restored the ${what} of ${name}`);
     } catch (error) {
-      const isRefused = hasErrorCode(error, 'PERMISSION_DENIED');
-      if (!isRefused && !hasReason(error, 'VERSION_TOO_LOW')) throw error;
-      log(`could not restore the ${what} of ${name}: ${(error as SkerryError).message}`);
+      if (!hasErrorCode(error, 'PERMISSION_DENIED')) throw error;
+      log(`could not restore the ${what} of ${name}: ${error.message}`);
     }
   };
   if (limits && saved.limits !== undefined) await restore('limits', admin.setKeyspaceLimits(name, saved.limits));

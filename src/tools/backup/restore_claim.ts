@@ -43,7 +43,7 @@ export interface StoredMarker {
 
 export const noProgress = { isComplete: false, restoredUpTo: '', entriesUpTo: '', entries: 0 } as const;
 
-/** Returns null if the user may not use markers. Up to 0.5.0, placement requires the metadata grant. */
+/** Returns null if the user may not use markers. */
 export async function readMarker({ meta }: BackupCluster, name: string): Promise<StoredMarker | null> {
   try {
     const entry = await meta.get(restoreMarkerPrefix + name);
@@ -73,7 +73,7 @@ export async function reserveNames(cluster: BackupCluster, names: readonly strin
     const marker = { ...noProgress, source: '', keyspaceId: 0, owner: earlier?.owner ?? noOwner };
     versions.set(name, await saveMarker(cluster, name, marker, stored.version));
   }
-  // Below cluster version 13, a marker also hides a keyspace that an application opened just before it was saved.
+  // An application may have created a keyspace just before its marker was saved.
   for (const name of await listNames()) {
     const ifVersion = versions.get(name);
     if (ifVersion !== undefined) await cluster.meta.delete(restoreMarkerPrefix + name, { ifVersion });

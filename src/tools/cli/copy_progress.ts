@@ -31,11 +31,11 @@ export function describeCopyView(view: CopyView): string {
 /** Shows the progress of copies on standard error if that is a terminal, and otherwise prints nothing. */
 export class CopyBar {
   #last: CopyProgress | undefined;
-  /** The bytes that earlier placement leaders have counted, and that one of release 0.6.0 leaves out. */
+  /** The bytes that earlier placement leaders have counted, and that the current one leaves out. */
   #earlierBytes = 0;
   #stateSinceMs = 0;
 
-  /** Without `progress`, as from an older placement service, the line has only the note. */
+  /** Without `progress`, the line has only the note. */
   show(progress: CopyProgress | undefined, note = ''): void {
     drawLiveLine(this.format(progress, note, process.stderr.columns || Infinity));
   }

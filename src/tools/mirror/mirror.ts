@@ -157,8 +157,6 @@ class Mirror {
   /** The client of the standby for the next attempt, if one is open already. */
   #client: KeyspaceClient | null;
   #lastClaim: MirrorClaim | undefined;
-  /** The record at the end of the last attempt. Below cluster version 7, only this copy has the lineage. */
-  #lastRecord: MirrorRecord | undefined;
   /** The last known record, once the standby is known to belong to this source. */
   #record: MirrorRecord | null = null;
   /** Keeps the changes that are made during a copy, however long it takes. */
@@ -201,7 +199,7 @@ class Mirror {
     else await this.#report(error.message);
     // A revision that is a few seconds ahead of the source's clock can be closed a moment later.
     const isFatal = fatalCodes.has(error.code) && !hasReason(error, 'REVISION_TOO_LATE');
-    if (error instanceof MirrorRefusal || isFatal || hasReason(error, 'VERSION_TOO_LOW')) throw error;
+    if (error instanceof MirrorRefusal || isFatal) throw error;
     this.#log(`the mirror was interrupted and will continue: ${error.message}`);
   }
 
@@ -281,7 +279,6 @@ class Mirror {
       signal.removeEventListener('abort', stop);
       claim.end();
       await Promise.all(loops);
-      if (claim.record.lineage !== undefined) this.#lastRecord = claim.record;
       if (isStandby(claim.record) && this.#record !== null) this.#record = claim.record;
       if (signal.aborted) await claim.release();
     }
@@ -300,11 +297,7 @@ class Mirror {
       this.#log(`standby ${name} cannot continue from its cursor, and is copied again`);
       await claim.publish(newCopyRecord(this.#source));
     } else if (!isStandby(claim.record)) await adopt(claim, this.#source, name);
-    else {
-      const isUnchanged = compareRecords(claim.record, this.#lastRecord) === 0;
-      const lineage = claim.record.lineage ?? (isUnchanged ? this.#lastRecord?.lineage : undefined);
-      if (!claim.found.isUniform || lineage !== claim.record.lineage) await claim.publish({ lineage });
-    }
+    else if (!claim.found.isUniform) await claim.publish({});
     this.#record = claim.record;
     // The check detects a restored shard by its low revision, so it must run before cut() raises that.
     if (claim.record.role === MirrorRole.STANDBY) await verifyLineage(claim, this.#source);

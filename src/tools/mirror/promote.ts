@@ -229,7 +229,7 @@ async function handOver(
   const { runtime } = claim.client;
   // The check detects a restored shard by its low revision, which a claim or cut() would raise.
   await verifyLineage(claim, source);
-  // The steps that can fail for lack of a grant or a cluster version run before the source is frozen.
+  // The steps that can fail for lack of a grant run before the source is frozen.
   const sourceClaim = await atSource(KeyspaceClaim.take(source.client, source.state));
   try {
     checkFreezable(sourceClaim.found.record, standby);

@@ -148,14 +148,9 @@ async function dropIfEmpty({ admin }: BackupCluster, client: KeyspaceClient, sta
     const isUnchanged = compareRecords(claim.found.record, state.record) === 0;
     if (isUnchanged) await claim.publish({ role: MirrorRole.ADOPTING });
     if (isUnchanged && (await findEntries(client, 'default')) === null) {
-      try {
-        // Without the id, a mirror that stalls here could drop the standby that another one has created.
-        await admin.dropKeyspace('default', { keyspaceId: client.keyspaceId });
-        return true;
-      } catch (error) {
-        // The next mirror continues after any other error.
-        if (!hasReason(error, 'VERSION_TOO_LOW')) throw error;
-      }
+      // Without the id, a mirror that stalls here could drop the standby that another one has created.
+      await admin.dropKeyspace('default', { keyspaceId: client.keyspaceId });
+      return true;
     }
     if (isUnchanged) await claim.publish({ role: MirrorRole.UNSPECIFIED });
     await claim.release();

@@ -298,7 +298,7 @@ const redisCommands: Readonly<Record<RedisPath | 'multi', (redis: Redis, key: Bu
 };
 
 async function openRedis(t: Test, scene: Scene): Promise<Record<string, Row>> {
-  const { memory, clusterVersion, kv: service } = storeOf(scene.follower);
+  const { memory, kv: service } = storeOf(scene.follower);
   const options = describeFrontend(scene);
   const server = await RedisServer.start({
     ...options,
@@ -307,7 +307,6 @@ async function openRedis(t: Test, scene: Scene): Promise<Record<string, Row>> {
     storeId: service.storeId,
     advertiseAddress: options.address,
     redirects: false,
-    clusterVersion: () => clusterVersion.active,
   });
   t.teardown(() => scene.world.resolve(server.close()));
   return mapRows(redisCommands, (run) => ({

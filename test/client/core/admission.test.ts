@@ -243,12 +243,10 @@ t.test('the next attempt of a two-phase commit goes before new operations', asyn
   t.equal(attempts, 2);
 });
 
-for (const limits of [{ waitingOps: 10 }, { waitingBytes: capacityFor(10) }]) {
-  for (const name of [undefined, 'one key']) {
-    t.test(`inFlightOps adds to ${JSON.stringify(limits)} for writes of ${name ?? 'distinct keys'}`, async (t) => {
-      const client = new Client({ inFlightOps: 100, ...limits });
-      for (let at = 0; at < 120; at++) client.write(0, 1, 10_000, name);
-      t.equal(client.router.pending, 110);
-    });
-  }
+for (const name of [undefined, 'one key']) {
+  t.test(`inFlightOps adds to waitingBytes for writes of ${name ?? 'distinct keys'}`, async (t) => {
+    const client = new Client({ inFlightOps: 100, waitingBytes: capacityFor(10) });
+    for (let at = 0; at < 120; at++) client.write(0, 1, 10_000, name);
+    t.equal(client.router.pending, 110);
+  });
 }

@@ -195,7 +195,7 @@ t.test('a call that a member does not know asks for an upgrade', async (t) => {
     errorOf(members.call(listRoutes, listRoutes.requestDeserialize(Buffer.alloc(0)), limits())),
     errorOf(members.call(getClusterInfo, {}, limits())),
   ]);
-  t.match(newer.message, /older release.*upgraded/);
+  t.match(newer.message, /does not support this call.*upgraded/);
   t.match(first.message, /not a Skerry placement member/);
 });
 
@@ -250,6 +250,22 @@ t.test('the client waits for bootstrap, and reports it if that times out', async
   (await connecting).close();
 });
 
+t.test('an old cluster is refused at once, unless its members are about to raise the version', async (t) => {
+  const cluster = await MockServers.start();
+  t.teardown(() => cluster.stop());
+  cluster.version = cluster.versionMax = 12;
+  const connect = (): Promise<SkerryClient> =>
+    SkerryClient.connect({ placement: cluster.placement, connectTimeoutMs: 3_600_000 });
+  const error = await errorOf(connect());
+  t.equal(error.details['reason'], 'VERSION_UNSUPPORTED');
+  t.match(error.message, /has version 12, but this client needs 13: upgrade the servers/);
+  cluster.versionMax = 14;
+  const connecting = connect();
+  await sleep(nodeRuntime(), 200);
+  cluster.version = 14;
+  (await connecting).close();
+});
+
 t.test('the consistency constants match the protocol', async (t) => {
   t.strictSame(
     [consistencyLinearizable, consistencyFollower, consistencyStale],
@@ -262,7 +278,10 @@ t.test('a client with a cluster id skips members of other clusters', async (t) =
   const dial: Dial = (address) => ({
     connected: () => Promise.resolve(null),
     unary: ({ responseDeserialize }) => {
-      const info = GetClusterInfoResponse.fromPartial({ clusterId: address === 'a:1' ? 1 : 2 });
+      const info = GetClusterInfoResponse.fromPartial({
+        clusterId: address === 'a:1' ? 1 : 2,
+        clusterVersion: { active: 13 },
+      });
       return Promise.resolve(responseDeserialize(Buffer.from(GetClusterInfoResponse.encode(info).finish())));
     },
     serverStream: unexpectedCall,

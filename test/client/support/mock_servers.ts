@@ -60,6 +60,8 @@ export class MockServers {
   readonly operations: { op: BatchOp; storeId: number }[] = [];
   fault: Fault = () => null;
   bootstrapped = true;
+  version = 13;
+  versionMax = 13;
   /** If true, a route watch is accepted but sends nothing. */
   withholdWatch = false;
   placementFault: (method: string) => ErrorReply | null = () => null;
@@ -250,6 +252,8 @@ export class MockServers {
         members: [{ memberId: 1, address: this.placement }],
         leaderId: 1,
         memberId: 1,
+        clusterVersion: { active: this.version, required: this.version },
+        supportedVersions: { min: 1, max: this.versionMax },
       })),
       getKeyspace: unary('getKeyspace', ({ name }: { name: string }) =>
         name === 'default'

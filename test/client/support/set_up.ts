@@ -4,6 +4,7 @@ import { SkerryClient, SkerryError } from '../../../src/client/index.js';
 import { eventually } from '../../cluster/support.js';
 import type { MockOptions } from './mock_servers.js';
 import { MockServers } from './mock_servers.js';
+import { knownLeader } from '../../support/known_leader.js';
 
 /** Starts mock servers and a client, which are all closed when the test ends. */
 export async function setUp(
@@ -18,8 +19,7 @@ export async function setUp(
     cluster.stop();
   });
   // On a busy machine, connect() can return before the routes arrive, and tests count the lookups.
-  // eslint-disable-next-line @typescript-eslint/no-deprecated -- it reads this client's route cache
-  await eventually('the client has its routes', () => client.leaderOf('key') !== 0 || null);
+  await eventually('the client has its routes', () => knownLeader(client, 'key') !== 0 || null);
   return { cluster, client };
 }
 

@@ -8,6 +8,7 @@ import { eventually } from '../support.js';
 import { countItems, initialStock, stockKey } from './order_service.js';
 import { type Scenario, untilHealthy } from './scenario.js';
 import { hangMs } from './workers.js';
+import { knownLeader } from '../../support/known_leader.js';
 
 /* The phases that concern the order service. */
 
@@ -24,8 +25,7 @@ export async function killDuringRush(t: Test, scenario: Scenario): Promise<void>
     await eventually('some orders are placed', () => orders.orderCount > before + 20 || null, hangMs);
     await orders.checkReport(t);
     const leader = await eventually('the client knows the leader of the stock', () => {
-      // eslint-disable-next-line @typescript-eslint/no-deprecated -- it reads this client's route cache
-      const leaderId = orders.kv.raw.leaderOf(KeyCodec.whole.encode(stockKey));
+      const leaderId = knownLeader(orders.kv.raw, KeyCodec.whole.encode(stockKey));
       return cluster.stores.find(({ ready }) => ready.storeId === leaderId) ?? null;
     });
     await leader.kill('SIGKILL');

@@ -96,13 +96,6 @@ t.test('with idempotency_per_key, each key has its own record, in its own shard'
   t.ok(twoPhaseCommits() > 0, 'without the field, a record can be in another shard');
 });
 
-t.test('idempotency_per_key is rejected while a store may ignore it', async (t) => {
-  t.capture(KeyspaceClient.prototype, 'clusterVersion', () => Promise.resolve(12));
-  const tooLow = { status: 'FAILED_PRECONDITION', info: { reason: 'VERSION_TOO_LOW', may_be_applied: 'false' } };
-  await assertRejects(t, hashed.put('early', 'v', { idempotencyKey: 'early', idempotencyPerKey: true }), tooLow);
-  t.equal((await hashed.get('early')).entry, undefined);
-});
-
 t.test('a full quota does not hide the response of an earlier attempt', async (t) => {
   const admin = await AdminClient.connect(cluster.connection);
   t.teardown(() => admin.close());

@@ -111,21 +111,6 @@ t.test('CLIENT LIST shows the address and the database of a connection', async (
   assertMatch(t, await redis.client('LIST'), line);
 });
 
-t.test('databases 1 to 15 reject writes until cluster version 3 is active', async (t) => {
-  let version = 2;
-  const redis = (await redisFor(t, { clusterVersion: () => version })).connect();
-  const tooEarly = { message: /^ERR database 1 needs cluster version 3, but the cluster has version 2: / };
-  await redis.set('moved', 'value');
-  await assertRejects(t, redis.move('moved', 1), tooEarly);
-  t.equal(await redis.get('moved'), 'value');
-  await redis.select(1);
-  await assertRejects(t, redis.set('string', 'value'), tooEarly);
-  await assertRejects(t, redis.rpush('list', 'value'), tooEarly);
-  t.equal(await redis.dbsize(), 0);
-  version = 3;
-  t.equal(await redis.set('string', 'value'), 'OK');
-});
-
 t.test('COMMAND INFO reports no key positions for commands on a whole database', async (t) => {
   const described = (await redis.call('COMMAND', 'INFO', 'dbsize', 'scan', 'get')) as unknown[][];
   t.strictSame(

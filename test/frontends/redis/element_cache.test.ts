@@ -1,6 +1,5 @@
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
-import { supportedVersions } from '../../../src/model/cluster_version.js';
 import { nodeRuntime } from '../../../src/base/node_runtime.js';
 import { Prng } from '../../../src/base/prng.js';
 import { commands } from '../../../src/frontends/redis/commands/index.js';
@@ -13,7 +12,7 @@ import { MemoryRows } from './memory_rows.js';
 import { rounds } from '../../support/rounds.js';
 
 const runtime = nodeRuntime();
-const options = { discard: () => undefined, clusterVersion: supportedVersions.max };
+const options = { discard: () => undefined };
 const range = <T>(count: number, make: (at: number) => T): T[] => Array.from({ length: count }, (_, at) => make(at));
 
 /** Runs commands in one transaction. `FAIL` before a command rolls it back. */

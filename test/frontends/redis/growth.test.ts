@@ -1,7 +1,6 @@
 import t from 'tap';
 import { type CommandLine, elementFor, growthFamilies } from './growth_cases.js';
 import { must } from '../../../src/base/assert.js';
-import { supportedVersions } from '../../../src/model/cluster_version.js';
 import { nodeRuntime } from '../../../src/base/node_runtime.js';
 import { SkerryClient } from '../../../src/client/index.js';
 import { commands } from '../../../src/frontends/redis/commands/index.js';
@@ -12,7 +11,7 @@ import { MemoryRows } from './memory_rows.js';
 import { variants } from '../../support/rounds.js';
 
 const runtime = nodeRuntime();
-const options = { discard: () => undefined, clusterVersion: supportedVersions.max };
+const options = { discard: () => undefined };
 const range = <T>(count: number, make: (at: number) => T): T[] => Array.from({ length: count }, (_, at) => make(at));
 
 async function runAll(tx: RowTransaction, lines: readonly CommandLine[]): Promise<unknown[]> {

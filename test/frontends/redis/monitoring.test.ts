@@ -17,12 +17,10 @@ function userWith(name: string, prefix: string): Permissions {
   return new Permissions({ name, number: 1 }, grants);
 }
 
-let version = 3;
 const [narrow, wide] = [userWith('narrow', 'app:'), userWith('wide', '')];
 const { cluster, connect, ports } = await redisFor(
   t,
   {
-    clusterVersion: () => version,
     admit: ({ tokenHash }) =>
       tokenHash === null ? unrestricted : { permissions: tokenHash.equals(hashToken('wide')) ? wide : narrow },
   },
@@ -116,9 +114,6 @@ t.test('CONFIG SET changes all settings or none', async (t) => {
     message: /cannot change 'maxmemory'/,
   });
   await assertRejects(t, redis.config('SET', 'slowlog-max-len', 1e9), { message: /between 0 and 10000/ });
-  version = 2;
-  await assertRejects(t, redis.config('SET', 'slowlog-max-len', 9), { message: /needs cluster version 3/ });
-  version = 3;
   t.strictSame(await redis.config('GET', 'slowlog-max-len'), ['slowlog-max-len', '3']);
 });
 

@@ -4,7 +4,7 @@ import { must } from '../../../src/base/assert.js';
 import { firstIndex } from '../../../src/base/first_index.js';
 import { nodeRuntime } from '../../../src/base/node_runtime.js';
 import { Prng } from '../../../src/base/prng.js';
-import { SkerryClient } from '../../../src/client/index.js';
+import { type KeyEntry, SkerryClient } from '../../../src/client/index.js';
 import { decodeHead } from '../../../src/frontends/redis/data/head.js';
 import { Keys } from '../../../src/frontends/redis/data/keys.js';
 import type { RankIndexShape } from '../../../src/frontends/redis/data/rank_index.js';
@@ -28,23 +28,31 @@ import { MemoryRows } from './memory_rows.js';
 import { redisFor } from './support.js';
 import { furtherTest } from '../../support/rounds.js';
 
-let clusterVersion = 3;
-const { cluster, connect } = await redisFor(t, { clusterVersion: () => clusterVersion });
+const { cluster, connect } = await redisFor(t);
 const redis = connect();
 const client = await SkerryClient.connect({ ...cluster.connection, keyspace: 'redis' });
 t.teardown(() => client.close());
-t.beforeEach(() => (clusterVersion = 3));
 
 const range = <T>(count: number, make: (at: number) => T): T[] => Array.from({ length: count }, (_, at) => make(at));
 
+async function listIndexRows(key: string, rows: SkerryClient | MemoryRows): Promise<KeyEntry[]> {
+  const head = await rows.getEntry(keyRow(Buffer.from(key), 0));
+  if (head === null) return [];
+  const prefix = Buffer.concat([elementPrefix(Buffer.from(key), decodeHead(head.value).generation, 0), Buffer.of(2)]);
+  return Array.fromAsync<KeyEntry>(rows.scan({ prefix }));
+}
+
 /** Returns the stored nodes of a set's rank index by id. */
 async function storedNodes(key: string, rows: SkerryClient | MemoryRows = client): Promise<Map<number, RankNode>> {
-  const nodes = new Map<number, RankNode>();
-  const head = await rows.getEntry(keyRow(Buffer.from(key), 0));
-  if (head === null) return nodes;
-  const prefix = Buffer.concat([elementPrefix(Buffer.from(key), decodeHead(head.value).generation, 0), Buffer.of(2)]);
-  for await (const row of rows.scan({ prefix })) nodes.set(row.key.readUIntBE(prefix.length, 6), decodeNode(row.value));
-  return nodes;
+  const found = await listIndexRows(key, rows);
+  return new Map(found.map((row) => [row.key.readUIntBE(row.key.length - 6, 6), decodeNode(row.value)]));
+}
+
+async function dropIndex(key: string, rows: SkerryClient | MemoryRows = client): Promise<void> {
+  for (const row of await listIndexRows(key, rows)) {
+    if (rows instanceof MemoryRows) rows.transaction().add({ type: 'delete', key: row.key });
+    else await rows.delete(row.key);
+  }
 }
 
 /** Checks the structure of a stored index, and returns its height and the sizes of its buckets. */
@@ -150,12 +158,10 @@ for (const [at, shape] of shapes.entries()) {
     const runtime = nodeRuntime();
     const model = new ModelRun(firstSeed + at);
     const heights = new Set<number>();
-    // The set grows and shrinks twice. The first elements are written without an index.
+    // The set grows and shrinks twice. The first elements are left without an index, as they were before cluster version 3.
     for (let round = 0; round < 80; round++) {
       const options = {
         discard: () => undefined,
-        // A store may learn of the version later than the store that has created the index.
-        clusterVersion: round < 10 || model.below(5) === 0 ? 2 : 3,
         writeAheadClient: model.below(3) === 0 ? rows.client() : undefined,
       };
       const tx = new RowTransaction(rows.transaction(), options);
@@ -174,6 +180,7 @@ for (const [at, shape] of shapes.entries()) {
       }
       if (model.below(2) === 0) await model.compare(await open());
       await tx.flush();
+      if (round < 10) await dropIndex(key, rows);
       const { height, buckets } = await inspect(key, shape, rows);
       heights.add(height);
       const size = model.elements.length;
@@ -189,13 +196,11 @@ for (const [at, shape] of shapes.entries()) {
 const members = range(6_500, (at) => `m${String(at).padStart(5, '0')}`);
 
 furtherTest(t, 'a set from before cluster version 3 is indexed in the background once a read needs it', async (t) => {
-  clusterVersion = 2;
   await redis.call('zadd', ['old', ...members.flatMap((name) => [0, name])]);
-  t.equal(await redis.zrank('old', 'm00300'), 300);
   t.equal(await redis.zrem('old', 'm00000'), 1);
-  t.equal((await storedNodes('old')).size, 0, 'stores of earlier releases would not update an index');
+  await dropIndex('old');
+  t.equal((await storedNodes('old')).size, 0);
 
-  clusterVersion = 3;
   t.equal(await redis.zrank('old', 'm00300'), 299);
   await until('all buckets are small', async () => {
     const root = (await storedNodes('old')).get(0);

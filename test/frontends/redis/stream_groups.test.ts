@@ -1,15 +1,16 @@
 import type { Redis } from 'ioredis';
 import t from 'tap';
+import { must } from '../../../src/base/assert.js';
 import { SkerryClient } from '../../../src/client/index.js';
-import { allDatabaseRows } from '../../../src/frontends/redis/data/rows.js';
+import { decodeHead, encodeHead } from '../../../src/frontends/redis/data/head.js';
+import { allDatabaseRows, keyRow } from '../../../src/frontends/redis/data/rows.js';
 import { rowsInPlaceMax } from '../../../src/frontends/redis/limits.js';
 import { until } from '../../placement/support/running_members.js';
 import { assertMatch, assertRejects } from '../../support/assertions.js';
 import { redisFor } from './support.js';
 import { furtherTest } from '../../support/rounds.js';
 
-let version = 3;
-const { cluster, connect, ports } = await redisFor(t, { clusterVersion: () => version }, 2);
+const { cluster, connect, ports } = await redisFor(t, {}, 2);
 const [redis, other] = [connect(), connect(ports[1])];
 const range = (length: number, from = 1): string[] => Array.from({ length }, (_, at) => `${from + at}-0`);
 
@@ -185,21 +186,16 @@ t.test('names that do not fit into a row are rejected', async (t) => {
   t.strictSame(await readIds(redis, 'c'.repeat(4_042), 'STREAMS', 's', '>'), ['1-0']);
 });
 
-t.test('streams keep the earlier format until cluster version 3, and then get groups', async (t) => {
-  version = 2;
-  await Promise.all([fill('s', 3), fill('emptied', 1)]);
-  await assertRejects(t, redis.xgroup('CREATE', 's', 'g', 0), {
-    message: /^ERR a consumer group needs cluster version 3,/,
-  });
-  await assertRejects(t, redis.xsetid('s', 9), { message: /^ERR XSETID needs cluster version 3,/ });
-  await Promise.all([redis.xdel('s', 1), redis.xdel('emptied', 1)]);
-  t.equal(await redis.exists('emptied'), 0);
-  version = 3;
+t.test('a stream that was stored without its state gets groups', async (t) => {
+  await fill('s', 3);
+  await redis.xdel('s', 1);
+  await using client = await SkerryClient.connect({ ...cluster.connection, keyspace: 'redis' });
+  const row = keyRow(Buffer.from('s'), 0);
+  const { value, tag } = must(await client.getEntry(row), 'the head');
+  await client.set(row, encodeHead({ ...decodeHead(value), streamState: undefined }), { tag });
   await assertRejects(t, redis.xadd('s', 3, 'a', 'b'), { message: /equal or smaller/ });
   await redis.xgroup('CREATE', 's', 'g', 0);
   assertMatch(t, await redis.xinfo('GROUPS', 's'), [{ 10: 'lag', 11: 2 }]);
-  // A store that has not learned of the new version yet must not drop the state.
-  version = 2;
   t.strictSame(await readIds(redis, 'a', 'STREAMS', 's', '>'), range(2, 2));
   await redis.xtrim('s', 'MAXLEN', 0);
   t.strictSame(await pendingIds('s'), range(2, 2));

@@ -3,7 +3,6 @@ import { Redis } from 'ioredis';
 import type { Test } from 'tap';
 import { MemoryAccount } from '../../../src/base/memory_account.js';
 import { unrestricted } from '../../../src/access/authenticator.js';
-import { supportedVersions } from '../../../src/model/cluster_version.js';
 import { silentLogger } from '../../../src/base/logger.js';
 import { nodeRuntime } from '../../../src/base/node_runtime.js';
 import { OpenStreams } from '../../../src/frontends/shared/index.js';
@@ -25,8 +24,6 @@ export interface RedisCluster {
   readonly connect: (port?: number) => Redis;
 }
 
-const clusterVersion = (): number => supportedVersions.max;
-
 /** Starts a Redis listener on a real port for a store of an in-process cluster. */
 export function serveRedis(
   { connection, stores }: TestCluster,
@@ -44,7 +41,6 @@ export function serveRedis(
     storeId,
     advertiseAddress: '127.0.0.1:0',
     redirects: false,
-    clusterVersion,
     runtime: connection.runtime ?? nodeRuntime(),
     logger: silentLogger,
     ...options,
@@ -64,7 +60,7 @@ export async function queuesFor(
     client.close();
     await cluster.stop();
   });
-  const queues = new SlotQueues({ client: seen(client), runtime, clusterVersion, discard: () => undefined });
+  const queues = new SlotQueues({ client: seen(client), runtime, discard: () => undefined });
   return { client, queues, waiters: new BlockedClients(client, queues, runtime, logger) };
 }
 

@@ -1,5 +1,4 @@
 import t, { type Test } from 'tap';
-import { ClientCore } from '../../../src/client/core/client_core.js';
 import { KeyspaceClient } from '../../../src/client/core/keyspace_client.js';
 import { SkerryError } from '../../../src/client/errors.js';
 import { keyRow } from '../../../src/frontends/redis/data/rows.js';
@@ -92,13 +91,6 @@ t.test('WATCH of a missing key', async (t) => {
       await send(`SET ${key} 1; DEL ${key}`)();
       t.equal(await watcher.multi()[at % 2 === 0 ? 'incr' : 'get']('count').exec(), null, key);
     }
-  });
-
-  await t.test('takes one request for each key while a store may not know lists of keys', async (t) => {
-    t.capture(ClientCore.prototype, 'hasClusterVersion', (version: number) => version < 13);
-    t.equal(await countRequests(t, many.slice(0, 40)), 40);
-    await send('SET many39 1; DEL many39')();
-    t.equal(await watcher.multi().incr('count').exec(), null);
   });
 
   await t.test('sees an entry that was created before the watch began', async (t) => {

@@ -1,16 +1,27 @@
+import { mock } from 'node:test';
 import t from 'tap';
 import { commandOpsMax } from '../../../src/base/limits.js';
-import { ClientCore } from '../../../src/client/core/client_core.js';
+import { KeyspaceClient } from '../../../src/client/core/keyspace_client.js';
+import { invalidArgument } from '../../../src/client/errors.js';
 import { assertMatch, assertRejects } from '../../support/assertions.js';
 import { redisFor } from './support.js';
 
-// The client then rejects large transactions, as it does during a rolling upgrade.
-t.capture(ClientCore.prototype, 'clusterVersion', async () => 1);
-const redis = (await redisFor(t, { clusterVersion: () => 1 })).connect();
+// A commit that is really too large takes long to build, so this one rejects what exceeds one command.
+const { transaction: transact } = KeyspaceClient.prototype;
+t.capture(KeyspaceClient.prototype, 'transaction', function (this: KeyspaceClient, run, options) {
+  const limited: typeof run = async (raw) => {
+    const add = mock.method(raw, 'add');
+    const value = await run(raw);
+    if (add.mock.callCount() > commandOpsMax) throw invalidArgument('mutations', 'BATCH_TOO_LARGE', 'too many writes');
+    return value;
+  };
+  return transact.bind(this)(limited, options);
+} as KeyspaceClient['transaction']);
+const redis = (await redisFor(t)).connect();
 const values = Array.from({ length: 100 }, (_, at) => `v${at}`);
 const pushes = Math.ceil(commandOpsMax / values.length) + 1;
 
-t.test('below cluster version 3, a script builds a large collection through many commands', async (t) => {
+t.test('a script builds a collection that exceeds a commit through many commands', async (t) => {
   const script = `
     for round = 1, ${pushes} do
       local fields = {}
@@ -32,6 +43,6 @@ t.test('so does a transaction, and a script that fails in it changes nothing', a
   assertMatch(t, replies?.slice(-2), [[Error], [null, ['v98', 'v99']]]);
   t.strictSame(await redis.lrange('list', 0, -1), Array.from({ length: pushes }, () => values).flat());
   await assertRejects(t, redis.rpush('list', ...Array.from({ length: pushes }, () => values).flat()), {
-    message: /needs cluster version 3/,
+    message: /too many writes/,
   });
 });

@@ -4,10 +4,8 @@ import { findQuorumLoss } from '../../../placement/operators/quorum_check.js';
 import type { Step } from '../../../placement/operators/step.js';
 import { finish } from '../../../placement/paced_work.js';
 import { examineStop } from '../../../placement/planning/examine_stop.js';
-import { shardStatusToWire, storeToWire } from '../../../placement/services/convert.js';
 import { must } from '../../../src/base/assert.js';
 import { Prng } from '../../../src/base/prng.js';
-import { checkStopFromLists } from '../../../src/client/admin/stop_from_lists.js';
 import type { StopCheck } from '../../../src/gen/skerry/v1/admin.js';
 import { stopObstaclesMax } from '../../../src/model/stop_check.js';
 import { assertMatch } from '../../support/assertions.js';
@@ -26,19 +24,6 @@ function oneShard(
 
 function check({ view, operators }: FixedView, ...storeIds: number[]): StopCheck {
   return finish(examineStop(view, operators, new Set(storeIds)));
-}
-
-/** Checks as the client does if placement is of an earlier release. */
-function checkLists({ view, state, operators, shards }: FixedView, ...storeIds: number[]): Promise<StopCheck> {
-  const lists = {
-    listKeyspaces: () => Promise.resolve([]),
-    async *listShards(_keyspace: string, storeId: number) {
-      for (const shard of shards.filter(({ shardId }) => state.shards.idsOn(storeId).has(shardId)))
-        yield await Promise.resolve(shardStatusToWire(shard, view, operators.onShard(shard.shardId)));
-    },
-  };
-  const stores = [...state.stores.all()].map((store) => storeToWire(store, state, view));
-  return checkStopFromLists(lists, stores, storeIds);
 }
 
 function startOperator({ operators }: FixedView, ...steps: Step[]): void {
@@ -75,9 +60,6 @@ t.test('stores are safe to stop exactly if the working voters are a majority in 
       verdicts[isSafe ? 'safe' : 'unsafe']++;
       const fixed = oneShard(replicas, stores);
       if (check(fixed, ...stopped).safe !== isSafe) wrong.push({ seed, replicas, stores, stopped, isSafe });
-      const isListed = !/x"|lost|mute|diskStalled/.test(JSON.stringify([replicas, stores]));
-      if (isListed && (await checkLists(fixed, ...stopped)).safe !== isSafe)
-        wrong.push({ seed, replicas, stores, stopped, isSafe, from: 'lists' });
     }
   }
   t.strictSame(wrong.slice(0, 3), []);
@@ -119,7 +101,6 @@ t.test('the result of a running operator needs a majority too', async (t) => {
   const shrinking = oneShard(three);
   startOperator(shrinking, { kind: 'removePeer', storeId: 3, replicaId: 103 });
   assertMatch(t, check(shrinking, 2), { risks: [{ message: /1 of 2 voters after operator 7/ }] });
-  t.equal((await checkLists(shrinking, 2)).safe, false);
   const moving = oneShard({ ...three, 4: 'l!' });
   startOperator(moving, { kind: 'enterJoint', promote: [4], remove: [3] }, { kind: 'leaveJoint' });
   t.equal(check(moving, 2).safe, true);

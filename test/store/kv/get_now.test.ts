@@ -1,7 +1,6 @@
-/* eslint-disable @typescript-eslint/no-deprecated -- these tests cover the deprecated getEntryNow() */
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
-import { SkerryClient } from '../../../src/client/index.js';
+import { KeyspaceClient } from '../../../src/client/core/keyspace_client.js';
 import { MachineCluster } from '../../../src/testing/machines/machine_cluster.js';
 import { VirtualClock, VirtualRuntime } from '../../../src/testing/simulated/virtual_runtime.js';
 import { assertMatch } from '../../support/assertions.js';
@@ -20,7 +19,7 @@ t.test('a client in the store process reads directly from the shards that the st
   const runtime = new VirtualRuntime(clock, 2);
   const { store } = must(cluster.running()[0], 'the store runs');
   const client = await clock.resolve(
-    SkerryClient.connect({
+    KeyspaceClient.connect({
       placement: cluster.environment.placementAddresses,
       runtime,
       dial: cluster.net.rpc.dial('client', runtime),

@@ -13,6 +13,7 @@ import { set } from '../support/machine_driver.js';
 import { first, recent, retry, sessionsIn, took } from '../support/session_writes.js';
 import { StoreWorld } from '../support/store_world.js';
 import { CrashableCluster } from '../../tools/salvage/support/crashed_cluster.js';
+import { knownLeader } from '../../support/known_leader.js';
 
 const boundary = { key: Buffer.of(1), isSourceLeft: false };
 
@@ -131,8 +132,7 @@ t.test('a client whose session has expired still retries a write through a failo
   for (const runtime of runtimes) runtime.resume();
   await clock.advance(2 * sessionSweepMs);
   await clock.resolve(client.get('a'));
-  // eslint-disable-next-line @typescript-eslint/no-deprecated -- it reads this client's route cache
-  const leader = cluster.running().find(({ machine }) => machine.storeId === client.leaderOf('a'));
+  const leader = cluster.running().find(({ machine }) => machine.storeId === knownLeader(client, 'a'));
   t.strictSame(
     [...(leader?.store.replicas.machines() ?? [])].map(({ state }) => sessionsIn(state.sessions)),
     [0],

@@ -31,6 +31,7 @@ import { assertMatch } from '../../support/assertions.js';
 import { connectBackupCluster, fullBackup, plainRestore, readAllManifests } from './support/backup_rig.js';
 import { testDirectory } from '../../support/test_directory.js';
 import { createRandom } from '../../support/random.js';
+import { knownLeader } from '../../support/known_leader.js';
 
 const random = createRandom();
 
@@ -118,8 +119,7 @@ function move(): Promise<unknown> {
 
 /** Kills the leader of the first account's shard. */
 function killStore(): Promise<void> {
-  // eslint-disable-next-line @typescript-eslint/no-deprecated -- it reads this client's route cache
-  const leader = kv.raw.leaderOf(KeyCodec.whole.encode(accountKey(0)));
+  const leader = knownLeader(kv.raw, KeyCodec.whole.encode(accountKey(0)));
   return must(cluster.stores.find(({ ready }) => ready.storeId === leader) ?? cluster.stores[0], 'a store').kill();
 }
 

@@ -75,10 +75,9 @@ t.test('a problem names its line and its path', async (t) => {
   t.match(problem('voters: *three\n'), /^Unresolved alias/);
 });
 
-t.test('an edit is called empty only if placement has compared the policies', async (t) => {
+t.test('an edit without differences is called empty', async (t) => {
   const empty = { differences: [], changes: [] };
   t.strictSame(describeEdit({ ...empty, revision: 'r' }), ['nothing to change']);
-  t.ok(describeEdit({ ...empty, revision: '' })[0]?.includes('removed ranges are not listed'));
 });
 
 t.test('a part of a tuple that YAML and the command line read differently is an error', async (t) => {

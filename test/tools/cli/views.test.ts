@@ -36,7 +36,7 @@ t.test('a range is shown as slots, keys or bytes, as appropriate', async (t) => 
 
 t.test('cluster health is healthy ("sound"), unhealthy ("unsound") or not known yet', async (t) => {
   const healthOf = (status: Partial<GetClusterStatusResponse>): string =>
-    clusterView({ ...GetClusterStatusResponse.create(), ...status }).health;
+    clusterView({ ...GetClusterStatusResponse.create({ clusterVersion: {} }), ...status }).health;
   t.equal(healthOf({}), 'sound');
   t.equal(healthOf({ findings: ['store 1 has a full disk'] }), 'unsound');
   t.strictSame([describeHealth('sound', true), describeHealth('sound', false)], ['healthy', 'sound']);
@@ -44,8 +44,11 @@ t.test('cluster health is healthy ("sound"), unhealthy ("unsound") or not known 
   t.equal(healthOf({ storesUnheard: true, findings: ['4 shards have no leader'] }), 'not known yet');
 });
 
-t.test('each problem of a cluster comes with a command, unless the server is too old to name one', async (t) => {
-  const status = { ...GetClusterStatusResponse.create(), findings: ['store 1 has a full disk', 'another'] };
+t.test('each problem of a cluster comes with its command, if it has one', async (t) => {
+  const status = {
+    ...GetClusterStatusResponse.create({ clusterVersion: {} }),
+    findings: ['store 1 has a full disk', 'another'],
+  };
   t.strictSame(clusterView({ ...status, cures: ['skerry store list'] }).findings, [
     { problem: 'store 1 has a full disk', command: 'skerry store list' },
     { problem: 'another', command: '' },

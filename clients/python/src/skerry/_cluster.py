@@ -106,7 +106,7 @@ class Cluster:
                 start_key=batch[0], end_key=batch[-1] + b"\0", keys=batch, limit=limits.LOOKUP_KEYS_MAX
             )
             page = await self._read_routes(request, now() + limits.TIMEOUT_DEFAULT)
-            # Release 0.3.0 lists all routes between the keys, so a page may end before the last one.
+            # A page may end before the last key.
             done = 1 if page.more else len(batch)
             if page.routes:
                 end = page.routes[-1].shard.end_key

@@ -51,11 +51,10 @@ class Message:
 
 
 class Delivery:
-    def __init__(self, delivery: pb.Delivery, outbox: asyncio.Queue[pb.ConsumeRequest]) -> None:
+    def __init__(self, delivery: pb.Delivery) -> None:
         self.id = delivery.delivery_id
         self.receipt = delivery.receipt
         self.message = Message(delivery)
-        self.outbox = outbox
         self.arrived_at = now()
         self.claim: Claim | None = None
         self.handler: asyncio.Task[None] | None = None
@@ -89,8 +88,7 @@ def describe_failure(message: Message, error: BaseException) -> str:
 class Consumer:
     """Passes each delivery to `dispatch`, and must be told its outcome. It continues at another store.
 
-    It accepts each delivery first, and then renews and settles it by its receipt. A store of release 0.4.0
-    sends no receipts, and does that itself for the deliveries of its own stream.
+    It accepts each delivery first, and then renews and settles it by its receipt.
     """
 
     def __init__(self, gateway: Gateway, start: pb.StartConsumer, dispatch: Callable[[Delivery], None]) -> None:
@@ -147,9 +145,6 @@ class Consumer:
                     raise stream.to_error()
             finally:
                 writer.cancel()
-                for delivery in self._unsettled:
-                    if delivery.claim is None:
-                        delivery.expire()
                 while self._offers:
                     self._releases += 1
                     release = pb.Settlement(receipt=self._offers.popitem()[1].receipt, release=True)
@@ -162,22 +157,15 @@ class Consumer:
     def _receive(self, response: pb.ConsumeResponse) -> None:
         self._failover.succeeded()
         if response.HasField("delivery"):
-            delivery = Delivery(response.delivery, self._outbox)
-            if delivery.receipt:
-                self._offers[delivery.id] = delivery
-                self._outbox.put_nowait(pb.ConsumeRequest(accept=delivery.id))
-            else:
-                self._begin(delivery)
+            delivery = Delivery(response.delivery)
+            self._offers[delivery.id] = delivery
+            self._outbox.put_nowait(pb.ConsumeRequest(accept=delivery.id))
         elif response.HasField("accepted") and response.accepted.delivery_id in self._offers:
             delivery = self._offers.pop(response.accepted.delivery_id)
             delivery.claim = Claim(response.accepted.claim, delivery.arrived_at, delivery.expire)
             self._keeper.add(delivery.claim)
             self._unfinished.add(delivery.receipt)
             self._begin(delivery)
-        elif response.HasField("expired"):
-            for delivery in self._unsettled:
-                if delivery.id == response.expired and delivery.outbox is self._outbox:
-                    delivery.expire()
         elif response.HasField("warning"):
             logger.warning("a consumer has failed and will retry: %s", response.warning)
 
@@ -195,13 +183,8 @@ class Consumer:
             return
         self._unsettled.remove(delivery)
         self._progress.set()
-        if delivery.claim is not None:
-            outcome = pb.Settlement(ack=True) if failure is None else pb.Settlement(fail=failure)
-            self._keeper.settle(outcome, delivery.claim, partial(self._finish, delivery.receipt))
-        elif failure is None:
-            delivery.outbox.put_nowait(pb.ConsumeRequest(ack=delivery.id))
-        else:
-            delivery.outbox.put_nowait(pb.ConsumeRequest(fail=pb.FailDelivery(delivery_id=delivery.id, error=failure)))
+        outcome = pb.Settlement(ack=True) if failure is None else pb.Settlement(fail=failure)
+        self._keeper.settle(outcome, delivery.claim, partial(self._finish, delivery.receipt))
 
     def _finish(self, receipt: bytes) -> None:
         self._unfinished.discard(receipt)

@@ -217,10 +217,9 @@ def to_error(cause: grpc.aio.AioRpcError | SkerryError, is_write: bool = False) 
     if cause.code() == grpc.StatusCode.UNIMPLEMENTED:
         message = "the stores do not have this call of the Gateway service: upgrade the cluster"
         return SkerryError("FAILED_PRECONDITION", message, details={"reason": "NO_GATEWAY"})
-    # Stores of release 0.3.0 give these rejections no ErrorInfo. They have not run the call.
-    if message.startswith(("Received message larger than max", "Error deserializing request")):
+    # gRPC rejects such a request before the call runs.
+    if message.startswith("Received message larger than max"):
         return invalid_argument("request", "BATCH_TOO_LARGE", f"{message}: divide the request into several")
     if cause.code() == grpc.StatusCode.RESOURCE_EXHAUSTED:
-        uncertain = is_write and not message.startswith("too many large requests")
-        return SkerryError("SERVER_BUSY", message, may_be_applied=uncertain, retryable=not uncertain)
+        return SkerryError("SERVER_BUSY", message, may_be_applied=is_write, retryable=not is_write)
     return SkerryError("STORE_UNAVAILABLE", message, may_be_applied=is_write, retryable=not is_write)

@@ -12,6 +12,9 @@ from skerry._retry import RULES, classify
 from skerry._runtime import back_off, now
 from skerry._transport import Transport, serialize
 
+# The lowest cluster version at which the stores understand all requests of this client.
+_CLUSTER_VERSION_MIN = 13
+
 type Response = (
     kv_pb2.GetClusterInfoResponse | kv_pb2.GetKeyspaceResponse | kv_pb2.AllocateIdsResponse | kv_pb2.ListRoutesResponse
 )
@@ -20,7 +23,6 @@ type Response = (
 class Placement:
     def __init__(self, addresses: list[str], transport: Transport) -> None:
         self.cluster_id = 0
-        self.cluster_version = 0
         self.last_problem = "no member has responded"
         self._configured = addresses
         self._addresses = list(addresses)
@@ -65,7 +67,6 @@ class Placement:
         request = kv_pb2.GetClusterInfoRequest()
         info = await self._call("GetClusterInfo", request, kv_pb2.GetClusterInfoResponse, deadline)
         self.cluster_id = info.cluster_id
-        self.cluster_version = info.cluster_version.active
         version = (info.member_list.generation, info.member_list.version)
         if version < self._list_version:
             return
@@ -129,6 +130,13 @@ class Placement:
                 return "the cluster has no stores yet"
             if self.cluster_id not in (0, response.cluster_id):
                 return "it now belongs to another cluster"
+            if (version := max(1, response.cluster_version.active)) < _CLUSTER_VERSION_MIN:
+                problem = f"the cluster has version {version}, but this client needs {_CLUSTER_VERSION_MIN}"
+                # A member that supports the version may be about to reach it, or may lag behind the others.
+                if response.supported_versions.max >= _CLUSTER_VERSION_MIN:
+                    return problem
+                message = f"{problem}: upgrade the servers first (docs/upgrading.md)"
+                raise SkerryError("FAILED_PRECONDITION", message, details={"reason": "VERSION_UNSUPPORTED"})
         return None
 
     def unavailable_error(self) -> SkerryError:

@@ -161,7 +161,6 @@ class Store:
         while isinstance(response := await stream.read(), BatchResponse):
             self.liveness.heard_at = now()
             if not self.is_connected:
-                # The Gateway service of release 0.3.0 does not check the cluster, so it relies on this.
                 if any(result.error.HasField("cluster_mismatch") for result in response.results):
                     return "the address belongs to a store of another cluster"
                 if response.wire_version not in (0, _WIRE_VERSION):

@@ -18,7 +18,6 @@ from skerry._cluster import Cluster
 from skerry._proto.gateway_pb2 import Ticket
 from skerry._runtime import now, wait_until
 
-_TICKET_VERSION = 11
 TICKET_EXPIRED = "TICKET_EXPIRED"
 
 
@@ -58,7 +57,7 @@ class Tickets:
 
     @asynccontextmanager
     async def issued(self, key: bytes | None, deadline: float) -> AsyncIterator[Ticket | None]:
-        """Yields None without a key, or if the cluster is too old or placement is unavailable."""
+        """Yields None without a key, or if placement is unavailable."""
         if key is None or not await self.open_session(deadline):
             yield None
             return
@@ -80,7 +79,7 @@ class Tickets:
 
     async def open_session(self, deadline: float) -> bool:
         """Returns whether tickets are available."""
-        if self._session_id == 0 and self._cluster.placement.cluster_version >= _TICKET_VERSION:
+        if self._session_id == 0:
             self._wait_deadline = min(self._wait_deadline, now() + limits.TICKET_WAIT_MAX)
             await wait_until(min(deadline, self._wait_deadline), self._request_session())
         return self._session_id != 0

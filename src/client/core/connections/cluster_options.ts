@@ -24,7 +24,7 @@ export interface ClusterOptions extends DialOptions {
   readonly timeoutMs?: Duration | undefined;
   /** Aborts the connecting. It has no effect on the client afterwards. */
   readonly signal?: AbortSignal | undefined;
-  /** Replaces the clock, timers and random source. Intended for tests. */
+  /** @internal Replaces the clock, timers and random source. */
   readonly runtime?: Runtime | undefined;
 }
 

@@ -17,20 +17,21 @@ export type ClientTls = boolean | ClientTlsOptions;
 export interface DialOptions {
   /** Enables TLS. Pass `true`, or `{ ca, cert, key }` with a file path or PEM text for each. */
   readonly tls?: ClientTls | undefined;
-  /** Replaces the TCP and gRPC transports. Intended for tests. */
+  /** @internal Replaces the TCP and gRPC transports. */
   readonly dial?: Dial | undefined;
 }
 
 /** Creates the dialer for placement members. @throws SkerryError INVALID_ARGUMENT */
-export function createDial({ dial, tls }: DialOptions, runtime: Runtime): Dial {
-  return dial ?? dialGrpc(runtime, createTlsDialler(tls, runtime));
+export function createDial(options: DialOptions, runtime: Runtime): Dial {
+  return options.dial ?? dialGrpc(runtime, createTlsDialler(options.tls, runtime));
 }
 
 /** Creates the dialer for stores. @throws SkerryError INVALID_ARGUMENT */
 export function createStoreDial(
-  { dial, tls, storeProtocol = 'tcp' }: DialOptions & { readonly storeProtocol?: StoreProtocol | undefined },
+  options: DialOptions & { readonly storeProtocol?: StoreProtocol | undefined },
   runtime: Runtime,
 ): StreamDial {
+  const { dial, tls, storeProtocol = 'tcp' } = options;
   if (dial !== undefined) return dial;
   switch (storeProtocol) {
     case 'tcp':

@@ -12,8 +12,8 @@ import {
 } from '../../../gen/skerry/v1/placement.js';
 import type { Dial } from '../../../net/rpc/channel.js';
 import { backoffMs } from '../../../base/backoff.js';
+import { supportedVersions } from '../../../model/cluster_version.js';
 import { clusterMismatch } from '../../../model/wire_errors.js';
-import { currentWireVersion } from '../../../net/wire/wire_version.js';
 import { hasErrorCode, SkerryError } from '../../errors.js';
 import { confirmedLookupMs, lookupKeysMax, memberConnectMs, routesPageMax, retryDelays } from '../../limits.js';
 import { toSkerryError } from '../router/retry_table.js';
@@ -45,17 +45,12 @@ export class PlacementClient {
   readonly members: PlacementMembers;
   readonly clusterId: number;
   readonly #runtime: Runtime;
-  readonly #reportsVersion: boolean;
-  #activeVersion: number;
-  #nextVersionCheckMs = 0;
   #closed = false;
   #cancelWatch: (() => void) | null = null;
 
   private constructor(members: PlacementMembers, info: GetClusterInfoResponse, runtime: Runtime) {
     this.members = members;
     this.clusterId = info.clusterId;
-    this.#reportsVersion = info.clusterVersion !== undefined;
-    this.#activeVersion = info.clusterVersion?.active ?? 1;
     this.#runtime = runtime;
   }
 
@@ -72,52 +67,6 @@ export class PlacementClient {
       members.close();
       throw error;
     }
-  }
-
-  /**
-   * Rejects a cluster whose stores use wire version 1. They announce no version, would ignore the checks of a
-   * write, and return values that this client would misread. Among the releases that report no cluster
-   * version, only theirs has ListStoreAddresses.
-   * @throws SkerryError FAILED_PRECONDITION
-   */
-  async checkWireVersion(deadlineMs: number, abort?: CallAbort): Promise<void> {
-    if (this.#reportsVersion) return;
-    // eslint-disable-next-line @typescript-eslint/no-deprecated -- its presence identifies the release
-    const probe = PlacementService.listStoreAddresses;
-    if ((await this.members.tryCall(probe, { clusterId: this.clusterId }, deadlineMs, abort)) === null) return;
-    const versions = `the cluster uses wire version 1, this client version ${currentWireVersion}`;
-    throw new SkerryError('FAILED_PRECONDITION', `${versions}: upgrade the cluster (docs/upgrading.md)`, {
-      details: { reason: 'VERSION_UNSUPPORTED' },
-    });
-  }
-
-  /** The active cluster version, as of the last request for it. */
-  get knownVersion(): number {
-    return this.#activeVersion;
-  }
-
-  /** Whether the known version is at least `requested`. If not, it asks placement in the background. */
-  hasVersion(requested: number, nowMs: number): boolean {
-    if (this.#activeVersion >= requested) return true;
-    if (nowMs < this.#nextVersionCheckMs) return false;
-    this.#nextVersionCheckMs = nowMs + placementCallTimeoutMs;
-    this.activeVersion(requested, this.#nextVersionCheckMs).catch((error: unknown) => {
-      // The caller does without the feature, and its next call asks again.
-      if (!(error instanceof SkerryError)) throw error;
-    });
-    return false;
-  }
-
-  /**
-   * Returns the active cluster version. It never decreases, so a known version of `requested` or more
-   * suffices.
-   */
-  async activeVersion(requested: number, deadlineMs: number, abort?: CallAbort): Promise<number> {
-    if (this.#activeVersion >= requested) return this.#activeVersion;
-    const info = await this.members.call(PlacementService.getClusterInfo, {}, { deadlineMs, repeatable: true, abort });
-    if (info.clusterId === this.clusterId)
-      this.#activeVersion = Math.max(this.#activeVersion, info.clusterVersion?.active ?? 1);
-    return this.#activeVersion;
   }
 
   /** A member that lags may still know a dropped keyspace, so its response counts only if no quorum is found. */
@@ -156,10 +105,7 @@ export class PlacementClient {
     );
   }
 
-  /**
-   * Yields the routes of encoded keys, which are in ascending order. A member of release 0.3.0 lists all
-   * routes between them, so a page may end before the last key.
-   */
+  /** Yields the routes of encoded keys, which are in ascending order. A page may end before the last key. */
   async *findRoutes(keyspaceId: number, sortedKeys: readonly Buffer[]): AsyncGenerator<Routes, void, undefined> {
     for (let at = 0; at < sortedKeys.length;) {
       const keys = sortedKeys.slice(at, at + lookupKeysMax);
@@ -269,12 +215,26 @@ async function findCluster(
     const isOther = expectedId !== undefined && info.clusterId !== expectedId;
     if (isOther) members.advancePast(members.current);
     else members.learn(info.memberList);
-    if (info.clusterId !== 0 && !isOther) return info;
-    reason = isOther ? toSkerryError(clusterMismatch(expectedId, info.clusterId)) : notBootstrappedError();
+    if (isOther) reason = toSkerryError(clusterMismatch(expectedId, info.clusterId));
+    else if (info.clusterId === 0) reason = notBootstrappedError();
+    else if ((info.clusterVersion?.active ?? 0) >= supportedVersions.min) return info;
+    else {
+      reason = oldClusterError(info);
+      // A member that supports the version may be about to reach it, or may lag behind the others.
+      if ((info.supportedVersions?.max ?? 0) < supportedVersions.min) throw reason;
+      members.advancePast(members.current);
+    }
     const pauseMs = backoffMs(attempt, retryDelays, runtime.random());
     if (runtime.nowMs() + pauseMs >= deadlineMs) throw reason;
     await abort.sleep(runtime, pauseMs);
   }
+}
+
+function oldClusterError({ clusterVersion }: GetClusterInfoResponse): SkerryError {
+  const problem = `the cluster has version ${clusterVersion?.active ?? 1}, but this client needs ${supportedVersions.min}`;
+  return new SkerryError('FAILED_PRECONDITION', `${problem}: upgrade the servers first (docs/upgrading.md)`, {
+    details: { reason: 'VERSION_UNSUPPORTED' },
+  });
 }
 
 function notBootstrappedError(): SkerryError {

@@ -237,7 +237,7 @@ function describeRpcError(error: RpcError, path: string): string {
   if (error.failure !== 'unimplemented') return error.message;
   // Every release supports this call, and a client makes it first.
   if (path === PlacementService.getClusterInfo.path) return 'it is not a Skerry placement member';
-  return 'it runs an older release that does not support this call, and must be upgraded';
+  return 'it runs a release that does not support this call, and must be upgraded';
 }
 
 function interruptedError(address: string, path: string, reason: string): SkerryError {

@@ -39,7 +39,7 @@ export async function callShard(
     const operation = new RepeatableOperation(init, OpKind.history, body, ResultKind.history, accept);
     operation.isBackground = true;
     core.submit(operation, { signal, lane: 'direct' });
-  }).catch(explainOldStore);
+  });
 }
 
 /** Sends a request to one store. It fails immediately if the store is unreachable. */
@@ -58,7 +58,7 @@ export async function callStore(
     operation.pinnedStoreId = storeId;
     operation.isBackground = op.request?.$case !== 'read';
     core.submit(operation, { signal, lane: operation.isBackground ? 'direct' : 'queued' });
-  }).catch(explainOldStore);
+  });
 }
 
 /** Sends a request to every shard of a span. Each key is covered, however the shards split and merge. */
@@ -116,11 +116,4 @@ export async function retryTransient<T>(
 
 export function hasReason(error: unknown, reason: string): boolean {
   return error instanceof SkerryError && error.details['reason'] === reason;
-}
-
-/** A store of an earlier release reports these operations as malformed. */
-function explainOldStore(error: unknown): never {
-  if (!hasReason(error, 'MALFORMED') || (error as SkerryError).details['field'] !== 'op') throw error;
-  const message = 'a store is too old for snapshots and history: upgrade all servers, and see `skerry cluster version`';
-  throw new SkerryError('FAILED_PRECONDITION', message, { cause: error, details: { reason: 'VERSION_TOO_LOW' } });
 }

@@ -73,8 +73,6 @@ const logOptionNames: ReadonlySet<string> = new Set(['timeoutMs', 'signal']);
  * The byte-level interface to the closed revisions and the change log of a keyspace (docs/history.md).
  * Applications use `kv.snapshot()` and `kv.changes()`. The settings are replicated in each shard, so these
  * calls visit all shards, and `timeoutMs` applies to each one. All of them are idempotent.
- *
- * They fail with FAILED_PRECONDITION and the reason VERSION_TOO_LOW below cluster version 3.
  */
 export class KeyspaceHistory {
   readonly #binding: { readonly core: ClientCore };

@@ -341,12 +341,11 @@ export class FlowControl<T extends FlowRequest<T>> {
    * A single waiting request may have any size. With `mayBorrow`, the requests also get the memory of the free
    * slots. Programs count on the sum of the limits, although a single shard or key cannot use all slots.
    */
-  #findExceededLimit(mayBorrow: boolean): 'waitingOpsMax' | 'waitingBytesMax' | null {
-    const { waitingOps = Infinity, waitingBytes, inFlightBytes } = this.#options;
+  #findExceededLimit(mayBorrow: boolean): 'waitingBytesMax' | null {
+    const { waitingBytes, inFlightBytes } = this.#options;
     const meanBytes = this.#waitingBytes / this.waiting;
     const fitting = Math.floor((inFlightBytes - this.#inFlightBytes) / Math.max(1, meanBytes - limits.waitingOpBytes));
     const waiting = this.waiting - (mayBorrow ? Math.max(0, Math.min(this.#freeSlots, fitting)) : 0);
-    if (waiting > waitingOps) return 'waitingOpsMax';
     return waiting > 1 && Math.round(waiting * meanBytes) > waitingBytes ? 'waitingBytesMax' : null;
   }
 

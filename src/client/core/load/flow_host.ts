@@ -38,8 +38,6 @@ export interface FlowLimits {
   readonly inFlightOps: number;
   readonly inFlightBytes: number;
   readonly waitingBytes: number;
-  /** By default, only `waitingBytes` limits the number of waiting operations. */
-  readonly waitingOps?: number;
   /** See the option of SkerryClient.connect(). Default: true. */
   readonly shedLoad?: boolean;
 }

@@ -12,10 +12,10 @@ export function withoutStack(make: () => SkerryError): SkerryError {
 }
 
 /**
- * The error for a call that is not started, because too many others are queued. Programs may compare the
- * limit, so that of load shedding keeps its released name `waitingMarginMs`.
+ * The error for a call that is not started, because too many others are queued. The limit
+ * `waitingMarginMs` stands for load shedding.
  */
-export function overloadedError(limit: 'waitingBytesMax' | 'waitingOpsMax' | 'waitingMarginMs'): SkerryError {
+export function overloadedError(limit: 'waitingBytesMax' | 'waitingMarginMs'): SkerryError {
   const message =
     limit === 'waitingMarginMs'
       ? 'calls keep arriving faster than they are served, so this one was refused: make fewer at a time, or retry later'

@@ -1,4 +1,3 @@
-import type { Error as ErrorReply } from '../../../gen/skerry/v1/error.js';
 import type { WireResult } from '../../../net/wire/kv_codec.js';
 import type { SkerryError } from '../../errors.js';
 import type { Operation } from './operation.js';
@@ -33,7 +32,7 @@ export interface OperationPolicy<T extends Operation = Operation> {
   /** Returns the operation's own result from a RunResult, or null if it has none. @throws WireError */
   unpackRun(operation: T, body: Buffer): WireResult | null;
   attemptSucceeded(operation: T): Verdict<'finish' | 'resend'>;
-  attemptFailed(operation: T, kind: FailureKind, reply: ErrorReply | null): Verdict<'useRetryTable' | 'resend'>;
+  attemptFailed(operation: T, kind: FailureKind): Verdict<'useRetryTable' | 'resend'>;
   /** Returns the error for an operation that has reached its deadline. */
   timeoutError(operation: T): SkerryError;
   /** Frees what a finished operation holds. `isAbandoned` means that it may still reach a store. */

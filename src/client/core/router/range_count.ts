@@ -30,7 +30,6 @@ export async function countSpan(core: ClientCore, request: CountRequest, range: 
         reject(toError(error));
         throw error;
       });
-      // A store of an earlier release returns the keys instead of their number.
       count += (page.count ?? 0) + countRowsBelow(page.rows, below);
       return hasFailed ? null : rangeAfter(page, rest, false);
     };

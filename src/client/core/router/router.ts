@@ -107,10 +107,7 @@ export class Router implements SuspendingRouter {
       // Abandoned writes have no slots, so their memory needs a bound of its own.
       abandonedMax: Math.ceil(limits.inFlightOps / 2),
       finish: (write) => this.#finish(write),
-      mayChain: (write, shard, version) =>
-        (port.knownClusterVersion ?? 0) >= version &&
-        write.locate(this.cache) === shard &&
-        write.fitsInto(shard, this.cache),
+      mayChain: (write, shard) => write.locate(this.cache) === shard && write.fitsInto(shard, this.cache),
     });
     this.#routeLookups = new RouteLookups(this.cache, (keys) => port.lookUp(keys));
     this.#eviction = new RouteEviction(this.cache, limits.cachedRoutes ?? Infinity, () => this.#wheel.list());
@@ -429,7 +426,7 @@ export class Router implements SuspendingRouter {
     this.#failures[kind] = (this.#failures[kind] ?? 0) + 1;
     operation.lastFailure = { kind, storeId: operation.storeId, message };
     if (kind === 'serverIsBusy' || kind === 'keyLocked') this.#recordResponse(operation);
-    const verdict = this.#policyFor(operation).attemptFailed(operation, kind, reply);
+    const verdict = this.#policyFor(operation).attemptFailed(operation, kind);
     if (verdict !== 'useRetryTable') {
       if (verdict === 'resend') this.#backOff(operation, 0, false);
       else this.#fail(operation, verdict);

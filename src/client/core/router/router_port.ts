@@ -4,8 +4,6 @@ import type { FailureKind } from './retry_table.js';
 
 /** The I/O that the router needs from its host. */
 export interface RouterPort {
-  /** The cluster has at least this version. */
-  readonly knownClusterVersion?: number;
   /**
    * Queues the operation on a store's connection, which calls prepare() and then handleResponse() or
    * handleFailure().

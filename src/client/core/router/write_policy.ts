@@ -1,4 +1,3 @@
-import type { Error as ErrorReply } from '../../../gen/skerry/v1/error.js';
 import type { WireResult } from '../../../net/wire/kv_codec.js';
 import type { SkerryError } from '../../errors.js';
 import type { FlowControl } from '../load/flow_control.js';
@@ -32,8 +31,8 @@ interface WritePolicyContext {
   readonly abandonedMax: number;
   /** Finishes a write that already has its result. */
   finish(write: WriteOperation): void;
-  /** Whether a write can join a run to this shard that has other keys, which needs this cluster version. */
-  mayChain(write: WriteOperation, shard: CachedShard, version: number): boolean;
+  /** Whether a write can join a run to this shard that has other keys. */
+  mayChain(write: WriteOperation, shard: CachedShard): boolean;
 }
 
 /**
@@ -118,7 +117,7 @@ export class WritePolicy implements OperationPolicy<WriteOperation> {
 
   #beginRun(first: WriteOperation, nowMs: number): WriteRun | null {
     const { shard } = first;
-    const mayChain: ChainTest = (write, version) => shard !== null && this.#context.mayChain(write, shard, version);
+    const mayChain: ChainTest = (write) => shard !== null && this.#context.mayChain(write, shard);
     const queued = this.#writes.limitRun(this.#order.successors(first), first.shardId);
     return WriteRun.begin(first, queued, mayChain, this.#writes, nowMs);
   }
@@ -140,11 +139,7 @@ export class WritePolicy implements OperationPolicy<WriteOperation> {
     return 'resend';
   }
 
-  attemptFailed(
-    write: WriteOperation,
-    kind: FailureKind,
-    reply: ErrorReply | null,
-  ): Verdict<'useRetryTable' | 'resend'> {
+  attemptFailed(write: WriteOperation, kind: FailureKind): Verdict<'useRetryTable' | 'resend'> {
     const { action, certain } = retryTable[kind];
     const isExpiredUnapplied = kind === 'sessionExpired' && !write.maybeApplied;
     if (isExpiredUnapplied && write.conditions.ticket !== undefined) return ticketExpiredError();
@@ -153,11 +148,6 @@ export class WritePolicy implements OperationPolicy<WriteOperation> {
       this.#completeBatchedWrites(run);
       run.end(!certain);
       if (action === 'fail' && !isExpiredUnapplied && run.outcomes.length === 0) run.separate();
-      if (reply?.detail?.$case === 'invalidArgument' && reply.detail.value.field === 'following_writes') {
-        // A store of an earlier release accepts only sets and deletes in a run, and has applied nothing.
-        write.sendAlone();
-        return 'resend';
-      }
     }
     // A shard also responds so if an earlier attempt has failed a condition that would now hold.
     if (kind === 'sessionExpired' && write.isConditional && write.mayBeginFence) {

@@ -1,6 +1,5 @@
 import { followingWritesMax, writeRunBytesMax } from '../../../base/limits.js';
 import type { Error as ErrorReply } from '../../../gen/skerry/v1/error.js';
-import { chainedRunVersion, checkingRunVersion } from '../../../model/cluster_version.js';
 import {
   decodeErrorResult,
   decodeRunResult,
@@ -10,12 +9,12 @@ import {
   type WireResult,
   type WriteResult,
 } from '../../../net/wire/kv_codec.js';
-import { checksOtherKeys, needsChain, type RunMember } from '../../../net/wire/write_run_rules.js';
+import { needsChain, type RunMember } from '../../../net/wire/write_run_rules.js';
 import type { AttemptRun, WriteOperation } from './operation.js';
 import type { SessionWrites } from './session_writes.js';
 
-/** Whether the cluster has this version, and all keys of the write are in the shard of the run. */
-export type ChainTest = (write: WriteOperation, version: number) => boolean;
+/** Whether all keys of the write are in the shard of the run. */
+export type ChainTest = (write: WriteOperation) => boolean;
 
 /**
  * A write run batches the writes that are queued behind a write to one of its keys, and sends them with one
@@ -82,9 +81,8 @@ export class WriteRun implements AttemptRun {
   }
 
   /**
-   * Stops the batched writes from forming another run, because the store ignores them (as older releases do)
-   * or has rejected the first write. Resending them together each time would cost a quadratic number of
-   * bytes.
+   * Stops the batched writes from forming another run, because the store has rejected the first write.
+   * Resending them together each time would cost a quadratic number of bytes.
    */
   separate(): void {
     for (const batched of this.batchedWrites) batched.sendAlone();
@@ -100,7 +98,6 @@ function selectBatchedWrites(
   const batchedWrites: WriteOperation[] = [];
   if (!first.mayJoinRun || first.isSentAlone) return batchedWrites;
   const firstMember = toRunMember(first);
-  const firstChecksOthers = checksOtherKeys(firstMember);
   let bytes = first.encodedBytesMax;
   for (const write of queued) {
     bytes += write.encodedBytesMax;
@@ -108,8 +105,7 @@ function selectBatchedWrites(
     // An abandoned write may still arrive, so later ones wait until the shard's watermark has passed it.
     if (write.done || !write.mayJoinRun || write.deadlineMs <= nowMs) break;
     const member = toRunMember(write);
-    const version = firstChecksOthers || checksOtherKeys(member) ? checkingRunVersion : chainedRunVersion;
-    if (needsChain(firstMember, member) && !mayChain(write, version)) break;
+    if (needsChain(firstMember, member) && !mayChain(write)) break;
     // A shard may reject a retry as expired but apply a first attempt, so a run never mixes the two.
     if (write.maybeApplied !== first.maybeApplied) break;
     batchedWrites.push(write);

@@ -1,10 +1,9 @@
-import { interactiveTransactionVersion } from '../../../model/cluster_version.js';
 import { commandBytesMax, commandOpsMax } from '../../../base/limits.js';
 import { mapSliced, runSliced, type Sliced } from '../../../base/slices.js';
 import { isIdempotencyKey } from '../../../net/wire/client_rows.js';
 import type { Check, Mutation, WriteResult } from '../../../net/wire/kv_codec.js';
 import { forEachBounded } from '../bounded.js';
-import { invalidArgument, SkerryError } from '../../errors.js';
+import { invalidArgument } from '../../errors.js';
 import { transactionKeysMax, validatedRangesMax } from '../../limits.js';
 import { isNotification, mutationBytes } from '../mutations.js';
 import { type BatchContext, type BatchItem, toBatchItem } from '../router/batch.js';
@@ -25,11 +24,6 @@ export interface CommitRequest extends Pick<WriteConditions, 'reservation' | 'mi
   readonly after?: number | undefined;
   /** The writer whose retry hold the commit may use. By default, it wants none. */
   readonly writerId?: number;
-  /**
-   * On a cluster without range locks, validate ranges by reading them again instead of failing. This misses
-   * an entry that is created and deleted in between.
-   */
-  readonly allowUnlockedRanges?: boolean | undefined;
   /** True if later writes of the client may overtake this one, so that a large one may be prepared in slices. */
   readonly isUnordered?: boolean | undefined;
 }
@@ -65,16 +59,7 @@ export async function commitAtomically(context: BatchContext, request: CommitReq
   if (!isLarge && ranges.length === 0) return atomicWrite(context, items, conditions);
 
   checkLimits(request);
-  if (ranges.length === 0) {
-    // Waiting for the version here would let the caller's next write to one of the keys overtake this one.
-    const extras = { isLarge, checkVersion: () => checkLargeWriteVersion(context) };
-    return atomicWrite(context, items, conditions, extras, isUnordered);
-  }
-  const version = await core.clusterVersion(interactiveTransactionVersion, context.deadlineMs);
-  if (version < interactiveTransactionVersion) {
-    if (isLarge || request.allowUnlockedRanges !== true) throw versionError(isLarge, version);
-    return (await areUnchanged(context, ranges)) ? commitAtomically(context, { ...request, ranges: [] }) : conflict;
-  }
+  if (ranges.length === 0) return atomicWrite(context, items, conditions, { isLarge }, isUnordered);
   // A row that expires under the transaction's own range lock would block the validation until its deadline.
   const validation: BatchContext = { ...context, lane: 'noWait' };
   const locks: RangeLocks = {
@@ -119,21 +104,4 @@ function checkLimits({ mutations, checks }: CommitRequest): void {
   if (checks.filter(({ key }) => !isIdempotencyKey(key)).length <= transactionKeysMax) return;
   const message = `a write can check at most ${transactionKeysMax} keys: read a range in a transaction instead`;
   throw invalidArgument('checks', 'BATCH_TOO_LARGE', message);
-}
-
-async function checkLargeWriteVersion({ core, deadlineMs }: BatchContext): Promise<void> {
-  const version = await core.clusterVersion(interactiveTransactionVersion, deadlineMs);
-  if (version < interactiveTransactionVersion) throw versionError(true, version);
-}
-
-function versionError(isLarge: boolean, version: number): SkerryError {
-  const needs = `needs cluster version ${interactiveTransactionVersion}, but the cluster has version ${version}`;
-  const remedy = 'upgrade all servers (docs/upgrading.md)';
-  if (isLarge) {
-    const what = `an atomic write of more than ${commandOpsMax} keys or ${commandBytesMax} bytes`;
-    return invalidArgument('mutations', 'BATCH_TOO_LARGE', `${what} ${needs}: split it, or ${remedy}`);
-  }
-  return new SkerryError('FAILED_PRECONDITION', `a range read in a transaction ${needs}: ${remedy}`, {
-    details: { reason: 'VERSION_TOO_LOW' },
-  });
 }

@@ -114,10 +114,9 @@ export class CommitAttempt {
   }
 
   async run(): Promise<AttemptOutcome> {
-    const { checkVersion, rangeLocks } = this.#content;
+    const { rangeLocks } = this.#content;
     const { primary } = this.#plan;
     try {
-      if (checkVersion !== undefined) await checkVersion();
       const changedRanges = rangeLocks === undefined ? [] : await this.#awaitLocks(this.#findChanged(rangeLocks));
       if (changedRanges === null) return this.#leaveSilentShards();
       if (changedRanges.length > 0) return await this.#rollBack({ ...conflict([]), changedRanges });

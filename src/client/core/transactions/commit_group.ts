@@ -3,7 +3,6 @@ import { runSliced } from '../../../base/slices.js';
 import { backoffMs } from '../../../base/backoff.js';
 import { markReached } from '../../../base/coverage_marks.js';
 import { sleep } from '../../../base/runtime.js';
-import { memberRevisionVersion } from '../../../model/cluster_version.js';
 import { toMapKey } from '../../../model/encoded_key.js';
 import type { Footprint } from '../../../model/footprint.js';
 import { divideResult } from '../../../net/wire/commit_members.js';
@@ -29,8 +28,6 @@ const patienceMsMin = 20;
 
 export interface CommitPort extends TransactionPort {
   readonly locks: LockReleaser;
-  /** Whether the cluster is known to have this version. If not, the client finds out in the background. */
-  hasClusterVersion(version: number): boolean;
   judgeShard(userKey: Buffer): Responsiveness;
 }
 
@@ -147,7 +144,7 @@ export class Commit implements CommitCallers {
       if (write.done || write.onSilentShard === 'fail' || isUncertain(write) || member.groupSizeMax === 1) return false;
       return combined.tryAdd(member.content) && members.push(member) > 0;
     };
-    if (mayBeCombined(first.content) && this.#port.hasClusterVersion(memberRevisionVersion) && tryAdd(first.write)) {
+    if (mayBeCombined(first.content) && tryAdd(first.write)) {
       for (const write of this.#router.successors(first.write)) if (!tryAdd(write)) break;
     }
     this.#members = members.length > 1 ? members : [first];

@@ -43,8 +43,6 @@ export interface RangeLocks {
 export interface CommitExtras {
   /** True if the write does not fit into one command, so that a shard's part may need several. */
   readonly isLarge?: boolean;
-  /** Runs before the first step, and rejects if the cluster does not support the write. */
-  readonly checkVersion?: () => Promise<void>;
   /** One item for each write of the group that has read ranges. */
   readonly rangeLocks?: readonly RangeLocks[] | undefined;
 }

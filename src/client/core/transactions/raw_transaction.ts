@@ -69,30 +69,27 @@ export type RawTransaction = Pick<
 
 /** Implements RawTransaction, and gives the runner access to the read set and the buffered writes. */
 export class TransactionAttempt {
-  /** @internal */
   readonly reads: ReadSet;
-  /** @internal */
   readonly requirements: Requirement[] = [];
-  /** @internal The ticket with which the attempt commits its writes. */
+  /** The ticket with which the attempt commits its writes. */
   ticket: Ticket | undefined;
-  /** @internal The calls that are reading. A scan counts only while it fetches its next entry. */
+  /** The calls that are reading. A scan counts only while it fetches its next entry. */
   readsInFlight = 0;
   readonly #context: BatchContext;
   readonly #writes = new WriteBuffer();
   #state: 'open' | 'ended' | 'abandoned' = 'open';
 
-  /** @internal */
   constructor(context: BatchContext) {
     this.#context = context;
     this.reads = new ReadSet(context);
   }
 
-  /** @internal The number of reads and scanned pages that have gone to the stores. */
+  /** The number of reads and scanned pages that have gone to the stores. */
   get roundTrips(): number {
     return this.reads.roundTrips;
   }
 
-  /** @internal The memory that the buffered writes hold. */
+  /** The memory that the buffered writes hold. */
   get bufferedBytes(): number {
     return this.#writes.heldBytes;
   }
@@ -254,37 +251,37 @@ export class TransactionAttempt {
   }
 
   /**
-   * @internal Declares that the reads so far are consistent because of how the caller's data is written. A
+   * Declares that the reads so far are consistent because of how the caller's data is written. A
    * transaction that writes nothing then needs no validation.
    */
   declareConsistent(): void {
     if (!this.reads.hasAssumedRows) this.reads.responses = Math.min(this.reads.responses, 1);
   }
 
-  /** @internal Makes a transaction that writes nothing validate even the reads of a single response. */
+  /** Makes a transaction that writes nothing validate even the reads of a single response. */
   requireValidation(): void {
     this.reads.responses = Infinity;
   }
 
-  /** @internal Adds a read that was made outside the transaction to those that the commit validates. */
+  /** Adds a read that was made outside the transaction to those that the commit validates. */
   dependOn(read: RangeRead): void {
     this.reads.addRange(read);
   }
 
-  /** @internal Rejects further calls. A call that was not awaited would otherwise be lost silently. */
+  /** Rejects further calls. A call that was not awaited would otherwise be lost silently. */
   end(): void {
     if (this.#state === 'open') this.#state = 'ended';
   }
 
   /**
-   * @internal Marks an attempt that will not commit because functions that were not awaited still use it.
+   * Marks an attempt that will not commit because functions that were not awaited still use it.
    * Their calls stay allowed, because an exception in one of them would end the process.
    */
   abandon(): void {
     this.#state = 'abandoned';
   }
 
-  /** @internal Returns one mutation for each written key. */
+  /** Returns one mutation for each written key. */
   async mutations(): Promise<BufferedMutation[]> {
     const all = [...this.#writes.keys.values()];
     const ranges = this.reads.footprintRanges(false);
@@ -302,7 +299,7 @@ export class TransactionAttempt {
     });
   }
 
-  /** @internal See ReadSet.footprintRanges() for `wholeRanges`. */
+  /** See ReadSet.footprintRanges() for `wholeRanges`. */
   footprint(wholeRanges: boolean): Footprint {
     const ranges = this.reads.footprintRanges(wholeRanges);
     const writes = new Set<string>();

@@ -35,7 +35,7 @@ export interface Committed<T> {
   readonly findings: readonly MutationResult[];
 }
 
-export interface TransactionRequest<T> extends Pick<CommitRequest, 'report' | 'after' | 'allowUnlockedRanges'> {
+export interface TransactionRequest<T> extends Pick<CommitRequest, 'report' | 'after'> {
   readonly body: (transaction: RawTransaction) => T | Promise<T>;
   /** Keys that the transaction is known to read and write. */
   readonly keys: readonly Buffer[];
@@ -198,11 +198,11 @@ export class TransactionRunner {
     request: TransactionRequest<T>,
     context: BatchContext,
   ): Promise<Committed<T> | null> {
-    const { body, report, after, allowUnlockedRanges, requestTimeoutMs, checked } = request;
+    const { body, report, after, requestTimeoutMs, checked } = request;
     const { reads, requirements } = transaction;
     const { writerId } = progress;
     const reservation = progress.reservation?.number ?? 0;
-    const conditions = { ranges: reads.ranges, reservation, writerId, allowUnlockedRanges, isUnordered: true };
+    const conditions = { ranges: reads.ranges, reservation, writerId, isUnordered: true };
     const commit = (write: CommitRequest): Promise<WriteResult> => {
       context.lane = reads.lane;
       return commitAtomically(isLargeCommit(write) ? context : withRequestTimeout(context, requestTimeoutMs), write);

@@ -1,7 +1,6 @@
 import { must } from '../../../base/assert.js';
 import { divideBySize } from '../../../base/chunks.js';
 import { commandBytesMax, commandOpsMax } from '../../../base/limits.js';
-import { watchedKeysVersion } from '../../../model/cluster_version.js';
 import { keyAfter, noKey } from '../../../model/encoded_key.js';
 import type { WatchResult } from '../../../net/wire/kv_codec.js';
 import { isExpirySweep } from '../../../net/wire/row_codec.js';
@@ -38,9 +37,8 @@ export class AbsenceWatch {
   static async open(context: BatchContext, keys: readonly Buffer[]): Promise<AbsenceWatch> {
     const { core } = context;
     const items = keys.map((key) => toBatchItem(core, key, key));
-    const keysMax = items.length > 1 && core.hasClusterVersion(watchedKeysVersion) ? commandOpsMax : 1;
     const watch = new AbsenceWatch();
-    const chunks = [...divideBySize(items, ({ bytes }) => bytes, commandBytesMax, keysMax)];
+    const chunks = [...divideBySize(items, ({ bytes }) => bytes, commandBytesMax, commandOpsMax)];
     const requests = chunks.map((chunk) => watch.#createRequest(context, chunk));
     for (const { operation } of requests) core.submit(operation, context);
     try {

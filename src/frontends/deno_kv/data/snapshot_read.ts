@@ -61,10 +61,7 @@ export async function readSnapshot(
       meter?.(-bytes);
     }
   };
-  const found =
-    consistency === 'stale'
-      ? await read(staleReader)
-      : (await client.transaction(read, { ...options, allowUnlockedRanges: true })).value;
+  const found = consistency === 'stale' ? await read(staleReader) : (await client.transaction(read, options)).value;
   observeRevisions(source, found);
   return found;
 }

@@ -1,6 +1,4 @@
-import { redisLayoutVersion } from '../../../model/cluster_version.js';
 import { databases } from '../data/rows.js';
-import { versionTooLowError } from '../data/version_checks.js';
 import type { Frontend, RedisSession, SessionCommand, SessionCommands } from '../frontend.js';
 import { Pattern } from '../glob.js';
 import { isNotified } from '../notifications/event_flags.js';
@@ -55,8 +53,6 @@ function parseChanges(args: Request): Map<SettingName, string> {
 async function setSettings(session: RedisSession, [, ...args]: Request): Promise<Reply> {
   session.requireAdmin('config|set');
   const values = parseChanges(args);
-  const version = session.frontend.clusterVersion();
-  if (version < redisLayoutVersion) throw versionTooLowError('CONFIG SET', version);
   await changeSettings(session.frontend, values);
   return ok;
 }

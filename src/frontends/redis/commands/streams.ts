@@ -168,7 +168,6 @@ async function setLastId(keys: Keys, [key = none, text = none, ...options]: Requ
   const stream = await Stream.open(keys, key);
   const { state } = stream;
   if (!stream.exists) throw new RedisError('ERR no such key');
-  stream.requireStoredState('XSETID');
   if (isLess(id, state.maxDeletedId)) throw tooSmall('current max_deleted_entry_id');
   if (isLess(id, (await stream.lastEntry())?.id ?? streamIdMin)) throw tooSmall('the target stream top item');
   if (entriesAdded !== null && entriesAdded < stream.size) {

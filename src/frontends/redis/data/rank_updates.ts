@@ -1,4 +1,3 @@
-import { redisLayoutVersion } from '../../../model/cluster_version.js';
 import { lastPosition, type RankChange, RankIndex, type RankIndexShape, singleBucketRoot } from './rank_index.js';
 import type { DeferredWrites, RowTransaction } from './row_transaction.js';
 
@@ -6,9 +5,7 @@ import type { DeferredWrites, RowTransaction } from './row_transaction.js';
  * The changes to a sorted set that its rank index does not reflect yet. They are applied before the index is
  * read and before the commit, so a batch or script writes each node once.
  *
- * A set that fits into one bucket has no index, and its changes need no read. A larger set gets an index only
- * from cluster version 3 on, because stores of earlier releases would not update it. An existing index is
- * always updated, since this store may not have learned of that version yet.
+ * A set that fits into one bucket has no index, and its changes need no read.
  */
 export class RankUpdates implements DeferredWrites {
   readonly #tx: RowTransaction;
@@ -39,8 +36,6 @@ export class RankUpdates implements DeferredWrites {
     if (size <= bucketElementsMax) {
       if (root !== null) await this.#index.drop();
     } else if (root !== null) await this.#index.update(root, this.#changes, added);
-    else if (this.#tx.clusterVersion >= redisLayoutVersion) {
-      await this.#index.update(singleBucketRoot(size), [{ position: lastPosition, delta: 0 }], added);
-    }
+    else await this.#index.update(singleBucketRoot(size), [{ position: lastPosition, delta: 0 }], added);
   }
 }

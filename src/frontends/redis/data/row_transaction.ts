@@ -1,5 +1,4 @@
 import type { MemoryAccount } from '../../../base/memory_account.js';
-import { initialClusterVersion, redisLayoutVersion } from '../../../model/cluster_version.js';
 import { endOfPrefix, toMapKey } from '../../../model/encoded_key.js';
 import { keyBytesMax } from '../../../base/limits.js';
 import type { KeyspaceClient } from '../../../client/core/keyspace_client.js';
@@ -19,8 +18,7 @@ import { RedisError, type Reply } from '../protocol/reply.js';
 import { ElementCache } from './element_cache.js';
 import { EmptyRanges, type NamedRange } from './empty_ranges.js';
 import { MemoryBudget } from './memory_budget.js';
-import { databaseOfRow, isElementRow, type KeyedRow, type RedisRow } from './rows.js';
-import { checkWritable } from './version_checks.js';
+import { isElementRow, type KeyedRow, type RedisRow } from './rows.js';
 import { WriteAhead } from './write_ahead.js';
 
 /**
@@ -42,8 +40,6 @@ export interface RowTransactionOptions {
   readonly discard: (elements: Buffer) => void;
   /** Receives the sorted sets whose rank index a command found missing or incomplete. */
   readonly buildIndex?: ((key: Buffer, database: number) => void) | undefined;
-  /** The active cluster version. Default: the version of a cluster that has never been raised. */
-  readonly clusterVersion?: number | undefined;
   /** Counts what the commands retain from their reads. */
   readonly memory?: MemoryAccount | undefined;
   /**
@@ -79,8 +75,6 @@ const unvalidated = { validate: false } as const;
 export class RowTransaction {
   /** Tracks the memory of the elements that the current command retains. */
   memory: MemoryBudget;
-  /** The active cluster version. It never falls, but another store may already know a later one. */
-  readonly clusterVersion: number;
   /** When the batch last resumed after Keys.pace(), on the monotonic clock. */
   resumedAtMs: number | null = null;
   /** If set, it is called with the key of each row that is about to be written. */
@@ -121,9 +115,8 @@ export class RowTransaction {
   #needsValidation = false;
 
   constructor(transaction: RawTransaction, options: RowTransactionOptions) {
-    const { discard, buildIndex, clusterVersion, writeAheadClient } = options;
+    const { discard, buildIndex, writeAheadClient } = options;
     this.#buildIndex = buildIndex;
-    this.clusterVersion = clusterVersion ?? initialClusterVersion.active;
     this.#transaction = transaction;
     this.#batchMemory = options.memory;
     this.memory = new MemoryBudget(options.memory);
@@ -386,7 +379,6 @@ export class RowTransaction {
    * @throws RedisError if the command's writes exceed the memory limit
    */
   set(key: Buffer, row: RedisRow | null, newCollection?: Buffer): void {
-    if (this.clusterVersion < redisLayoutVersion) checkWritable(databaseOfRow(key), this.clusterVersion);
     this.#undoBytes += argumentOverheadBytes + key.length + (row?.value.length ?? 0);
     if (Math.max(this.#undoBytes, this.#writeAhead?.bytes ?? 0) > commandMemoryBytesMax) {
       throw new RedisError(
@@ -433,9 +425,9 @@ export class RowTransaction {
     this.afterCommit(() => this.#discard(elements));
   }
 
-  /** Schedules the build of a sorted set's rank index after the commit, if the cluster version allows it. */
+  /** Schedules the build of a sorted set's rank index after the commit. */
   requestIndex(key: Buffer, database: number): void {
-    if (this.clusterVersion >= redisLayoutVersion) this.afterCommit(() => this.#buildIndex?.(key, database));
+    this.afterCommit(() => this.#buildIndex?.(key, database));
   }
 
   /** Runs `effect` after a successful commit, and never otherwise. */

@@ -44,8 +44,8 @@ export class SnapshotReads {
     while (waiting.length > 0) {
       const opening = this.#client.history.openSnapshot({ startKey, endKey }, options, { waitsForRoom: false });
       const rows = opening.then(toRowSource, (error: unknown) => {
-        // A plain scan is better than no reply. A cluster has no snapshots before version 3.
-        if (hasReason(error, 'VERSION_TOO_LOW') || hasReason(error, 'TOO_MANY_SNAPSHOTS')) return this.#client;
+        // A plain scan is better than no reply.
+        if (hasReason(error, 'TOO_MANY_SNAPSHOTS')) return this.#client;
         throw error;
       });
       await Promise.all(waiting.splice(0).map((run) => run(rows)));

@@ -1,4 +1,3 @@
-import { redisLayoutVersion } from '../../../model/cluster_version.js';
 import { keyAfter } from '../../../model/encoded_key.js';
 import { scannedRowsMax } from '../limits.js';
 import type { Head } from './head.js';
@@ -15,7 +14,6 @@ import {
   streamIdMin,
 } from './stream_id.js';
 import { decodeStreamState, encodeStreamState, type StreamState } from './stream_state.js';
-import { versionTooLowError } from './version_checks.js';
 
 export interface StreamEntry {
   readonly id: StreamId;
@@ -29,19 +27,17 @@ const lengthBytes = 4;
  * A stream, stored as one row per entry in id order. The rows of its consumer groups (stream_group.ts) follow
  * the row of the greatest possible id, so they are copied, expired and collected together with the entries.
  *
- * Before cluster version 3 a head has no StreamState. The state is then derived from the entries, and a
- * stream that becomes empty is deleted. The first write in version 3 stores the state.
+ * A head that was stored before cluster version 3 has no StreamState. The state is then derived from the entries,
+ * and the next write stores it.
  */
 export class Stream extends RedisCollection {
   /** False if the key did not exist when the stream was opened. */
   readonly exists: boolean;
   readonly state: StreamState;
-  readonly #storesState: boolean;
 
   private constructor(keys: Keys, head: Head) {
     super(keys, head);
     this.exists = head.isNew !== true;
-    this.#storesState = head.streamState !== undefined || keys.tx.clusterVersion >= redisLayoutVersion;
     const ids = { firstId: streamIdMin, lastId: streamIdMin, maxDeletedId: streamIdMin };
     this.state =
       head.streamState === undefined
@@ -63,13 +59,8 @@ export class Stream extends RedisCollection {
     return this.#rowKey(streamIdMax);
   }
 
-  /** @throws RedisError if the cluster version does not allow the state to be stored */
-  requireStoredState(feature: string): void {
-    if (!this.#storesState) throw versionTooLowError(feature, this.keys.tx.clusterVersion);
-  }
-
   override save(): void {
-    if (this.#storesState) this.head = { ...this.head, streamState: encodeStreamState(this.state) };
+    this.head = { ...this.head, streamState: encodeStreamState(this.state) };
     super.save();
   }
 

@@ -92,7 +92,6 @@ export class StreamGroup {
    * @throws RedisError
    */
   static create(tx: RowTransaction, stream: Stream, name: Buffer, position: GroupPosition): StreamGroup {
-    stream.requireStoredState('a consumer group');
     checkNameLength(stream, name, noBytes);
     stream.state.groups++;
     return new StreamGroup(tx, stream, name, encodeGroup(position, 0, 0));

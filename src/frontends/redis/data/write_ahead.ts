@@ -18,8 +18,7 @@ export interface StagedRow {
 const markerRows = 2;
 
 /**
- * Writes the elements of new collections outside of a transaction that cannot hold them, either because of
- * their number or because the cluster version does not allow large transactions yet.
+ * Writes the elements of new collections outside of a transaction that cannot hold so many.
  *
  * The stores have no rows of a new collection, so its rows are staged and read in memory until all commands
  * have run. They are then written, but remain invisible until the commit adds the key that refers to them.

@@ -147,7 +147,6 @@ export async function restoreStream(body: RdbReader, keys: Keys, key: Buffer, ty
     stream.add(entry);
   });
   if (stream.size !== size || isLess(state.lastId, stream.state.lastId)) throw badFormat();
-  if (size === 0 || !isSameId(state.lastId, stream.state.lastId)) stream.requireStoredState('this stream');
   stream.state.lastId = state.lastId;
   stream.state.maxDeletedId = state.maxDeletedId;
   stream.state.entriesAdded = state.entriesAdded;

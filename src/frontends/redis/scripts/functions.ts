@@ -21,9 +21,6 @@ interface LibraryFunction {
 /** What happens to existing libraries: a name conflict is an error, it replaces one, or all are removed. */
 export type LoadPolicy = 'APPEND' | 'REPLACE' | 'FLUSH';
 
-/** FUNCTION RESTORE also works before the cluster version has range locks. */
-const transactionOptions = { allowUnlockedRanges: true } as const;
-
 /** Lua code that collects what a library registers. It is one line, to keep the line numbers in errors. */
 const registering =
   'local functions, flags = {}, {} ' +
@@ -89,7 +86,7 @@ export class Functions {
         if (old !== null) removeLibrary(transaction, decodeLibrary(old.value));
       }
       for (const library of libraries) await addLibrary(transaction, library);
-    }, transactionOptions);
+    });
     return libraries.map(({ name }) => name);
   }
 

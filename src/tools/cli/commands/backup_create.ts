@@ -74,12 +74,6 @@ async function create(cluster: BackupCluster, flags: CreateFlags, signal?: Abort
     progress: (bytes, share) => progress.add(bytes, share),
   }).finally(() => progress.finish());
   message(`backup ${name} is complete; ${formatSize(writtenBytes)} of entries were new`);
-  if (manifest.keyspaces.some(({ consistent }) => consistent === undefined)) {
-    message(
-      'warning: this backup is not one consistent cut, and may contain part of a write that spans shards; ' +
-        'consistent backups need cluster version 3 (see `skerry cluster version`)',
-    );
-  }
   for (const what of leftOut) message(`not included: ${what}`);
   if (removed.length > 0) message(`removed ${removed.join(', ')}`);
   return { name, manifest };

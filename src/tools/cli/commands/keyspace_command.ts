@@ -63,7 +63,6 @@ export const keyspaceColumns: readonly Column<ReturnType<typeof keyspaceView>>[]
 interface CreateFlags {
   readonly shards?: number;
   readonly hash?: boolean;
-  readonly range?: boolean;
   readonly splitKey: string[];
   readonly replicas?: number;
   readonly policy?: string;
@@ -76,7 +75,6 @@ export function keyspaceCommand(): Command {
     .description('create a keyspace and its shards')
     .argument('<name>')
     .option('--hash', 'spread the keys evenly by their hash, instead of keeping them in order')
-    .option('--range', 'deprecated: keep the keys in order, which is the default')
     .option('--shards <count>', 'hash shards (default 16); implies --hash', wholeNumber(1))
     .option(
       '--split-key <key>',
@@ -93,7 +91,6 @@ export function keyspaceCommand(): Command {
       const options = {
         shards: flags.shards,
         hash: flags.hash,
-        range: flags.range,
         splitKeys: flags.splitKey.length > 0 ? flags.splitKey.map((key) => parseKeyArgument(key)) : undefined,
         replicas: flags.replicas,
         policy: flags.policy === undefined ? undefined : await readPolicy(flags.policy),

@@ -3,7 +3,6 @@ import { plural } from '../../../base/plural.js';
 import { must } from '../../../base/assert.js';
 import { formatKey } from '../../../model/text_form/keys.js';
 import { forEachBounded } from '../../../client/core/bounded.js';
-import { hasReason } from '../../../client/core/history/history_calls.js';
 import { codecs, type KeyChange, type UserKeyRange, type SkerryClient, SkerryError } from '../../../client/index.js';
 import { KeyCodec } from '../../../client/kv/key_codec.js';
 import { revisionText } from '../../../net/wire/row_codec.js';
@@ -209,7 +208,7 @@ async function deletePrefix(client: SkerryClient, range: UserKeyRange): Promise<
     }
   } catch (error) {
     if (!(error instanceof SkerryError)) throw error;
-    if (!hasReason(error, 'VERSION_TOO_LOW')) message(`the revision for an undo is unknown: ${error.message}`);
+    message(`the revision for an undo is unknown: ${error.message}`);
   }
   await client.deleteRange(range);
 }

@@ -55,14 +55,11 @@ export function metaCommand(): Command {
       if (wantsJson()) await printJson({ key, version });
       else message(`${key} has version ${version}`);
     });
-  const removing = (name: string, description: string): Command =>
-    writeCommand(name, description).run(async (meta, key: string, flags: WriteFlags) => {
-      const existed = await meta.delete(key, flags);
-      if (wantsJson()) await printJson({ key, existed });
-      else message(existed ? `${key} is removed` : `${key} had no value`);
-    });
-  const remove = removing('delete', 'remove a key');
-  const del = removing('del', 'deprecated: use delete');
+  const remove = writeCommand('delete', 'remove a key').run(async (meta, key: string, flags: WriteFlags) => {
+    const existed = await meta.delete(key, flags);
+    if (wantsJson()) await printJson({ key, existed });
+    else message(existed ? `${key} is removed` : `${key} had no value`);
+  });
   const exists = readCommand(
     'exists',
     `check whether a key has a value; exit code ${exitCodes.notFound} if it has none`,
@@ -81,7 +78,7 @@ export function metaCommand(): Command {
       await print(entries.map(toJson), table(entries, entryColumns));
     });
   const description = 'read and write the metadata table: small values for configuration and service discovery';
-  return noun('meta', description, [get, set, remove, exists, list, del]);
+  return noun('meta', description, [get, set, remove, exists, list]);
 }
 
 function toJson({ key, value, version }: MetaEntry): object {

@@ -37,10 +37,8 @@ function editCommand(name: string, description: string): ClientCommand<AdminClie
     .option('--if-revision <revision>', 'fail unless the policy has this revision, which policy get shows');
 }
 
-/** A leader of an earlier release returns neither a revision nor differences, even if it removes a range. */
-export function describeEdit({ revision, differences, changes }: PolicyResult): string[] {
-  const unknown = 'changed rules and removed ranges are not listed, because placement runs an earlier release';
-  const lines = [...(revision === '' ? [unknown] : differences), ...changes];
+export function describeEdit({ differences, changes }: PolicyResult): string[] {
+  const lines = [...differences, ...changes];
   return lines.length > 0 ? lines : ['nothing to change'];
 }
 

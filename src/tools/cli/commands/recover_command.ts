@@ -77,7 +77,7 @@ const statusColumns: readonly Column<ShardRecoveryStatus>[] = [
 ];
 
 /**
- * A fence does not stop a shard that has a majority already, and there are none below cluster version 13.
+ * A fence does not stop a shard that has a majority already.
  * A replica can have keys outside its row of the plan, so the warning names whole keyspaces.
  */
 export function listWriterWarnings(shards: readonly ShardRecovery[], keyspaces: readonly Keyspace[]): string[] {

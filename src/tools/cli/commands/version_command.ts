@@ -1,5 +1,6 @@
+import { must } from '../../../base/assert.js';
 import type { Command } from 'commander';
-import { initialClusterVersion, supportedVersions, versionHoldKey } from '../../../model/cluster_version.js';
+import { supportedVersions, versionHoldKey } from '../../../model/cluster_version.js';
 import type { GetClusterStatusResponse } from '../../../gen/skerry/v1/admin.js';
 import { adminCommand, metadataCommand, withMeta } from '../command_context.js';
 import { CommandError, exitCodes } from '../command_errors.js';
@@ -16,12 +17,8 @@ export interface VersionView {
 }
 
 export function versionView(status: GetClusterStatusResponse): VersionView {
-  const { active, required } = status.clusterVersion ?? initialClusterVersion;
-  const blockers =
-    status.clusterVersion === undefined
-      ? ['the placement leader supports only cluster version 1']
-      : status.versionBlockers;
-  return { active, required, held: status.versionHeld, blockers };
+  const { active, required } = must(status.clusterVersion, 'the version in the status');
+  return { active, required, held: status.versionHeld, blockers: status.versionBlockers };
 }
 
 /** A summary in one line, such as `1 (held)`. */
@@ -60,13 +57,5 @@ export function versionCommand(): Command {
     .description(`show the cluster version; this release supports versions up to ${supportedVersions.max}`)
     .addCommand(hold)
     .addCommand(release)
-    .run(async (admin, _flags: unknown, command: Command) => {
-      const status = await admin.clusterStatus();
-      // A placement leader of version 1 stores the hold but does not report it.
-      const held =
-        status.clusterVersion === undefined
-          ? await withMeta(command, (meta) => meta.exists(versionHoldKey))
-          : status.versionHeld;
-      await printVersion({ ...versionView(status), held });
-    });
+    .run(async (admin) => printVersion(versionView(await admin.clusterStatus())));
 }

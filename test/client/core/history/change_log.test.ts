@@ -11,6 +11,7 @@ import { errorOf } from '../../support/set_up.js';
 import { SimWorld } from '../../support/sim_world.js';
 import { cursorNow, dayMs, describe, logRows, mergeFirstTwo, split, take, until, withAdmin } from './support.js';
 import { hasAllRounds } from '../../../support/rounds.js';
+import { KeyspaceClient } from '../../../../src/client/core/keyspace_client.js';
 
 const expired = { code: 'FAILED_PRECONDITION', details: { reason: 'CURSOR_EXPIRED' } };
 
@@ -34,13 +35,14 @@ await world.test(t, 'a hold logs changes without a retention, until it is releas
   t.ok(isEmpty(world), 'nothing is logged while history is off');
   const after = await history.hold({ id: 'backup', ttlMs: 10_000 });
   await kv.atomic().set('a', 1).set('z', 1).commit();
-  // eslint-disable-next-line @typescript-eslint/no-deprecated -- it reads a shard as a backup does
-  const page = await kv.raw.copyPage({
+  const copier = await KeyspaceClient.connect(world.options());
+  const page = await copier.copyPage({
     startKey: Buffer.alloc(0),
     endKey: Buffer.alloc(0),
     view: 0,
     sha256: Buffer.alloc(0),
   });
+  copier.close();
   t.ok(after <= page.resolved && page.resolved <= page.revision);
   t.equal((await readLog(kv, after)).length, 2);
   assertMatch(t, await history.status(), { retainMs: 0, holds: 1, loggingShards: 2 });

@@ -1,11 +1,9 @@
 import t from 'tap';
 import { must } from '../../../../src/base/assert.js';
 import { Prng } from '../../../../src/base/prng.js';
-import { ClientCore } from '../../../../src/client/core/client_core.js';
 import { KeyspaceClient } from '../../../../src/client/core/keyspace_client.js';
 import { clientOwner } from '../../../../src/client/core/write_caller.js';
 import { connect, type Kv, SkerryError } from '../../../../src/client/index.js';
-import { memberRevisionVersion } from '../../../../src/model/cluster_version.js';
 import { moveLeader } from '../../../sim/scenarios/stage.js';
 import { rounds } from '../../../support/rounds.js';
 import { listSeeds } from '../../../support/seeds.js';
@@ -232,16 +230,11 @@ await world.test(t, 'an addition that overflows fails, even if the total of its 
   }
 });
 
-await world.test(t, 'no group forms until the client knows that the shards assign its revisions', async (t, kv) => {
-  const measureBurst = async (): Promise<number> => {
-    const beganMs = clock.nowMs;
-    await times(20, (at) => kv.atomic().sum('a-old', 1).set(`z-old${at}`, 1).commit());
-    return clock.nowMs - beganMs;
-  };
+await world.test(t, 'a burst of writes to one counter commits in groups', async (t, kv) => {
+  const beganMs = clock.nowMs;
+  await times(20, (at) => kv.atomic().sum('a-burst', 1).set(`z-burst${at}`, 1).commit());
   // One commit takes two Raft rounds of at least 4 ms each.
-  t.ok((await measureBurst()) < 20 * 8);
-  t.capture(ClientCore.prototype, 'hasClusterVersion', (version: number) => version < memberRevisionVersion);
-  t.ok((await measureBurst()) >= 20 * 8);
+  t.ok(clock.nowMs - beganMs < 20 * 8);
 });
 
 await world.test(t, 'a counter error is definite, even if the first response was lost', async (t) => {
