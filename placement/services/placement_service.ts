@@ -16,7 +16,7 @@ import { discardsIn } from '../recovery/range_records.js';
 import { defaultKeyspaceName, type KeyspaceRecord } from '../state/state_records.js';
 import type { WatchSink } from '../leader/route_feed.js';
 import { rejectArgument, TypedFailure } from '../typed_failure.js';
-import { keyspaceToWire, buildRoute, storeToWire } from './convert.js';
+import { keyspaceToWire, buildRoute } from './convert.js';
 import { identifyCaller, isForwarded, authorizeRequest, callerGeneration, findGenerationError } from './call_guard.js';
 import { keyspaceRestoring } from '../state/restore_phase.js';
 import { checkGeneration, checkOwner, checkRegistration, findTimingError, findVersionError } from './store_checks.js';
@@ -112,10 +112,6 @@ export function placementService(member: PlacementMember): PlacementServer {
       if (shard.isUnconfirmed === true && !acceptsUnconfirmed) throw new TypedFailure(shardNotFound(shardId));
       return { route: buildRoute(shard, member.leaders) };
     }),
-    // eslint-disable-next-line @typescript-eslint/no-deprecated -- released programs call it
-    listStoreAddresses: local(member, methods.listStoreAddresses, () => ({
-      stores: [...member.state.stores.all()].map((store) => storeToWire(store, member.state, null)),
-    })),
     watchRoutes: (call) => watchRoutes(member, call),
     storeSession: (call) => new StoreSessionCall(member, storeFrames, call).serve(),
   };

@@ -55,7 +55,6 @@ const services: Readonly<Record<string, Readonly<Partial<Record<AccessRequiremen
     serverOrUser: 'GetClusterInfo',
     server: 'Bootstrap RegisterStore StoreSession GetShardById',
     user: 'AllocateIds',
-    'cluster-read': 'ListStoreAddresses',
     keyspace: 'GetKeyspace LookupRoute ListRoutes WatchRoutes',
   },
   // Stores serve these, and also require that the server is a placement member.

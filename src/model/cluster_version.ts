@@ -32,54 +32,6 @@ export const supportedVersions: VersionRange = Object.freeze({ min: 13, max: 14 
 /** The versions of the data that it opens. It upgrades an older cluster before it serves (src/migration/upgrade). */
 export const readableVersions: VersionRange = Object.freeze({ min: 1, max: supportedVersions.max });
 
-/** The first version with range locks and large transactions. */
-export const interactiveTransactionVersion = 3;
-
-/** The first version with Redis databases other than 0, the rank index of sorted sets and consumer groups. */
-export const redisLayoutVersion = 3;
-
-/** The first version with leader fallbacks, stores that never lead, and nested spread. */
-export const leaderPolicyVersion = 6;
-
-/** The first version with policies for ranges, and with replica overrides instead of shard targets. */
-export const rangePolicyVersion = 10;
-
-/** The first version in which the writes of a run can have different keys. */
-export const chainedRunVersion = 11;
-
-/** The first version in which no decision depends on a list of merges (shard_lifecycle.ts). */
-export const lifecycleVersion = 12;
-
-/** Policies can give numbers of voters per location, and exclude values of labels. */
-export const slotRulesVersion = 12;
-
-/** Every placement member serves the edits of single ranges, and checks a policy's expected revision. */
-export const policyEditVersion = 12;
-
-/** The first version in which placement records the results of administrative requests by their ids. */
-export const adminRequestVersion = 12;
-
-/** The first version in which one log command can start the drains of several stores. */
-export const groupDrainVersion = 13;
-
-/** The first version in which the shards apply each write of a group commit at a revision of its own. */
-export const memberRevisionVersion = 13;
-
-/** The first version in which a drop of a keyspace can name its id. Earlier leaders would ignore the id. */
-export const conditionalDropVersion = 13;
-
-/** The first version in which all stores accept a write run that checks keys which it does not change. */
-export const checkingRunVersion = 13;
-
-/** The first version in which all gateways know `idempotency_per_key`. */
-export const idempotencyPerKeyVersion = 13;
-
-/** The first version in which a watch can have a list of keys. Earlier stores would ignore the list. */
-export const watchedKeysVersion = 13;
-
-/** The first version in which all stores check the grants for a range deletion from the start of the whole range. */
-export const rangeStartVersion = 13;
-
 /** The version of stored data that names none. */
 export const initialClusterVersion: ClusterVersion = Object.freeze({ active: 1, required: 1 });
 
@@ -100,13 +52,6 @@ export function versionConflict(server: string, supported: VersionRange, cluster
     return `${supports}, but the cluster has version ${cluster.active}: ${remedy}`;
   }
   return null;
-}
-
-/** Returns why a feature that needs `version` cannot be used yet, or null if it can. */
-export function findVersionLack({ active }: ClusterVersion, version: number, feature: string): string | null {
-  if (active >= version) return null;
-  const problem = `${feature} needs cluster version ${version}, but the cluster has version ${active}`;
-  return `${problem}: upgrade all servers, and see \`skerry cluster version\``;
 }
 
 export function describeVersionRange({ min, max }: VersionRange): string {

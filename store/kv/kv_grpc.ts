@@ -185,7 +185,7 @@ function unaryHandlers(service: KvService, wallMs: () => number): UnaryHandlers 
     batchWrite: unary(begin, async (kv, { mutations, checks, report }) => {
       const { error, value } = await kv.write(mutations, checks, report);
       const { applied = false, revision = 0, failedChecks = [], findings = [] } = value ?? {};
-      return { error, applied, swapped: applied, revision, failedChecks: [...failedChecks], findings: [...findings] };
+      return { error, applied, revision, failedChecks: [...failedChecks], findings: [...findings] };
     }),
     compareAndSwap: unary(begin, async (kv, { key, expected, value: requested }) => {
       const swap = { $case: 'compareAndSwap', value: { expected, value: requested } } as const;

@@ -110,7 +110,6 @@ const calls: Readonly<Record<string, string>> = {
   'Placement.ListRoutes': 'U++D+D++',
   'Placement.GetShardById': 'UDDDDDD+',
   'Placement.WatchRoutes': 'U++D+D++',
-  'Placement.ListStoreAddresses': 'UDDDD+++',
   'Recover.Plan': 'UDDDD+++',
   'Recover.Apply': 'UDDDD+++',
   'Recover.Status': 'UDDDD+++',

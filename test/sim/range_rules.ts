@@ -2,7 +2,7 @@ import { inspect } from 'node:util';
 import { must } from '../../src/base/assert.js';
 import { Prng } from '../../src/base/prng.js';
 import { type AdminClient, type KeyspacePolicy, type PolicyRange, SkerryError } from '../../src/client/index.js';
-import { rangePolicyVersion } from '../../src/model/cluster_version.js';
+import { rangePolicyVersion } from '../support/old_versions.js';
 import { type LabelRule, OperatorState, type ReplicaOverride } from '../../src/gen/skerry/v1/admin.js';
 import { ReplicaRole, type Shard } from '../../src/gen/skerry/v1/meta.js';
 import { endOfPrefix, inRange } from '../../src/model/encoded_key.js';

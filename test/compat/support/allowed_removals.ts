@@ -3,4 +3,7 @@
  * reports. Each is absent from that release's manual, or has an upgrade step in CHANGELOG.md. Empty the list when
  * you pin a release.
  */
-export const allowedRemovals: readonly RegExp[] = [/^\. SkerryClient\.getLocked$/, /\bskerry_raftlog_batches_total\b/];
+export const allowedRemovals: readonly RegExp[] = [
+  /^\. SkerryClient[.#](getLocked|getEntryNow|scanPages|copyPage|shardOf|leaderOf|track)$/,
+  /\bskerry_(raftlog_batches_total|certificate_expires_seconds)\b/,
+];

@@ -158,7 +158,7 @@ for (const [at, shape] of shapes.entries()) {
     const runtime = nodeRuntime();
     const model = new ModelRun(firstSeed + at);
     const heights = new Set<number>();
-    // The set grows and shrinks twice. The first elements are left without an index, as they were before cluster version 3.
+    // The set grows and shrinks twice. The first elements have no index, as before cluster version 3.
     for (let round = 0; round < 80; round++) {
       const options = {
         discard: () => undefined,

@@ -167,6 +167,7 @@ const hello = record({
   lineage: fc.option(lineage, { nil: undefined }),
   witnessed: fc.option(lineage, { nil: undefined }),
   refuses: fc.constantFrom(true, undefined),
+  clusterVersionMax: fc.option(uint32, { nil: undefined }),
 });
 const forwarded = record({ id, payload: bytes });
 

@@ -15,7 +15,7 @@ import { TypedFailure } from '../../../placement/typed_failure.js';
 import type { Prng } from '../../../src/base/prng.js';
 import { encodeRanges } from '../../../src/client/keyspace_policy.js';
 import { Partitioning } from '../../../src/gen/skerry/v1/meta.js';
-import { rangePolicyVersion } from '../../../src/model/cluster_version.js';
+import { rangePolicyVersion } from '../../support/old_versions.js';
 import { createRandom } from '../../support/random.js';
 import { adminMethods, readRanges, writeRanges } from '../../../placement/services/encoded_ranges.js';
 import { AdminService, CreateKeyspaceRequest, SetKeyspacePolicyRequest } from '../../../src/gen/skerry/v1/admin.js';

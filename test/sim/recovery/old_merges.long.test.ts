@@ -1,6 +1,6 @@
 import t, { type Test } from 'tap';
 import { must } from '../../../src/base/assert.js';
-import { lifecycleVersion } from '../../../src/model/cluster_version.js';
+import { lifecycleVersion } from '../../support/old_versions.js';
 import { proposeAdmin } from '../../../store/shard/own_proposals.js';
 import { holdStoresAtVersion } from '../../support/held_version.js';
 import { RecoveryCluster } from './recovery_cluster.js';

@@ -1,6 +1,6 @@
 import t, { type Test } from 'tap';
 import { must } from '../../../src/base/assert.js';
-import { lifecycleVersion } from '../../../src/model/cluster_version.js';
+import { lifecycleVersion } from '../../support/old_versions.js';
 import { replicaOn } from '../../../src/model/shard_rules.js';
 import { dataKey } from '../../../src/storage/keys.js';
 import type { Machine, Storage } from '../../../src/testing/machines/machine.js';

@@ -38,7 +38,11 @@ function worldOf(answer: (address: string, at: number) => TypedError | undefined
     connector: {
       bootstrap: (address) => {
         asked.push(address);
-        return Promise.resolve({ error: answer(address, asked.length - 1), clusterId: 7, clusterVersion: undefined });
+        return Promise.resolve({
+          error: answer(address, asked.length - 1),
+          clusterId: 7,
+          clusterVersion: { active: 14, required: 14 },
+        });
       },
       registerStore: () => Promise.resolve({ error: undefined, clusterId: 7, storeId: 3 }),
     },

@@ -87,9 +87,9 @@ export interface StoreActivity {
   changeLogs: ChangeLogUse[];
   /** Absent if the store is of version 4 or older. Placement then never marks it as slow. */
   delays?: StoreDelays | undefined;
-  /** The parts of `errors`. Absent if there were none, or if the store is of release 0.3.0 or older. */
+  /** The parts of `errors`. Absent if there were none. */
   errorCounts?: ErrorCounts | undefined;
-  /** The store's memory_bytes. Absent if the store is of release 0.5.0 or older. */
+  /** The store's memory_bytes. */
   memoryBudgetBytes?: number | undefined;
 }
 
@@ -219,7 +219,7 @@ export interface StoreRates {
   /** 1 is one fully used core. */
   cpuCores: number;
   residentBytes: number;
-  /** The store's memory_bytes. Absent if the store is of release 0.5.0 or older. */
+  /** The store's memory_bytes. */
   memoryBudgetBytes?: number | undefined;
 }
 

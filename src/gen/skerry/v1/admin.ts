@@ -183,8 +183,8 @@ export interface CopyProgress {
   /** How often the current leaders of the shards have started the running snapshots again. */
   restarts: number;
   /**
-   * True if a sender has not reported its bytes, as with release 0.5.0. Its copy counts as 0 bytes until it is
-   * complete, and then as the size of the shard.
+   * True if a sender has not reported its bytes. Its copy counts as 0 bytes until it is complete, and then as the size
+   * of the shard.
    */
   estimated: boolean;
   /**
@@ -219,8 +219,8 @@ export interface CreateKeyspaceRequest {
   ranges?: RangePolicies | undefined;
   /**
    * Set by a restore, whose keyspace stays hidden until it is complete. From cluster version 13, other callers get
-   * FAILED_PRECONDITION KEYSPACE_RESTORING for a name that a restore has reserved. Unless it is false, the policy may
-   * exceed the limits that 0.6.0 did not have.
+   * FAILED_PRECONDITION KEYSPACE_RESTORING for a name that a restore has reserved. If it is true, the policy may
+   * exceed the limits on policies, as a stored one can.
    */
   isRestore?: boolean | undefined;
 }
@@ -238,7 +238,7 @@ export interface CreateKeyspaceResponse {
 export interface DropKeyspaceRequest {
   clusterId: number;
   name: string;
-  /** If present, a keyspace of this name with another id counts as not found. It needs cluster version 13. */
+  /** If present, a keyspace of this name with another id counts as not found. */
   keyspaceId?: number | undefined;
 }
 
@@ -347,11 +347,8 @@ export interface AddReplicaRequest {
   learner: boolean;
   wait: boolean;
   /**
-   * Concerns a change that placement would undo at once. If false, placement rejects the change with
-   * WOULD_BE_UNDONE, and if true, it makes the change. If absent, it counts as false in a change with a request id,
-   * as from a client of 0.6.0. Without an id, as from a client of 0.5.0, placement makes the change and warns.
-   * Only an explicit false makes placement reject, with QUORUM_AT_RISK, a change after which the shard would
-   * depend on a store in maintenance or being drained.
+   * Makes a change that placement would undo at once (WOULD_BE_UNDONE), or after which the shard would depend on a
+   * store in maintenance or being drained (QUORUM_AT_RISK).
    */
   force?: boolean | undefined;
 }
@@ -370,11 +367,8 @@ export interface MoveReplicaRequest {
   toStoreId: number;
   wait: boolean;
   /**
-   * Concerns a change that placement would undo at once. If false, placement rejects the change with
-   * WOULD_BE_UNDONE, and if true, it makes the change. If absent, it counts as false in a change with a request id,
-   * as from a client of 0.6.0. Without an id, as from a client of 0.5.0, placement makes the change and warns.
-   * Only an explicit false makes placement reject, with QUORUM_AT_RISK, a change after which the shard would
-   * depend on a store in maintenance or being drained.
+   * Makes a change that placement would undo at once (WOULD_BE_UNDONE), or after which the shard would depend on a
+   * store in maintenance or being drained (QUORUM_AT_RISK).
    */
   force?: boolean | undefined;
 }
@@ -392,11 +386,8 @@ export interface RemoveReplicaRequest {
   storeId: number;
   wait: boolean;
   /**
-   * Concerns a change that placement would undo at once. If false, placement rejects the change with
-   * WOULD_BE_UNDONE, and if true, it makes the change. If absent, it counts as false in a change with a request id,
-   * as from a client of 0.6.0. Without an id, as from a client of 0.5.0, placement makes the change and warns.
-   * Only an explicit false makes placement reject, with QUORUM_AT_RISK, a change after which the shard would
-   * depend on a store in maintenance or being drained.
+   * Makes a change that placement would undo at once (WOULD_BE_UNDONE), or after which the shard would depend on a
+   * store in maintenance or being drained (QUORUM_AT_RISK).
    */
   force?: boolean | undefined;
 }
@@ -415,11 +406,7 @@ export interface PlanReplicaChangeRequest {
   removeStoreId: number;
   /** Whether the added replica is a learner. */
   learner: boolean;
-  /**
-   * Concerns a change that placement would undo at once. If false, placement rejects the change with
-   * WOULD_BE_UNDONE, and if true, it makes the change. If absent, it counts as false in a change with a request id,
-   * as from a client of 0.6.0. Without an id, as from a client of 0.5.0, placement makes the change and warns.
-   */
+  /** Makes a change that placement would undo at once (WOULD_BE_UNDONE). */
   force?: boolean | undefined;
 }
 
@@ -438,11 +425,8 @@ export interface PromoteLearnerRequest {
   storeId: number;
   wait: boolean;
   /**
-   * Concerns a change that placement would undo at once. If false, placement rejects the change with
-   * WOULD_BE_UNDONE, and if true, it makes the change. If absent, it counts as false in a change with a request id,
-   * as from a client of 0.6.0. Without an id, as from a client of 0.5.0, placement makes the change and warns.
-   * Only an explicit false makes placement reject, with QUORUM_AT_RISK, a change after which the shard would
-   * depend on a store in maintenance or being drained.
+   * Makes a change that placement would undo at once (WOULD_BE_UNDONE), or after which the shard would depend on a
+   * store in maintenance or being drained (QUORUM_AT_RISK).
    */
   force?: boolean | undefined;
 }
@@ -459,11 +443,7 @@ export interface TransferLeaderRequest {
   shardId: number;
   storeId: number;
   wait: boolean;
-  /**
-   * Concerns a change that placement would undo at once. If false, placement rejects the change with
-   * WOULD_BE_UNDONE, and if true, it makes the change. If absent, it counts as false in a change with a request id,
-   * as from a client of 0.6.0. Without an id, as from a client of 0.5.0, placement makes the change and warns.
-   */
+  /** Makes a change that placement would undo at once (WOULD_BE_UNDONE). */
   force?: boolean | undefined;
 }
 
@@ -482,7 +462,7 @@ export interface ListStoresRequest {
 export interface ListStoresResponse {
   error: Error | undefined;
   stores: Store[];
-  /** True if this member and the placement leader serve CheckStop. Servers up to 0.6.0 do not. */
+  /** True if this member and the placement leader serve CheckStop. */
   servesCheckStop?: boolean | undefined;
 }
 
@@ -498,14 +478,10 @@ export interface DrainStoreRequest {
   leadersOnly: boolean;
   /**
    * With leaders_only: starts maintenance only if CheckStop finds the store safe to stop, and otherwise fails with
-   * FailedPrecondition QUORUM_AT_RISK. Of two concurrent requests that conflict, only one succeeds. Servers up to
-   * 0.6.0 ignore this field.
+   * FailedPrecondition QUORUM_AT_RISK. Of two concurrent requests that conflict, only one succeeds.
    */
   ifSafe?: boolean | undefined;
-  /**
-   * Makes a full drain although shards then lack a location, a required zone or their leader's first location. If it
-   * is absent, only a request without a request id is forced.
-   */
+  /** Makes a full drain although shards then lack a location, a required zone or their leader's first location. */
   force?: boolean | undefined;
   /**
    * With if_safe: the other stores that the caller will stop at the same time. The check includes them, but their
@@ -513,10 +489,7 @@ export interface DrainStoreRequest {
    * are checked.
    */
   stoppingWith: number[];
-  /**
-   * Instead of store_id: up to 1,024 stores whose full drains are checked together, and start all or not at all.
-   * More than one needs cluster version 13. Servers up to 0.6.0 reject the request, because they find no store 0.
-   */
+  /** Instead of store_id: up to 1,024 stores whose full drains are checked together, and start all or not at all. */
   storeIds: number[];
 }
 
@@ -744,7 +717,7 @@ export interface WhyStoreResponse {
 export interface LabelRule {
   key: string;
   values: string[];
-  /** In place of `values`: the store must have another value, or lack the label. It needs cluster version 12. */
+  /** In place of `values`: the store must have another value, or lack the label. */
   excluded?: Texts | undefined;
 }
 
@@ -765,7 +738,6 @@ export interface PlacementPolicy {
   spreadOver: number;
   /** The labels of the preferred leader's store. If empty, any voter may lead. */
   leaderOn: LabelRule[];
-  /** The remaining fields need cluster version 6. */
   learners: LearnerRule[];
   /** Labels nested in `spread`, outermost first. Voters that share a value of one are spread over the next. */
   spreadWithin?: LabelKeys | undefined;
@@ -773,7 +745,7 @@ export interface PlacementPolicy {
   leaderFallbacks?: StoreSelectors | undefined;
   /** Stores that match any of these lead only while no other voter can. */
   neverLead?: StoreSelectors | undefined;
-  /** Where some or all of the voters must be, in addition to voters_on. It needs cluster version 12. */
+  /** Where some or all of the voters must be, in addition to voters_on. */
   locations?: LocationRules | undefined;
 }
 
@@ -897,14 +869,11 @@ export interface SetKeyspacePolicyRequest {
   policy: PlacementPolicy | undefined;
   plan: boolean;
   /**
-   * Replaces all ranges of the keyspace. If it is absent, they are kept, so that a program that does not know
-   * ranges cannot drop them. Ranges need cluster version 10.
+   * Replaces all ranges of the keyspace. If it is absent, they are kept, so that a program that does not know ranges
+   * cannot drop them.
    */
   ranges?: RangePolicies | undefined;
-  /**
-   * The call fails with FailedPrecondition POLICY_CHANGED unless the policy has this revision. It needs cluster
-   * version 12.
-   */
+  /** The call fails with FailedPrecondition POLICY_CHANGED unless the policy has this revision. */
   expectedRevision?: string | undefined;
 }
 
@@ -1105,7 +1074,6 @@ export interface GetClusterStatusResponse {
   insecure: boolean;
   /** For each finding, a command that fixes it or gives more detail. */
   cures: string[];
-  /** Absent if the placement member is of version 1. */
   clusterVersion: ClusterVersion | undefined;
   /** True if an administrator has put the cluster version on hold (`skerry cluster version hold`). */
   versionHeld: boolean;
@@ -1278,7 +1246,7 @@ export interface ListEventsResponse {
 export interface PlanDrainRequest {
   clusterId: number;
   storeId: number;
-  /** If it is absent, a drain that needs DrainStoreRequest.force gets a warning instead of an error. */
+  /** As in DrainStoreRequest. */
   force?: boolean | undefined;
   /** Instead of store_id: the stores of DrainStoreRequest.store_ids. */
   storeIds: number[];
@@ -1292,8 +1260,8 @@ export interface PlanDrainResponse {
   /** For example, the loss of zone safety. */
   warnings: string[];
   /**
-   * The replicas that would stay on these stores or on others that are being drained, if nothing else changes.
-   * The warnings say why. Servers up to 0.6.0 omit it.
+   * The replicas that would stay on these stores or on others that are being drained, if nothing else changes. The
+   * warnings say why.
    */
   blockedReplicas?: number | undefined;
   /**
@@ -12342,7 +12310,7 @@ export const StopObstacle: MessageFns<StopObstacle> = {
  */
 export type AdminService = typeof AdminService;
 export const AdminService = {
-  /** NewRequestId issues the id for one change and its retries. It needs cluster version 12. */
+  /** NewRequestId issues the id for one change and its retries. */
   newRequestId: {
     path: '/skerry.v1.Admin/NewRequestId' as const,
     requestStream: false as const,
@@ -12730,7 +12698,7 @@ export const AdminService = {
     responseSerialize: (value: LocateKeyResponse): Buffer => Buffer.from(LocateKeyResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): LocateKeyResponse => LocateKeyResponse.decode(value),
   },
-  /** ListReplicaOverrides lists the keys whose replicas were changed manually. It needs cluster version 10. */
+  /** ListReplicaOverrides lists the keys whose replicas were changed manually. */
   listReplicaOverrides: {
     path: '/skerry.v1.Admin/ListReplicaOverrides' as const,
     requestStream: false as const,
@@ -12742,10 +12710,7 @@ export const AdminService = {
       Buffer.from(ListReplicaOverridesResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): ListReplicaOverridesResponse => ListReplicaOverridesResponse.decode(value),
   },
-  /**
-   * RemoveReplicaOverrides returns keys to the keyspace's policy after manual changes of their replicas. It
-   * needs cluster version 10.
-   */
+  /** RemoveReplicaOverrides returns keys to the keyspace's policy after manual changes of their replicas. */
   removeReplicaOverrides: {
     path: '/skerry.v1.Admin/RemoveReplicaOverrides' as const,
     requestStream: false as const,
@@ -12758,7 +12723,7 @@ export const AdminService = {
     responseDeserialize: (value: Buffer): RemoveReplicaOverridesResponse =>
       RemoveReplicaOverridesResponse.decode(value),
   },
-  /** SetKeyspaceLimits sets a keyspace's storage quota and request rate limit. It needs cluster version 4. */
+  /** SetKeyspaceLimits sets a keyspace's storage quota and request rate limit. */
   setKeyspaceLimits: {
     path: '/skerry.v1.Admin/SetKeyspaceLimits' as const,
     requestStream: false as const,
@@ -12859,7 +12824,7 @@ export const AdminService = {
 } as const;
 
 export interface AdminServer extends UntypedServiceImplementation {
-  /** NewRequestId issues the id for one change and its retries. It needs cluster version 12. */
+  /** NewRequestId issues the id for one change and its retries. */
   newRequestId: handleUnaryCall<NewRequestIdRequest, NewRequestIdResponse>;
   /** CreateKeyspace creates a keyspace and all of its shards. */
   createKeyspace: handleUnaryCall<CreateKeyspaceRequest, CreateKeyspaceResponse>;
@@ -12939,14 +12904,11 @@ export interface AdminServer extends UntypedServiceImplementation {
   getPolicyStatus: handleUnaryCall<GetPolicyStatusRequest, GetPolicyStatusResponse>;
   /** LocateKey finds the shard, the stores and the rules of a key, which need not exist. */
   locateKey: handleUnaryCall<LocateKeyRequest, LocateKeyResponse>;
-  /** ListReplicaOverrides lists the keys whose replicas were changed manually. It needs cluster version 10. */
+  /** ListReplicaOverrides lists the keys whose replicas were changed manually. */
   listReplicaOverrides: handleUnaryCall<ListReplicaOverridesRequest, ListReplicaOverridesResponse>;
-  /**
-   * RemoveReplicaOverrides returns keys to the keyspace's policy after manual changes of their replicas. It
-   * needs cluster version 10.
-   */
+  /** RemoveReplicaOverrides returns keys to the keyspace's policy after manual changes of their replicas. */
   removeReplicaOverrides: handleUnaryCall<RemoveReplicaOverridesRequest, RemoveReplicaOverridesResponse>;
-  /** SetKeyspaceLimits sets a keyspace's storage quota and request rate limit. It needs cluster version 4. */
+  /** SetKeyspaceLimits sets a keyspace's storage quota and request rate limit. */
   setKeyspaceLimits: handleUnaryCall<SetKeyspaceLimitsRequest, SetKeyspaceLimitsResponse>;
   /** GetKeyspaceLimits shows a keyspace's limits and its use of them. */
   getKeyspaceLimits: handleUnaryCall<GetKeyspaceLimitsRequest, GetKeyspaceLimitsResponse>;

@@ -36,11 +36,11 @@ export interface HistoryOp {
     | { $case: 'hold'; value: TakeHold } //
     /** Releases the hold with this id. */
     | { $case: 'release'; value: string } //
-    /** Changes the mirroring state. It needs cluster version 6. */
+    /** Changes the mirroring state. */
     | { $case: 'mirror'; value: MirrorCommand } //
     /**
-     * Starts a new timeline in the shard, unless the keys of the span have one that started after this
-     * position. A store sends it for a replica that it has from a restore. It needs cluster version 9.
+     * Starts a new timeline in the shard, unless the keys of the span have one that started after this position. A
+     * store sends it for a replica that it has from a restore.
      */
     | { $case: 'startTimeline'; value: ShardPosition }
     | undefined;
@@ -58,7 +58,7 @@ export interface ReadChanges {
   waitMs: number;
   /** The approximate size of the page. */
   pageBytes: number;
-  /** The read fails if a key of the span is on another timeline. Clients of earlier releases omit it. */
+  /** The read fails if a key of the span is on another timeline. */
   timelines?: TimelineIds | undefined;
 }
 
@@ -99,8 +99,8 @@ export interface HistoryResult {
   /** The mirroring state, if the shard has one. It is left out of the answer to ReadChanges. */
   mirror?: ShardMirror | undefined;
   /**
-   * Only `status` and `mirror` return the next two fields, and stores of release 0.3.0 omit them.
-   * When this store or one of its peers last accepted a restore, in milliseconds since the Unix epoch, or 0.
+   * Only `status` and `mirror` return the next two fields. When this store or one of its peers last accepted a restore,
+   * in milliseconds since the Unix epoch, or 0.
    */
   restoredAtMs?: number | undefined;
   /** An unsafe recovery or a restore may have lost changes of the shard up to this revision. 0 if none is known. */
@@ -215,7 +215,7 @@ export interface ShardHistory {
   inherited: LogStream[];
 }
 
-/** TimelineSpan names the timeline of some keys (src/model/timeline.ts). It needs cluster version 9. */
+/** TimelineSpan names the timeline of some keys (src/model/timeline.ts). */
 export interface TimelineSpan {
   startKey: Uint8Array;
   endKey: Uint8Array;
@@ -250,8 +250,8 @@ export interface RestoredSpans {
 }
 
 /**
- * TimelineCommand starts a new timeline through the shard's Raft log, unless the keys of the span already have
- * one that started after its position. It needs cluster version 9.
+ * TimelineCommand starts a new timeline through the shard's Raft log, unless the keys of the span already have one that
+ * started after its position.
  */
 export interface TimelineCommand {
   id: number;

@@ -240,9 +240,9 @@ export interface Mutation {
      * expiry. It has no effect on a missing entry.
      */
     | { $case: 'touch'; value: boolean } //
-    /** Like fold, but expire_in_ms applies only if the counter is created. It needs cluster version 3. */
+    /** Like fold, but expire_in_ms applies only if the counter is created. */
     | { $case: 'foldKeepingExpiry'; value: Fold } //
-    /** Like set, but an existing entry keeps its expiry. It needs cluster version 3. */
+    /** Like set, but an existing entry keeps its expiry. */
     | { $case: 'setKeepingExpiry'; value: Uint8Array }
     | undefined;
   /** The TTL of the written entry in milliseconds, or 0 for none. */
@@ -336,13 +336,13 @@ export interface WriteCommand {
    */
   shardVersion?: number | undefined;
   /**
-   * Marks a write of a mirror, which is applied only if its session holds the claim on a standby. Unless it is
-   * empty, it is a MirrorRecord that is stored with the write. It needs cluster version 6.
+   * Marks a write of a mirror, which is applied only if its session holds the claim on a standby. Unless it is empty,
+   * it is a MirrorRecord that is stored with the write.
    */
   mirror?: Uint8Array | undefined;
   /**
-   * In a write run: the sequence of the previous write. This one is applied only if the shard has recorded the
-   * outcome of that one, so the two may have different keys. It needs cluster version 11.
+   * In a write run: the sequence of the previous write. This one is applied only if the shard has recorded the outcome
+   * of that one, so the two may have different keys.
    */
   follows?: number | undefined;
   /**
@@ -392,8 +392,8 @@ export interface PrepareStep {
   /** The shard's revision is raised above this value. */
   clock: number;
   /**
-   * How long the transaction may take from its first lock to its commit, if that is more than the default of 5
-   * seconds. All steps of a transaction have the same value. It needs cluster version 3.
+   * How long the transaction may take from its first lock to its commit, if that is more than the default of 5 seconds.
+   * All steps of a transaction have the same value.
    */
   lifetimeMs?: number | undefined;
   /** See CommitStep. */
@@ -417,16 +417,13 @@ export interface CommitStep {
   keys: Uint8Array[];
   /** See PrepareStep. */
   lifetimeMs?: number | undefined;
-  /** Replaces `keys` in a large transaction: a range that contains all of them. It needs cluster version 3. */
+  /** Replaces `keys` in a large transaction: a range that contains all of them. */
   span?: EncodedRange | undefined;
-  /**
-   * The shard adds these to the results of this step, so that a retry by another coordinator gets them all. It
-   * needs cluster version 11.
-   */
+  /** The shard adds these to the results of this step, so that a retry by another coordinator gets them all. */
   prepared?: PreparedFindings | undefined;
-  /** Set if the transaction combines several writes. It needs cluster version 12. */
+  /** Set if the transaction combines several writes. */
   group?: CommitMembers | undefined;
-  /** With this, each of those writes takes effect at a revision of its own. It needs cluster version 13. */
+  /** With this, each of those writes takes effect at a revision of its own. */
   writers?: GroupWriters | undefined;
 }
 
@@ -514,8 +511,8 @@ export interface EncodedRange {
 }
 
 /**
- * LockRangesStep takes shared locks on ranges of one shard, which block writers but not readers. It fails if a
- * key in a range has a write lock. It needs cluster version 3.
+ * LockRangesStep takes shared locks on ranges of one shard, which block writers but not readers. It fails if a key in a
+ * range has a write lock.
  */
 export interface LockRangesStep {
   id: TransactionId | undefined;
@@ -527,8 +524,8 @@ export interface LockRangesStep {
 }
 
 /**
- * ReleaseStep resolves a transaction's key locks and range locks in a range, beginning in the shard of its start
- * key. One step resolves a limited number; see WriteResult.resume_key. It needs cluster version 3.
+ * ReleaseStep resolves a transaction's key locks and range locks in a range, beginning in the shard of its start key.
+ * One step resolves a limited number; see WriteResult.resume_key.
  */
 export interface ReleaseStep {
   id: TransactionId | undefined;
@@ -558,13 +555,9 @@ export interface ReserveStep {
   release: boolean;
   /** If true and there is exactly one key in `reads`, the result's `current` may contain its row (see ValueResult). */
   returnRow: boolean;
-  /** Sent by clients of 0.4.0. It is equivalent to a `loss` of the session with revision 0. */
-  admitsSession: boolean;
-  /** Sent by gateways of 0.4.0. If it is not 0, the step has no effect. */
-  writer: number;
   /**
-   * Reports a loss on the keys in `writes` instead of reserving them. The result's `applied` is true if the leader
-   * now holds them for the writer. Set `release` too, so that earlier releases reserve nothing.
+   * Reports a loss on the keys in `writes` instead of reserving them. The result's `applied` is true if the leader now
+   * holds them for the writer. Set `release` too.
    */
   loss?: Loss | undefined;
 }
@@ -613,7 +606,7 @@ export interface PreparedWrite {
   /** The TTL, counted from the commit. If 0, expires_at_ms applies. */
   expireInMs: number;
   expiresAtMs: number;
-  /** Set in a group commit. It needs cluster version 13. */
+  /** Set in a group commit. */
   versions?: PreparedVersions | undefined;
 }
 
@@ -704,7 +697,7 @@ export interface SessionStride {
   stride: number;
 }
 
-/** ExpireSessionsCommand drops the sessions of idle clients. It needs cluster version 3. */
+/** ExpireSessionsCommand drops the sessions of idle clients. */
 export interface ExpireSessionsCommand {
   /** The sessions that have not been used after this log index are dropped. */
   lastIndex: number;
@@ -713,8 +706,8 @@ export interface ExpireSessionsCommand {
 }
 
 /**
- * AgeEvictionsCommand makes old evictions of sessions count as expiries, which do not affect recent retries. It
- * also dates the evictions that have no dropped_index yet with its own log index. It needs cluster version 10.
+ * AgeEvictionsCommand makes old evictions of sessions count as expiries, which do not affect recent retries. It also
+ * dates the evictions that have no dropped_index yet with its own log index.
  */
 export interface AgeEvictionsCommand {
   /** The evictions with a dropped_index up to this one are old. */
@@ -997,12 +990,6 @@ export interface BatchWriteResponse {
   revision: number;
   failedChecks: number[];
   findings: Finding[];
-  /**
-   * The former name of applied, for programs that find fields by reflection. It has the same value.
-   *
-   * @deprecated
-   */
-  swapped: boolean;
 }
 
 /** CompareAndSwapRequest: see Swap. */
@@ -1174,10 +1161,7 @@ export interface CopyPage {
   nextKey: Uint8Array;
   entries: number;
   sha256: Uint8Array;
-  /**
-   * The shard's resolved revision when the view was opened: the view has every change at or below it. Absent
-   * if the store is of cluster version 2 or older.
-   */
+  /** The shard's resolved revision when the view was opened: the view has every change at or below it. */
   resolved?: number | undefined;
   /**
    * The entries, each in this format (see ValueResult for the row):
@@ -4814,8 +4798,6 @@ function createBaseReserveStep(): ReserveStep {
     renew: false,
     release: false,
     returnRow: false,
-    admitsSession: false,
-    writer: 0,
     loss: undefined,
   };
 }
@@ -4842,12 +4824,6 @@ export const ReserveStep: MessageFns<ReserveStep> = {
     }
     if (message.returnRow !== false) {
       writer.uint32(56).bool(message.returnRow);
-    }
-    if (message.admitsSession !== false) {
-      writer.uint32(64).bool(message.admitsSession);
-    }
-    if (message.writer !== 0) {
-      writer.uint32(72).uint32(message.writer);
     }
     if (message.loss !== undefined) {
       Loss.encode(message.loss, writer.uint32(82).fork()).join();
@@ -4924,22 +4900,6 @@ export const ReserveStep: MessageFns<ReserveStep> = {
             message.returnRow = reader.bool();
             continue;
           }
-          case 8: {
-            if (tag !== 64) {
-              break;
-            }
-
-            message.admitsSession = reader.bool();
-            continue;
-          }
-          case 9: {
-            if (tag !== 72) {
-              break;
-            }
-
-            message.writer = reader.uint32();
-            continue;
-          }
           case 10: {
             if (tag !== 82) {
               break;
@@ -4972,8 +4932,6 @@ export const ReserveStep: MessageFns<ReserveStep> = {
     message.renew = object.renew ?? false;
     message.release = object.release ?? false;
     message.returnRow = object.returnRow ?? false;
-    message.admitsSession = object.admitsSession ?? false;
-    message.writer = object.writer ?? 0;
     message.loss = object.loss !== undefined && object.loss !== null ? Loss.fromPartial(object.loss) : undefined;
     return message;
   },
@@ -8359,7 +8317,7 @@ export const BatchWriteRequest: MessageFns<BatchWriteRequest> = {
 };
 
 function createBaseBatchWriteResponse(): BatchWriteResponse {
-  return { error: undefined, applied: false, revision: 0, failedChecks: [], findings: [], swapped: false };
+  return { error: undefined, applied: false, revision: 0, failedChecks: [], findings: [] };
 }
 
 export const BatchWriteResponse: MessageFns<BatchWriteResponse> = {
@@ -8382,9 +8340,6 @@ export const BatchWriteResponse: MessageFns<BatchWriteResponse> = {
     }
     for (const v of message.findings) {
       Finding.encode(v!, writer.uint32(42).fork()).join();
-    }
-    if (message.swapped !== false) {
-      writer.uint32(48).bool(message.swapped);
     }
     return writer;
   },
@@ -8452,14 +8407,6 @@ export const BatchWriteResponse: MessageFns<BatchWriteResponse> = {
             message.findings.push(Finding.decode(reader, reader.uint32()));
             continue;
           }
-          case 6: {
-            if (tag !== 48) {
-              break;
-            }
-
-            message.swapped = reader.bool();
-            continue;
-          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -8482,7 +8429,6 @@ export const BatchWriteResponse: MessageFns<BatchWriteResponse> = {
     message.revision = object.revision ?? 0;
     message.failedChecks = object.failedChecks?.map((e) => e) || [];
     message.findings = object.findings?.map((e) => Finding.fromPartial(e)) || [];
-    message.swapped = object.swapped ?? false;
     return message;
   },
 };

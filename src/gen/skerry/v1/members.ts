@@ -133,9 +133,6 @@ export interface MembersMeetRequest {
   memberId: number;
   /** A random id of the data directory. */
   directoryId: string;
-  /** The index of the last entry in its log. Members of 0.3.0 use it to detect an old copy of the directory. */
-  lastIndex: number;
-  /** Absent if the member is of version 1. */
   supportedVersions: VersionRange | undefined;
 }
 
@@ -1021,7 +1018,7 @@ export const MembersTellResponse: MessageFns<MembersTellResponse> = {
 };
 
 function createBaseMembersMeetRequest(): MembersMeetRequest {
-  return { transportId: 0, memberId: 0, directoryId: '', lastIndex: 0, supportedVersions: undefined };
+  return { transportId: 0, memberId: 0, directoryId: '', supportedVersions: undefined };
 }
 
 export const MembersMeetRequest: MessageFns<MembersMeetRequest> = {
@@ -1034,9 +1031,6 @@ export const MembersMeetRequest: MessageFns<MembersMeetRequest> = {
     }
     if (message.directoryId !== '') {
       writer.uint32(26).string(message.directoryId);
-    }
-    if (message.lastIndex !== 0) {
-      writer.uint32(32).uint64(message.lastIndex);
     }
     if (message.supportedVersions !== undefined) {
       VersionRange.encode(message.supportedVersions, writer.uint32(42).fork()).join();
@@ -1081,14 +1075,6 @@ export const MembersMeetRequest: MessageFns<MembersMeetRequest> = {
             message.directoryId = reader.string();
             continue;
           }
-          case 4: {
-            if (tag !== 32) {
-              break;
-            }
-
-            message.lastIndex = longToNumber(reader.uint64());
-            continue;
-          }
           case 5: {
             if (tag !== 42) {
               break;
@@ -1117,7 +1103,6 @@ export const MembersMeetRequest: MessageFns<MembersMeetRequest> = {
     message.transportId = object.transportId ?? 0;
     message.memberId = object.memberId ?? 0;
     message.directoryId = object.directoryId ?? '';
-    message.lastIndex = object.lastIndex ?? 0;
     message.supportedVersions =
       object.supportedVersions !== undefined && object.supportedVersions !== null
         ? VersionRange.fromPartial(object.supportedVersions)

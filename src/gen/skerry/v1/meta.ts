@@ -252,7 +252,7 @@ export interface Store {
   accelerated?: boolean | undefined;
   /** True if the store reports to placement, but most other stores cannot connect to it. Otherwise absent. */
   unreachable?: boolean | undefined;
-  /** Absent if the store has not reported it, as a store of release 0.6.0 or older never does. */
+  /** Absent if the store has not reported it. */
   space?: DiskSpace | undefined;
 }
 
@@ -315,7 +315,7 @@ export interface Lineage {
   createdAtMs?: number | undefined;
   /** The generation of the placement group whose recovery created the Raft log, if one did. */
   generation?: number | undefined;
-  /** Absent in release 0.6.0 and earlier ones, and in what a leader passes on. */
+  /** Absent in what a leader passes on. */
   anchors?: Anchors | undefined;
   /** The latest accepted runs from before `runs`, if there are any. */
   earlier?: RunLinks | undefined;
@@ -377,7 +377,6 @@ export interface OwnLineage {
   /** The runs that have reported none of their own batches to any server. */
   isolated?: RunIds | undefined;
   earlier?: RunLinks | undefined;
-  /** Release 0.6.0 and earlier ones drop this field and its neighbours when they start. */
   peerAnchors?: Anchors | undefined;
   /** The anchors at servers of the other kind. */
   otherAnchors?: Anchors | undefined;

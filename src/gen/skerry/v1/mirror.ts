@@ -88,7 +88,7 @@ export interface MirrorRecord {
   isDamaged: boolean;
   /** While frozen: the standby has every change, and may have been promoted. */
   isHandedOver: boolean;
-  /** It is stored from cluster version 7 on. A mirror of release 0.3.0 drops it. */
+  /** It is stored from cluster version 7 on. */
   lineage?: MirrorLineage | undefined;
 }
 
@@ -102,7 +102,7 @@ export interface MirrorLineage {
   isPartial: boolean;
   /** Set once the source was found to have another history. */
   fork?: LineageFork | undefined;
-  /** The digest of the source's timelines. It needs cluster version 9 in both clusters. */
+  /** The digest of the source's timelines. */
   timeline?: number | undefined;
 }
 
@@ -153,7 +153,7 @@ export interface KeyspaceMirror {
   keyspaceId: number;
   /** If the shards differ, the role that is the most restrictive for applications. */
   role: MirrorRole;
-  /** Absent if the stores are of release 0.3.0, or have not reported yet. */
+  /** Absent if the stores have not reported yet. */
   peer: MirrorPeer | undefined;
   /** Some shards accept writes and others do not. */
   isPartlyWritable: boolean;

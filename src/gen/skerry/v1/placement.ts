@@ -57,9 +57,8 @@ export interface GetClusterInfoResponse {
   leaderId: number;
   memberId: number;
   memberList: MemberList | undefined;
-  /** The cluster versions that this member supports. Absent if the member is of version 1 or older. */
+  /** The cluster versions that this member supports. */
   supportedVersions: VersionRange | undefined;
-  /** Absent if the member is of version 1 or older. */
   clusterVersion: ClusterVersion | undefined;
 }
 
@@ -70,7 +69,6 @@ export interface BootstrapRequest {}
 export interface BootstrapResponse {
   error: Error | undefined;
   clusterId: number;
-  /** Absent if the placement leader is of version 1 or older. */
   clusterVersion: ClusterVersion | undefined;
 }
 
@@ -86,13 +84,12 @@ export interface RegisterStoreRequest {
   directoryId: string;
   /** If absent, the timing is not compared with that of other stores. */
   raftTiming?: RaftTiming | undefined;
-  /** Absent if the store is of version 1 or older. */
   supportedVersions: VersionRange | undefined;
   /** The newest generation of the placement group that the store knows (see MemberList). */
   generation?: number | undefined;
-  /** The history of the data directory. Absent in the first registration, and if the store is of 0.3.0. */
+  /** The history of the data directory. Absent in the first registration. */
   lineage?: Lineage | undefined;
-  /** Absent in the first registration, and if the store is of 0.4.0 or earlier. */
+  /** Absent in the first registration. */
   witnessedMembers?: WitnessedMembers | undefined;
 }
 
@@ -144,11 +141,9 @@ export interface StoreReport {
   certificateExpiresAtMs: number;
   /** The store's wall clock in milliseconds since the Unix epoch, or 0 if it is not reported. */
   wallMs: number;
-  /** Absent if the store is of version 1 or older. */
   supportedVersions: VersionRange | undefined;
   /** The cluster version that the store has recorded in its data directory. */
   clusterVersion: ClusterVersion | undefined;
-  /** Absent if the store is of version 1. */
   clock: ClockReport | undefined;
   /** Absent unless a keyspace with a rate limit has had requests. */
   rates?: RateReport | undefined;
@@ -159,7 +154,6 @@ export interface StoreReport {
    * acknowledged writes, so they are not in `quarantined`, but count in quarantined_count.
    */
   contradicted: HeldReplica[];
-  /** Absent if the store is of release 0.3.0 or older. */
   links?: LinkReport | undefined;
   /** True if the store understands SplitShard.by_load. */
   splitsByLoad?: boolean | undefined;
@@ -169,7 +163,6 @@ export interface StoreReport {
   storedCatalog?: CatalogPosition | undefined;
   /** The replicas that have given up their rows for a shard that was split from theirs, and wait for a snapshot. */
   displacedCount?: number | undefined;
-  /** Absent if the store is of release 0.6.0 or older. */
   space?: DiskSpace | undefined;
   /** The number of shards that a recovery has fenced on this store. Absent if there are none. */
   fenceCount?: number | undefined;
@@ -275,7 +268,7 @@ export interface ShardReport {
   writesPerS: number;
   /** False until the leader has measured the size. */
   sizeKnown: boolean;
-  /** Absent if the keyspace was never mirrored, or if the store is of release 0.3.0. */
+  /** Absent if the keyspace was never mirrored. */
   mirror?: ShardRole | undefined;
 }
 
@@ -388,7 +381,7 @@ export interface HeldReplica {
   keyspaceId: number;
 }
 
-/** ReplicaQueries asks whether replicas are members of their shards. Releases up to 0.4.0 ignore it. */
+/** ReplicaQueries asks whether replicas are members of their shards. */
 export interface ReplicaQueries {
   replicas: HeldReplica[];
   /** Shards without a leader that placement does not seem to know. It confirms their members to their stores. */
@@ -670,7 +663,7 @@ export interface StoreSessionResponse {
   witnessed?: Lineage | undefined;
   /** The positions that have changed since the previous frame. */
   memberPositions: MemberPosition[];
-  /** The id of the leader, for the store's anchor. Absent if the leader is of 0.6.0 or earlier. */
+  /** The id of the leader, for the store's anchor. */
   memberId?: number | undefined;
   /** From cluster version 6: sent in the first frame and after each change. */
   leaderRankings?: LeaderRankings | undefined;
@@ -827,14 +820,11 @@ export interface ListRoutesRequest {
   endKey: Uint8Array;
   /** The maximum number of routes. 0 selects the member's default. */
   limit: number;
-  /**
-   * Encoded keys in ascending order, all inside the range. If there are any, only their shards are listed.
-   * Releases up to 0.3.0 ignore them, and list the range.
-   */
+  /** Encoded keys in ascending order, all inside the range. If there are any, only their shards are listed. */
   keys: Uint8Array[];
   /**
-   * If it is not 0, it replaces the limit in a keyspace that has more shards than the limit. A client thus reads
-   * all routes of a small keyspace, and few of a large one. Releases up to 0.3.0 ignore it.
+   * If it is not 0, it replaces the limit in a keyspace that has more shards than the limit. A client thus reads all
+   * routes of a small keyspace, and few of a large one.
    */
   partialLimit: number;
 }
@@ -887,8 +877,8 @@ export interface WatchRoutesRequest {
   clusterId: number;
   keyspaceId: number;
   /**
-   * While the keyspace has more shards than this, the stream carries no routes (see on_demand). If it is absent,
-   * all routes are sent. Releases up to 0.3.0 ignore it.
+   * While the keyspace has more shards than this, the stream carries no routes (see on_demand). If it is absent, all
+   * routes are sent.
    */
   shardsMax?: number | undefined;
 }
@@ -907,17 +897,6 @@ export interface WatchRoutesResponse {
    * fetch routes with ListRoutes. That frame also has initial_done. False means that a full listing begins.
    */
   onDemand?: boolean | undefined;
-}
-
-/** ListStoreAddressesRequest requests all stores. */
-export interface ListStoreAddressesRequest {
-  clusterId: number;
-}
-
-/** ListStoreAddressesResponse contains all stores. */
-export interface ListStoreAddressesResponse {
-  error: Error | undefined;
-  stores: Store[];
 }
 
 function createBasePlacementMember(): PlacementMember {
@@ -8611,128 +8590,6 @@ export const WatchRoutesResponse: MessageFns<WatchRoutesResponse> = {
   },
 };
 
-function createBaseListStoreAddressesRequest(): ListStoreAddressesRequest {
-  return { clusterId: 0 };
-}
-
-export const ListStoreAddressesRequest: MessageFns<ListStoreAddressesRequest> = {
-  encode(message: ListStoreAddressesRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
-    if (message.clusterId !== 0) {
-      writer.uint32(8).uint64(message.clusterId);
-    }
-    return writer;
-  },
-
-  decode(input: BinaryReader | Uint8Array, length?: number): ListStoreAddressesRequest {
-    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
-    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
-    if (previousRecursionDepth >= 100) {
-      throw new globalThis.Error('protobuf decode recursion limit exceeded');
-    }
-    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
-    try {
-      const end = length === undefined ? reader.len : reader.pos + length;
-      const message = createBaseListStoreAddressesRequest();
-      while (reader.pos < end) {
-        const tag = reader.uint32();
-        switch (tag >>> 3) {
-          case 1: {
-            if (tag !== 8) {
-              break;
-            }
-
-            message.clusterId = longToNumber(reader.uint64());
-            continue;
-          }
-        }
-        if ((tag & 7) === 4 || tag === 0) {
-          break;
-        }
-        reader.skip(tag & 7);
-      }
-      return message;
-    } finally {
-      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
-    }
-  },
-
-  create(base?: DeepPartial<ListStoreAddressesRequest>): ListStoreAddressesRequest {
-    return ListStoreAddressesRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ListStoreAddressesRequest>): ListStoreAddressesRequest {
-    const message = createBaseListStoreAddressesRequest();
-    message.clusterId = object.clusterId ?? 0;
-    return message;
-  },
-};
-
-function createBaseListStoreAddressesResponse(): ListStoreAddressesResponse {
-  return { error: undefined, stores: [] };
-}
-
-export const ListStoreAddressesResponse: MessageFns<ListStoreAddressesResponse> = {
-  encode(message: ListStoreAddressesResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
-    if (message.error !== undefined) {
-      Error.encode(message.error, writer.uint32(10).fork()).join();
-    }
-    for (const v of message.stores) {
-      Store.encode(v!, writer.uint32(18).fork()).join();
-    }
-    return writer;
-  },
-
-  decode(input: BinaryReader | Uint8Array, length?: number): ListStoreAddressesResponse {
-    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
-    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
-    if (previousRecursionDepth >= 100) {
-      throw new globalThis.Error('protobuf decode recursion limit exceeded');
-    }
-    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
-    try {
-      const end = length === undefined ? reader.len : reader.pos + length;
-      const message = createBaseListStoreAddressesResponse();
-      while (reader.pos < end) {
-        const tag = reader.uint32();
-        switch (tag >>> 3) {
-          case 1: {
-            if (tag !== 10) {
-              break;
-            }
-
-            message.error = Error.decode(reader, reader.uint32());
-            continue;
-          }
-          case 2: {
-            if (tag !== 18) {
-              break;
-            }
-
-            message.stores.push(Store.decode(reader, reader.uint32()));
-            continue;
-          }
-        }
-        if ((tag & 7) === 4 || tag === 0) {
-          break;
-        }
-        reader.skip(tag & 7);
-      }
-      return message;
-    } finally {
-      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
-    }
-  },
-
-  create(base?: DeepPartial<ListStoreAddressesResponse>): ListStoreAddressesResponse {
-    return ListStoreAddressesResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ListStoreAddressesResponse>): ListStoreAddressesResponse {
-    const message = createBaseListStoreAddressesResponse();
-    message.error = object.error !== undefined && object.error !== null ? Error.fromPartial(object.error) : undefined;
-    message.stores = object.stores?.map((e) => Store.fromPartial(e)) || [];
-    return message;
-  },
-};
-
 /**
  * Placement tracks stores, keyspaces and shards. Any member serves it, and forwards the calls that need the
  * leader.
@@ -8847,22 +8704,6 @@ export const PlacementService = {
     responseSerialize: (value: WatchRoutesResponse): Buffer => Buffer.from(WatchRoutesResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): WatchRoutesResponse => WatchRoutesResponse.decode(value),
   },
-  /**
-   * ListStoreAddresses lists every store with its address. Use Admin.ListStores instead.
-   *
-   * @deprecated
-   */
-  listStoreAddresses: {
-    path: '/skerry.v1.Placement/ListStoreAddresses' as const,
-    requestStream: false as const,
-    responseStream: false as const,
-    requestSerialize: (value: ListStoreAddressesRequest): Buffer =>
-      Buffer.from(ListStoreAddressesRequest.encode(value).finish()),
-    requestDeserialize: (value: Buffer): ListStoreAddressesRequest => ListStoreAddressesRequest.decode(value),
-    responseSerialize: (value: ListStoreAddressesResponse): Buffer =>
-      Buffer.from(ListStoreAddressesResponse.encode(value).finish()),
-    responseDeserialize: (value: Buffer): ListStoreAddressesResponse => ListStoreAddressesResponse.decode(value),
-  },
 } as const;
 
 export interface PlacementServer extends UntypedServiceImplementation {
@@ -8889,12 +8730,6 @@ export interface PlacementServer extends UntypedServiceImplementation {
   getShardById: handleUnaryCall<GetShardByIdRequest, GetShardByIdResponse>;
   /** WatchRoutes sends every change of a route of the keyspace, beginning with all of them. */
   watchRoutes: handleServerStreamingCall<WatchRoutesRequest, WatchRoutesResponse>;
-  /**
-   * ListStoreAddresses lists every store with its address. Use Admin.ListStores instead.
-   *
-   * @deprecated
-   */
-  listStoreAddresses: handleUnaryCall<ListStoreAddressesRequest, ListStoreAddressesResponse>;
 }
 
 type Builtin = Date | Function | Uint8Array | string | number | boolean | undefined;

@@ -88,7 +88,7 @@ export interface Hello {
   protocolVersion: number;
   /** Absent if the host runs no Raft groups. */
   raftTiming?: RaftTiming | undefined;
-  /** The history of the sender's data directory. Absent on snapshot streams, and if the sender is of 0.3.0. */
+  /** The history of the sender's data directory. Absent on snapshot streams. */
   lineage?: Lineage | undefined;
   /** What the sender remembers of the receiver's data directory. */
   witnessed?: Lineage | undefined;
@@ -110,7 +110,7 @@ export interface StoreBeat {
   responses: HeartbeatColumns | undefined;
   /** True if the sender's disk is full, so leaderships should not be transferred to it. */
   diskFull: boolean;
-  /** Absent if the sender is a placement member or a store of cluster version 1. */
+  /** Absent if the sender is a placement member. */
   clock: ClockSample | undefined;
 }
 
@@ -159,8 +159,8 @@ export interface ForwardRequest {
 }
 
 /**
- * ForwardedCaller has the credentials of the client whose request is forwarded. It is empty if the store acts
- * for itself, and stores up to 0.6.0 neither send nor read it. BatchOp must not use its field numbers.
+ * ForwardedCaller has the credentials of the client whose request is forwarded. It is empty if the store acts for
+ * itself. BatchOp must not use its field numbers.
  */
 export interface ForwardedCaller {
   /** The URI of the identity in the client's certificate, or empty if it has none. */

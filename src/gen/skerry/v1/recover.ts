@@ -36,7 +36,7 @@ export interface ShardRecovery {
   detail?: string | undefined;
   /** True if the shard has its majority, and keeps all of its replicas and writes. */
   keepsReplicas?: boolean | undefined;
-  /** The keys that come from this replica, in order. Empty if the server is of release 0.6.0 or earlier. */
+  /** The keys that come from this replica, in order. */
   keys: RecoveredKeys[];
   /** True if the keys come from the rows that the replica left behind when it gave them up. */
   isRemnant?: boolean | undefined;

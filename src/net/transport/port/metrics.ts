@@ -85,13 +85,11 @@ export function startMetricsServer(
   gauge('build_info', 'Always 1. The label holds the Skerry version.', () => [[{ version: packageVersion }, 1]], [
     'version',
   ]);
-  const expiresAtS = (): number => (tls?.files.current().validity?.untilMs ?? 0) / 1_000;
   gauge(
     'certificate_expiry_timestamp_seconds',
     'Unix time at which the certificate of this server expires, or 0 without TLS.',
-    expiresAtS,
+    () => (tls?.files.current().validity?.untilMs ?? 0) / 1_000,
   );
-  gauge('certificate_expires_seconds', 'Deprecated name of certificate_expiry_timestamp_seconds.', expiresAtS);
   gauge(
     'certificate_overdue',
     '1 if less than 10% of the validity period of the certificate remains and it should be renewed.',

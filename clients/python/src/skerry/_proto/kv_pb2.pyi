@@ -1110,7 +1110,7 @@ class RequestHeader(_message.Message):
     def __init__(self, cluster_id: _Optional[int] = ..., shard_id: _Optional[int] = ..., epoch: _Optional[_Union[Epoch, _Mapping]] = ..., keyspace_id: _Optional[int] = ..., timeout_ms: _Optional[int] = ..., consistency: _Optional[_Union[Consistency, str]] = ..., allow_forward: _Optional[bool] = ..., session_id: _Optional[int] = ..., sequence: _Optional[int] = ..., acked_below: _Optional[int] = ..., retry: _Optional[bool] = ..., store_id: _Optional[int] = ..., max_staleness_ms: _Optional[int] = ...) -> None: ...
 
 class ReserveStep(_message.Message):
-    __slots__ = ("id", "reads", "ranges", "writes", "renew", "release", "return_row", "admits_session", "writer", "loss")
+    __slots__ = ("id", "reads", "ranges", "writes", "renew", "release", "return_row", "loss")
     ID_FIELD_NUMBER: _ClassVar[int]
     READS_FIELD_NUMBER: _ClassVar[int]
     RANGES_FIELD_NUMBER: _ClassVar[int]
@@ -1118,8 +1118,6 @@ class ReserveStep(_message.Message):
     RENEW_FIELD_NUMBER: _ClassVar[int]
     RELEASE_FIELD_NUMBER: _ClassVar[int]
     RETURN_ROW_FIELD_NUMBER: _ClassVar[int]
-    ADMITS_SESSION_FIELD_NUMBER: _ClassVar[int]
-    WRITER_FIELD_NUMBER: _ClassVar[int]
     LOSS_FIELD_NUMBER: _ClassVar[int]
     id: TransactionId
     reads: _containers.RepeatedScalarFieldContainer[bytes]
@@ -1128,10 +1126,8 @@ class ReserveStep(_message.Message):
     renew: bool
     release: bool
     return_row: bool
-    admits_session: bool
-    writer: int
     loss: Loss
-    def __init__(self, id: _Optional[_Union[TransactionId, _Mapping]] = ..., reads: _Optional[_Iterable[bytes]] = ..., ranges: _Optional[_Iterable[_Union[EncodedRange, _Mapping]]] = ..., writes: _Optional[_Iterable[bytes]] = ..., renew: _Optional[bool] = ..., release: _Optional[bool] = ..., return_row: _Optional[bool] = ..., admits_session: _Optional[bool] = ..., writer: _Optional[int] = ..., loss: _Optional[_Union[Loss, _Mapping]] = ...) -> None: ...
+    def __init__(self, id: _Optional[_Union[TransactionId, _Mapping]] = ..., reads: _Optional[_Iterable[bytes]] = ..., ranges: _Optional[_Iterable[_Union[EncodedRange, _Mapping]]] = ..., writes: _Optional[_Iterable[bytes]] = ..., renew: _Optional[bool] = ..., release: _Optional[bool] = ..., return_row: _Optional[bool] = ..., loss: _Optional[_Union[Loss, _Mapping]] = ...) -> None: ...
 
 class RowsResult(_message.Message):
     __slots__ = ("rows", "more", "next_key", "count", "stamp_source", "read_stamp", "write_stamp", "change_stamp", "mark")

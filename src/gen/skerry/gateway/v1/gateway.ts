@@ -114,9 +114,8 @@ export interface PutRequest {
   idempotencyKey: string;
   reservedKeys: boolean;
   /**
-   * If true, the idempotency key is remembered separately for each key, so its reuse for another key is not
-   * detected. In a hash keyspace, the put then needs no two-phase commit. All attempts must have the same
-   * setting. It needs cluster version 13.
+   * If true, the idempotency key is remembered separately for each key, so its reuse for another key is not detected.
+   * In a hash keyspace, the put then needs no two-phase commit. All attempts must have the same setting.
    */
   idempotencyPerKey?: boolean | undefined;
 }
@@ -250,8 +249,8 @@ export interface WriteRequest {
 }
 
 /**
- * Identifies one commit by a session of the caller, so that it is applied at most once and stores no entry. It is
- * meant for client libraries (docs/internals/protocol.md), and needs cluster version 11.
+ * Identifies one commit by a session of the caller, so that it is applied at most once and stores no entry. It is meant
+ * for client libraries (docs/internals/protocol.md).
  */
 export interface Ticket {
   /** A session from placement that the caller uses only for tickets. */
@@ -655,10 +654,9 @@ export interface WriteAndEnqueueResponse {
  *      the handler if its claim is lost or no longer valid.
  *   3. Record the outcome with SettleClaims, and then list the delivery's receipt in `finished`.
  *
- * Otherwise, and if a delivery has no receipt because its store is of release 0.4.0, the store renews the claim while
- * the stream is open. Settle every such delivery with `ack` or `fail` on the same stream, in any order, also after it
- * has expired. These requests have no response. If the stream ends, cancel the handlers. Their messages are delivered
- * again after the visibility timeout, and that counts as a failed attempt.
+ * Otherwise, the store renews the claim while the stream is open. Settle every such delivery with `ack` or `fail` on
+ * the same stream, in any order, also after it has expired. These requests have no response. If the stream ends, cancel
+ * the handlers. Their messages are delivered again after the visibility timeout, and that counts as a failed attempt.
  */
 export interface ConsumeRequest {
   request:
@@ -7297,11 +7295,10 @@ export const WatchLockResponse: MessageFns<WatchLockResponse> = {
  * An empty `keyspace` selects `default`. To authenticate with a token, send the metadata
  * `authorization: Bearer TOKEN`. A unary call without a deadline times out after 10 seconds.
  *
- * An address can be reused by a store of another cluster. To be safe from that, send the metadata
- * `skerry-cluster-id` with the id of the cluster in decimal. A store of another cluster then applies and reveals
- * nothing, and fails the call with FAILED_PRECONDITION and the reason CLUSTER_MISMATCH. Retry at another store.
- * The headers of a response have the same metadata, with the id of the store's cluster. Stores of release 0.3.0
- * and earlier neither check nor send it.
+ * An address can be reused by a store of another cluster. To be safe from that, send the metadata `skerry-cluster-id`
+ * with the id of the cluster in decimal. A store of another cluster then applies and reveals nothing, and fails the
+ * call with FAILED_PRECONDITION and the reason CLUSTER_MISMATCH. Retry at another store. The headers of a response have
+ * the same metadata, with the id of the store's cluster.
  *
  * Keys are bytes, and a string key of Skerry's clients is its UTF-8. Keys that begin with a byte from 0xfa to
  * 0xff are reserved for locks, queues and idempotency records. Unless a request sets `reserved_keys`, writes
@@ -7312,8 +7309,8 @@ export const WatchLockResponse: MessageFns<WatchLockResponse> = {
  * or `false`, and the details of the error, such as `reason`, `field` and `limit`. A write that fails without
  * an ErrorInfo may have been applied.
  *
- * A request can have 96 MiB, which fits the largest atomic write. A larger one fails with RESOURCE_EXHAUSTED and
- * no ErrorInfo. Stores of release 0.3.0 and earlier accept 64 MiB.
+ * A request can have 96 MiB, which fits the largest atomic write. A larger one fails with RESOURCE_EXHAUSTED and no
+ * ErrorInfo.
  *
  * A store ends a stream with a retryable error if the caller should continue at another store:
  *   - UNAVAILABLE if the store is stopping, or has been cut off from most shards of the keyspace for 5 seconds.
@@ -7327,8 +7324,6 @@ export const WatchLockResponse: MessageFns<WatchLockResponse> = {
  *   - The interval is at least 100 ms; a lower one is raised. The clients use 1,000.
  *   - Leave a store from which nothing has arrived for several intervals while the caller was reading. A heartbeat
  *     waits behind earlier responses on the connection, so a large response on a slow link delays it.
- *   - Stores of release 0.3.0 and earlier ignore the field. Their first response is not a heartbeat, and a waiter
- *     for a lock gets none until it holds the lock.
  */
 export type GatewayService = typeof GatewayService;
 export const GatewayService = {
