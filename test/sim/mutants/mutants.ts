@@ -149,9 +149,11 @@ export const simMutants: readonly SimMutant[] = [
   {
     name: 'sessions-are-evicted',
     area: 'sessions',
-    file: 'src/migration/shards/old_sessions.js',
-    find: 'version < firstVersions.sessionArchives',
-    replace: 'true',
+    file: 'store/shard/session_table.js',
+    find: 'if (rules.evictSession !== null && this.hasSurplus && this.#archives.length === 0)',
+    replace:
+      'if (this.hasSurplus) { const [id] = this.#sessions.keys(); this.#remove(id); ' +
+      'this.#forgotten.evicted = { droppedUpTo: [...this.forgottenIds().droppedUpTo, id] }; } if (false)',
     about: 'other clients make a retry UNDETERMINED',
     foundBy: { scenario: 'crowdMeetsRetries' },
   },
