@@ -248,10 +248,14 @@ func (c *fakeCluster) connect(config Config) *Client {
 	return client
 }
 
-// connectWithoutTickets returns a client that gets no session from placement, so its commits use records.
+// connectWithoutTickets returns a client whose request for a ticket session has failed, so its commits use records.
 func (c *fakeCluster) connectWithoutTickets() *Client {
 	client := c.connect(Config{})
-	c.placementHook.Store(new(func(method string, _ grpc.ServerStream) bool { return method == "AllocateIds" }))
+	ended, cancel := context.WithCancel(c.t.Context())
+	cancel()
+	client.tickets.mutex.Lock()
+	defer client.tickets.mutex.Unlock()
+	client.tickets.requestedAt, client.tickets.firstRequest = time.Now().Add(time.Hour), ended
 	return client
 }
 

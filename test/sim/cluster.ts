@@ -92,12 +92,6 @@ export class SimCluster extends MachineCluster {
     this.environment.token = token;
   }
 
-  /** Removes the foreign stores as an operator would, because the cluster version waits for every registered store. */
-  async removeForeignStores(admin: AdminClient): Promise<void> {
-    for (const { storeId, directoryId, state } of [...(this.placementLeader()?.state.stores.all() ?? [])])
-      if (directoryId.startsWith(foreignPrefix) && state === 'up') await admin.drainStore(storeId, { force: true });
-  }
-
   /**
    * Registers a store that never contacts placement again. Returns null on success, or the reason for
    * failure.

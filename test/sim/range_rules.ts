@@ -2,7 +2,6 @@ import { inspect } from 'node:util';
 import { must } from '../../src/base/assert.js';
 import { Prng } from '../../src/base/prng.js';
 import { type AdminClient, type KeyspacePolicy, type PolicyRange, SkerryError } from '../../src/client/index.js';
-import { rangePolicyVersion } from '../support/old_versions.js';
 import { type LabelRule, OperatorState, type ReplicaOverride } from '../../src/gen/skerry/v1/admin.js';
 import { ReplicaRole, type Shard } from '../../src/gen/skerry/v1/meta.js';
 import { endOfPrefix, inRange } from '../../src/model/encoded_key.js';
@@ -101,11 +100,7 @@ export class RangeRules {
         await clock.advance(250);
       }
     };
-    await until(async (admin) => {
-      if ((this.#cluster.placementLeader()?.state.clusterVersion.active ?? Infinity) < rangePolicyVersion)
-        await this.#cluster.removeForeignStores(admin);
-      return this.#findProblem(admin);
-    });
+    await until((admin) => this.#findProblem(admin));
     this.#note(`every key has its replicas, after ${this.#acknowledged.length} acknowledged changes of overrides`);
     await until(async (admin) => {
       await admin.setKeyspacePolicy(keyspaceName, { ...plainRules(votersMin), ranges: [] });

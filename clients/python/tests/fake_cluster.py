@@ -45,7 +45,6 @@ class FakeCluster:
         self.shards = [shard(1, b"", b"m"), shard(2, b"m", b"")]
         self.generation = 0
         self.version = 13
-        self.allocation = kv.AllocateIdsResponse(first_id=99)
         self.list_routes: Callable[[kv.ListRoutesRequest], kv.ListRoutesResponse] = lambda _: self.page(self.shards)
         self.get_keyspace: Callable[[kv.GetKeyspaceRequest], kv.GetKeyspaceResponse] = lambda _: named_keyspace(1)
         self.probe_error = kv.Error(invalid_argument=kv.InvalidArgument())
@@ -145,7 +144,7 @@ class FakeCluster:
                 cluster_version=kv.ClusterVersion(active=self.version),
             ),
             "GetKeyspace": lambda request: self.get_keyspace(kv.GetKeyspaceRequest.FromString(request)),
-            "AllocateIds": lambda _: self.allocation,
+            "AllocateIds": lambda _: kv.AllocateIdsResponse(first_id=99),
             "ListRoutes": lambda request: self.list_routes(kv.ListRoutesRequest.FromString(request)),
         }
         services: dict[str, dict[str, Any]] = {

@@ -2,6 +2,7 @@
 
 import asyncio
 from datetime import timedelta
+from unittest.mock import AsyncMock
 
 import grpc
 import pytest
@@ -46,9 +47,11 @@ async def test_an_old_cluster_is_refused(fake: FakeCluster) -> None:
         await fake.client.connect()
 
 
-async def test_an_atomic_write_is_retried_with_the_same_idempotency_key(fake: FakeCluster) -> None:
-    await fake.client.connect()
-    fake.allocation = kv.AllocateIdsResponse(error=kv.Error(server_is_busy=kv.ServerIsBusy()))
+async def test_an_atomic_write_is_retried_with_the_same_idempotency_key(
+    fake: FakeCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    # Placement provides no session for tickets.
+    monkeypatch.setattr(fake.client._gateway.tickets, "open_session", AsyncMock(return_value=False))
     write, keys = fake.client.atomic().put("a", 1).delete("z"), []
     for attempts in (2, 1):
         commit = asyncio.create_task(write.commit())

@@ -4,6 +4,9 @@
  * you pin a release.
  */
 export const allowedRemovals: readonly RegExp[] = [
+  /\.(runtime|dial|ownStore|isRestore|waitingOps|range)$/,
+  /^\. (BatchMutation|KeyValue|Atomic\.(view|content)|Lease\.(entries|remainingMs))$/,
+  /^\. KeyspaceHistory\.(spanFor|openSnapshot|openFeed|closeSnapshots)$/,
   /^\. SkerryClient[.#](getLocked|getEntryNow|scanPages|copyPage|shardOf|leaderOf|track)$/,
   /\bskerry_(raftlog_batches_total|certificate_expires_seconds)\b/,
 ];

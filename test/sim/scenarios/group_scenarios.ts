@@ -1,3 +1,4 @@
+import { outsideCallbacks } from '../../../src/client/core/nested_writes.js';
 import type { Atomic, LoggedChange } from '../../../src/client/index.js';
 import { GroupAdditions } from '../group_additions.js';
 import { SafetyError } from '../verdict.js';
@@ -76,7 +77,9 @@ export async function groupMembersCount(stage: Stage): Promise<void> {
   const { client, kv } = stage;
   const { clock } = stage.cluster;
   await splitInTwo(stage);
-  const add = (key: string): Promise<unknown> => kv.atomic().sum('a-total', 1).set(key, 0).commit();
+  // These stand for other callers of the client, which write while the callback runs.
+  const add = (key: string): Promise<unknown> =>
+    outsideCallbacks(() => kv.atomic().sum('a-total', 1).set(key, 0).commit());
   for (let rows = 1; rows <= bursts; rows++) {
     const added: Promise<unknown>[] = [];
     const count = await clock.resolve(

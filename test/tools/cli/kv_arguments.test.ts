@@ -64,6 +64,12 @@ t.test('a value that the codec of the entry cannot hold is refused, unless a fla
   await t.rejects(set(String(2n ** 63n), { codec: codecs.counter.tag }), /at most 64 bits/);
 });
 
+t.test('plain words replace a JSON string, but a mistyped one does not', async (t) => {
+  await store(codecs.json, 'hi');
+  await t.rejects(set('"hello'), /k has the codec json/);
+  t.equal(await set('hello'), 'hello');
+});
+
 t.test('a new entry is JSON or text, and mistyped JSON is refused', async (t) => {
   await raw.delete(key);
   for (const value of [false, 30, -1.5, { a: [1] }, []]) t.strictSame(await set(JSON.stringify(value)), value);

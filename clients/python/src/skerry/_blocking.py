@@ -193,7 +193,7 @@ class Client:
         return _run(self._client.get(key, timeout=timeout))
 
     def get_many(self, keys: Iterable[Key], *, timeout: Duration | None = None) -> list[Entry | None]:
-        """Returns an entry or None for each key. They are not a snapshot: a transaction provides one."""
+        """Returns an entry or None for each key, as they were at one instant."""
         # An iterator may run the caller's code, which belongs in the caller's thread.
         listed = list(keys) if isinstance(keys, Iterable) and not isinstance(keys, (str, bytes, tuple)) else keys
         return _run(self._client.get_many(listed, timeout=timeout))

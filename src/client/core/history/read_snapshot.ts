@@ -330,7 +330,8 @@ function cannotOpen(failures: readonly unknown[]): unknown {
   if (full instanceof SkerryError) {
     return new SkerryError('SERVER_BUSY', full.message, { retryable: true, details: full.details });
   }
-  const message = 'the snapshot could not be opened because shards were changing or stores were unavailable: try again';
+  const causes = 'too many were being opened, shards were changing or stores were unavailable';
+  const message = `a snapshot for this read could not be opened in time, because ${causes}: try again`;
   return new SkerryError('DEADLINE_EXCEEDED', message, { retryable: true, cause: failures[0] });
 }
 

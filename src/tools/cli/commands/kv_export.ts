@@ -30,6 +30,17 @@ export async function* readLines(entries: AsyncIterable<KeyEntry>, base64 = fals
   }
 }
 
+/** A reader that exits early ends other commands at once, but this one first closes its snapshot. */
+async function writeToOutput(lines: AsyncGenerator<string>): Promise<void> {
+  process.stdout.removeAllListeners('error');
+  try {
+    await pipeline(lines, process.stdout, { end: false });
+  } catch (error) {
+    await lines.return(undefined);
+    if ((error as NodeJS.ErrnoException).code !== 'EPIPE') throw error;
+  }
+}
+
 async function exportTo(client: SkerryClient, file: string | undefined, flags: ExportFlags): Promise<void> {
   const progress = new ProgressBar('records exported', 0, 'record exported');
   // In this command, --base64 applies only to the output.
@@ -42,7 +53,7 @@ async function exportTo(client: SkerryClient, file: string | undefined, flags: E
       progress.add(1);
     }
   };
-  if (file === undefined) await pipeline(lines, process.stdout, { end: false });
+  if (file === undefined) await writeToOutput(lines());
   else await writeExportFile(client, file, lines());
   progress.finish();
 }

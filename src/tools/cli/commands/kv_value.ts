@@ -38,7 +38,7 @@ export async function resolveValue(
     checkNamedCodec(parsed, chosen);
     return { value: content, tag: parsed.tag };
   }
-  const tag = chosen ?? current?.tag ?? inferTag(given, content, flags);
+  const tag = chosen ?? keptTag(current, given) ?? inferTag(given, content, flags);
   // `kv get --base64` prints the stored bytes of a counter, not its digits.
   if (tag === codecTags.counter && flags.base64 === true && content.length === 8) return { value: content, tag };
   const isUnknown = chosen === undefined && tag > codecTags.counter;
@@ -51,6 +51,13 @@ export async function resolveValue(
       : `${formatKey(key)} has the codec ${codecName(tag)}, and the new value ${value}`;
   const remedy = 'correct the value, or choose a codec, such as --codec text';
   throw new CommandError(exitCodes.usage, `${problem}; nothing was written: ${remedy}`);
+}
+
+/** Plain words can replace a JSON string as text, because a reader gets a string from both codecs. */
+function keptTag(current: TaggedValue | null, given: string | Buffer): number | undefined {
+  const isString = current?.tag === codecTags.json && typeof parseJson(current.value.toString()) === 'string';
+  const isPlain = typeof given === 'string' && parseJson(given) === undefined && !/^\s*[[{"]/.test(given);
+  return isString && isPlain && splitCall(given)[0] !== 'bytes' ? codecTags.text : current?.tag;
 }
 
 /** The codec of a new entry. A value that begins like a JSON object or array must be one, so that a typo is noticed. */

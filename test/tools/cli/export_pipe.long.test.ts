@@ -1,0 +1,19 @@
+import { spawn } from 'node:child_process';
+import t from 'tap';
+import { connect } from '../../../src/client/index.js';
+import { startLocalCluster } from '../../../src/tools/local_cluster/local_cluster.js';
+import { readSnapshotsMax } from '../../../store/history/limits.js';
+import { assertMatch } from '../../support/assertions.js';
+import { ended, skerryInShell } from './support/run_skerry.js';
+
+t.test('an export whose reader exits early closes its snapshot', async (t) => {
+  const cluster = await startLocalCluster({ stores: 1 });
+  t.teardown(() => cluster.stop());
+  await using kv = await connect({ placement: cluster.placement });
+  await Promise.all(Array.from({ length: 3_000 }, (_, at) => kv.set(['row', at], 'x'.repeat(1_000))));
+  const command = `${skerryInShell()} kv export --placement ${cluster.placement} | head -1`;
+  assertMatch(t, await ended(spawn('sh', ['-c', command], { stdio: ['ignore', 'pipe', 'pipe'] })), { stderr: '' });
+  await using snapshots = new AsyncDisposableStack();
+  for (let at = 0; at < readSnapshotsMax; at++) snapshots.use(await kv.snapshot());
+  t.pass('all snapshots of the store are available');
+});
