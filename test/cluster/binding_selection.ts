@@ -8,10 +8,9 @@ import type { ServerProcess } from '../../src/tools/local_cluster/server_process
 import { connect } from '../../src/client/index.js';
 import { packageRoot } from '../../src/base/package_root.js';
 import { SkerryCommand } from '../compat/support/command.js';
-import { buildRelease, importEntry, requiresRelease } from '../compat/support/releases.js';
+import { buildRelease, importEntry, releaseClusterFor, requiresRelease } from '../compat/support/releases.js';
 import { hidingPackages } from '../storage/hiding_packages.js';
 import { assertRejects } from '../support/assertions.js';
-import { clusterFor } from './support.js';
 
 /* How servers select their binding. Both must be installed, so harper_binding.long.test.ts runs this file. */
 
@@ -38,7 +37,7 @@ async function stoppedCluster(t: Test, from: string): Promise<LocalCluster> {
   const dataDir = mkdtempSync(join(tmpdir(), 'skerry-binding-'));
   t.teardown(() => rmSync(dataDir, { recursive: true }));
   root = from;
-  const cluster = await clusterFor(t, { dataDir, stores: 1, root: () => root });
+  const cluster = await releaseClusterFor(t, { dataDir, stores: 1, root: () => root });
   await new SkerryCommand(from, cluster.environment).text('keyspace create default --replicas 1');
   const kv = await (await importEntry(from)).connect(cluster.connection);
   await kv.set('key', 'kept');

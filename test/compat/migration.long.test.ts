@@ -9,7 +9,7 @@ import { clusterFor, retryUntilDone, shardId, shardsOf } from '../cluster/suppor
 import { describeFiles, type Entries, salvageAndRead } from '../tools/salvage/support/backups.js';
 import { assertMatch } from '../support/assertions.js';
 import { collect, SkerryCommand } from './support/command.js';
-import { buildRelease, importEntry, requiresRelease } from './support/releases.js';
+import { buildRelease, importEntry, requiresRelease, releaseClusterFor } from './support/releases.js';
 import { testDirectory } from '../support/test_directory.js';
 
 /** A cluster of 45cd09f is filled, killed and migrated as CHANGELOG.md describes. */
@@ -65,7 +65,7 @@ t.test('a cluster of 45cd09f is migrated', requiresRelease('45cd09f'), async (t)
   const old = await importEntry(released);
   const files = testDirectory(t);
   let root = released;
-  const cluster = await clusterFor(t, { placementFlags, root: () => root });
+  const cluster = await releaseClusterFor(t, { placementFlags, root: () => root });
   const servers = [...cluster.stores, ...cluster.placements];
   const directories = servers.map(({ name }) => join(cluster.dataDir, name));
   const connection = { placement: cluster.placementAddresses, timeoutMs: 60_000 };

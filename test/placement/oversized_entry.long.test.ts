@@ -3,8 +3,7 @@ import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import { packageRoot } from '../../src/base/package_root.js';
 import { AdminClient } from '../../src/client/index.js';
-import { startLocalCluster } from '../../src/tools/local_cluster/local_cluster.js';
-import { buildRelease, importEntry, requiresRelease } from '../compat/support/releases.js';
+import { buildRelease, importEntry, releaseClusterFor, requiresRelease } from '../compat/support/releases.js';
 import { assertRejects } from '../support/assertions.js';
 import { until } from './support/running_members.js';
 
@@ -17,8 +16,7 @@ function excludeHosts(length: number): { host: { not: string[] } } {
 
 t.test(`a member starts with the entry that stopped ${release}`, requiresRelease(release), async (t) => {
   let root = await buildRelease(release);
-  const cluster = await startLocalCluster({ stores: 1, root: () => root });
-  t.teardown(() => cluster.stop());
+  const cluster = await releaseClusterFor(t, { stores: 1, root: () => root });
   const member = must(cluster.placements[0], 'a member');
   const options = { ...cluster.connection, timeoutMs: 60_000 };
   const old = await (await importEntry(root)).AdminClient.connect(options);

@@ -44,6 +44,8 @@ export interface LocalClusterOptions {
   readonly storeEnvironment?: Readonly<Record<string, string>> | undefined;
   /** Returns the directory of the package to run, at each start of a server. Default: this package. */
   readonly root?: (() => string) | undefined;
+  /** A client that can manage the servers of `root`. Default: that of this package. */
+  readonly adminClient?: Pick<typeof AdminClient, 'connect'> | undefined;
   /** Called with a message for each step. */
   readonly onProgress?: ((message: string) => void) | undefined;
   /** Aborts the startup, and stops the servers that have already started. */
@@ -284,7 +286,8 @@ export class LocalCluster {
   }
 
   async withAdmin<T>(use: (admin: AdminClient) => Promise<T>): Promise<T> {
-    const admin = await AdminClient.connect({ ...this.connection, timeoutMs: 30_000 });
+    const { adminClient = AdminClient } = this.#options;
+    const admin = await adminClient.connect({ ...this.connection, timeoutMs: 30_000 });
     try {
       return await use(admin);
     } finally {

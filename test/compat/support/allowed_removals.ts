@@ -5,8 +5,14 @@
  */
 export const allowedRemovals: readonly RegExp[] = [
   /\.(runtime|dial|ownStore|isRestore|waitingOps|range)$/,
-  /^\. (BatchMutation|KeyValue|Atomic\.(view|content)|Lease\.(entries|remainingMs))$/,
+  /\.(allowUnlockedRanges|requestTimeoutMs|isIndependent)$/,
+  /^\. (BatchMutation|KeyValue)$/,
+  // The published types omit the members that are marked as internal.
+  /^\. (Atomic\.(view|content)|Lock\.lease|Queue\.(toMutations|toConsumerSettings))$/,
+  /^\. Lease\.(entries|remainingMs|stopRenewing|renewIfDue|abandon|fail|forget)$/,
+  /^\. (ReadOnly)?Transaction\.(scope|state|storedEntry|view)$/,
   /^\. KeyspaceHistory\.(spanFor|openSnapshot|openFeed|closeSnapshots)$/,
+  / (SkerryLevel|RateLimiterSkerry)\._\w+$/,
   /^\. SkerryClient[.#](getLocked|getEntryNow|scanPages|copyPage|shardOf|leaderOf|track)$/,
   /\bskerry_(raftlog_batches_total|certificate_expires_seconds)\b/,
 ];

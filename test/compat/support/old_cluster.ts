@@ -7,9 +7,9 @@ import { connect, type Kv } from '../../../src/client/index.js';
 import { versionHoldKey } from '../../../src/model/cluster_version.js';
 import type { LocalCluster } from '../../../src/tools/local_cluster/local_cluster.js';
 import type { ServerProcess } from '../../../src/tools/local_cluster/server_process.js';
-import { clusterFor, eventually } from '../../cluster/support.js';
+import { eventually } from '../../cluster/support.js';
 import { SkerryCommand } from './command.js';
-import { buildRelease, importEntry, type Release } from './releases.js';
+import { buildRelease, importEntry, type Release, releaseClusterFor } from './releases.js';
 import { UpgradeSteps } from './upgrade.js';
 
 const timeoutMs = 60_000;
@@ -33,7 +33,7 @@ export class OldCluster {
   static async start(t: Test, release: Release, placements: number): Promise<OldCluster> {
     const servers = { root: await buildRelease(release) };
     const placementFlags = ['--shards-merge-bytes', '0', '--shards-per-store', '0'];
-    const cluster = await clusterFor(t, { stores: 3, placements, placementFlags, root: () => servers.root });
+    const cluster = await releaseClusterFor(t, { stores: 3, placements, placementFlags, root: () => servers.root });
     const command = new SkerryCommand(servers.root, cluster.environment);
     await command.text('keyspace create default --split-key m');
     await command.text(['meta', 'set', versionHoldKey, 'held']);

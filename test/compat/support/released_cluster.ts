@@ -2,9 +2,8 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Test } from 'tap';
 import type { LocalCluster, LocalClusterOptions } from '../../../src/tools/local_cluster/local_cluster.js';
-import { clusterFor } from '../../cluster/support.js';
 import { type Check, ClusterUser, type Fixture } from './cluster_user.js';
-import { buildRelease, type Release } from './releases.js';
+import { buildRelease, type Release, releaseClusterFor } from './releases.js';
 
 const tokenClients = ['--tls-require-certificate', 'false'];
 /** Shards do not split or merge automatically, so that their bounds can be compared. */
@@ -34,7 +33,7 @@ export class ReleasedCluster {
   static async start(t: Test, release: Release, options: LocalClusterOptions): Promise<ReleasedCluster> {
     const released = await buildRelease(release);
     const servers = { root: released };
-    const cluster = await clusterFor(t, { ...tokenCluster, ...options, root: () => servers.root });
+    const cluster = await releaseClusterFor(t, { ...tokenCluster, ...options, root: () => servers.root });
     const { command: setup } = await ClusterUser.open(cluster, released);
     await setup.text('user set root admin');
     const writer = await ClusterUser.open(cluster, released, (await setup.text('token create root')).trim());

@@ -3,8 +3,11 @@ import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { promisify } from 'node:util';
+import type { Test } from 'tap';
 import type * as Skerry from '../../../src/client/index.js';
 import { packageRoot } from '../../../src/base/package_root.js';
+import type { LocalCluster, LocalClusterOptions } from '../../../src/tools/local_cluster/local_cluster.js';
+import { clusterFor } from '../../cluster/support.js';
 import { buildOnce } from '../../support/build_once.js';
 
 /**
@@ -88,4 +91,10 @@ export async function importEntry<Module = typeof Skerry>(root: string, entry = 
   const target = readManifest(root).exports[entry];
   if (typeof target !== 'object') throw new Error(`${root} has no entry point ${entry}`);
   return (await import(pathToFileURL(join(root, target.default)).href)) as Module;
+}
+
+/** Starts a cluster whose `root` can be any release. The client of the previous one works with them all. */
+export async function releaseClusterFor(t: Test, options: LocalClusterOptions): Promise<LocalCluster> {
+  const { AdminClient } = await importEntry(await buildRelease(previousRelease));
+  return clusterFor(t, { ...options, adminClient: AdminClient });
 }

@@ -31,12 +31,12 @@ export async function* readLines(entries: AsyncIterable<KeyEntry>, base64 = fals
 }
 
 /** A reader that exits early ends other commands at once, but this one first closes its snapshot. */
-async function writeToOutput(lines: AsyncGenerator<string>): Promise<void> {
+async function writeToOutput(lines: AsyncGenerator<string>, signal: AbortSignal): Promise<void> {
   process.stdout.removeAllListeners('error');
   try {
-    await pipeline(lines, process.stdout, { end: false });
+    await pipeline(lines, process.stdout, { end: false, signal });
   } catch (error) {
-    await lines.return(undefined);
+    if (!signal.aborted) await lines.return(undefined);
     if ((error as NodeJS.ErrnoException).code !== 'EPIPE') throw error;
   }
 }
@@ -53,26 +53,32 @@ async function exportTo(client: SkerryClient, file: string | undefined, flags: E
       progress.add(1);
     }
   };
-  if (file === undefined) await writeToOutput(lines());
-  else await writeExportFile(client, file, lines());
+  // An export that fails or is interrupted leaves the previous file unchanged, and no temporary one.
+  await runUntilStopped(client, (signal) =>
+    file === undefined
+      ? writeToOutput(lines(), signal)
+      : replaceFile(file, joinLines(lines()), { mode: 0o600, signal }),
+  );
   progress.finish();
 }
 
-/** An export that fails or is interrupted leaves the previous file unchanged, and no temporary one. */
-async function writeExportFile(client: SkerryClient, file: string, lines: AsyncIterable<string>): Promise<void> {
+/** A store has only a few snapshots, so this one is closed before a signal ends the process. */
+async function runUntilStopped(client: SkerryClient, write: (signal: AbortSignal) => Promise<void>): Promise<void> {
   const received: NodeJS.Signals[] = [];
   const stopped = new AbortController();
+  let closing: Promise<void> | undefined;
   const removeHandlers = onStopSignal((signal) => {
     received.push(signal);
     // A second signal ends the process at once, even if it is blocked on a pipe.
     removeHandlers();
+    closing = client.history.closeSnapshots().then(() => client.close());
     stopped.abort();
-    client.close();
   });
   try {
-    await replaceFile(file, joinLines(lines), { mode: 0o600, signal: stopped.signal });
+    await write(stopped.signal);
   } finally {
     removeHandlers();
+    await closing;
     for (const signal of received) process.kill(process.pid, signal);
   }
 }
