@@ -9,6 +9,8 @@ import { keysCommand } from '../command_context.js';
 import { parsePrefixArgument, type SyntaxFlags, withLiteralOption } from '../key_arguments.js';
 import { exportChunkCharacters, exportPageRows, importLineBytesMax } from '../limits.js';
 import { ProgressBar } from '../output.js';
+import { hasCode } from '../../../base/thrown.js';
+import { exitCodes } from '../command_errors.js';
 import { onStopSignal } from '../stop_signals.js';
 
 /**
@@ -37,7 +39,8 @@ async function writeToOutput(lines: AsyncGenerator<string>, signal: AbortSignal)
     await pipeline(lines, process.stdout, { end: false, signal });
   } catch (error) {
     if (!signal.aborted) await lines.return(undefined);
-    if ((error as NodeJS.ErrnoException).code !== 'EPIPE') throw error;
+    if (hasCode(error, 'EPIPE')) process.exit(exitCodes.ok);
+    throw error;
   }
 }
 
