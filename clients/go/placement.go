@@ -223,5 +223,5 @@ func (p *placement) findCluster(ctx context.Context) (uint64, *Error) {
 
 func versionError(problem string) *Error {
 	details := map[string]string{"reason": "VERSION_UNSUPPORTED"}
-	return &Error{Code: ErrFailedPrecondition, Message: problem + ": upgrade it (docs/upgrading.md)", Details: details}
+	return &Error{Code: ErrFailedPrecondition, Message: problem + ": upgrade the servers (docs/upgrading.md)", Details: details}
 }

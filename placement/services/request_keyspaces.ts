@@ -5,7 +5,11 @@ import type { ClusterState } from '../state/cluster_state.js';
 /** Returns the keyspace that a request names, directly or by a shard or an operator. */
 export function findRequestKeyspace(state: ClusterState, request: object): number | undefined {
   const { keyspace, name = keyspace, operatorId, shardId } = request as Readonly<Record<string, unknown>>;
-  if (typeof name === 'string') return state.keyspaces.named(name)?.keyspaceId;
+  if (typeof name === 'string') {
+    // A retried creation finds the plan of its first attempt, whose removal must not erase the response.
+    const named = state.keyspaces.named(name);
+    return named?.phase === 'planning' ? undefined : named?.keyspaceId;
+  }
   const id = typeof operatorId === 'number' ? state.operators.get(operatorId)?.shardId : shardId;
   return typeof id === 'number' ? state.shards.get(id)?.keyspaceId : undefined;
 }

@@ -148,17 +148,25 @@ async function forward<Q, A extends UnaryReply>(
   const { connections } = member.options;
   const leaderId = member.leaderId();
   const leaderAddress = member.leaderAddress();
-  if ((await connections.waitUntilConnected(leaderId, ctx.remainingMs())) !== null) {
-    throw new TypedFailure(ctx.remainingMs() > 0 ? placementUnavailable(leaderAddress) : deadlineExceeded());
-  }
+  let hasEnded = false;
+  // A deposed leader behind a partition would never respond.
+  const replaced = member.waiters.wait(() => hasEnded || ![0, leaderId].includes(member.leaderId()), ctx.remainingMs());
   try {
-    return await connections.unary(leaderId, method, request, ctx.remainingMs(), ctx.headers());
+    if ((await Promise.race([connections.waitUntilConnected(leaderId, ctx.remainingMs()), replaced])) !== null) {
+      throw new TypedFailure(ctx.remainingMs() > 0 ? placementUnavailable(member.leaderAddress()) : deadlineExceeded());
+    }
+    const reply = connections.unary(leaderId, method, request, ctx.remainingMs(), ctx.headers());
+    if ((await Promise.race([reply, replaced])) === true) throw new RpcError('failed', 'the leader was replaced');
+    return await reply;
   } catch (error) {
     if (!(error instanceof RpcError)) throw error;
     if (repetition === 'once') throw new TypedFailure(undetermined(0, 0));
     if (error.failure === 'deadline') throw new TypedFailure(deadlineExceeded());
     member.options.logger.debug({ err: error, leaderAddress }, 'could not forward a request to the leader');
     throw new TypedFailure(placementUnavailable(leaderAddress));
+  } finally {
+    hasEnded = true;
+    member.waiters.notify();
   }
 }
 

@@ -198,7 +198,9 @@ export class AdminClient implements Disposable {
   }
 
   /** Runs a consistency check of the shard's replicas. It reads all rows, and times out after `waitMs`. */
-  verifyShard(shardId: number, _options?: AbortOptions): Promise<VerifyShardResponse> {
+  async verifyShard(shardId: number, _options?: AbortOptions): Promise<VerifyShardResponse> {
+    // Only the check itself may take longer than the timeout, and not the search for a placement leader.
+    await this.#caller.read(AdminService.getShard, { shardId });
     return this.#caller.call(AdminService.verifyShard, { shardId }, this.#caller.limits(true, true));
   }
 

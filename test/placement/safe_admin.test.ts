@@ -151,5 +151,15 @@ t.test('a policy with a mistyped field is rejected', async (t) => {
   await assertRejects(t, admin.setKeyspacePolicy('default', policy), unknown);
   await assertRejects(t, admin.createKeyspace('other', { policy }), unknown);
   const annotated = { ...parsePolicy('voters: 1'), owner: 'billing' };
-  await t.resolves(admin.setKeyspacePolicy('default', annotated), 'other fields are ignored, as in every release');
+  await assertRejects(t, admin.setKeyspacePolicy('default', annotated), { message: /unknown option owner;/ });
+});
+
+t.test('calls that may take long fail within the timeout if placement does not respond', async (t) => {
+  const { cluster, admin, shardId } = await setUp(t, 1);
+  cluster.partition(['placement'], ['clients']);
+  const { runtime } = cluster.connection;
+  const beganMs = must(runtime, 'the clock').nowMs();
+  const calls = [admin.verifyShard(shardId), admin.createKeyspace('later', { replicas: 1, wait: true })];
+  await Promise.all(calls.map((call) => assertRejects(t, call, { code: 'PLACEMENT_UNAVAILABLE' })));
+  t.ok(must(runtime, 'the clock').nowMs() - beganMs < 20_000);
 });

@@ -134,8 +134,9 @@ t.test('a shared commit is one write, unless its commands need a transaction', a
   await Promise.all(clients.map((redis) => redis.select(1)));
   // The other databases have only one shard until it is split.
   const { restore } = t.capture(KeyspaceClient.prototype, 'shardOf', (row: Buffer) => row.readUInt8(2));
-  t.strictSame(await findPaths(), ['transaction'], 'in another database');
+  t.strictSame(await findPaths(), ['write'], 'in another database');
   restore();
+  t.strictSame(await clients[0]?.mget('3:0', '3:7', '3:8'), ['24', '31', '8']);
   await Promise.all(clients.map((redis) => redis.select(0)));
   await reader.config('SET', 'notify-keyspace-events', 'E$');
   t.strictSame(await findPaths(), ['transaction'], 'with notifications');
