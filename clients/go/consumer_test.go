@@ -101,4 +101,3 @@ func TestLostClaimCancelsItsHandler(t *testing.T) {
 	receive(t, handler.Done())
 	expectError(t, context.Cause(handler), ErrDeadlineExceeded)
 }
-

@@ -19,7 +19,10 @@ import { placementMigration } from '../migration/placement/index.js';
 import { markIfOutdated, prepareUpgrade } from '../migration/upgrade/prepare_upgrade.js';
 import { adviseOnlyCopy } from './advice.js';
 
-export interface ServerPairOptions extends Omit<PlacementServerOptions, 'config' | 'migration' | 'isSeed' | 'newTransportId'> {
+export interface ServerPairOptions extends Omit<
+  PlacementServerOptions,
+  'config' | 'migration' | 'isSeed' | 'newTransportId'
+> {
   readonly root: string;
   readonly placement: PlacementConfig;
   /** The store gets the address of placement once that is bound. */

@@ -72,8 +72,8 @@ t.test('every exported type that can be ended is declared as disposable', async 
   for (const name of ['Kv', 'AdminClient', 'Changes', 'Feed', 'Term', 'Consumer', 'TestCluster'])
     t.ok(names.includes(name), name);
   const lacking = [...resources].filter(([, isDisposable]) => !isDisposable).map(([name]) => name);
-  // The client closes the channels of the option `dial` itself. Deno's list has return() only in its type.
-  t.strictSame(lacking, ['RpcChannel', 'KvListIterator<T>']);
+  // Deno's list has return() only in its type.
+  t.strictSame(lacking, ['KvListIterator<T>']);
 });
 
 t.test('disposal ends each resource', async (t) => {

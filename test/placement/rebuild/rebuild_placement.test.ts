@@ -19,7 +19,14 @@ import { placementMigration } from '../../../src/migration/placement/index.js';
 
 /** The options of a recovery without a survivor. */
 function fromStores({ runtime, dial, store, member }: WholeCluster, seed = store(0).name) {
-  return { runtime, migration: placementMigration, dial, seeds: [seed], found: null, member: { memberId: 1, address: member(0).name } };
+  return {
+    runtime,
+    migration: placementMigration,
+    dial,
+    seeds: [seed],
+    found: null,
+    member: { memberId: 1, address: member(0).name },
+  };
 }
 
 /** Stops the members, recovers `target` with whatever its disk holds, and waits until it leads. */

@@ -13,7 +13,6 @@ import { planBackup } from '../../../src/tools/backup/restore_plan.js';
 import { verifyBackup } from '../../../src/tools/backup/verify_backup.js';
 import { inRange } from '../../../src/model/encoded_key.js';
 import type { KeyspaceClient } from '../../../src/client/core/keyspace_client.js';
-import { SkerryError } from '../../../src/client/index.js';
 import { serveRedis } from '../../frontends/redis/support.js';
 import { assertMatch, assertRejects } from '../../support/assertions.js';
 import {
@@ -76,7 +75,7 @@ for (const [kind, keyspace] of variants([
       const backup = await createBackup(busy, target, { ...fullBackup, ...options });
       t.strictSame(await restoreAndList(saved, target, planBackup(backup, 'default')), await listEntries(raw), what);
       t.strictSame((await verifyBackup(target, backup.manifest, () => undefined)).problems, []);
-      t.equal(await readFormat(target, backup.name), 4);
+      t.equal(await readFormat(target, backup.name), 6);
     };
     await check('full', {});
     const signal = AbortSignal.abort(new Error('interrupted'));
@@ -146,23 +145,6 @@ t.test('the backup of Redis and Deno KV data is a consistent snapshot', async (t
     t.equal(await redisCopy.llen(`list-${key}`), lastRounds.get('redis'));
     t.equal((await denoCopy.get([key])).value, lastRounds.get('deno'));
   }
-});
-
-t.test('a cluster without a change log is backed up in format 3, without a cut', async (t) => {
-  const { cluster, saved } = await clusterFor(t);
-  const { raw } = await cluster.connect();
-  await raw.set('a', '1');
-  const connect = async (keyspace: string): Promise<KeyspaceClient> => {
-    const client = await saved.connect(keyspace);
-    const tooLow = new SkerryError('FAILED_PRECONDITION', 'too low', { details: { reason: 'VERSION_TOO_LOW' } });
-    client.history.hold = () => Promise.reject(tooLow);
-    return client;
-  };
-  const target = memoryTarget();
-  const backup = await createBackup({ ...saved, connect }, target, fullBackup);
-  t.equal(backup.manifest.keyspaces[0]?.consistent, undefined);
-  t.equal(await readFormat(target, backup.name), 3);
-  t.strictSame(await restoreAndList(saved, target, planBackup(backup, 'default')), ['a=1 0 0']);
 });
 
 t.test('a key counts as deleted if any later range deletion covers it, whatever the memory limit', async () => {

@@ -199,7 +199,7 @@ t.test('ranges and overrides are restored with the policies, and their loss is r
   );
   const target = memoryTarget();
   const backup = await createBackup(saved, target, fullBackup);
-  assertMatch(t, (await target.get(`backups/${backup.name}.json`))?.toString(), /^\{"format":5,/);
+  assertMatch(t, (await target.get(`backups/${backup.name}.json`))?.toString(), /^\{"format":6,/);
   const plan = planBackup(backup, 'default');
   const readRules = async (name: string) => ({
     ranges: (await admin.getKeyspacePolicy(name)).ranges,
@@ -222,7 +222,7 @@ t.test('ranges and overrides are restored with the policies, and their loss is r
   t.strictSame(await readRules('kept'), await readRules('default'), 'by default');
 });
 
-t.test('locations and exclusions are restored from a format that earlier releases reject', async (t) => {
+t.test('locations and exclusions are restored', async (t) => {
   const policy = parsePolicy('{ voters: 1, ranges: [{ prefix: a, locations: [{ on: { host: { not: gone } } }] }] }');
   const { saved } = await clusterFor(t, { stores: 1, keyspace: { policy } });
   const target = memoryTarget();

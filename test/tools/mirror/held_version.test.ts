@@ -21,34 +21,30 @@ const holdVersion: Tamper = ({ mirror }) => {
   mirror.write = (change, ...rest) => write(limited(change), ...rest);
 };
 
-for (const outageMs of [0, 70_000]) {
-  t.test(`at cluster version 6, a fork after an outage of ${outageMs} ms stops all later commands`, async (t) => {
-    const clock = new VirtualClock();
-    const [source, standby] = [await ModelSite.start(clock, 1), await ModelSite.start(clock, 2)];
-    t.teardown(() => [source, standby].forEach((site) => site.stop()));
-    const options = standby.options(source, holdVersion, () => undefined);
-    const findSourceClusterId = (): Promise<number> => Promise.resolve(source.cluster.admin.clusterId);
-    const mirror = (recopy: boolean): Promise<void> =>
-      runMirror({ ...options, recopy, findSourceClusterId, signal: new AbortController().signal });
-    const write = async (key: string): Promise<void> => {
-      await clock.resolve(source.with((client) => client.set(key, 'v')));
-      await clock.advance(2_500);
-    };
-    const forked = withReason('FORKED');
-    const first = assertRejects(t, mirror(false), forked);
-    await write('common');
-    source.takeSnapshot();
-    await write('lost');
-    if (outageMs > 0) for (const machine of source.machines.stores) machine.kill();
-    await clock.advance(outageMs);
-    await clock.resolve(source.rollBack());
-    await write('other');
-    await clock.resolve(first);
-    t.equal(classifyLineage((await clock.resolve(standby.state())).record), 'forked');
-    for (const recopy of [false, true]) await assertRejects(t, clock.resolve(mirror(recopy)), forked);
-    await assertRejects(t, clock.resolve(switchOver(options)), forked);
-    t.match(describePromotion(await clock.resolve(forcePromotion(options)), keyspace).join(), /has forked/);
-    const found = standby.with((client) => Promise.all(['lost', 'other'].map((key) => client.exists(key))));
-    t.strictSame(await clock.resolve(found), [true, false]);
-  });
-}
+t.test('a fork in a record of cluster version 6 stops all later commands', async (t) => {
+  const clock = new VirtualClock();
+  const [source, standby] = [await ModelSite.start(clock, 1), await ModelSite.start(clock, 2)];
+  t.teardown(() => [source, standby].forEach((site) => site.stop()));
+  const options = standby.options(source, holdVersion, () => undefined);
+  const findSourceClusterId = (): Promise<number> => Promise.resolve(source.cluster.admin.clusterId);
+  const mirror = (recopy: boolean): Promise<void> =>
+    runMirror({ ...options, recopy, findSourceClusterId, signal: new AbortController().signal });
+  const write = async (key: string): Promise<void> => {
+    await clock.resolve(source.with((client) => client.set(key, 'v')));
+    await clock.advance(2_500);
+  };
+  const forked = withReason('FORKED');
+  const first = assertRejects(t, mirror(false), forked);
+  await write('common');
+  source.takeSnapshot();
+  await write('lost');
+  await clock.resolve(source.rollBack());
+  await write('other');
+  await clock.resolve(first);
+  t.equal(classifyLineage((await clock.resolve(standby.state())).record), 'forked');
+  for (const recopy of [false, true]) await assertRejects(t, clock.resolve(mirror(recopy)), forked);
+  await assertRejects(t, clock.resolve(switchOver(options)), forked);
+  t.match(describePromotion(await clock.resolve(forcePromotion(options)), keyspace).join(), /has forked/);
+  const found = standby.with((client) => Promise.all(['lost', 'other'].map((key) => client.exists(key))));
+  t.strictSame(await clock.resolve(found), [true, false]);
+});

@@ -15,7 +15,7 @@ export function repairTimeCommand(): Command {
       'first make every store trust its current wall clock; check the clocks before you use this',
     )
     .run(async (admin, flags: { readonly acceptClocks?: boolean }) => {
-      let result = await admin.repairTime(flags);
+      let result = await admin.repairTime({ acceptClocks: flags.acceptClocks === true });
       // Shards remain ahead if their leader changed or their store restarted during the repair.
       const isIncomplete = (): boolean => result.shardsAhead > 0 || result.unfinishedStoreIds.length > 0;
       for (let attempts = 1; isIncomplete() && attempts < timeRepairAttemptsMax; attempts++) {

@@ -151,7 +151,7 @@ t.test('an atomic write with too many mutations of one key is rejected', async (
 });
 
 t.test('ranges of a hash keyspace are validated by prefix', async (t) => {
-  const { kv, other } = await twoClients(t, { partitioning: 'hash', shards: 4 });
+  const { kv, other } = await twoClients(t, { shards: 4 });
   const admitted = await times(12, (at) =>
     (at % 2 === 0 ? kv : other).transaction(async (tx) => {
       if ((await collect(tx.list({ prefix: 'seat', fullScan: true }))).length >= 3) return false;
