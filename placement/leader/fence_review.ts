@@ -62,7 +62,7 @@ export class FenceReview {
     // A plan that is applied meanwhile can set fences for which this survey is too old.
     const isUndisturbed = work.recovery.watchForPlans();
     const { contestedIds } = await makePlan({ member, work, until }, []);
-    if (contestedIds === undefined || !isUndisturbed() || member.leading !== work) return;
+    if (!isUndisturbed() || member.leading !== work) return;
     const shardIds = [...new Set([...contestedIds, ...leavingIds])];
     for (const { storeId } of fenced) work.keepFences(storeId, shardIds);
   }

@@ -7,7 +7,7 @@ import { assertMatch, assertRejects } from '../../support/assertions.js';
 import { redisFor } from './support.js';
 
 // A commit that is really too large takes long to build, so this one rejects what exceeds one command.
-const { transaction: transact } = KeyspaceClient.prototype;
+const transact = Reflect.get(KeyspaceClient.prototype, 'transaction');
 t.capture(KeyspaceClient.prototype, 'transaction', function (this: KeyspaceClient, run, options) {
   const limited: typeof run = async (raw) => {
     const add = mock.method(raw, 'add');
