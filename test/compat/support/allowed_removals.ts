@@ -14,5 +14,7 @@ export const allowedRemovals: readonly RegExp[] = [
   /^\. KeyspaceHistory\.(spanFor|openSnapshot|openFeed|closeSnapshots)$/,
   / (SkerryLevel|RateLimiterSkerry)\._\w+$/,
   /^\. SkerryClient[.#](getLocked|getEntryNow|scanPages|copyPage|shardOf|leaderOf|track)$/,
-  /\bskerry_(raftlog_batches_total|certificate_expires_seconds)\b/,
+  /^skerry (keyspace create --range|meta del)$/,
+  /\bskerry_(raftlog_batches_total|certificate_expires_seconds|placement_last_backup_seconds)\b/,
+  /"(admits_session|writer|swapped|last_index|ListStoreAddresses(Request|Response)?)"/,
 ];
