@@ -113,7 +113,7 @@ export class EventWatch {
     this.#checkVersion();
   }
 
-  /** The first version of a new cluster is no upgrade. */
+  /** The initial version of a new cluster is not reported as an upgrade. */
   #checkVersion(): void {
     const before = this.#activeVersion;
     this.#activeVersion = findActiveVersion(this.#view);

@@ -34,7 +34,8 @@ import {
 const clientTooOld = invalidArgument(
   'wire_version',
   'CLIENT_TOO_OLD',
-  `this client is too old: upgrade it (docs/upgrading.md), or announce wire_version ${currentWireVersion} in the first frame`,
+  'this client is too old: upgrade it (docs/upgrading.md), ' +
+    `or announce wire_version ${currentWireVersion} in the first frame`,
 );
 
 /** The transport connection under a batch stream. It carries frames in both directions. */

@@ -57,7 +57,8 @@ export function checkDeletedRange({ prefix, start, end }: KeyRange = KeyRange.cr
   }
   for (const [field, key] of Object.entries({ prefix, start, end })) {
     if (!emptyKeys.some((empty) => empty.equals(key))) continue;
-    const message = `${field} is an empty binary key or tuple, which would widen the deletion: pass a longer key, or omit it`;
+    const remedy = 'pass a longer key, or omit it';
+    const message = `${field} is an empty binary key or tuple, which would widen the deletion: ${remedy}`;
     throw invalidArgument(field, 'RANGE_UNBOUNDED', message);
   }
 }

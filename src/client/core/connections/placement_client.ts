@@ -231,7 +231,8 @@ async function findCluster(
 }
 
 function oldClusterError({ clusterVersion }: GetClusterInfoResponse): SkerryError {
-  const problem = `the cluster has version ${clusterVersion?.active ?? 1}, but this client needs ${supportedVersions.min}`;
+  const version = clusterVersion?.active ?? 1;
+  const problem = `the cluster has version ${version}, but this client needs ${supportedVersions.min}`;
   return new SkerryError('FAILED_PRECONDITION', `${problem}: upgrade the servers first (docs/upgrading.md)`, {
     details: { reason: 'VERSION_UNSUPPORTED' },
   });
