@@ -64,6 +64,9 @@ interface PendingReply {
   isMuted?: boolean;
 }
 
+/** A browser sends these before any line that a web page can choose, and such a line would run as a command. */
+const httpWords: ReadonlySet<string> = new Set(['POST', 'HOST:']);
+
 const noReply = new Several([]);
 /** Takes the place of the reply to a command that would block after the end of the input. */
 const inputEnded = new RedisError('UNBLOCKED the client has closed the connection');
@@ -312,6 +315,9 @@ export class Connection extends RedisSession {
     if (this.frontend.commands[name] !== undefined || (name !== peerCommand && sessionCommands[name] !== undefined)) {
       this.lastCommand = name;
       pending.call = { name, request, beganMs: this.activeAtMs };
+    } else if (httpWords.has(name)) {
+      this.#disconnect('disconnected a client that sent an HTTP request; a web page may be attacking this port');
+      return;
     }
     try {
       if (this.isInSubscribedMode && !subscribedModeCommands.test(name)) throw subscribedModeError(name);

@@ -175,7 +175,7 @@ export class RedisServer {
     socket.once('close', () => {
       this.#connections.delete(connection);
       // A socket that was paused may still have requests that arrived before it was reset.
-      const unread = socket.removeAllListeners('data').pause().read() as Buffer | null;
+      const unread = socket.removeAllListeners('data').pause().read(socket.readableLength) as Buffer | null;
       if (unread !== null) connection.receive(unread);
       connection.onClose();
       this.#abandoned.add(connection);

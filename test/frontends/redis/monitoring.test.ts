@@ -178,3 +178,8 @@ t.test('these commands need grants for the whole keyspace', async (t) => {
     await assertRejects(t, call(command), { message: /^NOPERM .* requires the admin grant/ }, command);
   }
 });
+
+t.test('INFO relates the memory in use to its peak', async (t) => {
+  const { used_memory: used, used_memory_peak: peak, used_memory_peak_perc: share } = await infoFields(redis, 'memory');
+  t.equal(share, `${((100 * Number(used)) / Number(peak)).toFixed(2)}%`);
+});

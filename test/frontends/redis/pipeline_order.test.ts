@@ -76,12 +76,15 @@ t.test('so are those that arrive while the store has stopped reading the connect
   await cluster.stores[0]?.stall();
   socket.write('MULTI\r\nINCR count\r\nEXEC\r\nINCR count\r\n');
   await once(socket, 'data');
-  await new Promise((resolve) => socket.write('RPUSH done 1\r\n', resolve));
-  await redis.ping();
+  // Each packet becomes a chunk of its own in the paused socket.
+  for (const packet of ['INCR count\r\n', 'INCR count\r\n', 'RPUSH done 1\r\n']) {
+    await new Promise((resolve) => socket.write(packet, resolve));
+    await redis.ping();
+  }
   socket.resetAndDestroy();
   await redis.ping();
   await cluster.stores[0]?.start();
-  t.strictSame([await redis.blpop('done', 20), await redis.get('count')], [['done', '1'], '2']);
+  t.strictSame([await redis.blpop('done', 20), await redis.get('count')], [['done', '1'], '4']);
 });
 
 t.test('after the end of the input, commands run up to the first one that has to block', async (t) => {

@@ -56,6 +56,7 @@ function describeMemory(): Fields {
     used_memory_rss: resident,
     used_memory_peak: peak,
     used_memory_peak_human: formatBytes(peak),
+    used_memory_peak_perc: `${((100 * resident) / peak).toFixed(2)}%`,
     total_system_memory: totalmem(),
     maxmemory: 0,
     maxmemory_policy: 'noeviction',
