@@ -12,7 +12,8 @@ import { noProgress, readMarker, RestoreClaim, type RestoreMarker, type StoredMa
 import { type EntryOptions, listPlannedChunks, restoreEntries } from './restore_entries.js';
 import type { RestorePlan } from './restore_plan.js';
 import { hashShardsMax } from '../../base/limits.js';
-import { choosePolicy, type PolicyWishes } from './restore_policy.js';
+import { choosePlacement, type PolicyWishes } from './restore_policy.js';
+import { planWarningPrefix } from '../../model/placement_policy.js';
 
 /** Checks a restore, creates its keyspace, and continues one that was interrupted. */
 
@@ -92,12 +93,15 @@ export async function checkPlacement(
   plan: RestorePlan,
   options: RestoreOptions,
 ): Promise<void> {
+  const creation = planCreation(plan.keyspace, options);
   try {
-    await admin.planKeyspace(options.name, (await planCreation(admin, plan.keyspace, options)).creation);
+    const lines = await admin.planKeyspace(options.name, creation);
+    // The cluster accepts some rules that it cannot meet yet, such as learners in a missing region.
+    for (const line of lines.filter((one) => one.startsWith(planWarningPrefix)))
+      options.log(`${line}; see skerry keyspace policy status ${options.name}`);
   } catch (error) {
     if (!hasErrorCode(error, 'FAILED_PRECONDITION')) throw error;
-    const remedy =
-      options.policies === true ? '; to drop the rules that this cluster cannot meet, omit --policies' : '';
+    const remedy = creation.policy === undefined ? '' : '; to restore it without its policy, pass --no-policies';
     const message = `keyspace ${options.name} cannot be created: ${error.message}${remedy}`;
     throw new SkerryError(error.code, message, { details: error.details, cause: error });
   }
@@ -118,11 +122,7 @@ export async function checkFiles(target: BackupTarget, plan: RestorePlan, option
 }
 
 /** The keyspace is pre-split as in the backup, so that all stores share the load from the start. */
-async function planCreation(
-  admin: BackupCluster['admin'],
-  keyspace: SavedKeyspace,
-  options: RestoreOptions,
-): Promise<{ creation: CreateKeyspaceOptions; loss: string | null; warnings: readonly string[] }> {
+function planCreation(keyspace: SavedKeyspace, options: RestoreOptions): CreateKeyspaceOptions {
   const { isHash, shards } = keyspace;
   const { prefix = Buffer.alloc(0) } = options;
   const starts = shards.slice(1).map(({ start }) => Buffer.from(start, 'base64'));
@@ -130,10 +130,7 @@ async function planCreation(
   // A keyspace can grow to more shards than it can be created with.
   const stride = Math.ceil(inPrefix.length / (hashShardsMax - 1));
   const layout = isHash ? { shards: shards.length } : { splitKeys: inPrefix.filter((_, at) => at % stride === 0) };
-  const { placement, ...report } = await choosePolicy(keyspace, options, (tried) =>
-    admin.planKeyspace(options.name, { ...tried, ...layout, isRestore: true }),
-  );
-  return { creation: { ...placement, ...layout, isRestore: true }, ...report };
+  return { ...choosePlacement(keyspace, options), ...layout, isRestore: true };
 }
 
 /**
@@ -207,9 +204,7 @@ async function createKeyspace(
     await admin.dropKeyspace(name);
   }
   try {
-    const { creation, loss, warnings } = await planCreation(admin, plan.keyspace, options);
-    if (loss !== null) options.log(`warning: ${name} is restored without these rules of its policy: ${loss}`);
-    for (const text of warnings) options.log(`warning: ${text}; see skerry keyspace policy status ${name}`);
+    const creation = planCreation(plan.keyspace, options);
     const created = await admin.createKeyspace(name, { ...creation, isRestore: claim.isTaken, wait: true });
     claim.marker.keyspaceId = created.keyspaceId;
   } catch (error) {

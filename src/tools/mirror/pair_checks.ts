@@ -26,6 +26,7 @@ type RefusalReason =
   | 'SWITCHOVER_CANCELLED'
   | 'SOURCE_READ_ONLY'
   | 'SOURCE_DROPPED'
+  | 'POLICY_NOT_MET'
   | 'FORKED';
 
 /** A failure that only an administrator can resolve. */

@@ -2,7 +2,7 @@ import { errorMessage } from '../../base/thrown.js';
 import { firstShard, type MirrorState } from '../../client/core/history/mirror_access.js';
 import type { LogRequest } from '../../client/core/history/keyspace_history.js';
 import type { KeyspaceClient } from '../../client/core/keyspace_client.js';
-import { type LogBatch, SkerryError } from '../../client/index.js';
+import { type KeyspacePolicy, type LogBatch, SkerryError } from '../../client/index.js';
 import { isWritable } from '../../model/mirror_state.js';
 import { originalTimeline } from '../../model/timeline.js';
 import { type MirrorPeer, type MirrorRecord, MirrorRole } from '../../gen/skerry/v1/mirror.js';
@@ -15,6 +15,8 @@ export interface SourceOptions {
   readonly sourceName: string;
   /** Connects with `pinKeyspace`, so that the client never continues in a recreated keyspace. */
   readonly connectSource: () => Promise<KeyspaceClient>;
+  /** It is absent if a new standby is not to get the policy of its source. */
+  readonly readSourcePolicy?: (() => Promise<KeyspacePolicy>) | undefined;
 }
 
 /** A closed revision, which covers every write that was acknowledged before the time. */

@@ -3,18 +3,20 @@ import { hasReason } from '../../client/core/history/history_calls.js';
 import type { MirrorState } from '../../client/core/history/mirror_access.js';
 import type { KeyspaceClient } from '../../client/core/keyspace_client.js';
 import { hasErrorCode, nullOn } from '../../client/errors.js';
-import { SkerryError } from '../../client/index.js';
+import { type CreateKeyspaceOptions, SkerryError } from '../../client/index.js';
 import { compareRecords, fencedReason, isStandby } from '../../model/mirror_state.js';
+import type { RangeRules } from '../../model/range_policy.js';
 import { PlacementPolicy } from '../../gen/skerry/v1/admin.js';
 import { type MirrorPeer, type MirrorRecord, MirrorRole } from '../../gen/skerry/v1/mirror.js';
 import { isRedisNodeRow } from '../../net/wire/frontend_rows.js';
 import type { BackupCluster } from '../backup/backup_cluster.js';
+import { withVoters } from '../backup/restore_policy.js';
 import { KeyspaceClaim } from './claim.js';
 import { newCopyRecord } from './copy_source.js';
 import { initialShardsMax, requestTimeoutMs } from './limits.js';
 import { checkHistory, checkPair, MirrorRefusal, resetRemedy } from './pair_checks.js';
 import { saveReport, toReport } from './report.js';
-import { MirrorSource, type SourceOptions } from './source.js';
+import { atSource, MirrorSource, type SourceOptions } from './source.js';
 
 /** Creates, adopts and resets a standby keyspace. */
 
@@ -24,6 +26,8 @@ export interface StandbyOptions {
   readonly name: string;
   readonly log: (text: string) => void;
 }
+
+type NewStandbyOptions = StandbyOptions & Pick<SourceOptions, 'readSourcePolicy'>;
 
 export function inspect(client: KeyspaceClient, signal?: AbortSignal): Promise<MirrorState> {
   return client.mirror.inspect({ timeoutMs: requestTimeoutMs, signal });
@@ -65,16 +69,17 @@ export async function checkStandbyOf(
  * keyspace `default` that only exists because a client connected first.
  */
 export async function openStandby(
-  { cluster, name, log }: StandbyOptions,
+  options: NewStandbyOptions,
   source: MirrorSource,
   replicas?: number,
 ): Promise<KeyspaceClient> {
+  const { cluster, name, log } = options;
   const existing = await findStandby({ cluster, name });
   if (existing !== null && name !== 'default') return existing;
   let voters = replicas;
   if (existing !== null) {
     try {
-      voters = (await dropUnusedDefault({ cluster, name, log }, existing, source, replicas)) ?? replicas;
+      voters = (await dropUnusedDefault(options, existing, source, replicas)) ?? replicas;
     } finally {
       existing.close();
     }
@@ -86,8 +91,9 @@ export async function openStandby(
   const step = Math.ceil(shards.length / initialShardsMax);
   const splitKeys = shards.flatMap(({ startKey }, at) => (at > 0 && at % step === 0 ? [startKey] : []));
   const shape = source.client.isOrdered ? { splitKeys } : { shards: splitKeys.length + 1 };
+  const placement = (await planConfinement(options, replicas)) ?? { replicas: voters };
   try {
-    await cluster.admin.createKeyspace(name, { ...shape, replicas: voters, wait: true });
+    await cluster.admin.createKeyspace(name, { ...shape, ...placement, wait: true });
     log(`created keyspace ${name}`);
   } catch (error) {
     // Another mirror has created it first.
@@ -96,17 +102,44 @@ export async function openStandby(
   return cluster.connect(name);
 }
 
+/**
+ * Returns the policy of the source if it confines data to some stores, because a copy must not leave them
+ * unasked. Other rules describe only the source's cluster. @throws SkerryError if this cluster cannot meet it
+ */
+async function planConfinement(
+  { cluster, name, readSourcePolicy }: NewStandbyOptions,
+  replicas: number | undefined,
+): Promise<CreateKeyspaceOptions | null> {
+  if (readSourcePolicy === undefined) return null;
+  const saved = await atSource(readSourcePolicy());
+  const confines = ({ votersOn = [], locations }: RangeRules): boolean =>
+    votersOn.length > 0 || locations !== undefined;
+  if (![saved, ...(saved.ranges ?? [])].some(confines)) return null;
+  const policy = replicas === undefined ? saved : withVoters(saved, replicas);
+  try {
+    await cluster.admin.planKeyspace(name, { policy });
+  } catch (error) {
+    if (hasErrorCode(error, 'ALREADY_EXISTS')) return { policy };
+    if (!hasErrorCode(error, 'FAILED_PRECONDITION', 'INVALID_ARGUMENT')) throw error;
+    const problem = `the standby ${name} cannot have the policy of its source: ${error.message}`;
+    throw new MirrorRefusal('POLICY_NOT_MET', `${problem}; create it with another policy, or pass --no-policies`);
+  }
+  return { policy };
+}
+
 /** Drops the keyspace `default` if a better standby can replace it, and then returns the replicas for that one. */
 async function dropUnusedDefault(
-  { cluster, name, log }: StandbyOptions,
+  options: NewStandbyOptions,
   client: KeyspaceClient,
   source: MirrorSource,
   replicas: number | undefined,
 ): Promise<number | null> {
+  const { cluster, name, log } = options;
   const unused = await findUnusedDefault(cluster, client);
   if (unused === null) return null;
   const voters = replicas ?? unused.voters;
-  if (source.client.isOrdered && source.state.shards === 1 && voters === unused.voters) return null;
+  const isConfined = (await planConfinement(options, replicas)) !== null;
+  if (!isConfined && source.client.isOrdered && source.state.shards === 1 && voters === unused.voters) return null;
   checkHistory(source);
   try {
     // Clients must not lose their keyspace if the new one cannot be created.

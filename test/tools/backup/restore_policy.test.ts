@@ -1,55 +1,51 @@
 import t from 'tap';
-import { encodeRanges } from '../../../src/client/keyspace_policy.js';
-import { PlacementPolicy } from '../../../src/gen/skerry/v1/admin.js';
-import { choosePolicy, type PolicyWishes } from '../../../src/tools/backup/restore_policy.js';
-import { saveRanges } from '../../../src/tools/backup/saved_ranges.js';
+import { createBackup } from '../../../src/tools/backup/create_backup.js';
+import { checkPlacement, restoreKeyspace } from '../../../src/tools/backup/restore_backup.js';
+import { planBackup } from '../../../src/tools/backup/restore_plan.js';
+import { choosePlacement } from '../../../src/tools/backup/restore_policy.js';
 import { parsePolicy } from '../../../src/tools/cli/placement_policy.js';
-import { startWholeCluster } from '../../placement/support/whole_cluster.js';
-import { assertMatch } from '../../support/assertions.js';
+import { assertMatch, assertRejects } from '../../support/assertions.js';
+import { clusterFor, fullBackup, memoryTarget, plainRestore } from './support/backup_rig.js';
 
-t.test('a restore keeps as much of the confinement as the cluster can meet, and names the rest', async (t) => {
-  const labels = ['eu', 'us', 'us'].map((region) => ({ region }));
-  const { admin } = await startWholeCluster(t, { stores: 3, placements: 1, labels });
-  const choose = async (rules: string, wishes: PolicyWishes = {}): Promise<string> => {
-    const policy = parsePolicy(`{ voters: 1, ${rules} }`);
-    const saved = {
-      ...{ name: 'k', isHash: false, replicas: 1, shards: [] },
-      policy: Buffer.from(PlacementPolicy.encode(policy).finish()).toString('base64'),
-      ...saveRanges(encodeRanges(policy.ranges)?.ranges ?? [], []),
-    };
-    const { placement, loss, warnings } = await admin((client) =>
-      choosePolicy(saved, wishes, (tried) => client.planKeyspace('k', tried)),
-    );
-    const regions =
-      placement.policy &&
-      [placement.policy, ...(placement.policy.ranges ?? [])].map((one) => one.votersOn?.[0]?.values);
-    return `${regions?.join() ?? 'no policy'}: ${[loss ?? 'complete', ...warnings].join(', but ')}`;
-  };
-  const withRange = (region: string): string =>
-    `on: { region: eu }, ranges: [{ prefix: a, on: { region: ${region} } }]`;
-  t.equal(await choose(''), 'no policy: complete');
-  t.equal(await choose(withRange('us')), 'eu,us: complete');
-  assertMatch(t, await choose(`${withRange('us')}, leader: { zone: x }`), /^eu,us: leader on zone=x \(.+\)$/);
-  assertMatch(t, await choose(withRange('asia')), /^eu: voters on region=asia for 1 range \(.+\)$/);
-  assertMatch(t, await choose('on: { region: eu }', { replicas: 2 }), /^no policy: voters on region=eu \(.+\)$/);
-  assertMatch(t, await choose('on: { region: eu }', { policies: false }), /^no policy: voters on region=eu \(--no-pol/);
-  const tenants = ['eu', 'asia', 'us', 'eu'].map((region, at) => `{ prefix: t${at}, on: { region: ${region} } }`);
-  const ranges = `ranges: [${tenants.join()}]`;
-  assertMatch(t, await choose(ranges), /^,eu,eu,us: voters on region=asia for 1 range \(/, 'other tenants stay');
-  assertMatch(
-    t,
-    await choose(`on: { region: x }, ${ranges}`),
-    /^,eu,eu,us: voters on region=x; [^;]+asia for 1 range \(/,
-  );
-  const located = 'locations: [{ on: { region: eu } }], leader: { zone: x }';
-  assertMatch(t, await choose(located), /^: leader on zone=x \(/, 'locations confine too');
-  const larger = ['eu', 'us'].map((region) => `{ prefix: ${region}, voters: 2, on: { region: ${region} } }`);
-  assertMatch(t, await choose(`ranges: [${larger.join()}]`), /^,eu,us: 2 voters for 1 range \(/);
-  t.equal(await choose('on: { region: asia }', { policies: true }), 'asia: complete', 'its creation then fails');
-  const learners = (region: string): string => `learners: [{ on: { region: ${region} } }]`;
-  t.equal(await choose(`on: { region: eu }, ${learners('us')}`), 'eu: complete');
-  for (const wishes of [{}, { policies: true }]) {
-    for (const rules of [learners('asia'), `ranges: [{ prefix: a, ${learners('asia')} }]`])
-      assertMatch(t, await choose(rules, wishes), /: complete, but .* needs 1 host with region=asia/, rules);
-  }
+const source = (await clusterFor(t, { labels: [{ region: 'eu', zone: 'a' }] })).saved;
+const abroad = (await clusterFor(t, { labels: [{ region: 'us', zone: 'b' }] })).saved;
+const target = memoryTarget();
+let keyspaces = 0;
+
+async function backUp(rules: string) {
+  const name = `keyspace-${++keyspaces}`;
+  await source.admin.createKeyspace(name, { policy: parsePolicy(`{ voters: 1, ${rules} }`), wait: true });
+  const plan = planBackup(await createBackup(source, target, { ...fullBackup, keyspaces: [name] }), name);
+  return { name, plan, options: { ...plainRestore, name, policies: undefined } };
+}
+
+for (const rules of [
+  'on: { region: eu }',
+  'locations: [{ on: { region: eu } }]',
+  'leader: { zone: a }',
+  'ranges: [{ prefix: a, on: { region: eu } }]',
+]) {
+  t.test(`a restore that cannot meet "${rules}" creates nothing, unless it is to omit policies`, async (t) => {
+    const { name, plan, options } = await backUp(rules);
+    const code = 'FAILED_PRECONDITION';
+    await assertRejects(t, checkPlacement(abroad, plan, options), { code, message: /pass --no-policies$/ });
+    await assertRejects(t, restoreKeyspace(abroad, target, plan, { ...options, name: `${name}-refused` }), { code });
+    t.notOk((await abroad.admin.listKeyspaces()).some((keyspace) => keyspace.name.startsWith(name)));
+
+    await restoreKeyspace(abroad, target, plan, { ...options, policies: false });
+    t.strictSame(await abroad.admin.getKeyspacePolicy(name), await abroad.admin.getKeyspacePolicy('default'));
+    await restoreKeyspace(source, target, plan, { ...options, name: `${name}-copy` });
+    t.strictSame(await source.admin.getKeyspacePolicy(`${name}-copy`), await source.admin.getKeyspacePolicy(name));
+  });
+}
+
+t.test('learners that have no store yet cause only a warning', async (t) => {
+  const { plan, options } = await backUp('learners: [{ on: { region: asia } }]');
+  const lines: string[] = [];
+  await checkPlacement(abroad, plan, { ...options, log: (line) => lines.push(line) });
+  assertMatch(t, lines, [/^warning: .* needs 1 host with region=asia/]);
+});
+
+t.test('a keyspace without rules gets no policy, so that it can gain replicas', async (t) => {
+  t.strictSame(choosePlacement((await backUp('')).plan.keyspace, {}), { replicas: 1 });
 });

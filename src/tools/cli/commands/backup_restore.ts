@@ -158,8 +158,8 @@ export function restoreCommand(): Command {
       `restore the state at a time such as '2027-01-05 10:41', at or 'before' a revision, or the "latest"`,
     )
     .option('--prefix <prefix>', `only keys that begin with this string, or with a tuple such as '["order"]'`)
-    .option('--policies', 'fail instead of dropping the rules of a policy that this cluster cannot meet')
-    .option('--no-policies', 'do not restore the placement policies of the keyspaces')
+    .option('--policies', 'restore the placement policies, and fail if this cluster cannot meet one (default)')
+    .option('--no-policies', 'do not restore the placement policies, for a cluster with another topology')
     .option('--replicas <count>', 'number of replicas (default: as in the backup)', wholeNumber(1))
     .option('--no-limits', 'do not restore the quotas and rate limits of the keyspaces')
     .option('--no-verify', 'do not read and check all files before the first write')

@@ -166,6 +166,7 @@ const statusColumns: readonly Column<ReturnType<typeof statusView>>[] = [
 
 interface RunFlags extends MirrorFlags {
   readonly replicas?: number;
+  readonly policies: boolean;
   readonly recopy?: boolean;
   readonly keepRunning?: boolean;
 }
@@ -176,6 +177,7 @@ function runCommand(): Command {
   return pairCommand('run')
     .description('keep a standby keyspace in step with its source, until this process is stopped')
     .option('--replicas <count>', 'replicas of each shard, if the standby has to be created', wholeNumber(1))
+    .option('--no-policies', "create the standby without the source's policy, even if that confines its data")
     .option('--recopy', "copy again if the source's history no longer reaches the standby's cursor")
     .addOption(
       new Option('--keep-running', 'wait instead of exiting after a promotion, or until a reset').env(
@@ -185,7 +187,9 @@ function runCommand(): Command {
     .action(async (flags: RunFlags, command: Command) => {
       const connection = sourceConnection(flags, command);
       const findSourceClusterId = () => findClusterId(connection);
-      const source = { ...toSourceOptions(flags, connection), findSourceClusterId };
+      const named = toSourceOptions(flags, connection);
+      const readPolicy = () => withSourceAdmin(connection, (admin) => admin.getKeyspacePolicy(named.sourceName));
+      const source = { ...named, findSourceClusterId, readSourcePolicy: flags.policies ? readPolicy : undefined };
       const stopping = new AbortController();
       // A second signal ends the process immediately.
       const removeHandlers = onStopSignal(() => {

@@ -80,6 +80,7 @@ export class Pair {
       log: () => undefined,
       sourceName: name,
       connectSource: () => connect(source, name),
+      readSourcePolicy: () => source.saved.admin.getKeyspacePolicy(name),
       sourceMeta: source.saved.meta,
     };
   }
