@@ -14,6 +14,7 @@ const boundaryFiles = [
   'src/base/node_runtime.ts',
   'src/base/package_root.ts',
   'src/base/real_time.ts',
+  'src/base/private_path.ts',
   'src/base/replace_file.ts',
   'src/base/resident_memory.ts',
   'src/base/text_digest.ts',

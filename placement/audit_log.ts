@@ -1,6 +1,7 @@
 import { appendFileSync } from 'node:fs';
 import { abbreviate } from '../src/base/abbreviate.js';
 import type { Logger } from '../src/base/logger.js';
+import { restrictToOwner } from '../src/base/private_path.js';
 import type { RangeDeleteRecord } from '../src/gen/skerry/v1/activity.js';
 import { quotedTextMax } from './limits.js';
 
@@ -28,6 +29,7 @@ export type Audit = (entry: AuditEntry) => void;
  * Audited calls are rare, so a synchronous write to the page cache is acceptable.
  */
 export function auditTo(target: string, logger: Logger): Audit {
+  if (target !== 'stderr') restrictToOwner(target);
   return (entry) => {
     const line = `${JSON.stringify(entry)}\n`;
     if (target === 'stderr') {

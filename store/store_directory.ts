@@ -1,5 +1,5 @@
 import { randomUUID } from 'node:crypto';
-import { mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
+import { readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { syncPath } from '../src/base/file_calls.js';
 import {
@@ -11,6 +11,7 @@ import {
 import { DirectoryFault } from '../src/model/only_copy.js';
 import { type DirectoryLock, lockStoreDirectory } from '../src/base/locks/directory_lock.js';
 import { hasCode, errorMessage } from '../src/base/thrown.js';
+import { makePrivateDirectory, restrictToOwner } from '../src/base/private_path.js';
 import { parseJson } from '../src/model/text_form/literals.js';
 import { type BindingName, bindingNames } from '../src/storage/rocksdb/load_binding.js';
 import { StoreDirectoryError } from './directory_errors.js';
@@ -75,7 +76,7 @@ export class StoreDirectory {
    * @throws DirectoryInUseError, StoreDirectoryError
    */
   static open(path: string): StoreDirectory {
-    mkdirSync(path, { recursive: true, mode: 0o700 });
+    makePrivateDirectory(path);
     const lock = lockStoreDirectory(path);
     try {
       const known = readStoreIdentity(path);
@@ -87,6 +88,7 @@ export class StoreDirectory {
         incarnation: 0,
       };
       const directory = new StoreDirectory(path, known ?? fresh, lock);
+      for (const part of [directory.raftLogPath, directory.enginePath, directory.stagingPath]) restrictToOwner(part);
       directory.update({ incarnation: directory.identity.incarnation + 1 });
       return directory;
     } catch (error) {

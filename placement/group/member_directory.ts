@@ -6,6 +6,7 @@ import { z } from 'zod';
 import { type DirectoryLock, lockDirectory } from '../../src/base/locks/directory_lock.js';
 import { ignoreCodes } from '../../src/base/thrown.js';
 import { syncDirectory } from '../../src/base/file_calls.js';
+import { restrictToOwner } from '../../src/base/private_path.js';
 import { parseJson } from '../../src/model/text_form/literals.js';
 import { type BindingName, bindingNames } from '../../src/storage/rocksdb/load_binding.js';
 import { supportedVersions } from '../../src/model/cluster_version.js';
@@ -108,9 +109,10 @@ export async function prepareDataDirectory(
     ...storagePaths(path, identity),
     stagingPath: join(path, 'staging'),
   };
+  for (const part of [path, directory.enginePath, directory.logPath]) restrictToOwner(part);
   // Staged snapshots can be deleted: each was either installed atomically or not at all.
   await rm(directory.stagingPath, { recursive: true, force: true });
-  await mkdir(directory.stagingPath, { recursive: true });
+  await mkdir(directory.stagingPath, { recursive: true, mode: 0o700 });
   return directory;
 }
 

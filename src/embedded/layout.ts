@@ -12,6 +12,7 @@ import { existsSync, lstatSync, mkdirSync, readdirSync, readFileSync, statSync }
 import { dirname, join } from 'node:path';
 import { syncPath } from '../base/file_calls.js';
 import { tryCall } from '../base/thrown.js';
+import { restrictToOwner } from '../base/private_path.js';
 
 /** The addresses that the servers record for themselves. The reserved domain never resolves. */
 export const embeddedAddresses = {
@@ -112,6 +113,7 @@ export function prepareLayout(root: string): void {
   if (lstatSync(run, { throwIfNoEntry: false })?.isDirectory() === false) {
     throw new DatabaseUnusableError('DIRECTORY_UNUSABLE', `${run} must be a directory, and not a link: remove it`);
   }
+  for (const path of [root, placement, store]) restrictToOwner(path);
   const missing = [run, placement, store].filter((path) => !existsSync(path));
   if (missing.length === 0) return;
   checkUser(root);

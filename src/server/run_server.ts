@@ -13,6 +13,7 @@ import { EngineError } from '../storage/engine.js';
 import { AddressInUseError, BindError } from '../net/transport/port/host_port.js';
 import { addConfigFlags, readConfigSources } from '../base/config/load_config.js';
 import { packageVersion } from '../base/package_root.js';
+import { restrictNewFiles } from '../base/private_path.js';
 import { exitAfterError, killProcess } from './forced_exit.js';
 import { writeReadyFile } from './ready_file.js';
 
@@ -77,6 +78,7 @@ export async function runServer<C extends ServerConfig, S extends Server>(
   argv: readonly string[],
 ): Promise<void> {
   const flags = parseFlags(program, argv);
+  restrictNewFiles();
   let logger: PinoLogger | null = null;
   let serving = false;
   let created: Server | null = null;

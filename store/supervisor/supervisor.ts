@@ -1,4 +1,3 @@
-import { mkdirSync } from 'node:fs';
 import { hostname } from 'node:os';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { ConfigError } from '../../src/base/config/config_schema.js';
@@ -8,6 +7,7 @@ import {
   lockSupervisorDirectory,
 } from '../../src/base/locks/directory_lock.js';
 import { nodeRuntime } from '../../src/base/node_runtime.js';
+import { makePrivateDirectory } from '../../src/base/private_path.js';
 import { hostLabelKey } from '../../src/model/store_labels.js';
 import type { OwnProcess } from '../../src/server/run_server.js';
 import { loadServerTls, requireName } from '../../src/server/tls_settings.js';
@@ -85,7 +85,7 @@ export class Supervisor {
    */
   async start(): Promise<void> {
     const { config, logger } = this.#own;
-    mkdirSync(config.dataDir, { recursive: true, mode: 0o700 });
+    makePrivateDirectory(config.dataDir);
     this.#lock = lockSupervisorDirectory(config.dataDir);
     try {
       await this.#adoptSingleStore();

@@ -1,4 +1,4 @@
-import { existsSync, readFileSync, statSync, writeFileSync } from 'node:fs';
+import { chmodSync, existsSync, mkdirSync, readFileSync, statSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { StoreDirectoryError } from '../../store/directory_errors.js';
@@ -75,3 +75,18 @@ t.test(
     t.throws(() => StoreDirectory.open(path), /supports cluster versions 1 to 14, but the cluster has version 15/);
   },
 );
+
+t.test('existing data becomes private, even behind a link or in a directory that must stay shared', async (t) => {
+  const root = testDirectory(t, { shared: {}, disk: {} });
+  const [shared, otherDisk] = [join(root, 'shared'), join(root, 'disk')];
+  mkdirSync(join(shared, 'engine'), 0o755);
+  symlinkSync(otherDisk, join(shared, 'raftlog'));
+  chmodSync(otherDisk, 0o755);
+  chmodSync(shared, 0o1777);
+  StoreDirectory.open(shared).close();
+  const modes = [shared, join(shared, 'engine'), otherDisk].map((path) => statSync(path).mode & 0o7777);
+  t.strictSame(modes, [0o1777, 0o700, 0o700]);
+  chmodSync(shared, 0o755);
+  StoreDirectory.open(shared).close();
+  t.equal(statSync(shared).mode & 0o777, 0o700);
+});
