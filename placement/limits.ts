@@ -452,6 +452,10 @@ export const memberPartnerWaitMs = 15_000;
 export const removalCheckMs = 2_000;
 /** The interval and timeout for sending the member list to disconnected members, in milliseconds. */
 export const memberNoticeMs = 2_000;
+/** How long the address in a member's notice overrides its record. It outlasts two lost notices. */
+export const addressClaimMs: number = 3.5 * memberNoticeMs;
+/** Maximum addresses that a member takes from the notices of others, and maximum notices in flight. */
+export const reportedAddressesMax = 32;
 /**
  * The leader also notifies removed members, in case they missed their removal. These are the interval and the
  * duration, in milliseconds. At most `membersMax` are remembered. After a week, the address may have been

@@ -192,6 +192,7 @@ export class PlacementServer {
       logger,
       memberId,
       members,
+      seeds: [...config.join, ...config.members.map(({ address }) => address)],
       transportId,
       serversAreAuthenticated: this.#tls !== null,
       insecure: this.#tls === null && config.insecure,

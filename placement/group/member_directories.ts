@@ -207,8 +207,10 @@ async function introduceTo(
     onUnknownMember(otherId);
     return 'unknownMember';
   }
-  if (response.error !== undefined || response.memberId !== otherId) return null;
-  ancestry.check(response.witnessed, `placement member ${otherId}`, otherId);
+  if (response.error !== undefined || response.memberId === memberId) return null;
+  // Another member may have taken over the address. Its record exposes a copy just as well.
+  ancestry.check(response.witnessed, `placement member ${response.memberId}`, response.memberId);
+  if (response.memberId !== otherId) return null;
   const first = await directories.recordDirectory(otherId, response.directoryId);
   return first.directoryId === response.directoryId ? response : null;
 }
@@ -221,6 +223,8 @@ export async function handleIntroduction(
   const { directoryId, takesPart } = directories;
   const empty = MembersMeetResponse.create();
   if (request.transportId !== transportId) return empty;
+  // This member has called itself, because it has taken over the address of another one.
+  if (request.memberId === memberId && request.directoryId === directoryId) return { ...empty, memberId };
   const first = await directories.recordDirectory(request.memberId, request.directoryId);
   if (first.directoryId !== request.directoryId) return { ...empty, error: directoryMismatchError(request.memberId) };
   return {

@@ -79,6 +79,8 @@ export interface PlacementMemberOptions {
   readonly memberId: number;
   /** The initial members, or the list received when joining. Records in the state take precedence. */
   readonly members: readonly MemberAddress[];
+  /** The addresses of members in the configuration. */
+  readonly seeds: readonly string[];
   /** The cluster id that the members use among themselves. */
   readonly transportId: number;
   /** The data directory ids of the members. */
@@ -264,14 +266,15 @@ export class PlacementMember {
       clusterId: () => this.state.clusterId,
       list: () => this.memberList(),
       former: () => (this.#work === null ? [] : this.state.metaRecord.formerMembers),
-      moved: () => {
+      others: () => this.#others().map((member) => this.#peerAddresses.locate(member)),
+      ownAddress: () => this.ownAddress,
+      checkSettled: () => {
+        const others = this.#others();
+        this.#peerAddresses.follow(others);
         const recorded = this.state.members.get(memberId)?.address ?? this.ownAddress;
-        return this.ownAddress === '' || recorded === this.ownAddress
-          ? undefined
-          : { memberId, address: this.ownAddress };
+        const hasMoved = this.ownAddress !== '' && recorded !== this.ownAddress;
+        return !hasMoved && !this.#peerAddresses.hasClaims && others.every((m) => transport.isConnected(m.memberId));
       },
-      isConnected: (id) => transport.isConnected(id),
-      unreachable: (id) => this.#peerAddresses.tryOtherAddress(id, this.#others()),
     });
     this.#roleChanged();
   }
@@ -304,6 +307,14 @@ export class PlacementMember {
       this.#firstMembers = list.members;
     }
     this.#followMembers();
+  }
+
+  /** Handles a notice in which a member of this group says where it is. */
+  locateMember(sender: MemberAddress, list: MemberList): void {
+    if (sender.memberId === this.options.memberId) return;
+    this.#peerAddresses.noteClaim(sender);
+    this.#peerAddresses.follow(this.#others());
+    this.#notices?.receive(sender, list);
   }
 
   /**
@@ -383,12 +394,20 @@ export class PlacementMember {
     return this.members().find((m) => m.memberId === leaderId)?.address ?? '';
   }
 
+  /** The members at their actual addresses, as far as these are known. Their records may be older. */
   members(): readonly MemberAddress[] {
+    const { ownAddress: address } = this;
+    return this.#listed().map((m) =>
+      m.memberId === this.options.memberId && address !== '' ? { ...m, address } : this.#peerAddresses.locate(m),
+    );
+  }
+
+  #listed(): readonly MemberAddress[] {
     const { members, metaRecord } = this.state;
     const recorded = members.all().map(({ memberId, address }) => ({ memberId, address }));
     // The initial members are recorded one at a time, so some may still be missing from the state.
     const others = this.#firstMembers.filter((m) => m.memberId >= metaRecord.nextMemberId);
-    return this.#withOwnAddress([...recorded, ...others]);
+    return [...recorded, ...others];
   }
 
   /** The member list that is sent to stores, clients and other members. */
@@ -418,18 +437,12 @@ export class PlacementMember {
     return this.#upgrade?.blockers ?? [];
   }
 
-  #withOwnAddress(members: readonly MemberAddress[]): readonly MemberAddress[] {
-    const { memberId } = this.options;
-    const { ownAddress: address } = this;
-    return members.map((m) => (m.memberId === memberId && address !== '' ? { memberId, address } : m));
-  }
-
   /** The members to connect to: those in the state, and newer ones that this member has learned about. */
   #others(): readonly MemberAddress[] {
     const { membersVersion } = this.state.metaRecord;
     if (this.#newerList !== null && this.#newerList.version <= membersVersion) this.#newerList = null;
     const newer = this.#newerList?.members ?? [];
-    const unlisted = this.members().filter(({ memberId }) => !newer.some((m) => m.memberId === memberId));
+    const unlisted = this.#listed().filter(({ memberId }) => !newer.some((m) => m.memberId === memberId));
     return [...unlisted, ...newer].filter(({ memberId }) => memberId !== this.options.memberId);
   }
 
@@ -547,7 +560,7 @@ export class PlacementMember {
       notifyWaiters: () => this.waiters.notify(),
       memberList: () => this.memberList(),
     });
-    const { members, memberId, transport } = this.options;
+    const { memberId, transport } = this.options;
     const { generation = 0 } = this.state.metaRecord;
     const recovered = generation === 0 ? '' : `, in the recovered generation ${generation}`;
     this.#work.events.add('placement', `placement member ${memberId} leads${recovered}`);
@@ -557,7 +570,7 @@ export class PlacementMember {
       group: this.#group,
       proposer: this.proposer,
       state: () => this.state,
-      configured: () => this.#withOwnAddress(members),
+      located: () => this.members(),
       ownId: memberId,
       notifyWaiters: () => this.waiters.notify(),
     });

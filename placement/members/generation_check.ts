@@ -222,12 +222,13 @@ export class GenerationCheck {
       const reply = await paced.run(inOneStep(call, workPerDial), 'commands');
       if (reply?.store?.clusterId !== state().clusterId) return false;
       if ((reply.memberList?.generation ?? 0) > state().generation) return true;
-      const witnessed = reply.store.witnessedMembers?.byMemberId[memberId];
-      if (!this.checkRestore(storeId, reply.store.witnessedMembers)) return false;
-      if (!ancestry.check(witnessed, `store ${storeId}`)) return false;
-      this.#confirmedAtMs.set(storeId, runtime.nowMs());
       // Another store may have taken over the address.
-      if (reply.store.storeId === storeId) this.#anchor(storeId, witnessed);
+      const { storeId: responderId, witnessedMembers } = reply.store;
+      const witnessed = witnessedMembers?.byMemberId[memberId];
+      if (!this.checkRestore(responderId, witnessedMembers)) return false;
+      if (!ancestry.check(witnessed, `store ${responderId}`)) return false;
+      this.#confirmedAtMs.set(responderId, runtime.nowMs());
+      if (responderId === storeId) this.#anchor(storeId, witnessed);
       return false;
     });
   }

@@ -1,11 +1,11 @@
+import { BoundedMap } from '../../src/base/bounded_map.js';
 import { markReached } from '../../src/base/coverage_marks.js';
 import type { Logger } from '../../src/base/logger.js';
 import type { Runtime, TimerHandle } from '../../src/base/runtime.js';
 import { type MemberAddress, type MemberList, MembersService } from '../../src/gen/skerry/v1/members.js';
-import { RpcError } from '../../src/net/rpc/channel.js';
-import { formerMemberRetentionMs, formerMemberNoticeMs, memberNoticeMs } from '../limits.js';
+import { formerMemberRetentionMs, formerMemberNoticeMs, memberNoticeMs, reportedAddressesMax } from '../limits.js';
 import type { FormerMember } from '../state/state_records.js';
-import { callOnce, type MemberConnections } from './member_connections.js';
+import { callOnce, responseOrNull, type MemberConnections } from './member_connections.js';
 
 export interface MemberNoticesOptions {
   readonly runtime: Runtime;
@@ -16,29 +16,37 @@ export interface MemberNoticesOptions {
   readonly list: () => MemberList;
   /** The removed members that this member must notify. */
   readonly former: () => readonly FormerMember[];
-  /** This member with its actual address if that differs from its record, and otherwise undefined. */
-  readonly moved: () => MemberAddress | undefined;
-  /** Whether another member's host is connected. */
-  readonly isConnected: (memberId: number) => boolean;
-  /** Called when a member did not respond to a notice. */
-  readonly unreachable: (memberId: number) => void;
+  /** The addresses of members in this member's configuration. Any member may be at any of them, or none. */
+  readonly seeds: readonly string[];
+  /** The other members, at the addresses at which they are dialled. */
+  readonly others: () => readonly MemberAddress[];
+  /** This member's address, or an empty string if it is not known. */
+  readonly ownAddress: () => string;
+  /** Whether every member is connected, and has the address that is recorded. It is called before each round. */
+  readonly checkSettled: () => boolean;
 }
 
 /**
- * Sends the current member list to members that are not connected to this one. Between two hosts, the one
- * with the lower id dials. A member that was offline while all members it knew were replaced would therefore
- * never find the new ones, although they may need its vote to elect a leader.
+ * Sends the member list and this member's address to the others, while any of them is disconnected or has moved.
+ * Between two hosts, the one with the lower id dials. A member that was offline while all members it knew were
+ * replaced would otherwise never find the new ones, although they may need its vote to elect a leader.
+ *
+ * A notice goes to every address that is recorded, configured, or named in a notice of another member, whoever may be
+ * there now. Its receiver learns where the sender is, and then notifies it in turn. Members that have all moved thus
+ * find each other, as long as the addresses that they know connect them, directly or through others.
  *
  * Removed members are notified as well. Otherwise, a member that missed its removal would request votes
  * forever once all members it knew had been replaced. The list lets it detect its removal (removal_watch.ts).
- *
- * A member that has moved notifies all others until the leader has recorded its new address.
  */
 export class MemberNotices {
   readonly #options: MemberNoticesOptions;
   readonly #timers: readonly TimerHandle[];
-  /** Members with a notice in flight. */
-  readonly #inFlight = new Set<number>();
+  /** Addresses with a notice in flight. */
+  readonly #inFlight = new Set<string>();
+  /** The addresses that other members have named since the last round. */
+  readonly #reported = new BoundedMap<string, true>(reportedAddressesMax);
+  /** The senders since the last round that are not members. */
+  readonly #strangers = new BoundedMap<string, true>(reportedAddressesMax);
 
   constructor(options: MemberNoticesOptions) {
     this.#options = options;
@@ -52,23 +60,29 @@ export class MemberNotices {
     for (const timer of this.#timers) timer.cancel();
   }
 
+  /** Handles the notice of a member of this group. */
+  receive(sender: MemberAddress, list: MemberList): void {
+    for (const { address } of list.members) this.#reported.set(address, true);
+    // A member that has missed its removal may have moved, so the notices to former members miss it.
+    if (!this.#options.others().some(({ memberId }) => memberId === sender.memberId))
+      this.#strangers.set(sender.address, true);
+  }
+
   #notifyMembers(): void {
-    const { clusterId, list, ownId, isConnected } = this.#options;
-    if (clusterId() === 0) return;
-    const current = list();
-    const hasMoved = this.#options.moved() !== undefined;
-    for (const { memberId } of current.members) {
-      if (memberId === ownId || (isConnected(memberId) && !hasMoved) || this.#inFlight.has(memberId)) continue;
-      this.#inFlight.add(memberId);
-      void this.#notify(memberId, current).finally(() => this.#inFlight.delete(memberId));
-    }
+    const { checkSettled, others, seeds } = this.#options;
+    const reported = [...this.#reported.keys()];
+    this.#reported.clear();
+    for (const address of this.#strangers.keys()) this.#notify(address);
+    this.#strangers.clear();
+    if (checkSettled()) return;
+    for (const address of [...others().map((member) => member.address), ...seeds, ...reported]) this.#notify(address);
   }
 
   /** Notifies removed members. Most of them exited long ago, so timeouts and errors are ignored. */
   #notifyFormer(): void {
     const { runtime, connections, clusterId, list, former } = this.#options;
     for (const { address, removedAtMs } of former()) {
-      if (runtime.wallMs() - removedAtMs > formerMemberRetentionMs) continue;
+      if (address === '' || runtime.wallMs() - removedAtMs > formerMemberRetentionMs) continue;
       markReached('former-member-notified');
       void callOnce(
         connections.dial(address),
@@ -79,16 +93,21 @@ export class MemberNotices {
     }
   }
 
-  async #notify(memberId: number, list: MemberList): Promise<void> {
-    const { connections, clusterId, logger } = this.#options;
-    try {
-      const request = { clusterId: clusterId(), list, moved: this.#options.moved() };
-      const { error } = await connections.unary(memberId, MembersService.tell, request, memberNoticeMs);
-      if (error !== undefined) logger.warn({ memberId, error }, 'a member rejected the member list');
-    } catch (error) {
-      if (!(error instanceof RpcError)) throw error;
-      logger.debug({ err: error, memberId }, 'could not send the member list to a member');
-      this.#options.unreachable(memberId);
-    }
+  #notify(address: string): void {
+    const { connections, clusterId, list, others, ownId, ownAddress, logger } = this.#options;
+    if (address === '' || address === ownAddress() || this.#inFlight.has(address)) return;
+    if (this.#inFlight.size >= reportedAddressesMax) return;
+    this.#inFlight.add(address);
+    const moved = ownAddress() === '' ? undefined : { memberId: ownId, address: ownAddress() };
+    const request = { clusterId: clusterId(), list: list(), moved };
+    const member = others().find((other) => other.address === address);
+    const reply =
+      member === undefined
+        ? callOnce(connections.dial(address), MembersService.tell, request, memberNoticeMs)
+        : responseOrNull(connections.unary(member.memberId, MembersService.tell, request, memberNoticeMs));
+    void reply.then((response) => {
+      this.#inFlight.delete(address);
+      if (response?.error !== undefined) logger.debug({ address, error: response.error }, 'a notice was rejected');
+    });
   }
 }

@@ -46,7 +46,9 @@ export class MemberRemovals {
       !member.leaving && member.memberId !== memberId && !this.#proposed.includes(member.memberId);
     const uninformed = uninformedStores(
       this.#view,
-      members.all().filter((member) => isRemaining(member) && voters.includes(member.memberId)),
+      members
+        .all()
+        .filter((member) => isRemaining(member) && member.address !== '' && voters.includes(member.memberId)),
     );
     return uninformed.length === 0 ? null : storesNotNotified(memberId, uninformed);
   }

@@ -17,8 +17,8 @@ export interface MembershipOptions {
   readonly group: Group;
   readonly proposer: Proposer;
   readonly state: () => ClusterState;
-  /** The configured addresses, used for members that are not recorded yet and for this member itself. */
-  readonly configured: () => readonly MemberAddress[];
+  /** The members at their actual addresses, including initial members that are not recorded yet. */
+  readonly located: () => readonly MemberAddress[];
   readonly ownId: number;
   /** Whether another member's host is connected. Raft's own view may be a second out of date. */
   readonly isConnected: (memberId: number) => boolean;
@@ -26,6 +26,8 @@ export interface MembershipOptions {
   readonly notifyWaiters: () => void;
 }
 
+/** Before this cluster version, members that have each other's addresses work with outdated records. */
+const moveMemberVersion = 14;
 const noContext = Buffer.alloc(0);
 const confChangeTypes = {
   addLearner: ConfChangeType.AddLearnerNode,
@@ -80,15 +82,23 @@ export class Membership {
     this.#timer.cancel();
   }
 
-  /** Returns the next record to write: that of an unrecorded initial member, or this member's new address. */
+  /** Returns the next record to write: that of an unrecorded initial member, or a member's new address. */
   #nextRecordCommand(): PlacementCommand | null {
-    const { group, state, configured, ownId } = this.#options;
-    const { voters } = group.status().confState;
-    for (const { memberId: id, address } of [...configured()].sort((a, b) => a.memberId - b.memberId)) {
-      const record = state().members.get(id);
-      const isNew = record === undefined && voters.includes(id) && id >= state().metaRecord.nextMemberId;
-      const moved = record !== undefined && id === ownId && record.address !== address;
-      if (isNew || moved) return { kind: 'putMember', memberId: id, address };
+    const { members, metaRecord, clusterVersion } = this.#options.state();
+    const { voters } = this.#options.group.status().confState;
+    const located = [...this.#options.located()].sort((a, b) => a.memberId - b.memberId);
+    for (const { memberId, address } of located) {
+      const record = members.get(memberId);
+      const isNew = record === undefined && voters.includes(memberId) && memberId >= metaRecord.nextMemberId;
+      if (!isNew && (record === undefined || record.address === address)) continue;
+      const holder = members.atAddress(address);
+      if (holder === undefined) return { kind: 'putMember', memberId, address };
+      // Two running members with one address would take it from each other forever.
+      const isRunning = holder.memberId === this.#options.ownId || this.#options.isConnected(holder.memberId);
+      const isInUse = isRunning && located.some((m) => m.memberId === holder.memberId && m.address === address);
+      if (!isInUse && clusterVersion.active >= moveMemberVersion) return { kind: 'moveMember', memberId, address };
+      // The record of a higher id would mark this one as removed.
+      if (isNew) return null;
     }
     return null;
   }

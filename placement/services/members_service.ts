@@ -1,12 +1,6 @@
 import { markReached } from '../../src/base/coverage_marks.js';
 import { unreportedVersions, versionConflict } from '../../src/model/cluster_version.js';
-import {
-  type MemberAddress,
-  MemberRole,
-  type MembersServer,
-  MembersService,
-  type MemberStatus,
-} from '../../src/gen/skerry/v1/members.js';
+import { MemberRole, type MembersServer, MembersService, type MemberStatus } from '../../src/gen/skerry/v1/members.js';
 import { isWildcard, parseHostPort, wildcardProblem } from '../../src/net/transport/port/host_port.js';
 import { handleIntroduction } from '../group/member_directories.js';
 import { addressBytesMax, memberCallTimeoutMs } from '../limits.js';
@@ -47,14 +41,18 @@ export function membersService(member: PlacementMember): MembersServer {
     }),
     // A joining member accepts the list before it has a state, because it may know no member that could send
     // one.
-    tell: serve(member, methods.tell, async ({ clusterId, list, moved }) => {
+    tell: serve(member, methods.tell, ({ clusterId, list, moved }) => {
       const isOwnGroup = list?.transportId === member.options.transportId;
       // A founding member may have lost power before it stored the cluster id. It needs the list to rejoin.
-      const rejection = member.clusterId === 0 && isOwnGroup ? null : findClusterError(member.clusterId, clusterId);
+      const isFounding = isOwnGroup && (member.clusterId === 0 || clusterId === 0);
+      const rejection = isFounding ? null : findClusterError(member.clusterId, clusterId);
       if (rejection !== null) throw new TypedFailure(rejection);
       if (member.state.clusterId === 0) markReached('stateless-member-notified');
       if (list !== undefined) member.learnMembers(list);
-      if (moved !== undefined && isOwnGroup && member.clusterId !== 0) await recordMove(member, moved);
+      if (moved !== undefined && isOwnGroup) {
+        checkAddress(moved.address);
+        member.locateMember(moved, list);
+      }
       return {};
     }),
     meet: local(member, methods.meet, (request) => {
@@ -100,14 +98,6 @@ async function checkNotLost(ctx: LeaderContext, address: string): Promise<void> 
     `placement member ${memberId} already has the address ${address}, and does not respond: start it with its ` +
       `data directory or, if that is lost, run skerry placement member remove ${memberId} --wait and add it again`,
   );
-}
-
-/** Records the new address of another member. Members other than the leader ignore it. */
-async function recordMove(member: PlacementMember, { memberId, address }: MemberAddress): Promise<void> {
-  const recorded = member.state.members.get(memberId);
-  if (member.leading === null || recorded === undefined || recorded.address === address) return;
-  checkAddress(address);
-  await member.proposer.propose({ kind: 'putMember', memberId, address });
 }
 
 function allRecorded(member: PlacementMember): boolean {

@@ -201,7 +201,7 @@ export function findClusterError(actual: number, clusterId: number): TypedError 
 export function serve<Q extends object, A extends UnaryReply>(
   member: PlacementMember,
   method: Method<Q, A>,
-  handle: (request: Q, ctx: UnaryContext, forwarded: boolean) => Promise<ResponseBody<A>>,
+  handle: (request: Q, ctx: UnaryContext, forwarded: boolean) => Promise<ResponseBody<A>> | ResponseBody<A>,
 ): UnaryHandler<Q, A> {
   // In proto3, an empty buffer decodes to a message with default values in every field.
   const rejected = (error: TypedError): A => ({ ...method.responseDeserialize(Buffer.alloc(0)), error });
@@ -216,7 +216,8 @@ export function serve<Q extends object, A extends UnaryReply>(
       respond(rejected(denied));
       return;
     }
-    handle(call.request, ctx, isForwarded(call)).then(
+    const run = async (): Promise<ResponseBody<A>> => handle(call.request, ctx, isForwarded(call));
+    run().then(
       (reply) => respond({ error: undefined, ...reply } as unknown as A),
       (error: unknown) => {
         if (error instanceof TypedFailure) {

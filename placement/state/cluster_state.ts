@@ -217,6 +217,7 @@ export class ClusterState {
     deleteMetadata: (command) => this.#deleteMetadata(command),
     changeAccess: (command) => this.#changeAccess(command),
     putMember: (command) => this.#changeMembers(command),
+    moveMember: (command) => this.#moveMember(command),
     removeMember: (command) => this.#changeMembers(command),
     forgetMember: (command) => this.#forgetMember(command),
   };
@@ -561,6 +562,17 @@ export class ClusterState {
     this.#setMeta({ nextMemberId, membersVersion: this.#meta.membersVersion + 1 });
     this.#changes.members.add(memberId);
     return memberId;
+  }
+
+  #moveMember({ memberId, address }: StateCommand<'moveMember'>): number {
+    const holder = this.members.atAddress(address);
+    // Otherwise the command is rejected below.
+    const mayMove = this.members.get(memberId) !== undefined || memberId >= this.#meta.nextMemberId;
+    if (holder !== undefined && holder.memberId !== memberId && mayMove) {
+      this.members.put({ ...holder, address: '' });
+      this.#changes.members.add(holder.memberId);
+    }
+    return this.#changeMembers({ kind: 'putMember', memberId, address });
   }
 
   #forgetMember(command: StateCommand<'forgetMember'>): number {

@@ -188,6 +188,8 @@ type CommandBody =
     }
   /** Records a placement member or its new address. A memberId of 0 adds a new member. Result: its id. */
   | { readonly kind: 'putMember'; readonly memberId: number; readonly address: string }
+  /** Like putMember, but takes the address from the member that has it. Since version 14. Result: its id. */
+  | { readonly kind: 'moveMember'; readonly memberId: number; readonly address: string }
   /** Marks a placement member as leaving. Result: its id. */
   | { readonly kind: 'removeMember'; readonly memberId: number }
   /** Deletes the record of a leaving member once it has left the Raft configuration. Result: its id. */

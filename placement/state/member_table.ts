@@ -14,7 +14,7 @@ import type { MetaRecord } from './state_records.js';
  */
 export interface MemberRecord {
   readonly memberId: number;
-  /** host:port */
+  /** host:port, or an empty string if another member has taken it and this one has not returned yet. */
   readonly address: string;
   readonly leaving: boolean;
   /** Version of the first member list that has the member at this address. */
@@ -35,6 +35,10 @@ export class MemberTable {
 
   get(memberId: number): MemberRecord | undefined {
     return this.#byId.get(memberId);
+  }
+
+  atAddress(address: string): MemberRecord | undefined {
+    return this.all().find((member) => member.address === address);
   }
 
   /** Returns all members in id order. */
@@ -101,7 +105,7 @@ export class MemberTable {
 
   /** Returns the id to record. For memberId 0, this is the member that has the address, or else a new id. */
   #idFor(memberId: number, address: string, nextMemberId: number): number {
-    const holder = this.all().find((member) => member.address === address);
+    const holder = this.atAddress(address);
     if (memberId === 0 && holder !== undefined && !holder.leaving) return holder.memberId;
     if (holder !== undefined && holder.memberId !== memberId) {
       throw new TypedFailure(alreadyExists(`placement member ${holder.memberId} at ${address}`));

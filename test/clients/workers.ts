@@ -117,7 +117,7 @@ export interface ClientWorker {
 
 /** Starts the Go and Python workers of the package at `root`, and one with the current JavaScript client. */
 export async function startWorkers(
-  cluster: LocalCluster,
+  cluster: Pick<LocalCluster, 'dataDir' | 'placement' | 'connection'>,
   root: string,
   buildDirectory: string = cluster.dataDir,
 ): Promise<ClientWorker[]> {

@@ -40,7 +40,7 @@ export class SimCluster extends MachineCluster {
   newPlacement(): PlacementMachine {
     const name = `placement-${this.placements.length + 1}:1`;
     const machine = new PlacementMachine(name, this.environment, this.#placementPrng.nextU32());
-    machine.joinAddresses = () => this.placementSeeds().filter((address) => address !== name);
+    machine.joinAddresses = () => this.placementSeeds().filter((address) => address !== machine.address);
     this.placements.push(machine);
     return machine;
   }
@@ -105,7 +105,7 @@ export class SimCluster extends MachineCluster {
     const directoryId = `${foreignPrefix}${++this.#foreignStores}`;
     const store = { clusterId, storeId: 0, address, labels: [], version: 'sim', engine: 'memory', directoryId };
     try {
-      const { error } = await connector.registerStore(machine.name, { ...store, supportedVersions });
+      const { error } = await connector.registerStore(machine.address, { ...store, supportedVersions });
       return error?.message ?? null;
     } catch (error) {
       if (!(error instanceof RpcError)) throw error;
@@ -142,9 +142,9 @@ export class SimCluster extends MachineCluster {
     if (leader === null) return 'placement has no leader';
     const problem = this.#placementProblem(leader);
     if (problem !== null) return problem;
-    for (const { name, store, storeId } of this.stores) {
+    for (const { name, address, store, storeId } of this.stores) {
       if (store === null) return `${name} is down`;
-      if (leader.state.stores.get(storeId)?.address !== name) return `placement does not know where ${name} is`;
+      if (leader.state.stores.get(storeId)?.address !== address) return `placement does not know where ${name} is`;
     }
     const held = new Map<string, number>();
     for (const { store, machine } of this.running()) {
@@ -171,9 +171,10 @@ export class SimCluster extends MachineCluster {
     if (leader.memberChange !== null || learners.length + votersOutgoing.length > 0) return 'placement members change';
     const machines = this.placementMachines();
     if (machines.length !== voters.length) return `${voters.length} of ${machines.length} placement members vote`;
-    for (const { name, member, memberId } of machines) {
+    for (const { name, address, member, memberId } of machines) {
       if (member === null) return `${name} is down`;
       if (!voters.includes(memberId)) return `${name} does not vote`;
+      if (leader.state.members.get(memberId)?.address !== address) return `placement does not know where ${name} is`;
       if (member.appliedIndex < commit) return `${name} is behind`;
     }
     return null;

@@ -159,7 +159,7 @@ export class DirectoryCopies {
     const original = this.#choose(this.#cluster.stores);
     if (original === null) return false;
     const clone = cloneStore(this.#cluster, original, ++this.#clones);
-    if (this.#prng.chance(0.5)) clone.advertiseAddress = original.name;
+    if (this.#prng.chance(0.5)) clone.advertiseAddress = original.address;
     return this.#take(original, (kind) => {
       if (kind !== null) this.#addStarts(clone, kind);
       clone.boot();

@@ -8,7 +8,8 @@ import type { SimCluster } from './cluster.js';
 import { DirectoryCopies } from './directory_copies.js';
 import { flipBit } from './flip_bit.js';
 import { mayLoseOne } from './data_loss_guard.js';
-import { diskBytes, diskReserveBytes } from '../../src/testing/machines/machine.js';
+import { diskBytes, diskReserveBytes, type Machine } from '../../src/testing/machines/machine.js';
+import { permuteAddresses } from './permute_addresses.js';
 import { PlacementChanges } from './placement_changes.js';
 import type { FaultName, Plan } from './plan.js';
 import { faultNames, isPlacementFault } from './plan.js';
@@ -29,6 +30,7 @@ export class Faults {
   readonly #cancelPrng: Prng;
   readonly #keyspacePrng: Prng;
   readonly #addressPrng: Prng;
+  readonly #permutationPrng: Prng;
   #lateKeyspaces = 0;
   readonly #sleepPrng: Prng;
   readonly #lossPrng: Prng;
@@ -52,6 +54,7 @@ export class Faults {
     this.#cancelPrng = new Prng(plan.cancelSeed);
     this.#keyspacePrng = new Prng(plan.keyspaceSeed);
     this.#addressPrng = new Prng(plan.addressSeed);
+    this.#permutationPrng = new Prng(plan.permutationSeed);
     this.#sleepPrng = new Prng(plan.sleepSeed);
     this.#lossPrng = new Prng(plan.lossSeed);
     this.#clockPrng = new Prng(plan.clockSeed);
@@ -87,6 +90,7 @@ export class Faults {
     if (name === 'cancelMerge') return this.#cancelPrng;
     if (name === 'createKeyspace') return this.#keyspacePrng;
     if (name === 'copyAddress') return this.#addressPrng;
+    if (name === 'permuteAddresses') return this.#permutationPrng;
     if (name === 'sleep') return this.#sleepPrng;
     if (name === 'losePackets') return this.#lossPrng;
     if (name === 'stepClock') return this.#clockPrng;
@@ -291,6 +295,23 @@ export class Faults {
     return this.copies.clone();
   }
 
+  /** Restarts some or all of the stores, the placement members or both at each other's addresses. */
+  permuteAddresses(): boolean {
+    if (this.copies.isRunning) return false;
+    const prng = this.#permutationPrng;
+    // A new member must first start at the address at which it was announced.
+    const members = this.#cluster.placementMachines().filter(({ expectedFaults }) => !expectedFaults.has('joining'));
+    const groups = [this.#cluster.stores, members]
+      .filter(() => prng.chance(0.7))
+      .map((all: readonly Machine[]) => (prng.chance(0.6) ? all : all.filter(() => prng.chance(0.7))))
+      .filter((group) => group.length > 1);
+    for (const machine of groups.flatMap((group) => permuteAddresses(group, prng))) {
+      this.#note(`${machine.name} moves to ${machine.address}`);
+      this.#later(prng.int(10, 2_000), () => machine.boot());
+    }
+    return groups.length > 0;
+  }
+
   // Placement members.
 
   addMember(): boolean {
@@ -312,9 +333,9 @@ export class Faults {
     const { stores } = this.#cluster;
     const machine = stores[this.#addressPrng.int(0, stores.length - 1)];
     if (machine === undefined || machine.storeId === 0) return false;
-    const { name } = machine;
+    const { name, address } = machine;
     this.#note(`a new store comes with the address of ${name}`);
-    this.#cluster.registerForeignStore(name).then(
+    this.#cluster.registerForeignStore(address).then(
       (problem) => this.#note(`the store with the address of ${name}: ${problem ?? 'is registered'}`),
       (error: unknown) =>
         this.#cluster.environment.unexpected(error instanceof Error ? error : new Error(String(error))),

@@ -106,10 +106,10 @@ export class PlacementLoss {
     return {
       run: async (runtime, found) => {
         const dial = net.rpc.dial(target.name, runtime);
-        const member = { memberId: target.memberId, address: target.name };
+        const member = { memberId: target.memberId, address: target.address };
         for (;;) {
           const seed = must(stores[this.#prng.int(0, stores.length - 1)], 'a store');
-          const options = { runtime, migration: placementMigration, dial, seeds: [seed.name], found, member };
+          const options = { runtime, migration: placementMigration, dial, seeds: [seed.address], found, member };
           try {
             const plan = await planPlacementRecovery(options);
             // The administrator accepts absent stores, but waits for them if keys would be missing.

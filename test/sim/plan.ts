@@ -36,6 +36,8 @@ export interface Plan {
   readonly keyspaceSeed: number;
   /** Seeds the choice of the address that a new store duplicates. */
   readonly addressSeed: number;
+  /** Seeds which servers restart at which addresses. */
+  readonly permutationSeed: number;
   /** Seeds which machines are suspended and for how long. */
   readonly sleepSeed: number;
   readonly lossSeed: number;
@@ -115,6 +117,7 @@ export const faultNames = [
   'losePackets',
   'restoreCopy',
   'startClone',
+  'permuteAddresses',
 ] as const;
 export type FaultName = (typeof faultNames)[number];
 
@@ -155,6 +158,7 @@ const fullRates: Readonly<Record<FaultName, number>> = {
   // Only one copy exists at a time, and it starts only if the other faults leave its original running.
   restoreCopy: 0.1,
   startClone: 0.1,
+  permuteAddresses: 0.015,
 };
 
 /** These faults use separate random sources, so that they do not change the runs in which they are disabled. */
@@ -168,6 +172,7 @@ const lateFaults: readonly FaultName[] = [
   'losePackets',
   'restoreCopy',
   'startClone',
+  'permuteAddresses',
 ];
 export const isLateFault = (name: FaultName): boolean => lateFaults.includes(name) || isPlacementFault(name);
 export const isPlacementFault = (name: FaultName): boolean =>
@@ -207,6 +212,8 @@ export function planOf(seed: number, change: PlanChange = {}): Plan {
   rates.createKeyspace = keyspaces.chance(0.5) ? 0 : fullRates.createKeyspace;
   const addresses = new Prng(seed * 134_775_813 + 13);
   rates.copyAddress = addresses.chance(0.6) ? 0 : fullRates.copyAddress;
+  const permutations = new Prng(seed * 1_812_433_253 + 19);
+  rates.permuteAddresses = permutations.chance(0.5) ? 0 : fullRates.permuteAddresses;
   const sleeps = new Prng(seed * 214_013 + 7);
   rates.sleep = sleeps.chance(0.5) ? 0 : fullRates.sleep * (0.3 + 0.7 * sleeps.random());
   const losses = new Prng(seed * 1_664_525 + 29);
@@ -244,6 +251,7 @@ export function planOf(seed: number, change: PlanChange = {}): Plan {
     placementSeed: members.nextU32(),
     keyspaceSeed: keyspaces.nextU32(),
     addressSeed: addresses.nextU32(),
+    permutationSeed: permutations.nextU32(),
     sleepSeed: sleeps.nextU32(),
     lossSeed: losses.nextU32(),
     copySeed: copies.nextU32(),

@@ -59,6 +59,8 @@ const operationMs = 0.05;
  */
 export abstract class Machine {
   readonly name: Name;
+  /** The address at which the next process listens. Change it only while the machine is down. */
+  address: string;
   protected readonly environment: MachineEnvironment;
   protected readonly prng: Prng;
   disk: MemoryDisk;
@@ -93,6 +95,7 @@ export abstract class Machine {
 
   constructor(name: Name, environment: MachineEnvironment, seed: number) {
     this.name = name;
+    this.address = name;
     this.environment = environment;
     this.prng = new Prng(seed);
     this.disk = this.#newDisk();
@@ -215,8 +218,8 @@ export abstract class Machine {
     const ancestry = await beginRun();
     this.ancestry = ancestry;
     const alias = this.networkAlias === 0 ? undefined : this.networkAlias;
-    const transport = new MemoryTransport({ ...common, ...host, ancestry, network, address: this.name, alias });
-    this.environment.net.join(this.name, network, alias ?? host.hostId, runtime);
+    const transport = new MemoryTransport({ ...common, ...host, ancestry, network, address: this.address, alias });
+    this.environment.net.join(this, network, alias ?? host.hostId, runtime);
     return { disk, log, ancestry, transport, stagingDirectory: '/staging' };
   }
 

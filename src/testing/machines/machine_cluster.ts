@@ -65,7 +65,7 @@ export class MachineCluster {
 
   /** Returns the placement addresses that an administrator would configure for a process that starts now. */
   protected placementSeeds(): string[] {
-    return this.placementMachines().map((machine) => machine.name);
+    return this.placementMachines().map((machine) => machine.address);
   }
 
   /** Retries until enough stores have reported to placement. */

@@ -3,7 +3,7 @@ import { type LinkPolicy, MemoryNetwork } from '../simulated/memory_network/memo
 import { MemoryRpc } from '../simulated/memory_rpc.js';
 import { type VirtualClock, VirtualRuntime } from '../simulated/virtual_runtime.js';
 
-/** The network name of a machine or client. The name of a server is also its address. */
+/** The network name of a machine or client. The name of a server is also its first address. */
 export type Name = string;
 
 const normalConditions = { delayMs: 0.5, loss: 0, minDelayMs: 0.1 };
@@ -22,7 +22,10 @@ export class SimNet {
   readonly #cuts = new Set<string>();
   readonly #packetLosses = new Map<Name, number>();
   /** The Raft network and host id of each machine. */
-  readonly #hosts = new Map<Name, { readonly network: MemoryNetwork; readonly hostId: number }>();
+  readonly #hosts = new Map<
+    Name,
+    { readonly network: MemoryNetwork; readonly hostId: number; readonly address: string }
+  >();
   readonly #runtimes = new Map<MemoryNetwork, Map<number, VirtualRuntime>>();
   readonly #prng: Prng;
   /** The network's own clock. */
@@ -43,8 +46,13 @@ export class SimNet {
   }
 
   /** Attaches the machine's current process to a Raft network under this host id. */
-  join(name: Name, network: MemoryNetwork, hostId: number, runtime: VirtualRuntime): void {
-    this.#hosts.set(name, { network, hostId });
+  join(
+    { name, address }: { name: Name; address: string },
+    network: MemoryNetwork,
+    hostId: number,
+    runtime: VirtualRuntime,
+  ): void {
+    this.#hosts.set(name, { network, hostId, address });
     const known = this.#runtimes.get(network) ?? new Map<number, VirtualRuntime>();
     known.set(hostId, runtime);
     this.#runtimes.set(network, known);
@@ -56,7 +64,7 @@ export class SimNet {
     this.rpc.drop(name);
     const host = this.#hosts.get(name);
     if (host === undefined) return;
-    host.network.unlisten(name, host.hostId);
+    host.network.unlisten(host.address, host.hostId);
     this.#disconnectAll(name);
   }
 

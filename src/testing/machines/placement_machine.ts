@@ -55,7 +55,7 @@ export class PlacementMachine extends Machine {
 
   /** 0 until a member that joins a running group has learned its id. */
   memberId = this.environment.placementAddresses.indexOf(this.name) + 1;
-  /** The addresses at which a joining member looks for the group. */
+  /** The addresses of members in the configuration. */
   joinAddresses: () => readonly string[] = () => this.environment.placementAddresses;
   /** True once the group has removed this member. */
   wasRemoved = false;
@@ -81,7 +81,7 @@ export class PlacementMachine extends Machine {
     const { net, placementAddresses } = this.environment;
     let members: readonly MemberAddress[] = placementAddresses.map((address, at) => ({ memberId: at + 1, address }));
     const generation = this.#recoveredGeneration;
-    if (generation !== undefined) members = [{ memberId: this.memberId, address: this.name }];
+    if (generation !== undefined) members = [{ memberId: this.memberId, address: this.address }];
     else if (!placementAddresses.includes(this.name)) members = await this.#join(runtime);
     const { memberId, transportId } = this;
     const joined = this.#joined;
@@ -93,6 +93,7 @@ export class PlacementMachine extends Machine {
       logger: silentLogger,
       memberId,
       members,
+      seeds: this.joinAddresses(),
       transportId,
       directories: this.#directories,
       joined,
@@ -105,7 +106,8 @@ export class PlacementMachine extends Machine {
       removed: () => this.#removed(runtime),
       audit: (entry) => void this.audited.push(entry),
     });
-    net.rpc.listen(this.name, runtime, [
+    member.ownAddress = this.address;
+    const services = [
       { definition: PlacementService, implementation: placementService(member) },
       { definition: AccessService, implementation: accessService(member) },
       { definition: adminMethods, implementation: adminService(member) },
@@ -113,7 +115,8 @@ export class PlacementMachine extends Machine {
       { definition: MembersService, implementation: membersService(member) },
       { definition: MetadataService, implementation: metadataService(member) },
       { definition: RecoverService, implementation: recoverService(member) },
-    ]);
+    ];
+    net.rpc.listen(this.address, runtime, services, this.name);
     member.start();
     this.expectedFaults.delete('joining');
     this.raftLog = parts.log;
@@ -146,7 +149,7 @@ export class PlacementMachine extends Machine {
   /** Learns the member's identity on the first start. Returns the member list that the group reports. */
   async #join(runtime: VirtualRuntime): Promise<readonly MemberAddress[]> {
     const dial = this.environment.net.rpc.dial(this.name, runtime);
-    const cluster = await findCluster(dial, this.joinAddresses(), this.name, runtime, this.#joined !== null);
+    const cluster = await findCluster(dial, this.joinAddresses(), this.address, runtime, this.#joined !== null);
     if (this.#joined === null) {
       if (cluster === null || cluster.memberId === 0)
         throw new Error('this placement member has not been added to the cluster');

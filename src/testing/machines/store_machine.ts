@@ -24,8 +24,8 @@ export class StoreMachine extends Machine {
   clusterId = 0;
   clusterVersion = initialClusterVersion;
   labels: StoreDescription['labels'] = [];
-  /** The address that the store registers. */
-  advertiseAddress = this.name;
+  /** The address that the store registers, if it is not that of its machine. */
+  advertiseAddress: string | undefined;
   /** Overrides the thresholds of log compaction from the next start on. */
   compaction: Partial<MultiRaftOptions['compaction']> = {};
   /** The setting end_quarantine. */
@@ -113,7 +113,7 @@ export class StoreMachine extends Machine {
       description: () => this.#asRegistered(),
       serversAreAuthenticated: false,
     });
-    net.rpc.listen(this.name, runtime, [kvGrpcService(store.kv, () => runtime.wallMs()), recovery]);
+    net.rpc.listen(this.address, runtime, [kvGrpcService(store.kv, () => runtime.wallMs()), recovery], this.name);
     await registration.announce(parts.ancestry);
     await store.start();
     this.raftLog = raftLog;
@@ -146,7 +146,7 @@ export class StoreMachine extends Machine {
   }
 
   #asRegistered(): StoreDescription {
-    const { clusterId, storeId, advertiseAddress: address, labels } = this;
+    const { clusterId, storeId, advertiseAddress: address = this.address, labels } = this;
     const directoryId = this.#directoryId;
     return { clusterId, storeId, address, labels, version: 'sim', engine: 'memory', directoryId };
   }

@@ -39,6 +39,7 @@ interface RpcService {
 }
 
 interface Host {
+  readonly name: string;
   readonly runtime: VirtualRuntime;
   readonly services: readonly RpcService[];
 }
@@ -60,13 +61,14 @@ export class MemoryRpc {
     this.#options = options;
   }
 
-  listen(address: string, runtime: VirtualRuntime, services: readonly RpcService[]): void {
-    this.#hosts.set(address, { runtime, services });
+  /** Cuts and delays apply to the `name` of the process, whatever its address is. */
+  listen(address: string, runtime: VirtualRuntime, services: readonly RpcService[], name: string = address): void {
+    this.#hosts.set(address, { name, runtime, services });
   }
 
-  /** Resets the connections of the process with this address or name, which has exited. */
+  /** Resets the connections of the process with this name, which has exited. */
   drop(name: string): void {
-    this.#hosts.delete(name);
+    for (const [address, host] of this.#hosts) if (host.name === name) this.#hosts.delete(address);
     for (const connection of [...this.#connections]) {
       if (connection.from === name || connection.to === name) connection.break('the connection was reset');
     }
@@ -88,14 +90,13 @@ export class MemoryRpc {
     return new Promise((resolve) => {
       net.runtime.after(net.delayMs(from, address) * 2, () => {
         const host = this.#hosts.get(address);
-        if (net.isCut(from, address) || net.isCut(address, from) || host?.runtime.isPaused === true) return;
+        const to = host?.name ?? address;
+        if (net.isCut(from, to) || net.isCut(to, from) || host?.runtime.isPaused === true) return;
         if (host === undefined) {
           runtime.run(() => resolve(`no connection to ${address}`));
           return;
         }
-        const connection = new Connection(net, from, runtime, address, host, () =>
-          this.#connections.delete(connection),
-        );
+        const connection = new Connection(net, from, runtime, to, host, () => this.#connections.delete(connection));
         this.#connections.add(connection);
         runtime.run(() => resolve(connection));
       });

@@ -52,7 +52,7 @@ export interface LocalClusterOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
-/** Saved in the data directory, because placement members must keep their addresses across restarts. */
+/** Saved in the data directory, so that applications find placement at the same addresses after a restart. */
 const layout = z.object({ placementPorts: z.array(z.number()), stores: z.number() });
 type Layout = z.infer<typeof layout>;
 
@@ -181,10 +181,8 @@ export class LocalCluster {
 
   async #startPlacements(kept: Layout | null): Promise<void> {
     const count = kept?.placementPorts.length ?? this.#options.placements ?? 1;
-    // A single member can change its address. Several cannot, because they find each other by address.
-    const mayMove = kept === null || count === 1;
     for (let attempt = 1; ; attempt++) {
-      const keptPorts = attempt === 1 || !mayMove ? kept?.placementPorts : undefined;
+      const keptPorts = attempt === 1 ? kept?.placementPorts : undefined;
       this.#placementPorts = keptPorts ?? (await this.#reservePorts(count, this.#options.placementPort));
       const members = this.placementAddresses.map((address, i) => `${i + 1}=${address}`).join(',');
       const servers = this.placementAddresses.map((address, i) => this.#placementServer(i + 1, address, members));
@@ -196,7 +194,7 @@ export class LocalCluster {
       await Promise.all(servers.map((server) => server.stop()));
       this.placements.length = 0;
       const isInUse = String(failed.reason).includes('in use');
-      if (!mayMove || !isInUse || attempt === portAttemptsMax) throw failed.reason;
+      if (!isInUse || attempt === portAttemptsMax) throw failed.reason;
     }
     for (const server of this.placements)
       this.#reportProgress(`${server.name} serves on ${server.address} (pid ${server.pid})`);

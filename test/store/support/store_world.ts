@@ -209,7 +209,7 @@ class ScriptedStoreMachine extends Machine {
     const incarnation = ++this.#incarnation;
     const host = { hostId: storeId, clusterId, incarnation, runtime, logger: silentLogger };
     const transport = new MemoryTransport({ ...host, ancestry, network: net.storeRaft, address });
-    net.join(address, net.storeRaft, storeId, runtime);
+    net.join({ name: address, address: address }, net.storeRaft, storeId, runtime);
     const store = await Store.open({
       ...common,
       clusterId,

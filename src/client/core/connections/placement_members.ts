@@ -185,7 +185,8 @@ export class PlacementMembers extends MemberRotation {
       return {
         reply: null,
         reason: describeRpcError(error, method.path),
-        written: true,
+        // A store may have taken over the address.
+        written: error.failure !== 'unimplemented',
         isRejection: error.isRejection,
       };
     }

@@ -117,7 +117,7 @@ export interface MembersRemoveResponse {
 export interface MembersTellRequest {
   clusterId: number;
   list: MemberList | undefined;
-  /** Set by a member whose address differs from its record. The leader then records the new address. */
+  /** The sender and its address. The receiver dials it there, and the leader records that address if it is new. */
   moved?: MemberAddress | undefined;
 }
 

@@ -15,7 +15,6 @@ export { healthyLink, type LinkPolicy };
 /** The callbacks through which a host accepts incoming streams. */
 interface Acceptor {
   readonly hostId: number;
-  readonly alias?: number | undefined;
   exchange(stream: FrameStream): void;
   snapshot(stream: FrameStream): void;
 }
@@ -124,7 +123,7 @@ export class MemoryNetwork {
 
   /** For MemoryTransport: opens a stream from one host to another. */
   open(from: number, hostId: number, address: string, kind: HostStreamKind): FrameStream {
-    const to = this.#acceptors.get(address)?.alias ?? hostId;
+    const to = this.#acceptors.get(address)?.hostId ?? hostId;
     if (kind === 'probe') return this.#openProbe(from, to, address);
     const forward = new MemoryLink(this.#world(from, to), kind === 'exchange');
     const back = new MemoryLink(this.#world(to, from), kind === 'exchange');
@@ -160,9 +159,9 @@ export class MemoryNetwork {
   }
 
   /** Handles the first packet of a stream when it reaches its address. */
-  #acceptAt(address: string, { kind, acceptor }: MemoryConnection): void {
+  #acceptAt(address: string, { to, kind, acceptor }: MemoryConnection): void {
     const host = this.#acceptors.get(address);
-    if (host === undefined) acceptor.destroy();
+    if (host?.hostId !== to) acceptor.destroy();
     else host[kind](acceptor);
   }
 
@@ -226,7 +225,6 @@ export class MemoryTransport extends StreamTransport {
     super(options, (to, at, kind) => network.open(hostId, to, at, kind));
     network.listen(address, {
       hostId,
-      alias,
       exchange: (stream) => this.acceptExchange(stream),
       snapshot: (stream) => this.acceptSnapshot(stream),
     });
