@@ -44,8 +44,6 @@ const { cursor } = db.get('SELECT cursor FROM progress');
 for await (const batch of kv.changes({ prefix: 'order/' }, { after: cursor, snapshot: true, transactions: true })) {
   db.exec('BEGIN');
   for (const change of batch.changes) apply(change);
-  // Expiry is not a change, so the copy removes expired entries itself.
-  db.run('DELETE FROM orders WHERE expires_at <= ?', [Date.now()]);
   db.run('UPDATE progress SET cursor = ?, changes = changes + ?', [batch.cursor, batch.changes.length]);
   db.exec('COMMIT');
   const { changes, orders } = db.get('SELECT changes, (SELECT count(*) FROM orders) AS orders FROM progress');

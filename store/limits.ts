@@ -304,6 +304,9 @@ export const sizeCountMsMax = 100;
  */
 export const expiryPageRowsMax = 256;
 export const expiryPauseMs = 20;
+/** A store's proposals in flight that remove expired entries, and the keys of each. Together they take 8 MiB. */
+export const expiryProposalsMax = 256;
+export const expiryProposalBytesMax = 32 * 1024;
 /** Once removal is this many milliseconds behind the expiries, it no longer pauses, and its pages grow. */
 export const expiryLagMsMax = 2_000;
 /**

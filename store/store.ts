@@ -149,6 +149,7 @@ export class Store {
     this.multi = this.#makeHost(parts, roundTrips);
     this.#repairs = new RepairPreparation({
       ...parts,
+      indexExpiry: (batch, key, expiresAtMs) => this.replicas.ttlIndex.add(batch, key, expiresAtMs),
       retryBlocked: () => this.multi.retryBlocked(),
       onCorruption: (shardId, replicaId) => this.replicas.stopCorrupt(shardId, replicaId),
       fatal,
@@ -202,7 +203,7 @@ export class Store {
     this.diskWatch = this.#makeDiskWatch(parts);
     this.#staleReplicas = new StaleReplicas({ ...parts, replicas, fatal });
     this.#merges = new MergeDriver({ ...parts, replicas, multi, fatal });
-    this.expiry = new ExpirySweeper({ replicas, runtime: clusterRuntime, logger });
+    this.expiry = new ExpirySweeper({ ...parts, replicas, runtime: clusterRuntime });
     this.logRetention = new LogRetention(parts, replicas);
     this.timeRepair = new TimeRepair({ runtime, logger, clock, replicas, reportNow: () => this.session.reportNow() });
     this.#wallFollower = new WallFollower({ ...parts, clock, replicas, fatal });

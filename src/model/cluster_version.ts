@@ -4,7 +4,7 @@
  * version and is used only once that version is active.
  *
  *  13  release 0.7.0; src/migration applies the entries of earlier versions
- *  14  no server of release 0.7.0 or earlier is left
+ *  14  no server of release 0.7.0 or earlier is left; expiries reach the change log
  *
  * Placement raises the version in two steps (placement/leader/version_upgrade.ts). First it makes the version
  * required, and every server records that on disk in a form that older binaries refuse to open. When all
@@ -31,6 +31,9 @@ export const supportedVersions: VersionRange = Object.freeze({ min: 13, max: 14 
 
 /** The versions of the data that it opens. It upgrades an older cluster before it serves (src/migration/upgrade). */
 export const readableVersions: VersionRange = Object.freeze({ min: 1, max: supportedVersions.max });
+
+/** The first version with ExpireEntriesCommand. */
+export const loggedExpiryVersion = 14;
 
 /** The version of stored data that names none. */
 export const initialClusterVersion: ClusterVersion = Object.freeze({ active: 1, required: 1 });

@@ -2,9 +2,9 @@ import pLimit from 'p-limit';
 import { scanBytesMax } from '../../src/base/limits.js';
 import { sleep } from '../../src/base/runtime.js';
 import { cacheOf } from '../../src/storage/cached_engine.js';
-import { EngineError, isCorruptionError, type Row } from '../../src/storage/engine.js';
+import { type EngineBatch, EngineError, isCorruptionError, type Row } from '../../src/storage/engine.js';
 import { nextStart } from '../../src/storage/packed_rows.js';
-import { isExpired, readRevision } from '../../src/net/wire/row_codec.js';
+import { encodeRowHeader, isExpired, readRevision } from '../../src/net/wire/row_codec.js';
 import { pageRowsMax } from '../limits.js';
 import type { RepairHost } from '../shard/shard_host.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
@@ -12,6 +12,8 @@ import type { StoreParts } from '../store_parts.js';
 import { repairRetryMs, repairRewriteBytesMax, concurrentRepairsMax } from './limits.js';
 
 interface RepairPreparationOptions extends Pick<StoreParts, 'engine' | 'runtime' | 'logger'> {
+  /** Adds a row to the TTL index. */
+  readonly indexExpiry: (batch: EngineBatch, key: Buffer, expiresAtMs: number) => void;
   /** Retries the replicas whose next entry was not ready to apply. */
   readonly retryBlocked: () => void;
   readonly onCorruption: (shardId: number, replicaId: number) => void;
@@ -30,9 +32,11 @@ interface Preparation {
  *
  * Replicas delete expired rows independently, so each still has different ones, and these would come back
  * when the time is set back. The preparation deletes them all. Like the sweeper's deletions this changes
- * nothing that anyone can read, so it can be repeated after a crash. It also collects the live rows that were
- * written under the wrong time, whose expiry the command then moves back. Those are the same on every
- * replica.
+ * nothing that anyone can read, so it can be repeated after a crash. In a shard with a change log, it replaces
+ * them with empty rows that are expired at the new time too, so that the sweeper still logs their removal.
+ *
+ * It also collects the live rows that were written under the wrong time, whose expiry the command then moves
+ * back. Those are the same on every replica.
  */
 export class RepairPreparation implements RepairHost<ShardStateMachine> {
   readonly #options: RepairPreparationOptions;
@@ -101,7 +105,8 @@ export class RepairPreparation implements RepairHost<ShardStateMachine> {
       batch.keep = false;
       for (const { key, value } of page.rows) {
         if (isExpired(value, machine.timeUs)) {
-          machine.changes.apply({ kind: 'expire', key, revision: machine.revision }, batch);
+          if (machine.state.history !== null) this.#keepExpired(batch, { key, value }, timeMs);
+          else machine.changes.apply({ kind: 'expire', key, revision: machine.revision }, batch);
         } else if (expiresLate(value, machine.timeUs, timeMs * 1000)) {
           bytes += key.length + value.length;
           if (bytes > repairRewriteBytesMax) skipped++;
@@ -118,6 +123,11 @@ export class RepairPreparation implements RepairHost<ShardStateMachine> {
       );
     }
     return rows;
+  }
+
+  #keepExpired(batch: EngineBatch, { key, value }: Row, timeMs: number): void {
+    batch.put(key, Buffer.from(encodeRowHeader(0, readRevision(value), timeMs)));
+    this.#options.indexExpiry(batch, key, timeMs);
   }
 }
 

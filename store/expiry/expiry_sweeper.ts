@@ -36,10 +36,11 @@ import type { AppliedChange, ChangeListener } from '../shard/applied_changes.js'
 import { proposeWrite } from '../shard/own_proposals.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 import type { StoreParts } from '../store_parts.js';
+import { LoggedExpiries } from './logged_expiries.js';
 import { expirySecond } from './ttl_index.js';
 import { mayRemoveExpired } from '../transactions/visibility.js';
 
-interface ExpirySweeperOptions extends Pick<StoreParts, 'runtime' | 'logger'> {
+interface ExpirySweeperOptions extends Pick<StoreParts, 'runtime' | 'logger' | 'clusterVersion'> {
   readonly replicas: Pick<
     Replicas,
     'engine' | 'ttlIndex' | 'ranges' | 'machine' | 'machines' | 'group' | 'reportCorruption'
@@ -61,6 +62,8 @@ interface DueEntry {
  * own, outside the Raft log (INV-50), and no write waits for that. Only the clock is replicated. It does not
  * advance in an idle shard, so the leader proposes an empty write to advance it.
  *
+ * A shard with a change log is the exception, because its readers must learn of the removal (logged_expiries.ts).
+ *
  * Each round scans the due index rows of the TTL index (ttl_index.ts) in pages. An entry that was renewed
  * gets a new index row. An index row is kept for the next round if the shard's clock is behind, or if the
  * entry is locked or has just been written.
@@ -74,13 +77,19 @@ interface DueEntry {
  */
 export class ExpirySweeper {
   readonly #options: ExpirySweeperOptions;
-  /** The number of entries removed from shards that this store leads. */
-  removed = 0;
+  readonly #logged: LoggedExpiries;
+  #removedLocally = 0;
   #rounds: PeriodicTask | null = null;
   #isStopped = false;
 
   constructor(options: ExpirySweeperOptions) {
     this.#options = options;
+    this.#logged = new LoggedExpiries(options);
+  }
+
+  /** The number of entries removed from shards that this store leads. */
+  get removed(): number {
+    return this.#removedLocally + this.#logged.removed;
   }
 
   start(): void {
@@ -101,6 +110,7 @@ export class ExpirySweeper {
       const isCorrupt = await this.#sweep(from, nowSecond).then(() => false, retry);
       replicas.ttlIndex.writtenRowsMax = Infinity;
       if (isCorrupt) await this.#sweepWithoutIndex(nowSecond).catch(retry);
+      await this.#logged.settle();
     });
   }
 
@@ -203,7 +213,7 @@ export class ExpirySweeper {
     await Promise.all([...groups].map((group) => new Promise((done) => proposeWrite(group, [], done))));
   }
 
-  /** Returns whether any of the index rows was deleted. */
+  /** Returns whether any of the index rows was deleted, or its deletion was proposed. */
   async #processDue(due: readonly DueEntry[]): Promise<boolean> {
     const { replicas } = this.#options;
     const unchanged = new Map<ShardStateMachine, UnchangedKeys>();
@@ -226,9 +236,9 @@ export class ExpirySweeper {
         // A renewed entry may have two index rows.
         if (this.#processEntry(one, row, unchanged, batch)) rows.set(one.name, null);
       }
-      if (batch.count === 0) return false;
-      await replicas.engine.write(batch);
-      return true;
+      const hasWrites = batch.count > 0;
+      if (hasWrites) await replicas.engine.write(batch);
+      return (await this.#logged.propose()) || hasWrites;
     } finally {
       for (const keys of unchanged.values()) keys.close();
     }
@@ -266,10 +276,15 @@ export class ExpirySweeper {
       replicas.ttlIndex.scanFrom(second);
       return false;
     }
+    if (hasExpired && this.#logged.covers(machine)) {
+      const isProposed = this.#logged.add(machine, { key, second });
+      if (!isProposed) replicas.ttlIndex.scanFrom(second);
+      return false;
+    }
     batch.delete(indexKey);
     if (hasExpired) {
       machine.changes.apply({ kind: 'expire', key, revision: machine.revision }, batch);
-      if (replicas.group(machine.shardId)?.isLeader() === true) this.removed++;
+      if (replicas.group(machine.shardId)?.isLeader() === true) this.#removedLocally++;
     } else if (expiresAtMs > 0) replicas.ttlIndex.add(batch, key, expiresAtMs);
     return hasExpired;
   }

@@ -270,6 +270,7 @@ function encodeWriteResponse(
     case 'refused':
     case 'changed':
     case 'checksum':
+    case 'expired':
     case 'repairTime':
       return null;
   }

@@ -19,9 +19,14 @@ export type AppliedChange =
       readonly previousExpiryMs: number;
     })
   /** Also published if the entry did not exist. */
-  | (Origin & { readonly kind: 'delete'; readonly key: Buffer })
+  | (Origin & {
+      readonly kind: 'delete';
+      readonly key: Buffer;
+      /** Present if an expiry is the cause. It is `gone` if this replica had already removed the row. */
+      readonly expiry?: 'due' | 'gone';
+    })
   | (Origin & { readonly kind: 'deleteRange'; readonly start: Buffer; readonly end: Buffer })
-  /** The row of an expired entry is removed. Each replica does this on its own, outside the Raft log. */
+  /** A replica without a change log removes the row of an expired entry on its own, outside the Raft log. */
   | { readonly kind: 'expire'; readonly key: Buffer; readonly revision: number }
   /** A replicated row that is not an entry: a session, a lock or a logged change. A null value deletes it. */
   | { readonly kind: 'internal'; readonly key: Buffer; readonly head?: Buffer; readonly value: Buffer | null };

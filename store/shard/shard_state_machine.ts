@@ -33,6 +33,7 @@ import { TableStaging } from '../snapshots/table_staging.js';
 import { LockTable } from '../transactions/lock_table.js';
 import { AppliedChanges } from './applied_changes.js';
 import { applyArchiving, createArchiveWriter, findArchiving } from './apply_archiving.js';
+import { applyExpiry, listExpiryKeys } from './apply_expiry.js';
 import { type ApplyRules, presentRules, selectRules } from './apply_rules.js';
 import { applyTimeline } from './apply_timeline.js';
 import { applyRenewal } from './apply_renewal.js';
@@ -90,7 +91,7 @@ interface ReplicaSpec {
  * be ahead of the engine by the batch that is being built, but is never behind it.
  *
  * This class changes the descriptor. apply_write.ts applies the writes of clients,
- * apply_archiving.ts archives sessions, and apply_repair.ts sets the time back.
+ * apply_archiving.ts archives sessions, apply_expiry.ts logs expiries, and apply_repair.ts sets the time back.
  */
 export class ShardStateMachine implements StateMachine<WriteOutcome>, Required<StateMachineHooks>, WriteTarget {
   readonly replicaId: number;
@@ -262,9 +263,10 @@ export class ShardStateMachine implements StateMachine<WriteOutcome>, Required<S
     const keys: Buffer[] = [];
     const { sessions } = this.#state;
     for (const command of commands) {
-      const adminCase = command.kind === 'admin' ? decodeAdmin(command.bytes).$case : null;
-      if (adminCase === 'checksum') this.#trackBatchChanges();
-      if (adminCase === 'archiveSessions') sessions.addSurplusKeys(keys);
+      const admin = command.kind === 'admin' ? decodeAdmin(command.bytes) : undefined;
+      if (admin?.$case === 'checksum') this.#trackBatchChanges();
+      if (admin?.$case === 'archiveSessions') sessions.addSurplusKeys(keys);
+      if (admin?.$case === 'expireEntries' && !isWhole) keys.push(...listExpiryKeys(admin.value, this.shardKeys));
       const write = ShardWrite.fromCommand(command, this.shardKeys);
       if (write === null) continue;
       addKeysToRead(write, keys, isWhole);
@@ -299,7 +301,7 @@ export class ShardStateMachine implements StateMachine<WriteOutcome>, Required<S
     const surplus = archiving === undefined ? null : sessions.listSurplus();
     const outcomes = commands.map((command): WriteOutcome => {
       const write = ShardWrite.fromCommand(command, this.shardKeys);
-      if (write === null) return this.#applyAdmin(command.bytes, rules, ctx);
+      if (write === null) return this.#applyAdmin(command.bytes, isRejected, rules, ctx);
       if (isRejected && this.#needsRows(write)) return { kind: 'damaged' };
       // A merge in this entry may have added archives, whose rows the write has not declared.
       if (this.#state.sessions !== sessions && this.#state.sessions.archives.length > 0)
@@ -458,7 +460,7 @@ export class ShardStateMachine implements StateMachine<WriteOutcome>, Required<S
     this.#batchChanges = null;
   }
 
-  #applyAdmin(bytes: Buffer, rules: ApplyRules, ctx: ApplyContext): WriteOutcome {
+  #applyAdmin(bytes: Buffer, lacksRows: boolean, rules: ApplyRules, ctx: ApplyContext): WriteOutcome {
     this.changes.announceAdminCommand();
     const command = decodeAdmin(bytes);
     switch (command.$case) {
@@ -490,6 +492,8 @@ export class ShardStateMachine implements StateMachine<WriteOutcome>, Required<S
       case 'archiveSessions':
         // It takes effect after the other commands of its entry.
         return { kind: 'changed', shard: this.#current };
+      case 'expireEntries':
+        return lacksRows ? { kind: 'damaged' } : applyExpiry(this, command.value, rules, ctx);
       case 'repairTime':
         return { kind: 'repairTime' };
       case 'history':

@@ -15,6 +15,7 @@ function isSelfContained(adminCommand: Buffer): boolean {
   switch (decodeAdmin(adminCommand).$case) {
     case 'checksum':
     case 'archiveSessions':
+    case 'expireEntries':
     case 'expireSessions':
     case 'ageEvictions':
     case 'history':

@@ -48,6 +48,8 @@ export type WriteOutcome =
   | { readonly kind: 'split'; readonly left: Shard; readonly right: Shard }
   /** The checksum of the state as of this entry is being computed. */
   | { readonly kind: 'checksum' }
+  /** An ExpireEntriesCommand has deleted this many of its entries. */
+  | { readonly kind: 'expired'; readonly count: number }
   /** A RepairTimeCommand was applied, or had no effect. The shard's time epoch shows which. */
   | { readonly kind: 'repairTime' }
   /** An administrative command was meant for another epoch, or does not fit the shard. */

@@ -217,8 +217,11 @@ export class ShardWatches implements ChangeListener {
     if (change.kind === 'internal') return;
     const { revision } = change;
     if (change.kind === 'deleteRange') this.#auditRecorded(change.start, change.end);
-    else if (change.kind !== 'set') this.#notify(change.key, () => encodeTombstone(change.kind, revision));
-    else {
+    else if (change.kind === 'expire') this.#notify(change.key, () => encodeTombstone('expire', revision));
+    else if (change.kind === 'delete') {
+      const cause = change.expiry === undefined ? 'delete' : 'expire';
+      if (change.expiry !== 'gone') this.#notify(change.key, () => encodeTombstone(cause, revision));
+    } else {
       const { key, head, value } = change;
       const { clock } = this.machine.state;
       // Report the expiry now. The clock may not advance before the sweep, and watchers would then ignore it.

@@ -18,6 +18,8 @@ const markers = ['a-marker', 'key-3-marker', 'key-7-marker', 'odd,marker', 'z-ma
 /** The key of the last write, for which the feeds wait at the end. */
 const lastKey = 'last-write';
 const catchUpMs = 120_000;
+/** An entry with less time left could expire during the final comparisons. */
+const briefMs = 60_000;
 const holdId = 'archive';
 const everything = { ...wholeKeyspace, prefix: noKey };
 
@@ -55,7 +57,8 @@ interface FeedCopy {
  * - Feeds start with a snapshot, and are interrupted and resumed, also during that snapshot. They must miss no
  *   change, and their copies must equal the keyspace. An ordered feed's copy never has half of a write.
  *
- * Rows with an expiry may be missing from any state, because expiry is not logged.
+ * Entries expire throughout, and may be missing from a snapshot before their deletion is logged. The final
+ * comparisons are exact.
  */
 export class HistoryReaders {
   readonly #around: MachineEnvironment;
@@ -128,10 +131,9 @@ export class HistoryReaders {
     const { clock } = this.#around;
     const client = this.#newClient();
     const skerry = await clock.resolve(client.connect());
-    const untilMs = clock.nowMs + catchUpMs;
     this.#isChecking = true;
-    const after = await clock.resolve(skerry.history.closeRevision({ timeoutMs: catchUpMs }));
-    const stored = await clock.resolve(client.open((options) => KeyspaceClient.connect(options)).then(readAll));
+    const { after, stored } = await this.#readFinalState(client, skerry);
+    const untilMs = clock.nowMs + catchUpMs;
     await clock.resolve(skerry.write({ mutations: [{ type: 'set', key: lastKey, value: '' }], after }));
     const matches = (copy: FeedCopy): boolean => copy.isComplete && findDifference(copy.rows, stored) === null;
     while ((this.#archivedUpTo < after || !this.#copies.every(matches)) && clock.nowMs < untilMs)
@@ -148,13 +150,30 @@ export class HistoryReaders {
     this.#additions.checkLog(this.#log);
     expectSame(this.#replay(after), stored, 'the replay of the change log and the keyspace');
     for (const { revision, rows } of this.#snapshots) {
-      expectSame(this.#replay(revision), rows, `the replay up to ${revision} and the snapshot at it`);
+      const replayed = this.#replay(revision);
+      for (const [name, row] of replayed) if (mayExpire(row) && !rows.has(name)) replayed.delete(name);
+      expectSame(replayed, rows, `the replay up to ${revision} and the snapshot at it`);
     }
     for (const rows of this.#copiedMarkers) this.#checkWhole(rows);
     for (const copy of this.#copies) {
       if (!copy.isComplete) throw new LivenessError('a feed does not catch up');
       expectSame(copy.rows, stored, 'the copy from a feed and the keyspace');
       this.#checkReceived(copy, after);
+    }
+  }
+
+  /** Waits until no entry is about to expire, and until the stores have had time to log the last expiry. */
+  async #readFinalState(client: SimClient, skerry: SkerryClient): Promise<{ after: number; stored: Rows }> {
+    const { clock } = this.#around;
+    const reader = await clock.resolve(client.open((options) => KeyspaceClient.connect(options)));
+    const untilMs = clock.nowMs + catchUpMs;
+    for (;;) {
+      const after = await clock.resolve(skerry.history.closeRevision({ timeoutMs: catchUpMs }));
+      const stored = await clock.resolve(readAll(reader));
+      while (this.#archivedUpTo < after && clock.nowMs < untilMs) await clock.advance(100);
+      const isBrief = (row: Buffer): boolean => mayExpire(row) && decodeRow(row).expiresAtMs < after / 1000 + briefMs;
+      if (clock.nowMs >= untilMs || !this.#replay(after).values().some(isBrief)) return { after, stored };
+      await clock.advance(1_000);
     }
   }
 
@@ -234,6 +253,7 @@ export class HistoryReaders {
     await client.pause(prng.random() * 200);
     const keys = markers.filter(() => prng.chance(0.6));
     if (keys.length === 0) return;
+    if (prng.chance(0.3)) await writeExpiring(skerry, prng);
     const write: MarkerWrite = { value: `write ${this.#writes.length}`, keys, above: this.#closed, revision: null };
     this.#writes.push(write);
     if (prng.chance(0.06)) this.#killSoon(client, (next, raw) => this.#write(next, raw));
@@ -356,6 +376,16 @@ export class HistoryReaders {
   }
 }
 
+/** Sets or renews an entry that expires soon, so that some writes race with its removal. */
+async function writeExpiring(skerry: SkerryClient, prng: Prng): Promise<void> {
+  const entry = { key: `${prng.chance(0.5) ? 'a' : 'z'}-expiring-${prng.int(0, 5)}`, expireInMs: prng.int(50, 3_000) };
+  const mutation = prng.chance(0.7) ? ({ type: 'set', value: 'v' } as const) : ({ type: 'touch' } as const);
+  await skerry.write({ mutations: [{ ...entry, ...mutation }] }).catch((error: unknown) => {
+    // The comparisons with the keyspace hold for either outcome.
+    if (!(error instanceof SkerryError)) throw error;
+  });
+}
+
 /** Reads the keyspace with shard copies, which involve neither the log nor read snapshots. */
 async function readAll(skerry: KeyspaceClient): Promise<Rows> {
   const rows: Rows = new Map();
@@ -386,9 +416,8 @@ function findDifference(one: Rows, other: Rows): string | null {
   const describe = (row?: Buffer): string => (row === undefined ? 'nothing' : `revision ${decodeRow(row).revision}`);
   for (const key of new Set([...one.keys(), ...other.keys()])) {
     const [ours, theirs] = [one.get(key), other.get(key)];
-    const isSame =
-      ours !== undefined && theirs !== undefined ? ours.equals(theirs) : mayExpire(ours ?? theirs ?? noKey);
-    if (!isSame) return `${JSON.stringify(key)} has ${describe(ours)} and ${describe(theirs)}`;
+    if (ours === undefined || theirs?.equals(ours) !== true)
+      return `${JSON.stringify(key)} has ${describe(ours)} and ${describe(theirs)}`;
   }
   return null;
 }

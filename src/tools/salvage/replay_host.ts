@@ -70,6 +70,7 @@ export class ReplayHost implements ShardHost<ShardStateMachine> {
       engine,
       runtime,
       logger: silentLogger,
+      indexExpiry: (batch, key, expiresAtMs) => this.ttlIndex.add(batch, key, expiresAtMs),
       retryBlocked: () => finish(null),
       onCorruption: () => finish(new Error('its rows are corrupt')),
       fatal: (error) => finish(toError(error)),

@@ -457,6 +457,15 @@ export const simMutants: readonly SimMutant[] = [
     foundBy: { focus: 'expiry', steps: 120, attempts: 100 },
   },
   {
+    name: 'expiry-outside-the-log',
+    area: 'expiry',
+    file: 'store/expiry/expiry_sweeper.js',
+    find: 'hasExpired && this.#logged.covers(machine)',
+    replace: 'false',
+    about: "a feed's copy keeps the entries that have expired (INV-50)",
+    foundBy: { focus: 'history', steps: 60, attempts: 20 },
+  },
+  {
     name: 'no-hint-after-renewal',
     area: 'expiry',
     file: 'store/expiry/expiry_sweeper.js',

@@ -18,7 +18,14 @@ function mayRunAhead(...commands: Command[]): boolean {
 
 void t.test('an entry waits for the local sync only if it splits, merges or repairs its shard', (t) => {
   t.ok(mayRunAhead(write));
-  for (const kind of ['checksum', 'archiveSessions', 'expireSessions', 'ageEvictions', 'history'] as const)
+  for (const kind of [
+    'checksum',
+    'archiveSessions',
+    'expireSessions',
+    'ageEvictions',
+    'history',
+    'expireEntries',
+  ] as const)
     t.ok(mayRunAhead(write, admin(kind)), kind);
   for (const kind of ['split', 'prepareMerge', 'commitMerge', 'forbidMerge', 'rollbackMerge', 'repairTime'] as const) {
     t.notOk(mayRunAhead(write, admin('history'), admin(kind)), kind);

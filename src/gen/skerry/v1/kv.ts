@@ -672,8 +672,23 @@ export interface AdminCommand {
     /** Cluster version 12. */
     | { $case: 'renew'; value: RenewCommand } //
     /** Cluster version 13. */
-    | { $case: 'archiveSessions'; value: ArchiveSessionsCommand }
+    | { $case: 'archiveSessions'; value: ArchiveSessionsCommand } //
+    /** Cluster version 14. */
+    | { $case: 'expireEntries'; value: ExpireEntriesCommand }
     | undefined;
+}
+
+/** ExpireEntriesCommand deletes those of its entries that have expired, in a shard that keeps a change log. */
+export interface ExpireEntriesCommand {
+  entries: ExpiredEntry[];
+}
+
+/** ExpiredEntry is an entry that the leader has found expired. */
+export interface ExpiredEntry {
+  /** The encoded key. */
+  key: Uint8Array;
+  /** The time of its row in the leader's TTL index, in seconds since the Unix epoch. */
+  indexSecond: number;
 }
 
 /** RenewCommand raises the epoch of a shard during a recovery, and ends its prepared merge, if it has one. */
@@ -5675,6 +5690,9 @@ export const AdminCommand: MessageFns<AdminCommand> = {
       case 'archiveSessions':
         ArchiveSessionsCommand.encode(message.command.value, writer.uint32(130).fork()).join();
         break;
+      case 'expireEntries':
+        ExpireEntriesCommand.encode(message.command.value, writer.uint32(138).fork()).join();
+        break;
     }
     return writer;
   },
@@ -5807,6 +5825,14 @@ export const AdminCommand: MessageFns<AdminCommand> = {
             };
             continue;
           }
+          case 17: {
+            if (tag !== 138) {
+              break;
+            }
+
+            message.command = { $case: 'expireEntries', value: ExpireEntriesCommand.decode(reader, reader.uint32()) };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5912,7 +5938,135 @@ export const AdminCommand: MessageFns<AdminCommand> = {
         }
         break;
       }
+      case 'expireEntries': {
+        if (object.command?.value !== undefined && object.command?.value !== null) {
+          message.command = { $case: 'expireEntries', value: ExpireEntriesCommand.fromPartial(object.command.value) };
+        }
+        break;
+      }
     }
+    return message;
+  },
+};
+
+function createBaseExpireEntriesCommand(): ExpireEntriesCommand {
+  return { entries: [] };
+}
+
+export const ExpireEntriesCommand: MessageFns<ExpireEntriesCommand> = {
+  encode(message: ExpireEntriesCommand, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.entries) {
+      ExpiredEntry.encode(v!, writer.uint32(10).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ExpireEntriesCommand {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseExpireEntriesCommand();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.entries.push(ExpiredEntry.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ExpireEntriesCommand>): ExpireEntriesCommand {
+    return ExpireEntriesCommand.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ExpireEntriesCommand>): ExpireEntriesCommand {
+    const message = createBaseExpireEntriesCommand();
+    message.entries = object.entries?.map((e) => ExpiredEntry.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseExpiredEntry(): ExpiredEntry {
+  return { key: new Uint8Array(0), indexSecond: 0 };
+}
+
+export const ExpiredEntry: MessageFns<ExpiredEntry> = {
+  encode(message: ExpiredEntry, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.key.length !== 0) {
+      writer.uint32(10).bytes(message.key);
+    }
+    if (message.indexSecond !== 0) {
+      writer.uint32(16).uint32(message.indexSecond);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ExpiredEntry {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseExpiredEntry();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.key = reader.bytes();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.indexSecond = reader.uint32();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ExpiredEntry>): ExpiredEntry {
+    return ExpiredEntry.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ExpiredEntry>): ExpiredEntry {
+    const message = createBaseExpiredEntry();
+    message.key = object.key ?? new Uint8Array(0);
+    message.indexSecond = object.indexSecond ?? 0;
     return message;
   },
 };
