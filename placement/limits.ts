@@ -412,10 +412,8 @@ export const recoveryCounterIncrements = Object.freeze({
   records: 1_000,
   members: 10,
 });
-/** Session ids count the time since this date, 2023-01-01, so that no restore takes them back. */
+/** Session ids count the milliseconds since 2023-01-01, so that no restore takes them back. They last until 2162. */
 export const sessionClockOriginMs = 1_672_531_200_000;
-/** The milliseconds per id of each kind of session. The ids last until the years 2162 and 2057. */
-export const sessionClockStepMs = Object.freeze({ plain: 1, reserved: 250 });
 /** The leader sends the counters to the stores when one has advanced this far. A recovery skips far more. */
 export const catalogCounterStep: number = recoveryCounterIncrements.sessions / 256;
 /** Maximum concurrent calls of a placement recovery to stores, and the timeout of each in milliseconds. */
@@ -515,8 +513,6 @@ export const metadataPageDefault: number = 256;
 export const metadataPageMax = 1_024;
 export const metadataPageBytesMax: number = 1024 * 1024;
 
-/** The users, including deleted ones, that own the hashed sessions of their name. Each adds 6 bytes to the rules. */
-export const hashedOwnersMax = 32_768;
 /** Maximum bytes of all roles, users and tokens (about ten thousand). Every change sends all to every store. */
 export const accessBytesMax: number = 1024 * 1024;
 /** How many milliseconds an access change waits to reach the stores. It is below the client's timeout. */

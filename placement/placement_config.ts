@@ -60,7 +60,9 @@ export const placementConfigSchema = z.object({
   openAccess: z
     .boolean()
     .default(false)
-    .describe('disable access control, like skerry access open; use it when no administrator has a valid token'),
+    .describe(
+      'without TLS, disable access control, like skerry access open; use it when no administrator has a valid token',
+    ),
   auditLog: pathSetting
     .default('')
     .describe('file for the audit log, or stderr for standard error; an empty value disables the audit log'),
@@ -139,6 +141,10 @@ export function placementConfigProblems(config: PlacementConfig): string[] {
     dashboard_address: dashboardAddress,
   };
   const problems = securityProblems(config, Object.fromEntries(Object.entries(listening).filter(([, a]) => a !== '')));
+  if (config.openAccess && config.tls.cert !== undefined)
+    problems.push(
+      "open_access: TLS implies access control; to repair the users, run skerry with a server's certificate",
+    );
   if (config.join.length > 0) return [...problems, ...joinProblems(config)];
   if (config.members.length === 0)
     problems.push('members: list the initial members, or set join to the address of a running member');

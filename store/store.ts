@@ -129,7 +129,10 @@ export class Store {
     await store.#restored.load();
     await store.logRetention.load();
     const isNew = store.replicas.machines().next().done === true;
-    await store.access.load(isNew || (parts.lostRows ?? null) !== null);
+    // From the latest version on, every cluster has rules, and TLS makes them matter.
+    const needsRules =
+      parts.seenCertificates !== undefined && parts.clusterVersion.current.active >= supportedVersions.max;
+    await store.access.load(isNew || needsRules || (parts.lostRows ?? null) !== null);
     return store;
   }
 
@@ -177,7 +180,10 @@ export class Store {
       fatal,
     });
     const forward = this.multi.forward.bind(this.multi);
-    this.access = new StoreAccess(parts.engine, clusterRuntime, () => this.kv.watches.accessChanged());
+    this.access = new StoreAccess(parts.engine, clusterRuntime, () => this.kv.watches.accessChanged(), {
+      hasTls: parts.seenCertificates !== undefined,
+      classifyOldSession: parts.migration?.classifyOldSession,
+    });
     const execute = (payload: Buffer): Promise<Buffer> => this.kv.forwarded(payload);
     const { replicas, multi, access } = this;
     const lockResolver = new LockResolver({ ...parts, runtime: clusterRuntime, replicas, execute, forward });
@@ -441,6 +447,7 @@ export class Store {
       reportIntervalMs: this.#parts.reportIntervalMs,
       address: registration.address,
       accessVersion: this.access.version,
+      certificates: this.#parts.seenCertificates?.report(this.access.authenticator),
       certificateExpiresAtMs: this.#parts.certificateExpiresAtMs?.() ?? 0,
       raftTiming: resolveRaftTiming(raft ?? {}),
       wallMs: Math.floor(runtime.wallMs()),

@@ -8,6 +8,7 @@ import type { StoreMemory } from './memory/store_memory.js';
 import type { PlacementCalls, PlacementConnector } from './placement/placement_calls.js';
 import type { RecordedVersion } from './placement/recorded_version.js';
 import type { Registration } from './placement/registration.js';
+import type { SeenCertificates } from '../src/access/seen_certificates.js';
 
 /**
  * The dependencies of a store. Everything that performs I/O is injected, so that the simulator can replace
@@ -49,6 +50,8 @@ export interface StoreParts extends Pick<
   readonly slowRequestMs?: number;
   /** The expiry of a certificate that is overdue for renewal, in milliseconds since the Unix epoch, or 0. */
   readonly certificateExpiresAtMs?: () => number;
+  /** Present if the store has TLS. */
+  readonly seenCertificates?: SeenCertificates | undefined;
   /** Called after a replica was quarantined for a contradiction. The simulator fails on it. */
   readonly onContradiction?: (error: Error) => void;
   /** Called once on a fatal error. Nothing is acknowledged afterwards, and the process must exit. */

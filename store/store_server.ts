@@ -236,6 +236,7 @@ export class StoreServer {
       ...(isEmbedded ? {} : { eventLoopLag: eventLoopLag() }),
       processUsage,
       slowRequestMs: config.slowRequestMs,
+      seenCertificates: this.#tls?.seen,
       certificateExpiresAtMs: () => this.#tls?.accepting.files.overdueMs() ?? 0,
       fatal,
     }));

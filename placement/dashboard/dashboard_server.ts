@@ -48,7 +48,8 @@ export function startDashboardServer(options: DashboardServerOptions): Promise<S
     request: IncomingMessage,
     isApiRequest: boolean,
   ): readonly [status: number, why: string] | null => {
-    const certificateError = checkPeerCertificate(request.socket, tls && effectiveTls(member, tls));
+    // A token is enough, because few browsers have a client certificate.
+    const certificateError = checkPeerCertificate(request.socket, tls && { ...tls, certificateRequired: false });
     if (certificateError !== null) return [403, certificateError];
     const host = parseHostHeader(request);
     if (tls === null && !isOwnHostName(host, names))
@@ -99,11 +100,6 @@ export function startDashboardServer(options: DashboardServerOptions): Promise<S
     verifiesCertificates: true,
     connectionsMax,
   });
-}
-
-/** With authentication enabled, a token is enough, because few browsers have a client certificate. */
-function effectiveTls({ state }: PlacementMember, tls: ServerTls): ServerTls {
-  return { ...tls, certificateRequired: tls.certificateRequired && !state.access.rules.required };
 }
 
 const headers: Readonly<Record<string, string>> = {

@@ -1,4 +1,6 @@
-import { Authenticator } from '../../src/access/authenticator.js';
+import { adminRole, Authenticator, firstAdmin } from '../../src/access/authenticator.js';
+import type { SeenCertificates } from '../../src/access/seen_certificates.js';
+import type { HealthWarning } from '../../src/gen/skerry/v1/admin.js';
 import { AssertionError, must } from '../../src/base/assert.js';
 import { markReached } from '../../src/base/coverage_marks.js';
 import type { Disk } from '../../src/base/disk.js';
@@ -47,6 +49,7 @@ import type { StateChanges } from '../state/state_changes.js';
 import { Waiters } from './waiters.js';
 import { TypedFailure } from '../typed_failure.js';
 import type { StateMigration } from '../state/apply_rules.js';
+import { hasAdministrator } from '../state/access_table.js';
 
 /** The only group of a placement host. */
 export const placementGroupId = 1;
@@ -64,6 +67,15 @@ export const emptyConfState: ConfState = Object.freeze({
 /** What a member needs for the data of older cluster versions. The entry files pass src/migration/placement. */
 export interface PlacementMigration extends StateMigration {
   readonly startLeaderTask: (member: PlacementMember, work: LeaderWork) => MigrationTask;
+  readonly startUpgradeGate: (member: PlacementMember, work: LeaderWork) => UpgradeGate;
+}
+
+/** Finds the applications that an upgrade would lock out, while this member leads. */
+export interface UpgradeGate {
+  /** The reasons not to raise the cluster version, one sentence each. */
+  listBlockers(): readonly string[];
+  listWarnings(): readonly HealthWarning[];
+  close(): void;
 }
 
 /** Finishes pending work while this member leads. */
@@ -99,8 +111,8 @@ export interface PlacementMemberOptions {
   readonly raft?: MultiRaftOptionsInput;
   /** Receives administrative calls. If it is absent, there is no audit log. */
   readonly audit?: Audit;
-  /** True if servers authenticate with certificates. Otherwise, server-only calls are open to any caller. */
-  readonly serversAreAuthenticated?: boolean;
+  /** Present if the member has TLS. Otherwise, server-only calls are open to any caller. */
+  readonly seenCertificates?: SeenCertificates | undefined;
   /** True if other machines can connect although TLS is off. */
   readonly insecure?: boolean;
   /** Returns the expiry of this server's certificate (Unix time in ms) if its renewal is overdue, or 0. */
@@ -127,7 +139,7 @@ export class PlacementMember {
   readonly options: PlacementMemberOptions;
   /** The address on which this member actually listens, if the configuration did not fix the port. */
   ownAddress = '';
-  readonly #authenticator = new Authenticator();
+  readonly #authenticator: Authenticator;
   /** The Raft host of the group. It is public so that invariant checks can inspect it. */
   readonly multi: MultiRaft<CommandOutcome>;
   readonly #group: Group<CommandOutcome>;
@@ -135,6 +147,7 @@ export class PlacementMember {
   readonly #leaderSubscription: LeaderSubscription;
   #work: LeaderWork | null = null;
   #membership: Membership | null = null;
+  #upgradeGate: UpgradeGate | null = null;
   #upgrade: VersionUpgrade | null = null;
   #migrationTask: MigrationTask | null = null;
   #fenceReview: FenceReview | null = null;
@@ -161,6 +174,7 @@ export class PlacementMember {
   ) {
     const { runtime, memberId } = options;
     this.options = options;
+    this.#authenticator = new Authenticator({ hasTls: options.seenCertificates !== undefined });
     this.#firstMembers = options.members;
     this.multi = host;
     this.#group = group;
@@ -437,6 +451,10 @@ export class PlacementMember {
     return this.#upgrade?.blockers ?? [];
   }
 
+  get upgradeWarnings(): readonly HealthWarning[] {
+    return this.#upgradeGate?.listWarnings() ?? [];
+  }
+
   /** The members to connect to: those in the state, and newer ones that this member has learned about. */
   #others(): readonly MemberAddress[] {
     const { membersVersion } = this.state.metaRecord;
@@ -577,8 +595,10 @@ export class PlacementMember {
     this.#requestExpiry = new RequestExpiry({ ...this.options, state: () => this.state, proposer: this.proposer });
     this.#fenceReview = new FenceReview(this, this.#work);
     this.#migrationTask = this.options.migration.startLeaderTask(this, this.#work);
+    const gate = (this.#upgradeGate = this.options.migration.startUpgradeGate(this, this.#work));
     this.#upgrade = new VersionUpgrade({
       ...this.options,
+      listOtherBlockers: () => gate.listBlockers(),
       view: this.#work.view,
       proposer: this.proposer,
       memberIds: () => this.members().map((member) => member.memberId),
@@ -614,14 +634,33 @@ export class PlacementMember {
     }
     if (this.state.clusterId === 0) {
       const clusterId = 1 + Math.floor(this.options.runtime.random() * (2 ** clusterIdBits - 1));
-      await this.proposer.propose({ kind: 'createCluster', clusterId, version: supportedVersions.max });
+      await this.proposer.propose({
+        kind: 'createCluster',
+        clusterId,
+        version: supportedVersions.max,
+        hasAdmin: this.access.hasTls,
+      });
       this.options.logger.info({ clusterId: this.state.clusterId }, 'cluster bootstrapped');
     }
+    await this.#addFirstAdmin();
     if (this.#work === work) this.#membership?.check();
     for (const keyspaceId of unfinished) {
       if (this.#work !== work || this.state.keyspaces.get(keyspaceId)?.phase !== 'planning') continue;
       await removeKeyspace(this, { kind: 'abandonKeyspace', keyspaceId });
     }
+  }
+
+  /** A cluster that was upgraded, or has turned TLS on, needs an administrator too. */
+  async #addFirstAdmin(): Promise<void> {
+    const { hasTls, rules } = this.access;
+    const isTaken = rules.users.some(({ name }) => name === firstAdmin);
+    if (!hasTls || rules.required || isTaken || hasAdministrator(rules)) return;
+    const change = {
+      change: { $case: 'putUser' as const, value: { name: firstAdmin, roles: [adminRole], number: 0 } },
+    };
+    const author = { user: '', tokenId: 0, isServer: true };
+    await this.proposer.propose({ kind: 'changeAccess', change, author, wallMs: this.options.runtime.wallMs() });
+    this.options.logger.info({ user: firstAdmin }, 'created the first administrator');
   }
 
   #stopLeading(): void {
@@ -631,6 +670,8 @@ export class PlacementMember {
     this.#membership?.close();
     this.#membership = null;
     for (const task of [this.#upgrade, this.#migrationTask, this.#fenceReview, this.#requestExpiry]) task?.close();
+    this.#upgradeGate?.close();
+    this.#upgradeGate = null;
     this.#upgrade = null;
     this.#migrationTask = null;
     this.#fenceReview = null;

@@ -4,6 +4,7 @@ import {
   unreportedVersions,
   type VersionRange,
 } from '../../src/model/cluster_version.js';
+import type { Authenticator } from '../../src/access/authenticator.js';
 import type { Logger } from '../../src/base/logger.js';
 import type { Runtime, TimerHandle } from '../../src/base/runtime.js';
 import { toError } from '../../src/base/thrown.js';
@@ -24,6 +25,8 @@ export interface VersionUpgradeOptions {
   readonly memberId: number;
   /** The ids of all placement members, including this one. */
   readonly memberIds: () => readonly number[];
+  /** The reasons to wait that do not concern the servers. */
+  readonly listOtherBlockers: () => readonly string[];
   readonly fatal: (error: Error) => void;
 }
 
@@ -88,6 +91,7 @@ export class VersionUpgrade {
       if (range === null) return [`${server} is not reachable`];
       return range.max < version ? [`${server} supports only ${describeVersionRange(range)}`] : [];
     });
+    this.blockers = [...this.blockers, ...this.#options.listOtherBlockers()];
     // Members are recorded shortly after the bootstrap. Until then `membersVersion` is about to change.
     const areMembersRecorded = memberIds().every((id) => view.state.members.get(id) !== undefined);
     if (this.blockers.length > 0 || view.state.isVersionHeld || !areMembersRecorded) return null;
@@ -98,7 +102,8 @@ export class VersionUpgrade {
     const { view } = this.#options;
     this.blockers = this.#storeIds()
       .filter((storeId) => (view.report(storeId)?.clusterVersion?.required ?? 0) < version)
-      .map((storeId) => `store ${storeId} has not recorded cluster version ${version} yet`);
+      .map((storeId) => `store ${storeId} has not recorded cluster version ${version} yet`)
+      .concat(this.#options.listOtherBlockers());
     const { nextStoreId } = view.state.metaRecord;
     return this.blockers.length === 0 ? { kind: 'activateVersion', version, nextStoreId } : null;
   }
@@ -126,6 +131,7 @@ export class VersionUpgrade {
 
 interface OutdatedLeader {
   readonly requiredVersion: number;
+  readonly access: Pick<Authenticator, 'hasTls' | 'isEnforced'>;
   readonly proposer: Pick<Proposer, 'propose'>;
   readonly options: Pick<VersionUpgradeOptions, 'logger' | 'fatal'>;
 }
@@ -134,13 +140,20 @@ interface OutdatedLeader {
  * Takes a cluster from an unsupported version to the latest one, before its leader serves. It waits for no
  * server, because the handshake keeps those of other releases away from every server that has the new version.
  */
-export function proposeSkip({ requiredVersion: version, proposer, options: { logger, fatal } }: OutdatedLeader): void {
+export function proposeSkip({
+  requiredVersion: version,
+  access,
+  proposer,
+  options: { logger, fatal },
+}: OutdatedLeader): void {
   if (version < supportedVersions.max) {
     const remedy = 'stop all servers, and then start them with this release (docs/upgrading.md)';
     fatal(new Error(`the cluster version is below ${supportedVersions.min}, and older members may run: ${remedy}`));
     return;
   }
-  proposer.propose({ kind: 'skipToVersion', version }).then(
+  // No application can connect yet, so nothing shows which of them lack a user.
+  const awaitsUsers = access.hasTls && !access.isEnforced;
+  proposer.propose({ kind: 'skipToVersion', version, awaitsUsers }).then(
     (active) => logger.info({ active }, 'upgraded the cluster'),
     (error: unknown) => {
       if (error instanceof TypedFailure) logger.debug({ err: error }, 'cannot upgrade the cluster yet');

@@ -80,9 +80,9 @@ export function rebuildState(input: RebuildInput): RebuiltState {
   if (absentStoreIds.length === 0) planMissingShards(state);
   copyShardRecords(state, source, survivor?.state ?? null);
   copyMetadata(state, source, survivor?.state ?? null);
+  state.access.restore(skipAccessCounters(source.access.rules, generationsSince(input, source)));
   // A store may know of a later cluster version than the records.
   state.convertFrom(source.clusterVersion.active);
-  state.access.restore(skipAccessCounters(source.access.rules, generationsSince(input, source)));
   return { state, memberId, isSurvivorBehind, absentStoreIds, ...keyspaces };
 }
 

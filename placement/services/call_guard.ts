@@ -57,20 +57,27 @@ export function identifyCaller({ access, options }: PlacementMember, call: Guard
 
 /** Returns the error with which to reject the call, or null if it is authorized. */
 export function authorizeRequest(
-  { state, options }: PlacementMember,
+  member: PlacementMember,
   path: string,
   request: object,
-  { admission: authResult }: KnownCaller,
+  { admission: authResult, author }: KnownCaller,
 ): TypedError | null {
+  const { state, access } = member;
+  if (access.hasTls && state.clusterId === 0 && !author.isServer && mustWaitForRules(path, authResult))
+    return placementUnavailable(member.leaderAddress());
   const requirement = callRequirements.get(path);
   // A user who may create keyspaces must be able to hide them while they are being restored.
   if (isForRestoreMarker(path, request) && authorizeCall('keyspaceAdmin', authResult, 0, true) === null) return null;
-  return authorizeCall(
-    requirement,
-    authResult,
-    findKeyspaceId(request, state),
-    options.serversAreAuthenticated ?? false,
-  );
+  return authorizeCall(requirement, authResult, findKeyspaceId(request, state), access.hasTls);
+}
+
+/**
+ * A member without state knows no users and no tokens, and a call could wait until it has one to serve. It tells a
+ * certificate only about the members, and refuses a caller without credentials.
+ */
+function mustWaitForRules(path: string, { error }: AuthResult): boolean {
+  if (error === undefined) return !/\/GetCluster(Info|Status)$/.test(path);
+  return error.detail?.$case !== 'unauthenticated' || error.detail.value.reason !== 'MISSING';
 }
 
 function isForRestoreMarker(path: string, request: object): boolean {
@@ -151,10 +158,10 @@ function callerIdentity(call: GuardedCall, peer: Identity): Identity {
 }
 
 function parseIdentity(text: string): Identity {
-  const { kind, name, role } = JSON.parse(text) as { kind?: unknown; name?: unknown; role?: unknown };
+  const { kind, name, role, subject } = JSON.parse(text) as Record<string, unknown>;
   if (kind === 'user' && typeof name === 'string') return { kind, name };
   if (kind === 'server' && (role === 'store' || role === 'placement')) return { kind, role };
-  return anonymous;
+  return typeof subject === 'string' ? { kind: 'anonymous', subject } : anonymous;
 }
 
 type Keyspaces = Pick<PlacementMember['state'], 'keyspaces'>;

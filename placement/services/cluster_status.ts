@@ -112,6 +112,7 @@ function judgeHealth(
     ...(work === null
       ? []
       : [
+          ...member.upgradeWarnings,
           ...findPauseWarnings(work),
           ...findSlowStoreWarnings(work),
           ...findLabelWarnings(work.events, state, options.runtime.wallMs()),

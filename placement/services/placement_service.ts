@@ -32,7 +32,7 @@ export function placementService(member: PlacementMember): PlacementServer {
   const methods = PlacementService;
   const storeFrames = new StoreFrameQueue();
   return {
-    getClusterInfo: local(member, methods.getClusterInfo, () => ({
+    getClusterInfo: local(member, methods.getClusterInfo, (_request, { caller }) => ({
       clusterId: member.state.clusterId,
       members: [...member.members()],
       leaderId: member.leaderId(),
@@ -40,6 +40,7 @@ export function placementService(member: PlacementMember): PlacementServer {
       memberList: member.memberList(),
       supportedVersions,
       clusterVersion: member.state.clusterVersion,
+      certificates: caller.author.isServer ? member.options.seenCertificates?.report(member.access) : undefined,
     })),
     // The leader bootstraps the cluster by itself. This call waits until it has.
     bootstrap: atLeader(member, methods.bootstrap, async (_request, ctx) => {

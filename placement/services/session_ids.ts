@@ -1,6 +1,8 @@
-import { sessionIdFor, sessionKindFor } from '../../src/access/session_owner.js';
+import { sessionIdFor } from '../../src/access/session_owner.js';
+import { permissionDenied, requirements } from '../../src/model/wire_errors.js';
 import type { PlacementMember } from '../group/placement_member.js';
 import { lowestSessionId } from '../state/user_sessions.js';
+import { TypedFailure } from '../typed_failure.js';
 import type { KnownCaller } from './call_guard.js';
 
 /**
@@ -11,12 +13,17 @@ import type { KnownCaller } from './call_guard.js';
  */
 export async function allocateSession(
   { proposer, options }: PlacementMember,
-  { userNumber, author }: KnownCaller,
+  { userNumber, author, admission }: KnownCaller,
 ): Promise<number> {
+  // A certificate without a user can do nothing, and must not fill the list of expected users.
+  if (admission.permissions?.userNumber === 0)
+    throw new TypedFailure(permissionDenied(author.user, requirements.user, 0));
   const wallMs = options.runtime.wallMs();
   if (author.user !== '') return proposer.propose({ kind: 'allocateUserSession', user: author.user, wallMs });
-  const sessionKind = sessionKindFor(userNumber, author.user);
-  const atLeast = lowestSessionId(sessionKind, wallMs);
-  const id = await proposer.propose({ kind: 'allocateSession', sessionKind, atLeast });
-  return sessionIdFor(id, userNumber, author.user);
+  const id = await proposer.propose({
+    kind: 'allocateSession',
+    sessionKind: 'plain',
+    atLeast: lowestSessionId(wallMs),
+  });
+  return sessionIdFor(id, userNumber);
 }

@@ -1,11 +1,11 @@
-import { adminRole, hasExpired } from '../../src/access/authenticator.js';
+import { adminRole, firstAdmin, hasExpired } from '../../src/access/authenticator.js';
 import { userNamePattern } from '../../src/model/identity.js';
 import { alreadyExists, failedPrecondition, keyspaceNotFound } from '../../src/model/wire_errors.js';
 import { AccessRules, Permission, type AccessChange, type Role, type Token } from '../../src/gen/skerry/v1/access.js';
 import { accessBytesMax } from '../limits.js';
 import { rejectArgument, TypedFailure } from '../typed_failure.js';
 import type { AccessAuthor } from './state_records.js';
-import { admitUser, findUserNumber } from './user_sessions.js';
+import { admitUser, type AdmitUser, findUserNumber } from './user_sessions.js';
 
 type Change = NonNullable<AccessChange['change']>;
 /** The rules after a change. `value` is the id of a new token, and otherwise 0. */
@@ -25,7 +25,7 @@ const keyspacePermissions: ReadonlySet<Permission> = new Set<Permission>([
  * The access rules: roles, users and tokens. They are small, so every change creates a new copy, and every
  * server receives all of them.
  *
- * While authentication is required, only an administrator may change the rules, and must still be an
+ * While the rules are enforced, only an administrator may change the rules, and must still be an
  * administrator afterwards with the same token or certificate (INV-56). No change can therefore cause a
  * lockout, including the change that turns authentication on.
  */
@@ -40,15 +40,30 @@ export class AccessTable {
     this.#present = rules;
   }
 
+  /** Sets the rules of a new cluster. */
+  initialize(hasAdmin: boolean): void {
+    const users = hasAdmin ? [{ name: firstAdmin, roles: [adminRole], number: 1 }] : [];
+    this.#present = AccessRules.create({ version: 1, isRequiredWithTls: true, users, lastUserNumber: users.length });
+  }
+
   /**
    * Applies a change. Returns the id of a new token, and otherwise 0.
    * @throws TypedFailure
    */
-  apply({ change }: AccessChange, author: AccessAuthor, nowMs: number, isKeyspace: (id: number) => boolean): number {
+  apply(
+    { change }: AccessChange,
+    author: AccessAuthor,
+    nowMs: number,
+    isKeyspace: (id: number) => boolean,
+    admit: AdmitUser = admitUser,
+  ): number {
     if (change === undefined) return rejectArgument('change', 'MISSING');
-    const { rules, value } = this.#changed(change, nowMs, isKeyspace);
+    const { rules, value } = this.#changed(change, nowMs, isKeyspace, admit);
     if (rules === this.#present) return value;
     checkRules(rules, author, nowMs);
+    // A leader with TLS would give the role to the user admin, whose certificate may have leaked.
+    if (isEnforcedByTls(rules, author) && hasAdministrator(this.#present) && !hasAdministrator(rules))
+      throw preconditionFailure('NEEDS_ADMIN', `a cluster with TLS must keep a user who has the role ${adminRole}`);
     this.#present = { ...rules, version: this.#present.version + 1 };
     return value;
   }
@@ -68,7 +83,7 @@ export class AccessTable {
     return true;
   }
 
-  #changed(change: Change, nowMs: number, isKeyspace: (id: number) => boolean): Changed {
+  #changed(change: Change, nowMs: number, isKeyspace: (id: number) => boolean, admit: AdmitUser): Changed {
     const rules = this.#present;
     const { roles, users, tokens } = rules;
     const done = (part: Partial<AccessRules>, value = 0): Changed => ({ rules: { ...rules, ...part }, value });
@@ -93,7 +108,7 @@ export class AccessTable {
         const number = findUserNumber(rules, user.name) || rules.lastUserNumber + 1;
         const lastUserNumber = Math.max(rules.lastUserNumber, number);
         const isNew = users.every(({ name }) => name !== user.name);
-        const sessions = rules.sessions && admitUser(rules.sessions, { ...user, number }, isNew);
+        const sessions = rules.sessions && admit(rules.sessions, { ...user, number }, isNew);
         return done({ users: [...without(users, user.name), { ...user, number }], lastUserNumber, sessions });
       }
       case 'deleteUser': {
@@ -108,6 +123,7 @@ export class AccessTable {
         return done({ tokens: left });
       }
       case 'require':
+        if (change.value && rules.isRequiredWithTls === false) return done({ required: true, isRequiredWithTls: true });
         return change.value === rules.required ? { rules, value: 0 } : done({ required: change.value });
     }
   }
@@ -126,6 +142,14 @@ export class AccessTable {
     const tokens = rules.tokens.filter((one) => !hasExpired(one, nowMs));
     return { rules: { ...rules, tokens: [...tokens, token], lastTokenId: tokenId }, value: tokenId };
   }
+}
+
+export function hasAdministrator({ users }: AccessRules): boolean {
+  return users.some(({ roles }) => roles.includes(adminRole));
+}
+
+function isEnforcedByTls(rules: AccessRules, author: AccessAuthor): boolean {
+  return author.hasTls === true && rules.isRequiredWithTls === true;
 }
 
 function without<T extends { readonly name: string }>(all: readonly T[], name: string): T[] {
@@ -175,7 +199,7 @@ export function checkAccessBytes(bytes: number): void {
 function checkRules(rules: AccessRules, author: AccessAuthor, nowMs: number): void {
   // Connecting clients must not be able to fill the rules. Their part has its own limit.
   checkAccessBytes(AccessRules.encode({ ...rules, sessions: undefined }).finish().length);
-  if (!rules.required || author.isServer) return;
+  if (!(rules.required || isEnforcedByTls(rules, author)) || author.isServer) return;
   const isAdmin = rules.users.some(({ name, roles }) => name === author.user && roles.includes(adminRole));
   const token = rules.tokens.find(({ tokenId }) => tokenId === author.tokenId);
   const hasProof = author.tokenId === 0 || (token !== undefined && !hasExpired(token, nowMs));

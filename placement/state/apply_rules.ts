@@ -18,12 +18,13 @@ import type {
   KeyspaceSpan,
   OverrideSpan,
   RecoveryRecord,
+  SessionKind,
   ShardRecord,
   ShardTarget,
   StoreRecord,
 } from './state_records.js';
 import type { StoreTable } from './store_table.js';
-import { expectUser, widenStride } from './user_sessions.js';
+import { admitUser, type AdmitUser, expectUser, widenStride } from './user_sessions.js';
 
 /** The parts of ClusterState that rules use. */
 export interface StateTables {
@@ -53,6 +54,7 @@ export interface StateEditor {
   readonly putOverrides: (span: KeyspaceSpan, parts: readonly OverrideSpan[]) => void;
   /** Returns the first of the ids. */
   readonly allocateIds: (count: number) => number;
+  readonly allocateSession: (counter: SessionKind, atLeast: number) => number;
   readonly allocateOwnSession: (user: string, wallMs: number) => number;
 }
 
@@ -63,6 +65,7 @@ export interface CommandRules {
   readonly limitRequests: (requests: RequestTable, changed: Set<number>) => void;
   readonly eraseOperatorKeys: (operators: OperatorRecords, operatorId: number) => void;
   readonly expectUser: (rules: AccessRules, name: string, nextReservedId: number) => AccessRules;
+  readonly admitUser: AdmitUser;
   readonly widenStride: typeof widenStride;
   readonly allocateUserSession: (editor: StateEditor, user: string, wallMs: number) => number;
   /** These three are the transitions of RestorePhase. */
@@ -76,6 +79,7 @@ export const presentRules: CommandRules = {
   limitRequests: (requests, changed) => requests.fit(changed),
   eraseOperatorKeys: (operators, operatorId) => operators.eraseKeys(operatorId),
   expectUser,
+  admitUser,
   widenStride,
   allocateUserSession: (editor, user, wallMs) => editor.allocateOwnSession(user, wallMs),
   followMarker: ({ restores }, key, value) => restores.followMarker(key, value),

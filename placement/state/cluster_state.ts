@@ -1,6 +1,6 @@
 import { assert, must } from '../../src/base/assert.js';
 import { type ClusterVersion, versionConflict, versionHoldKey } from '../../src/model/cluster_version.js';
-import { findOwnId, sessionIdFor, sessionKindFor, toHashedSession } from '../../src/access/session_owner.js';
+import { findOwnId, sessionIdFor } from '../../src/access/session_owner.js';
 import type { AccessRules } from '../../src/gen/skerry/v1/access.js';
 import { membersMax, reportedIdMax, inconsistenciesMax } from '../limits.js';
 import type { ScrubVerdict } from '../scrub/verdict.js';
@@ -89,6 +89,7 @@ export class ClusterState {
     putByVersion: (shard) => this.#putByVersion(shard),
     putOverrides: (span, parts) => this.#overrideCommands.putOverrides(span, parts),
     allocateIds: (count) => this.#allocate(count),
+    allocateSession: (sessionKind, atLeast) => this.#allocateSession({ kind: 'allocateSession', sessionKind, atLeast }),
     allocateOwnSession: (user, wallMs) => this.#allocateOwnSession(user, wallMs),
   };
   readonly #overrideCommands: OverrideCommands = new OverrideCommands(this.#editor, () => this.#nextOverrideId());
@@ -180,12 +181,12 @@ export class ClusterState {
       this.requests.expire(throughSequence, wallMs, this.#changes.requests);
       return 0;
     },
-    createCluster: ({ clusterId, version }) => this.#bootstrap(clusterId, version),
+    createCluster: (command) => this.#createCluster(command),
     bootstrap: ({ clusterId }) => this.#bootstrap(clusterId),
     registerStore: (command) => this.#registerStore(command),
     requireVersion: (command) => this.#requireVersion(command),
     activateVersion: (command) => this.#activateVersion(command),
-    skipToVersion: ({ version }) => this.#activate(version),
+    skipToVersion: (command) => this.#skipToVersion(command),
     setStoreState: (command) => this.#setStoreState(command),
     removeStore: ({ storeId }) => this.#removeStore(storeId),
     createKeyspace: (command) => this.#createKeyspace(command),
@@ -227,6 +228,21 @@ export class ClusterState {
       this.#commands[command.kind],
       `a known placement command, not ${command.kind}: upgrade this member`,
     )(command);
+  }
+
+  #createCluster({ clusterId, version, hasAdmin }: StateCommand<'createCluster'>): number {
+    // The commands of earlier releases lack the field.
+    if (this.#meta.clusterId === 0 && hasAdmin !== undefined) {
+      this.access.initialize(hasAdmin);
+      this.#changes.access = true;
+    }
+    return this.#bootstrap(clusterId, version);
+  }
+
+  #skipToVersion({ version, awaitsUsers }: StateCommand<'skipToVersion'>): number {
+    if (awaitsUsers === true && version > this.clusterVersion.active)
+      this.access.restore({ ...this.access.rules, isRequiredWithTls: false });
+    return this.#activate(version);
   }
 
   #bootstrap(clusterId: number, version?: number): number {
@@ -549,7 +565,8 @@ export class ClusterState {
 
   #changeAccess({ change, author, wallMs }: StateCommand<'changeAccess'>): number {
     const { lastUserNumber } = this.access.rules;
-    const tokenId = this.access.apply(change, author, wallMs, (id) => this.keyspaces.get(id) !== undefined);
+    const isKeyspace = (id: number): boolean => this.keyspaces.get(id) !== undefined;
+    const tokenId = this.access.apply(change, author, wallMs, isKeyspace, this.#rules.admitUser);
     this.#separateUsers(this.access.rules, lastUserNumber, wallMs);
     this.#changes.access = true;
     return tokenId;
@@ -625,13 +642,8 @@ export class ClusterState {
   #allocateOwnSession(user: string, wallMs: number): number {
     const { rules } = this.access;
     const number = findUserNumber(rules, user);
-    const sessionKind = sessionKindFor(number, user);
-    const atLeast =
-      number === 0
-        ? lowestSessionId(sessionKind, wallMs)
-        : findOwnId(this.#findFreeSessionId(wallMs), number, findStride(rules));
-    const id = sessionIdFor(this.#allocateSession({ kind: 'allocateSession', sessionKind, atLeast }), number, user);
-    return number === 0 && rules.sessions?.hasHashedIds === true ? toHashedSession(id, user) : id;
+    const atLeast = findOwnId(this.#findFreeSessionId(wallMs), number, findStride(rules));
+    return sessionIdFor(this.#editor.allocateSession('plain', atLeast), number);
   }
 
   /** Adopts rules that may have new users, with the era that they need. */
@@ -645,7 +657,7 @@ export class ClusterState {
   #findFreeSessionId(wallMs: number): number {
     const { nextId, nextSessionIds } = this.#meta;
     const eraStart = this.access.rules.sessions?.eras.at(-1)?.firstId ?? 0;
-    return Math.max(nextSessionIds?.plain ?? nextId, eraStart, lowestSessionId('plain', wallMs));
+    return Math.max(nextSessionIds?.plain ?? nextId, eraStart, lowestSessionId(wallMs));
   }
 
   #skipIds(restoredAtMs: number): number {

@@ -1,4 +1,3 @@
-import type { SessionKind } from '../../src/access/session_owner.js';
 import type { VersionRange } from '../../src/model/cluster_version.js';
 import type { TypedError } from '../../src/model/wire_errors.js';
 import type { AccessChange } from '../../src/gen/skerry/v1/access.js';
@@ -9,6 +8,7 @@ import type { OperatorRecord } from './operator_records.js';
 import type { RequestClaim } from './request_table.js';
 import type {
   AccessAuthor,
+  SessionKind,
   DesiredReplicas,
   KeyspaceSpan,
   OverrideChange,
@@ -35,7 +35,12 @@ type CommandBody =
    * Gives the cluster its id and its first version, unless it has an id. It is a kind of its own because a
    * member of 0.7.0 would skip a version in `bootstrap`. Result: the id.
    */
-  | { readonly kind: 'createCluster'; readonly clusterId: number; readonly version: number }
+  | {
+      readonly kind: 'createCluster';
+      readonly clusterId: number;
+      readonly version: number;
+      readonly hasAdmin?: boolean;
+    }
   /** Begins the logs of clusters that started at version 1. Result: the id. */
   | { readonly kind: 'bootstrap'; readonly clusterId: number }
   /**
@@ -69,7 +74,7 @@ type CommandBody =
    */
   | { readonly kind: 'activateVersion'; readonly version: number; readonly nextStoreId: number }
   /** Requires and activates a version at once, even if the version is held. Result: the active version. */
-  | { readonly kind: 'skipToVersion'; readonly version: number }
+  | { readonly kind: 'skipToVersion'; readonly version: number; readonly awaitsUsers?: boolean }
   /** Result: the store id. */
   | {
       readonly kind: 'setStoreState';

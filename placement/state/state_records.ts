@@ -1,4 +1,3 @@
-import type { SessionKind } from '../../src/access/session_owner.js';
 import { type ClusterVersion, initialClusterVersion } from '../../src/model/cluster_version.js';
 import type { BoundMarks, Epoch, KeyspaceLimits, Label, Partitioning, Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { PlacementRules } from '../planning/rules/placement_rules.js';
@@ -154,7 +153,12 @@ export interface AccessAuthor {
   readonly tokenId: number;
   /** True for a server certificate, which has all permissions. */
   readonly isServer: boolean;
+  /** True if the change arrived over TLS, which from cluster version 14 implies access control. */
+  readonly hasTls?: boolean;
 }
+
+/** Only the commands of older cluster versions advance the counter of reserved ids. */
+export type SessionKind = 'plain' | 'reserved';
 
 /** A placement member that was permanently removed, and may not know it yet. */
 export interface FormerMember {

@@ -1,23 +1,18 @@
-import {
-  assignHashes,
-  chooseStride,
-  claimHashedIds,
-  sessionIdCounts,
-  type SessionKind,
-} from '../../src/access/session_owner.js';
+import { chooseStride, sessionIdCount } from '../../src/access/session_owner.js';
 import type { AccessRules, SessionOwnership, User } from '../../src/gen/skerry/v1/access.js';
-import { hashedOwnersMax, recoveryCounterIncrements, sessionClockOriginMs, sessionClockStepMs } from '../limits.js';
+import { recoveryCounterIncrements, sessionClockOriginMs } from '../limits.js';
+import { rejectPrecondition } from '../typed_failure.js';
 
 /* The part of the access rules that gives each session id one user (src/access/session_owner.ts). */
 
-/** Without access control, any number of names can connect, and every server keeps the expected ones. */
+/** Until an upgrade has finished, certificates can connect without users. Every server keeps these names. */
 export const expectedUsersMax = 1_024;
 const noOwnership: SessionOwnership = { eras: [], expectedUsers: [] };
 
-export function lowestSessionId(kind: SessionKind, wallMs: number): number {
-  const id = Math.floor((wallMs - sessionClockOriginMs) / sessionClockStepMs[kind]);
+export function lowestSessionId(wallMs: number): number {
+  const id = Math.floor(wallMs - sessionClockOriginMs);
   // A clock that is decades ahead must not use up the ids.
-  return id > 0 && id < sessionIdCounts[kind] - recoveryCounterIncrements.ids ? id : 0;
+  return id > 0 && id < sessionIdCount - recoveryCounterIncrements.ids ? id : 0;
 }
 
 /** Returns the number of an existing or expected user, or 0. */
@@ -30,28 +25,22 @@ export function findStride({ sessions }: AccessRules): number {
   return sessions?.eras.at(-1)?.stride ?? 1;
 }
 
-/** Gives a number to a name that has none. If too many users are expected, its hash stands for it instead. */
+/** Gives a number to a name that has none. @throws TypedFailure if too many users are expected */
 export function expectUser(rules: AccessRules, name: string): AccessRules {
   if (findUserNumber(rules, name) !== 0) return rules;
   const { sessions = noOwnership } = rules;
   if (sessions.expectedUsers.length >= expectedUsersMax)
-    return sessions.hasHashedIds === true ? rules : { ...rules, sessions: { ...sessions, hasHashedIds: true } };
+    rejectPrecondition('USER_NOT_FOUND', `there is no user ${name}: create it with skerry user set`);
   const number = rules.lastUserNumber + 1;
   const expectedUsers = [...sessions.expectedUsers, { name, roles: [], number }];
   return { ...rules, lastUserNumber: number, sessions: { ...sessions, expectedUsers } };
 }
 
+export type AdmitUser = (sessions: SessionOwnership, user: User, isNew: boolean) => SessionOwnership;
+
 /** Returns the ownership once a user exists. */
-export function admitUser(sessions: SessionOwnership, user: User, isNew: boolean): SessionOwnership {
-  const { expectedUsers, hashOwners, hasHashedIds, hashedOwners = { hashes: [], userNumbers: [] } } = sessions;
-  // An older user has no hashed session, and would only keep another name from its own.
-  const mayClaim = isNew && hasHashedIds === true && hashedOwners.hashes.length < hashedOwnersMax;
-  return {
-    ...sessions,
-    expectedUsers: expectedUsers.filter(({ name }) => name !== user.name),
-    hashOwners: hashOwners && assignHashes(hashOwners, [user]),
-    ...(mayClaim && { hashedOwners: claimHashedIds(hashedOwners, user) }),
-  };
+export function admitUser(sessions: SessionOwnership, user: User): SessionOwnership {
+  return { ...sessions, expectedUsers: sessions.expectedUsers.filter(({ name }) => name !== user.name) };
 }
 
 /** Begins an era if the users have outgrown the stride. `firstId` must be above all allocated ids. */

@@ -1,11 +1,13 @@
-import type { Identity } from '../model/identity.js';
+import { hasCertificate, type Identity } from '../model/identity.js';
 import { type TypedError, unauthenticated } from '../model/wire_errors.js';
 import { AccessRules, type Token } from '../gen/skerry/v1/access.js';
 import { Permissions } from './permissions.js';
-import { findReservedIdEnd, ownsHashedIds } from './session_owner.js';
+import type { OldSessionRules } from './session_owner.js';
 
 /** The built-in role that has all permissions. It always exists and cannot be changed. */
 export const adminRole = 'admin';
+/** The administrator that a cluster with TLS has from its start. */
+export const firstAdmin = 'admin';
 
 /** The credentials that a caller presents. */
 export interface Credentials {
@@ -32,6 +34,12 @@ interface CachedUser {
   readonly permissions: Permissions;
 }
 
+export interface AuthenticatorOptions {
+  /** TLS implies access control. */
+  readonly hasTls?: boolean | undefined;
+  readonly classifyOldSession?: OldSessionRules | undefined;
+}
+
 /**
  * Authenticates callers and resolves their permissions. Each placement member and each store has an instance,
  * which decides from its local copy of the access rules.
@@ -40,6 +48,23 @@ export class Authenticator {
   #rules = AccessRules.create();
   #tokens = new Map<string, Token>();
   readonly #users = new Map<string, CachedUser>();
+  readonly hasTls: boolean;
+  readonly #classifyOldSession: OldSessionRules;
+
+  constructor({ hasTls = false, classifyOldSession = () => 'foreign' }: AuthenticatorOptions = {}) {
+    this.hasTls = hasTls;
+    this.#classifyOldSession = classifyOldSession;
+  }
+
+  /** Whether callers have only their grants. With TLS, it is false only until an upgrade has finished. */
+  get isEnforced(): boolean {
+    return this.#rules.required || (this.hasTls && this.#rules.isRequiredWithTls === true);
+  }
+
+  /** Whether callers need no credentials at all. */
+  get isOpen(): boolean {
+    return !this.#rules.required && !this.hasTls;
+  }
 
   get rules(): AccessRules {
     return this.#rules;
@@ -52,8 +77,15 @@ export class Authenticator {
       if (!rules.users.some((user) => user.name === name)) this.#users.delete(name);
   }
 
-  authenticate({ identity, tokenHash }: Credentials, wallMs: number): AuthResult {
-    if (!this.#rules.required) return unrestricted;
+  authenticate(credentials: Credentials, wallMs: number): AuthResult {
+    if (this.isOpen) return unrestricted;
+    const result = this.#identify(credentials, wallMs);
+    if (this.isEnforced) return result;
+    // Applications keep their full access during an upgrade, but only with a certificate or a valid token.
+    return result.error === undefined || hasCertificate(credentials.identity) ? unrestricted : result;
+  }
+
+  #identify({ identity, tokenHash }: Credentials, wallMs: number): AuthResult {
     if (tokenHash !== null) {
       const token = this.findToken(tokenHash);
       if (token === undefined) return { error: unauthenticated('TOKEN_UNKNOWN') };
@@ -88,17 +120,14 @@ export class Authenticator {
     const user = users.find((one) => one.name === name) ?? { name, roles: [], number: 0 };
     const names = user.roles;
     const userRoles = roles.filter((role) => names.includes(role.name));
-    const ownSessions = [
-      sessions?.eras ?? [],
-      findReservedIdEnd(user, sessions?.hashOwners),
-      ownsHashedIds(user, sessions?.hashedOwners),
-    ];
-    const fingerprint = JSON.stringify([user.number, names.includes(adminRole), userRoles, ownSessions]);
+    const sessionEras = sessions?.eras ?? [];
+    const fingerprint = JSON.stringify([user.number, names.includes(adminRole), userRoles, sessionEras]);
     const isSame = cached?.fingerprint === fingerprint;
     const grants = userRoles.flatMap((role) => role.grants);
+    const classifyOldSession = (sessionId: number) => this.#classifyOldSession(sessionId, user, this.#rules);
     const permissions = isSame
       ? cached.permissions
-      : new Permissions(user, grants, names.includes(adminRole), sessions);
+      : new Permissions(user, grants, names.includes(adminRole), { sessionEras, classifyOldSession });
     this.#users.set(name, { resolvedFrom: this.#rules, fingerprint, permissions });
     return permissions;
   }

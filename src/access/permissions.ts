@@ -1,8 +1,8 @@
 import { must } from '../base/assert.js';
 import { endOfPrefix, hasPrefix } from '../model/encoded_key.js';
 import { firstIndex } from '../base/first_index.js';
-import { Permission, type Grant, type SessionEra, type SessionOwnership, type User } from '../gen/skerry/v1/access.js';
-import { findReservedIdEnd, ownsHashedIds } from './session_owner.js';
+import { Permission, type Grant, type SessionEra, type User } from '../gen/skerry/v1/access.js';
+import type { SessionUser } from './session_owner.js';
 
 /**
  * The permissions of one user. They are compiled once from the grants of the user's roles and checked on
@@ -14,8 +14,7 @@ export class Permissions {
   /** The number from which the owner tag in the user's session ids is derived (session_owner.ts). */
   readonly userNumber: number;
   readonly sessionEras: readonly SessionEra[];
-  readonly reservedIdEnd: number;
-  readonly ownsHashedIds: boolean;
+  readonly classifyOldSession: SessionUser['classifyOldSession'];
   /** True if the user has the `admin` role, which allows everything. */
   readonly isAdmin: boolean;
   readonly #clusterPermissions = new Set<Permission>();
@@ -26,13 +25,12 @@ export class Permissions {
     { name, number }: Pick<User, 'name' | 'number'>,
     grants: readonly Grant[],
     isAdmin = false,
-    sessions?: SessionOwnership,
+    { sessionEras = [], classifyOldSession = () => 'foreign' }: Partial<SessionUser> = {},
   ) {
     this.user = name;
     this.userNumber = number;
-    this.sessionEras = sessions?.eras ?? [];
-    this.reservedIdEnd = findReservedIdEnd({ name, number }, sessions?.hashOwners);
-    this.ownsHashedIds = ownsHashedIds({ name, number }, sessions?.hashedOwners);
+    this.sessionEras = sessionEras;
+    this.classifyOldSession = classifyOldSession;
     this.isAdmin = isAdmin;
     for (const { permission } of grants) {
       this.#clusterPermissions.add(permission);

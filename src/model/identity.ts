@@ -2,12 +2,16 @@
 export type Identity =
   | { readonly kind: 'server'; readonly role: ServerRole }
   | { readonly kind: 'user'; readonly name: string }
-  /** The peer has no certificate, or its certificate contains no identity. */
-  | { readonly kind: 'anonymous' };
+  /** The peer has no certificate, or one that contains no identity. Only the latter has a `subject`. */
+  | { readonly kind: 'anonymous'; readonly subject?: string };
 
 export type ServerRole = 'store' | 'placement';
 
 export const anonymous: Identity = Object.freeze({ kind: 'anonymous' });
+
+export function hasCertificate(identity: Identity): boolean {
+  return identity.kind !== 'anonymous' || identity.subject !== undefined;
+}
 
 /** The pattern of a valid user name. */
 export const userNamePattern = /^[A-Za-z0-9][A-Za-z0-9._@-]{0,127}$/;

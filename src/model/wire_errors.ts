@@ -127,17 +127,19 @@ export function permissionDenied(
 export const requirements = {
   adminRole: 'of the role admin',
   server: 'of a server',
+  user: 'of a user',
   ownSession: "to write in another user's session (reconnect to start a new session)",
 } as const;
 
 const denialsWithoutGrant = new Map<string, string>([
   [requirements.adminRole, 'does not have the role admin; an administrator can add it with skerry user set'],
+  [requirements.user, 'does not exist; an administrator can create it with skerry user set'],
   [requirements.server, 'cannot make this call: only stores and placement members can, with their server certificates'],
   [requirements.ownSession, "cannot write in another user's session; reconnect to start a new session"],
 ]);
 
 const unauthenticatedTexts = Object.freeze({
-  MISSING: 'this cluster requires authentication: provide a token (SKERRY_TOKEN) or a client certificate',
+  MISSING: 'this cluster requires authentication: provide a token (SKERRY_TOKEN) or a certificate that names a user',
   TOKEN_UNKNOWN: 'the token is not valid: it was revoked or belongs to another cluster; run skerry token create',
   TOKEN_EXPIRED: 'the token has expired; create a new one with skerry token create',
 });

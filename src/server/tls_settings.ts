@@ -10,6 +10,7 @@ import { TlsDialler } from '../net/tls/tls_dialler.js';
 import { TlsFiles, TlsFilesError, type TlsSources, tlsVersions } from '../net/tls/tls_files.js';
 import { parseHostPort } from '../net/transport/port/host_port.js';
 import type { ServerTls } from '../net/transport/port/tls_acceptor.js';
+import { SeenCertificates } from '../access/seen_certificates.js';
 
 /** The security, restore and logging settings that all servers share. */
 export const serverSettings = {
@@ -82,6 +83,7 @@ export function isLoopback(address: string): boolean {
 /** The TLS configuration of a server for incoming and outgoing connections. */
 export interface ServerTlsSetup {
   readonly accepting: ServerTls;
+  readonly seen: SeenCertificates;
   /** Returns a dialler for connections to servers that have the given role. */
   readonly dialling: (role: ServerRole) => TlsDialler;
 }
@@ -105,8 +107,10 @@ export function loadServerTls(
   try {
     const files = open({ cert, key, passphrase, ca, revoked, minVersion });
     const clients = clientCa === undefined ? null : open({ ca: clientCa });
+    const seen = new SeenCertificates();
     return {
-      accepting: { files, clients, role, certificateRequired },
+      accepting: { files, clients, role, certificateRequired, onPeer: (identity) => seen.note(identity) },
+      seen,
       dialling: (expected) => new TlsDialler(files, expected),
     };
   } catch (error) {

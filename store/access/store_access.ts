@@ -1,4 +1,9 @@
-import { type AuthResult, Authenticator, unrestricted } from '../../src/access/authenticator.js';
+import {
+  type AuthResult,
+  Authenticator,
+  type AuthenticatorOptions,
+  unrestricted,
+} from '../../src/access/authenticator.js';
 import type { Identity } from '../../src/model/identity.js';
 import type { Runtime, TimerHandle } from '../../src/base/runtime.js';
 import type { Engine } from '../../src/storage/engine.js';
@@ -28,7 +33,7 @@ export interface Requester {
 export class StoreAccess {
   /** The version of the rules that have been persisted, or 0 if there are none. */
   version = 0;
-  readonly #authenticator = new Authenticator();
+  readonly authenticator: Authenticator;
   /** Incremented whenever permissions may have changed, which invalidates the cached ones. */
   #state = 0;
   /** True until the store has received the rules from placement. All requests are rejected meanwhile. */
@@ -39,7 +44,8 @@ export class StoreAccess {
   #expiry: TimerHandle | null = null;
 
   /** The `changed` callback must end the open operations, such as watches, that are no longer authorized. */
-  constructor(engine: Engine, runtime: Runtime, changed: () => void) {
+  constructor(engine: Engine, runtime: Runtime, changed: () => void, options?: AuthenticatorOptions) {
+    this.authenticator = new Authenticator(options);
     this.#engine = engine;
     this.#runtime = runtime;
     this.#changed = changed;
@@ -47,7 +53,7 @@ export class StoreAccess {
 
   /** They tell which user a session id names (src/access/session_owner.ts). */
   get sessionEras(): readonly SessionEra[] {
-    return this.#authenticator.rules.sessions?.eras ?? [];
+    return this.authenticator.rules.sessions?.eras ?? [];
   }
 
   /**
@@ -61,7 +67,7 @@ export class StoreAccess {
       return;
     }
     const rules = AccessRules.decode(row);
-    this.#authenticator.setRules(rules);
+    this.authenticator.setRules(rules);
     this.#reauthorize();
     this.version = rules.version;
   }
@@ -72,11 +78,11 @@ export class StoreAccess {
    */
   async update(rules: AccessRules): Promise<boolean> {
     // A deposed placement leader may still send older rules.
-    if (rules.version < this.#authenticator.rules.version) return false;
-    const isNew = rules.version > this.#authenticator.rules.version;
+    if (rules.version < this.authenticator.rules.version) return false;
+    const isNew = rules.version > this.authenticator.rules.version;
     if (isNew || this.#isUnknown) {
       this.#isUnknown = false;
-      this.#authenticator.setRules(rules);
+      this.authenticator.setRules(rules);
       this.#reauthorize();
     }
     if (!isNew) return false;
@@ -89,19 +95,19 @@ export class StoreAccess {
   }
 
   admit(requester: Requester): AuthResult {
-    if (!this.#authenticator.rules.required && !this.#isUnknown) return unrestricted;
+    if (this.authenticator.isOpen && !this.#isUnknown) return unrestricted;
     const { admitted, identity, tokenHash = null } = requester;
     if (admitted?.state === this.#state) return admitted.admission;
     const authResult = this.#isUnknown
       ? { error: serverIsBusy('access_rules', busyRetryAfterMs) }
-      : this.#authenticator.authenticate({ identity, tokenHash }, this.#runtime.wallMs());
+      : this.authenticator.authenticate({ identity, tokenHash }, this.#runtime.wallMs());
     requester.admitted = { state: this.#state, admission: authResult };
     return authResult;
   }
 
   /** Names the sender of an operation for the audit log. The user is empty if it is unknown. */
   identify({ identity, tokenHash = null }: Requester): { user: string; tokenId: number } {
-    const token = tokenHash === null ? undefined : this.#authenticator.findToken(tokenHash);
+    const token = tokenHash === null ? undefined : this.authenticator.findToken(tokenHash);
     if (token !== undefined) return { user: token.user, tokenId: token.tokenId };
     return {
       user: identity.kind === 'user' ? identity.name : identity.kind === 'server' ? 'a server' : '',
@@ -122,7 +128,7 @@ export class StoreAccess {
     this.#changed();
     this.#expiry?.cancel();
     const nowMs = this.#runtime.wallMs();
-    const next = this.#authenticator.nextExpiryMs(nowMs);
+    const next = this.authenticator.nextExpiryMs(nowMs);
     if (next === Infinity) return;
     this.#expiry = this.#runtime.after(Math.min(next - nowMs, tokenCheckMs), () => this.#reauthorize());
   }

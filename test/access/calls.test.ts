@@ -161,7 +161,7 @@ t.test('every call is served only to authorized callers', async (t) => {
   const [placement] = world.cluster.placements;
   const { member } = must(placement, 'a placement machine');
   // Behave as if TLS were enabled.
-  Object.assign(must(member, 'a member').options, { serversAreAuthenticated: true });
+  Object.assign(must(member, 'a member').access, { hasTls: true });
   const shard = must(
     world.cluster.shards().find(({ startKey }) => startKey.length === 0),
     'the first shard',
@@ -255,12 +255,11 @@ const emptyOp = { id: 0, shardId: 0, confVer: 0, version: 0, timeoutMs: 0, consi
 const writersSession = sessionIdFor(1, 3);
 
 /** Operations on the shard with the keys up to `g`, with results for the columns `nobody` to `admin`. */
-const operations: Readonly<Record<string, readonly [kind: OpKind, body: Buffer, letters: string]>> = (() => {
+function listOperations(ownSession: number): Record<string, readonly [kind: OpKind, body: Buffer, letters: string]> {
   const a = Buffer.from('a');
   const c = Buffer.from('c');
   const none = Buffer.alloc(0);
-  // A session without an owner.
-  const id = { sessionId: 1_024, number: 9 };
+  const id = { sessionId: ownSession, number: 9 };
   const write = (mutations: readonly Mutation[], more: Partial<WriteCommand> = {}): Buffer =>
     encodeWriteCommand({ sessionId: 0, sequence: 0, ackedBelow: 0, retry: false, partOf: [], mutations, ...more });
   const step = (content: NonNullable<TransactionStep['step']>, mutations: readonly Mutation[] = []): Buffer =>
@@ -321,6 +320,7 @@ const operations: Readonly<Record<string, readonly [kind: OpKind, body: Buffer, 
       step({ $case: 'prepare', value: { id: { sessionId: 1_022, number: 1 }, primaryKey: a, clock: 0 } }, [set]),
       'UDDDDDD',
     ],
+    'set in a session without an owner': [OpKind.write, write([set], { sessionId: 1_024, sequence: 1 }), 'UDDDDDD'],
     'set in the session of another user': [OpKind.write, write([set], { sessionId: 1_022, sequence: 1 }), 'UDDDDDD'],
     'commit that names a key of others': [
       OpKind.write,
@@ -354,7 +354,7 @@ const operations: Readonly<Record<string, readonly [kind: OpKind, body: Buffer, 
     'end of a transaction of the writer': [OpKind.write, settle(writersSession), 'UD+DDDD'],
     'end of one of nobody in particular': [OpKind.write, settle(1_024), 'UDDDDDD'],
   };
-})();
+}
 
 t.test('every operation is authorized against all keys that it touches', async (t) => {
   const guarded = await GuardedWorld.start();
@@ -366,20 +366,26 @@ t.test('every operation is authorized against all keys that it touches', async (
     world.cluster.running().find(({ store }) => store !== leader),
     'another store',
   ).store;
-  const lettersAt = async (store: Store, kind: OpKind, body: Buffer): Promise<string> => {
+  const sessions = new Map([
+    ['nobody', 0],
+    ['admin', await guarded.sessionOf('root')],
+  ]);
+  for (const column of columns.slice(1, -2)) sessions.set(column, await guarded.sessionOf(column));
+  const lettersAt = async (store: Store, name: string): Promise<string> => {
     let found = '';
     for (const column of columns.slice(0, -1)) {
       const { token } = must(callers.get(column), column);
       const tokenHash = token === undefined ? null : hashToken(token);
+      const [kind, body] = must(listOperations(must(sessions.get(column), column))[name], name);
       found += await world.resolve(letterAt(store, { shardId, kind, body }, { identity: anonymous, tokenHash }));
     }
     return found;
   };
   const deleted = { identity: { kind: 'user', name: 'deleted' }, tokenHash: null } as const;
-  for (const [name, [kind, body, letters]] of Object.entries(operations)) {
-    t.equal(await lettersAt(leader, kind, body), letters, name);
+  for (const [name, [kind, body, letters]] of Object.entries(listOperations(writersSession))) {
+    t.equal(await lettersAt(leader, name), letters, name);
     // A follower authorizes before it forwards, because the leader does not know the original user.
-    t.equal(await lettersAt(follower, kind, body), letters, `${name}, sent to a follower`);
+    t.equal(await lettersAt(follower, name), letters, `${name}, sent to a follower`);
     if (kind === OpKind.watch) continue;
     const letter = await world.resolve(letterAt(leader, { shardId, kind, body }, deleted));
     t.equal(letter, 'D', `${name}, by the certificate of a user that there is not`);

@@ -209,9 +209,10 @@ t.test('a user cannot move the clock by which the entries of others expire', asy
     // Each step locks a key of its own.
     const key = Buffer.from(`a${aheadMs}${by}`);
     const clock = Math.floor(must(runtime, 'a runtime').wallMs() + aheadMs) * 1_000;
+    const sessionId = await guarded.sessionOf(by === token ? 'ada' : 'root');
     const step = {
       $case: 'prepare',
-      value: { id: { sessionId: 1_024, number: 1 }, primaryKey: Buffer.from('a'), clock },
+      value: { id: { sessionId, number: 1 }, primaryKey: Buffer.from('a'), clock },
     } as const;
     const transaction = Buffer.from(TransactionStep.encode({ step }).finish());
     const head = {

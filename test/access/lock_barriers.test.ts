@@ -38,8 +38,9 @@ for (const [name, keyspace] of Object.entries({ ordered: {}, hash: { shards: 1 }
           kv.flush();
         }),
       );
+    const sessionId = await guarded.sessionOf('root');
     let number = 0;
-    const begin = () => ({ id: { sessionId: 1_024, number: ++number }, primaryKey: bytes('primary'), clock: 0 });
+    const begin = () => ({ id: { sessionId, number: ++number }, primaryKey: bytes('primary'), clock: 0 });
     const runStep = (step: NonNullable<TransactionStep['step']>, keys: string[]): Promise<string | undefined> => {
       const mutations = keys.map((key) => ({ kind: 'set', key: bytes(key), value: noKey }) as const);
       const transaction = encodeGenerated(TransactionStep, TransactionStep.create({ step }));

@@ -1,22 +1,19 @@
 import { crc32 } from 'node:zlib';
 import t from 'tap';
 import type { PlacementMember } from '../../placement/group/placement_member.js';
-import { accessBytesMax, hashedOwnersMax } from '../../placement/limits.js';
+import { accessBytesMax } from '../../placement/limits.js';
 import type { KnownCaller } from '../../placement/services/call_guard.js';
 import { allocateSession } from '../../placement/services/session_ids.js';
 import { ClusterState } from '../../placement/state/cluster_state.js';
 import type { PlacementCommand } from '../../placement/state/commands.js';
-import { Authenticator } from '../../src/access/authenticator.js';
-import {
-  findSessionOwner,
-  isHashedSession,
-  mayUseSession,
-  sessionIdFor,
-  toHashedSession,
-} from '../../src/access/session_owner.js';
+import { Authenticator, unrestricted } from '../../src/access/authenticator.js';
+import { findSessionOwner, isHashedSession, mayUseSession } from '../../src/access/session_owner.js';
 import { must } from '../../src/base/assert.js';
 import { AccessRules } from '../../src/gen/skerry/v1/access.js';
+import { assertRejects } from '../support/assertions.js';
 import { createRandom } from '../support/random.js';
+import { classifyOldSession, toHashedSession, toReservedSession } from '../../src/migration/access/name_sessions.js';
+import { hashedOwnersMax } from '../../src/migration/placement/session_owners.js';
 import { placementMigration } from '../../src/migration/placement/index.js';
 
 const wallMs = Date.parse('2026-01-01');
@@ -25,7 +22,7 @@ const userTags = 1_022;
 /** The state of placement, and the verdicts of a store that has its rules. */
 class Cluster {
   readonly state = new ClusterState(placementMigration);
-  readonly #store = new Authenticator();
+  readonly #store = new Authenticator({ classifyOldSession });
 
   constructor(version: number) {
     this.upgrade(version);
@@ -61,7 +58,8 @@ class Cluster {
     const proposer = { propose: async (command: PlacementCommand) => this.apply(command) };
     const member = { state, proposer, options: { runtime: { wallMs: () => wallMs } } };
     const userNumber = state.access.rules.users.find(({ name }) => name === user)?.number ?? 0;
-    return allocateSession(member as unknown as PlacementMember, { userNumber, author: { user } } as KnownCaller);
+    const caller = { userNumber, author: { user }, admission: unrestricted } as KnownCaller;
+    return allocateSession(member as unknown as PlacementMember, caller);
   }
 
   listAllowed(sessionId: number, rules = this.state.access.rules): string[] {
@@ -187,7 +185,7 @@ function findCollidingNames(groups: number): string[][] {
   const found: string[][] = [];
   for (let n = 0; found.length < groups; n++) {
     const name = `pod-${n.toString(36)}`;
-    const names = byHash.getOrInsert(toHashedSession(sessionIdFor(0, 0, name), name), []);
+    const names = byHash.getOrInsert(toHashedSession(toReservedSession(0, name), name), []);
     if (names.push(name) === 3) found.push(names);
   }
   return found;
@@ -256,4 +254,31 @@ t.test('a user cannot write in the future sessions of other names, or pose as ma
   const eras = cluster.state.access.rules.sessions?.eras ?? [];
   const usable = [own, ...invented].filter((id) => cluster.listAllowed(id).length > 0);
   t.equal(new Set(usable.map((id) => findSessionOwner(id, eras))).size, 1);
+});
+
+t.test('from version 14, a user can use only its own sessions, and no hash owns one', async (t) => {
+  const cluster = new Cluster(11);
+  const [unowned, reserved] = [await cluster.connect(''), await cluster.connect('early')];
+  cluster.upgrade(13);
+  const expected = await cluster.connect('app0');
+  for (let n = 1; n < 1_024; n++) await cluster.connect(`app${n}`);
+  const hashed = await cluster.connect('late');
+  for (const name of ['app0', 'early', 'late']) cluster.addUser(name);
+  const listAll = (): string[] => [unowned, reserved, hashed, expected].map((id) => cluster.listAllowed(id).join());
+  t.strictSame(listAll(), ['app0,early,late', 'early', 'late', 'app0']);
+
+  cluster.upgrade(14);
+  t.strictSame(listAll(), ['', '', '', 'app0']);
+  const { hashOwners, hasHashedIds, hashedOwners } = must(cluster.state.access.rules.sessions, 'sessions');
+  t.strictSame([hashOwners, hasHashedIds, hashedOwners], [undefined, undefined, undefined]);
+  t.strictSame(cluster.listAllowed(await cluster.connect('')), []);
+  const last = await cluster.connect('last');
+  await assertRejects(t, cluster.connect('beyond'), { message: /there is no user beyond/ });
+  cluster.addUser('last');
+  t.strictSame(cluster.listAllowed(last), ['last']);
+});
+
+t.test('below version 14, reserved ids rise with the clock', async (t) => {
+  const id = await new Cluster(11).connect('early');
+  t.equal(id, toReservedSession((wallMs - Date.parse('2023-01-01')) / 250, 'early'));
 });

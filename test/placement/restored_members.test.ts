@@ -1,5 +1,5 @@
 import t, { type Test } from 'tap';
-import { sessionIdCounts } from '../../src/access/session_owner.js';
+import { sessionIdCount } from '../../src/access/session_owner.js';
 import { must } from '../../src/base/assert.js';
 import type { AdminClient, SkerryClient } from '../../src/client/index.js';
 import type { Machine, Storage } from '../../src/testing/machines/machine.js';
@@ -252,9 +252,9 @@ furtherTest(t, 'after an accepted restore, no kind of id is issued again, and on
 t.test('session ids rise with the clock, and keep rising if it is wrong', async (t) => {
   const state = new ClusterState();
   state.apply({ kind: 'allocateIds', count: 500 });
-  const at = (date: string, sessionKind: 'plain' | 'reserved' = 'plain'): number => {
-    const atLeast = lowestSessionId(sessionKind, Date.parse(date));
-    const outcome = state.apply({ kind: 'allocateSession', sessionKind, atLeast });
+  const at = (date: string): number => {
+    const atLeast = lowestSessionId(Date.parse(date));
+    const outcome = state.apply({ kind: 'allocateSession', sessionKind: 'plain', atLeast });
     return outcome.ok ? outcome.value : -1;
   };
   t.equal(at('1970-01-01'), 501, 'the sessions of earlier cluster versions are not used again');
@@ -263,6 +263,5 @@ t.test('session ids rise with the clock, and keep rising if it is wrong', async 
     [at('2023-01-02'), at('2023-01-02'), at('2023-01-01'), at('2999-01-01')],
     [day, day + 1, day + 2, day + 3],
   );
-  t.equal(at('2023-01-02', 'reserved'), day / 250);
-  t.ok(at('2050-01-01', 'reserved') < sessionIdCounts.reserved);
+  t.ok(at('2150-01-01') < sessionIdCount);
 });

@@ -32,8 +32,6 @@ export class SecureSite {
     const flags = { placementFlags: allowTokens, storeFlags: [...allowTokens, ...storeFlags] };
     const site = new SecureSite(t, await clusterFor(t, { ...options, ...flags, tls: true }));
     await site.cluster.createKeyspace('default', { splitKeys: ['h', 'p'] });
-    await site.command.text('user set admin admin');
-    await site.command.text('access require');
     return site;
   }
 

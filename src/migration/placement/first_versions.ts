@@ -18,4 +18,6 @@ export const firstVersions = {
   restorePhase: 13,
   /** Only a request with `isRestore` can create a keyspace whose name is reserved. */
   flaggedRestores: 14,
+  /** TLS implies access control, and every session that a user can use is its own. */
+  accessWithTls: 14,
 } as const;

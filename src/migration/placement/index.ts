@@ -11,9 +11,16 @@ import { firstVersions } from './first_versions.js';
 import { unlistDrains, withListedForce } from './forced_drains.js';
 import { dropAllSuperseded, putByList } from './merge_lists.js';
 import { OldMerges } from './old_merges.js';
+import { OpenCertificates } from './open_certificates.js';
 import { evictRequests } from './request_eviction.js';
 import { admitUnflaggedRestore, adoptMarkers, withoutRestorePhase } from './restore_markers.js';
-import { allocateFromIds, expectWithHashOwners, withoutSessionOwners } from './session_owners.js';
+import {
+  allocateFromIds,
+  convertAccessRules,
+  expectWithHashOwners,
+  withNameSessions,
+  withoutSessionOwners,
+} from './session_owners.js';
 import { convertTargets, putTarget, startWithTarget } from './shard_targets.js';
 
 const lastChange = Math.max(...Object.values(firstVersions));
@@ -22,6 +29,7 @@ const lastChange = Math.max(...Object.values(firstVersions));
 const olderRules = Array.from({ length: lastChange }, (_, version): CommandRules => ({
   ...presentRules,
   ...(version < firstVersions.flaggedRestores && { admitCreation: admitUnflaggedRestore }),
+  ...(version < firstVersions.accessWithTls && withNameSessions),
   ...(version < firstVersions.restorePhase && withoutRestorePhase),
   ...(version < firstVersions.keylessHistory && { eraseOperatorKeys: () => undefined }),
   ...(version < firstVersions.requestExpiry && { limitRequests: evictRequests }),
@@ -37,6 +45,7 @@ function convert(editor: StateEditor, from: number): void {
   if (reaches(firstVersions.keyVersions)) dropAllSuperseded(editor);
   if (reaches(firstVersions.restorePhase)) adoptMarkers(editor);
   if (reaches(firstVersions.keylessHistory)) eraseHistoryKeys(editor);
+  if (reaches(firstVersions.accessWithTls)) convertAccessRules(editor);
 }
 
 function eraseHistoryKeys({ state: { operators }, changes }: StateEditor): void {
@@ -60,4 +69,5 @@ export const placementMigration: PlacementMigration = {
   withListedForce,
   unlistDrains,
   startLeaderTask: (member, work) => new OldMerges(member, work),
+  startUpgradeGate: (member, work) => new OpenCertificates(member, work),
 };

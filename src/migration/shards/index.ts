@@ -11,6 +11,7 @@ import { type ApplyRules, presentRules } from '../../../store/shard/apply_rules.
 import type { ShardClock } from '../../../store/shard/shard_clock.js';
 import type { StoreMigration } from '../../../store/store_migration.js';
 import type { EntryStamp } from '../../net/wire/entry_codec.js';
+import { classifyOldSession } from '../access/name_sessions.js';
 import { firstVersions } from './first_versions.js';
 import { forceReplica } from './force_replica.js';
 import { ignoreLaterFields } from './ignored_fields.js';
@@ -47,4 +48,5 @@ function tickWithoutOwnTime(clock: ShardClock, stamp: EntryStamp): void {
 export const storeMigration: StoreMigration = {
   selectRules: (clusterVersion) => olderRules[clusterVersion] ?? latestRules,
   forceReplica,
+  classifyOldSession,
 };

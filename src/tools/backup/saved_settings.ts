@@ -1,9 +1,10 @@
+import { adminRole, firstAdmin } from '../../access/authenticator.js';
 import { archiveReportPrefix, backupReportPrefix, restoreMarkerPrefix } from '../../model/backup_report.js';
 import { versionHoldKey } from '../../model/cluster_version.js';
 import { mirrorReportPrefix } from '../../model/mirror_report.js';
 import { forEachBounded } from '../../client/core/bounded.js';
 import { type AdminClient, type MetaClient, SkerryError } from '../../client/index.js';
-import { AccessRules, type Grant } from '../../gen/skerry/v1/access.js';
+import { AccessRules, type Grant, type User } from '../../gen/skerry/v1/access.js';
 import { packChunk, type SavedEntry } from './chunk.js';
 import type { SavedAccess } from './manifest.js';
 
@@ -41,6 +42,10 @@ export async function restoreAccess(
     !all.some((one) => one.name === name);
   const roles = saved.roles.filter(({ name }) => isNew(existing.roles, name));
   const users = saved.users.filter(({ name }) => isNew(existing.users, name));
+  const isFirstAdmin = ({ name, roles }: User): boolean => name === firstAdmin && roles.includes(adminRole);
+  // A new cluster with TLS already has this user, who is not yet another person.
+  const isUnused = existing.users.some(isFirstAdmin) && !existing.tokens.some(({ user }) => user === firstAdmin);
+  if (isUnused) users.push(...saved.users.filter(isFirstAdmin));
   const tokens = saved.tokens.filter(({ user }) => users.some(({ name }) => name === user));
   for (const { name, grants } of roles) {
     await admin.changeAccess({ $case: 'putRole', value: { name, grants: grants.flatMap(toTargetGrants) } });

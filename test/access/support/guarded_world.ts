@@ -1,3 +1,4 @@
+import { sessionIdFor } from '../../../src/access/session_owner.js';
 import { must } from '../../../src/base/assert.js';
 import type { AdminClient, CreateKeyspaceOptions } from '../../../src/client/index.js';
 import { connect, type Kv, SkerryError } from '../../../src/client/index.js';
@@ -51,6 +52,18 @@ export class GuardedWorld {
     await world.resolve(admin.changeAccess({ $case: 'putRole', value: { name, grants } }));
     await world.resolve(admin.setUser(name, [name]));
     return world.resolve(admin.createToken(name));
+  }
+
+  /** Returns the id of a session that belongs to a user. */
+  async sessionOf(name: string): Promise<number> {
+    const { users } = await this.world.resolve(this.admin.accessRules());
+    return sessionIdFor(
+      1,
+      must(
+        users.find((user) => user.name === name),
+        name,
+      ).number,
+    );
   }
 
   /** Connects a typed client. */

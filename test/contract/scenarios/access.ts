@@ -22,7 +22,8 @@ export async function checkAccess(t: Test, stage: Stage, names: readonly EntryPo
       nobody: await createUser('nobody', []),
     };
   });
-  await stage.skerry('access require', tokens.admin);
+  // TLS implies access control.
+  if (stage.tls === undefined) await stage.skerry('access require', tokens.admin);
   const admin = connectCaller(t, stage, tokens.admin);
   const countRecords = async (): Promise<number> =>
     (await admin.pages({ range: { prefix: Buffer.of(idempotencyTag) }, reservedKeys: true, keysOnly: true })).flat()

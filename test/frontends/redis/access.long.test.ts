@@ -34,13 +34,12 @@ t.test('Redis clients use TLS, authenticate with a token, and get the permission
     t.teardown(() => client.disconnect());
     return client;
   };
-  t.equal(await connect().set('app:greeting', 'hello'), 'OK', 'an open cluster serves everybody');
-  for (const command of ['user set admin admin', 'access require']) await skerry(command);
   await skerry('role set app read:redis write:redis:app:');
   await skerry('user set app app');
   const { token } = JSON.parse(await skerry('token create app --output json')) as { token: string };
   await assertRejects(t, connect().get('app:greeting'), { message: /^NOAUTH/ });
   const client = connect(token);
+  t.equal(await client.set('app:greeting', 'hello'), 'OK');
   t.equal(await client.get('app:greeting'), 'hello');
   t.equal(await client.set('app:greeting', 'hi'), 'OK');
   await assertRejects(t, client.set('other', 'x'), { message: /^NOPERM .* requires the write grant/ });

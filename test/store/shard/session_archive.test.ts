@@ -1,7 +1,8 @@
 import assert from 'node:assert/strict';
 import { setImmediate } from 'node:timers/promises';
 import t from 'tap';
-import { sessionIdFor, toHashedSession } from '../../../src/access/session_owner.js';
+import { sessionIdFor } from '../../../src/access/session_owner.js';
+import { toHashedSession, toReservedSession } from '../../../src/migration/access/name_sessions.js';
 import { must } from '../../../src/base/assert.js';
 import { SessionRecord } from '../../../src/gen/skerry/v1/kv.js';
 import { toMapKey } from '../../../src/model/encoded_key.js';
@@ -231,7 +232,7 @@ function playSeed(seed: number): void {
   // Users 1 and 1,023 share a tag.
   const toSessionId = (client: number): number =>
     client % 5 === 0
-      ? toHashedSession(sessionIdFor(client, 0, 'late'), 'late')
+      ? toHashedSession(toReservedSession(client, 'late'), 'late')
       : sessionIdFor(client, [1, 1_023, 2][client % 3] ?? 0);
   const keysUsed = seed % 2 === 0 ? 4 : keyCount;
   for (let step = 0; step < 160; step++) {
@@ -393,7 +394,7 @@ t.test('a summary counts a bounded number of users, and finds a greedy one among
   const shard = new BusyShard();
   for (let id = 1; id <= 3 * shardSessionsMax; id++) {
     const name = id > shardSessionsMax && id % 2 === 0 ? 'greedy' : `user-${id}`;
-    shard.write(first(toHashedSession(sessionIdFor(id, 0, name), name), 1, 1));
+    shard.write(first(toHashedSession(toReservedSession(id, name), name), 1, 1));
   }
   const { owners, bytes } = must(shard.table.archives[0], 'an archive').summary;
   t.ok(owners.length <= 1_024 && (owners[0]?.bytes ?? 0) > bytes / 5);
@@ -412,7 +413,7 @@ t.test('an old retry stays safe while its session is archived and older sessions
 
 t.test('the expiry of a hashed session affects no user with the same tag', async (t) => {
   const shard = new BusyShard();
-  const hashed = toHashedSession(sessionIdFor(1, 0, 'late'), 'late');
+  const hashed = toHashedSession(toReservedSession(1, 'late'), 'late');
   shard.write(first(hashed, 1));
   shard.table.expire(shard.index);
   t.strictSame(

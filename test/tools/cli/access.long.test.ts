@@ -8,7 +8,7 @@ import { clusterFor } from '../../cluster/support.js';
 import { type Ended, runSkerry } from './support/run_skerry.js';
 import { testDirectory } from '../../support/test_directory.js';
 
-t.test('the CLI alone can enable authentication and grant permissions', async (t) => {
+t.test('the CLI alone can manage the users of a cluster with TLS', async (t) => {
   const log = join(testDirectory(t), 'audit.jsonl');
   const cluster = await clusterFor(t, { stores: 1, tls: true, placementFlags: ['--audit-log', log] });
   await writeCertificates({ directory: cluster.certificates, hosts: [], users: ['web'], days: 1 });
@@ -24,9 +24,8 @@ t.test('the CLI alone can enable authentication and grant permissions', async (t
   };
   const { denied } = exitCodes;
   await does('keyspace create orders --replicas 1');
-  t.match((await run('access require')).stderr, /admin would be locked out/);
-  await does('user set admin admin');
-  await does('access require');
+  t.equal(await does('access status'), 'access: required\nadministrators: admin');
+  t.match((await run('user set admin')).stderr, /admin would be locked out/);
   await does('store list', 'user-web', '', denied);
   await does('role set shop read:orders write:orders:web/ write:orders:["web"] cluster-read');
   t.match(await does('role list'), /shop +read:orders write:orders:web\/ write:orders:\["web"\] cluster-read/);
@@ -44,8 +43,10 @@ t.test('the CLI alone can enable authentication and grant permissions', async (t
   await does('kv get web/1 --keyspace orders', 'user-admin', token, denied);
   t.notOk((await does('token list')).includes(token));
 
-  await does('access open', 'placement');
-  await does('store list', 'user-web');
+  t.match((await run('access open', 'placement')).stderr, /TLS implies access control/);
+  t.match((await run('user delete admin', 'placement')).stderr, /must keep a user who has the role admin/);
+  await does('user set web admin', 'placement');
+  await does('user delete admin', 'user-web');
   const entries = readFileSync(log, 'utf8').trimEnd().split('\n');
   const calls = entries.map((line) => JSON.parse(line) as AuditEntry).map(({ user, outcome }) => `${user} ${outcome}`);
   t.ok(calls.includes('web permissionDenied') && calls.includes('a server ok') && calls.includes('admin ok'));

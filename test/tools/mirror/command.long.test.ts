@@ -24,7 +24,7 @@ async function startSite(
 ): Promise<{ cluster: LocalCluster; user: Environment }> {
   const cluster = await clusterFor(t, { stores: 1, tls: true, placementFlags });
   await cluster.createKeyspace('orders', { splitKeys: ['m'] });
-  for (const line of [`role set mirror ${grants}`, 'user set mirror mirror', 'user set admin admin', 'access require'])
+  for (const line of [`role set mirror ${grants}`, 'user set mirror mirror'])
     assertMatch(t, await run(cluster.environment, line), { code: 0 }, line);
   const { token } = await cluster.withAdmin((admin) => admin.createToken('mirror'));
   return { cluster, user: { ...cluster.environment, SKERRY_TOKEN: token } };

@@ -89,7 +89,7 @@ export interface Token {
 export interface AccessRules {
   /** Grows with every change. */
   version: number;
-  /** If false, the rules are stored but not enforced. */
+  /** If false, the rules are enforced only because of TLS. Access.Get sets it whenever they are enforced. */
   required: boolean;
   roles: Role[];
   users: User[];
@@ -99,6 +99,11 @@ export interface AccessRules {
   lastUserNumber: number;
   /** Cluster version 12. */
   sessions?: SessionOwnership | undefined;
+  /**
+   * Whether servers with TLS enforce the rules even without `required`. It is absent below cluster version 14, and
+   * false from the upgrade of a stopped cluster until an administrator requires authentication.
+   */
+  isRequiredWithTls?: boolean | undefined;
 }
 
 /** SessionOwnership assigns each session id to one user. See docs/internals/protocol.md. */
@@ -107,9 +112,9 @@ export interface SessionOwnership {
   eras: SessionEra[];
   /** The names in certificates that have opened a session, but are not users yet. They keep their numbers. */
   expectedUsers: User[];
-  /** Set once a name has found no space in expected_users. */
+  /** Set at cluster version 12 once a name has found no space in expected_users. */
   hashOwners?: HashOwners | undefined;
-  /** Set instead from cluster version 13. The session ids of such names then end in a hash of the name. */
+  /** Set instead at cluster version 13. The session ids of such names then end in a hash of the name. */
   hasHashedIds?: boolean | undefined;
   /** The users that were created since then. Cluster version 13. */
   hashedOwners?: HashedOwners | undefined;
@@ -156,7 +161,7 @@ export interface AccessChange {
     | { $case: 'deleteToken'; value: number } //
     /**
      * Enables or disables authentication. While it is enabled, only an administrator can change the rules,
-     * and must remain an administrator after the change.
+     * and must remain an administrator after the change. With TLS, it cannot be disabled.
      */
     | { $case: 'require'; value: boolean }
     | undefined;
@@ -533,6 +538,7 @@ function createBaseAccessRules(): AccessRules {
     lastTokenId: 0,
     lastUserNumber: 0,
     sessions: undefined,
+    isRequiredWithTls: undefined,
   };
 }
 
@@ -561,6 +567,9 @@ export const AccessRules: MessageFns<AccessRules> = {
     }
     if (message.sessions !== undefined) {
       SessionOwnership.encode(message.sessions, writer.uint32(66).fork()).join();
+    }
+    if (message.isRequiredWithTls !== undefined) {
+      writer.uint32(72).bool(message.isRequiredWithTls);
     }
     return writer;
   },
@@ -642,6 +651,14 @@ export const AccessRules: MessageFns<AccessRules> = {
             message.sessions = SessionOwnership.decode(reader, reader.uint32());
             continue;
           }
+          case 9: {
+            if (tag !== 72) {
+              break;
+            }
+
+            message.isRequiredWithTls = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -670,6 +687,7 @@ export const AccessRules: MessageFns<AccessRules> = {
       object.sessions !== undefined && object.sessions !== null
         ? SessionOwnership.fromPartial(object.sessions)
         : undefined;
+    message.isRequiredWithTls = object.isRequiredWithTls ?? undefined;
     return message;
   },
 };

@@ -60,6 +60,14 @@ export interface GetClusterInfoResponse {
   /** The cluster versions that this member supports. */
   supportedVersions: VersionRange | undefined;
   clusterVersion: ClusterVersion | undefined;
+  /** Only for other servers, and only while TLS does not imply access control yet. */
+  certificates?: CertificateReport | undefined;
+}
+
+/** CertificateReport lists certificates that have connected to a server which does not enforce the rules yet. */
+export interface CertificateReport {
+  /** The names that are not users. A certificate without a name appears as its subject, in quotes. */
+  names: string[];
 }
 
 /** BootstrapRequest is empty. */
@@ -166,6 +174,8 @@ export interface StoreReport {
   space?: DiskSpace | undefined;
   /** The number of shards that a recovery has fenced on this store. Absent if there are none. */
   fenceCount?: number | undefined;
+  /** Present while the store has TLS, but does not enforce the access rules yet. */
+  certificates?: CertificateReport | undefined;
 }
 
 /** LinkReport describes the connections of a store to the other stores. */
@@ -1019,6 +1029,7 @@ function createBaseGetClusterInfoResponse(): GetClusterInfoResponse {
     memberList: undefined,
     supportedVersions: undefined,
     clusterVersion: undefined,
+    certificates: undefined,
   };
 }
 
@@ -1047,6 +1058,9 @@ export const GetClusterInfoResponse: MessageFns<GetClusterInfoResponse> = {
     }
     if (message.clusterVersion !== undefined) {
       ClusterVersion.encode(message.clusterVersion, writer.uint32(66).fork()).join();
+    }
+    if (message.certificates !== undefined) {
+      CertificateReport.encode(message.certificates, writer.uint32(162).fork()).join();
     }
     return writer;
   },
@@ -1128,6 +1142,14 @@ export const GetClusterInfoResponse: MessageFns<GetClusterInfoResponse> = {
             message.clusterVersion = ClusterVersion.decode(reader, reader.uint32());
             continue;
           }
+          case 20: {
+            if (tag !== 162) {
+              break;
+            }
+
+            message.certificates = CertificateReport.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1162,6 +1184,65 @@ export const GetClusterInfoResponse: MessageFns<GetClusterInfoResponse> = {
       object.clusterVersion !== undefined && object.clusterVersion !== null
         ? ClusterVersion.fromPartial(object.clusterVersion)
         : undefined;
+    message.certificates =
+      object.certificates !== undefined && object.certificates !== null
+        ? CertificateReport.fromPartial(object.certificates)
+        : undefined;
+    return message;
+  },
+};
+
+function createBaseCertificateReport(): CertificateReport {
+  return { names: [] };
+}
+
+export const CertificateReport: MessageFns<CertificateReport> = {
+  encode(message: CertificateReport, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.names) {
+      writer.uint32(10).string(v!);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CertificateReport {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCertificateReport();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.names.push(reader.string());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<CertificateReport>): CertificateReport {
+    return CertificateReport.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<CertificateReport>): CertificateReport {
+    const message = createBaseCertificateReport();
+    message.names = object.names?.map((e) => e) || [];
     return message;
   },
 };
@@ -1626,6 +1707,7 @@ function createBaseStoreReport(): StoreReport {
     displacedCount: undefined,
     space: undefined,
     fenceCount: undefined,
+    certificates: undefined,
   };
 }
 
@@ -1723,6 +1805,9 @@ export const StoreReport: MessageFns<StoreReport> = {
     }
     if (message.fenceCount !== undefined) {
       writer.uint32(960).uint32(message.fenceCount);
+    }
+    if (message.certificates !== undefined) {
+      CertificateReport.encode(message.certificates, writer.uint32(1122).fork()).join();
     }
     return writer;
   },
@@ -1988,6 +2073,14 @@ export const StoreReport: MessageFns<StoreReport> = {
             message.fenceCount = reader.uint32();
             continue;
           }
+          case 140: {
+            if (tag !== 1122) {
+              break;
+            }
+
+            message.certificates = CertificateReport.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2052,6 +2145,10 @@ export const StoreReport: MessageFns<StoreReport> = {
     message.space =
       object.space !== undefined && object.space !== null ? DiskSpace.fromPartial(object.space) : undefined;
     message.fenceCount = object.fenceCount ?? undefined;
+    message.certificates =
+      object.certificates !== undefined && object.certificates !== null
+        ? CertificateReport.fromPartial(object.certificates)
+        : undefined;
     return message;
   },
 };

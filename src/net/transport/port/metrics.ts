@@ -97,7 +97,8 @@ export function startMetricsServer(
   );
   return startHttpServer({
     address,
-    tls,
+    // A scraper needs no user.
+    tls: tls && { ...tls, onPeer: undefined },
     logger,
     connectionsMax: metricsConnectionsMax,
     onRequest: (request, response) => {

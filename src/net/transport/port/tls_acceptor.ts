@@ -1,4 +1,4 @@
-import { constants, type X509Certificate } from 'node:crypto';
+import { constants, X509Certificate } from 'node:crypto';
 import type { Socket } from 'node:net';
 import { createServer, type PeerCertificate, type Server, TLSSocket, type TlsOptions } from 'node:tls';
 import type { Metadata, ServerUnaryCall } from '@grpc/grpc-js';
@@ -19,6 +19,8 @@ export interface ServerTls {
   readonly role: ServerRole;
   /** If false, clients may connect without a certificate. */
   readonly certificateRequired: boolean;
+  /** Learns the identity of each peer after its handshake. */
+  readonly onPeer?: ((identity: Identity) => void) | undefined;
 }
 
 /** Builds the options for a node:tls or node:https server from the current contents of the files. */
@@ -37,8 +39,18 @@ function tlsOptions({ files, clients }: ServerTls): TlsOptions {
 /** Returns the peer's identity, which is anonymous unless a trusted CA issued its certificate. */
 export function getSocketIdentity(socket: Socket): Identity {
   if (!(socket instanceof TLSSocket) || !socket.authorized) return anonymous;
-  return parseIdentity(socket.getPeerX509Certificate()?.subjectAltName);
+  const certificate = socket.getPeerX509Certificate();
+  return certificate === undefined ? anonymous : identifyCertificate(certificate);
 }
+
+function identifyCertificate({ subjectAltName, subject = '' }: Partial<X509Certificate>): Identity {
+  const identity = parseIdentity(subjectAltName);
+  if (identity.kind !== 'anonymous') return identity;
+  return { ...identity, subject: subject.replaceAll(/[^ -~]+/g, ', ').slice(0, subjectLengthMax) };
+}
+
+/** A subject only helps an administrator to find a certificate. It is printable ASCII, because a header carries it. */
+const subjectLengthMax = 128;
 
 /** The calls of a connection share one certificate object (cachePeerCertificate). */
 const identities = new WeakMap<PeerCertificate, Identity>();
@@ -47,9 +59,13 @@ const identities = new WeakMap<PeerCertificate, Identity>();
 export function getCallIdentity(call: Pick<ServerUnaryCall<unknown, unknown>, 'getAuthContext'>): Identity {
   const certificate = call.getAuthContext().sslPeerCertificate;
   if (certificate === undefined) return anonymous;
-  let identity = identities.get(certificate);
-  if (identity === undefined) identities.set(certificate, (identity = parseIdentity(certificate.subjectaltname)));
-  return identity;
+  // The certificate of a closed connection is empty.
+  return identities.getOrInsertComputed(certificate, ({ subjectaltname, raw }: Partial<PeerCertificate>) => {
+    const identity = parseIdentity(subjectaltname);
+    return identity.kind === 'anonymous' && raw !== undefined
+      ? identifyCertificate(new X509Certificate(raw))
+      : identity;
+  });
 }
 
 /**
@@ -121,7 +137,10 @@ export function newTlsServer(tls: ServerTls, options: TlsOptions): Server {
     known = now;
     server.setSecureContext(tlsOptions(tls));
   });
-  server.on('secureConnection', (socket) => tls.files.revoked.watch(socket));
+  server.on('secureConnection', (socket) => {
+    tls.files.revoked.watch(socket);
+    if (tls.onPeer !== undefined && checkPeerCertificate(socket, tls) === null) tls.onPeer(getSocketIdentity(socket));
+  });
   // The peer receives a TLS alert, which is more informative than the local error.
   server.on('tlsClientError', (_error, socket) => socket.destroy());
   return server;

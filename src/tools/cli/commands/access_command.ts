@@ -24,19 +24,19 @@ export function accessCommand(): Command {
       const { required, users } = await admin.accessRules();
       const administrators = users.filter(({ roles }) => roles.includes('admin')).map(({ name }) => name);
       const who = administrators.length === 0 ? 'none' : administrators.join(', ');
-      const lines = [`access: ${required ? 'required' : 'open to everybody'}`, `administrators: ${who}`];
+      const lines = [`access: ${required ? 'required' : 'not enforced'}`, `administrators: ${who}`];
       await printLines({ required, administrators }, lines);
     });
   const change = (name: string, value: boolean, description: string, done: string): Command =>
     adminCommand(name)
       .description(description)
       .run((admin) => reportChange(admin.changeAccess({ $case: 'require', value }), done));
-  const about = 'require authentication; you must present an admin token to run this';
+  const about = 'enforce the grants without TLS, or before an upgrade has done so; only an administrator can';
   const require = change('require', true, about, 'access is required');
   const open = change(
     'open',
     false,
-    'stop requiring authentication; users and roles are kept',
+    'stop requiring authentication in a cluster without TLS; users and roles are kept',
     'authentication is no longer required',
   );
   return noun('access', 'enable or disable authentication', [status, require, open]);

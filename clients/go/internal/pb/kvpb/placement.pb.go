@@ -119,6 +119,7 @@ type GetClusterInfoResponse struct {
 	MemberList        *MemberList            `protobuf:"bytes,6,opt,name=member_list,json=memberList,proto3" json:"member_list,omitempty"`
 	SupportedVersions *VersionRange          `protobuf:"bytes,7,opt,name=supported_versions,json=supportedVersions,proto3" json:"supported_versions,omitempty"`
 	ClusterVersion    *ClusterVersion        `protobuf:"bytes,8,opt,name=cluster_version,json=clusterVersion,proto3" json:"cluster_version,omitempty"`
+	Certificates      *CertificateReport     `protobuf:"bytes,20,opt,name=certificates,proto3,oneof" json:"certificates,omitempty"`
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -209,6 +210,57 @@ func (x *GetClusterInfoResponse) GetClusterVersion() *ClusterVersion {
 	return nil
 }
 
+func (x *GetClusterInfoResponse) GetCertificates() *CertificateReport {
+	if x != nil {
+		return x.Certificates
+	}
+	return nil
+}
+
+type CertificateReport struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Names         []string               `protobuf:"bytes,1,rep,name=names,proto3" json:"names,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CertificateReport) Reset() {
+	*x = CertificateReport{}
+	mi := &file_skerry_go_v1_placement_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CertificateReport) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CertificateReport) ProtoMessage() {}
+
+func (x *CertificateReport) ProtoReflect() protoreflect.Message {
+	mi := &file_skerry_go_v1_placement_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CertificateReport.ProtoReflect.Descriptor instead.
+func (*CertificateReport) Descriptor() ([]byte, []int) {
+	return file_skerry_go_v1_placement_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *CertificateReport) GetNames() []string {
+	if x != nil {
+		return x.Names
+	}
+	return nil
+}
+
 type AllocateIdsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId     uint64                 `protobuf:"varint,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
@@ -220,7 +272,7 @@ type AllocateIdsRequest struct {
 
 func (x *AllocateIdsRequest) Reset() {
 	*x = AllocateIdsRequest{}
-	mi := &file_skerry_go_v1_placement_proto_msgTypes[3]
+	mi := &file_skerry_go_v1_placement_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -232,7 +284,7 @@ func (x *AllocateIdsRequest) String() string {
 func (*AllocateIdsRequest) ProtoMessage() {}
 
 func (x *AllocateIdsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_v1_placement_proto_msgTypes[3]
+	mi := &file_skerry_go_v1_placement_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -245,7 +297,7 @@ func (x *AllocateIdsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AllocateIdsRequest.ProtoReflect.Descriptor instead.
 func (*AllocateIdsRequest) Descriptor() ([]byte, []int) {
-	return file_skerry_go_v1_placement_proto_rawDescGZIP(), []int{3}
+	return file_skerry_go_v1_placement_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *AllocateIdsRequest) GetClusterId() uint64 {
@@ -280,7 +332,7 @@ type AllocateIdsResponse struct {
 
 func (x *AllocateIdsResponse) Reset() {
 	*x = AllocateIdsResponse{}
-	mi := &file_skerry_go_v1_placement_proto_msgTypes[4]
+	mi := &file_skerry_go_v1_placement_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -292,7 +344,7 @@ func (x *AllocateIdsResponse) String() string {
 func (*AllocateIdsResponse) ProtoMessage() {}
 
 func (x *AllocateIdsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_v1_placement_proto_msgTypes[4]
+	mi := &file_skerry_go_v1_placement_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -305,7 +357,7 @@ func (x *AllocateIdsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AllocateIdsResponse.ProtoReflect.Descriptor instead.
 func (*AllocateIdsResponse) Descriptor() ([]byte, []int) {
-	return file_skerry_go_v1_placement_proto_rawDescGZIP(), []int{4}
+	return file_skerry_go_v1_placement_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *AllocateIdsResponse) GetError() *Error {
@@ -341,7 +393,7 @@ type GetKeyspaceRequest struct {
 
 func (x *GetKeyspaceRequest) Reset() {
 	*x = GetKeyspaceRequest{}
-	mi := &file_skerry_go_v1_placement_proto_msgTypes[5]
+	mi := &file_skerry_go_v1_placement_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -353,7 +405,7 @@ func (x *GetKeyspaceRequest) String() string {
 func (*GetKeyspaceRequest) ProtoMessage() {}
 
 func (x *GetKeyspaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_v1_placement_proto_msgTypes[5]
+	mi := &file_skerry_go_v1_placement_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -366,7 +418,7 @@ func (x *GetKeyspaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetKeyspaceRequest.ProtoReflect.Descriptor instead.
 func (*GetKeyspaceRequest) Descriptor() ([]byte, []int) {
-	return file_skerry_go_v1_placement_proto_rawDescGZIP(), []int{5}
+	return file_skerry_go_v1_placement_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *GetKeyspaceRequest) GetClusterId() uint64 {
@@ -407,7 +459,7 @@ type GetKeyspaceResponse struct {
 
 func (x *GetKeyspaceResponse) Reset() {
 	*x = GetKeyspaceResponse{}
-	mi := &file_skerry_go_v1_placement_proto_msgTypes[6]
+	mi := &file_skerry_go_v1_placement_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -419,7 +471,7 @@ func (x *GetKeyspaceResponse) String() string {
 func (*GetKeyspaceResponse) ProtoMessage() {}
 
 func (x *GetKeyspaceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_v1_placement_proto_msgTypes[6]
+	mi := &file_skerry_go_v1_placement_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -432,7 +484,7 @@ func (x *GetKeyspaceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetKeyspaceResponse.ProtoReflect.Descriptor instead.
 func (*GetKeyspaceResponse) Descriptor() ([]byte, []int) {
-	return file_skerry_go_v1_placement_proto_rawDescGZIP(), []int{6}
+	return file_skerry_go_v1_placement_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *GetKeyspaceResponse) GetError() *Error {
@@ -464,7 +516,7 @@ type ListRoutesRequest struct {
 
 func (x *ListRoutesRequest) Reset() {
 	*x = ListRoutesRequest{}
-	mi := &file_skerry_go_v1_placement_proto_msgTypes[7]
+	mi := &file_skerry_go_v1_placement_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -476,7 +528,7 @@ func (x *ListRoutesRequest) String() string {
 func (*ListRoutesRequest) ProtoMessage() {}
 
 func (x *ListRoutesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_v1_placement_proto_msgTypes[7]
+	mi := &file_skerry_go_v1_placement_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -489,7 +541,7 @@ func (x *ListRoutesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRoutesRequest.ProtoReflect.Descriptor instead.
 func (*ListRoutesRequest) Descriptor() ([]byte, []int) {
-	return file_skerry_go_v1_placement_proto_rawDescGZIP(), []int{7}
+	return file_skerry_go_v1_placement_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ListRoutesRequest) GetClusterId() uint64 {
@@ -553,7 +605,7 @@ type ListRoutesResponse struct {
 
 func (x *ListRoutesResponse) Reset() {
 	*x = ListRoutesResponse{}
-	mi := &file_skerry_go_v1_placement_proto_msgTypes[8]
+	mi := &file_skerry_go_v1_placement_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -565,7 +617,7 @@ func (x *ListRoutesResponse) String() string {
 func (*ListRoutesResponse) ProtoMessage() {}
 
 func (x *ListRoutesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_v1_placement_proto_msgTypes[8]
+	mi := &file_skerry_go_v1_placement_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -578,7 +630,7 @@ func (x *ListRoutesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRoutesResponse.ProtoReflect.Descriptor instead.
 func (*ListRoutesResponse) Descriptor() ([]byte, []int) {
-	return file_skerry_go_v1_placement_proto_rawDescGZIP(), []int{8}
+	return file_skerry_go_v1_placement_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ListRoutesResponse) GetError() *Error {
@@ -620,7 +672,7 @@ type WatchRoutesRequest struct {
 
 func (x *WatchRoutesRequest) Reset() {
 	*x = WatchRoutesRequest{}
-	mi := &file_skerry_go_v1_placement_proto_msgTypes[9]
+	mi := &file_skerry_go_v1_placement_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -632,7 +684,7 @@ func (x *WatchRoutesRequest) String() string {
 func (*WatchRoutesRequest) ProtoMessage() {}
 
 func (x *WatchRoutesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_v1_placement_proto_msgTypes[9]
+	mi := &file_skerry_go_v1_placement_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -645,7 +697,7 @@ func (x *WatchRoutesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRoutesRequest.ProtoReflect.Descriptor instead.
 func (*WatchRoutesRequest) Descriptor() ([]byte, []int) {
-	return file_skerry_go_v1_placement_proto_rawDescGZIP(), []int{9}
+	return file_skerry_go_v1_placement_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *WatchRoutesRequest) GetClusterId() uint64 {
@@ -683,7 +735,7 @@ type WatchRoutesResponse struct {
 
 func (x *WatchRoutesResponse) Reset() {
 	*x = WatchRoutesResponse{}
-	mi := &file_skerry_go_v1_placement_proto_msgTypes[10]
+	mi := &file_skerry_go_v1_placement_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -695,7 +747,7 @@ func (x *WatchRoutesResponse) String() string {
 func (*WatchRoutesResponse) ProtoMessage() {}
 
 func (x *WatchRoutesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_v1_placement_proto_msgTypes[10]
+	mi := &file_skerry_go_v1_placement_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -708,7 +760,7 @@ func (x *WatchRoutesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRoutesResponse.ProtoReflect.Descriptor instead.
 func (*WatchRoutesResponse) Descriptor() ([]byte, []int) {
-	return file_skerry_go_v1_placement_proto_rawDescGZIP(), []int{10}
+	return file_skerry_go_v1_placement_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *WatchRoutesResponse) GetError() *Error {
@@ -761,7 +813,7 @@ const file_skerry_go_v1_placement_proto_rawDesc = "" +
 	"\x0fPlacementMember\x12\x1b\n" +
 	"\tmember_id\x18\x01 \x01(\x04R\bmemberId\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\"\x17\n" +
-	"\x15GetClusterInfoRequest\"\xa2\x03\n" +
+	"\x15GetClusterInfoRequest\"\xfd\x03\n" +
 	"\x16GetClusterInfoResponse\x12)\n" +
 	"\x05error\x18\x01 \x01(\v2\x13.skerry_go.v1.ErrorR\x05error\x12\x1d\n" +
 	"\n" +
@@ -772,7 +824,11 @@ const file_skerry_go_v1_placement_proto_rawDesc = "" +
 	"\vmember_list\x18\x06 \x01(\v2\x18.skerry_go.v1.MemberListR\n" +
 	"memberList\x12I\n" +
 	"\x12supported_versions\x18\a \x01(\v2\x1a.skerry_go.v1.VersionRangeR\x11supportedVersions\x12E\n" +
-	"\x0fcluster_version\x18\b \x01(\v2\x1c.skerry_go.v1.ClusterVersionR\x0eclusterVersion\"c\n" +
+	"\x0fcluster_version\x18\b \x01(\v2\x1c.skerry_go.v1.ClusterVersionR\x0eclusterVersion\x12H\n" +
+	"\fcertificates\x18\x14 \x01(\v2\x1f.skerry_go.v1.CertificateReportH\x00R\fcertificates\x88\x01\x01B\x0f\n" +
+	"\r_certificates\")\n" +
+	"\x11CertificateReport\x12\x14\n" +
+	"\x05names\x18\x01 \x03(\tR\x05names\"c\n" +
 	"\x12AllocateIdsRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x14\n" +
@@ -841,48 +897,50 @@ func file_skerry_go_v1_placement_proto_rawDescGZIP() []byte {
 	return file_skerry_go_v1_placement_proto_rawDescData
 }
 
-var file_skerry_go_v1_placement_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_skerry_go_v1_placement_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
 var file_skerry_go_v1_placement_proto_goTypes = []any{
 	(*PlacementMember)(nil),        // 0: skerry_go.v1.PlacementMember
 	(*GetClusterInfoRequest)(nil),  // 1: skerry_go.v1.GetClusterInfoRequest
 	(*GetClusterInfoResponse)(nil), // 2: skerry_go.v1.GetClusterInfoResponse
-	(*AllocateIdsRequest)(nil),     // 3: skerry_go.v1.AllocateIdsRequest
-	(*AllocateIdsResponse)(nil),    // 4: skerry_go.v1.AllocateIdsResponse
-	(*GetKeyspaceRequest)(nil),     // 5: skerry_go.v1.GetKeyspaceRequest
-	(*GetKeyspaceResponse)(nil),    // 6: skerry_go.v1.GetKeyspaceResponse
-	(*ListRoutesRequest)(nil),      // 7: skerry_go.v1.ListRoutesRequest
-	(*ListRoutesResponse)(nil),     // 8: skerry_go.v1.ListRoutesResponse
-	(*WatchRoutesRequest)(nil),     // 9: skerry_go.v1.WatchRoutesRequest
-	(*WatchRoutesResponse)(nil),    // 10: skerry_go.v1.WatchRoutesResponse
-	(*Error)(nil),                  // 11: skerry_go.v1.Error
-	(*MemberList)(nil),             // 12: skerry_go.v1.MemberList
-	(*VersionRange)(nil),           // 13: skerry_go.v1.VersionRange
-	(*ClusterVersion)(nil),         // 14: skerry_go.v1.ClusterVersion
-	(*Keyspace)(nil),               // 15: skerry_go.v1.Keyspace
-	(*ShardRoute)(nil),             // 16: skerry_go.v1.ShardRoute
-	(*Store)(nil),                  // 17: skerry_go.v1.Store
+	(*CertificateReport)(nil),      // 3: skerry_go.v1.CertificateReport
+	(*AllocateIdsRequest)(nil),     // 4: skerry_go.v1.AllocateIdsRequest
+	(*AllocateIdsResponse)(nil),    // 5: skerry_go.v1.AllocateIdsResponse
+	(*GetKeyspaceRequest)(nil),     // 6: skerry_go.v1.GetKeyspaceRequest
+	(*GetKeyspaceResponse)(nil),    // 7: skerry_go.v1.GetKeyspaceResponse
+	(*ListRoutesRequest)(nil),      // 8: skerry_go.v1.ListRoutesRequest
+	(*ListRoutesResponse)(nil),     // 9: skerry_go.v1.ListRoutesResponse
+	(*WatchRoutesRequest)(nil),     // 10: skerry_go.v1.WatchRoutesRequest
+	(*WatchRoutesResponse)(nil),    // 11: skerry_go.v1.WatchRoutesResponse
+	(*Error)(nil),                  // 12: skerry_go.v1.Error
+	(*MemberList)(nil),             // 13: skerry_go.v1.MemberList
+	(*VersionRange)(nil),           // 14: skerry_go.v1.VersionRange
+	(*ClusterVersion)(nil),         // 15: skerry_go.v1.ClusterVersion
+	(*Keyspace)(nil),               // 16: skerry_go.v1.Keyspace
+	(*ShardRoute)(nil),             // 17: skerry_go.v1.ShardRoute
+	(*Store)(nil),                  // 18: skerry_go.v1.Store
 }
 var file_skerry_go_v1_placement_proto_depIdxs = []int32{
-	11, // 0: skerry_go.v1.GetClusterInfoResponse.error:type_name -> skerry_go.v1.Error
+	12, // 0: skerry_go.v1.GetClusterInfoResponse.error:type_name -> skerry_go.v1.Error
 	0,  // 1: skerry_go.v1.GetClusterInfoResponse.members:type_name -> skerry_go.v1.PlacementMember
-	12, // 2: skerry_go.v1.GetClusterInfoResponse.member_list:type_name -> skerry_go.v1.MemberList
-	13, // 3: skerry_go.v1.GetClusterInfoResponse.supported_versions:type_name -> skerry_go.v1.VersionRange
-	14, // 4: skerry_go.v1.GetClusterInfoResponse.cluster_version:type_name -> skerry_go.v1.ClusterVersion
-	11, // 5: skerry_go.v1.AllocateIdsResponse.error:type_name -> skerry_go.v1.Error
-	11, // 6: skerry_go.v1.GetKeyspaceResponse.error:type_name -> skerry_go.v1.Error
-	15, // 7: skerry_go.v1.GetKeyspaceResponse.keyspace:type_name -> skerry_go.v1.Keyspace
-	11, // 8: skerry_go.v1.ListRoutesResponse.error:type_name -> skerry_go.v1.Error
-	16, // 9: skerry_go.v1.ListRoutesResponse.routes:type_name -> skerry_go.v1.ShardRoute
-	17, // 10: skerry_go.v1.ListRoutesResponse.stores:type_name -> skerry_go.v1.Store
-	11, // 11: skerry_go.v1.WatchRoutesResponse.error:type_name -> skerry_go.v1.Error
-	16, // 12: skerry_go.v1.WatchRoutesResponse.routes:type_name -> skerry_go.v1.ShardRoute
-	17, // 13: skerry_go.v1.WatchRoutesResponse.stores:type_name -> skerry_go.v1.Store
-	12, // 14: skerry_go.v1.WatchRoutesResponse.member_list:type_name -> skerry_go.v1.MemberList
-	15, // [15:15] is the sub-list for method output_type
-	15, // [15:15] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	13, // 2: skerry_go.v1.GetClusterInfoResponse.member_list:type_name -> skerry_go.v1.MemberList
+	14, // 3: skerry_go.v1.GetClusterInfoResponse.supported_versions:type_name -> skerry_go.v1.VersionRange
+	15, // 4: skerry_go.v1.GetClusterInfoResponse.cluster_version:type_name -> skerry_go.v1.ClusterVersion
+	3,  // 5: skerry_go.v1.GetClusterInfoResponse.certificates:type_name -> skerry_go.v1.CertificateReport
+	12, // 6: skerry_go.v1.AllocateIdsResponse.error:type_name -> skerry_go.v1.Error
+	12, // 7: skerry_go.v1.GetKeyspaceResponse.error:type_name -> skerry_go.v1.Error
+	16, // 8: skerry_go.v1.GetKeyspaceResponse.keyspace:type_name -> skerry_go.v1.Keyspace
+	12, // 9: skerry_go.v1.ListRoutesResponse.error:type_name -> skerry_go.v1.Error
+	17, // 10: skerry_go.v1.ListRoutesResponse.routes:type_name -> skerry_go.v1.ShardRoute
+	18, // 11: skerry_go.v1.ListRoutesResponse.stores:type_name -> skerry_go.v1.Store
+	12, // 12: skerry_go.v1.WatchRoutesResponse.error:type_name -> skerry_go.v1.Error
+	17, // 13: skerry_go.v1.WatchRoutesResponse.routes:type_name -> skerry_go.v1.ShardRoute
+	18, // 14: skerry_go.v1.WatchRoutesResponse.stores:type_name -> skerry_go.v1.Store
+	13, // 15: skerry_go.v1.WatchRoutesResponse.member_list:type_name -> skerry_go.v1.MemberList
+	16, // [16:16] is the sub-list for method output_type
+	16, // [16:16] is the sub-list for method input_type
+	16, // [16:16] is the sub-list for extension type_name
+	16, // [16:16] is the sub-list for extension extendee
+	0,  // [0:16] is the sub-list for field type_name
 }
 
 func init() { file_skerry_go_v1_placement_proto_init() }
@@ -893,16 +951,17 @@ func file_skerry_go_v1_placement_proto_init() {
 	file_skerry_go_v1_error_proto_init()
 	file_skerry_go_v1_members_proto_init()
 	file_skerry_go_v1_meta_proto_init()
-	file_skerry_go_v1_placement_proto_msgTypes[5].OneofWrappers = []any{}
-	file_skerry_go_v1_placement_proto_msgTypes[9].OneofWrappers = []any{}
+	file_skerry_go_v1_placement_proto_msgTypes[2].OneofWrappers = []any{}
+	file_skerry_go_v1_placement_proto_msgTypes[6].OneofWrappers = []any{}
 	file_skerry_go_v1_placement_proto_msgTypes[10].OneofWrappers = []any{}
+	file_skerry_go_v1_placement_proto_msgTypes[11].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skerry_go_v1_placement_proto_rawDesc), len(file_skerry_go_v1_placement_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   11,
+			NumMessages:   12,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -237,6 +237,12 @@ class BoundMarks(_message.Message):
     end_mark: int
     def __init__(self, merged_at: _Optional[int] = ..., start_mark: _Optional[int] = ..., end_mark: _Optional[int] = ...) -> None: ...
 
+class CertificateReport(_message.Message):
+    __slots__ = ("names",)
+    NAMES_FIELD_NUMBER: _ClassVar[int]
+    names: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, names: _Optional[_Iterable[str]] = ...) -> None: ...
+
 class ChangeRecord(_message.Message):
     __slots__ = ("revision", "key", "row", "end_key")
     REVISION_FIELD_NUMBER: _ClassVar[int]
@@ -482,7 +488,7 @@ class GetClusterInfoRequest(_message.Message):
     def __init__(self) -> None: ...
 
 class GetClusterInfoResponse(_message.Message):
-    __slots__ = ("error", "cluster_id", "members", "leader_id", "member_id", "member_list", "supported_versions", "cluster_version")
+    __slots__ = ("error", "cluster_id", "members", "leader_id", "member_id", "member_list", "supported_versions", "cluster_version", "certificates")
     ERROR_FIELD_NUMBER: _ClassVar[int]
     CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
     MEMBERS_FIELD_NUMBER: _ClassVar[int]
@@ -491,6 +497,7 @@ class GetClusterInfoResponse(_message.Message):
     MEMBER_LIST_FIELD_NUMBER: _ClassVar[int]
     SUPPORTED_VERSIONS_FIELD_NUMBER: _ClassVar[int]
     CLUSTER_VERSION_FIELD_NUMBER: _ClassVar[int]
+    CERTIFICATES_FIELD_NUMBER: _ClassVar[int]
     error: Error
     cluster_id: int
     members: _containers.RepeatedCompositeFieldContainer[PlacementMember]
@@ -499,7 +506,8 @@ class GetClusterInfoResponse(_message.Message):
     member_list: MemberList
     supported_versions: VersionRange
     cluster_version: ClusterVersion
-    def __init__(self, error: _Optional[_Union[Error, _Mapping]] = ..., cluster_id: _Optional[int] = ..., members: _Optional[_Iterable[_Union[PlacementMember, _Mapping]]] = ..., leader_id: _Optional[int] = ..., member_id: _Optional[int] = ..., member_list: _Optional[_Union[MemberList, _Mapping]] = ..., supported_versions: _Optional[_Union[VersionRange, _Mapping]] = ..., cluster_version: _Optional[_Union[ClusterVersion, _Mapping]] = ...) -> None: ...
+    certificates: CertificateReport
+    def __init__(self, error: _Optional[_Union[Error, _Mapping]] = ..., cluster_id: _Optional[int] = ..., members: _Optional[_Iterable[_Union[PlacementMember, _Mapping]]] = ..., leader_id: _Optional[int] = ..., member_id: _Optional[int] = ..., member_list: _Optional[_Union[MemberList, _Mapping]] = ..., supported_versions: _Optional[_Union[VersionRange, _Mapping]] = ..., cluster_version: _Optional[_Union[ClusterVersion, _Mapping]] = ..., certificates: _Optional[_Union[CertificateReport, _Mapping]] = ...) -> None: ...
 
 class GetKeyspaceRequest(_message.Message):
     __slots__ = ("cluster_id", "name", "is_restore", "linearizable")
