@@ -23,14 +23,16 @@ export const droppedShardsRememberedMax: number = 2 ** 20;
 export const droppedBatchesRememberedMax = 4_096;
 /** The pause after which the leader takes the next step of a drop by itself. */
 export const dropResumeMs: number = 1_000;
-/** How long the response to a drop waits for stores, once they have had time to find the leader. */
-export const dropConfirmationMs = 2_000;
-/** How long it waits even if the caller's timeout is short. */
+/** How long the response to a drop waits for stores, even if the caller's timeout is short. */
 export const dropConfirmationMsMin = 100;
 /** A deadline can be this much later than the caller's timeout: GrpcChannel adds up to 2 s, and 1 s for a forward. */
 export const deadlineSlackMs = 3_000;
 /** The interval at which a store that has not confirmed a drop is notified again. It may have a new session. */
 export const dropReminderMs = 200;
+/** Maximum drops of which stores are reminded in one interval. */
+export const dropsRemindedMax = 16;
+/** How long the repetition of a drop that has completed in the background still succeeds. */
+export const confirmedDropRetentionMs: number = 24 * 60 * 60_000;
 /** Maximum split keys of an ordered keyspace, which allows as many shards as in a hash keyspace. */
 export const splitKeysMax = hashShardsMax - 1;
 /** Maximum replicas of one shard. Larger groups cost more than their fault tolerance is worth. */

@@ -158,7 +158,7 @@ func (p *placement) call(ctx context.Context, method string, request any, respon
 	if ctx.Err() == context.Canceled {
 		return interruptedError(ctx, nil)
 	}
-	message := fmt.Sprintf("no placement member responded (%s); check that they are running at these addresses",
+	message := fmt.Sprintf("no placement member served the call (%s); check that a majority runs at these addresses",
 		strings.Join(slices.Sorted(maps.Values(problems)), "; "))
 	return &Error{Code: ErrPlacementUnavailable, Message: message, Retryable: true, cause: ctx.Err()}
 }

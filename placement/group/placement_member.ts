@@ -22,6 +22,7 @@ import { PeerAddresses } from '../members/peer_addresses.js';
 import { describeContradiction, type MemberDirectories } from './member_directories.js';
 import { LeaderSubscription } from '../view/leader_subscription.js';
 import { DroppedShards } from '../view/dropped_shards.js';
+import { ForeignStores } from '../view/foreign_stores.js';
 import { LeaderTable } from '../view/leader_table.js';
 import { FenceReview } from '../leader/fence_review.js';
 import { removeKeyspace } from '../leader/keyspace_drops.js';
@@ -129,6 +130,7 @@ export interface PlacementMemberOptions {
 export class PlacementMember {
   readonly leaders = new LeaderTable();
   readonly droppedShards = new DroppedShards();
+  readonly foreignStores = new ForeignStores();
   readonly feed: RouteFeed;
   readonly waiters: Waiters;
   /** Runs the requests whose work grows with the cluster. */

@@ -9,6 +9,7 @@ import { Partitioning, StoreState } from '../../src/gen/skerry/v1/meta.js';
 import { placeInSteps } from '../planning/initial_placement.js';
 import { distinctHosts, distinctValues } from '../planning/isolation.js';
 import { chooseReplicaCount, selectSingleCopyStores } from './growth.js';
+import { awaitDropConfirmation } from './drop_confirmations.js';
 import { removeKeyspace } from './keyspace_drops.js';
 import type { LeaderWork } from './leader_work.js';
 import {
@@ -25,6 +26,7 @@ import { hasLabels, labelsText, type PlacementRules, plainRules } from '../plann
 import type { PolicyLimits } from '../group/catalog_space.js';
 import type { Steps } from '../paced_work.js';
 import type { PlacementCommand, ShardPlan } from '../state/commands.js';
+import { findDrop } from '../state/drop_records.js';
 import { rejectTooManyKeyspaces } from '../state/restore_phase.js';
 import {
   defaultKeyspaceName,
@@ -179,6 +181,15 @@ function toCreateCommand({ member }: LeaderContext, spec: KeyspaceSpec): Placeme
 
 type AddShardsCommand = Extract<PlacementCommand, { kind: 'addShards' }>;
 
+/** Clients of the old keyspace would otherwise write to it while others use the new one. */
+function checkNotDropping({ member, work }: LeaderContext, name: string): void {
+  const drop = findDrop(member.state, name);
+  if (drop === undefined || drop.confirmedAtMs !== undefined) return;
+  const { dropConfirmations } = work;
+  const message = `the name ${name} is not free yet: ${dropConfirmations.describeWait(drop.keyspace)}`;
+  rejectPrecondition('KEYSPACE_DROPPING', message, dropConfirmations.listUnconfirmed(drop.keyspace.keyspaceId));
+}
+
 /** Plans the keyspace's shards and writes them to the log. Returns the keyspace's id. */
 export async function createKeyspace(
   ctx: LeaderContext,
@@ -188,7 +199,9 @@ export async function createKeyspace(
   const { member } = ctx;
   const { keyspaces } = member.state;
   if (keyspaces.size >= keyspacesMax && keyspaces.reservation(spec.name) === undefined) rejectTooManyKeyspaces();
+  await awaitDropConfirmation(ctx, () => findDrop(member.state, spec.name));
   const plans = await planKeyspace(ctx, spec);
+  checkNotDropping(ctx, spec.name);
   const keyspaceId = await member.proposer.propose(toCreateCommand(ctx, spec), null, spec.limits);
   // Propose the commands sequentially. Applying thousands of shards in one batch would block the event loop
   // and every connection.

@@ -11,11 +11,11 @@ import type {
 } from '../../src/gen/skerry/v1/placement.js';
 import type { Audit } from '../audit_log.js';
 import { ClusterView, type StoreTimes } from '../view/cluster_view.js';
-import { ForeignStores } from '../view/foreign_stores.js';
 import { OrphanedReplicas } from '../view/orphaned_replicas.js';
 import {
   allowanceIntervalMs,
   descriptorBacklogMax,
+  dropReminderMs,
   scrubResultsPerCommandMax,
   inconsistenciesMax,
   leaderStallMs,
@@ -30,6 +30,7 @@ import { CatalogFeed, type LogPosition } from './catalog_feed.js';
 import { ClusterMonitor } from './cluster_monitor.js';
 import { ClusterSettings, settingsKey } from './cluster_settings.js';
 import type { TallyLog } from './copy_tallies.js';
+import { DropConfirmations } from './drop_confirmations.js';
 import { EventLog } from './event_log.js';
 import { EventWatch } from './event_watch.js';
 import { planGrowth } from './growth.js';
@@ -56,6 +57,7 @@ import { ReplicaSurveys } from '../recovery/replica_surveys.js';
 import type { ClusterState } from '../state/cluster_state.js';
 import type { StateChanges } from '../state/state_changes.js';
 import type { PlacementCommand, ScrubResult } from '../state/commands.js';
+import { isDropKey } from '../state/drop_records.js';
 import type { OperatorRecord } from '../state/operator_records.js';
 import { epochIsNewer } from '../state/state_records.js';
 import { Scrubber } from '../scrub/scrubber.js';
@@ -120,7 +122,7 @@ export class LeaderWork {
   readonly surveys: ReplicaSurveys;
   readonly recovery: RecoveryDriver;
   readonly removals: MemberRemovals;
-  readonly foreignStores = new ForeignStores();
+  readonly dropConfirmations: DropConfirmations;
   readonly orphans = new OrphanedReplicas();
   readonly #options: LeaderWorkOptions;
   readonly #directCommands = new DirectCommands((storeId, command) => this.sessions.send(storeId, command));
@@ -215,14 +217,16 @@ export class LeaderWork {
       complete: (keyspaceId) => this.#background({ kind: 'markKeyspaceReady', keyspaceId }),
     });
     this.#drops = new KeyspaceDrops(this.planner.table, (storeId, { keyspaceId, shardIds }) =>
-      this.announceDrop(storeId, keyspaceId, shardIds),
+      this.#announceDrop(storeId, keyspaceId, shardIds),
     );
+    this.dropConfirmations = this.#createDropConfirmations();
     this.#replicaJudge = this.#createReplicaJudge();
     this.#applySettings();
     this.#resumeOperators();
     tasks.everyInSteps(replicaJudgeMs, () => this.#replicaJudge.judgeUnknown());
     tasks.everyInSteps(settings.patrolIntervalMs, () => this.#tick());
     tasks.everyInSteps(settings.patrolIntervalMs, () => this.#checkShards());
+    tasks.every(dropReminderMs, () => this.dropConfirmations.tick());
     tasks.every(slowCheckMs, () => this.#checkSlowStores());
     tasks.everyInSteps(settings.scheduleIntervalMs, () => this.planner.schedule());
     tasks.every(allowanceIntervalMs, () => this.#updateAllowances());
@@ -247,6 +251,7 @@ export class LeaderWork {
   openSession(storeId: number, sink: SessionSink, start: SessionStart): StoreSession {
     this.#options.logger.info({ storeId }, 'store session opened');
     this.orphans.forgetStore(storeId);
+    this.dropConfirmations.sessionOpened(storeId);
     return this.sessions.open(storeId, sink, start);
   }
 
@@ -293,7 +298,7 @@ export class LeaderWork {
       const isCaughtUp = report.progress.every(({ down, pending }) => !down && !pending);
       this.planner.shardReported(shardId, isFirst && isCaughtUp && !descriptorNewer);
     }
-    for (const keyspaceId of dropped) this.announceDrop(storeId, keyspaceId);
+    for (const keyspaceId of dropped) this.#announceDrop(storeId, keyspaceId);
     this.#forgetLeaders(storeId, frame.noLongerLed);
     const { logger } = this.#options;
     for (const { commandId, error } of frame.results) {
@@ -349,6 +354,7 @@ export class LeaderWork {
       this.planner.storeChanged(storeId);
     }
     this.#drops.stateChanged(state, changes);
+    if (changes.keyspaces.size > 0 || [...changes.metadata].some(isDropKey)) this.dropConfirmations.invalidate();
     for (const shardId of changes.shards) {
       if (state.shards.get(shardId) === undefined) {
         this.planner.shardRemoved(shardId);
@@ -397,7 +403,7 @@ export class LeaderWork {
    * Notifies a store that a keyspace was dropped. A disconnected store is notified when it reconnects and
    * reports its replicas.
    */
-  announceDrop(storeId: number, keyspaceId: number, shardIds: number[] = [], onConfirmed?: () => void): void {
+  #announceDrop(storeId: number, keyspaceId: number, shardIds: number[] = [], onConfirmed?: () => void): void {
     this.#directCommands.send(storeId, { $case: 'dropKeyspace', value: { keyspaceId, shardIds } }, onConfirmed);
   }
 
@@ -480,7 +486,7 @@ export class LeaderWork {
     const { state } = this.view;
     this.orphans.record(state, storeId, held);
     const dropped = new Set(held.map((replica) => replica.keyspaceId).filter((id) => state.wasDropped(id)));
-    for (const keyspaceId of dropped) this.announceDrop(storeId, keyspaceId);
+    for (const keyspaceId of dropped) this.#announceDrop(storeId, keyspaceId);
     for (const { shardId, replicaId, epoch } of held) {
       const shard = state.shards.get(shardId);
       if (shard === undefined || epoch === undefined || epochIsNewer(epoch, shard.epoch)) continue;
@@ -508,6 +514,16 @@ export class LeaderWork {
       counted: this.#options.notifyWaiters,
       running: () => this.planner.table.running(),
       arePolicyMovesPaused: () => this.settings.isPaused('policyMoves'),
+    });
+  }
+
+  #createDropConfirmations(): DropConfirmations {
+    return new DropConfirmations({
+      view: this.view,
+      wallMs: () => this.#options.runtime.wallMs(),
+      hasSession: (storeId) => this.sessions.has(storeId),
+      announce: (storeId, keyspaceId, onConfirmed) => this.#announceDrop(storeId, keyspaceId, [], onConfirmed),
+      save: (command) => this.#background(command),
     });
   }
 

@@ -3,14 +3,11 @@ import type {
   AdminServer,
   CreateKeyspaceRequest,
   CreateKeyspaceResponse,
-  DropKeyspaceRequest,
-  DropKeyspaceResponse,
   ListShardsRequest,
   ShardStatus,
 } from '../../src/gen/skerry/v1/admin.js';
 import { withRanges, createKeyspace, checkKeyspaceRequest, previewKeyspace } from '../leader/keyspace_creation.js';
-import { removeKeyspace } from '../leader/keyspace_drops.js';
-import { confirmDrop } from './drop_confirmation.js';
+import { serveDrop } from './drop_service.js';
 import { recountWaitMs, shardsPerPageDefault, shardsPerPageMax, sliceWorkMax } from '../limits.js';
 import type { Steps } from '../paced_work.js';
 import { lockedShards } from '../operators/operator.js';
@@ -62,10 +59,7 @@ export function adminService(member: PlacementMember): AdminServer {
       apply: (request, ctx) => makeKeyspace(ctx, request),
       finish: awaitKeyspace,
     }),
-    dropKeyspace: serveChange(member, methods.dropKeyspace, {
-      apply: dropKeyspace,
-      finish: awaitDrop,
-    }),
+    dropKeyspace: serveDrop(member),
     listKeyspaces: local(member, methods.listKeyspaces, () => ({
       keyspaces: [...member.state.keyspaces.all()].filter((k) => k.phase !== 'planning').map(keyspaceToWire),
     })),
@@ -256,7 +250,6 @@ function getClusterStatus(member: PlacementMember): AdminServer['getClusterStatu
 }
 
 type NewKeyspace = ResponseBody<CreateKeyspaceResponse>;
-type DroppedKeyspace = ResponseBody<DropKeyspaceResponse>;
 
 async function makeKeyspace(ctx: ChangeContext<NewKeyspace>, request: CreateKeyspaceRequest): Promise<NewKeyspace> {
   const { member, work, caller, until } = ctx;
@@ -296,44 +289,6 @@ async function awaitKeyspace(
   const keyspace = member.state.keyspaces.get(keyspaceId);
   if (keyspace === undefined || keyspace.isDropped === true) throw new TypedFailure(keyspaceNotFound(name, keyspaceId));
   return { ...response, keyspace: keyspaceToWire(keyspace) };
-}
-
-async function dropKeyspace(
-  { name, keyspaceId }: DropKeyspaceRequest,
-  { member, work, caller, commit }: ChangeContext<DroppedKeyspace>,
-): Promise<DroppedKeyspace> {
-  const named = member.state.keyspaces.named(name) ?? member.state.keyspaces.reservation(name);
-  const keyspace = keyspaceId === undefined || named?.keyspaceId === keyspaceId ? named : undefined;
-  // A repeated request waits for the drop that it began.
-  if (keyspace === undefined || (keyspace.phase === 'planning' && keyspace.isDropped !== true)) {
-    const message = `no keyspace ${JSON.stringify(name)} to drop: see skerry keyspace list`;
-    throw new TypedFailure({ ...keyspaceNotFound(name, 0), message });
-  }
-  const response = { keyspace: keyspaceToWire(keyspace), unconfirmedStoreIds: [] };
-  await work.eventWatch.onBehalfOf(caller.author.user, [`keyspace ${name}`], () =>
-    removeKeyspace(member, { kind: 'dropKeyspace', keyspaceId: keyspace.keyspaceId }, (first) =>
-      commit(first, response),
-    ),
-  );
-  return response;
-}
-
-/** The leader completes an interrupted drop by itself. The name is free only afterwards. */
-async function awaitDrop(
-  _request: DropKeyspaceRequest,
-  ctx: LeaderContext,
-  { response }: CommittedChange<DroppedKeyspace>,
-): Promise<DroppedKeyspace> {
-  const { keyspaceId = 0, initialShards, isRestoring } = response.keyspace ?? {};
-  const isRemoved = (): boolean => ctx.member.state.keyspaces.get(keyspaceId) === undefined;
-  await ctx.until(isRemoved);
-  if (!isRemoved()) throw timeoutError(ctx);
-  // A reserved name has no replicas.
-  if (isRestoring === true && initialShards === 0) return response;
-  const unconfirmedStoreIds = await confirmDrop(ctx, keyspaceId);
-  // The next leader continues the wait. Without a request id, a retry would not find the keyspace.
-  if (unconfirmedStoreIds.length > 0 && ctx.member.leading !== ctx.work && hasRequestId(ctx)) throw timeoutError(ctx);
-  return { ...response, unconfirmedStoreIds };
 }
 
 /** Describing a shard costs about as much as this many visits to one. */

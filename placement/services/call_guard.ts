@@ -12,6 +12,7 @@ import { getCallIdentity, hashCallToken } from '../../src/net/transport/port/tls
 import { redactRequest } from '../audit_log.js';
 import type { PlacementMember } from '../group/placement_member.js';
 import { forwardedKey } from '../members/member_connections.js';
+import { findRepeatedDrop } from '../state/drop_records.js';
 import type { AccessAuthor } from '../state/state_records.js';
 import { toRequestKey } from '../state/request_table.js';
 import { readRequestId } from './request_ids.js';
@@ -86,17 +87,19 @@ function isForRestoreMarker(path: string, request: object): boolean {
 }
 
 /**
- * A drop also deletes the grant that allowed it, but its user may still get the result. A request id that has
- * had a record is never applied again.
+ * A drop also deletes the grant that allowed it, but its user may still repeat it and get the result. A request
+ * id that has had a record is never applied again.
  */
 export function isRetryOfDrop(
   { state }: PlacementMember,
   path: string,
-  { metadata }: GuardedCall,
+  { metadata, request }: GuardedCall & { readonly request: object },
   { author }: KnownCaller,
   denial: TypedError,
 ): boolean {
   if (denial.detail?.$case !== 'permissionDenied' || !path.endsWith('.Admin/DropKeyspace')) return false;
+  const name = 'name' in request ? String(request.name) : '';
+  if (findRepeatedDrop(state, name)?.user === author.user) return true;
   const requestId = readRequestId(metadata);
   return requestId !== undefined && state.requests.withKey(toRequestKey(requestId, author.user))?.path === path;
 }

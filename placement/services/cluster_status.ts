@@ -27,6 +27,7 @@ import { findZoneWarnings } from './zone_warnings.js';
 import { findLabelWarnings } from '../leader/label_changes.js';
 import { findBlockedIssues, findPolicyWarnings } from './policy_warnings.js';
 import { formatSize } from '../../src/base/format_size.js';
+import { listDrops } from '../state/drop_records.js';
 
 /** The sums over all shards that the status needs. */
 interface ShardCounts {
@@ -121,6 +122,7 @@ function judgeHealth(
           ...findCapacityWarnings(work.view),
           ...findLimitWarnings(work),
           ...findOrphanWarnings(work),
+          ...findDropWarnings(work),
           ...findFailingOperators(work.planner.table, work.view.nowMs, (id) => state.shards.get(id) !== undefined),
         ]),
   ];
@@ -189,7 +191,7 @@ function findHealthIssues(
   mirrors: readonly NamedMirror[],
 ): HealthWarning[] {
   const { state } = member;
-  const found: HealthWarning[] = [...findMemberIssues(member, work), ...findMissingStoreIssues(member, work)];
+  const found: HealthWarning[] = [...findMemberIssues(member, work), ...findMissingStoreIssues(member)];
   if (work !== null) found.push(...findSilentStoreIssues(work), ...findLinkIssues(work.view), ...findStoreIssues(work));
   const add = (problem: string, command: string): void => void found.push({ problem, command });
   for (const keyspace of state.keyspaces.all()) {
@@ -303,10 +305,19 @@ function findMemberIssues(member: PlacementMember, work: LeaderWork | null): Hea
   return found;
 }
 
+function findDropWarnings({ view, dropConfirmations }: LeaderWork): HealthWarning[] {
+  const blocked = listDrops(view.state).filter(
+    ({ keyspace, confirmedAtMs }) => confirmedAtMs === undefined && dropConfirmations.isBlocked(keyspace.keyspaceId),
+  );
+  return blocked
+    .slice(0, listedIssuesMax)
+    .map(({ keyspace }) => ({ problem: dropConfirmations.describeWait(keyspace), command: 'skerry store list' }));
+}
+
 /** Finds the signs of a placement service that has lost its data and started a new cluster. */
-function findMissingStoreIssues({ state, options }: PlacementMember, work: LeaderWork | null): HealthWarning[] {
+function findMissingStoreIssues({ state, options, foreignStores }: PlacementMember): HealthWarning[] {
   const found: HealthWarning[] = [];
-  const foreign = work?.foreignStores.list(options.runtime.nowMs()) ?? [];
+  const foreign = foreignStores.list(state.clusterId, options.runtime.nowMs());
   for (const clusterId of [...new Set(foreign.map((store) => store.clusterId))].slice(0, listedIssuesMax)) {
     const addresses = foreign.filter((store) => store.clusterId === clusterId).map(({ address }) => address);
     const named = addresses.slice(0, listedIssuesMax).join(',');

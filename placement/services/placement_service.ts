@@ -21,6 +21,7 @@ import { identifyCaller, isForwarded, authorizeRequest, callerGeneration, findGe
 import { keyspaceRestoring } from '../state/restore_phase.js';
 import { checkGeneration, checkOwner, checkRegistration, findTimingError, findVersionError } from './store_checks.js';
 import { checkRegisteringDirectory, mayReclaimAddress } from './directory_checks.js';
+import { checkNotForeign, findEmptyClusterError } from './empty_cluster.js';
 import { listRoutes, listStores } from './route_pages.js';
 import { allocateSession } from './session_ids.js';
 import { StoreFrameQueue } from './store_frame_queue.js';
@@ -32,7 +33,9 @@ export function placementService(member: PlacementMember): PlacementServer {
   const methods = PlacementService;
   const storeFrames = new StoreFrameQueue();
   return {
-    getClusterInfo: local(member, methods.getClusterInfo, (_request, { caller }) => ({
+    getClusterInfo: local(member, methods.getClusterInfo, (_request, { caller, metadata }) => ({
+      // A client must not adopt the id of such a cluster. Servers use the other fields regardless.
+      error: (isForwarded({ metadata }) ? null : findEmptyClusterError(member)) ?? undefined,
       clusterId: member.state.clusterId,
       members: [...member.members()],
       leaderId: member.leaderId(),
@@ -46,11 +49,13 @@ export function placementService(member: PlacementMember): PlacementServer {
     bootstrap: atLeader(member, methods.bootstrap, async (_request, ctx) => {
       await member.waiters.wait(() => member.state.clusterId !== 0, ctx.remainingMs());
       if (member.state.clusterId === 0) throw new TypedFailure(placementUnavailable(member.leaderAddress()));
+      checkNotForeign(member);
       return { clusterId: member.state.clusterId, clusterVersion: member.state.clusterVersion };
     }),
     registerStore: atLeader(member, methods.registerStore, async (request, { work }) => {
       checkGeneration(member, request);
       checkRegistration(member, request);
+      if (request.storeId === 0) checkNotForeign(member);
       const refusal = checkRegisteringDirectory(member, work, request);
       const refused = refusal === null ? null : { storeId: 0, clusterId: 0, ...refusal };
       if (refused !== null && !mayReclaimAddress(member, work, request)) return refused;
@@ -182,6 +187,7 @@ function watchRoutes(
   const denied = (): TypedError | null => authorizeRequest(member, path, call.request, identifyCaller(member, call));
   const rejection =
     denied() ??
+    (mirror ? null : findEmptyClusterError(member)) ??
     findClusterError(member.state.clusterId, clusterId) ??
     findGenerationError(member, callerGeneration(call)) ??
     (member.isOutdated || (mirror && member.leading === null) ? placementUnavailable(member.leaderAddress()) : null) ??

@@ -12,7 +12,6 @@ import { storeRemoved } from '../state/store_table.js';
 import { rejectPrecondition, rejectArgument, TypedFailure } from '../typed_failure.js';
 import { findGenerationError } from './call_guard.js';
 import { checkStoreTexts } from './text_checks.js';
-import { findClusterError } from './unary.js';
 
 /* The checks that a store must pass to register or to open a session. */
 
@@ -67,23 +66,18 @@ export function findTimingError(
   return null;
 }
 
-/** Rejects a store of another cluster, and records its call for the cluster's health. */
-export function findForeignStoreError(
-  member: PlacementMember,
-  work: LeaderWork,
+/** Records the call of a store that may belong to another cluster (empty_cluster.ts). */
+export function noteForeignStore(
+  { clusterId, foreignStores, options }: PlacementMember,
   frame: StoreSessionRequest,
-): TypedError | null {
-  const rejection = findClusterError(member.state.clusterId, frame.clusterId);
-  if (rejection?.detail?.$case !== 'clusterMismatch') return rejection;
-  const { runtime, logger } = member.options;
+): void {
+  if (frame.clusterId === 0 || frame.clusterId === clusterId) return;
   const store = { clusterId: frame.clusterId, address: (frame.store?.address ?? '').slice(0, addressBytesMax) };
-  if (work.foreignStores.recordCall(store, runtime.nowMs())) {
-    logger.error(
-      store,
-      'a store of another cluster is calling; if placement lost its data, see skerry recover placement',
-    );
-  }
-  return rejection;
+  if (!foreignStores.recordCall(store, options.runtime.nowMs()) || clusterId === 0) return;
+  options.logger.error(
+    store,
+    'a store of another cluster is calling; if placement lost its data, see skerry recover placement',
+  );
 }
 
 export function checkGeneration(member: PlacementMember, request: Pick<StoreSessionRequest, 'generation'>): void {

@@ -15,7 +15,8 @@ import { MemberPositions } from '../members/member_positions.js';
 import { authorizeRequest, findGenerationError, identifyCaller } from './call_guard.js';
 import { checkSessionDirectory } from './directory_checks.js';
 import type { StoreFrameQueue } from './store_frame_queue.js';
-import { findForeignStoreError, findStoreError, findTimingError, findVersionError } from './store_checks.js';
+import { findStoreError, findTimingError, findVersionError, noteForeignStore } from './store_checks.js';
+import { findClusterError } from './unary.js';
 
 type SessionStream = ServerDuplexStream<StoreSessionRequest, StoreSessionResponse>;
 type WaitingFrame = StoreSessionRequest | DeferredRequest<StoreSessionRequest>;
@@ -123,6 +124,7 @@ export class StoreSessionCall {
   #take(frame: StoreSessionRequest): void {
     const member = this.#member;
     if (frame.clusterId !== 0) member.options.directories.storeHasCalled = true;
+    noteForeignStore(member, frame);
     const work = member.leading;
     if (work === null) {
       this.#end(redirect(member.leaderAddress()));
@@ -143,7 +145,7 @@ export class StoreSessionCall {
     const call = this.#call;
     const rejection =
       authorizeRequest(member, PlacementService.storeSession.path, frame, identifyCaller(member, call)) ??
-      findForeignStoreError(member, work, frame) ??
+      findClusterError(member.state.clusterId, frame.clusterId) ??
       findGenerationError(member, frame.generation);
     const refusal = rejection === null ? checkSessionDirectory(member, work, frame) : null;
     const error =

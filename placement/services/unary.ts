@@ -26,6 +26,7 @@ import {
   type KnownCaller,
   authorizeRequest,
 } from './call_guard.js';
+import { findEmptyClusterError } from './empty_cluster.js';
 
 /** What a handler knows about its call. */
 export interface UnaryContext {
@@ -73,10 +74,24 @@ export function local<Q extends object, A extends UnaryReply>(
   handle: (request: Q, ctx: UnaryContext) => Promise<ResponseBody<A>> | ResponseBody<A>,
 ): UnaryHandler<Q, A> {
   return serve(member, method, async (request, ctx) => {
+    if (findEmptyClusterError(member) !== null) await checkNotEmpty(method.path, ctx);
     await checkCluster(method.path, request, ctx);
     if (member.isOutdated && !discoveryCalls.test(method.path)) await waitForUpgrade(ctx);
     return handle(request, ctx);
   });
+}
+
+/** The servers need these calls to form a cluster. GetClusterInfo adds the error to its response. */
+const formingCalls =
+  /^\/skerry\.v1\.(Placement\/(GetClusterInfo|Bootstrap|RegisterStore)|Members\/Meet|Debug\/Inspect)$/;
+
+/** @throws TypedFailure if the cluster may be the result of lost disks, even after this member has caught up */
+async function checkNotEmpty(path: string, ctx: UnaryContext): Promise<void> {
+  const { member } = ctx;
+  if (formingCalls.test(path)) return;
+  await member.catchUp(Math.min(leaderWaitMs, ctx.remainingMs()));
+  const error = findEmptyClusterError(member);
+  if (error !== null) throw new TypedFailure(error);
 }
 
 /** The members need these calls to form the majority that upgrades a cluster. */
@@ -100,6 +115,7 @@ export function atLeader<Q extends object, A extends UnaryReply>(
   repetition: Repetition = 'repeatable',
 ): UnaryHandler<Q, A> {
   return serve(member, method, async (request, ctx, forwarded) => {
+    if (findEmptyClusterError(member) !== null) await checkNotEmpty(method.path, ctx);
     const known = (): boolean => member.leading !== null || (!forwarded && knowsOtherLeader(member));
     await member.waiters.wait(known, Math.min(leaderWaitMs, ctx.remainingMs()));
     if (member.generationCheck.isInDoubt && !routingCalls.test(method.path)) await repeatGenerationCheck(ctx);

@@ -21,9 +21,11 @@ export class ForeignStores {
     return !isKnown;
   }
 
-  list(nowMs: number): ForeignStore[] {
+  /** A member that did not know its cluster id yet has also recorded the stores of `ownClusterId`. */
+  list(ownClusterId: number, nowMs: number, withinMs: number = foreignStoreRetentionMs): ForeignStore[] {
     this.#expire(nowMs);
-    return [...this.#byAddress.values()];
+    const stores = [...this.#byAddress.values()];
+    return stores.filter(({ clusterId, atMs }) => clusterId !== ownClusterId && nowMs - atMs <= withinMs);
   }
 
   #expire(nowMs: number): void {

@@ -59,7 +59,7 @@ import { applyPolicy, editRange, readPolicy, readPolicyStatus, waitForPolicy } f
 import { connectSignature, listShardsSignature, signatures } from './admin/signatures.js';
 import { type AbortOptions, validateTimeoutMs } from './core/arguments.js';
 import { connectToPlacement } from './core/connections/cluster_options.js';
-import { invalidArgument } from './errors.js';
+import { invalidArgument, SkerryError } from './errors.js';
 import {
   type AdminKey,
   encodeAdminKey,
@@ -146,25 +146,20 @@ export class AdminClient implements Disposable {
   }
 
   /**
-   * Permanently deletes a keyspace and its keys. The name can be reused immediately, and the disk space is
-   * reclaimed shortly afterwards. With `keyspaceId`, a later keyspace of the same
-   * name is not dropped. The result has `unconfirmedStoreIds` if some stores have not confirmed the drop. They can
-   * serve the keyspace until they reach placement.
-   * @throws SkerryError KEYSPACE_NOT_FOUND
+   * Permanently deletes a keyspace and its keys. On success, no store serves it any more, and the name is free. The
+   * disk space is reclaimed shortly afterwards. With `keyspaceId`, a later keyspace of the same name is not dropped.
+   * @throws SkerryError KEYSPACE_NOT_FOUND, or UNDETERMINED if a store has not confirmed the drop. The drop then
+   * continues, and a repeated call succeeds once that store has returned or was removed.
    */
   async dropKeyspace(
     name: string,
     options?: AbortOptions & { readonly keyspaceId?: number | undefined },
-  ): Promise<Keyspace & { readonly unconfirmedStoreIds?: readonly number[] }> {
-    const keyspaceId = options?.keyspaceId;
-    const { keyspace, unconfirmedStoreIds } = await this.#caller.change(AdminService.dropKeyspace, {
-      name,
-      keyspaceId,
-    });
-    return {
-      ...must(keyspace, 'a keyspace in the reply'),
-      ...(unconfirmedStoreIds.length > 0 && { unconfirmedStoreIds }),
-    };
+  ): Promise<Keyspace> {
+    const request = { name, keyspaceId: options?.keyspaceId };
+    const { keyspace, unconfirmedStoreIds } = await this.#caller.change(AdminService.dropKeyspace, request);
+    if (unconfirmedStoreIds.length === 0) return must(keyspace, 'a keyspace in the reply');
+    const problem = `keyspace ${name} is dropped, but these stores may still serve it: ${unconfirmedStoreIds.join(', ')}`;
+    throw new SkerryError('UNDETERMINED', `${problem}; start them, and finish the upgrade of placement`);
   }
 
   async listKeyspaces(_options?: AbortOptions): Promise<Keyspace[]> {

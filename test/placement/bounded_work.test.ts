@@ -131,12 +131,17 @@ async function measureHandlers(scale: number): Promise<Map<string, number>> {
   await admin('a page of the shards of a store', 'listShards', { storeId: 1, limit: 10 });
   await admin('the limits of a keyspace', 'getKeyspaceLimits', { keyspace: 'large' });
   await admin('a new keyspace', 'createKeyspace', { name: 'new', partitioning: Partitioning.HASH, shards: 16 });
-  await admin('dropping a small keyspace', 'dropKeyspace', { name: 'new' });
+  // These stores never confirm a drop.
+  const drop = async (name: string): Promise<void> => {
+    const { error } = await scripted.call(AdminService.dropKeyspace, { name });
+    if (error?.detail?.$case !== 'undetermined') throw new Error(`${request}: ${JSON.stringify(error)}`);
+  };
+  await measure('dropping a small keyspace', () => drop('new'));
   await measure('the loss of all stores', async () => {
     cluster.work.view.setTime(clock.nowMs + 60_000);
     await call(AdminService.getClusterStatus as never, {});
   });
-  await admin('dropping a large keyspace', 'dropKeyspace', { name: 'large' });
+  await measure('dropping a large keyspace', () => drop('large'));
   most.delete('');
   for (const machine of scripted.group.machines) machine.powerCut();
   return most;

@@ -76,7 +76,7 @@ t.test('an old store blocks the version until it is upgraded', async (t) => {
   await release();
   const blocked = await status(cluster);
   t.strictSame(blocked.clusterVersion, previous);
-  t.strictSame(blocked.versionBlockers, ['store 1 supports only cluster versions 1 to 13']);
+  t.strictSame(blocked.versionBlockers, [`store ${store.storeId} supports only cluster versions 1 to 13`]);
   store.supportedVersions = supportedVersions;
   await group.clock.advance(8 * versionCheckMs);
   t.strictSame((await status(cluster)).clusterVersion, latest);
@@ -100,7 +100,7 @@ t.test('a version becomes active only after every store has recorded it', async 
   await release();
   const waiting = await status(cluster);
   t.strictSame(waiting.clusterVersion, { active: 13, required: 14 });
-  t.strictSame(waiting.versionBlockers, ['store 1 has not recorded cluster version 14 yet']);
+  t.strictSame(waiting.versionBlockers, [`store ${store.storeId} has not recorded cluster version 14 yet`]);
   Object.assign(store, { clusterVersion: { active: 13, required: 14 }, recordsVersion: true });
   await cluster.until(
     'the version is raised',

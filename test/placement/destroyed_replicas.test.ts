@@ -6,6 +6,7 @@ import type { StoreMachine } from '../../src/testing/machines/store_machine.js';
 import { staleReplicaMs, tombstoneRetentionMs } from '../../store/limits.js';
 import type { Replicas } from '../../store/replicas/replicas.js';
 import { startWholeCluster, type WholeCluster } from './support/whole_cluster.js';
+import { assertRejects } from '../support/assertions.js';
 import { furtherTest } from '../support/rounds.js';
 
 const replicasOf = ({ store }: StoreMachine): Replicas => must(store, 'a running store').replicas;
@@ -37,7 +38,11 @@ t.test('an empty replica is destroyed after a drop that placement no longer reme
   await admin((one) => one.addReplica({ shardId, storeId: free.storeId, learner: true, wait: false }));
   await clock.advance(2_000);
   const restart = keepDown(whole, free);
-  await admin((one) => one.dropKeyspace('dropped'));
+  await assertRejects(
+    t,
+    admin((one) => one.dropKeyspace('dropped')),
+    { code: 'UNDETERMINED' },
+  );
   await clock.advance(5_000);
   await keepDown(whole, member(0))();
   await restart();

@@ -3,11 +3,12 @@ import { must } from '../../src/base/assert.js';
 import { Prng } from '../../src/base/prng.js';
 import { sleep } from '../../src/base/runtime.js';
 import type { AdminClient } from '../../src/client/index.js';
-import { connect, SkerryClient } from '../../src/client/index.js';
+import { connect, SkerryClient, SkerryError } from '../../src/client/index.js';
 import { dataRange } from '../../src/storage/keys.js';
 import { PlacementService } from '../../src/gen/skerry/v1/placement.js';
-import { deletedLeadersCheckMs, dropConfirmationMs } from '../../placement/limits.js';
-import { findConfirmationWaitMs } from '../../placement/services/drop_confirmation.js';
+import { confirmedDropRetentionMs, deletedLeadersCheckMs } from '../../placement/limits.js';
+import { findConfirmationWaitMs } from '../../placement/leader/drop_confirmations.js';
+import { listDrops } from '../../placement/state/drop_records.js';
 import { SimCluster } from '../sim/cluster.js';
 import { planOf } from '../sim/plan.js';
 import { keyspaceName } from '../sim/workload.js';
@@ -69,6 +70,17 @@ class Stage {
     return this.clock.resolve(
       SkerryClient.connect({ placement, keyspace: keyspaceName, runtime, dial, connectTimeoutMs }),
     );
+  }
+
+  /** Resolves to whether the drop has succeeded, or is undetermined. */
+  async tryDrop(): Promise<boolean> {
+    try {
+      await this.admin.dropKeyspace(keyspaceName);
+      return true;
+    } catch (error) {
+      if (error instanceof SkerryError && error.code === 'UNDETERMINED') return false;
+      throw error;
+    }
   }
 
   /** Returns the store of every running replica that a store would serve. */
@@ -148,13 +160,8 @@ t.test('drops a keyspace while its shards move, split and merge and a store is d
   const boot = disconnected.boot.bind(disconnected);
   disconnected.boot = () => undefined;
   disconnected.kill();
-  const dropped = await clock.resolve(admin.dropKeyspace(keyspaceName));
-  t.equal(dropped.keyspaceId, keyspaceId);
+  t.equal(await clock.resolve(stage.tryDrop()), false);
   await assertRejects(t, clock.resolve(client.get('a0')), { code: 'KEYSPACE_NOT_FOUND' });
-  await assertRejects(t, clock.resolve(admin.dropKeyspace(keyspaceName)), {
-    code: 'KEYSPACE_NOT_FOUND',
-    message: /skerry keyspace list/,
-  });
   const askedFor = (id: number): Promise<string | undefined> => stage.errorOfShard(shardId, id);
   t.equal(await askedFor(keyspaceId), 'keyspaceNotFound');
   t.equal(
@@ -165,12 +172,17 @@ t.test('drops a keyspace while its shards move, split and merge and a store is d
   await stage.untilGone(keyspaceId);
   t.strictSame(await clock.resolve(admin.listOperators(false, 0)), [], 'nothing is done to its shards any more');
 
-  const again = await clock.resolve(admin.createKeyspace(keyspaceName, { shards: 2, wait: true }));
-  t.not(again.keyspaceId, keyspaceId);
   disconnected.boot = boot;
   disconnected.boot();
   await clock.until(() => disconnected.store !== null, 'the store is back');
   await stage.untilGone(keyspaceId);
+  t.equal((await clock.resolve(admin.dropKeyspace(keyspaceName))).keyspaceId, keyspaceId);
+  await assertRejects(t, clock.resolve(admin.dropKeyspace(keyspaceName)), {
+    code: 'KEYSPACE_NOT_FOUND',
+    message: /skerry keyspace list/,
+  });
+  const again = await clock.resolve(admin.createKeyspace(keyspaceName, { shards: 2, wait: true }));
+  t.not(again.keyspaceId, keyspaceId);
   t.equal(cluster.shards().length, 2);
 });
 
@@ -219,35 +231,85 @@ t.test('a drop returns only when a slow store has stopped serving the keyspace',
   await clock.advance(500);
   for (const machine of cluster.stores) machine.resume();
   t.equal(await clock.resolve(replicasAtReturn), 0);
-  t.equal((await dropping).unconfirmedStoreIds, undefined);
   await assertRejects(t, clock.resolve(client.get('a')), { code: /^(DEADLINE_EXCEEDED|KEYSPACE_NOT_FOUND)$/ });
 });
 
 t.test('a replica that cannot be destroyed yet does not serve its dropped keyspace', async (t) => {
   const stage = await Stage.begin();
-  const { clock, cluster, admin, client } = stage;
+  const { clock, cluster, client } = stage;
   await clock.resolve(client.set('a', 'x'));
   stage.separate(['client'], cluster.placements);
   // This is what happens to a replica that installs a snapshot, or that a split is about to start.
   for (const { store } of cluster.running()) store.replicas.destroy = () => Promise.resolve(false);
-  await clock.resolve(admin.dropKeyspace(keyspaceName));
+  t.equal(await clock.resolve(stage.tryDrop()), false);
   for (const { store } of cluster.running()) t.equal(store.kv.getNow(client.keyspaceId, Buffer.from('a')), undefined);
   await assertRejects(t, clock.resolve(client.get('a')), { code: /^(DEADLINE_EXCEEDED|KEYSPACE_NOT_FOUND)$/ });
   await assertRejects(t, clock.resolve(client.set('a', 'y')), { code: /^(DEADLINE_EXCEEDED|KEYSPACE_NOT_FOUND)$/ });
 });
 
-t.test('a drop succeeds without the stores that are down, and names them', async (t) => {
-  const { clock, cluster, admin } = await Stage.begin();
-  const down = cluster.stores.slice(1);
-  for (const machine of down) {
-    machine.boot = () => undefined;
-    machine.kill();
-  }
+t.test('a drop is undetermined and keeps its name while a store that is cut off serves the keyspace', async (t) => {
+  const stage = await Stage.begin(3);
+  const { clock, cluster, admin, client } = stage;
+  await clock.resolve(client.set('a', 'x'));
+  stage.separate(['client', ...cluster.stores.map(({ name }) => name)], cluster.placements);
+  await clock.advance(15_000);
+  const undetermined = { code: 'UNDETERMINED', message: /may still serve it: 1, 2, 3, 4; start them.*repeat the drop/ };
+  await assertRejects(t, clock.resolve(admin.dropKeyspace(keyspaceName)), undetermined);
+  t.equal(String(await clock.resolve(client.get('a'))), 'x');
+
+  const leader = must(
+    cluster.placements.find(({ member }) => member === cluster.placementLeader()),
+    'a leader',
+  );
+  leader.powerCut();
+  leader.boot();
+  await clock.advance(15_000);
+  await assertRejects(t, clock.resolve(admin.dropKeyspace(keyspaceName)), undetermined);
+  await assertRejects(t, clock.resolve(admin.createKeyspace(keyspaceName)), { code: 'FAILED_PRECONDITION' });
+  t.match(
+    JSON.stringify((await clock.resolve(admin.clusterStatus())).warnings),
+    /have not confirmed the drop of keyspace/,
+  );
+
+  cluster.net.healAll();
+  await clock.advance(5_000);
+  t.equal((await clock.resolve(admin.dropKeyspace(keyspaceName))).keyspaceId, client.keyspaceId);
+  t.strictSame(stage.listServing(), []);
+  t.strictSame(listDrops(must(cluster.placementLeader(), 'a leader').state), []);
+});
+
+t.test('the removal of a lost store frees the name, and a later drop concerns the new keyspace', async (t) => {
+  const stage = await Stage.begin();
+  const { clock, cluster, admin } = stage;
+  const lost = must(cluster.stores[0], 'a store');
+  lost.kill();
   await clock.advance(15_000);
   const startMs = clock.nowMs;
-  const { unconfirmedStoreIds } = await clock.resolve(admin.dropKeyspace(keyspaceName));
-  t.strictSame(unconfirmedStoreIds, down.map(({ storeId }) => storeId).sort());
+  t.equal(await clock.resolve(stage.tryDrop()), false);
   t.ok(clock.nowMs - startMs < 500, 'it does not wait for disconnected stores');
+  await assertRejects(t, clock.resolve(admin.createKeyspace(keyspaceName)), {
+    code: 'FAILED_PRECONDITION',
+    message: new RegExp(`is not free yet.*may still serve it: ${lost.storeId};`),
+  });
+  await clock.resolve(admin.removeStore(lost.storeId));
+  const { keyspaceId } = await clock.resolve(admin.createKeyspace(keyspaceName, { wait: true }));
+  t.equal((await clock.resolve(admin.dropKeyspace(keyspaceName))).keyspaceId, keyspaceId);
+  t.strictSame(stage.listServing(), []);
+});
+
+t.test('the record of a drop that is never repeated expires', async (t) => {
+  const stage = await Stage.begin();
+  const { clock, cluster } = stage;
+  const store = must(cluster.stores[0], 'a store');
+  store.kill();
+  t.equal(await clock.resolve(stage.tryDrop()), false);
+  store.boot();
+  await clock.advance(5_000);
+  const { state } = must(cluster.placementLeader(), 'a leader');
+  t.equal(listDrops(state).length, 1);
+  cluster.placements[0]?.setClockError(confirmedDropRetentionMs);
+  await clock.advance(1_000);
+  t.strictSame(listDrops(state), []);
 });
 
 t.test('a new client does not take the name from a member that has missed the drop', async (t) => {
@@ -280,7 +342,7 @@ t.test('a client connects and reads while placement has no quorum', async (t) =>
   }
 });
 
-t.test('after a drop under random faults, only the stores that it names can serve the keyspace', async (t) => {
+t.test('after a successful drop under random faults, no store can serve the keyspace', async (t) => {
   let confirmed = 0;
   for (const seed of listSeeds(8)) {
     const prng = new Prng(seed);
@@ -300,18 +362,15 @@ t.test('after a drop under random faults, only the stores that it names can serv
       () => member.kill(),
       () => cluster.net.healAll(),
     ];
-    const dropping = admin.dropKeyspace(keyspaceName).then(({ unconfirmedStoreIds = [] }) => ({
-      unconfirmedStoreIds,
-      serving: stage.listServing().filter((storeId) => !unconfirmedStoreIds.includes(storeId)),
-    }));
+    const dropping = stage.tryDrop().then((isDone) => ({ isDone, serving: stage.listServing() }));
     for (let step = prng.int(1, 4); step > 0; step--) {
       pick(faults)();
       await clock.advance(prng.int(0, 10));
     }
-    const { unconfirmedStoreIds, serving } = await clock.resolve(dropping);
-    t.strictSame(serving, [], `seed ${seed}`);
+    const { isDone, serving } = await clock.resolve(dropping);
     await assertRejects(t, stage.connectAt(member), { code: 'KEYSPACE_NOT_FOUND' });
-    if (unconfirmedStoreIds.length > 0) continue;
+    if (!isDone) continue;
+    t.strictSame(serving, [], `seed ${seed}`);
     confirmed++;
     await assertRejects(t, clock.resolve(client.get('a')), { code: /^(DEADLINE_EXCEEDED|KEYSPACE_NOT_FOUND)$/ });
   }
@@ -320,7 +379,7 @@ t.test('after a drop under random faults, only the stores that it names can serv
 
 t.test('a store that has confirmed a drop restarts without the replicas that it was creating', async (t) => {
   for (const step of ['starting a half', 'staging a snapshot', 'installing a snapshot'] as const) {
-    for (const delayMs of [dropConfirmationMs / 4, 2 * dropConfirmationMs]) {
+    for (const delayMs of [500, 15_000]) {
       const stage = await Stage.begin();
       const { clock, cluster, admin, client } = stage;
       await clock.resolve(client.set('a', 'x'));
@@ -359,7 +418,7 @@ t.test('a store that has confirmed a drop restarts without the replicas that it 
           : admin.moveReplica({ shardId, fromStoreId, toStoreId: slow.storeId, wait: false }),
       );
       await clock.until(() => isDelayed, step);
-      const { unconfirmedStoreIds = [] } = await clock.resolve(admin.dropKeyspace(keyspaceName));
+      const isDone = await clock.resolve(stage.tryDrop());
       // From now on, nothing reminds the store of the drop, and its own periodic check comes too late.
       stage.separate([slow.name], cluster.placements);
       local.destroy = () => Promise.resolve(false);
@@ -367,9 +426,8 @@ t.test('a store that has confirmed a drop restarts without the replicas that it 
       slow.kill();
       slow.boot();
       await clock.until(() => slow.store !== null, 'the store is back');
-      const isNamed = delayMs > dropConfirmationMs && step !== 'staging a snapshot';
-      const expected = isNamed ? [slow.storeId] : [];
-      t.strictSame([unconfirmedStoreIds, stage.listServing()], [expected, expected], `${step} for ${delayMs} ms`);
+      const isLate = delayMs > 500 && step !== 'staging a snapshot';
+      t.strictSame([isDone, stage.listServing()], [!isLate, isLate ? [slow.storeId] : []], `${step} for ${delayMs} ms`);
     }
   }
 });
@@ -393,7 +451,7 @@ t.test('a drop ends the open snapshots of its keyspace', async (t) => {
 t.test('a store confirms a drop before it has removed the logs', async (t) => {
   const { clock, cluster, admin } = await Stage.begin();
   for (const { store } of cluster.running()) store.replicas.forget = () => new Promise(() => undefined);
-  t.equal((await clock.resolve(admin.dropKeyspace(keyspaceName))).unconfirmedStoreIds, undefined);
+  t.equal((await clock.resolve(admin.dropKeyspace(keyspaceName))).name, keyspaceName);
 });
 
 t.test('the wait for a silent store ends in time, although a gRPC deadline is later than the timeout', (t) => {
@@ -401,24 +459,18 @@ t.test('the wait for a silent store ends in time, although a gRPC deadline is la
     const waitMs = findConfirmationWaitMs(1_000 * (Math.ceil(timeoutMs / 1_000) + 2));
     t.ok(waitMs > 0 && waitMs <= 0.75 * timeoutMs, `${waitMs} of ${timeoutMs} ms`);
   }
-  t.ok(findConfirmationWaitMs(6_000) >= dropConfirmationMs);
   t.end();
 });
 
-t.test('a new leader waits for the stores to find it, and an established one gives up after its limit', async (t) => {
+t.test('a new leader waits for the stores to find it', async (t) => {
   const { clock, cluster, admin } = await Stage.begin(3);
-  await clock.resolve(admin.createKeyspace('other', { wait: true }));
   const slow = must(cluster.stores[0], 'a store');
   slow.pause();
-  const startMs = clock.nowMs;
-  t.strictSame((await clock.resolve(admin.dropKeyspace('other'))).unconfirmedStoreIds, [slow.storeId]);
-  t.ok(clock.nowMs - startMs < dropConfirmationMs + 500);
-
   const leader = cluster.placementLeader();
   cluster.placements.find(({ member }) => member === leader)?.kill();
   await clock.until(() => ![null, leader].includes(cluster.placementLeader()), 'there is a new leader');
   const dropping = admin.dropKeyspace(keyspaceName);
-  await clock.advance(dropConfirmationMs + 600);
+  await clock.advance(2_600);
   slow.resume();
-  t.equal((await clock.resolve(dropping)).unconfirmedStoreIds, undefined);
+  t.equal((await clock.resolve(dropping)).name, keyspaceName);
 });

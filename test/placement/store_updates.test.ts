@@ -114,7 +114,7 @@ t.test('a large keyspace is dropped in steps, and each store is sent only its ow
   t.equal(member.state.shards.size, left, 'a report does not bring a shard back');
   t.strictSame(drops(), [], 'the stores keep their data until the end');
 
-  t.equal(reasonOf((await scripted.call(AdminService.dropKeyspace, { name: 'large' })).error), 'none');
+  t.equal(reasonOf((await scripted.call(AdminService.dropKeyspace, { name: 'large' })).error), 'undetermined');
   t.strictSame([member.state.shards.size, member.state.keyspaces.size], [0, 0]);
   const [first, ...reminders] = drops();
   t.strictSame(first, { keyspaceId, shardIds });

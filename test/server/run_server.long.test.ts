@@ -4,10 +4,10 @@ import { join } from 'node:path';
 import t from 'tap';
 import { exitCodes } from '../../src/base/config/exit_codes.js';
 import { freePorts } from '../../src/tools/local_cluster/free_ports.js';
-import { AdminClient } from '../../src/client/index.js';
 import { packageRoot } from '../../src/base/package_root.js';
 import { ended } from '../tools/cli/support/run_skerry.js';
 import { assertMatch } from '../support/assertions.js';
+import { passStoreThrough } from '../placement/support/running_members.js';
 import { testDirectory } from '../support/test_directory.js';
 
 t.test('a startup error is one plain line, with the same exit code for both servers', async (t) => {
@@ -58,7 +58,7 @@ t.test('a server keeps running when its standard output is closed', async (t) =>
   server.stdout.destroy();
   const exited = once(server, 'exit');
   // The cluster is bootstrapped after the member has printed its ready line.
-  (await AdminClient.connect({ placement: `127.0.0.1:${port}`, timeoutMs: 120_000 })).close();
+  await passStoreThrough(`127.0.0.1:${port}`);
   server.kill('SIGTERM');
   t.strictSame(await exited, [exitCodes.ok, null]);
 });

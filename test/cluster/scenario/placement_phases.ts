@@ -8,6 +8,7 @@ import { ServerProcess } from '../../../src/tools/local_cluster/server_process.j
 import { eventually, reasonOf } from '../support.js';
 import type { Scenario } from './scenario.js';
 import { hangMs } from './workers.js';
+import { StoreState } from '../../../src/gen/skerry/v1/meta.js';
 
 /* The phases in which placement members fail, join and leave. */
 
@@ -42,7 +43,10 @@ async function useNewKeyspace(t: Test, scenario: Scenario, admin: AdminClient, n
   await client.set('key', 'value');
   t.equal(String(await client.get('key')), 'value', 'a new keyspace serves a new client');
   client.close();
-  await admin.dropKeyspace(name);
+  const stores = await admin.listStores();
+  if (stores.every(({ storeId, state }) => state === StoreState.TOMBSTONE || running.includes(storeId)))
+    await admin.dropKeyspace(name);
+  else await t.rejects(admin.dropKeyspace(name), /have not confirmed the drop/);
 }
 
 /** The leader is killed first. */

@@ -15,6 +15,7 @@ export const allowedRemovals: readonly RegExp[] = [
   / (SkerryLevel|RateLimiterSkerry)\._\w+$/,
   /^\. SkerryClient[.#](getLocked|getEntryNow|scanPages|copyPage|shardOf|leaderOf|track)$/,
   /^skerry (keyspace create --range|meta del)$/,
+  /\bunconfirmedStoreIds\b/,
   /\bskerry_(raftlog_batches_total|certificate_expires_seconds|placement_last_backup_seconds)\b/,
   /"(admits_session|writer|swapped|last_index|ListStoreAddresses(Request|Response)?)"/,
 ];

@@ -1,12 +1,13 @@
 import { cpSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
+import { must } from '../../../src/base/assert.js';
 import { AdminClient } from '../../../src/client/index.js';
 import { MemberRole } from '../../../src/gen/skerry/v1/members.js';
 import { freePorts } from '../../../src/tools/local_cluster/free_ports.js';
 import { furtherTest } from '../../support/rounds.js';
 import { testDirectory } from '../../support/test_directory.js';
-import { raftOfSeveral, type RunningMember, startMember, until } from '../support/running_members.js';
+import { passStoreThrough, raftOfSeveral, type RunningMember, startMember, until } from '../support/running_members.js';
 
 // A power cut keeps the Raft log, but can take the engine back to any earlier state.
 furtherTest(t, 'the first member starts whichever changes of its group its engine has lost', async (t) => {
@@ -20,6 +21,7 @@ furtherTest(t, 'the first member starts whichever changes of its group its engin
     running.set(id, await startMember(root, id, { 1: addresses[0] }, { raft: raftOfSeveral, ...joining }));
   };
   await start(1);
+  await passStoreThrough(must(addresses[0], 'an address'));
   const admin = await AdminClient.connect({ placement: addresses, timeoutMs: 60_000 });
   t.teardown(() => admin.close());
   const untilVoters = (count: number): Promise<void> =>

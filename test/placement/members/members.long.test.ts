@@ -10,7 +10,7 @@ import { prepareDataDirectory } from '../../../placement/group/member_directory.
 import { transportClusterId } from '../../../placement/placement_server.js';
 import { assertRejects } from '../../support/assertions.js';
 import type { RunningMember } from '../support/running_members.js';
-import { call, raftOfSeveral, startMember, startMembers, until } from '../support/running_members.js';
+import { call, passStoreThrough, raftOfSeveral, startMember, startMembers, until } from '../support/running_members.js';
 import { testDirectory } from '../../support/test_directory.js';
 
 /** Three members in this process, on real ports, logs and engines. */
@@ -47,6 +47,7 @@ t.test('a member that lost its disk, or has an old copy of it, is rejected by th
   cpSync(directory, `${directory}-copy`, { recursive: true });
   const back = await start();
   const { clusterId } = leader.server;
+  await passStoreThrough(leader.server.address);
   const admin = await AdminClient.connect({ placement: leader.server.address });
   t.teardown(() => admin.close());
   // The last batch of a log is never witnessed, so the copy must lack two.
@@ -110,6 +111,7 @@ t.test('a joining member that waits for a member that never starts joins once th
   const dataDir = freshDirectory();
   const first = await startMember(dataDir);
   t.teardown(() => first.stop());
+  await passStoreThrough(first.server.address);
   const admin = await AdminClient.connect({ placement: first.server.address });
   t.teardown(() => admin.close());
   const [mistaken, address] = (await freePorts(2)).map((port) => `127.0.0.1:${port}`);
@@ -130,7 +132,8 @@ t.test(
   async (t) => {
     const dataDir = freshDirectory();
     const before = await startMembers(dataDir);
-    const { clusterId } = (await untilLed(before)).server;
+    const { clusterId, address } = (await untilLed(before)).server;
+    await passStoreThrough(address);
     await until('all have the records of all', async () => {
       const admin = await AdminClient.connect({ placement: before.map((m) => m.server.address) });
       const members = await admin.listMembers().finally(() => admin.close());

@@ -98,9 +98,11 @@ furtherTest(t, 'stores that contact a new, empty cluster keep serving, and it is
   await clock.advance(10_000);
   t.equal(cluster.running().length, 3);
   await clock.resolve(client.set('z', '2'));
-  const { findings, cures } = await admin((a) => a.clusterStatus());
-  assertMatch(t, findings, [/^stores of cluster \d+ .* are calling/, 'the cluster has no stores']);
-  t.match(cures[0], /^skerry recover placement plan .* --stores store-/);
+  await assertRejects(
+    t,
+    admin((a) => a.clusterStatus()),
+    { message: /are calling it \(store-.*skerry recover placement/ },
+  );
 
   assertMatch(t, await recover(world, member(0)), { survivor: null, clusterId: store(0).clusterId });
   await clock.until(() => cluster.running().every((one) => one.store.session.connected), 'the stores reconnect');

@@ -30,8 +30,18 @@ export class PlacementGroup {
     for (const machine of this.machines) machine.settings = { ...machine.settings, ...settings };
   }
 
-  /** Resolves when a member leads a cluster that has its id. */
+  /** Resolves when a member leads a cluster that serves, because it has had a store. */
   static async start(members: number, settings: Partial<LeaderWorkSettings> = {}): Promise<PlacementGroup> {
+    const group = await PlacementGroup.startEmpty(members, settings);
+    const { proposer } = group.memberOf(group.leader);
+    const store = { storeId: 0, address: 'first:1', labels: [], version: '', engine: '', directoryId: 'first' };
+    const storeId = await group.clock.resolve(proposer.propose({ kind: 'registerStore', ...store }));
+    await group.clock.resolve(proposer.propose({ kind: 'removeStore', storeId }));
+    return group;
+  }
+
+  /** Resolves when a member leads a cluster that has its id. */
+  static async startEmpty(members: number, settings: Partial<LeaderWorkSettings> = {}): Promise<PlacementGroup> {
     const group = new PlacementGroup(members, settings);
     for (const machine of group.machines) machine.boot();
     await group.untilLed();

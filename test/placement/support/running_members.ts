@@ -1,7 +1,11 @@
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
+import { promisify } from 'node:util';
 import type { MethodDefinition } from '@grpc/grpc-js';
 import { Client, credentials } from '@grpc/grpc-js';
+import { AdminService } from '../../../src/gen/skerry/v1/admin.js';
+import { PlacementService, RegisterStoreRequest } from '../../../src/gen/skerry/v1/placement.js';
+import { supportedVersions } from '../../../src/model/cluster_version.js';
 import { tcpNetwork } from '../../../src/server/tcp_network.js';
 import { silentLogger } from '../../../src/base/logger.js';
 import { freePorts } from '../../../src/tools/local_cluster/free_ports.js';
@@ -106,6 +110,31 @@ export function call<Q, A>(
       else resolve(response);
     });
   });
+}
+
+/** Registers a store and removes it again, because placement serves nothing before it has had one. */
+export async function passStoreThrough(address: string): Promise<void> {
+  const client = new Client(address, credentials.createInsecure());
+  try {
+    let clusterId = 0;
+    await until('the cluster has an id', async () => {
+      await promisify(client.waitForReady.bind(client))(Date.now() + 120_000);
+      ({ clusterId } = await call(client, PlacementService.bootstrap, {}));
+      return clusterId !== 0;
+    });
+    const store = RegisterStoreRequest.fromPartial({
+      clusterId,
+      address: `127.0.0.1:${(await freePorts(1)).join()}`,
+      directoryId: 'first',
+      supportedVersions,
+    });
+    const { storeId } = await call(client, PlacementService.registerStore, store);
+    // A new leader first waits for the store to report.
+    const remove = () => call(client, AdminService.removeStore, { clusterId, storeId });
+    await until('the store is removed', async () => (await remove()).error === undefined);
+  } finally {
+    client.close();
+  }
 }
 
 /** Polls until the condition holds. The deadline only guards against hangs. */

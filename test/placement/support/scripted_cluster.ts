@@ -39,7 +39,7 @@ export class ScriptedCluster {
   }
 
   static async start(storeCount: number, settings: Settings = {}, members = 1): Promise<ScriptedCluster> {
-    const cluster = new ScriptedCluster(await PlacementGroup.start(members, settings));
+    const cluster = new ScriptedCluster(await PlacementGroup.startEmpty(members, settings));
     // As for real stores, this call waits until the new cluster has its version.
     await cluster.call(PlacementService.bootstrap, {});
     for (let i = 1; i <= storeCount; i++) await cluster.addStore(`store-${i}`);

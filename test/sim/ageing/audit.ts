@@ -55,6 +55,7 @@ export async function audit(cluster: SimCluster, clock: SimClock, run: AuditedRu
   await clock.resolve(Promise.all(names.map((name) => deleteEntries(cluster, name))));
   await awaitRemoval('all entries were deleted', () => findStoredLeftover(cluster));
   await expectRecovery(cluster, () => cluster.convergenceProblem());
+  await cluster.removeLostStores();
   for (const name of names) await clock.resolve(admin.dropKeyspace(name));
   await awaitRemoval(
     'all keyspaces were dropped',

@@ -1,6 +1,6 @@
 import t from 'tap';
 import { exitCodes } from '../../../src/tools/cli/command_errors.js';
-import { startMember } from '../../placement/support/running_members.js';
+import { passStoreThrough, startMember } from '../../placement/support/running_members.js';
 import { type Ended, runSkerry } from './support/run_skerry.js';
 import { testDirectory } from '../../support/test_directory.js';
 
@@ -9,6 +9,7 @@ const directory = testDirectory(t);
 t.test('skerry meta reads and writes the table of a running placement member', async (t) => {
   const member = await startMember(directory);
   t.teardown(() => member.stop());
+  await passStoreThrough(member.server.address);
   const meta = (args: string[], input?: string): Promise<Ended> =>
     runSkerry(['meta', ...args], {
       env: { SKERRY_PLACEMENT: member.server.address },

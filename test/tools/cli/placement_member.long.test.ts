@@ -25,10 +25,6 @@ t.test('skerry placement member remove names the stores that would be cut off, a
     'a leader',
   );
   const others = members.filter((m) => m !== leader);
-  const admin = await AdminClient.connect({ placement: leader.server.address });
-  t.teardown(() => admin.close());
-  await until('all are voters', async () => (await admin.listMembers()).every((m) => m.role === MemberRole.VOTER));
-
   const runtime = nodeRuntime();
   const { clusterId, address } = leader.server;
   const channel = dialGrpc(runtime)(address);
@@ -39,6 +35,9 @@ t.test('skerry placement member remove names the stores that would be cut off, a
   store.membersVersion = 0;
   store.connect(channel);
   t.teardown(() => store.disconnect());
+  const admin = await AdminClient.connect({ placement: leader.server.address });
+  t.teardown(() => admin.close());
+  await until('all are voters', async () => (await admin.listMembers()).every((m) => m.role === MemberRole.VOTER));
   const allReported = async (): Promise<boolean> => (await admin.listStores()).every((s) => s.lastHeartbeatAgeMs >= 0);
   await until('the store has reported', allReported);
 

@@ -105,6 +105,7 @@ export class PlacementMembers extends MemberRotation {
     /** In the current round: the error from a member of another cluster, and whether an own one responded. */
     let mismatch: ErrorReply | null = null;
     let hasOwnResponse = false;
+    let hasAnyResponse = false;
     /** The longest pause that a busy member has asked for in the current round. */
     let retryAfterMs = 0;
     const { requestId, abort = new CallAbort() } = limits;
@@ -127,6 +128,7 @@ export class PlacementMembers extends MemberRotation {
         if (error.detail?.$case === 'serverIsBusy')
           retryAfterMs = Math.max(retryAfterMs, error.detail.value.retryAfterMs);
         reasons.set(address, error.message);
+        hasAnyResponse = true;
         rejections.delete(address);
       } else {
         if (outcome.isRejection === true) rejections.set(address, outcome.reason);
@@ -148,7 +150,9 @@ export class PlacementMembers extends MemberRotation {
       await abort.sleep(this.#runtime, Math.max(hintMs, backoffMs(failures, retryDelays, this.#runtime.random())));
     }
     if (unresolved !== null) throw unresolved;
-    throw this.#closed ? closedError() : unavailable(this.addresses, new Map([...reasons, ...rejections]));
+    throw this.#closed
+      ? closedError()
+      : unavailable(this.addresses, new Map([...reasons, ...rejections]), hasAnyResponse);
   }
 
   /** Makes one attempt at the current member. Returns null if it fails or does not know the method. */
@@ -249,11 +253,17 @@ function interruptedError(address: string, path: string, reason: string): Skerry
   );
 }
 
-function unavailable(addresses: readonly string[], reasons: ReadonlyMap<string, string>): SkerryError {
+function unavailable(
+  addresses: readonly string[],
+  reasons: ReadonlyMap<string, string>,
+  hasResponse: boolean,
+): SkerryError {
   const tried = addresses.map((a) => `${a} (${reasons.get(a) ?? 'not reached in time'})`).join(', ');
   return new SkerryError(
     'PLACEMENT_UNAVAILABLE',
-    `no placement member responded: ${tried}; check that they are running at these addresses`,
+    hasResponse
+      ? `no placement member can serve the call: ${tried}`
+      : `no placement member responded: ${tried}; check that they are running at these addresses`,
     { retryable: true },
   );
 }

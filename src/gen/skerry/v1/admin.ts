@@ -249,7 +249,7 @@ export interface DropKeyspaceRequest {
 export interface DropKeyspaceResponse {
   error: Error | undefined;
   keyspace: Keyspace | undefined;
-  /** The stores that have not confirmed the drop in time. They can serve the keyspace until they reach placement. */
+  /** Only a leader of release 0.7.0 sets it: the stores that have not confirmed the drop. */
   unconfirmedStoreIds: number[];
 }
 
@@ -12333,7 +12333,10 @@ export const AdminService = {
       Buffer.from(CreateKeyspaceResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): CreateKeyspaceResponse => CreateKeyspaceResponse.decode(value),
   },
-  /** DropKeyspace deletes a keyspace with all of its keys. */
+  /**
+   * DropKeyspace deletes a keyspace with all of its keys. It fails with Undetermined while a store may still
+   * serve the keyspace. The drop then continues, and a repetition succeeds once it is complete.
+   */
   dropKeyspace: {
     path: '/skerry.v1.Admin/DropKeyspace' as const,
     requestStream: false as const,
@@ -12828,7 +12831,10 @@ export interface AdminServer extends UntypedServiceImplementation {
   newRequestId: handleUnaryCall<NewRequestIdRequest, NewRequestIdResponse>;
   /** CreateKeyspace creates a keyspace and all of its shards. */
   createKeyspace: handleUnaryCall<CreateKeyspaceRequest, CreateKeyspaceResponse>;
-  /** DropKeyspace deletes a keyspace with all of its keys. */
+  /**
+   * DropKeyspace deletes a keyspace with all of its keys. It fails with Undetermined while a store may still
+   * serve the keyspace. The drop then continues, and a repetition succeeds once it is complete.
+   */
   dropKeyspace: handleUnaryCall<DropKeyspaceRequest, DropKeyspaceResponse>;
   /** ListKeyspaces lists every keyspace. */
   listKeyspaces: handleUnaryCall<ListKeyspacesRequest, ListKeyspacesResponse>;

@@ -44,13 +44,6 @@ export function describeDrop(keyspace: Keyspace): string {
     : `keyspace ${keyspace.name} was dropped; the stores are now deleting its keys`;
 }
 
-function describeUnconfirmed(storeIds: readonly number[]): string {
-  return (
-    `warning: these stores have not confirmed the drop: ${storeIds.join(', ')}; they can serve the keyspace ` +
-    'until they reach placement, so stop its applications or check skerry store list'
-  );
-}
-
 export const keyspaceColumns: readonly Column<ReturnType<typeof keyspaceView>>[] = [
   { title: 'ID', value: (k) => k.keyspaceId },
   { title: 'NAME', value: (k) => k.name },
@@ -125,11 +118,10 @@ export function keyspaceCommand(): Command {
     .action((name: string, { confirm }: { readonly confirm: string }, command: Command) => {
       if (confirm !== name) throw new CommandError(exitCodes.usage, `--confirm must repeat the name: ${name}`);
       return withAdmin(command, async (admin) => {
-        const { unconfirmedStoreIds, ...keyspace } = await admin.dropKeyspace(name);
+        const keyspace = await admin.dropKeyspace(name);
         message(describeDrop(keyspace));
-        if (unconfirmedStoreIds !== undefined) message(describeUnconfirmed(unconfirmedStoreIds));
         // The reply describes the keyspace as it was before the drop.
-        await printRows([{ ...keyspaceView(keyspace), state: 'dropped', unconfirmedStoreIds }], keyspaceColumns);
+        await printRows([{ ...keyspaceView(keyspace), state: 'dropped' }], keyspaceColumns);
       });
     });
   const verbs = [
