@@ -110,9 +110,10 @@ export const placementConfigSchema = z.object({
         .describe('minimum election timeout, in ticks; must be the same on all members'),
       leases: z
         .boolean()
-        .default(true)
+        .optional()
         .describe(
-          'serve reads under a leader lease; disable it if machines can be paused; must be the same on all members',
+          'serve reads under a leader lease, which saves a round trip but trusts the clocks and slows failover; ' +
+            'defaults to false',
         ),
     })
     .prefault({}),

@@ -209,7 +209,7 @@ export class PlacementServer {
       transport,
       disk,
       stagingDirectory: directory.stagingPath,
-      raft: config.raft,
+      raft: { ...config.raft, isAlone: isEmbedded },
       fatal,
       removed: this.#options.removed,
       ...(config.auditLog === '' ? {} : { audit: auditTo(config.auditLog, logger) }),

@@ -111,9 +111,10 @@ export const storeConfigSchema = z.object({
         .describe('minimum election timeout, in ticks; must be the same on all stores'),
       leases: z
         .boolean()
-        .default(true)
+        .optional()
         .describe(
-          'serve reads under a leader lease; disable it if machines can be paused; must be the same on all stores',
+          'serve reads under a leader lease, which saves a round trip but trusts the clocks and slows failover; ' +
+            'defaults to false',
         ),
       hibernateAfterTicks: amount
         .default(30)

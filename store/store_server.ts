@@ -231,7 +231,7 @@ export class StoreServer {
       capacityBytes: config.capacityBytes,
       diskReserveBytes: config.diskReserveBytes,
       lostRows: this.#readLostRows(directory.enginePath),
-      raft: diskStallMs === undefined ? raft : { ...raft, diskStallMs },
+      raft: { ...raft, isAlone: isEmbedded, ...(diskStallMs === undefined ? {} : { diskStallMs }) },
       // Sampling the lag wakes an idle process 50 times per second.
       ...(isEmbedded ? {} : { eventLoopLag: eventLoopLag() }),
       processUsage,
@@ -250,7 +250,7 @@ export class StoreServer {
     await this.#registration.announce(ancestry);
     this.#checkOpen();
     await store.start();
-    if (!config.raft.leases) await store.electSoleVoters();
+    if (isEmbedded) await store.electSoleVoters();
     this.#grpc.setServing(true);
     await this.#startFrontends(store, streams, frontends);
     // This port opens last, so readiness probes use it. The main port is already open during recovery.

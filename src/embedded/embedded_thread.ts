@@ -78,8 +78,6 @@ function createServers(): ServerPair {
   const onRequest = (path: string): void => {
     if (path !== PlacementService.storeSession.path) runtime.wake();
   };
-  // A sole voter confirms reads by itself. With leases, it would wait for an election timeout at every start.
-  const raft = { leases: false };
   return new ServerPair({
     root,
     runtime,
@@ -97,14 +95,13 @@ function createServers(): ServerPair {
       members: [`1=${embeddedAddresses.placement}`],
       // A scrub compares replicas, and there is only one.
       scrub: { schedule: '' },
-      raft,
     }),
     store: storeConfigSchema.parse({
       dataDir: paths.store,
       address: embeddedAddresses.store,
       placement: [embeddedAddresses.placement],
       diskReserveBytes: storeSizes.diskReserveBytes,
-      raft: { ...raft, segmentBytes: storeSizes.logSegmentBytes, cacheBytes: storeSizes.logCacheBytes },
+      raft: { segmentBytes: storeSizes.logSegmentBytes, cacheBytes: storeSizes.logCacheBytes },
       engine: { cacheBytes: storeSizes.blockCacheBytes, valueCacheBytes: storeSizes.valueCacheBytes },
     }),
   });

@@ -21,6 +21,8 @@ export interface LeaseClock {
   readonly stampMs: number;
   /** How long a voter grants no vote after hearing from a leader, even if that leader fails. */
   readonly promiseMs: number;
+  /** When this process last heard from any host whose leaders use leases. Later messages need no promise. */
+  readonly promisedAtMs: number;
   /** Returns true while the lease from a round sent at `sentMs` is valid. Uses a fresh clock reading. */
   covers(sentMs: number): boolean;
 }

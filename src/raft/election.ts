@@ -137,6 +137,7 @@ export function isInLeaderLease(core: Core): boolean {
  */
 export function leaderLeaseLeft(core: Core): number {
   const { readOnlyOption, leaseClock, electionTick } = core.config;
-  if (readOnlyOption !== 'leaseBased') return 0;
-  return Math.max(0, core.leaderContactAt + (leaseClock?.promiseMs ?? electionTick) - core.leaseStamp());
+  if (leaseClock === undefined && readOnlyOption !== 'leaseBased') return 0;
+  const promisedAt = Math.min(core.leaderContactAt, leaseClock?.promisedAtMs ?? Infinity);
+  return Math.max(0, promisedAt + (leaseClock?.promiseMs ?? electionTick) - core.leaseStamp());
 }

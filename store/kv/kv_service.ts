@@ -6,6 +6,7 @@ import {
   storeNotMatch,
   type TypedError,
 } from '../../src/model/wire_errors.js';
+import type { UnconfirmedRead } from '../../src/net/rpc/own_store.js';
 import { Consistency } from '../../src/gen/skerry/v1/kv.js';
 import { decodeOp, encodeErrorResult, encodeResult, ResultKind, type WireOp } from '../../src/net/wire/kv_codec.js';
 import type { StoreAccess, Requester } from '../access/store_access.js';
@@ -112,7 +113,8 @@ export class KvService {
       ({ machine, group }, encodedKey) => {
         const key = machine.shardKeys.fromEncoded(encodedKey);
         if (!machine.shardKeys.contains(key)) return null;
-        return this.#reads.cachedRows(linearizableGet, machine, group, [key])?.[0] ?? null;
+        // The commit of the reservation's holder validates this row, so it needs no confirmation.
+        return this.#reads.cachedRows(linearizableGet, machine, group, [key], group.readsAhead())?.[0] ?? null;
       },
     );
     this.#batcher = new ReadBatcher(replicas, meter.engineReads, fatal);
@@ -186,12 +188,9 @@ export class KvService {
     return (reverse ? ranges.below(keyspaceId, encodedKey) : ranges.find(keyspaceId, encodedKey))?.shardId ?? 0;
   }
 
-  /**
-   * Reads a key synchronously for a caller in this process. The buffer must be used immediately. Returns
-   * undefined if the read needs a regular operation.
-   */
-  getNow(keyspaceId: number, userKey: Buffer): Buffer | null | undefined {
-    return this.stopping ? undefined : this.#pipeline.getNow(this.findShard(keyspaceId, userKey), userKey);
+  /** See OwnStore. */
+  getNow(keyspaceId: number, userKey: Buffer, unconfirmed: UnconfirmedRead[]): Buffer | null | undefined {
+    return this.stopping ? undefined : this.#pipeline.getNow(this.findShard(keyspaceId, userKey), userKey, unconfirmed);
   }
 
   /** Executes one operation. The response may be synchronous. The caller must call flush() before it yields. */

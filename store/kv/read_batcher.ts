@@ -6,17 +6,16 @@ import { EngineError, isCorruptionError } from '../../src/storage/engine.js';
 import { getManyKeysMax } from '../../src/storage/limits.js';
 import { countFittingValues } from '../../src/storage/scan_options.js';
 import { Consistency } from '../../src/gen/skerry/v1/kv.js';
-import type { Group, ReadFailure } from '../../src/consensus/host/host.js';
+import type { Group } from '../../src/consensus/host/host.js';
 import { OpKind } from '../../src/net/wire/kv_codec.js';
 import type { EngineReadTimer } from '../activity/engine_read_timer.js';
 import { busyRetryAfterMs, existsBytesMax, fetchBytesMax, fetchesInFlightMax, scansInFlightMax } from '../limits.js';
 import type { Replicas } from '../replicas/replicas.js';
 import { findKeysBlocker, findRowsBlocker } from '../transactions/visibility.js';
 import type { LockConflict } from '../transactions/lock_table.js';
-import type { KvCall } from './kv_call.js';
 import type { Rows } from './expiry_filter.js';
 import { type Fetch, FetchQueue, type ShardRead } from './fetch_queue.js';
-import { leaderError, unreadableError } from './wrong_replica.js';
+import { readError, unreadableError } from './wrong_replica.js';
 
 /**
  * Batches concurrent reads:
@@ -72,7 +71,7 @@ export class ReadBatcher {
       group.readIndex((failure) => {
         for (const read of reads) {
           if (failure === null) this.run(read);
-          else read.call.fail(readError(read.call, failure));
+          else read.call.fail(readError(read.call.machine, group, failure));
         }
       });
     }
@@ -213,9 +212,4 @@ function findRejection({ call: { machine, op }, engineKeys }: ShardRead): TypedE
   if (outside !== undefined) return keyNotInShard(machine.shard, machine.shardKeys.userKey(outside));
   // Some history operations read no entries, and a mirror needs them during its copy.
   return obstacle === null || op.kind === OpKind.history ? null : unreadableError(machine, obstacle);
-}
-
-function readError({ machine, group }: KvCall, { reason, leaderId }: ReadFailure): TypedError {
-  if (reason === 'busy') return serverIsBusy('shard_reads', busyRetryAfterMs);
-  return leaderError(machine, group, reason === 'timeout' ? 0 : leaderId);
 }

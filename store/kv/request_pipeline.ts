@@ -10,6 +10,7 @@ import {
   type TypedError,
 } from '../../src/model/wire_errors.js';
 import { EngineError, isCorruptionError } from '../../src/storage/engine.js';
+import type { UnconfirmedRead } from '../../src/net/rpc/own_store.js';
 import { Consistency } from '../../src/gen/skerry/v1/kv.js';
 import type { Command } from '../../src/net/wire/entry_codec.js';
 import {
@@ -91,7 +92,7 @@ export class RequestPipeline {
    * Serves a linearizable get from memory, for an unrestricted caller in this process. It returns undefined
    * instead of an error or a wait, and charges nothing then, because the caller repeats it with execute().
    */
-  getNow(shardId: number, userKey: Buffer): Buffer | null | undefined {
+  getNow(shardId: number, userKey: Buffer, unconfirmed: UnconfirmedRead[]): Buffer | null | undefined {
     const { replicas, operations, limiters } = this.#parts;
     const machine = replicas.machine(shardId);
     const group = replicas.group(shardId);
@@ -102,8 +103,11 @@ export class RequestPipeline {
     const request = operation.decode(op);
     const limiter = limiters.find(machine.shard.keyspaceId);
     if (limiter?.hasCapacity === false || check(operation, request, machine, null) !== null) return undefined;
-    const row = operation.readNow(request, op, machine, group);
-    if (row !== undefined) limiter?.charge(operation.cost(request));
+    const isAhead = group.readsAhead();
+    const row = operation.readNow(request, op, machine, group, isAhead);
+    if (row === undefined) return undefined;
+    limiter?.charge(operation.cost(request));
+    if (isAhead && unconfirmed.at(-1)?.leader !== group) unconfirmed.push({ leader: group, term: group.term() });
     return row;
   }
 

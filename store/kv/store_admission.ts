@@ -121,6 +121,21 @@ export class StoreAdmission {
     if (shard?.count === 0) this.#shards.delete(shardId);
   }
 
+  /** Whether a response may wait for the confirmation of its leader. It then counts as an operation in flight. */
+  canHold(stream: Load | null): boolean {
+    return stream?.fits(opOverheadBytes) !== false && this.store.fits(opOverheadBytes);
+  }
+
+  hold(stream: Load | null, bodyBytes: number): void {
+    stream?.take(bodyBytes + opOverheadBytes);
+    this.store.take(bodyBytes + opOverheadBytes);
+  }
+
+  releaseHeld(stream: Load | null, bodyBytes: number): void {
+    stream?.release(bodyBytes + opOverheadBytes);
+    this.store.release(bodyBytes + opOverheadBytes);
+  }
+
   #retryDelayMs(): number {
     return Math.min(busyRetryAfterMsMax, Math.max(busyRetryAfterMs, Math.ceil(this.writes.delayMs)));
   }

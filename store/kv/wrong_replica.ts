@@ -1,7 +1,7 @@
 import { epochNotMatch, notLeader, serverIsBusy, shardNotFound, type TypedError } from '../../src/model/wire_errors.js';
 import { Consistency } from '../../src/gen/skerry/v1/kv.js';
 import type { Epoch, Shard } from '../../src/gen/skerry/v1/meta.js';
-import type { DropReason, Group } from '../../src/consensus/host/host.js';
+import type { DropReason, Group, ReadFailure } from '../../src/consensus/host/host.js';
 import type { WireOp } from '../../src/net/wire/kv_codec.js';
 import { busyRetryAfterMs, epochShardsMax } from '../limits.js';
 import { mirrorError } from '../mirror/shard_mirror.js';
@@ -47,6 +47,12 @@ export function unreadableError(machine: ShardStateMachine, obstacle: ReadObstac
     case 'incomplete':
       return mirrorError('incomplete', machine.state.mirror);
   }
+}
+
+/** Returns the error for a read whose leader could not be confirmed. */
+export function readError(machine: ShardStateMachine, group: Group, { reason, leaderId }: ReadFailure): TypedError {
+  if (reason === 'busy') return serverIsBusy('shard_reads', busyRetryAfterMs);
+  return leaderError(machine, group, reason === 'timeout' ? 0 : leaderId);
 }
 
 /** Returns EpochNotMatch with this shard and its right-hand neighbours, which may have been split from it. */

@@ -87,8 +87,8 @@ const atOnceFaults: readonly Mutant[] = [
   atOnce(
     'read-at-once-without-a-lease',
     'INV-10, INV-15: a deposed leader would serve stale reads',
-    '!this.core.canServeLeaseReads()',
-    '!this.isLeader()',
+    '|| !this.core.canServeLeaseReads()',
+    '|| !this.isLeader()',
   ),
   atOnce(
     'read-at-once-of-what-is-not-all-applied',
@@ -99,13 +99,13 @@ const atOnceFaults: readonly Mutant[] = [
   atOnce(
     'read-at-once-while-asleep',
     'INV-64: a leader that sleeps has no lease',
-    '!this.#isOpen() || this.hibernation.isHibernating',
+    '!this.#isOpen() || (leases && this.hibernation.isHibernating)',
     '!this.#isOpen()',
   ),
   atOnce(
     'reads-at-once-let-their-group-sleep',
     'INV-64: only a group that nobody uses sleeps',
-    '    this.#stayAwake();\n',
+    '    if (leases) this.#stayAwake();\n',
     '',
   ),
 ];

@@ -242,7 +242,8 @@ t.test('a replica that cannot be destroyed yet does not serve its dropped keyspa
   // This is what happens to a replica that installs a snapshot, or that a split is about to start.
   for (const { store } of cluster.running()) store.replicas.destroy = () => Promise.resolve(false);
   t.equal(await clock.resolve(stage.tryDrop()), false);
-  for (const { store } of cluster.running()) t.equal(store.kv.getNow(client.keyspaceId, Buffer.from('a')), undefined);
+  for (const { store } of cluster.running())
+    t.equal(store.kv.getNow(client.keyspaceId, Buffer.from('a'), []), undefined);
   await assertRejects(t, clock.resolve(client.get('a')), { code: /^(DEADLINE_EXCEEDED|KEYSPACE_NOT_FOUND)$/ });
   await assertRejects(t, clock.resolve(client.set('a', 'y')), { code: /^(DEADLINE_EXCEEDED|KEYSPACE_NOT_FOUND)$/ });
 });

@@ -88,7 +88,7 @@ void t.test('the old leader has no lease when a leadership transfer forces an el
 });
 
 void t.test('a read forwarded to a deposed leader fails, and the retry reaches the new leader', (t) => {
-  const group = new Group(3, { checkQuorum: false });
+  const group = new Group(5, { checkQuorum: false });
   const old = group.elect(1);
   const reader = group.peer(3);
   reader.node.readIndex(1);

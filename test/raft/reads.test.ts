@@ -160,8 +160,17 @@ void t.test('a read without a known leader fails immediately', (t) => {
   t.end();
 });
 
-void t.test('a leader that steps down fails all reads, including those of its followers', (t) => {
+void t.test('a follower that is a quorum with its leader gets its read index without a round', (t) => {
   const group = new Group(3);
+  const leader = group.elect(1);
+  group.peer(2).node.readIndex(1);
+  group.settle((m) => m.type !== MsgType.MsgHeartbeat);
+  t.strictSame(answers(group.peer(2)), [[1, leader.node.commit]]);
+  t.end();
+});
+
+void t.test('a leader that steps down fails all reads, including those of its followers', (t) => {
+  const group = new Group(5);
   const leader = group.elect(1);
   leader.node.readIndex(1);
   group.peer(2).node.readIndex(2);

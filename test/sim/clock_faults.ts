@@ -1,5 +1,6 @@
 import { must } from '../../src/base/assert.js';
 import { Prng } from '../../src/base/prng.js';
+import type { Machine } from '../../src/testing/machines/machine.js';
 import type { StoreMachine } from '../../src/testing/machines/store_machine.js';
 import { clockAgreementMs, clockCheckMs, slewRate } from '../../store/clock/limits.js';
 import type { SimCluster } from './cluster.js';
@@ -78,6 +79,22 @@ export class ClockFaults {
         return true;
       }
     }
+  }
+
+  /**
+   * Stops a machine together with all its clocks, which are then behind. Returns false if the run would not
+   * tolerate that: the wrong clocks must remain a minority, and leases and staleness bounds trust the clocks.
+   */
+  tryHalt(machine: Machine): boolean {
+    const { clockFault, boundedReaders } = this.#plan;
+    const { runtime, usesLeases } = machine;
+    const stores: readonly Machine[] = this.#cluster.stores;
+    const mayBeWrong: readonly Machine[] = clockFault === 'none' ? stores.slice(0, 1) : this.#faulty;
+    if (runtime?.isPaused !== false || usesLeases) return false;
+    if (stores.includes(machine) && (boundedReaders > 0 || !mayBeWrong.includes(machine))) return false;
+    machine.halt();
+    this.#mayLagUntilMs.set(runtime, Infinity);
+    return true;
   }
 
   get trueTimeMs(): number {

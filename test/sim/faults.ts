@@ -217,11 +217,11 @@ export class Faults {
     return true;
   }
 
-  /** Suspends a machine, including its monotonic clock. */
+  /** Suspends a machine, including its monotonic clock. Some stop all their clocks. */
   sleep(): boolean {
     const machine = this.#anyOf(this.#cluster.machines, this.#sleepPrng);
     if (machine.state !== 'running') return false;
-    machine.sleep();
+    if (!this.#clocks.tryHalt(machine)) machine.sleep();
     this.#later(this.#sleepPrng.int(300, 5_000), () => machine.resume());
     return true;
   }

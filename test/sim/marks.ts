@@ -8,6 +8,7 @@ export const scenarioOfMark = {
   'append-rejected': 'laggardCampaigns',
   'election-lost': 'laggardCampaigns',
   'leader-loses-quorum': 'leaderIsCutOff',
+  'term-check-mismatch': 'haltedLeaderIsRead',
   'transfer-aborted': 'transferIsLost',
   // Administration
   'change-would-lose-quorum': 'liveVoterIsRemoved',

@@ -22,6 +22,8 @@ export interface Plan {
   readonly rates: Readonly<Record<FaultName, number>>;
   /** Largest deviation of a process's clock from true time. */
   readonly clockDrift: number;
+  /** The share of the machines that use read leases. The others confirm each read. */
+  readonly leaseShare: number;
   /** The maximum duration of a sync on a healthy disk. */
   readonly syncMs: number;
   /** Seeds the choice and timing of merges. */
@@ -245,6 +247,7 @@ export function planOf(seed: number, change: PlanChange = {}): Plan {
     steps: change.steps ?? 360,
     rates,
     clockDrift: prng.chance(0.5) ? 0.02 : 0,
+    leaseShare: [0.5, 1][(seed % 9) - 4] ?? 0,
     syncMs: prng.chance(0.5) ? 1 : 8,
     mergeSeed: merges.nextU32(),
     cancelSeed: cancels.nextU32(),

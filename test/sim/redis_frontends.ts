@@ -2,7 +2,8 @@ import { assert, must } from '../../src/base/assert.js';
 import { silentLogger } from '../../src/base/logger.js';
 import { Prng } from '../../src/base/prng.js';
 import { KeyspaceOpener } from '../../src/client/core/open_keyspace.js';
-import type { OwnStore } from '../../src/net/rpc/own_store.js';
+import type { Runtime } from '../../src/base/runtime.js';
+import type { OwnStore, UnconfirmedRead } from '../../src/net/rpc/own_store.js';
 import { commands } from '../../src/frontends/redis/commands/index.js';
 import type { Keys } from '../../src/frontends/redis/data/keys.js';
 import { distinctSlots } from '../../src/frontends/redis/data/rows.js';
@@ -254,7 +255,7 @@ class SimFrontend {
 
   /** `store` is the store that hosts the frontend. */
   static async open(client: SimClient, store?: StoreMachine): Promise<SimFrontend> {
-    const ownStore = store && nearbyReads(store);
+    const ownStore = store && nearbyReads(store, client.runtime);
     const { runtime } = client;
     const keyspace = await client.open(async (options) => {
       const opener = new KeyspaceOpener({ ...options, keyspace: keyspaceName, ownStore, runtime }, {}, silentLogger);
@@ -294,10 +295,25 @@ class SimFrontend {
  * A real frontend shares its store's process. The simulated one survives a crash of the store, so it has its
  * own connections, but it still uses the store's synchronous local reads.
  */
-function nearbyReads(machine: StoreMachine): OwnStore {
+function nearbyReads(machine: StoreMachine, runtime: Runtime): OwnStore {
+  const outliveCrash = ({ leader, term }: UnconfirmedRead): UnconfirmedRead => ({
+    term,
+    leader: {
+      confirmRead(readTerm, done, givesUp) {
+        const { promise, resolve } = Promise.withResolvers<object | null>();
+        const timer = runtime.after(1_000, () => resolve({ reason: 'crashed' }));
+        if (machine.runtime?.isPaused === false) leader.confirmRead(readTerm, resolve, givesUp);
+        void promise.then(done).finally(() => timer.cancel());
+      },
+    },
+  });
   return {
-    getNow: (keyspaceId, key) =>
-      machine.runtime?.isPaused === false ? machine.store?.kv.getNow(keyspaceId, key) : undefined,
+    getNow(keyspaceId, key, unconfirmed) {
+      const own: UnconfirmedRead[] = [];
+      const row = machine.runtime?.isPaused === false ? machine.store?.kv.getNow(keyspaceId, key, own) : undefined;
+      unconfirmed.push(...own.map(outliveCrash));
+      return row;
+    },
   };
 }
 

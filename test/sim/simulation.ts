@@ -251,6 +251,9 @@ class Simulation {
   }
 
   async run(): Promise<void> {
+    const { machines } = this.#cluster;
+    for (const [at, machine] of machines.entries())
+      machine.usesLeases = at >= machines.length * (1 - this.#plan.leaseShare);
     this.#clocks.begin();
     await this.#cluster.begin(keyspaceOf(this.#plan));
     // The other seeds verify that nothing depends on authentication.

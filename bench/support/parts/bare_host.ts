@@ -35,6 +35,9 @@ const nothing = (): void => undefined;
 export const ignoringHandlers: TransportHandlers = {
   peerUp: nothing,
   peerDown: nothing,
+  heard: nothing,
+  termCheck: nothing,
+  termCheckReply: nothing,
   messages: nothing,
   heartbeats: nothing,
   forward: nothing,

@@ -13,7 +13,7 @@ import { SharedReads } from './transactions/shared_reads.js';
 import type { TransactionPort } from './transactions/steps.js';
 import type { TransactionId } from '../../gen/skerry/v1/kv.js';
 import type { StreamDial } from '../../net/rpc/channel.js';
-import type { OwnStore } from '../../net/rpc/own_store.js';
+import type { OwnStore, UnconfirmedRead } from '../../net/rpc/own_store.js';
 import { PlacementClient, type PlacementOptions, type Routes } from './connections/placement_client.js';
 import { Router } from './router/router.js';
 import type { RouterLimits, RouterPort, RouterStats } from './router/router_port.js';
@@ -300,8 +300,8 @@ export class ClientCore implements RouterPort, TransactionPort {
   }
 
   /** See OwnStore. */
-  getNow(userKey: Buffer): Buffer | null | undefined {
-    return this.#ownStore?.getNow(this.keyspace.keyspaceId, userKey);
+  getNow(userKey: Buffer, unconfirmed: UnconfirmedRead[]): Buffer | null | undefined {
+    return this.#ownStore?.getNow(this.keyspace.keyspaceId, userKey, unconfirmed);
   }
 
   /** Whether a new call may begin. If not, refuse() must follow. The options need not be valid. */

@@ -2,6 +2,7 @@ import { type KeySpan, partitioningHash } from '../../model/encoded_key.js';
 import type { Runtime } from '../../base/runtime.js';
 import { runSliced } from '../../base/slices.js';
 import type { CopyOp, CopyPage, KeyRow, WriteResult } from '../../net/wire/kv_codec.js';
+import { confirmReads, type UnconfirmedRead } from '../../net/rpc/own_store.js';
 import { decodeRow, type DecodedRow } from '../../net/wire/row_codec.js';
 import { Signals } from './abort_signals.js';
 import type { SilentShardOptions } from './call.js';
@@ -133,12 +134,16 @@ export class KeyspaceClient {
   }
 
   /**
-   * Reads synchronously from the local store (`ownStore`). Returns undefined if that store cannot serve the
-   * read immediately. The result is valid only until other work runs, so use or copy it right away.
+   * Reads from the memory of the local store (`ownStore`). Returns undefined if that store cannot serve the read. A
+   * row is valid only until other work runs, so use or copy it right away. If the store must confirm the read, the
+   * result is a promise of a copy.
    */
-  getEntryNow(key: Buffer): DecodedRow | null | undefined {
-    const row = this.#core.getNow(key);
-    return row === null || row === undefined ? row : decodeRow(row);
+  getEntryNow(key: Buffer): DecodedRow | null | undefined | Promise<DecodedRow | null | undefined> {
+    const unconfirmed: UnconfirmedRead[] = [];
+    const row = this.#core.getNow(key, unconfirmed);
+    if (unconfirmed.length === 0) return row === null || row === undefined ? row : decodeRow(row);
+    const copy = row === null || row === undefined ? row : decodeRow(Buffer.from(row));
+    return confirmReads(unconfirmed).then((isConfirmed) => (isConfirmed ? copy : undefined));
   }
 
   exists(key: KeyLike, options: ReadOptions = noOptions): Promise<boolean> {

@@ -1,4 +1,5 @@
 import { toMapKey } from '../../model/encoded_key.js';
+import { confirmReads, type UnconfirmedRead } from '../../net/rpc/own_store.js';
 import { type ReadStamps, decodeReadStamps } from '../../net/wire/kv_codec.js';
 import { decodeRow, type DecodedRow } from '../../net/wire/row_codec.js';
 import { orderedReadBytesMax } from '../limits.js';
@@ -42,17 +43,25 @@ interface KeyReads {
 export async function readInOrder(context: BatchContext, keys: readonly Buffer[]): Promise<(DecodedRow | null)[]> {
   const budget = { bytes: orderedReadBytesMax };
   const rows: (DecodedRow | null)[] = [];
+  const unconfirmed: UnconfirmedRead[] = [];
   for (const key of keys) {
-    const row = readLocal(context, key, budget);
+    const row = readLocal(context, key, budget, unconfirmed);
     if (row === undefined) break;
     rows.push(row);
   }
-  if (rows.length === keys.length || budget.bytes < 0) return rows;
-  return rows.concat(await readInRounds(context, keys.slice(rows.length), budget));
+  const confirming = confirmReads(unconfirmed);
+  const isDone = rows.length === keys.length || budget.bytes < 0;
+  const rest = isDone ? [] : await readInRounds(context, keys.slice(rows.length), budget);
+  return (await confirming) ? rows.concat(rest) : [];
 }
 
-function readLocal({ core }: BatchContext, key: Buffer, budget: Budget): DecodedRow | null | undefined {
-  const row = core.getNow(key);
+function readLocal(
+  { core }: BatchContext,
+  key: Buffer,
+  budget: Budget,
+  unconfirmed: UnconfirmedRead[],
+): DecodedRow | null | undefined {
+  const row = core.getNow(key, unconfirmed);
   if (row === undefined || row === null) return row;
   return (budget.bytes -= row.length) < 0 ? undefined : decodeRow(Buffer.from(row));
 }
@@ -71,7 +80,7 @@ async function readInRounds(
     distinct.set(name, reads);
     return reads;
   });
-  const remote = new Set([...distinct.values()].filter(({ key }) => core.getNow(key) === undefined));
+  const remote = new Set([...distinct.values()].filter(({ key }) => core.getNow(key, []) === undefined));
   const differsFrom = (edge: KeyReads | undefined) => (one: KeyReads) =>
     !remote.has(one) || one.shardId !== edge?.shardId;
   const leading = Math.max(0, all.findIndex(differsFrom(all[0])));
@@ -84,11 +93,13 @@ async function readInRounds(
   };
 
   await readRemote('before', all.slice(0, trailingFrom));
-  for (const one of distinct.values()) if (!remote.has(one)) one.local = readLocal(context, one.key, budget);
+  const unconfirmed: UnconfirmedRead[] = [];
+  for (const one of distinct.values())
+    if (!remote.has(one)) one.local = readLocal(context, one.key, budget, unconfirmed);
   const unread = all.findIndex((one, at) => at < trailingFrom && one.before === undefined && one.local === undefined);
   const readable = unread === -1 ? all : all.slice(0, unread);
-  await readRemote('after', readable.slice(leading));
-  return takeOrderedRows(readable, leading);
+  const [isConfirmed] = await Promise.all([confirmReads(unconfirmed), readRemote('after', readable.slice(leading))]);
+  return isConfirmed ? takeOrderedRows(readable, leading) : [];
 }
 
 function takeOrderedRows(all: readonly KeyReads[], leading: number): (DecodedRow | null)[] {

@@ -19,6 +19,8 @@ export const hostLimits = Object.freeze({
   entryBytes: 1024 * 1024,
   /** Pending reads per group. Further reads fail as `busy`. */
   groupReads: 65_536,
+  /** Reads of all groups that wait for a term check. Further reads wait for a Raft round of their group. */
+  hostTermChecks: 65_536,
   /** Read rounds in flight per group. Further reads wait until a round completes. */
   groupReadRounds: 4,
   /** Bytes of entries per apply pass, which blocks the event loop. The rest waits for the next pass. */

@@ -28,7 +28,8 @@ export async function get(call: GatewayCall, request: wire.GetRequest): Promise<
   const { consistency, maxStaleness } = toReadOptions(request);
   const timeoutMs = call.timeoutMs();
   // The store need not call itself through a socket. Its row is valid only now, so the value is copied.
-  const own = consistency === undefined && maxStaleness === undefined ? client.getEntryNow(key) : undefined;
+  const found = consistency === undefined && maxStaleness === undefined ? client.getEntryNow(key) : undefined;
+  const own = found instanceof Promise ? await found : found;
   if (own === null) return { entry: undefined };
   if (own !== undefined) return { entry: toEntry(key, { ...own, value: Buffer.from(own.value) }) };
   // A signal would cost more than the read that it could save.

@@ -6,6 +6,7 @@ import type { TimerHandle } from '../../base/runtime.js';
 import { findUnresponsiveShard, unresponsiveShardError } from '../../client/core/router/unresponsive_shards.js';
 import { mayHaveApplied } from '../../client/core/router/operation_errors.js';
 import { keyspaceRateLimit } from '../../model/wire_errors.js';
+import type { DecodedRow } from '../../net/wire/row_codec.js';
 import { clientOwner } from '../../client/core/write_caller.js';
 import type { CheckedWrite } from '../../client/core/transactions/checked_write.js';
 import { type ClientMutation, SkerryError, type SkerryErrorCode } from '../../client/index.js';
@@ -188,14 +189,14 @@ export class SlotQueues {
     const { client, runtime } = this.#options;
     const rowKey = keyRowIn(slot, key, database);
     const found = readRow && client.getEntryNow(rowKey);
-    if (readRow !== undefined && found === undefined) {
-      this.#readNow(slot, rowKey, task);
+    if (readRow !== undefined && (found === undefined || found instanceof Promise)) {
+      this.#readNow(slot, rowKey, task, found);
       return true;
     }
     let reply: Reply | undefined;
     let row: RedisRow | null | undefined;
     try {
-      if (found !== undefined) reply = readRow?.(found, args, runtime.wallMs());
+      if (found !== undefined && !(found instanceof Promise)) reply = readRow?.(found, args, runtime.wallMs());
       row = put?.(args, runtime.wallMs());
     } catch {
       return false;
@@ -207,7 +208,7 @@ export class SlotQueues {
   }
 
   /** The slot stays busy, so that a later write of the same pipeline cannot overtake the read. */
-  #readNow(slot: number, key: Buffer, task: Task): void {
+  #readNow(slot: number, key: Buffer, task: Task, own: Promise<DecodedRow | null | undefined> | undefined): void {
     const { client, runtime } = this.#options;
     this.#busy.add(slot);
     const done = (reply: Reply): void => {
@@ -215,10 +216,12 @@ export class SlotQueues {
       task.settle(reply);
       this.#start(slot);
     };
-    client.getEntry(key, plainReadOptions).then(
-      (row) => done(replyToRead(task, row, runtime.wallMs())),
-      (error: unknown) => done(toErrorReply(error)),
-    );
+    const reply = (row: DecodedRow | null | undefined): void => {
+      if (row !== undefined) done(replyToRead(task, row, runtime.wallMs()));
+      else client.getEntry(key, plainReadOptions).then(reply, (error: unknown) => done(toErrorReply(error)));
+    };
+    if (own === undefined) reply(undefined);
+    else void own.then(reply);
   }
 
   #putNow(slot: number, key: Buffer, row: RedisRow, settle: Task['settle']): void {

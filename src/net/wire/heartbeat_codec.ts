@@ -22,6 +22,8 @@ export interface HeartbeatBatch {
   readonly diskFull: boolean;
   /** Absent in the host heartbeats of placement members and of stores of cluster version 1. */
   readonly clock?: ClockSample | undefined;
+  /** The hosts that the sender has recently lost. */
+  readonly missingHostIds: readonly number[];
   /** MsgHeartbeat only. */
   readonly heartbeats: readonly GroupHeartbeat[];
   /** MsgHeartbeatResp only. */
@@ -55,6 +57,7 @@ const heartbeatsTag = (3 << 3) | 2;
 const responsesTag = (4 << 3) | 2;
 const diskFullTag = (5 << 3) | 0;
 const clockTag = (6 << 3) | 2;
+const missingHostsTag = (7 << 3) | 2;
 /** The fields of a ClockSample in the order of their numbers, from 1 on. All are varints. */
 const clockFields = [
   'timeMs',
@@ -68,8 +71,9 @@ const clockFields = [
 const clockBytesMax = 2 + 9 * clockFields.length;
 
 /** Returns an upper bound on the encoded size of a store heartbeat. */
-export function heartbeatBatchBytesMax({ heartbeats, responses }: HeartbeatBatch): number {
-  return batchHeaderBytesMax + clockBytesMax + (heartbeats.length + responses.length) * rowBytesMax;
+export function heartbeatBatchBytesMax({ heartbeats, responses, missingHostIds }: HeartbeatBatch): number {
+  const rowsBytes = (heartbeats.length + responses.length) * rowBytesMax;
+  return batchHeaderBytesMax + clockBytesMax + numbersFieldSize(missingHostIds) + rowsBytes;
 }
 
 export function encodeHeartbeatBatch({
@@ -77,6 +81,7 @@ export function encodeHeartbeatBatch({
   syncAgeMs,
   diskFull,
   clock,
+  missingHostIds,
   heartbeats,
   responses,
 }: HeartbeatBatch): Buffer {
@@ -84,7 +89,7 @@ export function encodeHeartbeatBatch({
   let size = numberFieldSize(sequence) + numberFieldSize(syncAgeMs) + (diskFull ? 2 : 0);
   for (const list of lists) size += plainBytesFieldSize(list);
   if (clock !== undefined) size += bytesFieldSize(clockSize(clock));
-  const writer = new Writer(size);
+  const writer = new Writer(size + numbersFieldSize(missingHostIds));
   writer.numberField(sequenceTag, sequence);
   writer.numberField(syncAgeTag, syncAgeMs);
   for (const [at, list] of lists.entries()) writer.plainBytesField(at === 0 ? heartbeatsTag : responsesTag, list);
@@ -93,6 +98,7 @@ export function encodeHeartbeatBatch({
     writer.messageHeader(clockTag, clockSize(clock));
     for (const [at, name] of clockFields.entries()) writer.numberField((at + 1) << 3, clock[name]);
   }
+  writer.numbersField(missingHostsTag, missingHostIds);
   return writer.finish();
 }
 
@@ -129,6 +135,7 @@ export function readHeartbeatBatch(reader: Reader): HeartbeatBatch {
   let responses: GroupHeartbeat[] = [];
   let diskFull = false;
   let clock: ClockSample | undefined;
+  const missingHostIds: number[] = [];
   while (reader.more()) {
     const tag = reader.tag();
     if (tag === sequenceTag) sequence = reader.varint();
@@ -137,9 +144,9 @@ export function readHeartbeatBatch(reader: Reader): HeartbeatBatch {
     else if (tag === responsesTag) responses = reader.nested(readColumns);
     else if (tag === diskFullTag) diskFull = reader.bool();
     else if (tag === clockTag) clock = reader.nested(readClock);
-    else reader.skip(tag);
+    else if (tag >>> 3 !== missingHostsTag >>> 3 || !reader.numbers(tag, missingHostIds)) reader.skip(tag);
   }
-  return { sequence, syncAgeMs, diskFull, clock, heartbeats, responses };
+  return { sequence, syncAgeMs, diskFull, clock, missingHostIds, heartbeats, responses };
 }
 
 type HeartbeatColumn = (row: GroupHeartbeat) => number;

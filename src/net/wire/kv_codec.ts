@@ -61,6 +61,8 @@ export interface WireOp {
   readonly followingWrites?: readonly Buffer[] | undefined;
   /** The staleness that a follower read tolerates. Zero is the same as none. */
   readonly maxStalenessMs?: number | undefined;
+  /** True for a read that its caller validates later, so that the leader need not confirm it. */
+  readonly isProvisional?: boolean | undefined;
 }
 
 /** The bytes of an operation's content, for limits. */
@@ -162,6 +164,7 @@ const opVersionTag = (4 << 3) | 0;
 const opTimeoutTag = (5 << 3) | 0;
 const opConsistencyTag = (6 << 3) | 0;
 const opAllowForwardTag = (7 << 3) | 0;
+const opProvisionalTag = (18 << 3) | 0;
 /** These tags take two bytes. */
 const opFollowingWritesTag = (16 << 3) | 2;
 const opMaxStalenessTag = (17 << 3) | 0;
@@ -183,6 +186,7 @@ function opSize(op: WireOp): number {
     numberFieldSize(op.timeoutMs) +
     numberFieldSize(op.consistency) +
     (op.allowForward ? 2 : 0) +
+    (op.isProvisional === true ? 3 : 0) +
     (op.kind === OpKind.unknown ? 0 : bytesFieldSize(op.body.length) + (op.kind > OpKind.copy ? 1 : 0)) +
     (op.followingWrites?.reduce((sum, { length }) => sum + 1 + bytesFieldSize(length), 0) ?? 0) +
     (op.maxStalenessMs === undefined ? 0 : 2 + varintSize(op.maxStalenessMs))
@@ -210,9 +214,13 @@ function writeOp(writer: Writer, op: WireOp): void {
       writer.raw(write);
     }
   }
-  if (op.maxStalenessMs === undefined) return;
-  writer.varint(opMaxStalenessTag);
-  writer.varint(op.maxStalenessMs);
+  if (op.maxStalenessMs !== undefined) {
+    writer.varint(opMaxStalenessTag);
+    writer.varint(op.maxStalenessMs);
+  }
+  if (op.isProvisional !== true) return;
+  writer.varint(opProvisionalTag);
+  writer.varint(1);
 }
 
 function readOp(reader: Reader): WireOp {
@@ -226,6 +234,7 @@ function readOp(reader: Reader): WireOp {
   let kind: OpKind = OpKind.unknown;
   let followingWrites: Buffer[] | undefined;
   let maxStalenessMs: number | undefined;
+  let isProvisional: boolean | undefined;
   let body = emptyBytes;
   while (reader.more()) {
     const tag = reader.tag();
@@ -237,6 +246,7 @@ function readOp(reader: Reader): WireOp {
     else if (tag === opConsistencyTag) consistency = reader.uint32();
     else if (tag === opAllowForwardTag) allowForward = reader.bool();
     else if (tag === opMaxStalenessTag) maxStalenessMs = reader.uint32();
+    else if (tag === opProvisionalTag) isProvisional = reader.bool();
     else if (tag === opFollowingWritesTag) {
       reader.countItem();
       (followingWrites ??= []).push(reader.bytes());
@@ -262,6 +272,7 @@ function readOp(reader: Reader): WireOp {
     body,
     followingWrites,
     maxStalenessMs,
+    isProvisional,
   };
 }
 

@@ -3,6 +3,7 @@ import { encodeHeartbeatBatch, readHeartbeatBatch, type HeartbeatBatch } from '.
 import { raftMessageSize, readRaftMessage, writeRaftMessage, type GroupMessage } from './raft_message_codec.js';
 import { decodeGenerated, encodeGenerated } from './generated_messages.js';
 import { emptyBytes, Reader } from './reader.js';
+import { readTermCheck, termCheckSize, writeTermCheck, type TermCheck } from './term_check_codec.js';
 import { bytesFieldSize, numberFieldSize, optionalBytesFieldSize, plainBytesFieldSize, Writer } from './writer.js';
 
 /** Envelope: one frame between two hosts with the messages of all groups. */
@@ -32,6 +33,8 @@ export interface Envelope {
   readonly forwards: readonly Forwarded[];
   readonly forwardResponses: readonly Forwarded[];
   readonly removalNotices: readonly RemovalNotice[];
+  readonly termChecks: readonly TermCheck[];
+  readonly termCheckReplies: readonly TermCheck[];
   /** How far the sender's Raft log has come. It is absent instead of 0. */
   readonly logSequence?: number;
   /** Whether the sender has anchored its run at the receiver. It is absent instead of false. */
@@ -47,9 +50,11 @@ const forwardResponsesTag = (5 << 3) | 2;
 const removalNoticeTag = (6 << 3) | 2;
 const logSequenceTag = (7 << 3) | 0;
 const anchoredTag = (8 << 3) | 0;
+const termChecksTag = (9 << 3) | 2;
+const termCheckRepliesTag = (10 << 3) | 2;
 
 export function encodeEnvelope(envelope: Envelope): Buffer {
-  const { messages, forwards, forwardResponses, logSequence = 0 } = envelope;
+  const { messages, forwards, forwardResponses, termChecks, termCheckReplies, logSequence = 0 } = envelope;
   const anchored = envelope.anchored === true ? 1 : 0;
   const hello = envelope.hello === null ? null : encodeGenerated(HelloMessage, envelope.hello);
   const messageSizes = messages.map(({ groupId, message }) => raftMessageSize(groupId, message));
@@ -63,6 +68,8 @@ export function encodeEnvelope(envelope: Envelope): Buffer {
   for (const forward of forwards) size += bytesFieldSize(forwardSize(forward));
   for (const response of forwardResponses) size += bytesFieldSize(forwardSize(response));
   for (const notice of removalNotices) size += bytesFieldSize(notice.length);
+  for (const check of termChecks) size += bytesFieldSize(termCheckSize(check));
+  for (const reply of termCheckReplies) size += bytesFieldSize(termCheckSize(reply));
   const writer = new Writer(size);
   writer.optionalBytesField(helloTag, hello);
   for (const [i, { groupId, message }] of messages.entries()) {
@@ -75,7 +82,16 @@ export function encodeEnvelope(envelope: Envelope): Buffer {
   for (const notice of removalNotices) writer.bytesField(removalNoticeTag, notice);
   writer.numberField(logSequenceTag, logSequence);
   writer.numberField(anchoredTag, anchored);
+  writeTermChecks(writer, termChecksTag, termChecks);
+  writeTermChecks(writer, termCheckRepliesTag, termCheckReplies);
   return writer.finish();
+}
+
+function writeTermChecks(writer: Writer, tag: number, checks: readonly TermCheck[]): void {
+  for (const check of checks) {
+    writer.messageHeader(tag, termCheckSize(check));
+    writeTermCheck(writer, check);
+  }
 }
 
 /** @throws WireError */
@@ -87,6 +103,8 @@ export function decodeEnvelope(frame: Buffer): Envelope {
   const forwards: Forwarded[] = [];
   const forwardResponses: Forwarded[] = [];
   const removalNotices: RemovalNotice[] = [];
+  const termChecks: TermCheck[] = [];
+  const termCheckReplies: TermCheck[] = [];
   let logSequence = 0;
   let anchored = false;
   while (reader.more()) {
@@ -99,13 +117,36 @@ export function decodeEnvelope(frame: Buffer): Envelope {
     else if (tag === removalNoticeTag) removalNotices.push(decodeRemovalNotice(reader.bytes()));
     else if (tag === logSequenceTag) logSequence = reader.varint();
     else if (tag === anchoredTag) anchored = reader.varint() !== 0;
+    else if (tag === termChecksTag) termChecks.push(reader.nested(readTermCheck));
+    else if (tag === termCheckRepliesTag) termCheckReplies.push(reader.nested(readTermCheck));
     else reader.skip(tag);
   }
   // Nearly every frame has both fields.
   if (anchored && logSequence !== 0)
-    return { hello, messages, beat, forwards, forwardResponses, removalNotices, logSequence, anchored };
+    return {
+      hello,
+      messages,
+      beat,
+      forwards,
+      forwardResponses,
+      removalNotices,
+      termChecks,
+      termCheckReplies,
+      logSequence,
+      anchored,
+    };
   const position = { ...(logSequence !== 0 && { logSequence }), ...(anchored && { anchored }) };
-  return { hello, messages, beat, forwards, forwardResponses, removalNotices, ...position };
+  return {
+    hello,
+    messages,
+    beat,
+    forwards,
+    forwardResponses,
+    removalNotices,
+    termChecks,
+    termCheckReplies,
+    ...position,
+  };
 }
 
 function decodeRemovalNotice(bytes: Buffer): RemovalNotice {

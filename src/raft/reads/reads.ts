@@ -40,8 +40,18 @@ export function acceptRead(core: Core, leadership: Leadership, from: number, con
     completeRead(core, read, read.index);
     return true;
   }
-  if (!leadership.reads.add(read)) completeRead(core, read, readFailedIndex);
+  if (isConfirmedByRequest(core, leadership, from)) completeRead(core, read, read.index);
+  else if (!leadership.reads.add(read)) completeRead(core, read, readFailedIndex);
   return false;
+}
+
+/**
+ * A follower accepts a response only in the leader's term. If the two are a quorum, that proves as much as a
+ * round would (INV-10).
+ */
+function isConfirmedByRequest(core: Core, { ownTermCommitted, peers }: Leadership, from: number): boolean {
+  if (core.config.eager || from === core.id || !ownTermCommitted) return false;
+  return peers.hasQuorum(({ id }) => id === core.id || id === from);
 }
 
 /** Returns true if this leader's commit index is current and it holds a lease (INV-10, INV-15). */

@@ -3,6 +3,7 @@ import { silentLogger } from '../../base/logger.js';
 import { Prng } from '../../base/prng.js';
 import { toError } from '../../base/thrown.js';
 import { MemoryEngine } from '../../storage/memory/memory_engine.js';
+import { resolveRaftTiming } from '../../consensus/host/options.js';
 import { type AncestryOptions, AncestryTracker } from '../../consensus/log/ancestry/ancestry_tracker.js';
 import { openRaftLog, type RaftLog } from '../../consensus/log/raft_log.js';
 import { type DiskOperation, MemoryDisk } from '../simulated/memory_disk.js';
@@ -77,6 +78,8 @@ export abstract class Machine {
     ((beginRun: () => Promise<AncestryTracker>, log: RaftLog, runtime: VirtualRuntime) => Promise<void>) | null = null;
   /** If not 0, the id under which the Raft network knows this machine, which is a clone. */
   networkAlias = 0;
+  /** The setting `raft.leases`, from the next start on. */
+  usesLeases = false;
   state: 'down' | 'booting' | 'running' = 'down';
   /** While true, the machine does not boot. */
   isSwitchedOff = false;
@@ -153,6 +156,11 @@ export abstract class Machine {
     this.#stall('sleeps', (runtime) => runtime.sleep());
   }
 
+  /** Pauses the machine together with all its clocks, as a live migration does. */
+  halt(): void {
+    this.#stall('is halted with its clocks', (runtime) => runtime.halt());
+  }
+
   resume(): void {
     if (this.runtime?.isPaused !== true) return;
     this.environment.log(`${this.name} resumes`);
@@ -218,7 +226,9 @@ export abstract class Machine {
     const ancestry = await beginRun();
     this.ancestry = ancestry;
     const alias = this.networkAlias === 0 ? undefined : this.networkAlias;
-    const transport = new MemoryTransport({ ...common, ...host, ancestry, network, address: this.address, alias });
+    const raftTiming = resolveRaftTiming({ leases: this.usesLeases });
+    const self = { ...common, ...host, ancestry, raftTiming };
+    const transport = new MemoryTransport({ ...self, network, address: this.address, alias });
     this.environment.net.join(this, network, alias ?? host.hostId, runtime);
     return { disk, log, ancestry, transport, stagingDirectory: '/staging' };
   }

@@ -98,6 +98,7 @@ export class PlacementMachine extends Machine {
       directories: this.#directories,
       joined,
       settings: this.settings,
+      raft: { leases: this.usesLeases },
       connections: new MemberConnections(members, net.rpc.dial(this.name, runtime)),
       dialStore: net.rpc.dial(this.name, runtime),
       ...parts,

@@ -101,7 +101,7 @@ export class StoreMachine extends Machine {
       capacityBytes: 0,
       diskReserveBytes,
       // A low threshold lets shards hibernate between two operations.
-      raft: { hibernateAfterTicks: 4, compaction: this.compaction },
+      raft: { leases: this.usesLeases, hibernateAfterTicks: 4, compaction: this.compaction },
       // No injected fault excuses a contradiction, although the store survives it.
       onContradiction: (error) => this.environment.unexpected(error),
       fatal: this.fatal(runtime),

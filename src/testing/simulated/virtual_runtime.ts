@@ -103,6 +103,9 @@ export class VirtualRuntime implements Runtime {
   /** The time that the monotonic clock has missed during suspensions, at this process's clock rate. */
   #sleptMs = 0;
   #wallStepMs = 0;
+  /** True while all clocks stand still, and the time that the wall clock and the uptime have missed in that way. */
+  #isHalted = false;
+  #haltedMs = 0;
   /** The callbacks that became due while the process was paused. */
   #backlog: (() => void)[] = [];
 
@@ -129,8 +132,17 @@ export class VirtualRuntime implements Runtime {
     this.#asleepSinceMs ??= this.#elapsedMs();
   }
 
+  /** Like sleep(), but stops all clocks, as a hypervisor can. The process cannot tell afterwards. */
+  halt(): void {
+    this.sleep();
+    this.#isHalted = true;
+  }
+
   resume(): void {
-    if (this.#asleepSinceMs !== null) this.#sleptMs += this.#elapsedMs() - this.#asleepSinceMs;
+    const missedMs = this.#asleepSinceMs === null ? 0 : this.#elapsedMs() - this.#asleepSinceMs;
+    this.#sleptMs += missedMs;
+    if (this.#isHalted) this.#haltedMs += missedMs;
+    this.#isHalted = false;
     this.#asleepSinceMs = null;
     this.isPaused = false;
     const backlog = this.#backlog;
@@ -144,12 +156,12 @@ export class VirtualRuntime implements Runtime {
 
   /** Like the monotonic clock, but it includes the time in which the machine was suspended. */
   uptimeMs(): number {
-    return this.#offsetMs + this.#elapsedMs();
+    return this.#offsetMs + this.#elapsedMs() - this.#haltedMs;
   }
 
   /** Runs at the same rate as the monotonic clock, because one oscillator drives both. */
   wallMs(): number {
-    return this.#clock.wallOriginMs + Math.floor(this.#elapsedMs()) + this.#wallStepMs;
+    return this.#clock.wallOriginMs + Math.floor(this.#elapsedMs() - this.#haltedMs) + this.#wallStepMs;
   }
 
   /** Steps the wall clock, as an administrator or NTP would. */

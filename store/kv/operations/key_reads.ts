@@ -16,7 +16,13 @@ interface KeyRead {
 export interface KeyReadOperation extends ShardOperation<KeyRead> {
   decode(op: Pick<WireOp, 'kind' | 'body'>): KeyRead;
   /** Returns the row of the first key from memory, or undefined if the read would have to wait. */
-  readNow(read: KeyRead, op: OpDemand, machine: ShardStateMachine, group: ShardGroup): Buffer | null | undefined;
+  readNow(
+    read: KeyRead,
+    op: OpDemand,
+    machine: ShardStateMachine,
+    group: ShardGroup,
+    isAhead: boolean,
+  ): Buffer | null | undefined;
 }
 
 const noKeys: readonly Buffer[] = [];
@@ -40,7 +46,8 @@ export function keyReadOperation(reads: KvReads): KeyReadOperation {
     cost: ({ userKeys }) => Math.max(1, userKeys.length),
     serveNow: ({ userKeys, engineKeys }, op, machine, group, caller) =>
       reads.serveFromCache(op, machine, group, userKeys, engineKeys, caller),
-    readNow: ({ engineKeys }, op, machine, group) => reads.cachedRows(op, machine, group, engineKeys)?.[0],
+    readNow: ({ engineKeys }, op, machine, group, isAhead) =>
+      reads.cachedRows(op, machine, group, engineKeys, isAhead)?.[0],
     run: ({ userKeys, engineKeys }, call) => reads.read(call, userKeys, engineKeys),
   };
 }

@@ -13,9 +13,13 @@ import type {
   ReadFailure,
 } from '../../../src/consensus/host/host.js';
 import { MultiRaft } from '../../../src/consensus/host/multiraft.js';
-import type { MultiRaftOptionsInput } from '../../../src/consensus/host/options.js';
+import { type MultiRaftOptionsInput, resolveRaftTiming } from '../../../src/consensus/host/options.js';
 import { type LogRecord, openRaftLog, type RaftLog } from '../../../src/consensus/log/raft_log.js';
-import { MemoryNetwork, MemoryTransport } from '../../../src/testing/simulated/memory_network/memory_network.js';
+import {
+  type LinkPolicy,
+  MemoryNetwork,
+  MemoryTransport,
+} from '../../../src/testing/simulated/memory_network/memory_network.js';
 import { MemoryDisk } from '../../../src/testing/simulated/memory_disk.js';
 import { VirtualRuntime } from '../../../src/testing/simulated/virtual_runtime.js';
 import {
@@ -56,6 +60,9 @@ export interface ClusterOptions {
   readonly hosts?: number;
   readonly seed?: number;
   readonly options?: MultiRaftOptionsInput;
+  /** The hosts that use leases although `options` does not. */
+  readonly leaseHosts?: readonly number[];
+  readonly network?: { readonly policy: LinkPolicy; readonly packetLoss: () => number };
   readonly segmentBytes?: number;
   /** The clock rate of each host, by host id. The default is 1. */
   readonly clockRates?: Readonly<Record<number, number>>;
@@ -72,6 +79,8 @@ export class Cluster {
   readonly clock = new SimClock();
   readonly hosts = new Map<number, TestHost>();
   readonly network: MemoryNetwork;
+  /** A change takes effect at the next start of a host. */
+  readonly leaseHosts: Set<number>;
   readonly #settings: ClusterOptions;
   readonly #disks = new Map<number, MemoryDisk>();
   readonly #engines = new Map<number, MemoryEngine>();
@@ -81,7 +90,9 @@ export class Cluster {
   private constructor(settings: ClusterOptions) {
     this.#settings = settings;
     this.#prng = new Prng(settings.seed ?? 1);
+    this.leaseHosts = new Set(settings.leaseHosts);
     this.network = new MemoryNetwork({
+      ...settings.network,
       runtime: this.#newRuntime(),
       deliver: (hostId, receive) => {
         const host = this.hosts.get(hostId);
@@ -293,7 +304,7 @@ export class Cluster {
         disk,
         stagingDirectory: '/staging',
         callbacks: this.#callbacksOf(() => host),
-        options: this.#settings.options ?? {},
+        options: this.#optionsOf(hostId),
       }),
       machines: new Map(),
       writes,
@@ -309,11 +320,16 @@ export class Cluster {
     return host;
   }
 
+  #optionsOf(hostId: number): MultiRaftOptionsInput {
+    return { ...this.#settings.options, ...(this.leaseHosts.has(hostId) && { leases: true }) };
+  }
+
   #transportOf(hostId: number, runtime: VirtualRuntime): MemoryTransport {
     return new MemoryTransport({
       hostId,
       clusterId: 1,
       incarnation: ++this.#incarnation,
+      raftTiming: resolveRaftTiming(this.#optionsOf(hostId)),
       runtime,
       logger: silentLogger,
       network: this.network,

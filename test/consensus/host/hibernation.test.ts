@@ -1,4 +1,5 @@
 import t from 'tap';
+import { sleep } from '../../../src/base/runtime.js';
 import { defaultOptions, type MultiRaftOptionsInput } from '../../../src/consensus/host/options.js';
 import { ConfChangeTransition, ConfChangeType } from '../../../src/raft/confchange/conf_change.js';
 import { Cluster, type ClusterOptions } from './cluster.js';
@@ -178,19 +179,19 @@ t.test('when a host recovers, the leaders with a member there wake at a limited 
 t.test('a group in use does not hibernate', async (t) => {
   const cluster = await grown();
   for (let i = 0; i < 20; i++) {
-    await cluster.clock.resolve(cluster.read(1, 1, 'a'));
+    await cluster.clock.resolve(cluster.set(cluster.group(1, 1), 'a', 'x'));
     await cluster.clock.advance((quietTicks - 1) * tickMs);
     t.strictSame(hibernatingHosts(cluster, 1), []);
   }
   await cluster.close();
 });
 
-t.test('proposals, reads, transfers and membership changes wake a group temporarily', async (t) => {
+t.test('proposals, follower reads, transfers and membership changes wake a group temporarily', async (t) => {
   const cluster = await hibernatingCluster();
   const uses: (() => Promise<unknown>)[] = [
     () => cluster.set(cluster.group(1, 1), 'a', 'x'),
-    () => cluster.read(1, 1, 'a'),
-    () => cluster.read(2, 1, 'a'),
+    // The third replica takes no part in this read, so only the next heartbeat wakes it.
+    () => cluster.read(2, 1, 'a').then(() => sleep(cluster.host(2).runtime, heartbeatTicks * tickMs + 10)),
     async () => {
       cluster.group(1, 1).transferLeader(12);
       await cluster.clock.until(() => cluster.leaderHost(1) === 2, 'host 2 leads');

@@ -15,7 +15,7 @@ const leaseMs = (promiseMs * (100 - leaseMarginPercent)) / 100;
 
 /** Group 1, led by host 1, with a lease; its key `a` holds "old". */
 async function leased(settings: ClusterOptions = {}): Promise<Cluster> {
-  const cluster = await Cluster.start(settings);
+  const cluster = await Cluster.start({ ...settings, options: { leases: true, ...settings.options } });
   await cluster.addGroup(1, [1, 2, 3], 1);
   await cluster.waitForLeader(1);
   await cluster.clock.resolve(cluster.set(cluster.leaderGroup(1), 'a', 'old'));
@@ -293,7 +293,7 @@ t.test('a voter’s promise starts when the heartbeat arrives, not at its last t
 
 t.test('the lease clock expires leases and detects stalls', async (t) => {
   const clock = new VirtualClock();
-  const lease = new HostLeaseClock(new VirtualRuntime(clock, 1), { tickMs, electionTicks });
+  const lease = new HostLeaseClock(new VirtualRuntime(clock, 1), { tickMs, electionTicks, isAlone: false });
   t.equal(lease.promiseMs, promiseMs);
   t.equal(lease.leaseMs, leaseMs);
   const passes = async (ms: number): Promise<void> => {
@@ -318,7 +318,7 @@ t.test('the lease clock expires leases and detects stalls', async (t) => {
 t.test('a jump between the monotonic and wall clocks invalidates existing leases', async (t) => {
   const clock = new VirtualClock();
   const runtime = new VirtualRuntime(clock, 1);
-  const lease = new HostLeaseClock(runtime, { tickMs, electionTicks });
+  const lease = new HostLeaseClock(runtime, { tickMs, electionTicks, isAlone: false });
   const marginMs = promiseMs - leaseMs;
   const survives = async (what: () => Promise<void> | void): Promise<boolean> => {
     await clock.advance(1);

@@ -187,11 +187,13 @@ t.test('early campaigns above the limit per tick wait for later ticks', async (t
   for (const groupId of groups) await cluster.addGroup(groupId, [1, 2, 3], 1);
   for (const groupId of groups) await cluster.waitForLeader(groupId);
   for (const groupId of groups) await cluster.waitForCaughtUp(groupId);
-  await cluster.crashHost(1);
+  // The crash comes just after a tick, so that each step below has the campaigns of one tick.
+  await cluster.clock.advance(101 - (cluster.clock.nowMs % 100));
   let most = 0;
   let before = cluster.host(2).multiRaft.stats().electionsStarted;
+  await cluster.crashHost(1);
   for (let tick = 0; tick < 8; tick++) {
-    await cluster.clock.advance(100);
+    await cluster.clock.advance(tick === 0 ? 98 : 100);
     const now = cluster.host(2).multiRaft.stats().electionsStarted;
     most = Math.max(most, now - before);
     before = now;

@@ -83,7 +83,9 @@ t.test('the frame rate of idle hosts does not depend on the number of groups', a
 t.test('a host with many awake groups sends fewer heartbeats, and keeps its leaders and leases', async (t) => {
   const groupIds = Array.from({ length: 40 }, (_, at) => at + 1);
   const bytesSent = async (frequentHeartbeatGroups: number): Promise<number> => {
-    const cluster = await Cluster.start({ options: { hibernateAfterTicks: 0, limits: { frequentHeartbeatGroups } } });
+    const cluster = await Cluster.start({
+      options: { leases: true, hibernateAfterTicks: 0, limits: { frequentHeartbeatGroups } },
+    });
     for (const groupId of groupIds) await cluster.addGroup(groupId, [1, 2, 3], 1);
     for (const groupId of groupIds) await cluster.waitForLeader(groupId);
     await cluster.clock.advance(3_000);

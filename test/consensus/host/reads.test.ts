@@ -18,8 +18,8 @@ t.test('a read sees every write acknowledged before it, on the leader and on fol
   await cluster.close();
 });
 
-t.test('all reads of a turn share one round of heartbeats', async (t) => {
-  const cluster = await Cluster.start({ options: { leases: false } });
+t.test('all reads of a turn share one round', async (t) => {
+  const cluster = await Cluster.start();
   await cluster.addGroup(1, [1, 2, 3], 1);
   await cluster.waitForLeader(1);
   await cluster.waitForCaughtUp(1);
@@ -70,7 +70,7 @@ t.test(
 );
 
 t.test('a read that cannot be confirmed times out', async (t) => {
-  const cluster = await Cluster.start({ options: { readTimeoutTicks: 5, leases: false } });
+  const cluster = await Cluster.start({ options: { readTimeoutTicks: 5 } });
   await cluster.addGroup(1, [1, 2, 3], 1);
   await cluster.waitForLeader(1);
   await cluster.waitForCaughtUp(1);
@@ -80,25 +80,28 @@ t.test('a read that cannot be confirmed times out', async (t) => {
   await cluster.close();
 });
 
-t.test('read rounds in flight are limited, and waiting reads share the next round', async (t) => {
-  const cluster = await Cluster.start({ options: { leases: false, limits: { groupReadRounds: 1 } } });
-  await cluster.addGroup(1, [1, 2, 3], 1);
-  await cluster.waitForLeader(1);
-  await cluster.waitForCaughtUp(1);
-  const before = cluster.host(1).multiRaft.stats().readRounds;
-  const reads: Promise<unknown>[] = [];
-  for (let i = 0; i < 10; i++) {
-    reads.push(cluster.read(1, 1, 'a'));
-    await cluster.clock.settle();
-  }
-  t.equal(cluster.host(1).multiRaft.stats().readRounds - before, 1);
-  t.strictSame(
-    await cluster.clock.resolve(Promise.all(reads)),
-    Array.from({ length: 10 }, () => null),
-  );
-  t.equal(cluster.host(1).multiRaft.stats().readRounds - before, 2);
-  await cluster.close();
-});
+t.test(
+  'beyond the limit of term checks, Raft rounds in flight are limited, and waiting reads share the next round',
+  async (t) => {
+    const cluster = await Cluster.start({ options: { limits: { groupReadRounds: 1, hostTermChecks: 0 } } });
+    await cluster.addGroup(1, [1, 2, 3], 1);
+    await cluster.waitForLeader(1);
+    await cluster.waitForCaughtUp(1);
+    const before = cluster.host(1).multiRaft.stats().readRounds;
+    const reads: Promise<unknown>[] = [];
+    for (let i = 0; i < 10; i++) {
+      reads.push(cluster.read(1, 1, 'a'));
+      await cluster.clock.settle();
+    }
+    t.equal(cluster.host(1).multiRaft.stats().readRounds - before, 1);
+    t.strictSame(
+      await cluster.clock.resolve(Promise.all(reads)),
+      Array.from({ length: 10 }, () => null),
+    );
+    t.equal(cluster.host(1).multiRaft.stats().readRounds - before, 2);
+    await cluster.close();
+  },
+);
 
 t.test('the Reads queue', async (t) => {
   const settled: string[] = [];

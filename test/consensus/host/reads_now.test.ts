@@ -9,7 +9,7 @@ const { tickMs, electionTicks, heartbeatTicks, hibernateAfterTicks } = defaultOp
 
 /** Group 1, led by host 1, with a lease; its key `a` holds "old". */
 async function leased(settings: ClusterOptions = {}): Promise<Cluster> {
-  const cluster = await Cluster.start(settings);
+  const cluster = await Cluster.start({ ...settings, options: { leases: true, ...settings.options } });
   await cluster.addGroup(1, [1, 2, 3], 1);
   await cluster.waitForLeader(1);
   await cluster.clock.resolve(cluster.set(cluster.leaderGroup(1), 'a', 'old'));

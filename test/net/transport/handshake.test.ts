@@ -16,8 +16,14 @@ t.test('hosts with equal Raft timing accept each other', (t) => {
   t.end();
 });
 
+t.test('hosts with and without leases accept each other', (t) => {
+  t.equal(checkDialler(host(2), helloTo(host(1, { leases: false }), 2)), null);
+  t.equal(checkHelloReply(host(2), 1, helloTo(host(1, { leases: false }), 2)), null);
+  t.end();
+});
+
 t.test('hosts whose Raft timing differs reject each other, and say what to do', (t) => {
-  for (const change of [{ tickMs: 20 }, { electionTicks: 5 }, { leases: false }]) {
+  for (const change of [{ tickMs: 20 }, { electionTicks: 5 }]) {
     const refused = { reason: 'timingMismatch', message: /host 1 has raft\.tick_ms .* give host 1 the settings/ };
     assertMatch(t, checkDialler(host(2), helloTo(host(1, change), 2)), refused);
     assertMatch(t, checkHelloReply(host(2), 1, helloTo(host(1, change), 2)), refused);

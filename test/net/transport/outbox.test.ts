@@ -26,7 +26,16 @@ t.test('queued items are sent in one frame, which empties the outbox', (t) => {
   t.ok(outbox.addForward('forwards', { id: 2, payload: Buffer.from('x') }));
   t.ok(outbox.addForward('forwardResponses', { id: 3, payload: Buffer.from('y') }));
   t.ok(outbox.addRemovalNotice({ groupId: 5, replicaId: 6, confVer: 7, version: 8 }));
-  t.ok(outbox.addHeartbeats({ sequence: 9, syncAgeMs: 1, diskFull: false, heartbeats: [row], responses: [] }));
+  t.ok(
+    outbox.addHeartbeats({
+      sequence: 9,
+      syncAgeMs: 1,
+      diskFull: false,
+      missingHostIds: [],
+      heartbeats: [row],
+      responses: [],
+    }),
+  );
   assertMatch(t, take(outbox), {
     messages: [{ groupId: 1 }],
     forwards: [{ id: 2 }],
@@ -41,11 +50,19 @@ t.test('queued items are sent in one frame, which empties the outbox', (t) => {
 
 t.test('queued heartbeats are merged, keeping all rows and the newer sequence number', (t) => {
   const outbox = new FrameQueue();
-  outbox.addHeartbeats({ sequence: 1, syncAgeMs: 10, diskFull: false, heartbeats: [row], responses: [] });
+  outbox.addHeartbeats({
+    sequence: 1,
+    syncAgeMs: 10,
+    diskFull: false,
+    missingHostIds: [],
+    heartbeats: [row],
+    responses: [],
+  });
   outbox.addHeartbeats({
     sequence: 2,
     syncAgeMs: 20,
     diskFull: true,
+    missingHostIds: [],
     heartbeats: [{ ...row, groupId: 7 }],
     responses: [row],
   });
@@ -54,6 +71,7 @@ t.test('queued heartbeats are merged, keeping all rows and the newer sequence nu
     sequence: 2,
     syncAgeMs: 20,
     diskFull: true,
+    missingHostIds: [],
     heartbeats: [row, { ...row, groupId: 7 }],
     responses: [row],
   });
@@ -66,7 +84,16 @@ t.test('at the message limit, nothing is accepted until a frame is sent', (t) =>
   let taken = 0;
   while (outbox.addMessage({ groupId: 1, message })) taken++;
   t.equal(taken, outboxMessagesMax);
-  t.notOk(outbox.addHeartbeats({ sequence: 1, syncAgeMs: 1, diskFull: false, heartbeats: [], responses: [] }));
+  t.notOk(
+    outbox.addHeartbeats({
+      sequence: 1,
+      syncAgeMs: 1,
+      diskFull: false,
+      missingHostIds: [],
+      heartbeats: [],
+      responses: [],
+    }),
+  );
   t.equal(take(outbox).messages.length, outboxMessagesMax);
   t.ok(outbox.addMessage({ groupId: 1, message }));
   t.end();
@@ -75,8 +102,19 @@ t.test('at the message limit, nothing is accepted until a frame is sent', (t) =>
 t.test('the rows of a coalesced heartbeat count as messages', (t) => {
   const outbox = new FrameQueue();
   const heartbeats = Array.from({ length: outboxMessagesMax - 1 }, () => row);
-  t.notOk(outbox.addHeartbeats({ sequence: 1, syncAgeMs: 1, diskFull: false, heartbeats, responses: [row] }));
-  t.ok(outbox.addHeartbeats({ sequence: 1, syncAgeMs: 1, diskFull: false, heartbeats, responses: [] }));
+  t.notOk(
+    outbox.addHeartbeats({
+      sequence: 1,
+      syncAgeMs: 1,
+      diskFull: false,
+      missingHostIds: [],
+      heartbeats,
+      responses: [row],
+    }),
+  );
+  t.ok(
+    outbox.addHeartbeats({ sequence: 1, syncAgeMs: 1, diskFull: false, missingHostIds: [], heartbeats, responses: [] }),
+  );
   t.end();
 });
 

@@ -56,7 +56,14 @@ t.test('every kind of item arrives unchanged in both directions', async (t) => {
   t.teardown(() => Promise.all([a.stop(), b.stop()]));
   await join(a, b);
   const row = { groupId: 1, from: 2, to: 3, term: 4, commit: 5, context: 6, sleep: HeartbeatFlag.hibernate };
-  const beat = { sequence: 9, syncAgeMs: 10, diskFull: true, heartbeats: [row], responses: [{ ...row, groupId: 2 }] };
+  const beat = {
+    sequence: 9,
+    syncAgeMs: 10,
+    diskFull: true,
+    missingHostIds: [],
+    heartbeats: [row],
+    responses: [{ ...row, groupId: 2 }],
+  };
   for (const [from, to] of [
     [a, b],
     [b, a],

@@ -167,7 +167,10 @@ const op = record({
   consistency: fc.constantFrom(0 as const, 1 as const, 2 as const, 3 as const),
   allowForward: flag,
   followingWrites: fc.array(bytes, { maxLength: 3 }),
-  bound: fc.record({ maxStalenessMs: fc.nat({ max: 2 ** 32 - 1 }) }, { requiredKeys: [], noNullPrototype: true }),
+  bound: fc.record(
+    { maxStalenessMs: fc.nat({ max: 2 ** 32 - 1 }), provisional: fc.constant(true) },
+    { requiredKeys: [], noNullPrototype: true },
+  ),
 }).map(({ content: { kind, body, op: genOp }, followingWrites, bound, ...head }) => ({
   ours: {
     ...head,
@@ -175,6 +178,7 @@ const op = record({
     body,
     followingWrites: followingWrites.length === 0 ? undefined : followingWrites,
     maxStalenessMs: bound.maxStalenessMs,
+    isProvisional: bound.provisional,
   },
   theirs: { ...head, ...bound, op: genOp, followingWrites },
 }));

@@ -121,6 +121,7 @@ const beat: fc.Arbitrary<wire.HeartbeatBatch> = record({
       nil: undefined,
     },
   ),
+  missingHostIds: fc.array(id, { maxLength: 3 }),
   heartbeats: fc.array(heartbeat, { maxLength: 5 }),
   responses: fc.array(heartbeat, { maxLength: 5 }),
 });
@@ -138,9 +139,17 @@ function toGenColumns(rows: readonly wire.GroupHeartbeat[]): gen.HeartbeatColumn
   };
 }
 
-const raftTiming = fc.option(record({ tickMs: uint32, electionTicks: uint32, leases: fc.boolean() }), {
-  nil: undefined,
-});
+const raftTiming = fc.option(
+  record({
+    tickMs: uint32,
+    electionTicks: uint32,
+    leases: fc.boolean(),
+    usesLeases: fc.constantFrom(true, false, undefined),
+  }),
+  {
+    nil: undefined,
+  },
+);
 const run = record({ runId: id, startSequence: id, startedAtMs: id });
 const lineage = record({
   logId: fc.constant('0123456789abcdef'),
@@ -169,6 +178,7 @@ const hello = record({
   refuses: fc.constantFrom(true, undefined),
   clusterVersionMax: fc.option(uint32, { nil: undefined }),
 });
+const termCheck = record({ round: id, numbers: fc.array(id, { maxLength: 6 }) });
 const forwarded = record({ id, payload: bytes });
 
 const envelopeBody = record({
@@ -178,6 +188,8 @@ const envelopeBody = record({
   forwards: fc.array(forwarded, { maxLength: 3 }),
   forwardResponses: fc.array(forwarded, { maxLength: 3 }),
   removalNotices: fc.array(record({ groupId: id, replicaId: id, confVer: id, version: id }), { maxLength: 3 }),
+  termChecks: fc.array(termCheck, { maxLength: 2 }),
+  termCheckReplies: fc.array(termCheck, { maxLength: 2 }),
 });
 const envelope: fc.Arbitrary<wire.Envelope> = fc
   .tuple(envelopeBody, id, fc.boolean())
@@ -201,9 +213,12 @@ function toGenEnvelope(e: wire.Envelope): gen.Envelope {
             syncAgeMs: e.beat.syncAgeMs,
             diskFull: e.beat.diskFull,
             clock: e.beat.clock,
+            missingHostIds: [...e.beat.missingHostIds],
             heartbeats: toGenColumns(e.beat.heartbeats),
             responses: toGenColumns(e.beat.responses),
           },
+    termChecks: e.termChecks.map(({ round, numbers }) => ({ round, numbers: [...numbers] })),
+    termCheckReplies: e.termCheckReplies.map(({ round, numbers }) => ({ round, numbers: [...numbers] })),
     forwards: [...e.forwards],
     forwardResponses: [...e.forwardResponses],
     gone: e.removalNotices.map(({ groupId, replicaId, confVer, version }) => ({
@@ -240,6 +255,8 @@ t.test('messages without packed fields are byte for byte those of the generated 
         forwards: [],
         forwardResponses: [],
         removalNotices: [],
+        termChecks: [],
+        termCheckReplies: [],
       });
       const theirs = gen.Envelope.create({ messages: [toGenMessage(groupId, plain)] });
       same(ours, gen.Envelope.encode(theirs).finish());
@@ -300,6 +317,8 @@ t.test('local and unknown message types are rejected on the wire', (t) => {
         forwards: [],
         forwardResponses: [],
         removalNotices: [],
+        termChecks: [],
+        termCheckReplies: [],
       }),
     { name: 'AssertionError' },
   );

@@ -5,6 +5,7 @@ import { instantMutants } from './instant_mutants.js';
 import { lifecycleMutants } from './lifecycle_mutants.js';
 import type { SimMutant } from './mutant.js';
 import { placementMutants } from './placement_mutants.js';
+import { readMutants } from './read_mutants.js';
 import { recoveryMutants } from './recovery_mutants.js';
 import { regressions } from './regressions.js';
 
@@ -570,6 +571,7 @@ export const simMutants: readonly SimMutant[] = [
   ...instantMutants,
   ...placementMutants,
   ...lifecycleMutants,
+  ...readMutants,
   ...recoveryMutants,
   ...regressions,
 ];

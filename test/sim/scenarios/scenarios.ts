@@ -33,6 +33,7 @@ import {
 import { storeLosesPackets } from './network_scenarios.js';
 import { contradictedReplicaRestarts, rebuildDuringMove, restartDuringMove } from './proof_scenarios.js';
 import { appendsAreDuplicated, laggardCampaigns, leaderIsCutOff, transferIsLost } from './raft_scenarios.js';
+import { haltedLeaderIsRead, lateReplyMeetsRead, successorIsRead } from './read_scenarios.js';
 import {
   boundedReadsSpanSplit,
   mergeWithLostSource,
@@ -79,6 +80,9 @@ const scenarios = {
   laggardCampaigns,
   leaderIsCutOff,
   transferIsLost,
+  haltedLeaderIsRead,
+  lateReplyMeetsRead,
+  successorIsRead,
   valuesAreCold,
   writesAreTorn,
   memberIsDestroyed,

@@ -8,12 +8,19 @@ import { set, swap } from '../support/machine_driver.js';
 import { StoreWorld } from '../support/store_world.js';
 
 /** Returns the kind of the result if execute() responds synchronously, and null otherwise. */
-function answerNow(world: StoreWorld, storeId: number, kind: OpKind, body: Buffer, consistency = 0): ResultKind | null {
+function answerNow(
+  world: StoreWorld,
+  storeId: number,
+  kind: OpKind,
+  body: Buffer,
+  consistency = 0,
+  isProvisional = false,
+): ResultKind | null {
   const { kv } = world.store(storeId).store;
   const head = { id: 1, shardId: 1, confVer: 0, version: 0, timeoutMs: 1_000, allowForward: false };
   const answers: ResultKind[] = [];
   const respond = (_op: WireOp, resultKind: ResultKind): void => void answers.push(resultKind);
-  kv.execute({ ...head, consistency, kind, body }, { identity: anonymous, load: null, respond });
+  kv.execute({ ...head, consistency, isProvisional, kind, body }, { identity: anonymous, load: null, respond });
   const [atOnce = null] = answers;
   kv.flush();
   return atOnce;
@@ -21,8 +28,8 @@ function answerNow(world: StoreWorld, storeId: number, kind: OpKind, body: Buffe
 
 const keyA = Buffer.from('a');
 
-t.test('the leader serves cached values synchronously', async (t) => {
-  const world = await StoreWorld.start();
+t.test('a leader with a lease serves cached values synchronously', async (t) => {
+  const world = await StoreWorld.start(3, 1, { leases: true });
   await world.create(world.shard(1, [1, 2, 3]));
   await world.write(1, [set('a', '1')]);
   await world.clock.advance(1_000);
@@ -43,6 +50,23 @@ t.test('the leader serves cached values synchronously', async (t) => {
   await world.close();
 });
 
+t.test('a leader holds a cached response until a majority has confirmed it, unless it is provisional', async (t) => {
+  const world = await StoreWorld.start();
+  await world.create(world.shard(1, [1, 2, 3]));
+  await world.write(1, [set('a', '1')]);
+  await world.clock.advance(1_000);
+  const { kv, multi } = world.store(1).store;
+  const { readRounds } = multi.stats();
+  t.equal(answerNow(world, 1, OpKind.get, keyA, Consistency.LINEARIZABLE, true), ResultKind.get);
+  await world.clock.advance(50);
+  t.equal(multi.stats().readRounds, readRounds);
+  t.equal(answerNow(world, 1, OpKind.get, keyA), null);
+  t.equal(kv.admission.store.count, 1, 'a held response counts as in flight');
+  await world.clock.advance(50);
+  t.strictSame([kv.admission.store.count, multi.stats().readRounds], [0, readRounds + 1]);
+  await world.close();
+});
+
 t.test('a fast-path read sees every acknowledged write', async (t) => {
   const world = await StoreWorld.start();
   await world.create(world.shard(1, [1, 2, 3]));
@@ -56,7 +80,7 @@ t.test('a fast-path read sees every acknowledged write', async (t) => {
 });
 
 t.test('a partitioned leader serves no fast-path read once a new leader has accepted a write', async (t) => {
-  const world = await StoreWorld.start();
+  const world = await StoreWorld.start(3, 1, { leases: true });
   await world.create(world.shard(1, [1, 2, 3]));
   await world.write(1, [set('a', 'old')]);
   await world.clock.advance(1_000);

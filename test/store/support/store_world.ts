@@ -145,6 +145,7 @@ export class FakePlacement {
 export interface WorldOptions {
   /** The size of a store's Raft log cache. */
   readonly raftLogCacheBytes?: number;
+  readonly leases?: boolean;
   readonly diskReserveBytes?: number;
   /** The version with which the stores start. Default: the latest. */
   readonly clusterVersion?: number;
@@ -218,6 +219,7 @@ class ScriptedStoreMachine extends Machine {
       engine: new CachedEngine(engine, cacheBytesMin),
       memory: createStoreMemory(memoryBytesRecommended),
       raftLog,
+      raft: { leases: this.#options.leases },
       ancestry,
       transport,
       connector: this.#placement.connector(storeId, runtime),

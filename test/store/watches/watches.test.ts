@@ -266,8 +266,10 @@ t.test('a partitioned leader opens no watch once a new leader has accepted a wri
   for (const other of [2, 3]) world.network.partition(1, other);
   const leads = (storeId: number): boolean => world.store(storeId).store.multi.group(1)?.isLeader() === true;
   await world.clock.until(() => leads(2) || leads(3), 'another leader');
-  t.ok(leads(1), 'it does not know');
   await world.write(leads(2) ? 2 : 3, [set('a', 'new')]);
+  // The old leader then steps down within the deadline of the watch.
+  await world.clock.advance(700);
+  t.ok(leads(1), 'it does not know');
   client.watch(1, {});
   await world.clock.until(() => client.received.get(1)?.length === 1, 'a response');
   t.strictSame(client.take(1), ['notLeader']);

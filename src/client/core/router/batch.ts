@@ -22,6 +22,8 @@ export interface BatchContext extends Pick<SubmitOptions, 'onLockedKey'> {
   readonly core: ClientCore;
   readonly consistency: number;
   readonly maxStalenessMs?: number | undefined;
+  /** See WireOp. */
+  readonly isProvisional?: boolean | undefined;
   readonly deadlineMs: number;
   readonly signal: AbortSignal | undefined;
   readonly onSilentShard?: OnSilentShard | undefined;
@@ -142,14 +144,14 @@ function startWrite(context: BatchContext, items: readonly BatchItem<Mutation>[]
 }
 
 export function createInit(
-  { consistency, maxStalenessMs, deadlineMs, owner }: BatchContext,
+  { consistency, maxStalenessMs, isProvisional, deadlineMs, owner }: BatchContext,
   items: readonly BatchItem<unknown>[],
   reject: OperationInit['reject'],
 ): OperationInit {
   // A transaction that has read only ranges has no items. Its coordinator routes each step.
   const key = items[0]?.encodedKey ?? Buffer.alloc(0);
   const bytes = items.reduce((sum, i) => sum + i.bytes, 0);
-  return { key, consistency, maxStalenessMs, deadlineMs, bytes, reject, owner };
+  return { key, consistency, maxStalenessMs, isProvisional, deadlineMs, bytes, reject, owner };
 }
 
 export function additionalKeys(items: readonly BatchItem<unknown>[]): Buffer[] {

@@ -71,6 +71,7 @@ export interface OperationInit {
   readonly key: Buffer;
   readonly consistency: number;
   readonly maxStalenessMs?: number | undefined;
+  readonly isProvisional?: boolean | undefined;
   /** The deadline on the runtime's monotonic clock. */
   readonly deadlineMs: number;
   /** Key and value bytes, for the limit on bytes in flight. */
@@ -102,6 +103,7 @@ export abstract class Operation extends OperationState implements WireOp, WheelE
   timeoutMs = 0;
   readonly consistency: number;
   readonly maxStalenessMs: number | undefined;
+  readonly isProvisional: boolean | undefined;
   readonly allowForward = false;
   body: Buffer = noBody;
 
@@ -159,6 +161,7 @@ export abstract class Operation extends OperationState implements WireOp, WheelE
     this.key = init.key;
     this.consistency = init.consistency;
     this.maxStalenessMs = init.maxStalenessMs;
+    this.isProvisional = init.isProvisional;
     this.deadlineMs = init.deadlineMs;
     this.bytes = init.bytes;
     this.reject = init.reject;

@@ -1,4 +1,5 @@
 import type { FootprintRange } from '../../../model/footprint.js';
+import { confirmReads, type UnconfirmedRead } from '../../../net/rpc/own_store.js';
 import { commandOpsMax, scanBytesMax } from '../../../base/limits.js';
 import { isIdempotencyKey } from '../../../net/wire/client_rows.js';
 import { type ReadStamps, type Check, decodeReadStamps } from '../../../net/wire/kv_codec.js';
@@ -32,6 +33,14 @@ export class ReadSet {
   responses = 0;
   roundTrips = 0;
   hasAssumedRows = false;
+  /**
+   * After this many responses, the leaders need not confirm the reads of keys, because the transaction will
+   * validate those anyway.
+   */
+  provisionalAfter: number | null = null;
+  #hasProvisionalRows = false;
+  /** The reads from this process's store. They are confirmed only if the transaction commits no write. */
+  readonly #unconfirmed: UnconfirmedRead[] = [];
   readonly #context: BatchContext;
   /** Also contains prefetched keys that the transaction has not used. */
   readonly #fetched = new Map<string, FetchedKey>();
@@ -71,7 +80,7 @@ export class ReadSet {
     if (missing.length === 0) return;
     const count = this.#fetched.size + missing.length - (missing.some(isIdempotencyKey) ? 1 : 0);
     if (count > transactionKeysMax) throw tooManyReads(`${transactionKeysMax} keys`);
-    const { rows, stamps } = await this.fetch(missing);
+    const { rows, stamps } = await this.fetch(missing, true);
     for (const [at, key] of missing.entries()) {
       const name = this.toMapKey(key);
       // If two reads of a key overlap, the first result stands, so that reads are repeatable.
@@ -91,11 +100,11 @@ export class ReadSet {
   }
 
   /** Reads rows from the stores without remembering them. */
-  async fetch(keys: readonly Buffer[]): Promise<FetchedRows> {
+  async fetch(keys: readonly Buffer[], isValidated = false): Promise<FetchedRows> {
     this.roundTrips++;
     const turn = this.#waitForTurn(keys);
     if (turn !== null) await turn;
-    const fetched = await this.#fetchRows(keys);
+    const fetched = await this.#fetchRows(keys, isValidated);
     this.responses += fetched.isSnapshot ? 1 : Infinity;
     return fetched;
   }
@@ -148,8 +157,10 @@ export class ReadSet {
    */
   async isConsistent(): Promise<boolean | null> {
     const watched = this.ranges.filter(({ isWatched }) => isWatched === true);
-    if (this.responses > 1 && this.ranges.length > watched.length) return null;
-    const areKeysConsistent = this.responses <= 1 || (await this.#areKeysUnchanged());
+    const isOneResponse = this.responses <= 1 && !this.#hasProvisionalRows;
+    if (!isOneResponse && this.ranges.length > watched.length) return null;
+    const areKeysConsistent =
+      (isOneResponse && (await confirmReads(this.#unconfirmed))) || (await this.#areKeysUnchanged());
     if (areKeysConsistent !== true || watched.length === 0) return areKeysConsistent;
     return !(await Promise.all(watched.map((range) => range.isUnchanged(this.#context)))).includes(false);
   }
@@ -160,7 +171,7 @@ export class ReadSet {
     const keys = earlier.map(({ key }) => key);
     const lacksStamps = earlier.some(({ row, stamps }) => row === null && stamps === undefined);
     if (lacksStamps && keys.length > 1 && this.#context.core.findCommonShard(keys) === null) return null;
-    const { rows, stamps, isSnapshot } = await this.#fetchRows(keys);
+    const { rows, stamps, isSnapshot } = await this.#fetchRows(keys, false);
     if (earlier.some(({ row }, at) => rows[at]?.revision !== row?.revision)) return false;
     return isSnapshot || earlier.every((one, at) => one.row !== null || isUnwritten(one.stamps, stamps?.[at])) || null;
   }
@@ -173,10 +184,19 @@ export class ReadSet {
   }
 
   /** `isSnapshot` is true if the rows certainly came in one response. A split or merge changes the route. */
-  async #fetchRows(keys: readonly Buffer[]): Promise<FetchedRows & { readonly isSnapshot: boolean }> {
+  async #fetchRows(
+    keys: readonly Buffer[],
+    isValidated: boolean,
+  ): Promise<FetchedRows & { readonly isSnapshot: boolean }> {
     const shard = keys.length === 1 || keys.length > commandOpsMax ? null : this.#context.core.findCommonShard(keys);
-    const local = keys.length === 1 || shard !== null ? readOwnStore(this.#context.core, keys) : null;
-    const { rows, stamps } = local ?? (await fetchRows(this.#context, keys));
+    const unconfirmed: UnconfirmedRead[] = [];
+    let local = keys.length === 1 || shard !== null ? readOwnStore(this.#context.core, keys, unconfirmed) : null;
+    if (local !== null && isValidated) this.#unconfirmed.push(...unconfirmed);
+    else if (local !== null && !(await confirmReads(unconfirmed))) local = null;
+    const isProvisional =
+      local === null && isValidated && this.provisionalAfter !== null && this.responses >= this.provisionalAfter;
+    this.#hasProvisionalRows ||= isProvisional;
+    const { rows, stamps } = local ?? (await fetchRows(this.#context, keys, isProvisional || undefined));
     if (local === null && this.#context.lane === 'queued') this.#context.lane = 'continued';
     const isWhole = (): boolean => rows.reduce((sum, row) => sum + (row?.value.length ?? 0), 0) <= scanBytesMax;
     const isSnapshot =
@@ -196,22 +216,30 @@ export function isUnwritten(first: ReadStamps | undefined, second: ReadStamps | 
 }
 
 /** Reads without a request if this process is the store that leads the keys and has them in memory. */
-function readOwnStore(core: BatchContext['core'], keys: readonly Buffer[]): FetchedRows | null {
+function readOwnStore(
+  core: BatchContext['core'],
+  keys: readonly Buffer[],
+  unconfirmed: UnconfirmedRead[],
+): FetchedRows | null {
   const rows: FetchedRows['rows'] = [];
   for (const key of keys) {
-    const row = core.getNow(key);
+    const row = core.getNow(key, unconfirmed);
     if (row === undefined) return null;
     rows.push(row === null ? null : decodeRow(Buffer.from(row)));
   }
   return { rows };
 }
 
-async function fetchRows(context: BatchContext, keys: readonly Buffer[]): Promise<FetchedRows> {
+async function fetchRows(
+  context: BatchContext,
+  keys: readonly Buffer[],
+  isProvisional: true | undefined,
+): Promise<FetchedRows> {
   const { core, consistency, maxStalenessMs, deadlineMs, signal, onSilentShard, lane, call } = context;
   const [first] = keys;
   if (first !== undefined && keys.length === 1) {
     return new Promise((resolve, reject) => {
-      const init = { key: core.encodedKey(first), consistency, deadlineMs, bytes: first.length, reject };
+      const init = { key: core.encodedKey(first), consistency, isProvisional, deadlineMs, bytes: first.length, reject };
       const operation = getOperation(init, first, (row) => resolve({ rows: [row === null ? null : decodeRow(row)] }));
       core.submit(operation, context);
     });
@@ -226,7 +254,18 @@ async function fetchRows(context: BatchContext, keys: readonly Buffer[]): Promis
     return true;
   };
   // Spreading `context` into an object with another property would take a slow path of V8.
-  const stamping = { core, consistency, maxStalenessMs, deadlineMs, signal, onSilentShard, lane, call, onResponse };
+  const stamping = {
+    core,
+    consistency,
+    maxStalenessMs,
+    isProvisional,
+    deadlineMs,
+    signal,
+    onSilentShard,
+    lane,
+    call,
+    onResponse,
+  };
   for (const { key, row } of await batchGet(stamping, [...distinct.values()])) {
     found.set(key.toString('latin1'), decodeRow(Buffer.from(row)));
   }

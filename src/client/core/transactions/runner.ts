@@ -144,6 +144,8 @@ export class TransactionRunner {
         const counts = this.#policy?.mayReuseCounts(beganMs) === true ? progress.counts : [];
         progress.counts = [];
         transaction.reads.assumeCounts(counts);
+        // A frontend's read commands declare several responses consistent, and so avoid the validation.
+        if (request.isIndependent !== true) transaction.reads.provisionalAfter = request.keys.length > 0 ? 0 : 1;
         const committed = await this.#attempt(transaction, progress, request, context);
         if (committed !== null) return committed;
         request.onConflict?.();

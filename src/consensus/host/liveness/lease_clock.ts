@@ -15,6 +15,9 @@ export const leaseMarginPercent = 10;
  *     leader   ├─ round stamped, sent ──────────── lease ──────────────────┤← margin →
  *     voter             ├─ heard, stamped ────────────── promise ────────────────────┤ may vote
  *
+ * A host promises only what a peer relies on, which the peer says when it connects. Hosts with and without
+ * leases can therefore share groups, and a cluster in which none uses them elects without waiting.
+ *
  * The promise is one tick shorter than the minimum election timeout, because the tick in which the heartbeat
  * arrives may be nearly over. It therefore never delays an election timer. It runs on the voter's clock,
  * regardless of what the voter does in the meantime. After a restart, any promise of the previous process is
@@ -30,7 +33,7 @@ export const leaseMarginPercent = 10;
  * use only the monotonic clock, so a suspension can only lengthen them.
  *
  * Limitation: in a paused virtual machine, both clocks may stop. Its leases are then extended by the length
- * of the pause, until its clock is corrected or it hears from another host. Disable leases on such machines.
+ * of the pause, until its clock is corrected or it hears from another host. Leases are therefore off by default.
  */
 export class HostLeaseClock implements LeaseClock {
   readonly promiseMs: number;
@@ -38,6 +41,7 @@ export class HostLeaseClock implements LeaseClock {
   /** When this host was created. All promises of a previous process started earlier. */
   readonly startedMs: number;
   stampMs: number;
+  promisedAtMs: number;
   /** How often an event loop stall or a clock jump has invalidated the leases. */
   stalls = 0;
   readonly #runtime: Runtime;
@@ -48,7 +52,7 @@ export class HostLeaseClock implements LeaseClock {
   #lastTickMs: number;
   #voidToMs = -Infinity;
 
-  constructor(runtime: Runtime, options: Pick<MultiRaftOptions, 'tickMs' | 'electionTicks'>) {
+  constructor(runtime: Runtime, options: Pick<MultiRaftOptions, 'tickMs' | 'electionTicks' | 'isAlone'>) {
     const { tickMs, electionTicks } = options;
     this.#runtime = runtime;
     this.promiseMs = (electionTicks - 1) * tickMs;
@@ -57,6 +61,7 @@ export class HostLeaseClock implements LeaseClock {
     this.#tickGapMaxMs = tickMs + marginMs;
     this.#clockStepMaxMs = marginMs / 4;
     this.startedMs = this.stampMs = this.#lastTickMs = runtime.nowMs();
+    this.promisedAtMs = options.isAlone ? -Infinity : this.startedMs;
     this.#wallAheadMs = runtime.wallMs() - this.startedMs;
   }
 
@@ -66,6 +71,11 @@ export class HostLeaseClock implements LeaseClock {
    */
   stampNow(): void {
     this.stampMs = this.#readClock();
+  }
+
+  /** Called after stampNow() for each frame of a host that uses leases. */
+  promise(): void {
+    this.promisedAtMs = this.stampMs;
   }
 
   /** Called at the start of each tick. */

@@ -1,9 +1,7 @@
 import type { HostContext } from '../host_context.js';
-import type { ReadFailure } from '../host.js';
+import type { ReadDone, ReadFailure } from '../host.js';
 import { readFailedIndex, type ReadState } from '../../../raft/ready.js';
 import type { RawNode } from '../../../raft/raw_node.js';
-
-export type ReadDone = (failure: ReadFailure | null) => void;
 
 /** A batch of reads that share one read index. */
 interface Round {
@@ -24,7 +22,8 @@ interface ReadingPeer {
 type ReadingHost = Pick<HostContext, 'tick' | 'options' | 'counters'>;
 
 /**
- * Batches one group's linearizable reads and tracks them through three stages:
+ * Batches the linearizable reads of one group that no term check can confirm, such as those of a follower, and
+ * tracks them through three stages:
  *
  *     request ─▶ collecting ─▶ in flight (waits for the read index) ─▶ indexed (waits for apply) ─▶ done
  *
@@ -95,6 +94,13 @@ export class Reads {
     if (hasFailed) this.#complete(round.callbacks, this.#failure('notLeader'));
     else if (index <= this.#peer.appliedIndex) this.#complete(round.callbacks, null);
     else this.#indexed.push({ index, ...round });
+  }
+
+  /** Adds a read whose index a term check has confirmed. */
+  addIndexed(index: number, done: ReadDone): void {
+    const { tick, options } = this.#host;
+    this.#indexed.push({ index, context: 0, callbacks: [done], deadlineTick: tick + options.readTimeoutTicks });
+    this.#count++;
   }
 
   appliedTo(applied: number): void {

@@ -92,9 +92,16 @@ export class Outbox {
     return batch;
   }
 
-  /** Once per interval, schedules a host heartbeat to every connected host for the end of the turn (INV-61). */
+  /**
+   * Once per interval, schedules a host heartbeat to every connected host for the end of the turn (INV-61). In the
+   * other ticks, a pulse suffices to end a silence.
+   */
   tick(): void {
-    if (this.#host.tick % this.#host.options.heartbeatTicks !== 0) return;
+    if (this.#host.tick % this.#host.options.heartbeatTicks === 0) this.heartbeatAll();
+    else this.#host.transport.sendPulses();
+  }
+
+  heartbeatAll(): void {
     this.#due = true;
     this.#host.wake();
   }
@@ -120,6 +127,7 @@ export class Outbox {
       syncAgeMs: saturateUint32(Math.round(this.#host.syncAgeMs)),
       diskFull: this.#host.diskSpaceLevel !== 'enough',
       clock: this.#host.callbacks.clock?.sample(batch.hostId),
+      missingHostIds: this.#liveness.missingHostIds,
       ...takeRows(batch),
     });
   }

@@ -1076,6 +1076,11 @@ export interface BatchOp {
    * which also satisfies the bound. It is rejected with CONSISTENCY_STALE, where such a store would ignore it.
    */
   maxStalenessMs?: number | undefined;
+  /**
+   * With get or batch_get: the caller validates the result later, as a commit does, so the leader need not confirm
+   * that it still leads.
+   */
+  provisional?: boolean | undefined;
 }
 
 /**
@@ -8885,6 +8890,7 @@ function createBaseBatchOp(): BatchOp {
     op: undefined,
     followingWrites: [],
     maxStalenessMs: undefined,
+    provisional: undefined,
   };
 }
 
@@ -8948,6 +8954,9 @@ export const BatchOp: MessageFns<BatchOp> = {
     }
     if (message.maxStalenessMs !== undefined) {
       writer.uint32(136).uint32(message.maxStalenessMs);
+    }
+    if (message.provisional !== undefined) {
+      writer.uint32(144).bool(message.provisional);
     }
     return writer;
   },
@@ -9117,6 +9126,14 @@ export const BatchOp: MessageFns<BatchOp> = {
             message.maxStalenessMs = reader.uint32();
             continue;
           }
+          case 18: {
+            if (tag !== 144) {
+              break;
+            }
+
+            message.provisional = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -9205,6 +9222,7 @@ export const BatchOp: MessageFns<BatchOp> = {
     }
     message.followingWrites = object.followingWrites?.map((e) => e) || [];
     message.maxStalenessMs = object.maxStalenessMs ?? undefined;
+    message.provisional = object.provisional ?? undefined;
     return message;
   },
 };

@@ -222,11 +222,14 @@ export interface Label {
   value: string;
 }
 
-/** RaftTiming has the settings that read leases depend on. All hosts of a cluster need the same. */
+/** RaftTiming has the settings that a host's peers depend on. All hosts of a cluster need the same ticks. */
 export interface RaftTiming {
   tickMs: number;
   electionTicks: number;
+  /** Release 0.7.0 accepts only peers with its own value of raft.leases, which was true by default. */
   leases: boolean;
+  /** Whether the host serves reads under leases. If it is absent, leases says that. */
+  usesLeases?: boolean | undefined;
 }
 
 /** Store is one process with its disk. */
@@ -1432,7 +1435,7 @@ export const Label: MessageFns<Label> = {
 };
 
 function createBaseRaftTiming(): RaftTiming {
-  return { tickMs: 0, electionTicks: 0, leases: false };
+  return { tickMs: 0, electionTicks: 0, leases: false, usesLeases: undefined };
 }
 
 export const RaftTiming: MessageFns<RaftTiming> = {
@@ -1445,6 +1448,9 @@ export const RaftTiming: MessageFns<RaftTiming> = {
     }
     if (message.leases !== false) {
       writer.uint32(24).bool(message.leases);
+    }
+    if (message.usesLeases !== undefined) {
+      writer.uint32(32).bool(message.usesLeases);
     }
     return writer;
   },
@@ -1486,6 +1492,14 @@ export const RaftTiming: MessageFns<RaftTiming> = {
             message.leases = reader.bool();
             continue;
           }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.usesLeases = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1506,6 +1520,7 @@ export const RaftTiming: MessageFns<RaftTiming> = {
     message.tickMs = object.tickMs ?? 0;
     message.electionTicks = object.electionTicks ?? 0;
     message.leases = object.leases ?? false;
+    message.usesLeases = object.usesLeases ?? undefined;
     return message;
   },
 };

@@ -112,6 +112,8 @@ export interface StoreBeat {
   diskFull: boolean;
   /** Absent if the sender is a placement member. */
   clock: ClockSample | undefined;
+  /** The hosts that the sender has recently lost. An election begins once the hosts of a majority agree. */
+  missingHostIds: number[];
 }
 
 /** ClockSample is a store's contribution to the cluster time. Times are milliseconds since the Unix epoch. */
@@ -194,6 +196,19 @@ export interface Envelope {
   logSequence?: number | undefined;
   /** True once the sender has durably anchored its run at the receiver. */
   anchored?: boolean | undefined;
+  termChecks: TermCheck[];
+  termCheckReplies: TermCheck[];
+}
+
+/** TermCheck confirms the linearizable reads of all shards that the sender leads, or is the reply to that. */
+export interface TermCheck {
+  /** A reply repeats the number of its request. */
+  round: number;
+  /**
+   * A request has a shard id, a replica id and a term for each read. A reply has the positions of the reads whose
+   * replica is not in that term.
+   */
+  numbers: number[];
 }
 
 /**
@@ -985,7 +1000,15 @@ export const Hello: MessageFns<Hello> = {
 };
 
 function createBaseStoreBeat(): StoreBeat {
-  return { sequence: 0, syncAgeMs: 0, heartbeats: undefined, responses: undefined, diskFull: false, clock: undefined };
+  return {
+    sequence: 0,
+    syncAgeMs: 0,
+    heartbeats: undefined,
+    responses: undefined,
+    diskFull: false,
+    clock: undefined,
+    missingHostIds: [],
+  };
 }
 
 export const StoreBeat: MessageFns<StoreBeat> = {
@@ -1007,6 +1030,13 @@ export const StoreBeat: MessageFns<StoreBeat> = {
     }
     if (message.clock !== undefined) {
       ClockSample.encode(message.clock, writer.uint32(50).fork()).join();
+    }
+    if (message.missingHostIds.length !== 0) {
+      writer.uint32(58).fork();
+      for (const v of message.missingHostIds) {
+        writer.uint64(v);
+      }
+      writer.join();
     }
     return writer;
   },
@@ -1072,6 +1102,24 @@ export const StoreBeat: MessageFns<StoreBeat> = {
             message.clock = ClockSample.decode(reader, reader.uint32());
             continue;
           }
+          case 7: {
+            if (tag === 56) {
+              message.missingHostIds.push(longToNumber(reader.uint64()));
+
+              continue;
+            }
+
+            if (tag === 58) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.missingHostIds.push(longToNumber(reader.uint64()));
+              }
+
+              continue;
+            }
+
+            break;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1102,6 +1150,7 @@ export const StoreBeat: MessageFns<StoreBeat> = {
     message.diskFull = object.diskFull ?? false;
     message.clock =
       object.clock !== undefined && object.clock !== null ? ClockSample.fromPartial(object.clock) : undefined;
+    message.missingHostIds = object.missingHostIds?.map((e) => e) || [];
     return message;
   },
 };
@@ -1748,6 +1797,8 @@ function createBaseEnvelope(): Envelope {
     gone: [],
     logSequence: undefined,
     anchored: undefined,
+    termChecks: [],
+    termCheckReplies: [],
   };
 }
 
@@ -1776,6 +1827,12 @@ export const Envelope: MessageFns<Envelope> = {
     }
     if (message.anchored !== undefined) {
       writer.uint32(64).bool(message.anchored);
+    }
+    for (const v of message.termChecks) {
+      TermCheck.encode(v!, writer.uint32(74).fork()).join();
+    }
+    for (const v of message.termCheckReplies) {
+      TermCheck.encode(v!, writer.uint32(82).fork()).join();
     }
     return writer;
   },
@@ -1857,6 +1914,22 @@ export const Envelope: MessageFns<Envelope> = {
             message.anchored = reader.bool();
             continue;
           }
+          case 9: {
+            if (tag !== 74) {
+              break;
+            }
+
+            message.termChecks.push(TermCheck.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 10: {
+            if (tag !== 82) {
+              break;
+            }
+
+            message.termCheckReplies.push(TermCheck.decode(reader, reader.uint32()));
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1882,6 +1955,89 @@ export const Envelope: MessageFns<Envelope> = {
     message.gone = object.gone?.map((e) => GoneReplica.fromPartial(e)) || [];
     message.logSequence = object.logSequence ?? undefined;
     message.anchored = object.anchored ?? undefined;
+    message.termChecks = object.termChecks?.map((e) => TermCheck.fromPartial(e)) || [];
+    message.termCheckReplies = object.termCheckReplies?.map((e) => TermCheck.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseTermCheck(): TermCheck {
+  return { round: 0, numbers: [] };
+}
+
+export const TermCheck: MessageFns<TermCheck> = {
+  encode(message: TermCheck, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.round !== 0) {
+      writer.uint32(8).uint64(message.round);
+    }
+    if (message.numbers.length !== 0) {
+      writer.uint32(18).fork();
+      for (const v of message.numbers) {
+        writer.uint64(v);
+      }
+      writer.join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): TermCheck {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseTermCheck();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.round = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag === 16) {
+              message.numbers.push(longToNumber(reader.uint64()));
+
+              continue;
+            }
+
+            if (tag === 18) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.numbers.push(longToNumber(reader.uint64()));
+              }
+
+              continue;
+            }
+
+            break;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<TermCheck>): TermCheck {
+    return TermCheck.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<TermCheck>): TermCheck {
+    const message = createBaseTermCheck();
+    message.round = object.round ?? 0;
+    message.numbers = object.numbers?.map((e) => e) || [];
     return message;
   },
 };

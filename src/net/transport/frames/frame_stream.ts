@@ -32,6 +32,8 @@ export interface FrameListener {
   /** Called when the peer's preamble has arrived and has the same version. */
   opened?(): void;
   frame(bytes: Buffer): void;
+  /** Called when a further part of an incomplete frame has arrived. */
+  progressed?(): void;
   /** Called when the stream can accept more data after write() returned false. */
   drained(): void;
   /**

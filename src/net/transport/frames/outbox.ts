@@ -2,6 +2,7 @@ import { frameBytesMax } from '../../../base/limits.js';
 import { heartbeatBatchBytesMax } from '../../wire/heartbeat_codec.js';
 import { encodeEnvelope, forwardSize, type Forwarded } from '../../wire/raft_codec.js';
 import { raftMessageSize, type GroupMessage } from '../../wire/raft_message_codec.js';
+import { termCheckBytesMax, type TermCheck } from '../../wire/term_check_codec.js';
 import { envelopeBytesMax, outboxBytesMax, outboxMessagesMax } from '../limits.js';
 import type { HeartbeatBatch, RemovalNotice } from '../transport.js';
 
@@ -18,13 +19,25 @@ interface OpenEnvelope {
   forwards: Forwarded[];
   forwardResponses: Forwarded[];
   removalNotices: RemovalNotice[];
+  termChecks: TermCheck[];
+  termCheckReplies: TermCheck[];
   items: number;
   /** Upper bound of the encoded size. */
   bytes: number;
 }
 
 export function newEnvelope(): OpenEnvelope {
-  return { messages: [], beat: null, forwards: [], forwardResponses: [], removalNotices: [], items: 0, bytes: 0 };
+  return {
+    messages: [],
+    beat: null,
+    forwards: [],
+    forwardResponses: [],
+    removalNotices: [],
+    termChecks: [],
+    termCheckReplies: [],
+    items: 0,
+    bytes: 0,
+  };
 }
 
 /**
@@ -65,6 +78,12 @@ export class FrameQueue {
   addForward(list: 'forwards' | 'forwardResponses', item: Forwarded): boolean {
     if (!this.#reserve(1, forwardSize(item))) return false;
     this.#open[list].push(item);
+    return true;
+  }
+
+  addTermCheck(list: 'termChecks' | 'termCheckReplies', check: TermCheck): boolean {
+    if (!this.#reserve(1, termCheckBytesMax(check))) return false;
+    this.#open[list].push(check);
     return true;
   }
 

@@ -152,6 +152,7 @@ export class TcpStream implements FrameStream {
     if (this.#isClosed) return;
     try {
       this.#parser.push(chunk);
+      if (!this.#parser.isBetweenFrames()) this.#listener?.progressed?.();
     } catch (error) {
       if (!(error instanceof FramingError)) throw error;
       // The client's token may have expired or been revoked, so explain why the frame limit is so low.

@@ -1,6 +1,7 @@
 import type { Runtime } from '../../../base/runtime.js';
 import type { FrameListener, FrameStream, StreamClose } from '../../../net/transport/frames/frame_stream.js';
 import { streamBytesInFlightMax } from '../../../net/transport/limits.js';
+import { newEnvelope } from '../../../net/transport/frames/outbox.js';
 import { decodeEnvelope, encodeEnvelope } from '../../../net/wire/raft_codec.js';
 import { Direction } from '../direction.js';
 
@@ -101,16 +102,9 @@ export class MemoryLink {
   }
 
   #duplicate(frame: Buffer): void {
-    const { messages, beat } = decodeEnvelope(frame);
-    if (messages.length === 0 && beat === null) return;
-    const bytes = encodeEnvelope({
-      hello: null,
-      messages,
-      beat,
-      forwards: [],
-      forwardResponses: [],
-      removalNotices: [],
-    });
+    const { messages, beat, termChecks, termCheckReplies } = decodeEnvelope(frame);
+    if (messages.length + termChecks.length + termCheckReplies.length === 0 && beat === null) return;
+    const bytes = encodeEnvelope({ ...newEnvelope(), hello: null, messages, beat, termChecks, termCheckReplies });
     const { delayMaxMs } = this.#world.policy();
     this.#world.runtime.after(delayMaxMs * (1 + this.#world.runtime.random() * reorderDelays), () => {
       if (!this.#world.isCut()) this.#deliver({ kind: 'frame', bytes });

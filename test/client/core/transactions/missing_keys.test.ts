@@ -1,4 +1,5 @@
 import t from 'tap';
+import type { UnconfirmedRead } from '../../../../src/net/rpc/own_store.js';
 import { must } from '../../../../src/base/assert.js';
 import { nodeRuntime } from '../../../../src/base/node_runtime.js';
 import { KeyspaceClient } from '../../../../src/client/core/keyspace_client.js';
@@ -64,8 +65,10 @@ t.test('an unvalidated count includes the own writes, and does not conflict with
 t.test('an embedded client reads the rows that its own store has in memory without a request', async (t) => {
   let localReads = 0;
   const ownStore = {
-    getNow: (keyspaceId: number, key: Buffer): Buffer | null | undefined => {
-      const rows = cluster.stores.map((store) => must(store.ownStore, 'a running store').getNow(keyspaceId, key));
+    getNow: (keyspaceId: number, key: Buffer, unconfirmed: UnconfirmedRead[]): Buffer | null | undefined => {
+      const rows = cluster.stores.map((store) =>
+        must(store.ownStore, 'a running store').getNow(keyspaceId, key, unconfirmed),
+      );
       const row = rows.find((one) => one !== undefined);
       if (row !== undefined) localReads++;
       return row;

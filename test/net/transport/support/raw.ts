@@ -133,6 +133,8 @@ export function envelope(parts: Partial<Envelope>): Buffer {
     hello: null,
     messages: [],
     beat: null,
+    termChecks: [],
+    termCheckReplies: [],
     forwards: [],
     forwardResponses: [],
     removalNotices: [],

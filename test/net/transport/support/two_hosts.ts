@@ -32,6 +32,7 @@ export type Event =
 /** Handlers that record events and let a test wait for them. */
 export class Recorder implements TransportHandlers {
   readonly events: Event[] = [];
+  readonly heardFrom: number[] = [];
   onSnapshot: TransportHandlers['snapshot'] = () => Promise.reject(new Error('no snapshots here'));
   readonly #emitter = new EventEmitter();
 
@@ -41,6 +42,18 @@ export class Recorder implements TransportHandlers {
 
   peerDown(hostId: number): void {
     this.#record({ type: 'peerDown', hostId });
+  }
+
+  heard(from: number): void {
+    this.heardFrom.push(from);
+  }
+
+  termCheck(): never {
+    throw new Error('no host of these tests checks terms');
+  }
+
+  termCheckReply(): never {
+    return this.termCheck();
   }
 
   messages(from: number, messages: readonly GroupMessage[]): void {

@@ -756,6 +756,7 @@ type BatchOp struct {
 	Op              isBatchOp_Op `protobuf_oneof:"op"`
 	FollowingWrites [][]byte     `protobuf:"bytes,16,rep,name=following_writes,json=followingWrites,proto3" json:"following_writes,omitempty"`
 	MaxStalenessMs  *uint32      `protobuf:"varint,17,opt,name=max_staleness_ms,json=maxStalenessMs,proto3,oneof" json:"max_staleness_ms,omitempty"`
+	Provisional     *bool        `protobuf:"varint,18,opt,name=provisional,proto3,oneof" json:"provisional,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -885,6 +886,13 @@ func (x *BatchOp) GetMaxStalenessMs() uint32 {
 		return *x.MaxStalenessMs
 	}
 	return 0
+}
+
+func (x *BatchOp) GetProvisional() bool {
+	if x != nil && x.Provisional != nil {
+		return *x.Provisional
+	}
+	return false
 }
 
 type isBatchOp_Op interface {
@@ -1316,7 +1324,7 @@ const file_skerry_go_v1_kv_proto_rawDesc = "" +
 	"\x03ops\x18\x03 \x03(\v2\x15.skerry_go.v1.BatchOpR\x03ops\x12\x19\n" +
 	"\x05token\x18\x04 \x01(\tH\x00R\x05token\x88\x01\x01\x12!\n" +
 	"\fwire_version\x18\x05 \x01(\rR\vwireVersionB\b\n" +
-	"\x06_token\"\xc1\x03\n" +
+	"\x06_token\"\xf8\x03\n" +
 	"\aBatchOp\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x19\n" +
 	"\bshard_id\x18\x02 \x01(\x04R\ashardId\x12\x19\n" +
@@ -1331,9 +1339,11 @@ const file_skerry_go_v1_kv_proto_rawDesc = "" +
 	"\x06exists\x18\n" +
 	" \x01(\fH\x00R\x06exists\x12)\n" +
 	"\x10following_writes\x18\x10 \x03(\fR\x0ffollowingWrites\x12-\n" +
-	"\x10max_staleness_ms\x18\x11 \x01(\rH\x01R\x0emaxStalenessMs\x88\x01\x01B\x04\n" +
+	"\x10max_staleness_ms\x18\x11 \x01(\rH\x01R\x0emaxStalenessMs\x88\x01\x01\x12%\n" +
+	"\vprovisional\x18\x12 \x01(\bH\x02R\vprovisional\x88\x01\x01B\x04\n" +
 	"\x02opB\x13\n" +
-	"\x11_max_staleness_ms\"g\n" +
+	"\x11_max_staleness_msB\x0e\n" +
+	"\f_provisional\"g\n" +
 	"\rBatchResponse\x123\n" +
 	"\aresults\x18\x01 \x03(\v2\x19.skerry_go.v1.BatchResultR\aresults\x12!\n" +
 	"\fwire_version\x18\x02 \x01(\rR\vwireVersion\"\xd0\x01\n" +

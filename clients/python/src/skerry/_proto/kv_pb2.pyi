@@ -138,7 +138,7 @@ class AskStep(_message.Message):
     def __init__(self, id: _Optional[_Union[TransactionId, _Mapping]] = ..., primary_key: _Optional[bytes] = ..., revision: _Optional[int] = ..., clock: _Optional[int] = ..., lifetime_ms: _Optional[int] = ..., roll_back: _Optional[bool] = ...) -> None: ...
 
 class BatchOp(_message.Message):
-    __slots__ = ("id", "shard_id", "conf_ver", "version", "timeout_ms", "consistency", "allow_forward", "write", "get", "exists", "batch_get", "scan", "watch", "watch_more", "copy", "history", "read_snapshot", "following_writes", "max_staleness_ms")
+    __slots__ = ("id", "shard_id", "conf_ver", "version", "timeout_ms", "consistency", "allow_forward", "write", "get", "exists", "batch_get", "scan", "watch", "watch_more", "copy", "history", "read_snapshot", "following_writes", "max_staleness_ms", "provisional")
     ID_FIELD_NUMBER: _ClassVar[int]
     SHARD_ID_FIELD_NUMBER: _ClassVar[int]
     CONF_VER_FIELD_NUMBER: _ClassVar[int]
@@ -158,6 +158,7 @@ class BatchOp(_message.Message):
     READ_SNAPSHOT_FIELD_NUMBER: _ClassVar[int]
     FOLLOWING_WRITES_FIELD_NUMBER: _ClassVar[int]
     MAX_STALENESS_MS_FIELD_NUMBER: _ClassVar[int]
+    PROVISIONAL_FIELD_NUMBER: _ClassVar[int]
     id: int
     shard_id: int
     conf_ver: int
@@ -177,7 +178,8 @@ class BatchOp(_message.Message):
     read_snapshot: ReadSnapshotOp
     following_writes: _containers.RepeatedScalarFieldContainer[bytes]
     max_staleness_ms: int
-    def __init__(self, id: _Optional[int] = ..., shard_id: _Optional[int] = ..., conf_ver: _Optional[int] = ..., version: _Optional[int] = ..., timeout_ms: _Optional[int] = ..., consistency: _Optional[_Union[Consistency, str]] = ..., allow_forward: _Optional[bool] = ..., write: _Optional[_Union[WriteCommand, _Mapping]] = ..., get: _Optional[bytes] = ..., exists: _Optional[bytes] = ..., batch_get: _Optional[_Union[KeyList, _Mapping]] = ..., scan: _Optional[_Union[ScanOp, _Mapping]] = ..., watch: _Optional[_Union[ScanOp, _Mapping]] = ..., watch_more: _Optional[_Union[WatchMore, _Mapping]] = ..., copy: _Optional[_Union[CopyOp, _Mapping]] = ..., history: _Optional[_Union[HistoryOp, _Mapping]] = ..., read_snapshot: _Optional[_Union[ReadSnapshotOp, _Mapping]] = ..., following_writes: _Optional[_Iterable[bytes]] = ..., max_staleness_ms: _Optional[int] = ...) -> None: ...
+    provisional: bool
+    def __init__(self, id: _Optional[int] = ..., shard_id: _Optional[int] = ..., conf_ver: _Optional[int] = ..., version: _Optional[int] = ..., timeout_ms: _Optional[int] = ..., consistency: _Optional[_Union[Consistency, str]] = ..., allow_forward: _Optional[bool] = ..., write: _Optional[_Union[WriteCommand, _Mapping]] = ..., get: _Optional[bytes] = ..., exists: _Optional[bytes] = ..., batch_get: _Optional[_Union[KeyList, _Mapping]] = ..., scan: _Optional[_Union[ScanOp, _Mapping]] = ..., watch: _Optional[_Union[ScanOp, _Mapping]] = ..., watch_more: _Optional[_Union[WatchMore, _Mapping]] = ..., copy: _Optional[_Union[CopyOp, _Mapping]] = ..., history: _Optional[_Union[HistoryOp, _Mapping]] = ..., read_snapshot: _Optional[_Union[ReadSnapshotOp, _Mapping]] = ..., following_writes: _Optional[_Iterable[bytes]] = ..., max_staleness_ms: _Optional[int] = ..., provisional: _Optional[bool] = ...) -> None: ...
 
 class BatchRequest(_message.Message):
     __slots__ = ("cluster_id", "store_id", "ops", "token", "wire_version")
