@@ -23,6 +23,7 @@ const workloads: Readonly<Record<string, string>> = {
   collections: 'the writes of a collection compared with handwritten indexes, and the build of an index',
   redis: 'Redis commands compared with a Valkey server that syncs every write',
   groups: 'the cost of active and idle shards',
+  quorum: 'the CPU time of a confirmed get, and the longest call after a kill or a freeze, compared with etcd',
   failover: 'the time from kill -9 of a store until all shards accept writes',
   'slow-store': 'one store with a slow disk, network or CPU, compared with etcd',
   'slow-disk': 'reads and conditional writes of a store with 1 ms per disk read',
