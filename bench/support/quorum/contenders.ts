@@ -36,7 +36,12 @@ const value = 'x'.repeat(254);
 const etcdAttemptMs = 100;
 
 /** Starts the cluster and the client of a built checkout. */
-export async function startSkerry(name: string, root: string, shards: number, storeFlags: string[]): Promise<Contender> {
+export async function startSkerry(
+  name: string,
+  root: string,
+  shards: number,
+  storeFlags: string[],
+): Promise<Contender> {
   const load = (file: string): Promise<unknown> => import(pathToFileURL(join(root, 'dist/src', file)).href);
   const { startLocalCluster } = (await load('tools/local_cluster/local_cluster.js')) as typeof Local;
   const { connect } = (await load('client/index.js')) as typeof Client;
@@ -106,7 +111,10 @@ async function prepareEtcdFault(): Promise<Victim> {
     etcd.members.find(({ address }) => address === etcd.leaderAddress),
     'the leader',
   );
-  const client = new EtcdClient(must(etcd.members.find((member) => member.pid !== leader.pid)?.address, 'a follower'), 1);
+  const client = new EtcdClient(
+    must(etcd.members.find((member) => member.pid !== leader.pid)?.address, 'a follower'),
+    1,
+  );
   return {
     get: (key) => repeatUntilDone(() => client.get(`key${key}`)),
     put: (key) => repeatUntilDone(() => client.put(`key${key}`, Buffer.from(value))),

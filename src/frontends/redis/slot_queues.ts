@@ -6,7 +6,6 @@ import type { TimerHandle } from '../../base/runtime.js';
 import { findUnresponsiveShard, unresponsiveShardError } from '../../client/core/router/unresponsive_shards.js';
 import { mayHaveApplied } from '../../client/core/router/operation_errors.js';
 import { keyspaceRateLimit } from '../../model/wire_errors.js';
-import type { DecodedRow } from '../../net/wire/row_codec.js';
 import { clientOwner } from '../../client/core/write_caller.js';
 import type { CheckedWrite } from '../../client/core/transactions/checked_write.js';
 import { type ClientMutation, SkerryError, type SkerryErrorCode } from '../../client/index.js';
@@ -208,7 +207,7 @@ export class SlotQueues {
   }
 
   /** The slot stays busy, so that a later write of the same pipeline cannot overtake the read. */
-  #readNow(slot: number, key: Buffer, task: Task, own: Promise<DecodedRow | null | undefined> | undefined): void {
+  #readNow(slot: number, key: Buffer, task: Task, own: Promise<RedisRow | null | undefined> | undefined): void {
     const { client, runtime } = this.#options;
     this.#busy.add(slot);
     const done = (reply: Reply): void => {
@@ -216,7 +215,7 @@ export class SlotQueues {
       task.settle(reply);
       this.#start(slot);
     };
-    const reply = (row: DecodedRow | null | undefined): void => {
+    const reply = (row: RedisRow | null | undefined): void => {
       if (row !== undefined) done(replyToRead(task, row, runtime.wallMs()));
       else client.getEntry(key, plainReadOptions).then(reply, (error: unknown) => done(toErrorReply(error)));
     };

@@ -57,7 +57,7 @@ export class Silences {
   /** Returns the hosts that have been silent for too long. It must be called once per tick. */
   tick(): number[] {
     const { tick, options, leaseClock } = this.#host;
-    const kept = 0.5 ** (options.tickMs / delayHalfLifeMs);
+    const kept = Math.exp((-Math.LN2 * options.tickMs) / delayHalfLifeMs);
     // The time before the first tick is that of the start.
     const lateMs = tick === 1 ? 0 : this.#toDelayMs(leaseClock.stampMs - this.#tickedMs);
     this.#ownDelayMs = Math.max(kept * this.#ownDelayMs, lateMs);
