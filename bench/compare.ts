@@ -46,8 +46,7 @@ const specs = {
     default: '',
   },
   uncached: { kind: 'text', about: 'also measure gets without the value cache', default: 'yes', among: ['yes', 'no'] },
-  quorum: { kind: 'text', about: 'also measure gets without leases', default: 'yes', among: ['yes', 'no'] },
-  leases: { kind: 'text', about: 'let Skerry and the baseline use leases', default: 'yes', among: ['yes', 'no'] },
+  leases: { kind: 'text', about: 'also measure gets under leases', default: 'yes', among: ['yes', 'no'] },
   compaction: { kind: 'text', about: 'fail unless RocksDB compacts during puts', default: 'no', among: ['yes', 'no'] },
   shards: { kind: 'integer', about: 'shards of Skerry and dragonboat', default: 64, min: 1, max: 1_024 },
   keys: { kind: 'integer', about: 'distinct keys', default: 10_000, min: 1, max: 100_000_000 },
@@ -194,19 +193,17 @@ async function startContenders(
     console.log(`${name} is loaded`);
     return [{ name, ...peer, isPeer: true, operations: name === 'etcd' ? operationNames : plainOperations }];
   };
-  const withoutLeases = { storeFlags: ['--raft-leases=false'] };
-  const settings = options.leases === 'yes' ? {} : withoutLeases;
-  const starts = [startSkerry('Skerry', operationNames, clients, settings)];
+  const starts = [startSkerry('Skerry', operationNames, clients)];
   const fewerClients = clients.length === 1 ? clients : clients.filter((client) => client !== 'bytes');
   if (measuresGets && options.uncached === 'yes') {
     starts.push(
       startSkerry('Skerry uncached', ['get'], fewerClients, { storeFlags: ['--engine-value-cache-bytes', '0'] }),
     );
   }
-  if (measuresGets && options.quorum === 'yes') {
-    starts.push(startSkerry('Skerry quorum', ['get'], fewerClients, withoutLeases));
+  if (measuresGets && options.leases === 'yes') {
+    starts.push(startSkerry('Skerry leases', ['get'], fewerClients, { storeFlags: ['--raft-leases=true'] }));
   }
-  if (baseline !== null) starts.push(startSkerry('baseline', operationNames, clients, { ...settings, root: baseline }));
+  if (baseline !== null) starts.push(startSkerry('baseline', operationNames, clients, { root: baseline }));
   starts.push(...peers.map(startPeer));
   // Let every start finish before reporting a failure, so that all processes are known and can be stopped.
   await Promise.allSettled(starts);

@@ -27,14 +27,15 @@ const workloads: Readonly<Record<string, string>> = {
     'compare --operations get --callers 256 --clients json,go,gateway --peers etcd --uncached no ' +
     '--warmup 20 --rounds 3 --seconds 2',
   compaction:
-    'compare --operations put,get --callers 256 --clients go --peers etcd --uncached no --quorum no ' +
+    'compare --operations put,get --callers 256 --clients go --peers etcd --uncached no --leases no ' +
     '--keys 200000 --value 4096 --warmup 20 --rounds 3 --seconds 10 --compaction yes',
   transactions:
-    'compare --operations update,transaction --callers 64 --clients go --peers etcd --leases no ' +
+    'compare --operations update,transaction --callers 64 --clients go --peers etcd ' +
     '--warmup 20 --rounds 3 --seconds 3',
   redis: 'redis --clients 50 --warmup 8 --rounds 3 --seconds 2',
   overload: 'overload --through node,go,python --loads get,put,transaction --warmup 14 --peak 3 --seconds 4 --lock 15',
   slowStore: 'slow-store',
+  quorum: 'quorum --peers etcd,leases',
   failover: 'failover --shards 10000 --runs 1',
   idle: 'groups --active= --idle 16,10000 --warmup 15 --seconds 10 --runs 1',
   embedded: 'embedded --runs 1',
@@ -54,7 +55,7 @@ const chart = join(packageRoot, 'docs', 'images', 'comparison.svg');
 const chartLabels = {
   'Skerry JSON': 'Skerry, connect()',
   'Skerry Go': 'Skerry, Go client',
-  'Skerry quorum Go': 'Skerry, Go, no leases',
+  'Skerry leases Go': 'Skerry, Go, leases',
   'Skerry gateway': 'Skerry, gateway',
   'etcd*': 'etcd, Go client',
 };

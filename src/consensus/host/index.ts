@@ -19,7 +19,7 @@
  *          │  2. per dirty group: batch its proposals into one entry and its     peer.ts, proposals.ts,
  *          │     reads into one round, then take the Ready                       reads.ts
  *          ├─ 3. appends of all groups ─▶ one log write ─▶ one sync ─▶ step 1    turn_writer.ts
- *          ├─ 4. messages, heartbeats ─▶ one frame per host                      outbox.ts
+ *          ├─ 4. messages, heartbeats, term checks ─▶ one frame per host         outbox.ts
  *          └─ 5. committed entries of all groups ─▶ one engine batch             apply_loop.ts
  *                ─▶ outcomes to proposers, reads released, effects
  *
@@ -40,9 +40,10 @@
  *   and the reconciliation of log and engine at startup (prepare_log.ts). A peer has no timers, files or
  *   sockets; it delegates to the host's components (peer_parts.ts). A host may have ten thousand peers, so
  *   state that only a busy group needs is allocated on demand.
- * - liveness/ detects host failures (host_liveness.ts), hibernates idle groups (hibernation.ts), and moves
- *   leadership away from failed hosts and from stalled or full disks (early_campaigns.ts,
- *   disk_health_monitor.ts). Safety depends only on the clock of read leases (lease_clock.ts).
+ * - liveness/ confirms leaders for reads (term_checks.ts), detects host failures (host_liveness.ts,
+ *   silences.ts), hibernates idle groups (hibernation.ts), and moves leadership away from failed hosts and from
+ *   stalled or full disks (early_campaigns.ts, disk_health_monitor.ts). Safety depends on a clock only with
+ *   read leases (lease_clock.ts).
  * - snapshots/ sends, receives, stages and installs snapshots, compacts the log (compactor.ts), and retains
  *   the entries that snapshot receivers will need (snapshot_pins.ts). The contents of a snapshot are up to
  *   the state machine. Staged snapshots are the only files that the host itself writes, and only this

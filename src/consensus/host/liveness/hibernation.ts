@@ -21,8 +21,8 @@ import type { PeerParts } from '../replica/peer_parts.js';
  * another member, or when its leader's host fails. It sends a heartbeat response, which wakes the leader.
  *
  * A hibernating follower assumes that its leader is alive as long as the leader's host is (host_liveness.ts).
- * Safety does not depend on this: a hibernating leader has no lease, so its reads need a round of heartbeats
- * and its proposals need a majority.
+ * Safety does not depend on this: a hibernating leader has no lease, so its reads and its proposals need a
+ * majority. A term check confirms a read without waking any replica.
  *
  * The protocol tolerates lost messages. An awake leader sends a heartbeat every interval, and any heartbeat
  * that does not request hibernation wakes a follower that hibernated by mistake. A follower that is awake by
