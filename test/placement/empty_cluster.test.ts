@@ -1,7 +1,6 @@
 import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import { MetaClient } from '../../src/client/meta_client.js';
-import { PlacementMachine } from '../../src/testing/machines/placement_machine.js';
 import { assertMatch, assertRejects } from '../support/assertions.js';
 import { PlacementGroup } from './support/placement_group.js';
 import { startWholeCluster } from './support/whole_cluster.js';
@@ -31,9 +30,7 @@ for (const placements of [1, 3]) {
     const meta = await clock.resolve(
       MetaClient.connect({ placement: cluster.environment.placementSeeds(), runtime, dial }),
     );
-    const originals = cluster.placements.splice(0);
-    for (const machine of originals) machine.kill();
-    cluster.placements.push(...originals.map(({ name }, at) => new PlacementMachine(name, cluster.environment, at)));
+    const originals = cluster.unmountPlacement();
     for (const machine of cluster.placements) machine.boot();
     await clock.advance(10_000);
     await assertRejects(t, connect(), foreign);
@@ -62,7 +59,7 @@ for (const placements of [1, 3]) {
 t.test('a store that has lost its disk together with placement does not make the empty cluster serve', async (t) => {
   const { clock, cluster, connect, admin, store, member } = await startWholeCluster(t, { stores: 3, placements: 1 });
   for (const machine of cluster.machines) machine.kill();
-  cluster.placements[0] = new PlacementMachine(member(0).name, cluster.environment, 1);
+  cluster.unmountPlacement();
   store(0).loseDisk();
   for (const machine of [member(0), store(0)]) machine.boot();
   await clock.until(() => store(0).state === 'running', 'the empty store has registered');

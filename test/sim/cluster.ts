@@ -45,6 +45,16 @@ export class SimCluster extends MachineCluster {
     return machine;
   }
 
+  /** Replaces the initial members with stopped machines that have empty disks. Returns the stopped originals. */
+  unmountPlacement(): PlacementMachine[] {
+    const originals = this.placements.splice(0);
+    for (const machine of originals) {
+      machine.kill();
+      this.placements.push(new PlacementMachine(machine.name, this.environment, this.#placementPrng.nextU32()));
+    }
+    return originals;
+  }
+
   /** Creates a machine for a further store. The caller starts and stops it, and no fault affects it. */
   newStore(name: string): StoreMachine {
     return new StoreMachine(name, this.environment, this.prng.nextU32());

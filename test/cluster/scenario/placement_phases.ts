@@ -2,13 +2,13 @@ import { join } from 'node:path';
 import type { Test } from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { AdminClient } from '../../../src/client/index.js';
+import { StoreState } from '../../../src/gen/skerry/v1/meta.js';
 import { certificatePaths } from '../../../src/tools/certificates/certificates.js';
 import { freePorts } from '../../../src/tools/local_cluster/free_ports.js';
 import { ServerProcess } from '../../../src/tools/local_cluster/server_process.js';
 import { eventually, reasonOf } from '../support.js';
 import type { Scenario } from './scenario.js';
 import { hangMs } from './workers.js';
-import { StoreState } from '../../../src/gen/skerry/v1/meta.js';
 
 /* The phases in which placement members fail, join and leave. */
 
