@@ -138,6 +138,7 @@ async function rejectionOf(tls: ClientTls): Promise<string | null> {
 
 t.test('revoking a key rejects that user and closes its open connections, without affecting other users', async (t) => {
   await writeCertificates({ directory: certificates, hosts: [], users: ['ada'], days: 1 });
+  await cluster.withAdmin((client) => client.setUser('ada', ['admin']));
   const ada: TlsSources = { ca, ...certificatePaths(certificates, 'user-ada') };
   const [thief, other] = await Promise.all(
     [ada, admin].map((tls) => SkerryClient.connect({ placement: cluster.placement, tls, timeoutMs: 60_000 })),
@@ -182,11 +183,8 @@ t.test('the data page of the dashboard shows the entries that a certificate may 
   ];
   await access.changeAccess({ $case: 'putRole', value: { name: 'viewer', grants } });
   await access.setUser('bob', ['viewer']);
-  await access.setUser('admin', ['admin']);
-  await access.changeAccess({ $case: 'require', value: true });
   t.equal(await look('bob', 'page/open'), 1);
   t.equal(await look('bob', 'page/'), 'permissionDenied');
-  await access.changeAccess({ $case: 'require', value: false });
 });
 
 t.test('the CA and all certificates are rotated under load, and no operation fails', async (t) => {

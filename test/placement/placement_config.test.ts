@@ -105,3 +105,11 @@ t.test('times and sizes may have units', async (t) => {
   const { dataDir, storeDownMs, shards } = resolveConfig(placementConfigSchema, [{ values, describe: () => 'a file' }]);
   t.strictSame([dataDir, storeDownMs, shards.splitBytes], ['10m', 600_000, 2 ** 30]);
 });
+
+t.test('open_access is refused with TLS, which implies access control', async (t) => {
+  const config = load(base);
+  const check = (cert?: string): string =>
+    placementConfigProblems({ ...config, openAccess: true, tls: { ...config.tls, cert } }).join();
+  t.match(check('placement.pem'), /open_access: TLS implies access control/);
+  t.equal(check(), '');
+});

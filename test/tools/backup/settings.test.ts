@@ -53,6 +53,22 @@ t.test('users are restored with their roles and tokens, and existing users are u
   t.equal((await clock.resolve(other.accessRules())).tokens[0]?.hash.length, 0, 'only a backup asks for hashes');
 });
 
+t.test('the first administrator of a new cluster gets its saved tokens, unless it has its own', async (t) => {
+  const start = async (hasToken: boolean) => {
+    const { group } = await clusterWith();
+    const admin = await group.admin();
+    await group.clock.resolve(admin.setUser('admin', ['admin']));
+    if (hasToken) await group.clock.resolve(admin.createToken('admin'));
+    return { admin, clock: group.clock };
+  };
+  const source = await start(true);
+  const saved = await source.clock.resolve(saveAccess(source.admin));
+  for (const hasToken of [false, true]) {
+    const { admin, clock } = await start(hasToken);
+    t.equal((await clock.resolve(restoreAccess(admin, saved))).tokens, hasToken ? 0 : 1);
+  }
+});
+
 t.test('only missing entries of the metadata table are restored', async (t) => {
   const { group } = await ScriptedCluster.start(0);
   const meta = await group.meta();
