@@ -66,6 +66,7 @@ export type Venue = Pick<Stage, 'tls' | 'storePid' | 'setNetwork' | 'startDriver
  */
 export class Stage {
   readonly cluster: LocalCluster;
+  #adminToken: string | undefined;
   readonly #ports: readonly StorePort[];
   #network: Network = {};
 
@@ -100,6 +101,7 @@ export class Stage {
       for (const { link } of ports) link.close();
     });
     const stage = new Stage(cluster, ports);
+    if (hasTls) stage.#adminToken = (await cluster.withAdmin((admin) => admin.createToken('admin'))).token;
     await cluster.createKeyspace('large', { splitKeys: ['wide/2', 'wide/3', 'wide/4'] });
     await cluster.addStore();
     await cluster.addStore();
@@ -172,7 +174,12 @@ export class Stage {
   /** Starts a driver. Those that do not route use the first store. */
   startDriver(name: EntryPointName, { keyspace = 'default', token }: DriverOptions = {}): ClientWorker {
     const { tls, cluster } = this;
-    const at = (model: Model): DriverTarget => ({ address: this.#find(1, model).link.address, keyspace, tls, token });
+    const at = (model: Model): DriverTarget => ({
+      address: this.#find(1, model).link.address,
+      keyspace,
+      tls,
+      token: token ?? this.#chooseToken(model),
+    });
     const runInNode = (settings: Omit<ProcessSettings, 'root'>): ClientWorker => {
       const main = fileURLToPath(new URL('drivers/main.js', import.meta.url));
       return spawnWorker(name, [process.execPath, main, JSON.stringify({ ...settings, root })]);
@@ -213,7 +220,7 @@ export class Stage {
       address: `127.0.0.1:${this.#find(2, model).ports.direct}`,
       keyspace,
       tls: this.tls,
-      token,
+      token: token ?? this.#chooseToken(model),
     });
   }
 
@@ -229,7 +236,7 @@ export class Stage {
         address: `127.0.0.1:${ports.direct}`,
         keyspace: 'default',
         tls: this.tls,
-        token: undefined,
+        token: this.#chooseToken(model),
       });
       const isServed = async (): Promise<boolean> =>
         (await client.call({ op: 'get', key: 'a', timeoutMs: 5_000 })).error === undefined;
@@ -237,6 +244,11 @@ export class Stage {
         client.close(),
       );
     }
+  }
+
+  /** Deno KV always sends a token, which takes precedence over the certificate, so with TLS it must be valid. */
+  #chooseToken(model: Model): string | undefined {
+    return model === 'deno' ? this.#adminToken : undefined;
   }
 
   #find(store: number, model: Model): StorePort {
