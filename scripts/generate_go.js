@@ -13,7 +13,7 @@ const placementCalls = ['GetClusterInfo', 'GetKeyspace', 'AllocateIds', 'ListRou
 const gatewayCalls = [
   ...['Range', 'Write', 'Watch', 'Changes', 'Lock', 'GetMany', 'Count', 'DeleteRange', 'Transaction'],
   ...['ResolveTransaction', 'Enqueue', 'Consume', 'CountMessages', 'RenewLease', 'ReleaseLease', 'GetLock'],
-  ...['WatchLock', 'WriteAndEnqueue', 'RenewClaims', 'SettleClaims'],
+  ...['WatchLock', 'WriteAndEnqueue', 'RenewClaims', 'SettleClaims', 'GetTime'],
 ];
 const messagesOf = (call) => [`${call}Request`, `${call}Response`];
 const types = [

@@ -142,13 +142,17 @@ func (a *Atomic) send(ctx context.Context) (AtomicResult, error) {
 	if size := proto.Size(withMessages); size > messageBytesMax {
 		return AtomicResult{}, invalidArgument("request", "BATCH_TOO_LARGE", "the write has %d bytes: divide it into several", size)
 	}
+	nowMs, e := a.client.dateMessages(ctx, a.messages)
+	if e != nil {
+		return AtomicResult{}, e
+	}
 	finish, err := a.leased.beginWrite(a.client)
 	if err != nil {
 		return AtomicResult{}, err
 	}
 	sent := time.Now()
 	a.client.rounds.recordAttempt(a.mutations)
-	response, err := a.client.sendCommit(ctx, planCommit(request, a.messages))
+	response, err := a.client.sendCommit(ctx, planCommit(request, a.messages, nowMs))
 	if response == nil && err == nil {
 		response, err = a.sendWithRecord(ctx, withMessages)
 	}

@@ -69,6 +69,7 @@ type Client struct {
 	placement *placement
 	stores    storeSet
 	keyspace  atomic.Pointer[keyspace]
+	time      clusterTime
 
 	session   session
 	sessionID atomic.Uint64

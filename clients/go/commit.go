@@ -28,14 +28,14 @@ type commit struct {
 	isTransaction           bool
 }
 
-// planCommit returns nil if the write must take the third way.
-func planCommit(write *gatewaypb.WriteRequest, messages []*gatewaypb.NewMessage) *commit {
+// planCommit returns nil if the write must take the third way. nowMs is the result of dateMessages.
+func planCommit(write *gatewaypb.WriteRequest, messages []*gatewaypb.NewMessage, nowMs uint64) *commit {
 	if count := len(write.Checks) + len(write.Holding) + len(write.Mutations) + len(messages); count == 0 || count > requestWritesMax {
 		return nil
 	}
 	w := &commit{checks: slices.Clip(write.Checks), mutations: slices.Clip(write.Mutations), isTransaction: write.GetIsTransaction()}
 	w.ownChecks, w.ownMutations = len(w.checks), len(w.mutations)
-	if !w.addLocks(write.Holding) || !w.addMessages(messages) {
+	if !w.addLocks(write.Holding) || !w.addMessages(messages, nowMs) {
 		return nil
 	}
 	size, written := 0, map[string]bool{}

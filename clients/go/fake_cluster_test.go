@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/emptypb"
 
+	"skerry/internal/pb/gatewaypb"
 	"skerry/internal/pb/kvpb"
 )
 
@@ -94,6 +95,8 @@ type fakeCluster struct {
 	sessionMetadata chan metadata.MD
 	// foreignStore is the id of a store whose address belongs to another cluster, or 0.
 	foreignStore atomic.Uint64
+	// timeMs is the cluster time. With 0, the stores are too old to tell it.
+	timeMs, timeRequests atomic.Uint64
 	// placementHook serves a call of placement in place of the default, if it returns true.
 	placementHook atomic.Pointer[func(method string, stream grpc.ServerStream) bool]
 }
@@ -156,6 +159,10 @@ func (c *fakeCluster) serve(storeID uint64, options ...grpc.ServerOption) (addre
 		switch service, name := path.Split(method); {
 		case service == placementService && storeID == 0:
 			return c.servePlacement(name, stream)
+		case service == gatewayService && name == "GetTime":
+			if c.timeRequests.Add(1); c.timeMs.Load() != 0 {
+				return stream.SendMsg(&gatewaypb.GetTimeResponse{TimeMs: c.timeMs.Load()})
+			}
 		case service == gatewayService:
 			call := fakeCall{stream, storeID, make(chan error, 1)}
 			c.calls <- call

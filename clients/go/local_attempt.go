@@ -162,7 +162,11 @@ func (l *localAttempt) commit(writes *gatewaypb.TransactionRequest) (*gatewaypb.
 	for _, key := range l.keys {
 		request.Checks = append(request.Checks, &gatewaypb.Check{Key: key, Revision: l.revision(key)})
 	}
-	response, err := l.client.sendCommit(l.ctx, planCommit(request, writes.Messages))
+	nowMs, e := l.client.dateMessages(l.ctx, writes.Messages)
+	if e != nil {
+		return nil, e
+	}
+	response, err := l.client.sendCommit(l.ctx, planCommit(request, writes.Messages, nowMs))
 	// The gateway also reports a lost lock.
 	if response == nil || len(response.LostLocks) > 0 {
 		return nil, err

@@ -77,7 +77,11 @@ func (q *Queue) EnqueueMany(ctx context.Context, values []any, options ...Enqueu
 	defer cancel()
 	ctx, cancelRetries := context.WithTimeout(ctx, atomicRetryMax)
 	defer cancelRetries()
-	planned := planCommit(new(gatewaypb.WriteRequest), request.Messages)
+	nowMs, e := q.client.dateMessages(ctx, request.Messages)
+	if e != nil {
+		return nil, e
+	}
+	planned := planCommit(new(gatewaypb.WriteRequest), request.Messages, nowMs)
 	if written, err := q.client.sendCommit(ctx, planned); err != nil {
 		return nil, err
 	} else if written != nil {

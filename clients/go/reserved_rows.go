@@ -6,7 +6,6 @@ import (
 	"encoding/hex"
 	"slices"
 	"sync/atomic"
-	"time"
 
 	"skerry/internal/pb/gatewaypb"
 )
@@ -51,8 +50,8 @@ func (w *commit) addLocks(holding []*gatewaypb.HeldLock) bool {
 }
 
 // addMessages returns false if a message is invalid.
-func (w *commit) addMessages(messages []*gatewaypb.NewMessage) bool {
-	now, notified := uint64(time.Now().UnixMilli()), map[string]bool{}
+func (w *commit) addMessages(messages []*gatewaypb.NewMessage, nowMs uint64) bool {
+	notified := map[string]bool{}
 	for _, message := range messages {
 		name := encodeName(message.Queue)
 		if name == nil || len(message.Value) > queuedBytesMax || message.DelayMs > uint64(queueDelayMax.Milliseconds()) {
@@ -61,7 +60,7 @@ func (w *commit) addMessages(messages []*gatewaypb.NewMessage) bool {
 		id := make([]byte, 16)
 		rand.Read(id)
 		copy(id, encodeUint48(lastMessageNumber.Add(1)))
-		row, notification := encodeMessage(name, message, id, now)
+		row, notification := encodeMessage(name, message, id, nowMs)
 		w.mutations, w.messageIDs = append(w.mutations, row), append(w.messageIDs, hex.EncodeToString(id))
 		if !notified[string(name)] {
 			w.mutations, notified[string(name)] = append(w.mutations, notification), true

@@ -78,6 +78,8 @@ func (c *Client) issueTicket(ctx context.Context, key []byte) (_ *gatewaypb.Tick
 	if s == nil {
 		return nil, func() {}
 	}
+	// Without a time, the ticket counts as old, which is always safe.
+	issuedAtMs, _ := c.readClusterTime(ctx)
 	s.mutex.Lock()
 	s.number(t, &s.unfinished, 1)
 	t.ackedBelow = s.unfinished.lowest(t.sequence)
@@ -85,7 +87,7 @@ func (c *Client) issueTicket(ctx context.Context, key []byte) (_ *gatewaypb.Tick
 	if t.sequence-t.ackedBelow >= sessionSequencesMax/2 {
 		c.requestTicketSession(s)
 	}
-	issued := &gatewaypb.Ticket{SessionId: s.id, Sequence: t.sequence, AckedBelow: t.ackedBelow, Key: key, IssuedAtMs: uint64(time.Now().UnixMilli())}
+	issued := &gatewaypb.Ticket{SessionId: s.id, Sequence: t.sequence, AckedBelow: t.ackedBelow, Key: key, IssuedAtMs: issuedAtMs}
 	return issued, func() { s.finish(t) }
 }
 

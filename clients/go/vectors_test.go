@@ -140,7 +140,7 @@ func TestSharedVectors(t *testing.T) {
 		},
 		"names": func(t *testing.T, v vector) {
 			name, message := must(appendKey(nil, v.Key.toKey())), &gatewaypb.NewMessage{Value: []byte("v"), Tag: uint32(TagText), DelayMs: 5}
-			held := planCommit(&gatewaypb.WriteRequest{Holding: []*gatewaypb.HeldLock{{Name: name}}}, nil)
+			held := planCommit(&gatewaypb.WriteRequest{Holding: []*gatewaypb.HeldLock{{Name: name}}}, nil, 0)
 			row, notification := encodeMessage(encodeName(name), message, []byte("0123456789abcdef"), 1_700_000_000_000)
 			for i, found := range [][]byte{held.checks[0].Key, row.Key, row.GetPut(), notification.Key} {
 				expect(t, hex.EncodeToString(found), v.Rows[i])

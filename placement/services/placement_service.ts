@@ -44,6 +44,7 @@ export function placementService(member: PlacementMember): PlacementServer {
       supportedVersions,
       clusterVersion: member.state.clusterVersion,
       certificates: caller.author.isServer ? member.options.seenCertificates?.report(member.access) : undefined,
+      timeMs: Math.max(0, Math.round(member.options.runtime.wallMs())),
     })),
     // The leader bootstraps the cluster by itself. This call waits until it has.
     bootstrap: atLeader(member, methods.bootstrap, async (_request, ctx) => {

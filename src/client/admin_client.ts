@@ -98,11 +98,10 @@ export class AdminClient implements Disposable {
 
   static {
     // The type makes a method without a signature a compile error.
-    checkCalls<Exclude<keyof AdminClient, 'clusterId' | 'listShards' | 'close' | symbol>, AdminClient>(
-      this.prototype,
-      signatures,
-      (client, signal) => client.#withSignal(signal),
-    );
+    checkCalls<
+      Exclude<keyof AdminClient, 'clusterId' | 'clusterTimeMs' | 'listShards' | 'close' | symbol>,
+      AdminClient
+    >(this.prototype, signatures, (client, signal) => client.#withSignal(signal));
   }
 
   private constructor(caller: AdminCaller) {
@@ -126,6 +125,11 @@ export class AdminClient implements Disposable {
 
   get clusterId(): number {
     return this.#caller.connection.placement.clusterId;
+  }
+
+  /** @internal The time of placement, in milliseconds since the Unix epoch. */
+  clusterTimeMs(): number {
+    return Math.floor(this.#caller.connection.placement.time.nowMs());
   }
 
   /** The same as planKeyspace(). */

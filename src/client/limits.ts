@@ -293,3 +293,10 @@ assert(
 );
 assert(reconnectFirstMs <= reconnectMaxMs, 'the first delay is within the maximum');
 assert(2 * leaseRenewalShare < leaseHeldShare, 'a lease outlives a renewal that fails');
+
+/** A response confirms the cluster time for this long. A clock that is off by 500 ppm drifts by 30 ms meanwhile. */
+export const confirmedTimeMs = 60_000;
+/** A larger change of a clock is a step. The clocks of the stores agree within half of it. */
+export const clockStepMsMin = 1_000;
+/** A client that needs the cluster time asks another store after this long. */
+export const timeProbeMs = 100;

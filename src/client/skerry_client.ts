@@ -64,6 +64,11 @@ export class SkerryClient implements AsyncDisposable {
     return this.#client.isOrdered;
   }
 
+  /** @internal The cluster time in milliseconds since the Unix epoch. */
+  clusterTimeMs(): number {
+    return Math.floor(this.#client.clusterTimeMs());
+  }
+
   /** Returns counters since connect(), for benchmarks and tests. */
   stats(): ClientStats {
     return this.#client.stats();

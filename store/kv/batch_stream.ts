@@ -64,7 +64,7 @@ const noTail: readonly Buffer[] = [];
 /** The service that executes the operations. */
 export type BatchTarget = Pick<
   KvService,
-  'checkTarget' | 'execute' | 'flush' | 'trackResponseBytes' | 'deadlines' | 'abandonLocks'
+  'checkTarget' | 'execute' | 'flush' | 'trackResponseBytes' | 'deadlines' | 'abandonLocks' | 'readTime'
 >;
 
 /**
@@ -223,7 +223,8 @@ export class BatchStream implements Caller {
     while (this.#results.length > 0 && !this.#blocked) {
       const results = this.#buildFrame();
       const { tail } = must(results.at(-1), 'a result');
-      this.#blocked = !this.#stream.write(encodeBatchResponse(results, totalBytes(tail), currentWireVersion), tail);
+      const frame = encodeBatchResponse(results, totalBytes(tail), currentWireVersion, this.#service.readTime());
+      this.#blocked = !this.#stream.write(frame, tail);
     }
     if (!this.#blocked) this.#releaseSent();
     else if (this.#isUnauthenticated) this.#stallTimer.expire();

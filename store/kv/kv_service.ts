@@ -12,7 +12,8 @@ import { decodeOp, encodeErrorResult, encodeResult, ResultKind, type WireOp } fr
 import type { StoreAccess, Requester } from '../access/store_access.js';
 import type { AuditRecords } from '../activity/audit_records.js';
 import type { RequestMeter } from '../activity/request_meter.js';
-import type { ClusterClock } from '../clock/cluster_clock.js';
+import type { ResponseTime } from '../../src/net/wire/kv_codec.js';
+import { type ClusterClock, withClusterTime } from '../clock/cluster_clock.js';
 import { RevisionBounds } from '../clock/revision_bounds.js';
 import { HistoryService } from '../history/history_service.js';
 import { ReadSnapshots } from '../history/read_snapshots.js';
@@ -82,6 +83,8 @@ export class KvService {
   readonly sessionArchiver: SessionArchiver;
   readonly sessionQuota: SessionQuota;
   readonly abandonLocks: AbandonLocks;
+  /** Returns the time that responses carry. */
+  readonly readTime: () => ResponseTime;
   /** True while only the disk reserve is left. Writes that need space are rejected. */
   diskFull = false;
   /** When true, new operations are rejected and those in flight continue. */
@@ -96,6 +99,8 @@ export class KvService {
   constructor(options: KvServiceOptions) {
     const { runtime, clock, ancestry, memory, replicas, restored } = options;
     const { access, meter, audit, lockConflict, forward, fatal } = options;
+    const clusterRuntime = withClusterTime(runtime, clock);
+    this.readTime = () => ({ timeMs: Math.max(1, clusterRuntime.wallMs()), isVerified: clock.isVerified });
     this.admission = new StoreAdmission(memory);
     this.clusterId = options.clusterId;
     this.storeId = options.storeId;

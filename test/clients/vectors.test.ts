@@ -113,15 +113,15 @@ t.test('locks and messages have the rows in the vectors', async (t) => {
   const scope = {
     keys: whole,
     values: new ValueCodec(codecs.text, null),
-    runtime: { wallMs: () => 1_700_000_000_000 },
+    client: { clusterTimeMs: () => 1_700_000_000_000 },
   };
   for (const { key, rows, ttl } of vectors.names) {
     const name = toValue(key) as Key;
-    const [message, notification] = new Queue(scope as Scope, name).toMutations(
+    const [message, notification] = new Queue(scope as Scope, name).prepareMessage(
       'v',
       { delay: 5 },
       Buffer.from('0123456789abcdef'),
-    );
+    )();
     const found = [whole.locks.encode(name), message?.key, message?.value, notification?.key];
     t.strictSame([found.map((one) => one?.toString('hex')), notification?.expireInMs], [rows, ttl]);
   }

@@ -82,6 +82,12 @@ const focuses = {
       usesGateway: false,
     },
   },
+  /** Producers and consumers whose wall clocks are wrong. */
+  queues: {
+    plan: { clients: 1, concurrency: 1, stores: 3, clockDrift: 0 },
+    rates: failovers,
+    age: { ...young, hasQueues: true },
+  },
   locks: { plan: { lockers: 4, stores: 3, shards: 1, clockDrift: 0 }, rates: { heal: 0.02 } },
   /** These two lose acknowledged writes on purpose, so they have their own runs and checks (recovery/). */
   loss: { plan: {}, rates: {} },

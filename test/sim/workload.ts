@@ -5,6 +5,7 @@ import type { Answer, Call } from '../linearizability/history.js';
 import { HistoryRecorder } from '../linearizability/history.js';
 import { VirtualRuntime } from '../../src/testing/simulated/virtual_runtime.js';
 import type { MachineEnvironment } from '../../src/testing/machines/machine.js';
+import { createSource, drawMagnitude } from './draws.js';
 import type { Plan } from './plan.js';
 import { SafetyError } from './verdict.js';
 
@@ -240,14 +241,17 @@ export class SimClient {
   lanes = 0;
   readonly runtime: VirtualRuntime;
   readonly #around: MachineEnvironment;
+  readonly #clockErrors: Prng;
 
-  /** `rate` is the speed of its clock relative to true time. */
+  /** `rate` is the speed of its clock relative to true time. Half of all clients start with a wrong wall clock. */
   constructor(name: string, number: number, around: MachineEnvironment, seed: number, rate = 1) {
     this.name = name;
     this.number = number;
     this.#around = around;
     this.prng = new Prng(seed);
     this.runtime = new VirtualRuntime(around.clock, this.prng.nextU32(), { rate, offsetMs: 0 });
+    this.#clockErrors = createSource(seed, 'wall clock');
+    if (this.#clockErrors.chance(0.5)) this.jumpClock();
     SimClient.#all.set(around, [...(SimClient.#all.get(around) ?? []), this]);
   }
 
@@ -288,6 +292,12 @@ export class SimClient {
   kill(): void {
     this.runtime.kill();
     this.#around.net.leave(this.name);
+  }
+
+  /** Sets the wall clock ahead or back, by between a second and two years. */
+  jumpClock(): void {
+    const prng = this.#clockErrors;
+    this.runtime.stepWall((prng.chance(0.5) ? 1 : -1) * drawMagnitude(prng, 1_000, 2 * 366 * 86_400_000));
   }
 
   /** Pauses the client's process for `ms`. */

@@ -43,6 +43,9 @@ def named_keyspace(keyspace_id: int) -> kv.GetKeyspaceResponse:
 class FakeCluster:
     def __init__(self) -> None:
         self.shards = [shard(1, b"", b"m"), shard(2, b"m", b"")]
+        self.time_ms = 0
+        """The cluster time. With 0, the store is too old to tell it."""
+        self.time_requests = 0
         self.generation = 0
         self.version = 13
         self.list_routes: Callable[[kv.ListRoutesRequest], kv.ListRoutesResponse] = lambda _: self.page(self.shards)
@@ -136,6 +139,12 @@ class FakeCluster:
         if not is_duplex or request.WhichOneof("request") in ("acquire", "start"):
             await self._calls.put(stream)
 
+    async def _get_time(self, _request: bytes, context: Any) -> bytes:
+        self.time_requests += 1
+        if self.time_ms == 0:
+            await context.abort(grpc.StatusCode.UNIMPLEMENTED)
+        return gateway.GetTimeResponse(time_ms=self.time_ms).SerializeToString()
+
     async def __aenter__(self) -> FakeCluster:
         placement: dict[str, Callable[[bytes], Any]] = {
             "GetClusterInfo": lambda _: kv.GetClusterInfoResponse(
@@ -154,7 +163,8 @@ class FakeCluster:
             "skerry.gateway.v1.Gateway": {
                 name: self._streaming(getattr(gateway, f"{name}Request"), self._on_gateway)
                 for name in ("Write", "Watch", "Changes", "Lock", "Consume")
-            },
+            }
+            | {"GetTime": grpc.unary_unary_rpc_method_handler(self._get_time)},
         }
         self._server.add_generic_rpc_handlers(
             [grpc.method_handlers_generic_handler(name, methods) for name, methods in services.items()]

@@ -17,6 +17,7 @@ GATEWAY_METHODS = [
     *("Range", "Write", "Watch", "Changes", "Lock", "GetMany", "Count", "DeleteRange"),
     *("Transaction", "ResolveTransaction", "Enqueue", "Consume", "CountMessages"),
     *("RenewLease", "ReleaseLease", "GetLock", "WatchLock", "WriteAndEnqueue", "RenewClaims", "SettleClaims"),
+    "GetTime",
 ]
 MODULES = {
     "kv": ("skerry.v1", ["Batch", "Get", "GetClusterInfo", "GetKeyspace", "AllocateIds", "ListRoutes"]),

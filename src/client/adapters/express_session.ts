@@ -95,7 +95,7 @@ export class SkerryStore extends session.Store {
   }
 
   #load(entry: Entry<session.SessionData>): session.SessionData {
-    const data = decodeSession(entry);
+    const data = decodeSession(entry, this.#kv);
     this.#storedIds.set(data, String(entry.key));
     return data;
   }
@@ -163,11 +163,17 @@ function encodeCookie(cookie: session.Cookie | undefined): session.Cookie {
 }
 
 /** touch() usually updates only the entry's TTL, so the cookie's expiry is taken from the entry. */
-function decodeSession({ value, expiresAt }: Entry<session.SessionData>): session.SessionData {
+function decodeSession(
+  { value, expiresAt }: Entry<session.SessionData>,
+  kv: Kv<session.SessionData>,
+): session.SessionData {
   const { cookie } = value as Partial<session.SessionData>;
   if (cookie === undefined) return value;
   // The Cookie class preserves this property, but does not serialize it.
   Object.assign(cookie, { loadedMaxAge: cookie.originalMaxAge ?? 0 });
-  if (typeof cookie.originalMaxAge === 'number') Object.assign(cookie, { expires: new Date(expiresAt ?? 0) });
+  if (typeof cookie.originalMaxAge !== 'number') return value;
+  // The Cookie class compares it with the clock of this machine.
+  const expiresMs = expiresAt === null ? 0 : kv.runtime.wallMs() + kv.findRemainingMs(expiresAt);
+  Object.assign(cookie, { expires: new Date(expiresMs) });
   return value;
 }

@@ -98,6 +98,6 @@ export class RateLimiterSkerry extends StoreLimiter {
   }
 }
 
-function remainingMs(expiresAt: number | null, { runtime }: Kv<Window>): number {
-  return expiresAt === null ? -1 : Math.max(expiresAt - Math.floor(runtime.wallMs()), 0);
+function remainingMs(expiresAt: number | null, kv: Kv<Window>): number {
+  return expiresAt === null ? -1 : kv.findRemainingMs(expiresAt);
 }

@@ -1,11 +1,11 @@
-import { encodeKey, type KeySpan } from '../../model/encoded_key.js';
+import { encodeKey, keyAfter, type KeySpan, noKey } from '../../model/encoded_key.js';
 import { type Runtime, sleep, type TimerHandle, within } from '../../base/runtime.js';
 import { runSliced } from '../../base/slices.js';
 import { errorMessage } from '../../base/thrown.js';
 import type { Keyspace, Label, ShardRoute } from '../../gen/skerry/v1/meta.js';
 import { abortedError, SkerryError } from '../errors.js';
 import { backoffMs } from '../../base/backoff.js';
-import { readyWaitMs, retryDelays, timeoutMsDefault } from '../limits.js';
+import { readyWaitMs, retryDelays, timeoutMsDefault, timeProbeMs } from '../limits.js';
 import { wheelTickMs, placementCallTimeoutMs } from '../../base/limits.js';
 import type { Operation, SubmitOptions, WaitOptions } from './router/operation.js';
 import { LockReleaser } from './transactions/lock_releaser.js';
@@ -112,13 +112,13 @@ export class ClientCore implements RouterPort, TransactionPort {
     this.timeoutMs = options.timeoutMs;
     this.shedsLoad = options.limits.shedLoad ?? true;
     this.runtime = options.runtime;
-    this.rounds = new WriteRounds(this.runtime);
+    this.rounds = new WriteRounds(this.runtime, () => this.clusterTimeMs());
     this.sharedReads = new SharedReads(this.runtime);
     this.#placement = placement;
     this.#ownStore = options.ownStore;
     this.#router = new Router(keyspace, options.runtime, this, options.limits);
     this.#router.session.trackAges(options.runtime);
-    this.#pool = new StorePool(placement.clusterId, this.#router, options);
+    this.#pool = new StorePool(placement, this.#router, options);
     placement.watchRoutes(keyspace.keyspaceId, options.listedShards === Infinity ? undefined : options.listedShards, {
       changed: ({ routes, stores, initialDone, onDemand }) => {
         if (this.isRetired) return;
@@ -180,6 +180,35 @@ export class ClientCore implements RouterPort, TransactionPort {
 
   get clusterId(): number {
     return this.#placement.clusterId;
+  }
+
+  /** See ClusterTime. The runtime of a client within a store already has that time as its wall clock. */
+  clusterTimeMs(): number {
+    return this.#ownStore === undefined ? this.#placement.time.nowMs() : this.runtime.wallMs();
+  }
+
+  get isTimeConfirmed(): boolean {
+    return this.#ownStore !== undefined || this.#placement.time.isConfirmed;
+  }
+
+  /**
+   * Asks the stores for the time until it is confirmed. It also returns if the client can no longer write, so that
+   * the write reports why. @throws SkerryError DEADLINE_EXCEEDED or ABORTED
+   */
+  async confirmTime(limits: WaitLimits): Promise<void> {
+    const { runtime } = this;
+    const { signal } = limits;
+    const deadlineMs = computeDeadlineMs(limits.time, runtime);
+    for (let round = 0; !this.isTimeConfirmed && !this.#closed && !this.isDropped; round++) {
+      if (signal?.aborted === true) throw abortedError(signal.reason);
+      if (runtime.nowMs() >= deadlineMs) {
+        const message = 'no store has responded with the cluster time, so nothing was written';
+        throw new SkerryError('DEADLINE_EXCEEDED', `${message}: see \`skerry cluster health\``, { retryable: true });
+      }
+      const response = unlessAborted(this.#placement.time.nextResponse(), signal);
+      if (!this.#pool.probeAny(round)) await this.divideSpan({ startKey: noKey, endKey: keyAfter(noKey) }, limits);
+      await within(runtime, Math.min(timeProbeMs, deadlineMs - runtime.nowMs()), response);
+    }
   }
 
   /** True if the cache has only the routes that the client has needed. */

@@ -86,6 +86,23 @@ export class KeyspaceClient {
     return this.#core.runtime;
   }
 
+  /** The cluster time in milliseconds since the Unix epoch. Unless a call has just returned, confirm it first. */
+  clusterTimeMs(): number {
+    return this.#core.clusterTimeMs();
+  }
+
+  get isTimeConfirmed(): boolean {
+    return this.#core.isTimeConfirmed;
+  }
+
+  /** @throws SkerryError DEADLINE_EXCEEDED or ABORTED */
+  confirmTime({
+    timeoutMs = this.timeoutMs,
+    signal,
+  }: { timeoutMs?: number; signal?: AbortSignal | undefined } = {}): Promise<void> {
+    return this.pending.follow(this.#core.confirmTime({ time: { timeoutMs, endMs: Infinity }, signal }));
+  }
+
   /** The default timeout of a call. */
   get timeoutMs(): number {
     return this.#core.timeoutMs;

@@ -58,12 +58,14 @@ interface WithheldResult {
  */
 export class WriteRounds {
   readonly #runtime: Runtime;
+  readonly #clusterTimeMs: () => number;
   /** The keys on which a check has recently failed, in the order of their last losses. */
   readonly #keys = new Map<string, KeyRounds>();
   readonly #signals = new Signals<WithheldResult>(({ release }) => release());
 
-  constructor(runtime: Runtime) {
+  constructor(runtime: Runtime, clusterTimeMs: () => number) {
     this.#runtime = runtime;
+    this.#clusterTimeMs = clusterTimeMs;
   }
 
   /** A write without checks must call run() only if one of its keys is tracked. */
@@ -98,7 +100,7 @@ export class WriteRounds {
     let shortestMs = Infinity;
     for (const { expireInMs, expiresAtMs = 0 } of mutations) {
       const ttlMs = readDurationMs(expireInMs);
-      if (expiresAtMs > 0) shortestMs = Math.min(shortestMs, expiresAtMs - this.#runtime.wallMs());
+      if (expiresAtMs > 0) shortestMs = Math.min(shortestMs, expiresAtMs - this.#clusterTimeMs());
       else if (ttlMs > 0) shortestMs = Math.min(shortestMs, ttlMs);
     }
     return shortestMs;

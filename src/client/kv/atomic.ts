@@ -13,7 +13,8 @@ import { invalidArgument } from '../errors.js';
 import type { Lease } from '../recipes/locks/lease.js';
 import type { ClientMutation } from '../core/mutations.js';
 import { refuseIfNested } from '../core/nested_writes.js';
-import { enqueueMutations, type Queue } from '../recipes/queue/queue.js';
+import { prepareMessage, type Queue } from '../recipes/queue/queue.js';
+import type { PendingMessage } from '../recipes/queue/queue_layout.js';
 import type { EnqueueOptions } from '../recipes/queue/types.js';
 import type { WriteAnswer } from '../core/raw_types.js';
 import { explainCounterError } from './counter_errors.js';
@@ -72,6 +73,7 @@ export class Atomic<V = unknown, In = never> {
   readonly #scope: Scope;
   readonly #checks: { key: Buffer; revision: number; named: Key }[];
   readonly #mutations: (ClientMutation & { readonly key: Buffer })[];
+  readonly #messages: PendingMessage[];
   readonly #leased: Map<Lease, Buffer[]>;
   /** True if several views add to the write, so that its keys may be outside this view's subspace. */
   #isShared: boolean;
@@ -81,6 +83,7 @@ export class Atomic<V = unknown, In = never> {
     this.#scope = scope;
     this.#checks = joined === undefined ? [] : joined.#checks;
     this.#mutations = joined === undefined ? [] : joined.#mutations;
+    this.#messages = joined === undefined ? [] : joined.#messages;
     this.#leased = joined === undefined ? new Map<Lease, Buffer[]>() : joined.#leased;
     this.#isShared = joined !== undefined;
   }
@@ -157,7 +160,7 @@ export class Atomic<V = unknown, In = never> {
   enqueue(name: Key, message: V | In, options?: EnqueueOptions): this;
   enqueue<T, Input = never>(queue: Queue<T, Input>, message: T | NoInfer<Input>, options?: EnqueueOptions): this;
   enqueue(queue: Key | Queue, message: unknown, options?: EnqueueOptions): this {
-    this.#mutations.push(...enqueueMutations(this.#scope, queue, message, options));
+    this.#messages.push(prepareMessage(this.#scope, queue, message, options));
     return this;
   }
 
@@ -202,7 +205,7 @@ export class Atomic<V = unknown, In = never> {
   /** Sends the write. A failed check resolves with `ok: false` instead of throwing. */
   commit(options?: OperationOptions): Promise<CommitResult> {
     const { client } = this.#scope;
-    const refusal = this.#mutations.length === 0 ? null : refuseIfNested(client);
+    const refusal = this.#mutations.length + this.#messages.length === 0 ? null : refuseIfNested(client);
     return refusal ?? client.refuseIfOverloaded(options) ?? this.#commit(options);
   }
 
@@ -217,8 +220,9 @@ export class Atomic<V = unknown, In = never> {
   /** Like commit(), but returns the byte-level result. With `report`, it includes each mutation's result. */
   async write(report: boolean, options?: OperationOptions): Promise<WriteAnswer> {
     const { mutations, leased } = this.content;
+    const write = { checks: this.#checks, mutations, messages: this.#messages, leased, report };
     try {
-      return await sendWrite(this.#scope, { checks: this.#checks, mutations, leased, report }, options);
+      return await sendWrite(this.#scope, write, options);
     } catch (error) {
       throw explainCounterError(error, this.#isShared ? KeyCodec.whole : this.#scope.keys);
     }

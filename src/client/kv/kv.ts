@@ -120,6 +120,11 @@ export class Kv<V = unknown, In = never> implements AsyncDisposable {
     return this.#scope.runtime;
   }
 
+  /** @internal The remaining lifetime of an entry that was just read or written, in milliseconds. */
+  findRemainingMs(expiresAt: number): number {
+    return Math.max(expiresAt - Math.floor(this.#scope.client.clusterTimeMs()), 0);
+  }
+
   /** Reads an entry. If the key does not exist, `value`, `revision` and `expiresAt` are null. */
   get<T extends V = V>(key: Key, options?: ReadOptions): Promise<MaybeEntry<T>> {
     return this.#scope.client.refuseIfOverloaded(options) ?? this.#get(key, options);

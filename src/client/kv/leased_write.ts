@@ -9,6 +9,7 @@ import type { WriteAnswer } from '../core/raw_types.js';
 import { abortedError, SkerryError } from '../errors.js';
 import type { EndLeaseWrite, Lease } from '../recipes/locks/lease.js';
 import { findUnconfirmed, type Fingerprints } from '../recipes/locks/unconfirmed_writes.js';
+import type { PendingMessage } from '../recipes/queue/queue_layout.js';
 import type { Scope } from './entry.js';
 import { type EncodedRange, isInRange } from './key_codec.js';
 
@@ -18,6 +19,8 @@ import { type EncodedRange, isInRange } from './key_codec.js';
  * A write that keeps the expiry of a leased entry also keeps its lease. It renews the entry, because a steady
  * stream of new revisions would make every separate renewal fail. It also checks the revision that the lease
  * knows, so that it cannot take over an entry of another client. If that check fails, it is sent again.
+ *
+ * A write with queue messages may have to wait for the cluster time. Later writes of its keys then wait too.
  */
 
 export type KeyMutation = ClientMutation & { readonly key: Buffer };
@@ -25,6 +28,7 @@ export type KeyMutation = ClientMutation & { readonly key: Buffer };
 export interface AtomicWrite {
   readonly checks: readonly Check[];
   readonly mutations: readonly KeyMutation[];
+  readonly messages: readonly PendingMessage[];
   /** The keys that the caller attaches to each lease. */
   readonly leased: ReadonlyMap<Lease, readonly Buffer[]>;
   readonly report: boolean;
@@ -44,8 +48,9 @@ export function keepsExpiry(mutation: ClientMutation): boolean {
 }
 
 export function sendWrite(scope: Scope, write: AtomicWrite, options?: OperationOptions): Promise<WriteAnswer> {
-  const { leases } = scope;
+  const { client, leases } = scope;
   const isQueued =
+    (write.messages.length > 0 && !client.isTimeConfirmed) ||
     (leases.holdsKeys && write.mutations.some((one) => keepsExpiry(one) && leases.find(one.key) !== undefined)) ||
     (!leases.queue.isEmpty && listKeys(write).some((key) => leases.queue.has(key)));
   return isQueued ? sendInTurn(scope, write, options) : send(scope, write, noEntries, options);
@@ -72,7 +77,7 @@ function listKeys({ checks, mutations }: AtomicWrite): Buffer[] {
 
 async function send(
   { client, leases }: Scope,
-  { checks, mutations, leased, report }: AtomicWrite,
+  { checks, mutations, messages, leased, report }: AtomicWrite,
   kept: readonly KeptEntry[],
   options: OperationOptions | undefined,
 ): Promise<WriteAnswer> {
@@ -82,7 +87,8 @@ async function send(
   try {
     for (const [lease, keys] of leased) started.push(lease.begin(keys));
     for (const { lease, key } of kept) started.push(lease.begin([key], { isKept: true }));
-    const response = await client.write({ checks, mutations, report }, options);
+    const all = messages.length === 0 ? mutations : [...mutations, ...messages.flatMap((toMutations) => toMutations())];
+    const response = await client.write({ checks, mutations: all, report }, options);
     if (!response.ok) return response;
     ({ revision } = response);
     for (const { type, key } of mutations) if (type !== 'touch') leases.replaced(key, revision);
@@ -96,7 +102,7 @@ async function send(
 }
 
 async function sendInTurn(scope: Scope, callersWrite: AtomicWrite, options?: OperationOptions): Promise<WriteAnswer> {
-  const { leases } = scope;
+  const { client, leases } = scope;
   const limits = new CallLimits(scope, options);
   const write = copyWrite(callersWrite);
   const keys = write.mutations.filter(keepsExpiry).map(({ key }) => key);
@@ -106,6 +112,7 @@ async function sendInTurn(scope: Scope, callersWrite: AtomicWrite, options?: Ope
   const { turn, leave } = leases.queue.enter(listKeys(write));
   try {
     if (turn !== null) await limits.waitFor(turn);
+    if (write.messages.length > 0 && !client.isTimeConfirmed) await client.confirmTime(limits.remaining());
     const inFlight = keys.flatMap((key) => leases.findWrites(key) ?? []);
     if (inFlight.length > 0) await limits.waitFor(Promise.all(inFlight));
     let kept = keys.flatMap((key) => leases.findEntry(key) ?? []);
@@ -131,10 +138,11 @@ async function sendInTurn(scope: Scope, callersWrite: AtomicWrite, options?: Ope
 }
 
 /** The caller may reuse its builder and its buffers while the write waits. */
-function copyWrite({ checks, mutations, leased, report }: AtomicWrite): AtomicWrite {
+function copyWrite({ checks, mutations, messages, leased, report }: AtomicWrite): AtomicWrite {
   return {
     checks: [...checks],
     mutations: mutations.map((one) => (one.type === 'set' ? { ...one, value: check.validateValue(one.value) } : one)),
+    messages: [...messages],
     leased: new Map(leased.entries().map(([lease, keys]) => [lease, [...keys]])),
     report,
   };

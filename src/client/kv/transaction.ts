@@ -20,7 +20,8 @@ import { type Span, toKeySpan, toPrefixSpan } from './key_spans.js';
 import { keepsExpiry } from './leased_write.js';
 import { List, type ListOptions } from './list.js';
 import type { Schema, SchemaWithInput } from './value_codec.js';
-import type { Queue } from '../recipes/queue/queue.js';
+import { prepareMessage, type Queue } from '../recipes/queue/queue.js';
+import type { PendingMessage } from '../recipes/queue/queue_layout.js';
 import type { EnqueueOptions } from '../recipes/queue/types.js';
 import type { Duration } from '../core/time_values.js';
 
@@ -40,6 +41,8 @@ export interface AttemptState {
   readonly raw: RawTransaction;
   readonly order: CallOrder;
   readonly mutations: (ClientMutation & { readonly key: Buffer })[];
+  /** The queue messages that wait for the cluster time. They are buffered after the callback. */
+  readonly messages: PendingMessage[];
   /** The keys that will have a lease after the commit, by their bytes as a latin1 string. */
   readonly leased: Map<string, LeaseUse>;
 }
@@ -181,7 +184,12 @@ export class Transaction<V = unknown, In = never> extends ReadOnlyTransaction<V>
   enqueue(name: Key, message: V | In, options?: EnqueueOptions): this;
   enqueue<T, Input = never>(queue: Queue<T, Input>, message: T | NoInfer<Input>, options?: EnqueueOptions): this;
   enqueue(queue: Key | Queue, message: unknown, options?: EnqueueOptions): this {
-    return this.#add((write) => write.enqueue(queue as Queue, message, options));
+    const { client, raw, messages } = this.state;
+    const toMutations = prepareMessage(this.scope, queue, message, options);
+    raw.checkOpen();
+    if (messages.length > 0 || !client.isTimeConfirmed) messages.push(toMutations);
+    else bufferMutations(this.state, toMutations());
+    return this;
   }
 
   /**
@@ -216,6 +224,11 @@ export function readInOrder({ raw, order }: AttemptState, keys: readonly Buffer[
 /** Buffers all mutations of a write, or none if they exceed a limit. The caller must have its turn. */
 export function bufferWrite(state: AttemptState, write: Atomic, { isKept = false } = {}): void {
   const { mutations, leased } = write.content;
+  bufferMutations(state, mutations);
+  for (const [lease, keys] of leased) for (const key of keys) state.leased.set(toMapKey(key), { lease, isKept });
+}
+
+function bufferMutations(state: AttemptState, mutations: Readonly<AttemptState['mutations']>): void {
   const { raw } = state;
   const savepoint = raw.savepoint();
   try {
@@ -230,7 +243,6 @@ export function bufferWrite(state: AttemptState, write: Atomic, { isKept = false
     state.mutations.push(mutation);
     if (state.leased.size > 0 && replacesExpiry(mutation)) state.leased.delete(mutation.key.toString('latin1'));
   }
-  for (const [lease, keys] of leased) for (const key of keys) state.leased.set(toMapKey(key), { lease, isKept });
 }
 
 function replacesExpiry(mutation: ClientMutation): boolean {
@@ -272,7 +284,14 @@ export async function runTransaction<V, T>(
   let hasFailed = false;
   const attempt = async (raw: RawTransaction): Promise<T> => {
     const order = new CallOrder();
-    const state: AttemptState = { client: scope.client, raw, order, mutations: (mutations = []), leased: new Map() };
+    const state: AttemptState = {
+      client: scope.client,
+      raw,
+      order,
+      mutations: (mutations = []),
+      messages: [],
+      leased: new Map(),
+    };
     const View = readOnly ? ReadOnlyTransaction : Transaction;
     // eslint-disable-next-line @typescript-eslint/no-unsafe-class-instance-assignment -- see Kv.transaction()
     const value = await body(new View<V>(scope, state) as Transaction<V>);
@@ -280,6 +299,8 @@ export async function runTransaction<V, T>(
       raw.abandon();
       throw missingAwaitError();
     }
+    if (state.messages.length > 0) await scope.client.confirmTime({ signal: options.signal });
+    if (!hasFailed) for (const toMutations of state.messages) bufferMutations(state, toMutations());
     if (scope.leases.holdsKeys && !hasFailed) await keepLeases(scope, state);
     // A callback can return after its transaction has timed out.
     if (hasFailed) return value;

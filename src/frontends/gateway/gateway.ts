@@ -4,7 +4,7 @@ import { within } from '../../base/runtime.js';
 import { errorMessage } from '../../base/thrown.js';
 import { SkerryError } from '../../client/errors.js';
 import { timeoutMsDefault } from '../../client/limits.js';
-import { type GatewayServer, GatewayService } from '../../gen/skerry/gateway/v1/gateway.js';
+import { type GatewayServer, GatewayService, type GetTimeResponse } from '../../gen/skerry/gateway/v1/gateway.js';
 import { gatewayDirectMethods, gatewayRequestBounds } from '../../net/transport/limits.js';
 import type { PlainUnaryCall } from '../../net/transport/port/direct_calls.js';
 import type { GrpcService } from '../../net/transport/port/grpc_server.js';
@@ -54,6 +54,7 @@ export class Gateway {
     this.#streamsMax = streamsMax;
     this.#starts = new StartQueue(options.runtime);
     this.#pool = new KeyspacePool(() => ({ ...options.cluster(), runtime: options.runtime }));
+    const getTime = (): Promise<GetTimeResponse> => Promise.resolve({ timeMs: Math.floor(options.runtime.wallMs()) });
     const implementation: GatewayServer = {
       get: this.#unary('Get', 'read', get),
       range: this.#unary('Range', 'read', range),
@@ -72,6 +73,7 @@ export class Gateway {
       settleClaims: this.#unary('SettleClaims', 'write', settleClaims, unqueued),
       renewLease: this.#unary('RenewLease', 'write', renewLease, unqueued),
       releaseLease: this.#unary('ReleaseLease', 'write', releaseLease, unqueued),
+      getTime: this.#unary('GetTime', 'read', getTime, unqueued),
       getLock: this.#unary('GetLock', 'read', getLock),
       watch: (grpc) => this.#stream('Watch', grpc, (call, stream) => stream.sendAll(watch(call, stream, grpc.request))),
       changes: (grpc) =>

@@ -45,7 +45,7 @@ export function toEnqueueMutations(scope: Scope, message: wire.NewMessage, id = 
   const { queue, tag, value, delayMs } = message;
   if (tag > tagMax) throw invalidArgument('tag', 'OUT_OF_RANGE', `tag must be from 0 to ${tagMax}`);
   const stored = { tag, value: asBuffer(value) };
-  return openQueue(scope, decodeName(queue, 'queue')).toMutations(stored, { delay: delayMs }, id);
+  return openQueue(scope, decodeName(queue, 'queue')).prepareMessage(stored, { delay: delayMs }, id)();
 }
 
 /** Validates the settings of a consumer, and requires the grants on its queues. @throws SkerryError */

@@ -53,7 +53,7 @@ export function decodeReceipt(encoded: Uint8Array): Receipt {
 /** Describes a claim to its caller. Null stands for one that is lost. */
 export function toWireClaim(settings: GatewayConsumerSettings, receipt: Receipt | null): wire.Claim {
   if (receipt === null) return { receipt: Buffer.alloc(0), validForMs: 0 };
-  const leftMs = Math.floor(receipt.dueMs - settings.runtime.wallMs());
+  const leftMs = Math.floor(receipt.dueMs - settings.client.clusterTimeMs());
   return { receipt: encodeReceipt(receipt), validForMs: Math.min(Math.max(0, leftMs), settings.visibilityTimeoutMs) };
 }
 

@@ -278,15 +278,30 @@ function readOp(reader: Reader): WireOp {
 
 const resultsTag = (1 << 3) | 2;
 const responseVersionTag = (2 << 3) | 0;
+const timeTag = (3 << 3) | 0;
+const unverifiedTimeTag = (4 << 3) | 0;
+
+/** The time at which a store has sent a response, in whole milliseconds since the Unix epoch. */
+export interface ResponseTime {
+  readonly timeMs: number;
+  /** False if it is not the cluster time, but only the clock of that store. */
+  readonly isVerified: boolean;
+}
 
 /** Encodes one frame. The caller appends the last `tailBytes` bytes of the last result's body. */
-export function encodeBatchResponse(results: readonly WireResult[], tailBytes = 0, wireVersion = 0): Buffer {
+export function encodeBatchResponse(
+  results: readonly WireResult[],
+  tailBytes = 0,
+  wireVersion = 0,
+  time?: ResponseTime,
+): Buffer {
   const last = results.at(-1);
-  let size = numberFieldSize(wireVersion) - tailBytes;
+  let size = numberFieldSize(wireVersion) + numberFieldSize(time?.timeMs ?? 0) - tailBytes;
   for (const result of results) size += bytesFieldSize(resultSize(result, result === last ? tailBytes : 0));
   const writer = new Writer(size);
-  // The version precedes the results, because the last result may continue in the tail.
+  // The version and the time precede the results, because the last result may continue in the tail.
   writer.numberField(responseVersionTag, wireVersion);
+  if (time !== undefined) writer.numberField(time.isVerified ? timeTag : unverifiedTimeTag, time.timeMs);
   for (const result of results) {
     const more = result === last ? tailBytes : 0;
     writer.messageHeader(resultsTag, resultSize(result, more));
@@ -306,6 +321,18 @@ export function decodeBatchResponse(frame: Buffer): WireResult[] {
     else reader.skip(tag);
   }
   return results;
+}
+
+/** Returns null if no time precedes the results of a BatchResponse. @throws WireError */
+export function readResponseTime(frame: Buffer): ResponseTime | null {
+  const reader = new Reader(frame);
+  while (reader.more()) {
+    const tag = reader.tag();
+    if (tag === timeTag || tag === unverifiedTimeTag) return { timeMs: reader.varint(), isVerified: tag === timeTag };
+    if (tag === resultsTag) break;
+    reader.skip(tag);
+  }
+  return null;
 }
 
 function checkResponseVersion(version: number): void {

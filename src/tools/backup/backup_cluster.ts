@@ -6,6 +6,7 @@ import type { AdminClient, ConnectOptions, MetaClient } from '../../client/index
 export interface BackupCluster {
   readonly admin: AdminClient;
   readonly meta: Pick<MetaClient, 'get' | 'list' | 'set' | 'delete'>;
+  /** Its wall clock is that of the cluster, because it dates backups and decides which ones are removed. */
   readonly runtime: Runtime;
   /** Connects with `pinKeyspace`, so that the client never continues in a recreated keyspace. */
   connect(keyspace: string, options?: Pick<ConnectOptions, 'isRestore'>): Promise<KeyspaceClient>;

@@ -167,7 +167,6 @@ export async function restoreKeyspace(
     try {
       claim.marker.entries = await restoreEntries({
         ...options,
-        runtime: cluster.runtime,
         client,
         target,
         plan,

@@ -1,5 +1,4 @@
 import { decodeKey, endOfPrefix, hasPrefix, inRange, rangesOverlap, toMapKey } from '../../model/encoded_key.js';
-import type { Runtime } from '../../base/runtime.js';
 import { forEachBounded } from '../../client/core/bounded.js';
 import type { KeyspaceClient } from '../../client/core/keyspace_client.js';
 import type { ClientMutation } from '../../client/index.js';
@@ -27,7 +26,6 @@ export interface EntryOptions {
 }
 
 interface RestoreContext extends EntryOptions {
-  readonly runtime: Runtime;
   readonly client: KeyspaceClient;
   readonly target: BackupTarget;
   readonly plan: RestorePlan;
@@ -54,6 +52,7 @@ export async function restoreEntries(context: RestoreContext): Promise<number> {
   const { marker } = claim;
   let isCounted = marker.entriesUpTo === '';
   let entries = 0;
+  await client.confirmTime(timeout);
   for (;;) {
     const deleted = await readDeletedRanges(context, Buffer.from(marker.restoredUpTo, 'base64'));
     const pass = new RestorePass(context, deleted);
@@ -207,7 +206,7 @@ class RestorePass {
     const key = decodeKey(this.#partitioning, encodedKey);
     if (row === null) return { type: 'delete', key };
     const { tag, value, expiresAtMs } = decodeRow(row);
-    const hasExpired = expiresAtMs !== 0 && expiresAtMs <= this.#context.runtime.wallMs();
+    const hasExpired = expiresAtMs !== 0 && expiresAtMs <= this.#context.client.clusterTimeMs();
     const entry = { key, value, tag, expiresAtMs };
     return hasExpired || isLock(entry) ? { type: 'delete', key } : { type: 'set', ...entry };
   }

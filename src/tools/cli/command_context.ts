@@ -201,7 +201,9 @@ export async function withCluster<T>(command: Command, use: (cluster: BackupClus
   const connect: BackupCluster['connect'] = (keyspace, options) =>
     KeyspaceClient.connect({ ...connectOptions(command), ...options, keyspace, ...fixed });
   return withAdmin(command, (admin) =>
-    withMeta(command, (meta) => use({ admin, meta, runtime: nodeRuntime(), connect })),
+    withMeta(command, (meta) =>
+      use({ admin, meta, runtime: { ...nodeRuntime(), wallMs: () => admin.clusterTimeMs() }, connect }),
+    ),
   );
 }
 

@@ -214,7 +214,8 @@ const toMessages = (queue: Buffer) => [{ queue, value, tag: 0, delayMs: 0 }];
 const toConsumer = (queue: Buffer) => gateway.StartConsumer.create({ keyspace, queue });
 const receipt = encodeReceipt({ id: Buffer.alloc(idBytes), failures: 0, valueBytes: 1, dueMs: 1, revision: 1 });
 
-const gatewayRequests: Requests<typeof gateway.GatewayService> = {
+/** GetTime names no keyspace and waits for no shard. cluster_time.test.ts of the gateway covers it. */
+const gatewayRequests: Requests<Omit<typeof gateway.GatewayService, 'getTime'>> = {
   get: (key) => gateway.GetRequest.create({ keyspace, key }),
   put: (key) => gateway.PutRequest.create({ keyspace, key, value }),
   delete: (key) => gateway.DeleteRequest.create({ keyspace, key }),

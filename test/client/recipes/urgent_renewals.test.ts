@@ -40,7 +40,7 @@ async function storeClaimedMessage(kv: Kv) {
   const queue = kv.queue('jobs');
   const settings = queue.toConsumerSettings({ visibilityTimeout: ttl });
   const { client, layout, format } = settings;
-  const { key, value: unclaimed } = must(queue.toMutations(1)[0], 'a message');
+  const { key, value: unclaimed } = must(queue.prepareMessage(1)()[0], 'a message');
   const value = format.encode(format.decode(unclaimed).message, true);
   const row = new MessageRow(client, layout, key, await client.set(key, value));
   return { settings, row, value, dueMs: layout.readDueMs(key) };

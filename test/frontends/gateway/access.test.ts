@@ -61,7 +61,7 @@ t.test('every call needs a known caller', async (t) => {
       ...[() => caller.countMessages('q'), () => caller.renewLease([]), () => caller.releaseLease([])],
       ...[() => caller.renewClaims({}, []), () => caller.settleClaims({}, [])],
       () => caller.writeAndEnqueue({ write: {} }),
-      ...[() => caller.getLock('l'), () => caller.watchLock('l').next()],
+      ...[() => caller.getLock('l'), () => caller.watchLock('l').next(), () => caller.getTime()],
     ];
     for (const call of calls) await assertRejects(t, call, { status: 'UNAUTHENTICATED' });
   }

@@ -266,6 +266,10 @@ export class Caller {
     return this.#call(service.releaseLease, { keyspace: '', entries });
   }
 
+  getTime(): Promise<wire.GetTimeResponse> {
+    return this.#call(service.getTime, {});
+  }
+
   getLock(name: string): Promise<wire.GetLockResponse> {
     return this.#call(service.getLock, { keyspace: '', name: bytes(name) });
   }

@@ -65,7 +65,7 @@ export class Ageing {
     add(age.hasShortLivedClients, (seed) => new ShortLivedClients('visitor', cluster, seed));
     add(age.hasMassExpiry, (seed) => new MassExpiry('bulk-writer', cluster, seed));
     add(age.dropsKeyspaces, (seed) => new DroppedKeyspaces('tenant', cluster, seed));
-    add(age.hasQueues, (seed) => new Queues(cluster, seed, age.usesGateway));
+    add(age.hasQueues, (seed) => new Queues(cluster, seed, plan));
     // Restarts of stores that have followed a wrong clock step the cluster time, which can break any lease.
     add(age.hasLeases && plan.clockFault !== 'smallSteps', (seed) => new Leases('lessee', cluster, seed));
     add(age.usesGateway, (seed) => new GatewayTransactions('caller', cluster, seed));

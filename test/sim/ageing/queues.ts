@@ -2,7 +2,9 @@ import { must } from '../../../src/base/assert.js';
 import type { Kv } from '../../../src/client/index.js';
 import * as wire from '../../../src/gen/skerry/gateway/v1/gateway.js';
 import type { SimCluster } from '../cluster.js';
+import type { Plan } from '../plan.js';
 import { LivenessError, SafetyError } from '../verdict.js';
+import type { SimClient } from '../workload.js';
 import { GatewayExchange } from './gateway_port.js';
 import { awaitStatus, Lanes, openKv, workKeyspace, type WriteStatus } from './lanes.js';
 
@@ -12,35 +14,48 @@ const visibilityTimeout = 2_000;
 const maxAttempts = 1_000;
 const backoff = [100];
 const consumerLifeMs = { least: 2_000, most: 10_000 };
+/** The cluster time may differ from the true time by this much, unless the clocks of the stores are faulty. */
+const timeSlackMs = 500;
 
 interface Message {
   status: WriteStatus;
   readonly attempts: Set<number>;
   isHandled: boolean;
+  /** The true time before which it is not due. */
+  readonly dueMs: number;
+  /** The handler that runs in a client, and the true time of its start. */
+  holder: { readonly client: SimClient; readonly signal: AbortSignal; readonly sinceMs: number } | null;
 }
 
 /**
  * A producer, and consumers that fail, stop and crash. If the plan uses the gateway, half of the consumers
- * run through it. The checks are:
+ * run through it. The wall clocks of the clients are wrong, and jump. The checks are:
  *
  * - Every acknowledged message is handled, and a refused one is never delivered.
  * - No two deliveries of a message have the same attempt number.
+ * - While the clocks of the stores are right, no message comes early or is taken from a running handler.
  * - The queues become empty.
  */
 export class Queues extends Lanes {
   readonly #usesGateway: boolean;
+  readonly #hasTrueTime: boolean;
   readonly #messages: Message[] = [];
   #producer: Promise<Kv> | null = null;
 
-  constructor(cluster: SimCluster, seed: number, usesGateway: boolean) {
+  constructor(cluster: SimCluster, seed: number, { age, clockFault, clockDrift }: Plan) {
     super('queuer', cluster, seed);
-    this.#usesGateway = usesGateway;
+    this.#usesGateway = age.usesGateway;
+    this.#hasTrueTime = clockFault === 'none' && clockDrift === 0;
   }
 
   start(): void {
-    const producer = (this.#producer = openKv(this.newClient(), workKeyspace));
-    this.repeat(1_000, async () => this.#produce(await producer));
-    for (const queue of queues) {
+    const client = this.newClient();
+    const producer = (this.#producer = openKv(client, workKeyspace));
+    this.repeat(1_000, async () => {
+      if (this.prng.chance(0.2)) client.jumpClock();
+      await this.#produce(await producer);
+    });
+    for (const queue of [...queues, ...queues]) {
       this.repeat(500, () => {
         const lifeMs = this.prng.int(consumerLifeMs.least, consumerLifeMs.most);
         const isRemote = this.#usesGateway && this.prng.chance(0.5);
@@ -69,9 +84,10 @@ export class Queues extends Lanes {
   }
 
   async #produce(kv: Kv): Promise<void> {
-    const message: Message = { status: 'open', attempts: new Set(), isHandled: false };
-    const number = this.#messages.push(message) - 1;
     const delay = this.prng.chance(0.3) ? this.prng.int(1, 3_000) : 0;
+    const dueMs = this.cluster.clock.nowMs + delay;
+    const message: Message = { status: 'open', attempts: new Set(), isHandled: false, dueMs, holder: null };
+    const number = this.#messages.push(message) - 1;
     message.status = await awaitStatus(kv.enqueue(this.pick(queues), number, { delay }));
     this.note(`message ${number} is ${message.status}`);
   }
@@ -81,6 +97,8 @@ export class Queues extends Lanes {
     if (message.attempts.has(attempt)) {
       this.cluster.environment.unexpected(new SafetyError(`attempt ${attempt} of message ${number} runs twice`));
     }
+    const problem = this.#hasTrueTime ? findEarlyDelivery(message, this.cluster.clock.nowMs) : null;
+    if (problem !== null) this.cluster.environment.unexpected(new SafetyError(`message ${number} ${problem}`));
     message.attempts.add(attempt);
     message.isHandled ||= succeeds;
     this.note(`attempt ${attempt} of message ${number} ${succeeds ? 'succeeds' : 'fails'}`);
@@ -90,10 +108,14 @@ export class Queues extends Lanes {
     const client = this.newClient();
     const kv = await openKv(client, workKeyspace);
     const consumer = kv.queue<number>(name).consume(
-      async ({ value, attempt }) => {
+      async ({ value, attempt, signal }) => {
         const succeeds = this.prng.chance(0.8);
         this.#deliver(value, attempt, succeeds);
+        const message = must(this.#messages[value], 'a message that was enqueued');
+        const holder = (message.holder = { client, signal, sinceMs: this.cluster.clock.nowMs });
+        if (this.prng.chance(0.2)) client.jumpClock();
         await client.pause(this.prng.random() * 1_000);
+        if (message.holder === holder) message.holder = null;
         if (!succeeds) throw new Error('the handler fails');
       },
       { concurrency: 3, visibilityTimeout, maxAttempts, backoff, onError: () => undefined },
@@ -126,4 +148,12 @@ export class Queues extends Lanes {
       clock.addTimer(this.prng.random() * 1_000, () => call.send(wire.ConsumeRequest.create({ request })));
     }
   }
+}
+
+function findEarlyDelivery({ dueMs, holder }: Message, nowMs: number): string | null {
+  if (nowMs < dueMs - timeSlackMs) return `comes ${Math.round(dueMs - nowMs)} ms early`;
+  if (holder === null || holder.signal.aborted || !holder.client.runtime.isAlive) return null;
+  // The holder's own estimate of the time can be late by the delay of a response.
+  if (nowMs - holder.sinceMs > visibilityTimeout - timeSlackMs) return null;
+  return `is taken from ${holder.client.name}, whose claim is valid`;
 }

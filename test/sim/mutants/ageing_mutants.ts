@@ -12,6 +12,15 @@ export const ageingMutants: readonly SimMutant[] = [
     foundBy: { focus: 'age', steps: 150, attempts: 100 },
   },
   {
+    name: 'consumer-trusts-its-clock',
+    area: 'time',
+    file: 'src/client/recipes/queue/queue_consumer.js',
+    find: 'const nowMs = client.clusterTimeMs();',
+    replace: 'const nowMs = Math.max(client.clusterTimeMs(), client.runtime.wallMs());',
+    about: 'a consumer whose clock is ahead takes a claimed or delayed message',
+    foundBy: { focus: 'queues', steps: 150, attempts: 20 },
+  },
+  {
     name: 'operation-ids-run-out',
     area: 'routing',
     file: 'src/client/core/connections/outstanding.js',

@@ -51,6 +51,7 @@ class Harness {
         this.flushes++;
       },
       abandonLocks: () => undefined,
+      readTime: () => ({ timeMs: 1, isVerified: true }),
       trackResponseBytes: (load, bytes) => {
         load.responseBytes += bytes;
         this.held += bytes;

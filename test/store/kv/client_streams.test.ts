@@ -50,6 +50,7 @@ class Port {
         runtime.nextTurn(() => caller.respond(op, ResultKind.get, encodeValueResult(Buffer.alloc(port.answerBytes))));
       },
       abandonLocks: () => undefined,
+      readTime: () => ({ timeMs: 1, isVerified: true }),
       trackResponseBytes: () => undefined,
       flush: () => undefined,
       deadlines: new DeadlineWheel(runtime),

@@ -31,6 +31,7 @@ async function exchange(
         execute: (op, caller) => caller.respond(op, kind, body),
         flush: () => undefined,
         abandonLocks: () => undefined,
+        readTime: () => ({ timeMs: 1, isVerified: true }),
         trackResponseBytes: () => undefined,
         deadlines: new DeadlineWheel(new VirtualRuntime(new VirtualClock(), 1)),
       },

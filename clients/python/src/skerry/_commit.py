@@ -6,7 +6,6 @@
    writes, whose errors the gateway reports.
 """
 
-import time
 from collections.abc import Sequence
 
 from skerry import _limits as limits
@@ -33,7 +32,7 @@ class Commit:
 
     async def send(self, deadline: float) -> pb.WriteResponse | None:
         """Returns None if the write must take the third way. No attempt is then applied, now or later."""
-        if not self._plan():
+        if not self._plan(await self._gateway.time.read_ms(deadline) if self._messages else 0):
             return None
         response = await self._send_to_leader(deadline)
         if response is None and self._mutations:
@@ -45,11 +44,11 @@ class Commit:
             failed_checks=[at for at in failed if at < own], lost_locks=[at - own for at in failed if at >= own]
         )
 
-    def _plan(self) -> bool:
+    def _plan(self, now_ms: int) -> bool:
         checks, mutations, holding = self._checks, self._mutations, self._write.holding
         if not 0 < len(checks) + len(holding) + len(mutations) + len(self._messages) <= limits.REQUEST_WRITES_MAX:
             return False
-        if self._messages and not self._add_messages():
+        if self._messages and not self._add_messages(now_ms):
             return False
         checks += [pb.Check(key=encode_lock_key(held.name), revision=held.token) for held in holding]
         written = [one.key for one in mutations]
@@ -62,8 +61,8 @@ class Commit:
             and all(one.revision < FENCE_REVISION for one in checks)
         )
 
-    def _add_messages(self) -> bool:
-        now_ms, notifications = int(time.time() * 1000), {}
+    def _add_messages(self, now_ms: int) -> bool:
+        notifications = {}
         for message in self._messages:
             if len(message.value) > limits.QUEUED_VALUE_BYTES_MAX or message.delay_ms > limits.QUEUE_DELAY_MS_MAX:
                 return False

@@ -13,14 +13,16 @@ from google.protobuf.message import Message
 from google.rpc.error_details_pb2 import ErrorInfo
 from google.rpc.status_pb2 import Status
 
+from skerry import _limits as limits
 from skerry._arguments import Duration, to_seconds
 from skerry._cluster import Cluster
+from skerry._cluster_time import ClusterTime
 from skerry._contention import Contention
 from skerry._errors import ErrorCode, SkerryError, final_error, invalid_argument, timeout_error
 from skerry._gateway_lanes import GatewayLanes, list_dependencies
 from skerry._liveness import GuardedCall
 from skerry._load import SHED_LIMIT, Refusals
-from skerry._proto.gateway_pb2 import ChangesResponse, WatchLockResponse, WatchResponse
+from skerry._proto.gateway_pb2 import ChangesResponse, GetTimeRequest, GetTimeResponse, WatchLockResponse, WatchResponse
 from skerry._router import Router
 from skerry._runtime import back_off, logger, now
 from skerry._store import Store
@@ -33,7 +35,9 @@ if TYPE_CHECKING:
 
 SERVICE = "/skerry.gateway.v1.Gateway/"
 # These calls keep or end earlier work, so they neither wait for others nor give up under overload.
-_URGENT_METHODS = frozenset({"RenewLease", "ReleaseLease", "RenewClaims", "SettleClaims", "ResolveTransaction"})
+_URGENT_METHODS = frozenset(
+    {"RenewLease", "ReleaseLease", "GetTime", "RenewClaims", "SettleClaims", "ResolveTransaction"}
+)
 
 
 class Gateway:
@@ -41,7 +45,8 @@ class Gateway:
         self.cluster = cluster
         self.router = router
         """It serves the commits and reads that need no gateway."""
-        self.tickets = Tickets(cluster)
+        self.time = ClusterTime(cluster, self._fetch_time_ms)
+        self.tickets = Tickets(cluster, self.time)
         self.contention = Contention()
         self.rounds = WriteRounds()
         self.keepers: set[Keeper] = set()
@@ -110,6 +115,12 @@ class Gateway:
             call = self._call(method, request, deadline, is_write, each, is_repeatable)
             return response_type.FromString(await self.cluster.tasks.run(call, is_write))
 
+    async def _fetch_time_ms(self) -> int:
+        timeout = limits.TIMEOUT_DEFAULT
+        return (
+            await self.call("GetTime", GetTimeRequest(), GetTimeResponse, timeout, each=limits.TIME_ATTEMPT_MAX)
+        ).time_ms
+
     async def _call(
         self, method: str, request: Message, deadline: float, is_write: bool, each: float, is_repeatable: bool
     ) -> bytes:
@@ -124,7 +135,9 @@ class Gateway:
             except (grpc.aio.AioRpcError, SkerryError) as cause:
                 error = to_error(cause, is_write)
             may_be_applied |= error.may_be_applied
-            if (may_be_applied and not is_repeatable) or not await failover.recover(error, deadline):
+            # The client's own clock replaces the time, so it need not wait for a newer store that may be down.
+            is_final = (may_be_applied and not is_repeatable) or (method, error.reason) == ("GetTime", "NO_GATEWAY")
+            if is_final or not await failover.recover(error, deadline):
                 raise final_error(error, may_be_applied)
         raise timeout_error(failover.last_error, may_be_applied)
 

@@ -196,3 +196,10 @@ SETTLE_TIMEOUT = 10.0
 # One store may take one interval between renewals of a lease, or the minimum, before the next is tried.
 RENEWALS_PER_TTL = 4
 LEASE_ATTEMPT_MIN = 0.5
+
+CONFIRMED_TIME_MAX = 60.0
+"""A response confirms the cluster time for this many seconds."""
+CLOCK_STEP_MIN = 1.0
+"""A larger change of a clock is a step."""
+TIME_ATTEMPT_MAX = 1.0
+"""After this many seconds, another store is asked for the time."""

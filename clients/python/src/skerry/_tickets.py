@@ -8,13 +8,14 @@ ticket instead would let a dead shard stop the commits to all others.
 
 import asyncio
 import math
-import time
 from collections import Counter, OrderedDict
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 
 from skerry import _limits as limits
 from skerry._cluster import Cluster
+from skerry._cluster_time import ClusterTime
+from skerry._errors import SkerryError
 from skerry._proto.gateway_pb2 import Ticket
 from skerry._runtime import now, wait_until
 
@@ -46,9 +47,9 @@ class CounterUses:
 
 
 class Tickets:
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: Cluster, time: ClusterTime) -> None:
         self.uses = CounterUses()
-        self._cluster = cluster
+        self._cluster, self._time = cluster, time
         self._session_id = self._last_sequence = 0
         self._outstanding: OrderedDict[int, None] = OrderedDict()
         self._allocation: asyncio.Task[None] | None = None
@@ -61,6 +62,11 @@ class Tickets:
         if key is None or not await self.open_session(deadline):
             yield None
             return
+        try:
+            issued_at_ms = await self._time.read_ms(deadline)
+        except SkerryError:
+            # The ticket then counts as old, which is always safe. The call that needs it reports its own error.
+            issued_at_ms = 0
         sequence = self._last_sequence = self._last_sequence + 1
         outstanding = self._outstanding
         outstanding[sequence] = None
@@ -72,7 +78,7 @@ class Tickets:
                 sequence=sequence,
                 acked_below=acked_below,
                 key=key,
-                issued_at_ms=int(time.time() * 1000),
+                issued_at_ms=issued_at_ms,
             )
         finally:
             del outstanding[sequence]

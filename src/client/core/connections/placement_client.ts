@@ -19,6 +19,7 @@ import { confirmedLookupMs, lookupKeysMax, memberConnectMs, routesPageMax, retry
 import { toSkerryError } from '../router/retry_table.js';
 import { PlacementMembers } from './placement_members.js';
 import { CallAbort } from '../call_abort.js';
+import { ClusterTime } from '../cluster_time.js';
 
 /** The client's calls to the placement service. All of them are safe to retry. */
 
@@ -44,6 +45,7 @@ export interface PlacementOptions {
 export class PlacementClient {
   readonly members: PlacementMembers;
   readonly clusterId: number;
+  readonly time: ClusterTime;
   readonly #runtime: Runtime;
   #closed = false;
   #cancelWatch: (() => void) | null = null;
@@ -51,6 +53,8 @@ export class PlacementClient {
   private constructor(members: PlacementMembers, info: GetClusterInfoResponse, runtime: Runtime) {
     this.members = members;
     this.clusterId = info.clusterId;
+    this.time = new ClusterTime(runtime);
+    if (info.timeMs !== undefined) this.time.startAt(info.timeMs);
     this.#runtime = runtime;
   }
 

@@ -5,6 +5,7 @@ import {
   decodeBatchResponse,
   encodeBatchRequest,
   OpKind,
+  readResponseTime,
   ResultKind,
   WireError,
   type WireOp,
@@ -12,6 +13,7 @@ import {
 import { KvService } from '../../../gen/skerry/v1/kv.js';
 import type { RpcStream, StreamChannel } from '../../../net/rpc/channel.js';
 import { batchBytesTarget, batchOpsMax } from '../../limits.js';
+import type { ClusterTime } from '../cluster_time.js';
 import type { Operation } from '../router/operation.js';
 import { controlOpHeader, OpenWatches } from './open_watches.js';
 import { OutstandingOperations } from './outstanding.js';
@@ -30,6 +32,8 @@ interface StoreTarget {
   readonly clusterId: number;
   readonly storeId: number;
   readonly address: string;
+  /** Receives the time of each response. */
+  readonly time: ClusterTime;
   /** Called each time the connection has been established. */
   readonly opened?: () => void;
   /** The client's access token. It is undefined if the client is anonymous or authenticates by certificate. */
@@ -51,6 +55,7 @@ export class StoreConnection {
   readonly address: string;
   readonly stats = { frames: 0, operations: 0, bytes: 0 };
   readonly #clusterId: number;
+  readonly #time: ClusterTime;
   readonly #opened: (() => void) | undefined;
   readonly #token: string | null;
   readonly #runtime: Runtime;
@@ -62,6 +67,8 @@ export class StoreConnection {
   #batched: Operation[] = [];
   #flushPlanned = false;
   #isProbeDue = false;
+  /** When the probe without a response was written. */
+  #probeSentMs: number | null = null;
   /** False from the time a write() signals backpressure until the stream drains. */
   #writable = true;
   readonly #outstanding = new OutstandingOperations<Operation>();
@@ -71,6 +78,7 @@ export class StoreConnection {
     this.storeId = target.storeId;
     this.address = target.address;
     this.#clusterId = target.clusterId;
+    this.#time = target.time;
     this.#opened = target.opened;
     this.#token = target.token ?? null;
     this.#runtime = runtime;
@@ -88,8 +96,9 @@ export class StoreConnection {
     if (this.#state === 'idle') void this.#connect();
   }
 
-  /** Measures the round trip with the next frame (store_distances.ts). */
+  /** Measures the round trip (store_distances.ts) and gets the time, unless a probe is already on its way. */
   probe(): void {
+    if (this.#probeSentMs !== null) return;
     this.#isProbeDue = true;
     this.#planFlush();
   }
@@ -140,7 +149,10 @@ export class StoreConnection {
     if (stream === null) return;
     const nowMs = this.#runtime.nowMs();
     const batch: WireOp[] = this.#watches.takeControlOps();
-    if (this.#isProbeDue) batch.push(probeOp);
+    if (this.#isProbeDue) {
+      batch.push(probeOp);
+      this.#probeSentMs = nowMs;
+    }
     this.#isProbeDue = false;
     let bytes = 0;
     let taken = 0;
@@ -206,10 +218,19 @@ export class StoreConnection {
     try {
       const results = decodeBatchResponse(frame);
       this.#router.stores.recordResponse(this.storeId);
+      let hasRecordedTime = false;
       for (const { id, kind, body } of results) {
         const operation = this.#outstanding.take(id);
-        if (id === probeOp.id) this.#router.stores.distances.recordProbeResponse(this.storeId, this.#runtime.nowMs());
-        else if (operation === null) this.#watches.dispatch(id, kind, body);
+        // The event of a watch has no request that would bound its age.
+        const sentMs = id === probeOp.id ? this.#probeSentMs : (operation?.writtenMs ?? null);
+        if (!hasRecordedTime && sentMs !== null) {
+          this.#time.record(readResponseTime(frame), sentMs);
+          hasRecordedTime = true;
+        }
+        if (id === probeOp.id) {
+          this.#probeSentMs = null;
+          this.#router.stores.distances.recordProbeResponse(this.storeId, this.#runtime.nowMs());
+        } else if (operation === null) this.#watches.dispatch(id, kind, body);
         else {
           this.#router.handleResponse(operation, kind, body);
           if (kind === ResultKind.watch) this.#watches.opened(id, operation);
@@ -233,6 +254,7 @@ export class StoreConnection {
 
   #failAll(reason: string): void {
     this.#isProbeDue = false;
+    this.#probeSentMs = null;
     this.#watches.endAll();
     const written = this.#outstanding.clear();
     const batched = this.#batched.splice(0);

@@ -1,5 +1,6 @@
 import type { Runtime } from '../../../base/runtime.js';
 import type { Label, Store } from '../../../gen/skerry/v1/meta.js';
+import type { ClusterTime } from '../cluster_time.js';
 import type { Operation } from '../router/operation.js';
 import type { Router } from '../router/router.js';
 import type { StreamDial } from '../../../net/rpc/channel.js';
@@ -22,7 +23,7 @@ interface PoolOptions {
 export class StorePool {
   /** How often a connection to a store has been established. */
   connectionsOpened = 0;
-  readonly #clusterId: number;
+  readonly #cluster: { readonly clusterId: number; readonly time: ClusterTime };
   readonly #token: string | undefined;
   readonly #runtime: Runtime;
   readonly #dial: StreamDial;
@@ -32,10 +33,14 @@ export class StorePool {
   readonly #addresses = new Map<number, string>();
   readonly #connections = new Map<number, StoreConnection>();
 
-  constructor(clusterId: number, router: Router, { runtime, dialStore, token, locality }: PoolOptions) {
+  constructor(
+    cluster: { readonly clusterId: number; readonly time: ClusterTime },
+    router: Router,
+    { runtime, dialStore, token, locality }: PoolOptions,
+  ) {
     this.#locality = locality;
     this.#token = token;
-    this.#clusterId = clusterId;
+    this.#cluster = cluster;
     this.#runtime = runtime;
     this.#dial = dialStore;
     this.#router = router;
@@ -83,6 +88,14 @@ export class StorePool {
     this.#connections.get(storeId)?.probe();
   }
 
+  /** Probes one store per round, first those that the client has used. Returns false if it knows none. */
+  probeAny(round: number): boolean {
+    const storeIds = [...new Set([...this.#connections.keys(), ...this.#addresses.keys()])];
+    const storeId = storeIds[round % storeIds.length];
+    if (storeId !== undefined) this.#connection(storeId)?.probe();
+    return storeId !== undefined;
+  }
+
   withdraw(storeId: number, operation: Operation): void {
     this.#connections.get(storeId)?.withdraw(operation);
   }
@@ -103,7 +116,8 @@ export class StorePool {
     const opened = (): void => {
       this.connectionsOpened++;
     };
-    const target = { clusterId: this.#clusterId, storeId, address, token: this.#token, opened };
+    const { clusterId, time } = this.#cluster;
+    const target = { clusterId, time, storeId, address, token: this.#token, opened };
     const connection = new StoreConnection(target, this.#dial(address), this.#runtime, this.#router);
     this.#connections.set(storeId, connection);
     return connection;

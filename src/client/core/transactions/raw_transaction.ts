@@ -55,6 +55,7 @@ export type RawTransaction = Pick<
   | 'count'
   | 'add'
   | 'require'
+  | 'checkOpen'
   | 'savepoint'
   | 'rollBackTo'
   | 'releaseSavepoints'
@@ -96,7 +97,7 @@ export class TransactionAttempt {
 
   /** Fetches keys in one round trip. They join the read set only when the transaction reads them. */
   async prefetch(keys: readonly KeyLike[]): Promise<void> {
-    this.#checkOpen();
+    this.checkOpen();
     await this.#track(this.reads.prefetch(keys.map((key) => check.validateKey(key))));
   }
 
@@ -114,7 +115,7 @@ export class TransactionAttempt {
   }
 
   async getEntries(keys: readonly KeyLike[], options: TransactionReadOptions = {}): Promise<(DecodedRow | null)[]> {
-    this.#checkOpen();
+    this.checkOpen();
     check.rejectMaxStaleness(options);
     const { validate = true } = options;
     const requested = keys.map((one) => {
@@ -132,14 +133,14 @@ export class TransactionAttempt {
     let next = 0;
     return requested.map(({ buffered }) => {
       const row = needsStoredRow(buffered) ? (rows[next++] ?? null) : null;
-      const seen = buffered === undefined ? row : rowAfter(buffered, row, this.#context.core.runtime.wallMs());
+      const seen = buffered === undefined ? row : rowAfter(buffered, row, this.#context.core.clusterTimeMs());
       return seen === null ? null : copyRow(seen);
     });
   }
 
   /** Scans like SkerryClient.scan(). Only the part of the range that the caller consumes is validated. */
   async *scan(options: TransactionScanOptions = {}): AsyncGenerator<DecodedRow & { key: Buffer }, void, undefined> {
-    this.#checkOpen();
+    this.checkOpen();
     check.rejectMaxStaleness(options);
     const { reverse = false, keysOnly = false, validate = true } = options;
     let left = options.limit === undefined ? Infinity : check.validatePositiveInteger(options.limit, 'limit');
@@ -157,7 +158,7 @@ export class TransactionAttempt {
       if (row === null) continue;
       yield { ...(own === undefined ? row : copyRow(row)), key: Buffer.from(key) };
       if (--left === 0) return;
-      this.#checkOpen();
+      this.checkOpen();
     }
   }
 
@@ -192,15 +193,15 @@ export class TransactionAttempt {
   }
 
   #visibleRow(own: BufferedKey, stored: DecodedRow | null, keysOnly: boolean): DecodedRow | null {
-    const wallMs = this.#context.core.runtime.wallMs();
-    if (!keysOnly) return rowAfter(own, stored, wallMs);
+    const timeMs = this.#context.core.clusterTimeMs();
+    if (!keysOnly) return rowAfter(own, stored, timeMs);
     // The stored value was not read, so a counter operation cannot be applied to it.
-    return existsAfter(own, stored !== null) ? (rowAfter(own, null, wallMs) ?? stored) : null;
+    return existsAfter(own, stored !== null) ? (rowAfter(own, null, timeMs) ?? stored) : null;
   }
 
   /** Counts like SkerryClient.count(). */
   async count(options: TransactionReadOptions & UserKeyRange & Pick<CountOptions, 'below'> = {}): Promise<number> {
-    this.#checkOpen();
+    this.checkOpen();
     check.rejectMaxStaleness(options);
     const below = check.toKeyBytes(options.below ?? '', 'below');
     const span = this.#toSpan(options);
@@ -221,7 +222,7 @@ export class TransactionAttempt {
 
   /** Buffers a mutation. */
   add(mutation: ClientMutation): void {
-    this.#checkOpen();
+    this.checkOpen();
     const wire = toWireMutation(mutation);
     if (wire.kind === 'swap' || wire.kind === 'deleteRange') {
       const message = 'a transaction does not support compareAndSwap: read the key, and then set it';
@@ -232,7 +233,7 @@ export class TransactionAttempt {
 
   /** Makes the transaction fail with `error()`, without a retry, unless the key has this revision at commit. */
   require(key: KeyLike, revision: number, error: () => SkerryError): void {
-    this.#checkOpen();
+    this.checkOpen();
     this.requirements.push({ key: check.validateKey(key), revision: check.validateRevision(revision), error });
   }
 
@@ -295,7 +296,7 @@ export class TransactionAttempt {
       const [first, second] = own.mutations;
       if (first !== undefined && second === undefined) return first;
       const stored = needsStoredRow(own) ? this.reads.use(own.name) : null;
-      return combinedMutation(own, stored, this.#context.core.runtime.wallMs());
+      return combinedMutation(own, stored, this.#context.core.clusterTimeMs());
     });
   }
 
@@ -325,7 +326,8 @@ export class TransactionAttempt {
     return prefix.length === 0 ? found : found.filter(({ key }) => hasPrefix(key, prefix));
   }
 
-  #checkOpen(): void {
+  /** @throws SkerryError INVALID_ARGUMENT if the attempt has ended */
+  checkOpen(): void {
     if (this.#state !== 'ended') return;
     const message = 'the transaction has ended: await all of its calls before the callback returns';
     throw invalidArgument('transaction', 'TRANSACTION_ENDED', message);

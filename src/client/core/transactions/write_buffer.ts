@@ -163,24 +163,24 @@ export function existsAfter({ mutations }: BufferedKey, isStored: boolean): bool
 }
 
 /** Returns the entry as the transaction sees it. @throws SkerryError FAILED_PRECONDITION for a bad counter */
-export function rowAfter({ mutations }: BufferedKey, stored: DecodedRow | null, wallMs: number): PendingRow | null {
-  return mutations.reduce<PendingRow | null>((row, mutation) => applyMutation(row, mutation, wallMs), stored);
+export function rowAfter({ mutations }: BufferedKey, stored: DecodedRow | null, timeMs: number): PendingRow | null {
+  return mutations.reduce<PendingRow | null>((row, mutation) => applyMutation(row, mutation, timeMs), stored);
 }
 
 /** Returns one mutation with the effect of all, because a store accepts only one per key. */
-export function combinedMutation(buffered: BufferedKey, stored: DecodedRow | null, wallMs: number): BufferedMutation {
+export function combinedMutation(buffered: BufferedKey, stored: DecodedRow | null, timeMs: number): BufferedMutation {
   const { key } = buffered;
-  const row = rowAfter(buffered, stored, wallMs);
+  const row = rowAfter(buffered, stored, timeMs);
   if (row === null) return { kind: 'delete', key };
   const { value, tag, expireInMs = 0, expiresAtMs } = row;
   return { kind: 'set', key, value, tag, expireInMs, expiresAtMs: expireInMs > 0 ? 0 : expiresAtMs };
 }
 
-function applyMutation(row: PendingRow | null, mutation: BufferedMutation, wallMs: number): PendingRow | null {
+function applyMutation(row: PendingRow | null, mutation: BufferedMutation, timeMs: number): PendingRow | null {
   if (mutation.kind === 'delete') return null;
   const { expireInMs = 0 } = mutation;
   const expiresAtMs = mutation.kind === 'fold' ? 0 : (mutation.expiresAtMs ?? 0);
-  const provided = { expireInMs, expiresAtMs: expireInMs > 0 ? Math.floor(wallMs) + expireInMs : expiresAtMs };
+  const provided = { expireInMs, expiresAtMs: expireInMs > 0 ? Math.floor(timeMs) + expireInMs : expiresAtMs };
   if (mutation.kind === 'touch') return row === null ? null : { ...row, ...provided };
   const isKept = mutation.keepExpiry === true || (mutation.kind === 'fold' && expireInMs === 0);
   const expiry = isKept && row !== null ? row : provided;

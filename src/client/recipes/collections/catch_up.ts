@@ -78,7 +78,7 @@ export function needsCatchUp(catalog: CollectionCatalog, definition: CollectionD
 }
 
 function isDue({ layout }: CollectionCatalog, { pendingSinceMs = Infinity }: IndexReading): boolean {
-  return layout.documents.client.runtime.wallMs() - pendingSinceMs >= pendingMsMin;
+  return layout.documents.client.clusterTimeMs() - pendingSinceMs >= pendingMsMin;
 }
 
 function listGapsOfWrites(catalog: CollectionCatalog, definition: CollectionDefinition): string[] {
@@ -188,9 +188,7 @@ async function indexMarked(
     const { done } = await transaction.scan({ ...request, limit: 1 }).next();
     // The new id tells a lookup that has missed the marks to start again.
     const change =
-      done === true
-        ? { id: definition.nextId, pendingSinceMs: undefined }
-        : { pendingSinceMs: client.runtime.wallMs() };
+      done === true ? { id: definition.nextId, pendingSinceMs: undefined } : { pendingSinceMs: client.clusterTimeMs() };
     const next = replaceReading(definition, reading.id, { ...found.reading, ...change });
     catalog.write(transaction, { ...next, nextId: definition.nextId + 1 });
   };

@@ -289,7 +289,7 @@ async function removeStale(
 
 /** A batch that validated such rows would conflict for as long as the oldest ones keep expiring. */
 export function expiresSoon(layout: CollectionLayout, row: DecodedRow): boolean {
-  return findEndMs(row) < layout.documents.client.runtime.wallMs() + transactionLifetimeMsMax;
+  return findEndMs(row) < layout.documents.client.clusterTimeMs() + transactionLifetimeMsMax;
 }
 
 function findEndMs({ expiresAtMs }: DecodedRow): number {

@@ -65,7 +65,7 @@ export class PendingMarks {
 
   #mark(reading: IndexReading, key: Key, ttlMs?: number): void {
     const { layout } = this.#catalog;
-    const nowMs = layout.documents.client.runtime.wallMs();
+    const nowMs = layout.documents.client.clusterTimeMs();
     if (reading.pendingSinceMs === undefined) {
       this.#definition = replaceReading(this.#definition, reading.id, { ...reading, pendingSinceMs: nowMs });
     } else if (reading.fingerprint !== plainFingerprint && nowMs - reading.pendingSinceMs > readingIdleMsMax) {

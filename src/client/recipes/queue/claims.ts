@@ -48,9 +48,9 @@ export class Claims {
 
   /** Hides the message for up to a visibility timeout from now. Returns null if the claim is lost. */
   async renew(known: MessageClaim): Promise<MessageClaim | null> {
-    const { runtime, visibilityTimeoutMs } = this.#settings;
+    const { client, visibilityTimeoutMs } = this.#settings;
     return this.#change(known, async ({ claim, row, value }) => {
-      const dueMs = this.#roundDown(claim, runtime.wallMs() + visibilityTimeoutMs);
+      const dueMs = this.#roundDown(claim, client.clusterTimeMs() + visibilityTimeoutMs);
       if (dueMs <= claim.dueMs) return claim;
       return (await row.move(dueMs, value)) ? { ...claim, dueMs, revision: row.revision } : null;
     });
@@ -73,10 +73,10 @@ export class Claims {
    * number of failures, so only the revision keeps a repeated call from releasing that one too.
    */
   async release(known: MessageClaim): Promise<void> {
-    const { layout, format, runtime } = this.#settings;
+    const { client, layout, format } = this.#settings;
     const found = await this.#read(known, [known.dueMs]);
     if (found?.claim.revision !== known.revision) return;
-    const dueMs = Math.min(found.message.enqueuedAtMs, runtime.wallMs());
+    const dueMs = Math.min(found.message.enqueuedAtMs, client.clusterTimeMs());
     await found.row.remove(layout.enqueue(known.id, dueMs, format.encode(found.message, false)));
   }
 
@@ -96,11 +96,11 @@ export class Claims {
   }
 
   async #find(known: MessageClaim): Promise<Found | null> {
-    const { runtime, visibilityTimeoutMs } = this.#settings;
+    const { client, visibilityTimeoutMs } = this.#settings;
     const unmoved = await this.#read(known, [known.dueMs]);
     if (unmoved !== null) return unmoved;
     // Half a timeout on both sides allows for differences between clocks, and for a late settlement.
-    const firstMs = Math.max(known.dueMs, this.#roundDown(known, runtime.wallMs() - visibilityTimeoutMs / 2));
+    const firstMs = Math.max(known.dueMs, this.#roundDown(known, client.clusterTimeMs() - visibilityTimeoutMs / 2));
     const dues = Array.from({ length: 2 * renewalSteps }, (_, at) => firstMs + (at + 1) * this.#stepMs);
     // The keys are not read as a snapshot, so one pass can miss a row that is moving.
     return (await this.#read(known, dues)) ?? this.#read(known, dues);

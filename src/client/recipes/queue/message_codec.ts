@@ -27,7 +27,7 @@ export function encodeMessage(message: StoredMessage, isLeased: boolean): Buffer
   header.writeUInt8(isLeased ? 1 : 0, offsets.leased);
   header.writeUInt8(message.tag, offsets.tag);
   header.writeUInt32BE(message.failures, offsets.failures);
-  header.writeUIntBE(Math.floor(message.enqueuedAtMs), offsets.enqueuedAt, timeBytes);
+  writeEnqueuedAt(header, message.enqueuedAtMs);
   header.writeUInt16BE(error.length, offsets.errorLength);
   return Buffer.concat([header, error, message.value]);
 }
@@ -46,4 +46,9 @@ export function decodeMessage(bytes: Buffer): { readonly message: StoredMessage;
     value: bytes.subarray(valueOffset),
   };
   return { message, isLeased: bytes[offsets.leased] === 1 };
+}
+
+/** Sets the time of an encoded message. */
+export function writeEnqueuedAt(encoded: Buffer, timeMs: number): void {
+  encoded.writeUIntBE(Math.floor(timeMs), offsets.enqueuedAt, timeBytes);
 }

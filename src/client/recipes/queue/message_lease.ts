@@ -1,8 +1,10 @@
 import type { Runtime, TimerHandle } from '../../../base/runtime.js';
+import type { KeyspaceClient } from '../../core/keyspace_client.js';
 import { SkerryError } from '../../errors.js';
 import { renewalShare } from './limits.js';
 
 interface LeaseOptions {
+  readonly client: Pick<KeyspaceClient, 'clusterTimeMs'>;
   readonly runtime: Runtime;
   readonly visibilityTimeoutMs: number;
   readonly renew: boolean;
@@ -21,7 +23,7 @@ export class MessageLease {
   #renewal: Promise<void> = Promise.resolve();
   #isEnded = false;
 
-  /** `dueMs` is the wall time until which the claim has hidden the message. */
+  /** `dueMs` is the cluster time until which the claim has hidden the message. */
   constructor(dueMs: number, options: LeaseOptions) {
     this.#options = options;
     this.#expireAt(dueMs);
@@ -48,10 +50,10 @@ export class MessageLease {
   }
 
   #expireAt(dueMs: number): void {
-    const { runtime } = this.#options;
+    const { client, runtime } = this.#options;
     this.#expiry?.cancel();
     if (!this.#isEnded)
-      this.#expiry = runtime.after(Math.max(0, dueMs - runtime.wallMs()), () => this.abort(expiredError()));
+      this.#expiry = runtime.after(Math.max(0, dueMs - client.clusterTimeMs()), () => this.abort(expiredError()));
   }
 
   #scheduleRenewal(): void {
@@ -61,9 +63,9 @@ export class MessageLease {
   }
 
   async #renew(): Promise<void> {
-    const { runtime, visibilityTimeoutMs } = this.#options;
+    const { client, visibilityTimeoutMs } = this.#options;
     try {
-      const dueMs = await this.#options.extend(runtime.wallMs() + visibilityTimeoutMs);
+      const dueMs = await this.#options.extend(client.clusterTimeMs() + visibilityTimeoutMs);
       if (dueMs !== null) this.#expireAt(dueMs);
       else this.abort(expiredError());
     } catch (error) {

@@ -32,7 +32,7 @@ type Position = Buffer | undefined;
  */
 export class MessageReader {
   readonly #client: KeyspaceClient;
-  readonly #runtime: Pick<Runtime, 'nowMs' | 'wallMs'>;
+  readonly #runtime: Pick<Runtime, 'nowMs'>;
   readonly #layout: QueueLayout;
   #cursor: Position;
   #sweep: Position;
@@ -43,7 +43,7 @@ export class MessageReader {
   /** When to check the locks again, or null if the last check found none. */
   #recheckAtMs: number | null = null;
 
-  constructor(client: KeyspaceClient, runtime: Pick<Runtime, 'nowMs' | 'wallMs'>, layout: QueueLayout) {
+  constructor(client: KeyspaceClient, runtime: Pick<Runtime, 'nowMs'>, layout: QueueLayout) {
     this.#client = client;
     this.#runtime = runtime;
     this.#layout = layout;
@@ -115,7 +115,7 @@ export class MessageReader {
   /** Examines one page. It leaves out the messages that are not due, so the cursor stays behind new ones. */
   async #probe(after: Position, last?: Buffer): Promise<{ keys: Buffer[]; lockedKeys: Set<string> }> {
     const keys = (await this.#scan(after, probedMessagesMax, 'ignore')).filter(
-      (key) => this.#layout.readDueMs(key) <= this.#runtime.wallMs() && last?.compare(key) !== -1,
+      (key) => this.#layout.readDueMs(key) <= this.#client.clusterTimeMs() && last?.compare(key) !== -1,
     );
     const lockedKeys = new Set<string>();
     const probeKey = async (key: Buffer): Promise<void> => {

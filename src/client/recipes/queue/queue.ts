@@ -18,11 +18,12 @@ import { abortedError, closedError, hasErrorCode, invalidArgument, SkerryError }
 import type { Scope } from '../../kv/entry.js';
 import { copyKey, type Key, KeyCodec, type KeyPart, toParts } from '../../kv/key_codec.js';
 import * as limits from './limits.js';
-import { decodeMessage, encodeMessage, type StoredMessage } from './message_codec.js';
+import { decodeMessage, encodeMessage, type StoredMessage, writeEnqueuedAt } from './message_codec.js';
 import { type ConsumerSettings, QueueConsumer } from './queue_consumer.js';
-import { newMessageId, QueueLayout, type QueueMutation } from './queue_layout.js';
+import { newMessageId, type PendingMessage, QueueLayout, type QueueMutation } from './queue_layout.js';
 import { validateBackoff, validateDelay, withRetryPolicy } from './retry_policy.js';
 import type { ConsumeOptions, Consumer, EnqueueOptions, ListedMessage, MessageHandler, QueueMessage } from './types.js';
+import { sendWrite } from '../../kv/leased_write.js';
 import { onAbort, unlessAborted } from '../../core/abort_signals.js';
 import { CallAbort } from '../../core/call_abort.js';
 
@@ -84,13 +85,14 @@ export class Queue<T = unknown, In = never> {
       checkOptionNames(options, enqueueOptionNames);
       const { delay, ...call } = options;
       const id = newMessageId();
-      await this.#scope.client.write({ mutations: this.toMutations(value, { delay }, id) }, call);
+      const messages = [this.prepareMessage(value, { delay }, id)];
+      await sendWrite(this.#scope, { checks: [], mutations: [], messages, leased: new Map(), report: false }, call);
       return id.toString('hex');
     });
   }
 
-  /** @internal Returns the mutations that enqueue a message, without sending anything. */
-  toMutations(value: T | In, options: EnqueueOptions = noOptions, id = newMessageId()): QueueMutation[] {
+  /** @internal Validates and encodes a message, without sending anything. */
+  prepareMessage(value: T | In, options: EnqueueOptions = noOptions, id = newMessageId()): PendingMessage {
     checkOptionNames(options, delayOptionNames);
     const delayMs = validateDelay(options.delay ?? 0, 'delay');
     if (value === null || value === undefined) {
@@ -101,9 +103,15 @@ export class Queue<T = unknown, In = never> {
       const problem = `the message has ${stored.value.length} bytes, and at most ${limits.messageBytesMax} are allowed`;
       throw invalidArgument('value', 'VALUE_TOO_LARGE', `${problem}: store the data in an entry and enqueue its key`);
     }
-    const nowMs = this.#scope.runtime.wallMs();
-    const message = encodeMessage({ ...stored, failures: 0, enqueuedAtMs: nowMs, lastError: '' }, false);
-    return this.#layout.enqueue(id, nowMs + delayMs, message);
+    // This copies the value, which the caller may change before the message is sent.
+    const message = encodeMessage({ ...stored, failures: 0, enqueuedAtMs: 0, lastError: '' }, false);
+    let mutations: QueueMutation[] | undefined;
+    return () => {
+      if (mutations !== undefined) return mutations;
+      const nowMs = this.#scope.client.clusterTimeMs();
+      writeEnqueuedAt(message, nowMs);
+      return (mutations = this.#layout.enqueue(id, nowMs + delayMs, message));
+    };
   }
 
   /**
@@ -200,7 +208,7 @@ export class Queue<T = unknown, In = never> {
       client,
       runtime,
       layout: this.#layout,
-      format: withRetryPolicy(policy, runtime),
+      format: withRetryPolicy(policy, client),
       concurrency: validatePositiveInteger(concurrency, 'concurrency', limits.concurrencyMax),
       visibilityTimeoutMs: validateDuration(
         visibilityTimeout,
@@ -280,15 +288,15 @@ export function isNotificationKey(key: Buffer): boolean {
   return key.subarray(-2, -1).equals(notificationsTag) && KeyCodec.isQueuePrefix(key.subarray(0, -2));
 }
 
-/** Returns the mutations that enqueue a message. A queue that is given by name belongs to `scope`. */
-export function enqueueMutations(
+/** Validates and encodes a message. A queue that is given by name belongs to `scope`. */
+export function prepareMessage(
   scope: Scope,
   queue: Key | Queue,
   value: unknown,
   options?: EnqueueOptions,
-): QueueMutation[] {
+): PendingMessage {
   const target = queue instanceof Queue ? queue : new Queue(scope, queue);
-  return target.toMutations(value, options);
+  return target.prepareMessage(value, options);
 }
 
 function warn(error: unknown, messageId?: string): void {

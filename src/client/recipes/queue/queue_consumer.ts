@@ -89,7 +89,7 @@ const handlers = new CallbackContext<object>();
  * dead-lettered. A consumer handles only one such suspect at a time. The messages that were in flight beside
  * the culprit therefore lose one attempt, instead of crashing with it again in every attempt.
  *
- * Due times are compared with the wall clocks of the clients.
+ * All due times are cluster time, which the read before each decision has just confirmed.
  */
 export class QueueConsumer<M> {
   readonly #options: QueueConsumerOptions<M>;
@@ -259,14 +259,14 @@ export class QueueConsumer<M> {
 
   /** Claims due messages for the free slots. Returns the time until the next poll, in milliseconds. */
   async #poll(): Promise<number> {
-    const { layout, runtime } = this.#options;
+    const { client, layout } = this.#options;
     const { messages, bytes } = this.#findCapacity();
     const freeSlots = Math.min(messages, Math.ceil(bytes / this.#messageBytes), claimsMax);
     if (freeSlots <= 0) return pollIntervalMs;
     const limit = this.#spread.candidates(freeSlots);
     const after = this.#hasSuspect ? this.#lastDeferredKey : undefined;
     const keys = await this.#reader.listKeys(after, limit);
-    const nowMs = runtime.wallMs();
+    const nowMs = client.clusterTimeMs();
     const due = keys.filter((key) => layout.readDueMs(key) <= nowMs);
     if (due.length > 0) await this.#claimAll(this.#spread.choose(due, freeSlots));
     else if (this.#deliveries.size === 0) this.#reported.clear();
@@ -275,7 +275,7 @@ export class QueueConsumer<M> {
     if (!this.#isDrained) return 0;
     this.#resumeNotifications();
     const next = keys[due.length];
-    const dueInMs = next === undefined ? Infinity : layout.readDueMs(next) - runtime.wallMs();
+    const dueInMs = next === undefined ? Infinity : layout.readDueMs(next) - client.clusterTimeMs();
     return Math.min(this.#reader.pollIntervalMs, dueInMs);
   }
 
@@ -315,7 +315,7 @@ export class QueueConsumer<M> {
   /** Returns false if another consumer was faster. */
   async #claim(key: Buffer, stored: DecodedRow | null): Promise<boolean> {
     if (stored === null) return false;
-    const { client, layout, format, runtime } = this.#options;
+    const { client, layout, format } = this.#options;
     const row = new MessageRow(client, layout, key, stored.revision);
     const { message, isLeased } = format.decode(stored.value);
     if (!isLeased) return (await this.#lease(row, message)) !== null;
@@ -323,7 +323,7 @@ export class QueueConsumer<M> {
     const next = format.retry(message, expiredError());
     if (next === null) {
       // A new lease keeps the message out of the next polls if its dead-letter queue is unavailable.
-      if (!(await row.move(runtime.wallMs() + deadLetterRetryMs, stored.value))) return false;
+      if (!(await row.move(client.clusterTimeMs() + deadLetterRetryMs, stored.value))) return false;
       return this.#deadLetters.move(row, format.deadLetter(message, expiredError(), row.id));
     }
     if (this.#hasSuspect) {
@@ -344,9 +344,9 @@ export class QueueConsumer<M> {
 
   /** Hides a message and starts its handler. Returns null if another consumer was faster. */
   async #lease(row: MessageRow, message: M): Promise<MessageLease | null> {
-    const { format, runtime, visibilityTimeoutMs, handle } = this.#options;
+    const { client, format, visibilityTimeoutMs, handle } = this.#options;
     const value = format.encode(message, true);
-    const dueMs = Math.floor(runtime.wallMs()) + visibilityTimeoutMs;
+    const dueMs = Math.floor(client.clusterTimeMs()) + visibilityTimeoutMs;
     if (!(await row.move(dueMs, value)) || this.#isAborted) return null;
     const report = (error: unknown): void => this.#report(error);
     const { lease, settled } =
@@ -383,7 +383,7 @@ export class QueueConsumer<M> {
 
 /** Schedules the next attempt, or stores a dead letter. Returns false if the row has changed. */
 export function recordFailure<M>(
-  { format, runtime }: ConsumerSettings<M>,
+  { client, format }: ConsumerSettings<M>,
   deadLetters: DeadLetterWriter,
   row: MessageRow,
   message: M,
@@ -391,5 +391,5 @@ export function recordFailure<M>(
 ): Promise<boolean> {
   const next = format.retry(message, error);
   if (next === null) return deadLetters.move(row, format.deadLetter(message, error, row.id));
-  return row.move(runtime.wallMs() + next.delayMs, format.encode(next.message, false));
+  return row.move(client.clusterTimeMs() + next.delayMs, format.encode(next.message, false));
 }

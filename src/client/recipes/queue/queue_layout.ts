@@ -4,6 +4,9 @@ import { asNotification, type ClientMutation } from '../../core/mutations.js';
 /** An unconditional write of one key. Enqueueing needs nothing else, so a transaction can buffer it. */
 export type QueueMutation = Extract<ClientMutation, { type: 'set' }> & { readonly key: Buffer; readonly value: Buffer };
 
+/** Returns the mutations of a message. Its first call fixes the due time, and needs a confirmed cluster time. */
+export type PendingMessage = () => QueueMutation[];
+
 const dueBytes = 8;
 const counterBytes = 6;
 export const idBytes = 16;

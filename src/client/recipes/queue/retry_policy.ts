@@ -1,6 +1,6 @@
 import { backoffMs } from '../../../base/backoff.js';
-import type { Runtime } from '../../../base/runtime.js';
 import { errorMessage } from '../../../base/thrown.js';
+import type { KeyspaceClient } from '../../core/keyspace_client.js';
 import { invalidArgument } from '../../errors.js';
 import { failureTextMax, messageDelayMsMax, redeliveryDelays } from './limits.js';
 import { decodeMessage, encodeMessage, type StoredMessage } from './message_codec.js';
@@ -17,7 +17,7 @@ interface RetryPolicy {
 }
 
 /** Returns the format of native messages with a consumer's retry policy. */
-export function withRetryPolicy(policy: RetryPolicy, runtime: Runtime): MessageFormat<StoredMessage> {
+export function withRetryPolicy(policy: RetryPolicy, client: KeyspaceClient): MessageFormat<StoredMessage> {
   const { maxAttempts, backoff, deadLetters } = policy;
   return {
     decode: decodeMessage,
@@ -25,12 +25,13 @@ export function withRetryPolicy(policy: RetryPolicy, runtime: Runtime): MessageF
     retry: (message, error) => {
       const { failures } = message;
       if (failures + 1 >= maxAttempts) return null;
-      const delayMs = backoff?.[failures] ?? backoff?.at(-1) ?? backoffMs(failures, redeliveryDelays, runtime.random());
+      const delayMs =
+        backoff?.[failures] ?? backoff?.at(-1) ?? backoffMs(failures, redeliveryDelays, client.runtime.random());
       return { message: { ...message, failures: failures + 1, lastError: describe(error) }, delayMs };
     },
     deadLetter: (message, error, id) => {
       const value = encodeMessage({ ...message, failures: 0, lastError: describe(error) }, false);
-      return deadLetters?.enqueue(id, runtime.wallMs(), value) ?? [];
+      return deadLetters?.enqueue(id, client.clusterTimeMs(), value) ?? [];
     },
   };
 }

@@ -17,15 +17,13 @@ import { toMs } from '../../../client/core/time_values.js';
 
 /** Collects checks, mutations and queue messages, which commit() applies atomically. */
 export class AtomicOperation {
-  readonly #wallMs: () => number;
   readonly #write: (write: DenoWrite) => Promise<DenoWriteResult>;
   readonly #checks: { readonly key: Buffer; readonly revision: number }[] = [];
   readonly #mutations: DenoMutation[] = [];
   readonly #messages: Enqueue[] = [];
 
-  /** Use Kv.atomic(). */
-  constructor(wallMs: () => number, write: (write: DenoWrite) => Promise<DenoWriteResult>) {
-    this.#wallMs = wallMs;
+  /** Use Kv.atomic(). The expiries and deadlines that `write` receives count from the commit. */
+  constructor(write: (write: DenoWrite) => Promise<DenoWriteResult>) {
     this.#write = write;
   }
 
@@ -69,7 +67,7 @@ export class AtomicOperation {
     if (!(delay >= 0)) throw new DenoKvError('delay must be a non-negative number of milliseconds');
     this.#messages.push({
       payload: serializeValue(value),
-      deadlineMs: this.#wallMs() + delay,
+      deadlineMs: delay,
       keysIfUndelivered: keysIfUndelivered.map(encodeKey),
       backoffSchedule: Array.from(backoffSchedule, (backoff) => toMs(backoff, 'backoffSchedule')),
     });
@@ -93,7 +91,7 @@ export class AtomicOperation {
         const expireIn = mutation.expireIn === undefined ? undefined : toMs(mutation.expireIn, 'expireIn');
         if (expireIn !== undefined && !(expireIn > 0))
           throw new DenoKvError('expireIn must be a positive number of milliseconds');
-        const expiresAtMs = expireIn === undefined ? 0 : Math.ceil(this.#wallMs() + expireIn);
+        const expiresAtMs = expireIn === undefined ? 0 : Math.ceil(expireIn);
         return { type: 'set', key, value: encodeValue(mutation.value), expiresAtMs };
       }
       case 'delete':

@@ -4,7 +4,8 @@ import type { KeyspaceClient } from '../../../client/core/keyspace_client.js';
 import type { ConnectOptions, KeyEntry } from '../../../client/index.js';
 import { openKeyspace } from '../../../client/core/open_keyspace.js';
 import { clientOwner } from '../../../client/core/write_caller.js';
-import { atomicWrite } from '../data/atomic_write.js';
+import { atomicWrite, type DenoWrite } from '../data/atomic_write.js';
+import type { DenoMutation } from '../data/mutations.js';
 import { checkRanges, checkWatchedKeys, checkWrite } from '../data/request_limits.js';
 import { singleKeyRange, readSnapshot, type Source } from '../data/snapshot_read.js';
 import { DenoKvError, versionstampText } from '../data/values.js';
@@ -85,14 +86,16 @@ export class Kv implements Disposable {
   }
 
   atomic(): AtomicOperation {
-    return new AtomicOperation(
-      () => this.#source.runtime.wallMs(),
-      (write) => {
-        this.#checkOpen();
-        checkWrite(write, this.#source.runtime.wallMs());
-        return atomicWrite(this.#source, write, clientOwner);
-      },
-    );
+    return new AtomicOperation(async (write) => {
+      const { client } = this.#source;
+      this.#checkOpen();
+      checkWrite(write, 0);
+      const needsTime = write.messages.length > 0 || write.mutations.some(hasExpiry);
+      // The copy is not affected if the caller reuses its operation meanwhile.
+      const copy = countFrom(write, 0);
+      if (needsTime && !client.isTimeConfirmed) await client.confirmTime();
+      return atomicWrite(this.#source, countFrom(copy, Math.ceil(client.clusterTimeMs())), clientOwner);
+    });
   }
 
   /** Streams the current entries, and again whenever one changes. Intermediate states may be skipped. */
@@ -184,4 +187,17 @@ function toEntry<T>(key: KvKey, row: KeyEntry): KvEntry<T> {
 
 function toMaybeEntry(key: KvKey, row: KeyEntry | undefined): KvEntryMaybe<unknown> {
   return row === undefined ? { key, value: null, versionstamp: null } : toEntry<unknown>(key, row);
+}
+
+function hasExpiry(mutation: DenoMutation): mutation is Extract<DenoMutation, { type: 'set' }> {
+  return mutation.type === 'set' && mutation.expiresAtMs > 0;
+}
+
+/** Adds a time to the expiries and deadlines of a write. */
+function countFrom({ checks, mutations, messages }: DenoWrite, timeMs: number): DenoWrite {
+  return {
+    checks: [...checks],
+    mutations: mutations.map((one) => (hasExpiry(one) ? { ...one, expiresAtMs: timeMs + one.expiresAtMs } : one)),
+    messages: messages.map((one) => ({ ...one, deadlineMs: timeMs + one.deadlineMs })),
+  };
 }

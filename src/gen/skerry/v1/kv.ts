@@ -1143,6 +1143,10 @@ export interface BatchResponse {
   results: BatchResult[];
   /** The wire version of these results. */
   wireVersion: number;
+  /** The cluster time, in milliseconds since the Unix epoch. Stores of release 0.7.0 send no time. */
+  timeMs?: number | undefined;
+  /** The store's own clock. It replaces time_ms while the other stores have not confirmed the time. */
+  unverifiedTimeMs?: number | undefined;
 }
 
 /** BatchResult answers the operation with the same id. */
@@ -9603,7 +9607,7 @@ export const ScanOp: MessageFns<ScanOp> = {
 };
 
 function createBaseBatchResponse(): BatchResponse {
-  return { results: [], wireVersion: 0 };
+  return { results: [], wireVersion: 0, timeMs: undefined, unverifiedTimeMs: undefined };
 }
 
 export const BatchResponse: MessageFns<BatchResponse> = {
@@ -9613,6 +9617,12 @@ export const BatchResponse: MessageFns<BatchResponse> = {
     }
     if (message.wireVersion !== 0) {
       writer.uint32(16).uint32(message.wireVersion);
+    }
+    if (message.timeMs !== undefined) {
+      writer.uint32(24).uint64(message.timeMs);
+    }
+    if (message.unverifiedTimeMs !== undefined) {
+      writer.uint32(32).uint64(message.unverifiedTimeMs);
     }
     return writer;
   },
@@ -9646,6 +9656,22 @@ export const BatchResponse: MessageFns<BatchResponse> = {
             message.wireVersion = reader.uint32();
             continue;
           }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.timeMs = longToNumber(reader.uint64());
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.unverifiedTimeMs = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -9665,6 +9691,8 @@ export const BatchResponse: MessageFns<BatchResponse> = {
     const message = createBaseBatchResponse();
     message.results = object.results?.map((e) => BatchResult.fromPartial(e)) || [];
     message.wireVersion = object.wireVersion ?? 0;
+    message.timeMs = object.timeMs ?? undefined;
+    message.unverifiedTimeMs = object.unverifiedTimeMs ?? undefined;
     return message;
   },
 };

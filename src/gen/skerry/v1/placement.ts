@@ -60,6 +60,8 @@ export interface GetClusterInfoResponse {
   /** The cluster versions that this member supports. */
   supportedVersions: VersionRange | undefined;
   clusterVersion: ClusterVersion | undefined;
+  /** This member's clock, in milliseconds since the Unix epoch. */
+  timeMs?: number | undefined;
   /** Only for other servers, and only while TLS does not imply access control yet. */
   certificates?: CertificateReport | undefined;
 }
@@ -1029,6 +1031,7 @@ function createBaseGetClusterInfoResponse(): GetClusterInfoResponse {
     memberList: undefined,
     supportedVersions: undefined,
     clusterVersion: undefined,
+    timeMs: undefined,
     certificates: undefined,
   };
 }
@@ -1058,6 +1061,9 @@ export const GetClusterInfoResponse: MessageFns<GetClusterInfoResponse> = {
     }
     if (message.clusterVersion !== undefined) {
       ClusterVersion.encode(message.clusterVersion, writer.uint32(66).fork()).join();
+    }
+    if (message.timeMs !== undefined) {
+      writer.uint32(72).uint64(message.timeMs);
     }
     if (message.certificates !== undefined) {
       CertificateReport.encode(message.certificates, writer.uint32(162).fork()).join();
@@ -1142,6 +1148,14 @@ export const GetClusterInfoResponse: MessageFns<GetClusterInfoResponse> = {
             message.clusterVersion = ClusterVersion.decode(reader, reader.uint32());
             continue;
           }
+          case 9: {
+            if (tag !== 72) {
+              break;
+            }
+
+            message.timeMs = longToNumber(reader.uint64());
+            continue;
+          }
           case 20: {
             if (tag !== 162) {
               break;
@@ -1184,6 +1198,7 @@ export const GetClusterInfoResponse: MessageFns<GetClusterInfoResponse> = {
       object.clusterVersion !== undefined && object.clusterVersion !== null
         ? ClusterVersion.fromPartial(object.clusterVersion)
         : undefined;
+    message.timeMs = object.timeMs ?? undefined;
     message.certificates =
       object.certificates !== undefined && object.certificates !== null
         ? CertificateReport.fromPartial(object.certificates)

@@ -118,7 +118,7 @@ export function tokenCommand(): Command {
     .option('--expires-in <time>', 'for example 90d; default: never', duration)
     .run(async (admin, user: string, flags: { expiresIn?: number }) => {
       const { expiresIn } = flags;
-      const expiresAt = expiresIn === undefined ? undefined : new Date(Date.now() + expiresIn);
+      const expiresAt = expiresIn === undefined ? undefined : new Date(admin.clusterTimeMs() + expiresIn);
       const { tokenId, token } = await admin.createToken(user, expiresAt);
       await print({ tokenId, user, token, expiresAt: expiresAt?.toISOString() ?? null }, `${token}\n`);
       message(`token ${tokenId} of ${user}; give it to clients as SKERRY_TOKEN`);

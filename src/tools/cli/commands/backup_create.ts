@@ -17,7 +17,7 @@ import {
   readBackupReport,
 } from '../../../model/backup_report.js';
 import { plural } from '../../../base/plural.js';
-import { milliseconds, wholeNumber, withCluster, withMeta } from '../command_context.js';
+import { milliseconds, wholeNumber, withCluster } from '../command_context.js';
 import { CommandError, describeError, exitCodes } from '../command_errors.js';
 import { backupParallelDefault } from '../limits.js';
 import { message, printRows, ProgressBar } from '../output.js';
@@ -87,9 +87,9 @@ function reportedLocation({ to }: CreateFlags): string {
 /** Creates a backup, and reports the outcome to the placement service. */
 async function createAndReport(command: Command, flags: CreateFlags, signal?: AbortSignal): Promise<NamedManifest> {
   const report = (problem: string | null): Promise<void> =>
-    withMeta(command, async (meta) => {
+    withCluster(command, async ({ meta, runtime }) => {
       const key = `${backupReportPrefix}${reportedLocation(flags)}`;
-      const endedAtMs = Date.now();
+      const endedAtMs = runtime.wallMs();
       const previous = readBackupReport((await meta.get(key))?.value ?? Buffer.alloc(0));
       const succeededAtMs = problem === null ? endedAtMs : (previous?.succeededAtMs ?? 0);
       await meta.set(key, JSON.stringify({ endedAtMs, problem, succeededAtMs } satisfies BackupReport));

@@ -31,7 +31,7 @@ export function eventsCommand(): Command {
     .option('--shard <id>', 'only events about this shard', wholeNumber(1))
     .option('--limit <count>', 'number of events, counted from the newest', wholeNumber(1, 2 ** 32 - 1), 100)
     .run(async (admin, { since, kind = '', store, shard = 0, limit }: EventFlags) => {
-      const sinceMs = since === undefined ? 0 : Math.max(0, Date.now() - since);
+      const sinceMs = since === undefined ? 0 : Math.max(0, admin.clusterTimeMs() - since);
       const storeId = await resolveStoreId(admin, store);
       const { events, more } = await admin.listEvents({ sinceMs, kind, storeId, shardId: shard, limit });
       if (events.length > 0 || wantsJson()) await printRows(events.map(eventView), eventColumns);

@@ -27,7 +27,7 @@ async function importFrom(client: SkerryClient | null, file: string | undefined,
   const count = (): void =>
     progress.add(1, fileBytes > 0 && 'bytesRead' in input ? input.bytesRead / fileBytes : undefined);
   try {
-    const entries = readEntries(input, flags, report);
+    const entries = readEntries(input, flags, report, () => client?.clusterTimeMs() ?? Date.now());
     await (client === null ? printEntries(entries, count) : new EntryWriter(client, report, count).writeAll(entries));
   } finally {
     // An open pipe would keep the process alive after an error.

@@ -18,7 +18,7 @@ import type { ImportedEntry } from './record_mapping.js';
  * while they are fast, and is halved when they are slow or rejected, for example at a rate limit.
  */
 export class EntryWriter {
-  readonly #client: Pick<SkerryClient, 'set'>;
+  readonly #client: Pick<SkerryClient, 'set' | 'clusterTimeMs'>;
   readonly #report: ImportReport;
   readonly #count: () => void;
   readonly #failures: unknown[] = [];
@@ -33,7 +33,7 @@ export class EntryWriter {
   #wake = (): void => undefined;
 
   /** `count` is called for each entry that was written. */
-  constructor(client: Pick<SkerryClient, 'set'>, report: ImportReport, count: () => void) {
+  constructor(client: Pick<SkerryClient, 'set' | 'clusterTimeMs'>, report: ImportReport, count: () => void) {
     this.#client = client;
     this.#report = report;
     this.#count = count;
@@ -86,7 +86,7 @@ export class EntryWriter {
 
   /** Returns false if the entry had no effect and should be sent again. */
   async #attempt({ line, key, value, tag, expiresAt }: ImportedEntry): Promise<boolean> {
-    const expiry = expiresAt === undefined ? {} : { expireInMs: expiresAt - Date.now() };
+    const expiry = expiresAt === undefined ? {} : { expireInMs: expiresAt - this.#client.clusterTimeMs() };
     if ((expiry.expireInMs ?? Infinity) <= 0) {
       this.#report.note('expired', line);
       return true;

@@ -28,6 +28,7 @@ export async function* readEntries(
   input: AsyncIterable<Buffer>,
   flags: ImportFlags,
   report: ImportReport,
+  readTimeMs = Date.now,
 ): AsyncGenerator<ImportedEntry> {
   const mapping = new RecordMapping(flags, report);
   const { head, all } = await lookAhead(decodeInput(input, flags.encoding), (chunks) => {
@@ -45,7 +46,7 @@ export async function* readEntries(
   const records =
     format === 'json' ? readJsonRecords(all) : readCsvRecords(all, { ...columns, numbers, delimiter, trim }, report);
   for await (const record of records) {
-    const entry = mapping.toEntry(record, Date.now());
+    const entry = mapping.toEntry(record, readTimeMs());
     if (entry !== null) yield entry;
   }
 }

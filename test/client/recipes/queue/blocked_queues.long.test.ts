@@ -43,7 +43,7 @@ async function start() {
 for (const round of [1, 2, 3]) {
   t.test(`a consumer passes a random set of over 1,000 locked messages, round ${round}`, async (t) => {
     const { world, kv, queue, client, layout, primary, lock } = await start();
-    const rows = count(random.int(1_100, 1_300)).map((value) => must(queue.toMutations(value)[0], 'a row'));
+    const rows = count(random.int(1_100, 1_300)).map((value) => must(queue.prepareMessage(value)()[0], 'a row'));
     await world.resolve(client.write({ mutations: rows }));
     const free = new Set(count(round * 4).map(() => random.int(0, rows.length - 1)));
     await lock(rows.filter((_, at) => !free.has(at)).map(({ key }) => key));
@@ -54,7 +54,7 @@ for (const round of [1, 2, 3]) {
     await world.resolve(world.pass(4_000));
     t.strictSame(new Set(seen.splice(0)), new Set([...free, -1]));
 
-    const late = must(queue.toMutations(-2)[0], 'a row');
+    const late = must(queue.prepareMessage(-2)()[0], 'a row');
     const dueMs = layout.readDueMs(must(rows[0], 'a row').key) - 1;
     await world.resolve(client.write({ mutations: layout.enqueue(layout.readId(late.key), dueMs, late.value) }));
     await world.resolve(world.pass(3_000));
@@ -74,7 +74,7 @@ for (const round of [1, 2, 3]) {
     const kinds = count(round === 3 ? 250 : 30).map(() => random.int(0, 2));
     const [good, failing, expired] = [0, 1, 2];
     for (const [value, kind] of kinds.entries()) {
-      const row = must(queue.toMutations(value)[0], 'a row');
+      const row = must(queue.prepareMessage(value)()[0], 'a row');
       await world.resolve(client.set(row.key, encodeMessage(decodeMessage(row.value).message, kind === expired)));
     }
     dead.kill();
@@ -111,7 +111,7 @@ for (const round of [1, 2, 3]) {
 
 t.test('the failure of a remote handler is settled while its dead-letter queue is unavailable', async (t) => {
   const { world, kv, queue, client, layout, dead } = await start();
-  const { key, value } = must(queue.toMutations(1)[0], 'a row');
+  const { key, value } = must(queue.prepareMessage(1)()[0], 'a row');
   const revision = await world.resolve(client.set(key, encodeMessage(decodeMessage(value).message, true)));
   dead.kill();
   const claims = new Claims(queue.toConsumerSettings({ maxAttempts: 1, deadLetter: 'zdead' }));
@@ -153,7 +153,7 @@ for (const way of ['atomic', 'transaction', 'gateway'] as const) {
       const planning = planWrite(WriteRequest.create({ mutations, reservedKeys: true }), []);
       return client.write(await runSliced(client.runtime, planning), options);
     };
-    const rows = values.flatMap((value) => queue.toMutations(value));
+    const rows = values.flatMap((value) => queue.prepareMessage(value)());
     let isWaiting = true;
     const waiting = Promise.allSettled([commit().finally(() => (isWaiting = false))]);
     await world.resolve(world.pass(300));

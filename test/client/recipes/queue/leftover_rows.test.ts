@@ -39,7 +39,7 @@ t.test('an emptied queue and its dead letters leave no rows', async (t) => {
 
 t.test('a consumer deletes the notifications of an earlier release, and still gets new messages', async (t) => {
   const queue = kv.queue<number>('jobs');
-  const { key, value } = must(queue.toMutations(0)[1], 'a notification');
+  const { key, value } = must(queue.prepareMessage(0)()[1], 'a notification');
   await raw.set(key, value);
   const seen: number[] = [];
   await using consumer = queue.consume((message) => seen.push(message.value));

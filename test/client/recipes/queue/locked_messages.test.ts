@@ -18,7 +18,7 @@ for (const locked of ['new', 'stored'] as const) {
       const primary = world.leaderOf(client.shardOf('a'));
       t.not(primary.name, world.leaderOf(client.shardOf(layout.messagePrefix)).name);
       const numbers = (first: number): number[] => Array.from({ length: 15 }, (_, at) => first + at);
-      const messages = numbers(0).map((value) => must(queue.toMutations(value)[0], 'a message'));
+      const messages = numbers(0).map((value) => must(queue.prepareMessage(value)()[0], 'a message'));
       if (locked === 'stored') await world.resolve(producer.raw.write({ mutations: messages }));
 
       primary.kill();

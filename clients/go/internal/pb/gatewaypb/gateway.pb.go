@@ -128,6 +128,86 @@ func (ChangeType) EnumDescriptor() ([]byte, []int) {
 	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{1}
 }
 
+type GetTimeRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetTimeRequest) Reset() {
+	*x = GetTimeRequest{}
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[0]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetTimeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetTimeRequest) ProtoMessage() {}
+
+func (x *GetTimeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[0]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetTimeRequest.ProtoReflect.Descriptor instead.
+func (*GetTimeRequest) Descriptor() ([]byte, []int) {
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{0}
+}
+
+type GetTimeResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	TimeMs        uint64                 `protobuf:"varint,1,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetTimeResponse) Reset() {
+	*x = GetTimeResponse{}
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetTimeResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetTimeResponse) ProtoMessage() {}
+
+func (x *GetTimeResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetTimeResponse.ProtoReflect.Descriptor instead.
+func (*GetTimeResponse) Descriptor() ([]byte, []int) {
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *GetTimeResponse) GetTimeMs() uint64 {
+	if x != nil {
+		return x.TimeMs
+	}
+	return 0
+}
+
 type Entry struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
@@ -141,7 +221,7 @@ type Entry struct {
 
 func (x *Entry) Reset() {
 	*x = Entry{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[0]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -153,7 +233,7 @@ func (x *Entry) String() string {
 func (*Entry) ProtoMessage() {}
 
 func (x *Entry) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[0]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -166,7 +246,7 @@ func (x *Entry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Entry.ProtoReflect.Descriptor instead.
 func (*Entry) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{0}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *Entry) GetKey() []byte {
@@ -216,7 +296,7 @@ type KeyRange struct {
 
 func (x *KeyRange) Reset() {
 	*x = KeyRange{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[1]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -228,7 +308,7 @@ func (x *KeyRange) String() string {
 func (*KeyRange) ProtoMessage() {}
 
 func (x *KeyRange) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[1]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -241,7 +321,7 @@ func (x *KeyRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyRange.ProtoReflect.Descriptor instead.
 func (*KeyRange) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{1}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *KeyRange) GetPrefix() []byte {
@@ -281,7 +361,7 @@ type GetResponse struct {
 
 func (x *GetResponse) Reset() {
 	*x = GetResponse{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[2]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -293,7 +373,7 @@ func (x *GetResponse) String() string {
 func (*GetResponse) ProtoMessage() {}
 
 func (x *GetResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[2]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -306,7 +386,7 @@ func (x *GetResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetResponse.ProtoReflect.Descriptor instead.
 func (*GetResponse) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{2}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *GetResponse) GetEntry() *Entry {
@@ -333,7 +413,7 @@ type RangeRequest struct {
 
 func (x *RangeRequest) Reset() {
 	*x = RangeRequest{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[3]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -345,7 +425,7 @@ func (x *RangeRequest) String() string {
 func (*RangeRequest) ProtoMessage() {}
 
 func (x *RangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[3]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -358,7 +438,7 @@ func (x *RangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeRequest.ProtoReflect.Descriptor instead.
 func (*RangeRequest) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{3}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *RangeRequest) GetKeyspace() string {
@@ -434,7 +514,7 @@ type RangeResponse struct {
 
 func (x *RangeResponse) Reset() {
 	*x = RangeResponse{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[4]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -446,7 +526,7 @@ func (x *RangeResponse) String() string {
 func (*RangeResponse) ProtoMessage() {}
 
 func (x *RangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[4]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -459,7 +539,7 @@ func (x *RangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeResponse.ProtoReflect.Descriptor instead.
 func (*RangeResponse) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{4}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *RangeResponse) GetEntries() []*Entry {
@@ -486,7 +566,7 @@ type Check struct {
 
 func (x *Check) Reset() {
 	*x = Check{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[5]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -498,7 +578,7 @@ func (x *Check) String() string {
 func (*Check) ProtoMessage() {}
 
 func (x *Check) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[5]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -511,7 +591,7 @@ func (x *Check) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Check.ProtoReflect.Descriptor instead.
 func (*Check) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{5}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Check) GetKey() []byte {
@@ -538,7 +618,7 @@ type HeldLock struct {
 
 func (x *HeldLock) Reset() {
 	*x = HeldLock{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[6]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -550,7 +630,7 @@ func (x *HeldLock) String() string {
 func (*HeldLock) ProtoMessage() {}
 
 func (x *HeldLock) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[6]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -563,7 +643,7 @@ func (x *HeldLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeldLock.ProtoReflect.Descriptor instead.
 func (*HeldLock) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{6}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *HeldLock) GetName() []byte {
@@ -599,7 +679,7 @@ type Mutation struct {
 
 func (x *Mutation) Reset() {
 	*x = Mutation{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[7]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -611,7 +691,7 @@ func (x *Mutation) String() string {
 func (*Mutation) ProtoMessage() {}
 
 func (x *Mutation) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[7]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -624,7 +704,7 @@ func (x *Mutation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mutation.ProtoReflect.Descriptor instead.
 func (*Mutation) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{7}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Mutation) GetKey() []byte {
@@ -742,7 +822,7 @@ type WriteRequest struct {
 
 func (x *WriteRequest) Reset() {
 	*x = WriteRequest{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[8]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -754,7 +834,7 @@ func (x *WriteRequest) String() string {
 func (*WriteRequest) ProtoMessage() {}
 
 func (x *WriteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[8]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -767,7 +847,7 @@ func (x *WriteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteRequest.ProtoReflect.Descriptor instead.
 func (*WriteRequest) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{8}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *WriteRequest) GetKeyspace() string {
@@ -839,7 +919,7 @@ type Ticket struct {
 
 func (x *Ticket) Reset() {
 	*x = Ticket{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[9]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -851,7 +931,7 @@ func (x *Ticket) String() string {
 func (*Ticket) ProtoMessage() {}
 
 func (x *Ticket) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[9]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -864,7 +944,7 @@ func (x *Ticket) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ticket.ProtoReflect.Descriptor instead.
 func (*Ticket) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{9}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Ticket) GetSessionId() uint64 {
@@ -915,7 +995,7 @@ type WriteResponse struct {
 
 func (x *WriteResponse) Reset() {
 	*x = WriteResponse{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[10]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -927,7 +1007,7 @@ func (x *WriteResponse) String() string {
 func (*WriteResponse) ProtoMessage() {}
 
 func (x *WriteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[10]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -940,7 +1020,7 @@ func (x *WriteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteResponse.ProtoReflect.Descriptor instead.
 func (*WriteResponse) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{10}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *WriteResponse) GetApplied() bool {
@@ -988,7 +1068,7 @@ type MutationResult struct {
 
 func (x *MutationResult) Reset() {
 	*x = MutationResult{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[11]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1000,7 +1080,7 @@ func (x *MutationResult) String() string {
 func (*MutationResult) ProtoMessage() {}
 
 func (x *MutationResult) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[11]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1013,7 +1093,7 @@ func (x *MutationResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MutationResult.ProtoReflect.Descriptor instead.
 func (*MutationResult) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{11}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *MutationResult) GetFound() bool {
@@ -1044,7 +1124,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[12]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1056,7 +1136,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[12]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1069,7 +1149,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{12}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *WatchRequest) GetKeyspace() string {
@@ -1124,7 +1204,7 @@ type WatchResponse struct {
 
 func (x *WatchResponse) Reset() {
 	*x = WatchResponse{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[13]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1136,7 +1216,7 @@ func (x *WatchResponse) String() string {
 func (*WatchResponse) ProtoMessage() {}
 
 func (x *WatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[13]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1149,7 +1229,7 @@ func (x *WatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchResponse.ProtoReflect.Descriptor instead.
 func (*WatchResponse) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{13}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *WatchResponse) GetChanges() []*Change {
@@ -1180,7 +1260,7 @@ type Change struct {
 
 func (x *Change) Reset() {
 	*x = Change{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[14]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1192,7 +1272,7 @@ func (x *Change) String() string {
 func (*Change) ProtoMessage() {}
 
 func (x *Change) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[14]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1205,7 +1285,7 @@ func (x *Change) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Change.ProtoReflect.Descriptor instead.
 func (*Change) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{14}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Change) GetType() ChangeType {
@@ -1265,7 +1345,7 @@ type ChangesRequest struct {
 
 func (x *ChangesRequest) Reset() {
 	*x = ChangesRequest{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[15]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1277,7 +1357,7 @@ func (x *ChangesRequest) String() string {
 func (*ChangesRequest) ProtoMessage() {}
 
 func (x *ChangesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[15]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1290,7 +1370,7 @@ func (x *ChangesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangesRequest.ProtoReflect.Descriptor instead.
 func (*ChangesRequest) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{15}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ChangesRequest) GetKeyspace() string {
@@ -1355,7 +1435,7 @@ type ChangesResponse struct {
 
 func (x *ChangesResponse) Reset() {
 	*x = ChangesResponse{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[16]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1367,7 +1447,7 @@ func (x *ChangesResponse) String() string {
 func (*ChangesResponse) ProtoMessage() {}
 
 func (x *ChangesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[16]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1380,7 +1460,7 @@ func (x *ChangesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangesResponse.ProtoReflect.Descriptor instead.
 func (*ChangesResponse) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{16}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ChangesResponse) GetChanges() []*Change {
@@ -1432,7 +1512,7 @@ type LockRequest struct {
 
 func (x *LockRequest) Reset() {
 	*x = LockRequest{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[17]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1444,7 +1524,7 @@ func (x *LockRequest) String() string {
 func (*LockRequest) ProtoMessage() {}
 
 func (x *LockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[17]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1457,7 +1537,7 @@ func (x *LockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockRequest.ProtoReflect.Descriptor instead.
 func (*LockRequest) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{17}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *LockRequest) GetRequest() isLockRequest_Request {
@@ -1533,7 +1613,7 @@ type AcquireLock struct {
 
 func (x *AcquireLock) Reset() {
 	*x = AcquireLock{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[18]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1545,7 +1625,7 @@ func (x *AcquireLock) String() string {
 func (*AcquireLock) ProtoMessage() {}
 
 func (x *AcquireLock) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[18]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1558,7 +1638,7 @@ func (x *AcquireLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcquireLock.ProtoReflect.Descriptor instead.
 func (*AcquireLock) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{18}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *AcquireLock) GetKeyspace() string {
@@ -1635,7 +1715,7 @@ type LockResponse struct {
 
 func (x *LockResponse) Reset() {
 	*x = LockResponse{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[19]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1647,7 +1727,7 @@ func (x *LockResponse) String() string {
 func (*LockResponse) ProtoMessage() {}
 
 func (x *LockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[19]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1660,7 +1740,7 @@ func (x *LockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockResponse.ProtoReflect.Descriptor instead.
 func (*LockResponse) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{19}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *LockResponse) GetToken() uint64 {
@@ -1696,7 +1776,7 @@ type GetManyRequest struct {
 
 func (x *GetManyRequest) Reset() {
 	*x = GetManyRequest{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[20]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1708,7 +1788,7 @@ func (x *GetManyRequest) String() string {
 func (*GetManyRequest) ProtoMessage() {}
 
 func (x *GetManyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[20]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1721,7 +1801,7 @@ func (x *GetManyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetManyRequest.ProtoReflect.Descriptor instead.
 func (*GetManyRequest) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{20}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *GetManyRequest) GetKeyspace() string {
@@ -1761,7 +1841,7 @@ type GetManyResponse struct {
 
 func (x *GetManyResponse) Reset() {
 	*x = GetManyResponse{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[21]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1773,7 +1853,7 @@ func (x *GetManyResponse) String() string {
 func (*GetManyResponse) ProtoMessage() {}
 
 func (x *GetManyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[21]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1786,7 +1866,7 @@ func (x *GetManyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetManyResponse.ProtoReflect.Descriptor instead.
 func (*GetManyResponse) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{21}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *GetManyResponse) GetResults() []*GetResponse {
@@ -1809,7 +1889,7 @@ type CountRequest struct {
 
 func (x *CountRequest) Reset() {
 	*x = CountRequest{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[22]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1821,7 +1901,7 @@ func (x *CountRequest) String() string {
 func (*CountRequest) ProtoMessage() {}
 
 func (x *CountRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[22]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1834,7 +1914,7 @@ func (x *CountRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountRequest.ProtoReflect.Descriptor instead.
 func (*CountRequest) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{22}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *CountRequest) GetKeyspace() string {
@@ -1881,7 +1961,7 @@ type CountResponse struct {
 
 func (x *CountResponse) Reset() {
 	*x = CountResponse{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[23]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1893,7 +1973,7 @@ func (x *CountResponse) String() string {
 func (*CountResponse) ProtoMessage() {}
 
 func (x *CountResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[23]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1906,7 +1986,7 @@ func (x *CountResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountResponse.ProtoReflect.Descriptor instead.
 func (*CountResponse) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{23}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *CountResponse) GetCount() uint64 {
@@ -1927,7 +2007,7 @@ type DeleteRangeRequest struct {
 
 func (x *DeleteRangeRequest) Reset() {
 	*x = DeleteRangeRequest{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[24]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1939,7 +2019,7 @@ func (x *DeleteRangeRequest) String() string {
 func (*DeleteRangeRequest) ProtoMessage() {}
 
 func (x *DeleteRangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[24]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1952,7 +2032,7 @@ func (x *DeleteRangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRangeRequest.ProtoReflect.Descriptor instead.
 func (*DeleteRangeRequest) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{24}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *DeleteRangeRequest) GetKeyspace() string {
@@ -1984,7 +2064,7 @@ type DeleteRangeResponse struct {
 
 func (x *DeleteRangeResponse) Reset() {
 	*x = DeleteRangeResponse{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[25]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1996,7 +2076,7 @@ func (x *DeleteRangeResponse) String() string {
 func (*DeleteRangeResponse) ProtoMessage() {}
 
 func (x *DeleteRangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[25]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2009,7 +2089,7 @@ func (x *DeleteRangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRangeResponse.ProtoReflect.Descriptor instead.
 func (*DeleteRangeResponse) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{25}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{27}
 }
 
 type TransactionRequest struct {
@@ -2034,7 +2114,7 @@ type TransactionRequest struct {
 
 func (x *TransactionRequest) Reset() {
 	*x = TransactionRequest{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[26]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2046,7 +2126,7 @@ func (x *TransactionRequest) String() string {
 func (*TransactionRequest) ProtoMessage() {}
 
 func (x *TransactionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[26]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2059,7 +2139,7 @@ func (x *TransactionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactionRequest.ProtoReflect.Descriptor instead.
 func (*TransactionRequest) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{26}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *TransactionRequest) GetRequest() isTransactionRequest_Request {
@@ -2221,7 +2301,7 @@ type BeginTransaction struct {
 
 func (x *BeginTransaction) Reset() {
 	*x = BeginTransaction{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[27]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2233,7 +2313,7 @@ func (x *BeginTransaction) String() string {
 func (*BeginTransaction) ProtoMessage() {}
 
 func (x *BeginTransaction) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[27]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2246,7 +2326,7 @@ func (x *BeginTransaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginTransaction.ProtoReflect.Descriptor instead.
 func (*BeginTransaction) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{27}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *BeginTransaction) GetKeyspace() string {
@@ -2317,7 +2397,7 @@ type TransactionResponse struct {
 
 func (x *TransactionResponse) Reset() {
 	*x = TransactionResponse{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[28]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2329,7 +2409,7 @@ func (x *TransactionResponse) String() string {
 func (*TransactionResponse) ProtoMessage() {}
 
 func (x *TransactionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[28]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2342,7 +2422,7 @@ func (x *TransactionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactionResponse.ProtoReflect.Descriptor instead.
 func (*TransactionResponse) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{28}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *TransactionResponse) GetResponse() isTransactionResponse_Response {
@@ -2478,7 +2558,7 @@ type TransactionAttempt struct {
 
 func (x *TransactionAttempt) Reset() {
 	*x = TransactionAttempt{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[29]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2490,7 +2570,7 @@ func (x *TransactionAttempt) String() string {
 func (*TransactionAttempt) ProtoMessage() {}
 
 func (x *TransactionAttempt) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[29]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2503,7 +2583,7 @@ func (x *TransactionAttempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactionAttempt.ProtoReflect.Descriptor instead.
 func (*TransactionAttempt) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{29}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *TransactionAttempt) GetNumber() uint32 {
@@ -2529,7 +2609,7 @@ type TransactionCommitted struct {
 
 func (x *TransactionCommitted) Reset() {
 	*x = TransactionCommitted{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[30]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2541,7 +2621,7 @@ func (x *TransactionCommitted) String() string {
 func (*TransactionCommitted) ProtoMessage() {}
 
 func (x *TransactionCommitted) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[30]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2554,7 +2634,7 @@ func (x *TransactionCommitted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactionCommitted.ProtoReflect.Descriptor instead.
 func (*TransactionCommitted) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{30}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *TransactionCommitted) GetRevision() uint64 {
@@ -2575,7 +2655,7 @@ type ResolveTransactionRequest struct {
 
 func (x *ResolveTransactionRequest) Reset() {
 	*x = ResolveTransactionRequest{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[31]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2587,7 +2667,7 @@ func (x *ResolveTransactionRequest) String() string {
 func (*ResolveTransactionRequest) ProtoMessage() {}
 
 func (x *ResolveTransactionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[31]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2600,7 +2680,7 @@ func (x *ResolveTransactionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveTransactionRequest.ProtoReflect.Descriptor instead.
 func (*ResolveTransactionRequest) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{31}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ResolveTransactionRequest) GetKeyspace() string {
@@ -2634,7 +2714,7 @@ type ResolveTransactionResponse struct {
 
 func (x *ResolveTransactionResponse) Reset() {
 	*x = ResolveTransactionResponse{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[32]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2646,7 +2726,7 @@ func (x *ResolveTransactionResponse) String() string {
 func (*ResolveTransactionResponse) ProtoMessage() {}
 
 func (x *ResolveTransactionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[32]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2659,7 +2739,7 @@ func (x *ResolveTransactionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveTransactionResponse.ProtoReflect.Descriptor instead.
 func (*ResolveTransactionResponse) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{32}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ResolveTransactionResponse) GetCommitted() bool {
@@ -2688,7 +2768,7 @@ type NewMessage struct {
 
 func (x *NewMessage) Reset() {
 	*x = NewMessage{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[33]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2700,7 +2780,7 @@ func (x *NewMessage) String() string {
 func (*NewMessage) ProtoMessage() {}
 
 func (x *NewMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[33]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2713,7 +2793,7 @@ func (x *NewMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NewMessage.ProtoReflect.Descriptor instead.
 func (*NewMessage) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{33}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *NewMessage) GetQueue() []byte {
@@ -2755,7 +2835,7 @@ type EnqueueRequest struct {
 
 func (x *EnqueueRequest) Reset() {
 	*x = EnqueueRequest{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[34]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2767,7 +2847,7 @@ func (x *EnqueueRequest) String() string {
 func (*EnqueueRequest) ProtoMessage() {}
 
 func (x *EnqueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[34]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2780,7 +2860,7 @@ func (x *EnqueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnqueueRequest.ProtoReflect.Descriptor instead.
 func (*EnqueueRequest) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{34}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *EnqueueRequest) GetKeyspace() string {
@@ -2813,7 +2893,7 @@ type EnqueueResponse struct {
 
 func (x *EnqueueResponse) Reset() {
 	*x = EnqueueResponse{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[35]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2825,7 +2905,7 @@ func (x *EnqueueResponse) String() string {
 func (*EnqueueResponse) ProtoMessage() {}
 
 func (x *EnqueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[35]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2838,7 +2918,7 @@ func (x *EnqueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnqueueResponse.ProtoReflect.Descriptor instead.
 func (*EnqueueResponse) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{35}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *EnqueueResponse) GetIds() []string {
@@ -2858,7 +2938,7 @@ type WriteAndEnqueueRequest struct {
 
 func (x *WriteAndEnqueueRequest) Reset() {
 	*x = WriteAndEnqueueRequest{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[36]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2870,7 +2950,7 @@ func (x *WriteAndEnqueueRequest) String() string {
 func (*WriteAndEnqueueRequest) ProtoMessage() {}
 
 func (x *WriteAndEnqueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[36]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2883,7 +2963,7 @@ func (x *WriteAndEnqueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteAndEnqueueRequest.ProtoReflect.Descriptor instead.
 func (*WriteAndEnqueueRequest) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{36}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *WriteAndEnqueueRequest) GetWrite() *WriteRequest {
@@ -2909,7 +2989,7 @@ type WriteAndEnqueueResponse struct {
 
 func (x *WriteAndEnqueueResponse) Reset() {
 	*x = WriteAndEnqueueResponse{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[37]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2921,7 +3001,7 @@ func (x *WriteAndEnqueueResponse) String() string {
 func (*WriteAndEnqueueResponse) ProtoMessage() {}
 
 func (x *WriteAndEnqueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[37]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2934,7 +3014,7 @@ func (x *WriteAndEnqueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteAndEnqueueResponse.ProtoReflect.Descriptor instead.
 func (*WriteAndEnqueueResponse) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{37}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *WriteAndEnqueueResponse) GetWrite() *WriteResponse {
@@ -2963,7 +3043,7 @@ type ConsumeRequest struct {
 
 func (x *ConsumeRequest) Reset() {
 	*x = ConsumeRequest{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[38]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2975,7 +3055,7 @@ func (x *ConsumeRequest) String() string {
 func (*ConsumeRequest) ProtoMessage() {}
 
 func (x *ConsumeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[38]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2988,7 +3068,7 @@ func (x *ConsumeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsumeRequest.ProtoReflect.Descriptor instead.
 func (*ConsumeRequest) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{38}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ConsumeRequest) GetRequest() isConsumeRequest_Request {
@@ -3125,7 +3205,7 @@ type StartConsumer struct {
 
 func (x *StartConsumer) Reset() {
 	*x = StartConsumer{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[39]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3137,7 +3217,7 @@ func (x *StartConsumer) String() string {
 func (*StartConsumer) ProtoMessage() {}
 
 func (x *StartConsumer) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[39]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3150,7 +3230,7 @@ func (x *StartConsumer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartConsumer.ProtoReflect.Descriptor instead.
 func (*StartConsumer) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{39}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *StartConsumer) GetKeyspace() string {
@@ -3240,7 +3320,7 @@ type FailDelivery struct {
 
 func (x *FailDelivery) Reset() {
 	*x = FailDelivery{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[40]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3252,7 +3332,7 @@ func (x *FailDelivery) String() string {
 func (*FailDelivery) ProtoMessage() {}
 
 func (x *FailDelivery) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[40]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3265,7 +3345,7 @@ func (x *FailDelivery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailDelivery.ProtoReflect.Descriptor instead.
 func (*FailDelivery) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{40}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *FailDelivery) GetDeliveryId() uint64 {
@@ -3299,7 +3379,7 @@ type ConsumeResponse struct {
 
 func (x *ConsumeResponse) Reset() {
 	*x = ConsumeResponse{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[41]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3311,7 +3391,7 @@ func (x *ConsumeResponse) String() string {
 func (*ConsumeResponse) ProtoMessage() {}
 
 func (x *ConsumeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[41]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3324,7 +3404,7 @@ func (x *ConsumeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsumeResponse.ProtoReflect.Descriptor instead.
 func (*ConsumeResponse) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{41}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ConsumeResponse) GetResponse() isConsumeResponse_Response {
@@ -3436,7 +3516,7 @@ type Delivery struct {
 
 func (x *Delivery) Reset() {
 	*x = Delivery{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[42]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3448,7 +3528,7 @@ func (x *Delivery) String() string {
 func (*Delivery) ProtoMessage() {}
 
 func (x *Delivery) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[42]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3461,7 +3541,7 @@ func (x *Delivery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Delivery.ProtoReflect.Descriptor instead.
 func (*Delivery) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{42}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Delivery) GetDeliveryId() uint64 {
@@ -3530,7 +3610,7 @@ type AcceptedDelivery struct {
 
 func (x *AcceptedDelivery) Reset() {
 	*x = AcceptedDelivery{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[43]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3542,7 +3622,7 @@ func (x *AcceptedDelivery) String() string {
 func (*AcceptedDelivery) ProtoMessage() {}
 
 func (x *AcceptedDelivery) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[43]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3555,7 +3635,7 @@ func (x *AcceptedDelivery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptedDelivery.ProtoReflect.Descriptor instead.
 func (*AcceptedDelivery) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{43}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *AcceptedDelivery) GetDeliveryId() uint64 {
@@ -3582,7 +3662,7 @@ type Claim struct {
 
 func (x *Claim) Reset() {
 	*x = Claim{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[44]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3594,7 +3674,7 @@ func (x *Claim) String() string {
 func (*Claim) ProtoMessage() {}
 
 func (x *Claim) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[44]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3607,7 +3687,7 @@ func (x *Claim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Claim.ProtoReflect.Descriptor instead.
 func (*Claim) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{44}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Claim) GetReceipt() []byte {
@@ -3634,7 +3714,7 @@ type RenewClaimsRequest struct {
 
 func (x *RenewClaimsRequest) Reset() {
 	*x = RenewClaimsRequest{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[45]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3646,7 +3726,7 @@ func (x *RenewClaimsRequest) String() string {
 func (*RenewClaimsRequest) ProtoMessage() {}
 
 func (x *RenewClaimsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[45]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3659,7 +3739,7 @@ func (x *RenewClaimsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewClaimsRequest.ProtoReflect.Descriptor instead.
 func (*RenewClaimsRequest) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{45}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *RenewClaimsRequest) GetConsumer() *StartConsumer {
@@ -3685,7 +3765,7 @@ type RenewClaimsResponse struct {
 
 func (x *RenewClaimsResponse) Reset() {
 	*x = RenewClaimsResponse{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[46]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3697,7 +3777,7 @@ func (x *RenewClaimsResponse) String() string {
 func (*RenewClaimsResponse) ProtoMessage() {}
 
 func (x *RenewClaimsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[46]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3710,7 +3790,7 @@ func (x *RenewClaimsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewClaimsResponse.ProtoReflect.Descriptor instead.
 func (*RenewClaimsResponse) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{46}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *RenewClaimsResponse) GetClaims() []*Claim {
@@ -3735,7 +3815,7 @@ type Settlement struct {
 
 func (x *Settlement) Reset() {
 	*x = Settlement{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[47]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3747,7 +3827,7 @@ func (x *Settlement) String() string {
 func (*Settlement) ProtoMessage() {}
 
 func (x *Settlement) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[47]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3760,7 +3840,7 @@ func (x *Settlement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settlement.ProtoReflect.Descriptor instead.
 func (*Settlement) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{47}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Settlement) GetReceipt() []byte {
@@ -3836,7 +3916,7 @@ type SettleClaimsRequest struct {
 
 func (x *SettleClaimsRequest) Reset() {
 	*x = SettleClaimsRequest{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[48]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3848,7 +3928,7 @@ func (x *SettleClaimsRequest) String() string {
 func (*SettleClaimsRequest) ProtoMessage() {}
 
 func (x *SettleClaimsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[48]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3861,7 +3941,7 @@ func (x *SettleClaimsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleClaimsRequest.ProtoReflect.Descriptor instead.
 func (*SettleClaimsRequest) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{48}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *SettleClaimsRequest) GetConsumer() *StartConsumer {
@@ -3886,7 +3966,7 @@ type SettleClaimsResponse struct {
 
 func (x *SettleClaimsResponse) Reset() {
 	*x = SettleClaimsResponse{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[49]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3898,7 +3978,7 @@ func (x *SettleClaimsResponse) String() string {
 func (*SettleClaimsResponse) ProtoMessage() {}
 
 func (x *SettleClaimsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[49]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3911,7 +3991,7 @@ func (x *SettleClaimsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleClaimsResponse.ProtoReflect.Descriptor instead.
 func (*SettleClaimsResponse) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{49}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{51}
 }
 
 type CountMessagesRequest struct {
@@ -3924,7 +4004,7 @@ type CountMessagesRequest struct {
 
 func (x *CountMessagesRequest) Reset() {
 	*x = CountMessagesRequest{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[50]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3936,7 +4016,7 @@ func (x *CountMessagesRequest) String() string {
 func (*CountMessagesRequest) ProtoMessage() {}
 
 func (x *CountMessagesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[50]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3949,7 +4029,7 @@ func (x *CountMessagesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountMessagesRequest.ProtoReflect.Descriptor instead.
 func (*CountMessagesRequest) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{50}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *CountMessagesRequest) GetKeyspace() string {
@@ -3975,7 +4055,7 @@ type CountMessagesResponse struct {
 
 func (x *CountMessagesResponse) Reset() {
 	*x = CountMessagesResponse{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[51]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3987,7 +4067,7 @@ func (x *CountMessagesResponse) String() string {
 func (*CountMessagesResponse) ProtoMessage() {}
 
 func (x *CountMessagesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[51]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4000,7 +4080,7 @@ func (x *CountMessagesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountMessagesResponse.ProtoReflect.Descriptor instead.
 func (*CountMessagesResponse) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{51}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *CountMessagesResponse) GetCount() uint64 {
@@ -4020,7 +4100,7 @@ type LeasedEntry struct {
 
 func (x *LeasedEntry) Reset() {
 	*x = LeasedEntry{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[52]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4032,7 +4112,7 @@ func (x *LeasedEntry) String() string {
 func (*LeasedEntry) ProtoMessage() {}
 
 func (x *LeasedEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[52]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4045,7 +4125,7 @@ func (x *LeasedEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeasedEntry.ProtoReflect.Descriptor instead.
 func (*LeasedEntry) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{52}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *LeasedEntry) GetKey() []byte {
@@ -4074,7 +4154,7 @@ type RenewLeaseRequest struct {
 
 func (x *RenewLeaseRequest) Reset() {
 	*x = RenewLeaseRequest{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[53]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4086,7 +4166,7 @@ func (x *RenewLeaseRequest) String() string {
 func (*RenewLeaseRequest) ProtoMessage() {}
 
 func (x *RenewLeaseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[53]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4099,7 +4179,7 @@ func (x *RenewLeaseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewLeaseRequest.ProtoReflect.Descriptor instead.
 func (*RenewLeaseRequest) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{53}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *RenewLeaseRequest) GetKeyspace() string {
@@ -4141,7 +4221,7 @@ type RenewLeaseResponse struct {
 
 func (x *RenewLeaseResponse) Reset() {
 	*x = RenewLeaseResponse{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[54]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4153,7 +4233,7 @@ func (x *RenewLeaseResponse) String() string {
 func (*RenewLeaseResponse) ProtoMessage() {}
 
 func (x *RenewLeaseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[54]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4166,7 +4246,7 @@ func (x *RenewLeaseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewLeaseResponse.ProtoReflect.Descriptor instead.
 func (*RenewLeaseResponse) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{54}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *RenewLeaseResponse) GetValidForMs() uint32 {
@@ -4200,7 +4280,7 @@ type ReleaseLeaseRequest struct {
 
 func (x *ReleaseLeaseRequest) Reset() {
 	*x = ReleaseLeaseRequest{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[55]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4212,7 +4292,7 @@ func (x *ReleaseLeaseRequest) String() string {
 func (*ReleaseLeaseRequest) ProtoMessage() {}
 
 func (x *ReleaseLeaseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[55]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4225,7 +4305,7 @@ func (x *ReleaseLeaseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseLeaseRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseLeaseRequest) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{55}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ReleaseLeaseRequest) GetKeyspace() string {
@@ -4250,7 +4330,7 @@ type ReleaseLeaseResponse struct {
 
 func (x *ReleaseLeaseResponse) Reset() {
 	*x = ReleaseLeaseResponse{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[56]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4262,7 +4342,7 @@ func (x *ReleaseLeaseResponse) String() string {
 func (*ReleaseLeaseResponse) ProtoMessage() {}
 
 func (x *ReleaseLeaseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[56]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4275,7 +4355,7 @@ func (x *ReleaseLeaseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseLeaseResponse.ProtoReflect.Descriptor instead.
 func (*ReleaseLeaseResponse) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{56}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{58}
 }
 
 type LockHolder struct {
@@ -4288,7 +4368,7 @@ type LockHolder struct {
 
 func (x *LockHolder) Reset() {
 	*x = LockHolder{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[57]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4300,7 +4380,7 @@ func (x *LockHolder) String() string {
 func (*LockHolder) ProtoMessage() {}
 
 func (x *LockHolder) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[57]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4313,7 +4393,7 @@ func (x *LockHolder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockHolder.ProtoReflect.Descriptor instead.
 func (*LockHolder) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{57}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *LockHolder) GetToken() uint64 {
@@ -4340,7 +4420,7 @@ type GetLockRequest struct {
 
 func (x *GetLockRequest) Reset() {
 	*x = GetLockRequest{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[58]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4352,7 +4432,7 @@ func (x *GetLockRequest) String() string {
 func (*GetLockRequest) ProtoMessage() {}
 
 func (x *GetLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[58]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4365,7 +4445,7 @@ func (x *GetLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLockRequest.ProtoReflect.Descriptor instead.
 func (*GetLockRequest) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{58}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *GetLockRequest) GetKeyspace() string {
@@ -4391,7 +4471,7 @@ type GetLockResponse struct {
 
 func (x *GetLockResponse) Reset() {
 	*x = GetLockResponse{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[59]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4403,7 +4483,7 @@ func (x *GetLockResponse) String() string {
 func (*GetLockResponse) ProtoMessage() {}
 
 func (x *GetLockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[59]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4416,7 +4496,7 @@ func (x *GetLockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLockResponse.ProtoReflect.Descriptor instead.
 func (*GetLockResponse) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{59}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *GetLockResponse) GetHolder() *LockHolder {
@@ -4437,7 +4517,7 @@ type WatchLockRequest struct {
 
 func (x *WatchLockRequest) Reset() {
 	*x = WatchLockRequest{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[60]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4449,7 +4529,7 @@ func (x *WatchLockRequest) String() string {
 func (*WatchLockRequest) ProtoMessage() {}
 
 func (x *WatchLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[60]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4462,7 +4542,7 @@ func (x *WatchLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchLockRequest.ProtoReflect.Descriptor instead.
 func (*WatchLockRequest) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{60}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *WatchLockRequest) GetKeyspace() string {
@@ -4496,7 +4576,7 @@ type WatchLockResponse struct {
 
 func (x *WatchLockResponse) Reset() {
 	*x = WatchLockResponse{}
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[61]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4508,7 +4588,7 @@ func (x *WatchLockResponse) String() string {
 func (*WatchLockResponse) ProtoMessage() {}
 
 func (x *WatchLockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[61]
+	mi := &file_skerry_go_gateway_v1_gateway_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4521,7 +4601,7 @@ func (x *WatchLockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchLockResponse.ProtoReflect.Descriptor instead.
 func (*WatchLockResponse) Descriptor() ([]byte, []int) {
-	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{61}
+	return file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *WatchLockResponse) GetHolder() *LockHolder {
@@ -4542,7 +4622,10 @@ var File_skerry_go_gateway_v1_gateway_proto protoreflect.FileDescriptor
 
 const file_skerry_go_gateway_v1_gateway_proto_rawDesc = "" +
 	"\n" +
-	"\"skerry_go/gateway/v1/gateway.proto\x12\x14skerry_go.gateway.v1\"\x81\x01\n" +
+	"\"skerry_go/gateway/v1/gateway.proto\x12\x14skerry_go.gateway.v1\"\x10\n" +
+	"\x0eGetTimeRequest\"*\n" +
+	"\x0fGetTimeResponse\x12\x17\n" +
+	"\atime_ms\x18\x01 \x01(\x04R\x06timeMs\"\x81\x01\n" +
 	"\x05Entry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12\x10\n" +
@@ -4902,127 +4985,129 @@ func file_skerry_go_gateway_v1_gateway_proto_rawDescGZIP() []byte {
 }
 
 var file_skerry_go_gateway_v1_gateway_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_skerry_go_gateway_v1_gateway_proto_msgTypes = make([]protoimpl.MessageInfo, 62)
+var file_skerry_go_gateway_v1_gateway_proto_msgTypes = make([]protoimpl.MessageInfo, 64)
 var file_skerry_go_gateway_v1_gateway_proto_goTypes = []any{
 	(Consistency)(0),                   // 0: skerry_go.gateway.v1.Consistency
 	(ChangeType)(0),                    // 1: skerry_go.gateway.v1.ChangeType
-	(*Entry)(nil),                      // 2: skerry_go.gateway.v1.Entry
-	(*KeyRange)(nil),                   // 3: skerry_go.gateway.v1.KeyRange
-	(*GetResponse)(nil),                // 4: skerry_go.gateway.v1.GetResponse
-	(*RangeRequest)(nil),               // 5: skerry_go.gateway.v1.RangeRequest
-	(*RangeResponse)(nil),              // 6: skerry_go.gateway.v1.RangeResponse
-	(*Check)(nil),                      // 7: skerry_go.gateway.v1.Check
-	(*HeldLock)(nil),                   // 8: skerry_go.gateway.v1.HeldLock
-	(*Mutation)(nil),                   // 9: skerry_go.gateway.v1.Mutation
-	(*WriteRequest)(nil),               // 10: skerry_go.gateway.v1.WriteRequest
-	(*Ticket)(nil),                     // 11: skerry_go.gateway.v1.Ticket
-	(*WriteResponse)(nil),              // 12: skerry_go.gateway.v1.WriteResponse
-	(*MutationResult)(nil),             // 13: skerry_go.gateway.v1.MutationResult
-	(*WatchRequest)(nil),               // 14: skerry_go.gateway.v1.WatchRequest
-	(*WatchResponse)(nil),              // 15: skerry_go.gateway.v1.WatchResponse
-	(*Change)(nil),                     // 16: skerry_go.gateway.v1.Change
-	(*ChangesRequest)(nil),             // 17: skerry_go.gateway.v1.ChangesRequest
-	(*ChangesResponse)(nil),            // 18: skerry_go.gateway.v1.ChangesResponse
-	(*LockRequest)(nil),                // 19: skerry_go.gateway.v1.LockRequest
-	(*AcquireLock)(nil),                // 20: skerry_go.gateway.v1.AcquireLock
-	(*LockResponse)(nil),               // 21: skerry_go.gateway.v1.LockResponse
-	(*GetManyRequest)(nil),             // 22: skerry_go.gateway.v1.GetManyRequest
-	(*GetManyResponse)(nil),            // 23: skerry_go.gateway.v1.GetManyResponse
-	(*CountRequest)(nil),               // 24: skerry_go.gateway.v1.CountRequest
-	(*CountResponse)(nil),              // 25: skerry_go.gateway.v1.CountResponse
-	(*DeleteRangeRequest)(nil),         // 26: skerry_go.gateway.v1.DeleteRangeRequest
-	(*DeleteRangeResponse)(nil),        // 27: skerry_go.gateway.v1.DeleteRangeResponse
-	(*TransactionRequest)(nil),         // 28: skerry_go.gateway.v1.TransactionRequest
-	(*BeginTransaction)(nil),           // 29: skerry_go.gateway.v1.BeginTransaction
-	(*TransactionResponse)(nil),        // 30: skerry_go.gateway.v1.TransactionResponse
-	(*TransactionAttempt)(nil),         // 31: skerry_go.gateway.v1.TransactionAttempt
-	(*TransactionCommitted)(nil),       // 32: skerry_go.gateway.v1.TransactionCommitted
-	(*ResolveTransactionRequest)(nil),  // 33: skerry_go.gateway.v1.ResolveTransactionRequest
-	(*ResolveTransactionResponse)(nil), // 34: skerry_go.gateway.v1.ResolveTransactionResponse
-	(*NewMessage)(nil),                 // 35: skerry_go.gateway.v1.NewMessage
-	(*EnqueueRequest)(nil),             // 36: skerry_go.gateway.v1.EnqueueRequest
-	(*EnqueueResponse)(nil),            // 37: skerry_go.gateway.v1.EnqueueResponse
-	(*WriteAndEnqueueRequest)(nil),     // 38: skerry_go.gateway.v1.WriteAndEnqueueRequest
-	(*WriteAndEnqueueResponse)(nil),    // 39: skerry_go.gateway.v1.WriteAndEnqueueResponse
-	(*ConsumeRequest)(nil),             // 40: skerry_go.gateway.v1.ConsumeRequest
-	(*StartConsumer)(nil),              // 41: skerry_go.gateway.v1.StartConsumer
-	(*FailDelivery)(nil),               // 42: skerry_go.gateway.v1.FailDelivery
-	(*ConsumeResponse)(nil),            // 43: skerry_go.gateway.v1.ConsumeResponse
-	(*Delivery)(nil),                   // 44: skerry_go.gateway.v1.Delivery
-	(*AcceptedDelivery)(nil),           // 45: skerry_go.gateway.v1.AcceptedDelivery
-	(*Claim)(nil),                      // 46: skerry_go.gateway.v1.Claim
-	(*RenewClaimsRequest)(nil),         // 47: skerry_go.gateway.v1.RenewClaimsRequest
-	(*RenewClaimsResponse)(nil),        // 48: skerry_go.gateway.v1.RenewClaimsResponse
-	(*Settlement)(nil),                 // 49: skerry_go.gateway.v1.Settlement
-	(*SettleClaimsRequest)(nil),        // 50: skerry_go.gateway.v1.SettleClaimsRequest
-	(*SettleClaimsResponse)(nil),       // 51: skerry_go.gateway.v1.SettleClaimsResponse
-	(*CountMessagesRequest)(nil),       // 52: skerry_go.gateway.v1.CountMessagesRequest
-	(*CountMessagesResponse)(nil),      // 53: skerry_go.gateway.v1.CountMessagesResponse
-	(*LeasedEntry)(nil),                // 54: skerry_go.gateway.v1.LeasedEntry
-	(*RenewLeaseRequest)(nil),          // 55: skerry_go.gateway.v1.RenewLeaseRequest
-	(*RenewLeaseResponse)(nil),         // 56: skerry_go.gateway.v1.RenewLeaseResponse
-	(*ReleaseLeaseRequest)(nil),        // 57: skerry_go.gateway.v1.ReleaseLeaseRequest
-	(*ReleaseLeaseResponse)(nil),       // 58: skerry_go.gateway.v1.ReleaseLeaseResponse
-	(*LockHolder)(nil),                 // 59: skerry_go.gateway.v1.LockHolder
-	(*GetLockRequest)(nil),             // 60: skerry_go.gateway.v1.GetLockRequest
-	(*GetLockResponse)(nil),            // 61: skerry_go.gateway.v1.GetLockResponse
-	(*WatchLockRequest)(nil),           // 62: skerry_go.gateway.v1.WatchLockRequest
-	(*WatchLockResponse)(nil),          // 63: skerry_go.gateway.v1.WatchLockResponse
+	(*GetTimeRequest)(nil),             // 2: skerry_go.gateway.v1.GetTimeRequest
+	(*GetTimeResponse)(nil),            // 3: skerry_go.gateway.v1.GetTimeResponse
+	(*Entry)(nil),                      // 4: skerry_go.gateway.v1.Entry
+	(*KeyRange)(nil),                   // 5: skerry_go.gateway.v1.KeyRange
+	(*GetResponse)(nil),                // 6: skerry_go.gateway.v1.GetResponse
+	(*RangeRequest)(nil),               // 7: skerry_go.gateway.v1.RangeRequest
+	(*RangeResponse)(nil),              // 8: skerry_go.gateway.v1.RangeResponse
+	(*Check)(nil),                      // 9: skerry_go.gateway.v1.Check
+	(*HeldLock)(nil),                   // 10: skerry_go.gateway.v1.HeldLock
+	(*Mutation)(nil),                   // 11: skerry_go.gateway.v1.Mutation
+	(*WriteRequest)(nil),               // 12: skerry_go.gateway.v1.WriteRequest
+	(*Ticket)(nil),                     // 13: skerry_go.gateway.v1.Ticket
+	(*WriteResponse)(nil),              // 14: skerry_go.gateway.v1.WriteResponse
+	(*MutationResult)(nil),             // 15: skerry_go.gateway.v1.MutationResult
+	(*WatchRequest)(nil),               // 16: skerry_go.gateway.v1.WatchRequest
+	(*WatchResponse)(nil),              // 17: skerry_go.gateway.v1.WatchResponse
+	(*Change)(nil),                     // 18: skerry_go.gateway.v1.Change
+	(*ChangesRequest)(nil),             // 19: skerry_go.gateway.v1.ChangesRequest
+	(*ChangesResponse)(nil),            // 20: skerry_go.gateway.v1.ChangesResponse
+	(*LockRequest)(nil),                // 21: skerry_go.gateway.v1.LockRequest
+	(*AcquireLock)(nil),                // 22: skerry_go.gateway.v1.AcquireLock
+	(*LockResponse)(nil),               // 23: skerry_go.gateway.v1.LockResponse
+	(*GetManyRequest)(nil),             // 24: skerry_go.gateway.v1.GetManyRequest
+	(*GetManyResponse)(nil),            // 25: skerry_go.gateway.v1.GetManyResponse
+	(*CountRequest)(nil),               // 26: skerry_go.gateway.v1.CountRequest
+	(*CountResponse)(nil),              // 27: skerry_go.gateway.v1.CountResponse
+	(*DeleteRangeRequest)(nil),         // 28: skerry_go.gateway.v1.DeleteRangeRequest
+	(*DeleteRangeResponse)(nil),        // 29: skerry_go.gateway.v1.DeleteRangeResponse
+	(*TransactionRequest)(nil),         // 30: skerry_go.gateway.v1.TransactionRequest
+	(*BeginTransaction)(nil),           // 31: skerry_go.gateway.v1.BeginTransaction
+	(*TransactionResponse)(nil),        // 32: skerry_go.gateway.v1.TransactionResponse
+	(*TransactionAttempt)(nil),         // 33: skerry_go.gateway.v1.TransactionAttempt
+	(*TransactionCommitted)(nil),       // 34: skerry_go.gateway.v1.TransactionCommitted
+	(*ResolveTransactionRequest)(nil),  // 35: skerry_go.gateway.v1.ResolveTransactionRequest
+	(*ResolveTransactionResponse)(nil), // 36: skerry_go.gateway.v1.ResolveTransactionResponse
+	(*NewMessage)(nil),                 // 37: skerry_go.gateway.v1.NewMessage
+	(*EnqueueRequest)(nil),             // 38: skerry_go.gateway.v1.EnqueueRequest
+	(*EnqueueResponse)(nil),            // 39: skerry_go.gateway.v1.EnqueueResponse
+	(*WriteAndEnqueueRequest)(nil),     // 40: skerry_go.gateway.v1.WriteAndEnqueueRequest
+	(*WriteAndEnqueueResponse)(nil),    // 41: skerry_go.gateway.v1.WriteAndEnqueueResponse
+	(*ConsumeRequest)(nil),             // 42: skerry_go.gateway.v1.ConsumeRequest
+	(*StartConsumer)(nil),              // 43: skerry_go.gateway.v1.StartConsumer
+	(*FailDelivery)(nil),               // 44: skerry_go.gateway.v1.FailDelivery
+	(*ConsumeResponse)(nil),            // 45: skerry_go.gateway.v1.ConsumeResponse
+	(*Delivery)(nil),                   // 46: skerry_go.gateway.v1.Delivery
+	(*AcceptedDelivery)(nil),           // 47: skerry_go.gateway.v1.AcceptedDelivery
+	(*Claim)(nil),                      // 48: skerry_go.gateway.v1.Claim
+	(*RenewClaimsRequest)(nil),         // 49: skerry_go.gateway.v1.RenewClaimsRequest
+	(*RenewClaimsResponse)(nil),        // 50: skerry_go.gateway.v1.RenewClaimsResponse
+	(*Settlement)(nil),                 // 51: skerry_go.gateway.v1.Settlement
+	(*SettleClaimsRequest)(nil),        // 52: skerry_go.gateway.v1.SettleClaimsRequest
+	(*SettleClaimsResponse)(nil),       // 53: skerry_go.gateway.v1.SettleClaimsResponse
+	(*CountMessagesRequest)(nil),       // 54: skerry_go.gateway.v1.CountMessagesRequest
+	(*CountMessagesResponse)(nil),      // 55: skerry_go.gateway.v1.CountMessagesResponse
+	(*LeasedEntry)(nil),                // 56: skerry_go.gateway.v1.LeasedEntry
+	(*RenewLeaseRequest)(nil),          // 57: skerry_go.gateway.v1.RenewLeaseRequest
+	(*RenewLeaseResponse)(nil),         // 58: skerry_go.gateway.v1.RenewLeaseResponse
+	(*ReleaseLeaseRequest)(nil),        // 59: skerry_go.gateway.v1.ReleaseLeaseRequest
+	(*ReleaseLeaseResponse)(nil),       // 60: skerry_go.gateway.v1.ReleaseLeaseResponse
+	(*LockHolder)(nil),                 // 61: skerry_go.gateway.v1.LockHolder
+	(*GetLockRequest)(nil),             // 62: skerry_go.gateway.v1.GetLockRequest
+	(*GetLockResponse)(nil),            // 63: skerry_go.gateway.v1.GetLockResponse
+	(*WatchLockRequest)(nil),           // 64: skerry_go.gateway.v1.WatchLockRequest
+	(*WatchLockResponse)(nil),          // 65: skerry_go.gateway.v1.WatchLockResponse
 }
 var file_skerry_go_gateway_v1_gateway_proto_depIdxs = []int32{
-	2,  // 0: skerry_go.gateway.v1.GetResponse.entry:type_name -> skerry_go.gateway.v1.Entry
-	3,  // 1: skerry_go.gateway.v1.RangeRequest.range:type_name -> skerry_go.gateway.v1.KeyRange
+	4,  // 0: skerry_go.gateway.v1.GetResponse.entry:type_name -> skerry_go.gateway.v1.Entry
+	5,  // 1: skerry_go.gateway.v1.RangeRequest.range:type_name -> skerry_go.gateway.v1.KeyRange
 	0,  // 2: skerry_go.gateway.v1.RangeRequest.consistency:type_name -> skerry_go.gateway.v1.Consistency
-	2,  // 3: skerry_go.gateway.v1.RangeResponse.entries:type_name -> skerry_go.gateway.v1.Entry
-	7,  // 4: skerry_go.gateway.v1.WriteRequest.checks:type_name -> skerry_go.gateway.v1.Check
-	8,  // 5: skerry_go.gateway.v1.WriteRequest.holding:type_name -> skerry_go.gateway.v1.HeldLock
-	9,  // 6: skerry_go.gateway.v1.WriteRequest.mutations:type_name -> skerry_go.gateway.v1.Mutation
-	11, // 7: skerry_go.gateway.v1.WriteRequest.ticket:type_name -> skerry_go.gateway.v1.Ticket
-	13, // 8: skerry_go.gateway.v1.WriteResponse.results:type_name -> skerry_go.gateway.v1.MutationResult
-	3,  // 9: skerry_go.gateway.v1.WatchRequest.range:type_name -> skerry_go.gateway.v1.KeyRange
-	16, // 10: skerry_go.gateway.v1.WatchResponse.changes:type_name -> skerry_go.gateway.v1.Change
+	4,  // 3: skerry_go.gateway.v1.RangeResponse.entries:type_name -> skerry_go.gateway.v1.Entry
+	9,  // 4: skerry_go.gateway.v1.WriteRequest.checks:type_name -> skerry_go.gateway.v1.Check
+	10, // 5: skerry_go.gateway.v1.WriteRequest.holding:type_name -> skerry_go.gateway.v1.HeldLock
+	11, // 6: skerry_go.gateway.v1.WriteRequest.mutations:type_name -> skerry_go.gateway.v1.Mutation
+	13, // 7: skerry_go.gateway.v1.WriteRequest.ticket:type_name -> skerry_go.gateway.v1.Ticket
+	15, // 8: skerry_go.gateway.v1.WriteResponse.results:type_name -> skerry_go.gateway.v1.MutationResult
+	5,  // 9: skerry_go.gateway.v1.WatchRequest.range:type_name -> skerry_go.gateway.v1.KeyRange
+	18, // 10: skerry_go.gateway.v1.WatchResponse.changes:type_name -> skerry_go.gateway.v1.Change
 	1,  // 11: skerry_go.gateway.v1.Change.type:type_name -> skerry_go.gateway.v1.ChangeType
-	2,  // 12: skerry_go.gateway.v1.Change.entry:type_name -> skerry_go.gateway.v1.Entry
-	3,  // 13: skerry_go.gateway.v1.ChangesRequest.range:type_name -> skerry_go.gateway.v1.KeyRange
-	16, // 14: skerry_go.gateway.v1.ChangesResponse.changes:type_name -> skerry_go.gateway.v1.Change
-	20, // 15: skerry_go.gateway.v1.LockRequest.acquire:type_name -> skerry_go.gateway.v1.AcquireLock
+	4,  // 12: skerry_go.gateway.v1.Change.entry:type_name -> skerry_go.gateway.v1.Entry
+	5,  // 13: skerry_go.gateway.v1.ChangesRequest.range:type_name -> skerry_go.gateway.v1.KeyRange
+	18, // 14: skerry_go.gateway.v1.ChangesResponse.changes:type_name -> skerry_go.gateway.v1.Change
+	22, // 15: skerry_go.gateway.v1.LockRequest.acquire:type_name -> skerry_go.gateway.v1.AcquireLock
 	0,  // 16: skerry_go.gateway.v1.GetManyRequest.consistency:type_name -> skerry_go.gateway.v1.Consistency
-	4,  // 17: skerry_go.gateway.v1.GetManyResponse.results:type_name -> skerry_go.gateway.v1.GetResponse
-	3,  // 18: skerry_go.gateway.v1.CountRequest.range:type_name -> skerry_go.gateway.v1.KeyRange
+	6,  // 17: skerry_go.gateway.v1.GetManyResponse.results:type_name -> skerry_go.gateway.v1.GetResponse
+	5,  // 18: skerry_go.gateway.v1.CountRequest.range:type_name -> skerry_go.gateway.v1.KeyRange
 	0,  // 19: skerry_go.gateway.v1.CountRequest.consistency:type_name -> skerry_go.gateway.v1.Consistency
-	3,  // 20: skerry_go.gateway.v1.DeleteRangeRequest.range:type_name -> skerry_go.gateway.v1.KeyRange
-	29, // 21: skerry_go.gateway.v1.TransactionRequest.begin:type_name -> skerry_go.gateway.v1.BeginTransaction
-	22, // 22: skerry_go.gateway.v1.TransactionRequest.get_many:type_name -> skerry_go.gateway.v1.GetManyRequest
-	5,  // 23: skerry_go.gateway.v1.TransactionRequest.range:type_name -> skerry_go.gateway.v1.RangeRequest
-	24, // 24: skerry_go.gateway.v1.TransactionRequest.count:type_name -> skerry_go.gateway.v1.CountRequest
-	9,  // 25: skerry_go.gateway.v1.TransactionRequest.mutations:type_name -> skerry_go.gateway.v1.Mutation
-	35, // 26: skerry_go.gateway.v1.TransactionRequest.messages:type_name -> skerry_go.gateway.v1.NewMessage
-	8,  // 27: skerry_go.gateway.v1.TransactionRequest.holding:type_name -> skerry_go.gateway.v1.HeldLock
-	11, // 28: skerry_go.gateway.v1.TransactionRequest.ticket:type_name -> skerry_go.gateway.v1.Ticket
-	31, // 29: skerry_go.gateway.v1.TransactionResponse.attempt:type_name -> skerry_go.gateway.v1.TransactionAttempt
-	23, // 30: skerry_go.gateway.v1.TransactionResponse.get_many:type_name -> skerry_go.gateway.v1.GetManyResponse
-	6,  // 31: skerry_go.gateway.v1.TransactionResponse.range:type_name -> skerry_go.gateway.v1.RangeResponse
-	25, // 32: skerry_go.gateway.v1.TransactionResponse.count:type_name -> skerry_go.gateway.v1.CountResponse
-	32, // 33: skerry_go.gateway.v1.TransactionResponse.committed:type_name -> skerry_go.gateway.v1.TransactionCommitted
-	4,  // 34: skerry_go.gateway.v1.TransactionAttempt.results:type_name -> skerry_go.gateway.v1.GetResponse
-	11, // 35: skerry_go.gateway.v1.ResolveTransactionRequest.ticket:type_name -> skerry_go.gateway.v1.Ticket
-	35, // 36: skerry_go.gateway.v1.EnqueueRequest.messages:type_name -> skerry_go.gateway.v1.NewMessage
-	10, // 37: skerry_go.gateway.v1.WriteAndEnqueueRequest.write:type_name -> skerry_go.gateway.v1.WriteRequest
-	35, // 38: skerry_go.gateway.v1.WriteAndEnqueueRequest.messages:type_name -> skerry_go.gateway.v1.NewMessage
-	12, // 39: skerry_go.gateway.v1.WriteAndEnqueueResponse.write:type_name -> skerry_go.gateway.v1.WriteResponse
-	41, // 40: skerry_go.gateway.v1.ConsumeRequest.start:type_name -> skerry_go.gateway.v1.StartConsumer
-	42, // 41: skerry_go.gateway.v1.ConsumeRequest.fail:type_name -> skerry_go.gateway.v1.FailDelivery
-	44, // 42: skerry_go.gateway.v1.ConsumeResponse.delivery:type_name -> skerry_go.gateway.v1.Delivery
-	45, // 43: skerry_go.gateway.v1.ConsumeResponse.accepted:type_name -> skerry_go.gateway.v1.AcceptedDelivery
-	46, // 44: skerry_go.gateway.v1.AcceptedDelivery.claim:type_name -> skerry_go.gateway.v1.Claim
-	41, // 45: skerry_go.gateway.v1.RenewClaimsRequest.consumer:type_name -> skerry_go.gateway.v1.StartConsumer
-	46, // 46: skerry_go.gateway.v1.RenewClaimsResponse.claims:type_name -> skerry_go.gateway.v1.Claim
-	41, // 47: skerry_go.gateway.v1.SettleClaimsRequest.consumer:type_name -> skerry_go.gateway.v1.StartConsumer
-	49, // 48: skerry_go.gateway.v1.SettleClaimsRequest.settlements:type_name -> skerry_go.gateway.v1.Settlement
-	54, // 49: skerry_go.gateway.v1.RenewLeaseRequest.entries:type_name -> skerry_go.gateway.v1.LeasedEntry
-	54, // 50: skerry_go.gateway.v1.ReleaseLeaseRequest.entries:type_name -> skerry_go.gateway.v1.LeasedEntry
-	59, // 51: skerry_go.gateway.v1.GetLockResponse.holder:type_name -> skerry_go.gateway.v1.LockHolder
-	59, // 52: skerry_go.gateway.v1.WatchLockResponse.holder:type_name -> skerry_go.gateway.v1.LockHolder
+	5,  // 20: skerry_go.gateway.v1.DeleteRangeRequest.range:type_name -> skerry_go.gateway.v1.KeyRange
+	31, // 21: skerry_go.gateway.v1.TransactionRequest.begin:type_name -> skerry_go.gateway.v1.BeginTransaction
+	24, // 22: skerry_go.gateway.v1.TransactionRequest.get_many:type_name -> skerry_go.gateway.v1.GetManyRequest
+	7,  // 23: skerry_go.gateway.v1.TransactionRequest.range:type_name -> skerry_go.gateway.v1.RangeRequest
+	26, // 24: skerry_go.gateway.v1.TransactionRequest.count:type_name -> skerry_go.gateway.v1.CountRequest
+	11, // 25: skerry_go.gateway.v1.TransactionRequest.mutations:type_name -> skerry_go.gateway.v1.Mutation
+	37, // 26: skerry_go.gateway.v1.TransactionRequest.messages:type_name -> skerry_go.gateway.v1.NewMessage
+	10, // 27: skerry_go.gateway.v1.TransactionRequest.holding:type_name -> skerry_go.gateway.v1.HeldLock
+	13, // 28: skerry_go.gateway.v1.TransactionRequest.ticket:type_name -> skerry_go.gateway.v1.Ticket
+	33, // 29: skerry_go.gateway.v1.TransactionResponse.attempt:type_name -> skerry_go.gateway.v1.TransactionAttempt
+	25, // 30: skerry_go.gateway.v1.TransactionResponse.get_many:type_name -> skerry_go.gateway.v1.GetManyResponse
+	8,  // 31: skerry_go.gateway.v1.TransactionResponse.range:type_name -> skerry_go.gateway.v1.RangeResponse
+	27, // 32: skerry_go.gateway.v1.TransactionResponse.count:type_name -> skerry_go.gateway.v1.CountResponse
+	34, // 33: skerry_go.gateway.v1.TransactionResponse.committed:type_name -> skerry_go.gateway.v1.TransactionCommitted
+	6,  // 34: skerry_go.gateway.v1.TransactionAttempt.results:type_name -> skerry_go.gateway.v1.GetResponse
+	13, // 35: skerry_go.gateway.v1.ResolveTransactionRequest.ticket:type_name -> skerry_go.gateway.v1.Ticket
+	37, // 36: skerry_go.gateway.v1.EnqueueRequest.messages:type_name -> skerry_go.gateway.v1.NewMessage
+	12, // 37: skerry_go.gateway.v1.WriteAndEnqueueRequest.write:type_name -> skerry_go.gateway.v1.WriteRequest
+	37, // 38: skerry_go.gateway.v1.WriteAndEnqueueRequest.messages:type_name -> skerry_go.gateway.v1.NewMessage
+	14, // 39: skerry_go.gateway.v1.WriteAndEnqueueResponse.write:type_name -> skerry_go.gateway.v1.WriteResponse
+	43, // 40: skerry_go.gateway.v1.ConsumeRequest.start:type_name -> skerry_go.gateway.v1.StartConsumer
+	44, // 41: skerry_go.gateway.v1.ConsumeRequest.fail:type_name -> skerry_go.gateway.v1.FailDelivery
+	46, // 42: skerry_go.gateway.v1.ConsumeResponse.delivery:type_name -> skerry_go.gateway.v1.Delivery
+	47, // 43: skerry_go.gateway.v1.ConsumeResponse.accepted:type_name -> skerry_go.gateway.v1.AcceptedDelivery
+	48, // 44: skerry_go.gateway.v1.AcceptedDelivery.claim:type_name -> skerry_go.gateway.v1.Claim
+	43, // 45: skerry_go.gateway.v1.RenewClaimsRequest.consumer:type_name -> skerry_go.gateway.v1.StartConsumer
+	48, // 46: skerry_go.gateway.v1.RenewClaimsResponse.claims:type_name -> skerry_go.gateway.v1.Claim
+	43, // 47: skerry_go.gateway.v1.SettleClaimsRequest.consumer:type_name -> skerry_go.gateway.v1.StartConsumer
+	51, // 48: skerry_go.gateway.v1.SettleClaimsRequest.settlements:type_name -> skerry_go.gateway.v1.Settlement
+	56, // 49: skerry_go.gateway.v1.RenewLeaseRequest.entries:type_name -> skerry_go.gateway.v1.LeasedEntry
+	56, // 50: skerry_go.gateway.v1.ReleaseLeaseRequest.entries:type_name -> skerry_go.gateway.v1.LeasedEntry
+	61, // 51: skerry_go.gateway.v1.GetLockResponse.holder:type_name -> skerry_go.gateway.v1.LockHolder
+	61, // 52: skerry_go.gateway.v1.WatchLockResponse.holder:type_name -> skerry_go.gateway.v1.LockHolder
 	53, // [53:53] is the sub-list for method output_type
 	53, // [53:53] is the sub-list for method input_type
 	53, // [53:53] is the sub-list for extension type_name
@@ -5035,22 +5120,22 @@ func file_skerry_go_gateway_v1_gateway_proto_init() {
 	if File_skerry_go_gateway_v1_gateway_proto != nil {
 		return
 	}
-	file_skerry_go_gateway_v1_gateway_proto_msgTypes[3].OneofWrappers = []any{}
-	file_skerry_go_gateway_v1_gateway_proto_msgTypes[7].OneofWrappers = []any{
+	file_skerry_go_gateway_v1_gateway_proto_msgTypes[5].OneofWrappers = []any{}
+	file_skerry_go_gateway_v1_gateway_proto_msgTypes[9].OneofWrappers = []any{
 		(*Mutation_Put)(nil),
 		(*Mutation_Delete)(nil),
 		(*Mutation_Increment)(nil),
 		(*Mutation_Touch)(nil),
 	}
-	file_skerry_go_gateway_v1_gateway_proto_msgTypes[8].OneofWrappers = []any{}
-	file_skerry_go_gateway_v1_gateway_proto_msgTypes[17].OneofWrappers = []any{
+	file_skerry_go_gateway_v1_gateway_proto_msgTypes[10].OneofWrappers = []any{}
+	file_skerry_go_gateway_v1_gateway_proto_msgTypes[19].OneofWrappers = []any{
 		(*LockRequest_Acquire)(nil),
 		(*LockRequest_Confirm)(nil),
 		(*LockRequest_Release)(nil),
 	}
-	file_skerry_go_gateway_v1_gateway_proto_msgTypes[20].OneofWrappers = []any{}
 	file_skerry_go_gateway_v1_gateway_proto_msgTypes[22].OneofWrappers = []any{}
-	file_skerry_go_gateway_v1_gateway_proto_msgTypes[26].OneofWrappers = []any{
+	file_skerry_go_gateway_v1_gateway_proto_msgTypes[24].OneofWrappers = []any{}
+	file_skerry_go_gateway_v1_gateway_proto_msgTypes[28].OneofWrappers = []any{
 		(*TransactionRequest_Begin)(nil),
 		(*TransactionRequest_GetMany)(nil),
 		(*TransactionRequest_Range)(nil),
@@ -5059,7 +5144,7 @@ func file_skerry_go_gateway_v1_gateway_proto_init() {
 		(*TransactionRequest_Commit)(nil),
 		(*TransactionRequest_Rollback)(nil),
 	}
-	file_skerry_go_gateway_v1_gateway_proto_msgTypes[28].OneofWrappers = []any{
+	file_skerry_go_gateway_v1_gateway_proto_msgTypes[30].OneofWrappers = []any{
 		(*TransactionResponse_Attempt)(nil),
 		(*TransactionResponse_GetMany)(nil),
 		(*TransactionResponse_Range)(nil),
@@ -5068,8 +5153,8 @@ func file_skerry_go_gateway_v1_gateway_proto_init() {
 		(*TransactionResponse_Committed)(nil),
 		(*TransactionResponse_RolledBack)(nil),
 	}
-	file_skerry_go_gateway_v1_gateway_proto_msgTypes[31].OneofWrappers = []any{}
-	file_skerry_go_gateway_v1_gateway_proto_msgTypes[38].OneofWrappers = []any{
+	file_skerry_go_gateway_v1_gateway_proto_msgTypes[33].OneofWrappers = []any{}
+	file_skerry_go_gateway_v1_gateway_proto_msgTypes[40].OneofWrappers = []any{
 		(*ConsumeRequest_Start)(nil),
 		(*ConsumeRequest_Ack)(nil),
 		(*ConsumeRequest_Fail)(nil),
@@ -5077,14 +5162,14 @@ func file_skerry_go_gateway_v1_gateway_proto_init() {
 		(*ConsumeRequest_Stop)(nil),
 		(*ConsumeRequest_Accept)(nil),
 	}
-	file_skerry_go_gateway_v1_gateway_proto_msgTypes[41].OneofWrappers = []any{
+	file_skerry_go_gateway_v1_gateway_proto_msgTypes[43].OneofWrappers = []any{
 		(*ConsumeResponse_Started)(nil),
 		(*ConsumeResponse_Delivery)(nil),
 		(*ConsumeResponse_Expired)(nil),
 		(*ConsumeResponse_Warning)(nil),
 		(*ConsumeResponse_Accepted)(nil),
 	}
-	file_skerry_go_gateway_v1_gateway_proto_msgTypes[47].OneofWrappers = []any{
+	file_skerry_go_gateway_v1_gateway_proto_msgTypes[49].OneofWrappers = []any{
 		(*Settlement_Ack)(nil),
 		(*Settlement_Fail)(nil),
 		(*Settlement_Release)(nil),
@@ -5095,7 +5180,7 @@ func file_skerry_go_gateway_v1_gateway_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skerry_go_gateway_v1_gateway_proto_rawDesc), len(file_skerry_go_gateway_v1_gateway_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   62,
+			NumMessages:   64,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -918,11 +918,13 @@ func (*BatchOp_Get) isBatchOp_Op() {}
 func (*BatchOp_Exists) isBatchOp_Op() {}
 
 type BatchResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Results       []*BatchResult         `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty"`
-	WireVersion   uint32                 `protobuf:"varint,2,opt,name=wire_version,json=wireVersion,proto3" json:"wire_version,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	Results          []*BatchResult         `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty"`
+	WireVersion      uint32                 `protobuf:"varint,2,opt,name=wire_version,json=wireVersion,proto3" json:"wire_version,omitempty"`
+	TimeMs           *uint64                `protobuf:"varint,3,opt,name=time_ms,json=timeMs,proto3,oneof" json:"time_ms,omitempty"`
+	UnverifiedTimeMs *uint64                `protobuf:"varint,4,opt,name=unverified_time_ms,json=unverifiedTimeMs,proto3,oneof" json:"unverified_time_ms,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *BatchResponse) Reset() {
@@ -965,6 +967,20 @@ func (x *BatchResponse) GetResults() []*BatchResult {
 func (x *BatchResponse) GetWireVersion() uint32 {
 	if x != nil {
 		return x.WireVersion
+	}
+	return 0
+}
+
+func (x *BatchResponse) GetTimeMs() uint64 {
+	if x != nil && x.TimeMs != nil {
+		return *x.TimeMs
+	}
+	return 0
+}
+
+func (x *BatchResponse) GetUnverifiedTimeMs() uint64 {
+	if x != nil && x.UnverifiedTimeMs != nil {
+		return *x.UnverifiedTimeMs
 	}
 	return 0
 }
@@ -1343,10 +1359,15 @@ const file_skerry_go_v1_kv_proto_rawDesc = "" +
 	"\vprovisional\x18\x12 \x01(\bH\x02R\vprovisional\x88\x01\x01B\x04\n" +
 	"\x02opB\x13\n" +
 	"\x11_max_staleness_msB\x0e\n" +
-	"\f_provisional\"g\n" +
+	"\f_provisional\"\xdb\x01\n" +
 	"\rBatchResponse\x123\n" +
 	"\aresults\x18\x01 \x03(\v2\x19.skerry_go.v1.BatchResultR\aresults\x12!\n" +
-	"\fwire_version\x18\x02 \x01(\rR\vwireVersion\"\xd0\x01\n" +
+	"\fwire_version\x18\x02 \x01(\rR\vwireVersion\x12\x1c\n" +
+	"\atime_ms\x18\x03 \x01(\x04H\x00R\x06timeMs\x88\x01\x01\x121\n" +
+	"\x12unverified_time_ms\x18\x04 \x01(\x04H\x01R\x10unverifiedTimeMs\x88\x01\x01B\n" +
+	"\n" +
+	"\b_time_msB\x15\n" +
+	"\x13_unverified_time_ms\"\xd0\x01\n" +
 	"\vBatchResult\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12+\n" +
 	"\x05error\x18\x02 \x01(\v2\x13.skerry_go.v1.ErrorH\x00R\x05error\x121\n" +
@@ -1464,6 +1485,7 @@ func file_skerry_go_v1_kv_proto_init() {
 		(*BatchOp_Get)(nil),
 		(*BatchOp_Exists)(nil),
 	}
+	file_skerry_go_v1_kv_proto_msgTypes[7].OneofWrappers = []any{}
 	file_skerry_go_v1_kv_proto_msgTypes[8].OneofWrappers = []any{
 		(*BatchResult_Error)(nil),
 		(*BatchResult_Write)(nil),

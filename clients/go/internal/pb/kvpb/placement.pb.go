@@ -119,6 +119,7 @@ type GetClusterInfoResponse struct {
 	MemberList        *MemberList            `protobuf:"bytes,6,opt,name=member_list,json=memberList,proto3" json:"member_list,omitempty"`
 	SupportedVersions *VersionRange          `protobuf:"bytes,7,opt,name=supported_versions,json=supportedVersions,proto3" json:"supported_versions,omitempty"`
 	ClusterVersion    *ClusterVersion        `protobuf:"bytes,8,opt,name=cluster_version,json=clusterVersion,proto3" json:"cluster_version,omitempty"`
+	TimeMs            *uint64                `protobuf:"varint,9,opt,name=time_ms,json=timeMs,proto3,oneof" json:"time_ms,omitempty"`
 	Certificates      *CertificateReport     `protobuf:"bytes,20,opt,name=certificates,proto3,oneof" json:"certificates,omitempty"`
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
@@ -208,6 +209,13 @@ func (x *GetClusterInfoResponse) GetClusterVersion() *ClusterVersion {
 		return x.ClusterVersion
 	}
 	return nil
+}
+
+func (x *GetClusterInfoResponse) GetTimeMs() uint64 {
+	if x != nil && x.TimeMs != nil {
+		return *x.TimeMs
+	}
+	return 0
 }
 
 func (x *GetClusterInfoResponse) GetCertificates() *CertificateReport {
@@ -813,7 +821,7 @@ const file_skerry_go_v1_placement_proto_rawDesc = "" +
 	"\x0fPlacementMember\x12\x1b\n" +
 	"\tmember_id\x18\x01 \x01(\x04R\bmemberId\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\"\x17\n" +
-	"\x15GetClusterInfoRequest\"\xfd\x03\n" +
+	"\x15GetClusterInfoRequest\"\xa7\x04\n" +
 	"\x16GetClusterInfoResponse\x12)\n" +
 	"\x05error\x18\x01 \x01(\v2\x13.skerry_go.v1.ErrorR\x05error\x12\x1d\n" +
 	"\n" +
@@ -824,8 +832,11 @@ const file_skerry_go_v1_placement_proto_rawDesc = "" +
 	"\vmember_list\x18\x06 \x01(\v2\x18.skerry_go.v1.MemberListR\n" +
 	"memberList\x12I\n" +
 	"\x12supported_versions\x18\a \x01(\v2\x1a.skerry_go.v1.VersionRangeR\x11supportedVersions\x12E\n" +
-	"\x0fcluster_version\x18\b \x01(\v2\x1c.skerry_go.v1.ClusterVersionR\x0eclusterVersion\x12H\n" +
-	"\fcertificates\x18\x14 \x01(\v2\x1f.skerry_go.v1.CertificateReportH\x00R\fcertificates\x88\x01\x01B\x0f\n" +
+	"\x0fcluster_version\x18\b \x01(\v2\x1c.skerry_go.v1.ClusterVersionR\x0eclusterVersion\x12\x1c\n" +
+	"\atime_ms\x18\t \x01(\x04H\x00R\x06timeMs\x88\x01\x01\x12H\n" +
+	"\fcertificates\x18\x14 \x01(\v2\x1f.skerry_go.v1.CertificateReportH\x01R\fcertificates\x88\x01\x01B\n" +
+	"\n" +
+	"\b_time_msB\x0f\n" +
 	"\r_certificates\")\n" +
 	"\x11CertificateReport\x12\x14\n" +
 	"\x05names\x18\x01 \x03(\tR\x05names\"c\n" +

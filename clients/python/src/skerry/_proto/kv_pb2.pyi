@@ -196,12 +196,16 @@ class BatchRequest(_message.Message):
     def __init__(self, cluster_id: _Optional[int] = ..., store_id: _Optional[int] = ..., ops: _Optional[_Iterable[_Union[BatchOp, _Mapping]]] = ..., token: _Optional[str] = ..., wire_version: _Optional[int] = ...) -> None: ...
 
 class BatchResponse(_message.Message):
-    __slots__ = ("results", "wire_version")
+    __slots__ = ("results", "wire_version", "time_ms", "unverified_time_ms")
     RESULTS_FIELD_NUMBER: _ClassVar[int]
     WIRE_VERSION_FIELD_NUMBER: _ClassVar[int]
+    TIME_MS_FIELD_NUMBER: _ClassVar[int]
+    UNVERIFIED_TIME_MS_FIELD_NUMBER: _ClassVar[int]
     results: _containers.RepeatedCompositeFieldContainer[BatchResult]
     wire_version: int
-    def __init__(self, results: _Optional[_Iterable[_Union[BatchResult, _Mapping]]] = ..., wire_version: _Optional[int] = ...) -> None: ...
+    time_ms: int
+    unverified_time_ms: int
+    def __init__(self, results: _Optional[_Iterable[_Union[BatchResult, _Mapping]]] = ..., wire_version: _Optional[int] = ..., time_ms: _Optional[int] = ..., unverified_time_ms: _Optional[int] = ...) -> None: ...
 
 class BatchResult(_message.Message):
     __slots__ = ("id", "error", "write", "get", "exists", "rows", "watch", "copy", "history", "read_snapshot", "run")
@@ -490,7 +494,7 @@ class GetClusterInfoRequest(_message.Message):
     def __init__(self) -> None: ...
 
 class GetClusterInfoResponse(_message.Message):
-    __slots__ = ("error", "cluster_id", "members", "leader_id", "member_id", "member_list", "supported_versions", "cluster_version", "certificates")
+    __slots__ = ("error", "cluster_id", "members", "leader_id", "member_id", "member_list", "supported_versions", "cluster_version", "time_ms", "certificates")
     ERROR_FIELD_NUMBER: _ClassVar[int]
     CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
     MEMBERS_FIELD_NUMBER: _ClassVar[int]
@@ -499,6 +503,7 @@ class GetClusterInfoResponse(_message.Message):
     MEMBER_LIST_FIELD_NUMBER: _ClassVar[int]
     SUPPORTED_VERSIONS_FIELD_NUMBER: _ClassVar[int]
     CLUSTER_VERSION_FIELD_NUMBER: _ClassVar[int]
+    TIME_MS_FIELD_NUMBER: _ClassVar[int]
     CERTIFICATES_FIELD_NUMBER: _ClassVar[int]
     error: Error
     cluster_id: int
@@ -508,8 +513,9 @@ class GetClusterInfoResponse(_message.Message):
     member_list: MemberList
     supported_versions: VersionRange
     cluster_version: ClusterVersion
+    time_ms: int
     certificates: CertificateReport
-    def __init__(self, error: _Optional[_Union[Error, _Mapping]] = ..., cluster_id: _Optional[int] = ..., members: _Optional[_Iterable[_Union[PlacementMember, _Mapping]]] = ..., leader_id: _Optional[int] = ..., member_id: _Optional[int] = ..., member_list: _Optional[_Union[MemberList, _Mapping]] = ..., supported_versions: _Optional[_Union[VersionRange, _Mapping]] = ..., cluster_version: _Optional[_Union[ClusterVersion, _Mapping]] = ..., certificates: _Optional[_Union[CertificateReport, _Mapping]] = ...) -> None: ...
+    def __init__(self, error: _Optional[_Union[Error, _Mapping]] = ..., cluster_id: _Optional[int] = ..., members: _Optional[_Iterable[_Union[PlacementMember, _Mapping]]] = ..., leader_id: _Optional[int] = ..., member_id: _Optional[int] = ..., member_list: _Optional[_Union[MemberList, _Mapping]] = ..., supported_versions: _Optional[_Union[VersionRange, _Mapping]] = ..., cluster_version: _Optional[_Union[ClusterVersion, _Mapping]] = ..., time_ms: _Optional[int] = ..., certificates: _Optional[_Union[CertificateReport, _Mapping]] = ...) -> None: ...
 
 class GetKeyspaceRequest(_message.Message):
     __slots__ = ("cluster_id", "name", "is_restore", "linearizable")

@@ -63,6 +63,15 @@ export namespace ChangeType {
   export type UNRECOGNIZED = typeof ChangeType.UNRECOGNIZED;
 }
 
+/** GetTimeRequest is empty. */
+export interface GetTimeRequest {}
+
+/** GetTimeResponse has the cluster time. */
+export interface GetTimeResponse {
+  /** Milliseconds since the Unix epoch. */
+  timeMs: number;
+}
+
 /** Entry is a key with its value. */
 export interface Entry {
   key: Uint8Array;
@@ -261,7 +270,7 @@ export interface Ticket {
   ackedBelow: number;
   /** A key that the commit writes. Its shard decides and remembers the outcome. */
   key: Uint8Array;
-  /** When the ticket was created, in milliseconds since the Unix epoch. */
+  /** The cluster time at which the ticket was created, in milliseconds since the Unix epoch. See GetTime. */
   issuedAtMs: number;
 }
 
@@ -917,6 +926,104 @@ export interface WatchLockResponse {
   /** True in a heartbeat, which says nothing about the lock. */
   heartbeat: boolean;
 }
+
+function createBaseGetTimeRequest(): GetTimeRequest {
+  return {};
+}
+
+export const GetTimeRequest: MessageFns<GetTimeRequest> = {
+  encode(_: GetTimeRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): GetTimeRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseGetTimeRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<GetTimeRequest>): GetTimeRequest {
+    return GetTimeRequest.fromPartial(base ?? {});
+  },
+  fromPartial(_: DeepPartial<GetTimeRequest>): GetTimeRequest {
+    const message = createBaseGetTimeRequest();
+    return message;
+  },
+};
+
+function createBaseGetTimeResponse(): GetTimeResponse {
+  return { timeMs: 0 };
+}
+
+export const GetTimeResponse: MessageFns<GetTimeResponse> = {
+  encode(message: GetTimeResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.timeMs !== 0) {
+      writer.uint32(8).uint64(message.timeMs);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): GetTimeResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseGetTimeResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.timeMs = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<GetTimeResponse>): GetTimeResponse {
+    return GetTimeResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<GetTimeResponse>): GetTimeResponse {
+    const message = createBaseGetTimeResponse();
+    message.timeMs = object.timeMs ?? 0;
+    return message;
+  },
+};
 
 function createBaseEntry(): Entry {
   return { key: new Uint8Array(0), value: new Uint8Array(0), tag: 0, revision: 0, expiresAtMs: 0 };
@@ -7577,6 +7684,16 @@ export const GatewayService = {
       Buffer.from(SettleClaimsResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): SettleClaimsResponse => SettleClaimsResponse.decode(value),
   },
+  /** GetTime returns the cluster time, by which entries expire and messages become due. */
+  getTime: {
+    path: '/skerry.gateway.v1.Gateway/GetTime' as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: GetTimeRequest): Buffer => Buffer.from(GetTimeRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): GetTimeRequest => GetTimeRequest.decode(value),
+    responseSerialize: (value: GetTimeResponse): Buffer => Buffer.from(GetTimeResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): GetTimeResponse => GetTimeResponse.decode(value),
+  },
 } as const;
 
 export interface GatewayServer extends UntypedServiceImplementation {
@@ -7631,6 +7748,8 @@ export interface GatewayServer extends UntypedServiceImplementation {
   renewClaims: handleUnaryCall<RenewClaimsRequest, RenewClaimsResponse>;
   /** SettleClaims records the outcomes of such messages. It is safe to repeat. */
   settleClaims: handleUnaryCall<SettleClaimsRequest, SettleClaimsResponse>;
+  /** GetTime returns the cluster time, by which entries expire and messages become due. */
+  getTime: handleUnaryCall<GetTimeRequest, GetTimeResponse>;
 }
 
 type Builtin = Date | Function | Uint8Array | string | number | boolean | undefined;
