@@ -1,3 +1,4 @@
+import { join } from 'node:path';
 import { createHash } from 'node:crypto';
 import { callRequirements } from '../src/access/call_requirements.js';
 import { ConfigError } from '../src/base/config/config_schema.js';
@@ -33,6 +34,7 @@ import type { MemberDirectory, MemberIdentity } from './group/member_directory.j
 import {
   MemberDirectoryError,
   loadIdentity,
+  identityName,
   lockMemberDirectory,
   lostRowsError,
   prepareDataDirectory,
@@ -262,6 +264,7 @@ export class PlacementServer {
     const common = { disk, directory, runtime: this.#runtime, logger };
     const segmentBytes = this.#options.isEmbedded === true ? embeddedLogSegmentBytes : logSegmentBytes;
     const log = (this.#log = await openRaftLog({ ...common, segmentBytes, onFatal: fatal }));
+    log.watchFiles([join(config.dataDir, identityName)]);
     const copyError = (evidence: string): Error => copiedMemberError(memberId, evidence);
     const { acceptRestore } = config;
     const ancestry = (this.#ancestry = await AncestryTracker.open({

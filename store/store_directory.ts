@@ -56,6 +56,7 @@ export interface StoreIdentity {
 
 export class StoreDirectory {
   readonly path: string;
+  readonly identityPath: string;
   readonly raftLogPath: string;
   readonly enginePath: string;
   readonly stagingPath: string;
@@ -65,6 +66,7 @@ export class StoreDirectory {
   private constructor(path: string, identity: StoreIdentity, lock: DirectoryLock) {
     this.#lock = lock;
     this.path = path;
+    this.identityPath = join(path, 'identity');
     this.raftLogPath = join(path, 'raftlog');
     this.enginePath = join(path, 'engine');
     this.stagingPath = join(path, 'staging');
@@ -100,7 +102,7 @@ export class StoreDirectory {
   /** Changes the identity. It is on disk when this returns. */
   update(change: Partial<StoreIdentity>): void {
     this.identity = { ...this.identity, ...change };
-    const path = join(this.path, 'identity');
+    const path = this.identityPath;
     writeFileSync(`${path}.new`, Buffer.from(`${JSON.stringify(this.identity, null, 2)}\n`), { flush: true });
     renameSync(`${path}.new`, path);
     syncPath(this.path);

@@ -198,6 +198,7 @@ export class StoreServer {
     const { segmentBytes, cacheBytes = memory.log_cache.bytesMax, diskStallMs, ...raft } = config.raft;
     const logOptions = { disk, directory: directory.raftLogPath, runtime, logger, segmentBytes, onFatal: fatal };
     this.#raftLog = await openRaftLog({ ...logOptions, cacheBytesMax: cacheBytes });
+    this.#raftLog.watchFiles([directory.identityPath]);
     const ancestry = await this.#openAncestry(directory, { disk, log: this.#raftLog, wasRegistered });
     const ids = { hostId: storeId, clusterId, incarnation, ancestry, raftTiming: resolveRaftTiming(config.raft) };
     const requiredVersion = (): number => clusterVersion.current.required;

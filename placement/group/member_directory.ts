@@ -12,7 +12,7 @@ import { type BindingName, bindingNames } from '../../src/storage/rocksdb/load_b
 import { supportedVersions } from '../../src/model/cluster_version.js';
 import { DirectoryFault } from '../../src/model/only_copy.js';
 
-const identityName = 'identity.json';
+export const identityName = 'identity.json';
 
 /** A data directory that this server must not use. The message says what to do. */
 export class MemberDirectoryError extends Error {

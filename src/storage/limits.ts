@@ -267,3 +267,6 @@ assert(keyBytesMax + 64 <= engineKeyBytesMax, 'a user key with its prefix fits a
 assert(valueBytesMax + 1024 <= engineValueBytesMax, 'a user value with its framing fits an engine value');
 assert(scanBytesMax + valueBytesMax <= getManyBytesMax, 'a scan page is within the limits of getMany');
 assert(readerScanShare < 1, 'scans leave reader threads for gets');
+
+/** How often an engine that receives calls checks that its files still exist. */
+export const neededFilesCheckMs = 1_000;

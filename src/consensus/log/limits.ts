@@ -87,3 +87,7 @@ assert(logBytesMaxDefault < logBytesHardMaxDefault * pressureShare, 'garbage is 
 assert(pressureShare < nearlyFullShare, 'compaction is forced before entries are rejected');
 assert(arenaBytesMax * 4 <= cacheBytesMaxDefault, 'the cache can evict in small steps');
 assert(arenaBytesMax < (batchBytesBounds.at(-1) ?? 0), 'the batch size limits are ordered');
+
+/** How often a server checks that the files of its log still exist, and how often while it writes nothing. */
+export const fileCheckMs = 1_000;
+export const idleFileCheckMs = 5_000;

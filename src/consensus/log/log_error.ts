@@ -2,6 +2,7 @@
 export type RaftLogErrorCode =
   | 'closed' // the log was closed
   | 'failed' // a write or a sync failed earlier; the process must exit
+  | 'fileLost' // a file was deleted or replaced while the log was open
   | 'full' // the size limit was reached and nothing was written; compact or drop groups
   | 'noLog' // the directory to inspect holds no Raft log
   | 'segmentMissing' // a segment that the log needs does not exist

@@ -170,6 +170,12 @@ export class LogWriter {
     return this.failure !== null;
   }
 
+  /** The offset in `writtenSegment` up to which its frames are durable. */
+  get durableEnd(): number {
+    const pending = this.#writing ?? this.#queue[0];
+    return pending?.segment === this.writtenSegment ? pending.offset : this.writtenSegment.tail;
+  }
+
   /** When the oldest batch that is not yet durable was started, or null if all are durable. */
   get pendingSinceMs(): number | null {
     return this.#writing?.sinceMs ?? this.#queue[0]?.sinceMs ?? null;

@@ -3,7 +3,7 @@ import type { Disk } from '../../base/disk.js';
 import type { Logger } from '../../base/logger.js';
 import type { Runtime } from '../../base/runtime.js';
 import type { LogEntry, HardState } from '../../raft/message.js';
-import { frameOverheadBytes } from './format.js';
+import { frameOverheadBytes, identityName } from './format.js';
 import {
   cacheBytesMaxDefault,
   logBytesHardMaxDefault,
@@ -28,6 +28,7 @@ import {
 } from './record_codec.js';
 import { EntryAccess, type GroupLog, SegmentedGroup } from './segmented_group.js';
 import { Collector } from './segments/collector.js';
+import { FileWatch } from './segments/file_watch.js';
 import type { SegmentFiles } from './segments/segment.js';
 
 /** One change to one group. */
@@ -108,6 +109,7 @@ export class RaftLog {
    * until a `reset` or `drop` record clears the mark. The mark survives restarts.
    */
   readonly damaged: ReadonlySet<number> = this.#marked;
+  readonly #options: RaftLogOptions;
   readonly #host: EntryAccess;
   readonly #files: SegmentFiles;
   readonly #writer: LogWriter;
@@ -119,8 +121,10 @@ export class RaftLog {
   #syncedSequence: number;
   #closing: Promise<void> | null = null;
   #watcher: LogWatcher | null = null;
+  #fileWatch: FileWatch | null = null;
 
   constructor(options: RaftLogOptions, recovered: Recovered, host: EntryAccess) {
+    this.#options = options;
     this.#host = host;
     const { groups, files } = recovered;
     this.#groups = groups;
@@ -240,6 +244,15 @@ export class RaftLog {
   watch(watcher: LogWatcher): void {
     assert(this.#watcher === null, 'one owner watches the log');
     this.#watcher = watcher;
+  }
+
+  /** From now on, the log fails if one of its files or of `otherPaths` is lost (segments/file_watch.ts). */
+  watchFiles(otherPaths: readonly string[]): void {
+    assert(this.#fileWatch === null, 'the files are watched once');
+    if (this.#closing !== null) return;
+    const parts = { table: this.#host.table, files: this.#files, writer: this.#writer };
+    const paths = [this.#files.path(identityName), ...otherPaths];
+    this.#fileWatch = new FileWatch({ ...this.#options, ...parts, otherPaths: paths });
   }
 
   /** True if proposals and replicated entries should be rejected. It is cheap enough to check for each one. */
@@ -401,7 +414,7 @@ export class RaftLog {
   }
 
   async #shutDown(): Promise<void> {
-    await this.#collector.stop();
+    await Promise.all([this.#fileWatch?.stop(), this.#collector.stop()]);
     await this.#writer.close();
     // After a failure, skip the file operations. The next recovery determines what the files contain.
     if (this.#writer.failure === null) await this.#files.close();

@@ -16,6 +16,7 @@ import {
   slowSeekMs,
   storageGarbageBytes,
   tableReaderCacheBytes,
+  neededFilesCheckMs,
 } from '../limits.js';
 import { putOp, visitAll } from '../op_batch.js';
 import { SizeMap } from '../size_map.js';
@@ -48,6 +49,7 @@ import { readSavedSizes, SizeSaver } from './saved_sizes.js';
 import { estimateInReaders } from './size_estimates.js';
 import { type ClockKind, createClock, type StorageClock } from './storage_clock.js';
 import { releaseWalSpace } from './wal_space.js';
+import { NeededFiles } from './needed_files.js';
 import { syncWalFiles } from './wal_sync.js';
 
 const port = must(parentPort, 'the storage thread has a parent');
@@ -106,6 +108,9 @@ class Storage {
   #isSyncing = false;
   #mustReleaseWalSpace: boolean;
   readonly #avoidsPool: boolean;
+  readonly #clock: StorageClock;
+  readonly #neededFiles: NeededFiles;
+  #filesCheckedMs = -Infinity;
 
   constructor(opened: OpenedDatabase, readers: ReaderPool, clock: StorageClock, settings: ThreadSettings) {
     const { db, isNew, openDatabase } = opened;
@@ -116,6 +121,8 @@ class Storage {
     this.#readers = readers;
     this.#mustReleaseWalSpace = releasesWalSpace;
     this.#avoidsPool = avoidsPool;
+    this.#clock = clock;
+    this.#neededFiles = new NeededFiles(directory, () => db.listFiles());
     this.#gets = new PointReads(db, readers, alwaysUsesReaders ? 0 : slowGetMs, clock);
     this.#scans = new LiveScans(db, this.#emptySpans, readers, alwaysUsesReaders ? 0 : slowSeekMs, clock);
     this.#sizes = new SizeMap(toSizeSource(db, this.#scans.reader, clock), readSavedSizes(directory));
@@ -159,11 +166,24 @@ class Storage {
 
   handleMessage(requests: readonly StorageRequest[]): void {
     this.#isSendPlanned = true;
+    this.#checkFiles();
     for (const request of requests) this.#handleRequest(request);
     this.#flushReads();
     this.#flushWrites();
     this.#flushSyncs();
     this.#sendReplies(true);
+  }
+
+  #checkFiles(): void {
+    const nowMs = this.#clock.nowMs();
+    if (this.#failure !== null || nowMs - this.#filesCheckedMs < neededFilesCheckMs) return;
+    this.#filesCheckedMs = nowMs;
+    this.#guard(() => {
+      const loss = this.#neededFiles.findLoss();
+      if (loss === null) return;
+      const problem = `${loss} while the server was running, so further writes would be lost`;
+      this.#failure = { fatal: true, code: 'io', message: `${problem}: see "Deleted files" in docs/store_failures.md` };
+    });
   }
 
   #handleRequest({ id, call, packed }: StorageRequest): void {
