@@ -27,7 +27,12 @@ const cases: readonly (readonly [string, 'stores' | 'placements', (directory: st
     (directory) => listLogs(join(directory, 'engine')).forEach((path) => rmSync(path)),
     /engine\/\d+\.log was deleted/,
   ],
-  ['its directory is moved', 'stores', (directory) => renameSync(directory, `${directory}.old`), /was deleted or moved/],
+  [
+    'its directory is moved',
+    'stores',
+    (directory) => renameSync(directory, `${directory}.old`),
+    /was deleted or moved/,
+  ],
   [
     'its identity is deleted',
     'placements',

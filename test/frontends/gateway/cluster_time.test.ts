@@ -1,4 +1,6 @@
 import t from 'tap';
+import { ChangeType } from '../../../src/gen/skerry/gateway/v1/gateway.js';
+import { revisionText } from '../../../src/net/wire/row_codec.js';
 import { startCluster } from '../../../src/testing/index.js';
 import { Caller, gatewayFor, text } from './support.js';
 
@@ -18,12 +20,12 @@ t.test('a stream of changes delivers an expiry as a deletion', async (t) => {
   await kv.raw.history.setRetention(3_600_000);
   const after = await kv.raw.set('offer', 'half price', { expireInMs: 30_000 });
   await cluster.advance(35_000);
-  const stream = caller.changes({ range: {}, afterRevision: after });
+  const stream = caller.changes({ range: {}, after: revisionText(after) });
   let response = await stream.next();
   while (response?.changes.length === 0) response = await stream.next();
   stream.cancel();
   t.strictSame(
-    response?.changes.map(({ change }) => [change?.$case, change?.$case === 'delete' && text(change.value)]),
-    [['delete', 'offer']],
+    response?.changes.map(({ type, key }) => [type, text(key)]),
+    [[ChangeType.DELETE, 'offer']],
   );
 });
