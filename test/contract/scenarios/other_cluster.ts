@@ -19,9 +19,10 @@ export async function checkOtherCluster(t: Test, stage: Stage, names: readonly E
   for (const keyspace of ['default', 'deno']) await other.createKeyspace(keyspace, { splitKeys: [] });
   const { address, denoKv = '' } = must(other.stores[0], 'a store').ready;
   const addresses = { native: address, deno: denoKv, redis: '' };
+  const token = tls && (await other.withAdmin((admin) => admin.createToken('admin'))).token;
   const strangers = new Map<string, Actor>(
     (['native', 'deno'] as const).map((model) => {
-      const driver = connectDriver(model, { address: addresses[model], keyspace: 'default', tls, token: undefined });
+      const driver = connectDriver(model, { address: addresses[model], keyspace: 'default', tls, token });
       t.teardown(() => driver.close());
       return [model, new Actor(driver)];
     }),
