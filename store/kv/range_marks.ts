@@ -18,13 +18,18 @@ const recordingIdleMs = 2_000;
 interface Recording extends ChangeListener {
   /** A Raft snapshot replaces it. */
   readonly state: ShardStateMachine['state'];
-  /** All changes above this revision are remembered. */
-  completeAfter: number;
+  readonly extent: Extent;
   usedMs: number;
 }
 
+/** The part of a recording that its changes refer to, so that they keep no destroyed replica in memory. */
+interface Extent {
+  /** All changes above this revision are remembered. */
+  completeAfter: number;
+}
+
 interface RecentChange {
-  readonly recording: Recording;
+  readonly extent: Extent;
   /** The revision of the shard. That of a transaction's write can be lower. */
   readonly revision: number;
   readonly key: Buffer;
@@ -84,7 +89,7 @@ export class RangeMarks {
     }
     if (known !== undefined) machine.changes.unsubscribe(known);
     const changed = (change: AppliedChange): void => this.#add(machine, recording, change);
-    const recording: Recording = { state: machine.state, completeAfter: machine.revision, usedMs, changed };
+    const recording: Recording = { state: machine.state, extent: { completeAfter: machine.revision }, usedMs, changed };
     this.#recordings.set(machine, recording);
     machine.changes.subscribe(recording);
   }
@@ -97,7 +102,7 @@ export class RangeMarks {
     // Another replica, which is ahead of this one, may have issued the mark.
     if (
       recording?.state !== machine.state ||
-      mark.revision < recording.completeAfter ||
+      mark.revision < recording.extent.completeAfter ||
       mark.revision > machine.revision
     ) {
       return false;
@@ -110,7 +115,7 @@ export class RangeMarks {
     if (findRangeBlocker(locks, { ...range, prefix: filter }, [], timeUs) !== null) return false;
     for (let age = 1; age <= Math.min(this.#changeCount, recentChangesMax); age++) {
       const change = this.#changes[(this.#changeCount - age) % recentChangesMax];
-      if (change?.recording !== recording) continue;
+      if (change?.extent !== recording.extent) continue;
       if (change.revision <= mark.revision) break;
       if (affects(change, range, filter)) return false;
     }
@@ -126,10 +131,10 @@ export class RangeMarks {
     }
     const at = this.#changeCount++ % recentChangesMax;
     const oldest = this.#changes[at];
-    if (oldest !== undefined) oldest.recording.completeAfter = oldest.revision;
+    if (oldest !== undefined) oldest.extent.completeAfter = oldest.revision;
     const key = Buffer.from(change.kind === 'deleteRange' ? change.start : change.key);
     const end = change.kind === 'deleteRange' ? Buffer.from(change.end) : null;
-    this.#changes[at] = { recording, revision: machine.revision, key, end };
+    this.#changes[at] = { extent: recording.extent, revision: machine.revision, key, end };
   }
 }
 
