@@ -24,6 +24,8 @@ export interface HeartbeatBatch {
   readonly clock?: ClockSample | undefined;
   /** The hosts that the sender has recently lost. */
   readonly missingHostIds: readonly number[];
+  /** True if the sender sends something in every tick until its next heartbeat. It is absent instead of false. */
+  readonly pulses?: true;
   /** MsgHeartbeat only. */
   readonly heartbeats: readonly GroupHeartbeat[];
   /** MsgHeartbeatResp only. */
@@ -58,6 +60,7 @@ const responsesTag = (4 << 3) | 2;
 const diskFullTag = (5 << 3) | 0;
 const clockTag = (6 << 3) | 2;
 const missingHostsTag = (7 << 3) | 2;
+const pulsesTag = (8 << 3) | 0;
 /** The fields of a ClockSample in the order of their numbers, from 1 on. All are varints. */
 const clockFields = [
   'timeMs',
@@ -82,6 +85,7 @@ export function encodeHeartbeatBatch({
   diskFull,
   clock,
   missingHostIds,
+  pulses,
   heartbeats,
   responses,
 }: HeartbeatBatch): Buffer {
@@ -89,7 +93,7 @@ export function encodeHeartbeatBatch({
   let size = numberFieldSize(sequence) + numberFieldSize(syncAgeMs) + (diskFull ? 2 : 0);
   for (const list of lists) size += plainBytesFieldSize(list);
   if (clock !== undefined) size += bytesFieldSize(clockSize(clock));
-  const writer = new Writer(size + numbersFieldSize(missingHostIds));
+  const writer = new Writer(size + numbersFieldSize(missingHostIds) + (pulses ? 2 : 0));
   writer.numberField(sequenceTag, sequence);
   writer.numberField(syncAgeTag, syncAgeMs);
   for (const [at, list] of lists.entries()) writer.plainBytesField(at === 0 ? heartbeatsTag : responsesTag, list);
@@ -99,6 +103,7 @@ export function encodeHeartbeatBatch({
     for (const [at, name] of clockFields.entries()) writer.numberField((at + 1) << 3, clock[name]);
   }
   writer.numbersField(missingHostsTag, missingHostIds);
+  writer.boolField(pulsesTag, pulses === true);
   return writer.finish();
 }
 
@@ -136,6 +141,7 @@ export function readHeartbeatBatch(reader: Reader): HeartbeatBatch {
   let diskFull = false;
   let clock: ClockSample | undefined;
   const missingHostIds: number[] = [];
+  let pulses = false;
   while (reader.more()) {
     const tag = reader.tag();
     if (tag === sequenceTag) sequence = reader.varint();
@@ -144,9 +150,10 @@ export function readHeartbeatBatch(reader: Reader): HeartbeatBatch {
     else if (tag === responsesTag) responses = reader.nested(readColumns);
     else if (tag === diskFullTag) diskFull = reader.bool();
     else if (tag === clockTag) clock = reader.nested(readClock);
+    else if (tag === pulsesTag) pulses = reader.bool();
     else if (tag >>> 3 !== missingHostsTag >>> 3 || !reader.numbers(tag, missingHostIds)) reader.skip(tag);
   }
-  return { sequence, syncAgeMs, diskFull, clock, missingHostIds, heartbeats, responses };
+  return { sequence, syncAgeMs, diskFull, clock, missingHostIds, heartbeats, responses, ...(pulses && { pulses }) };
 }
 
 type HeartbeatColumn = (row: GroupHeartbeat) => number;

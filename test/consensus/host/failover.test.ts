@@ -30,28 +30,29 @@ function countElections(cluster: Cluster): number {
 }
 
 const faults = [
-  { name: 'crashes', withinMs: 30, fail: (cluster: Cluster) => cluster.crashHost(1) },
-  { name: 'freezes', withinMs: 3 * tickMs + 30, fail: (cluster: Cluster) => cluster.host(1).runtime.pause() },
+  { name: 'crashes', busyMs: 30, idleMs: 30, fail: (cluster: Cluster) => cluster.crashHost(1) },
+  { name: 'freezes', busyMs: 330, idleMs: 430, fail: (cluster: Cluster) => cluster.host(1).runtime.pause() },
   {
     name: 'is cut off',
-    withinMs: 3 * tickMs + 30,
+    busyMs: 330,
+    idleMs: 430,
     fail: (cluster: Cluster) => [2, 3].forEach((other) => cluster.network.partition(1, other)),
   },
 ];
-for (const { name, withinMs, fail } of faults) {
-  t.test(
-    `when a host ${name}, its groups have new leaders within ${withinMs} ms, also if they hibernate`,
-    async (t) => {
-      for (const idleMs of [130, 2 * hibernateAfterTicks * tickMs + 70]) {
+for (const { name, busyMs, idleMs, fail } of faults) {
+  t.test(`when a host ${name}, it is replaced within ${busyMs} ms, or ${idleMs} ms if it hibernates`, async (t) => {
+    for (const phaseMs of [10, 70, 130, 190]) {
+      for (const isIdle of [false, true]) {
         const cluster = await start();
-        await cluster.clock.advance(idleMs);
+        await cluster.clock.resolve(cluster.read(1, 1, 'a'));
+        await cluster.clock.advance((isIdle ? 2 * hibernateAfterTicks : 4) * tickMs + phaseMs);
         const tookMs = await measureFailoverMs(cluster, () => fail(cluster));
-        t.ok(tookMs <= withinMs, `${tookMs} ms after ${idleMs} ms without use`);
+        t.ok(tookMs <= (isIdle ? idleMs : busyMs), `${tookMs} ms in phase ${phaseMs}, idle: ${isIdle}`);
         cluster.hosts.get(1)?.runtime.resume();
         await cluster.close();
       }
-    },
-  );
+    }
+  });
 }
 
 t.test('a follower with more entries does not wait for the one that campaigns first', async (t) => {
@@ -91,7 +92,7 @@ t.test('stalls that grow gradually cause no election, whether they hit the leade
     t.equal(countElections(cluster), before, `stalls of hosts ${hostIds.join()}`);
     await cluster.clock.advance(300_000);
     const tookMs = await measureFailoverMs(cluster, () => cluster.host(1).runtime.pause());
-    t.ok(tookMs <= 3 * tickMs + 30, `after five calm minutes, a failover takes ${tookMs} ms again`);
+    t.ok(tookMs <= 430, `after five calm minutes, a failover takes ${tookMs} ms again`);
     cluster.host(1).runtime.resume();
     await cluster.close();
   }

@@ -46,7 +46,7 @@ t.test('reads go to the nearest voter, and to another one if that stops respondi
 t.test('a stream of reads over a long link takes one round trip each', async (t) => {
   const cluster = await start([1]);
   cluster.network.setDefaultPolicy({ ...healthyLink, delayMinMs: 50, delayMaxMs: 50 });
-  await cluster.clock.advance(120_000);
+  await cluster.clock.advance(400_000);
   const durations: Promise<number>[] = [];
   for (let at = 0; at < 100; at++) {
     const startMs = cluster.clock.nowMs;

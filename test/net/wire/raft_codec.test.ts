@@ -124,7 +124,7 @@ const beat: fc.Arbitrary<wire.HeartbeatBatch> = record({
   missingHostIds: fc.array(id, { maxLength: 3 }),
   heartbeats: fc.array(heartbeat, { maxLength: 5 }),
   responses: fc.array(heartbeat, { maxLength: 5 }),
-});
+}).chain((plain) => fc.constantFrom<wire.HeartbeatBatch>(plain, { ...plain, pulses: true }));
 
 function toGenColumns(rows: readonly wire.GroupHeartbeat[]): gen.HeartbeatColumns | undefined {
   if (rows.length === 0) return undefined;
@@ -213,6 +213,7 @@ function toGenEnvelope(e: wire.Envelope): gen.Envelope {
             syncAgeMs: e.beat.syncAgeMs,
             diskFull: e.beat.diskFull,
             clock: e.beat.clock,
+            pulses: e.beat.pulses ?? false,
             missingHostIds: [...e.beat.missingHostIds],
             heartbeats: toGenColumns(e.beat.heartbeats),
             responses: toGenColumns(e.beat.responses),

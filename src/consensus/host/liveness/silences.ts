@@ -13,13 +13,15 @@ const delayHalfLifeMs = 30_000;
 interface Contact {
   heardMs: number;
   heardTick: number;
-  /** By how much its longest recent silence has exceeded a tick. */
+  /** The interval at which it has announced to send. */
+  intervalTicks: number;
+  /** By how much its longest recent silence has exceeded that interval. */
   delayMs: number;
 }
 
 /**
- * Notices a connected host that is frozen or cut off, long before the election timeout. Every host sends
- * something to every other one in each tick, and any received byte ends a silence. The limit grows with the
+ * Notices a connected host that is frozen or cut off, long before the election timeout. A host with callers
+ * sends to every other one in each tick, an idle one at each heartbeat, and any received byte ends a silence. The limit grows with the
  * round trip, with the earlier silences of that host and with the stalls of this one, so that neither a distant
  * zone nor a busy machine looks like a failure.
  */
@@ -38,7 +40,14 @@ export class Silences {
   }
 
   watch(hostId: number): void {
-    this.#contacts.set(hostId, { heardMs: this.#host.runtime.nowMs(), heardTick: this.#host.tick, delayMs: 0 });
+    const { runtime, tick, options } = this.#host;
+    const intervalTicks = options.heartbeatTicks;
+    this.#contacts.set(hostId, { heardMs: runtime.nowMs(), heardTick: tick, intervalTicks, delayMs: 0 });
+  }
+
+  expect(hostId: number, pulses: boolean): void {
+    const contact = this.#contacts.get(hostId);
+    if (contact !== undefined) contact.intervalTicks = pulses ? 1 : this.#host.options.heartbeatTicks;
   }
 
   forget(hostId: number): void {
@@ -49,7 +58,7 @@ export class Silences {
     const contact = this.#contacts.get(hostId);
     if (contact === undefined) return;
     const nowMs = this.#host.leaseClock.stampMs;
-    contact.delayMs = Math.max(contact.delayMs, this.#toDelayMs(nowMs - contact.heardMs));
+    contact.delayMs = Math.max(contact.delayMs, this.#toDelayMs(nowMs - contact.heardMs, contact.intervalTicks));
     contact.heardMs = nowMs;
     contact.heardTick = this.#host.tick;
   }
@@ -59,23 +68,24 @@ export class Silences {
     const { tick, options, leaseClock } = this.#host;
     const kept = Math.exp((-Math.LN2 * options.tickMs) / delayHalfLifeMs);
     // The time before the first tick is that of the start.
-    const lateMs = tick === 1 ? 0 : this.#toDelayMs(leaseClock.stampMs - this.#tickedMs);
+    const lateMs = tick === 1 ? 0 : this.#toDelayMs(leaseClock.stampMs - this.#tickedMs, 1);
     this.#ownDelayMs = Math.max(kept * this.#ownDelayMs, lateMs);
     this.#tickedMs = leaseClock.stampMs;
     const silent: number[] = [];
     for (const [hostId, contact] of this.#contacts) {
       contact.delayMs *= kept;
-      if (tick - contact.heardTick < silentTicksMin) continue;
+      const pauseTicks = contact.intervalTicks - 1;
+      if (tick - contact.heardTick < pauseTicks + silentTicksMin) continue;
       const busyMs = Math.max(silenceMsMin, delayFactor * Math.max(contact.delayMs, this.#ownDelayMs));
-      const limitMs = busyMs + roundTripFactor * this.#findRoundTripMs(hostId);
+      const limitMs = pauseTicks * options.tickMs + busyMs + roundTripFactor * this.#findRoundTripMs(hostId);
       if (leaseClock.stampMs - contact.heardMs >= limitMs) silent.push(hostId);
     }
     return silent;
   }
 
   /** A gap of a whole election timeout was a failure, and says nothing about the load. */
-  #toDelayMs(gapMs: number): number {
+  #toDelayMs(gapMs: number, intervalTicks: number): number {
     const { tickMs, electionTicks } = this.#host.options;
-    return gapMs < electionTicks * tickMs ? gapMs - tickMs : 0;
+    return gapMs < electionTicks * tickMs ? gapMs - intervalTicks * tickMs : 0;
   }
 }

@@ -58,11 +58,14 @@ interface Link {
 const votersMax = 31;
 /** A response is overdue after this time plus four round trips. Its reads then ask the other voters too. */
 const overdueMs = 40;
-/** Further reads gather in the next round. A distant host gets one more round for each 2 ms of its round trip. */
-const roundsInFlightMin = 2;
+/**
+ * Within a zone, reads gather in the next round while one is in flight, which saves frames. On a longer link that
+ * wait would matter, so it has one round in flight for each 2 ms of its round trip.
+ */
+const nearRoundTripMs = 4;
 const roundsInFlightMax = 128;
 /** The interval of the empty rounds that measure the round trip of an unused link. */
-const probeTicks = 20;
+const probeTicks = 50;
 
 /**
  * Confirms leadership for linearizable reads without a clock, in one round per host and turn for all groups.
@@ -167,7 +170,7 @@ export class TermChecks {
     for (const link of this.#links.values()) {
       const round = link.open;
       if (round === null) continue;
-      const isFull = link.inFlight.length >= Math.min(roundsInFlightMax, roundsInFlightMin + (link.roundTripMs >> 1));
+      const isFull = link.inFlight.length >= countRoundsInFlightMax(link);
       // One round per tick exceeds the limit, because only a later reply shows that the others were dropped.
       if (isFull && link.inFlight.at(-1)?.sentTick === tick) continue;
       link.open = null;
@@ -189,7 +192,7 @@ export class TermChecks {
       else mismatches.push(at / 3);
     }
     this.#host.transport.sendTermCheckReply(fromHost, { round, numbers: mismatches });
-    this.#host.wake();
+    this.#host.transport.flush();
   }
 
   onReply(fromHost: number, reply: TermCheck): void {
@@ -265,6 +268,10 @@ export class TermChecks {
   #abandon(rounds: readonly Round[]): void {
     for (const { checks } of rounds) for (const check of checks) this.#answer(check, false);
   }
+}
+
+function countRoundsInFlightMax({ roundTripMs }: Link): number {
+  return roundTripMs < nearRoundTripMs ? 1 : Math.min(roundsInFlightMax, Math.ceil(roundTripMs / 2));
 }
 
 function isNearer(link: Link, other: Link | null): boolean {

@@ -6,6 +6,9 @@ import type { HostContext } from '../host_context.js';
 import type { HostLiveness } from '../liveness/host_liveness.js';
 import type { Replica } from '../replica/replica.js';
 
+/** How long after its last read or proposal a host sends pulses. An idle one saves their CPU time. */
+const pulseTicks = 30;
+
 /** The heartbeats and responses queued for the next host heartbeat to a host. */
 interface HostHeartbeats {
   readonly hostId: number;
@@ -31,6 +34,11 @@ export class Outbox {
   #urgent = new Set<HostHeartbeats>();
   #sequence = 0;
   #due = false;
+  /** The reads and proposals so far, and the tick in which they last grew. */
+  #requests = 0;
+  #requestTick = -Infinity;
+  /** What the latest heartbeats have announced. */
+  #pulses = false;
 
   constructor(host: HostContext, liveness: HostLiveness) {
     this.#host = host;
@@ -93,12 +101,18 @@ export class Outbox {
   }
 
   /**
-   * Once per interval, schedules a host heartbeat to every connected host for the end of the turn (INV-61). In the
-   * other ticks, a pulse suffices to end a silence.
+   * Once per interval, schedules a host heartbeat to every connected host for the end of the turn (INV-61). While this
+   * host has callers, it sends a pulse in the other ticks, so that its peers notice a failure sooner.
    */
   tick(): void {
-    if (this.#host.tick % this.#host.options.heartbeatTicks === 0) this.heartbeatAll();
-    else this.#host.transport.sendPulses();
+    const { tick, options, counters, transport } = this.#host;
+    const requests = counters.reads + counters.proposals;
+    if (requests !== this.#requests) this.#requestTick = tick;
+    this.#requests = requests;
+    if (tick % options.heartbeatTicks === 0) {
+      this.#pulses = tick - this.#requestTick < pulseTicks;
+      this.heartbeatAll();
+    } else if (this.#pulses) transport.sendPulses();
   }
 
   heartbeatAll(): void {
@@ -129,6 +143,7 @@ export class Outbox {
       clock: this.#host.callbacks.clock?.sample(batch.hostId),
       missingHostIds: this.#liveness.missingHostIds,
       ...takeRows(batch),
+      ...(this.#pulses && { pulses: true }),
     });
   }
 }

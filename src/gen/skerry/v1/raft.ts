@@ -114,6 +114,8 @@ export interface StoreBeat {
   clock: ClockSample | undefined;
   /** The hosts that the sender has recently lost. An election begins once the hosts of a majority agree. */
   missingHostIds: number[];
+  /** True if the sender has callers, and therefore sends an envelope in every tick until its next heartbeat. */
+  pulses: boolean;
 }
 
 /** ClockSample is a store's contribution to the cluster time. Times are milliseconds since the Unix epoch. */
@@ -1008,6 +1010,7 @@ function createBaseStoreBeat(): StoreBeat {
     diskFull: false,
     clock: undefined,
     missingHostIds: [],
+    pulses: false,
   };
 }
 
@@ -1037,6 +1040,9 @@ export const StoreBeat: MessageFns<StoreBeat> = {
         writer.uint64(v);
       }
       writer.join();
+    }
+    if (message.pulses !== false) {
+      writer.uint32(64).bool(message.pulses);
     }
     return writer;
   },
@@ -1120,6 +1126,14 @@ export const StoreBeat: MessageFns<StoreBeat> = {
 
             break;
           }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.pulses = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1151,6 +1165,7 @@ export const StoreBeat: MessageFns<StoreBeat> = {
     message.clock =
       object.clock !== undefined && object.clock !== null ? ClockSample.fromPartial(object.clock) : undefined;
     message.missingHostIds = object.missingHostIds?.map((e) => e) || [];
+    message.pulses = object.pulses ?? false;
     return message;
   },
 };

@@ -23,6 +23,8 @@ import {
 } from '../limits.js';
 
 const keepaliveFrame = encodeFrameHeader('alive', 0);
+/** Up to this size, copying a frame behind its header costs less than a vectored write. */
+const copiedFrameBytesMax = 2_048;
 
 /**
  * One end of a frame stream on a dedicated TCP connection.
@@ -134,16 +136,21 @@ export class TcpStream implements FrameStream {
     this.#socket.destroy(new Error(reason));
   }
 
-  /** Sends all parts in one system call, without copying the frame. */
+  /** Sends all parts in one system call. */
   #send(kind: FrameKind, payload: Buffer, tail: readonly Buffer[] = []): void {
     const socket = this.#socket;
     const bytes = tail.reduce((sum, piece) => sum + piece.length, payload.length);
+    const header = encodeFrameHeader(kind, bytes);
+    this.#wrote = true;
+    if (bytes <= copiedFrameBytesMax) {
+      socket.write(Buffer.concat([header, payload, ...tail]));
+      return;
+    }
     socket.cork();
-    socket.write(encodeFrameHeader(kind, bytes));
+    socket.write(header);
     socket.write(payload);
     for (const piece of tail) socket.write(piece);
     socket.uncork();
-    this.#wrote = true;
   }
 
   #handleData(chunk: Buffer): void {
