@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import { connect, SkerryError } from '../../src/client/index.js';
+import { assertMatch } from '../support/assertions.js';
 import { clusterFor, eventually } from './support.js';
 
 function listLogs(directory: string): string[] {
@@ -65,6 +66,6 @@ for (const [name, kind, damage, message] of cases) {
       const text = readFileSync(server.logFile, 'utf8');
       return text.includes('Deleted files') ? text : null;
     });
-    t.match(output, message);
+    assertMatch(t, output, message);
   });
 }
