@@ -112,7 +112,7 @@ export const regressions: readonly Regression[] = [
     name: 'joiner-rejects-notices',
     area: 'membership',
     file: 'placement/services/members_service.js',
-    find: 'member.clusterId === 0 && isOwnGroup ? null : findClusterError(member.clusterId, clusterId)',
+    find: 'isFounding ? null : findClusterError(member.clusterId, clusterId)',
     replace: 'findClusterError(member.state.clusterId, clusterId)',
     about: 'a new placement member that knows no other member never notices its removal',
     mark: 'stateless-member-notified',

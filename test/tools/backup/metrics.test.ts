@@ -4,7 +4,7 @@ import { archiveReportPrefix, backupReportPrefix } from '../../../src/model/back
 import { ScriptedCluster } from '../../placement/support/scripted_cluster.js';
 
 t.test('metrics show the age of the last successful backup and the lag of the archive', async (t) => {
-  const { group } = await ScriptedCluster.start(0);
+  const { group } = await ScriptedCluster.start(1);
   const member = group.memberOf(group.leader);
   const meta = await group.meta();
   const nowMs = member.options.runtime.wallMs();

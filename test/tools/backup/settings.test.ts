@@ -70,7 +70,7 @@ t.test('the first administrator of a new cluster gets its saved tokens, unless i
 });
 
 t.test('only missing entries of the metadata table are restored', async (t) => {
-  const { group } = await ScriptedCluster.start(0);
+  const { group } = await ScriptedCluster.start(1);
   const meta = await group.meta();
   for (const [key, value] of [
     ['a', '1'],
@@ -87,7 +87,7 @@ t.test('only missing entries of the metadata table are restored', async (t) => {
   assertMatch(t, chunk, { entries: 2, bytes: content.length });
   t.strictSame(content, packEntries(entries));
 
-  const there = (await ScriptedCluster.start(0)).group;
+  const there = (await ScriptedCluster.start(1)).group;
   const other = await there.meta();
   await there.clock.resolve(other.set('b', 'mine'));
   t.strictSame(await there.clock.resolve(restoreMetadata(other, entries)), { entries: 1, kept: ['b'] });

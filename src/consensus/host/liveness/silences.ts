@@ -21,9 +21,9 @@ interface Contact {
 
 /**
  * Notices a connected host that is frozen or cut off, long before the election timeout. A host with callers
- * sends to every other one in each tick, an idle one at each heartbeat, and any received byte ends a silence. The limit grows with the
- * round trip, with the earlier silences of that host and with the stalls of this one, so that neither a distant
- * zone nor a busy machine looks like a failure.
+ * sends to every other one in each tick, an idle one at each heartbeat, and any received byte ends a silence.
+ * The limit grows with the round trip, with the earlier silences of that host and with the stalls of this one, so
+ * that neither a distant zone nor a busy machine looks like a failure.
  */
 export class Silences {
   readonly #host: HostContext;
