@@ -145,8 +145,8 @@ const answerFaults: readonly Mutant[] = [
     'INV-11, INV-63',
     'reads',
     'reads/reads',
-    '  if (!leadership.reads.add(read)) completeRead(core, read, readFailedIndex);\n',
-    '  leadership.reads.add(read);\n',
+    '  else if (!leadership.reads.add(read)) completeRead(core, read, readFailedIndex);\n',
+    '  else leadership.reads.add(read);\n',
   ),
   mutant(
     'read-asked-of-a-follower-is-dropped',
@@ -213,8 +213,8 @@ const leaseFaults: readonly Mutant[] = [
     edits: [
       {
         file: 'src/consensus/host/turn/inbound.ts',
-        find: '      this.#host.leaseClock.stampNow();\n      this.#handleHeartbeats(',
-        replace: '      this.#handleHeartbeats(',
+        find: '    this.#host.leaseClock.stampNow();\n',
+        replace: '',
       },
     ],
     killedBy: ['consensus/host/leases'],

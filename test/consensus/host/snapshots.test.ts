@@ -315,7 +315,11 @@ t.test('when space is short, the older of two incoming snapshots has priority', 
       return stagedBytes <= capacity;
     },
   };
+  // Without its syncs, the first snapshot is still staged when the second arrives.
+  const releaseSyncs = cluster.holdSyncs(4);
   await Promise.all(groups.map((groupId) => addLearner(cluster, groupId, 4)));
+  await cluster.clock.until(() => refused > 0, 'a snapshot is refused');
+  releaseSyncs();
   for (const groupId of groups) await cluster.waitForCaughtUp(groupId);
   t.equal(refused, 1, 'only one was aborted, and it was sent again');
   for (const groupId of groups) t.equal(cluster.machine(4, groupId).installs, 1);

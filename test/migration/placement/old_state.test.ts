@@ -1,4 +1,5 @@
 import t from 'tap';
+import { must } from '../../../src/base/assert.js';
 import { rebuildState } from '../../../placement/rebuild/rebuilt_state.js';
 import { plainRules } from '../../../placement/planning/rules/placement_rules.js';
 import { setRecord } from '../../../placement/state/cluster_records.js';
@@ -72,7 +73,7 @@ t.test('a drain that a list has forced stays forced until it ends', async (t) =>
   for (const [at, value] of ['a', 'a', 'a', 'b'].entries()) await cluster.addStore(`s${at}`, [{ key: 'zone', value }]);
   await group.clock.advance(5_000);
   await cluster.createKeyspace('orders', { shards: 1, policy: { ...plainRules(3), spreadOver: 2 } });
-  const storeId = 4;
+  const { storeId } = must(cluster.stores.at(-1), 'the store in zone b');
   const { state, proposer } = group.memberOf(group.leader);
   const holds = (): boolean => state.shards.idsOn(storeId).size > 0;
   const drain = async (part: object): Promise<string> =>
