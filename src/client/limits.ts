@@ -112,7 +112,7 @@ export const redirectsMax = 3;
  * How long an operation waits at a store before it is retried at the shard's new leader. After a leadership
  * transfer the old leader responds sooner, and its response is better than a retry, because it is certain.
  */
-export const strandedOperationMs = 150;
+export const strandedOperationMs = 250;
 /** How often a group commit that waits for its locks asks whether their shards are silent. */
 export const shardCheckMs = 100;
 /** A shard is silent after this time, plus twice its latency. It is above a round trip between continents. */

@@ -190,3 +190,19 @@ def test_an_old_route_never_replaces_a_newer_one() -> None:
     found = routes.find(b"a")
     assert found is not None
     assert (found.leader, found.term) == (1, 2)
+
+
+async def test_a_call_at_a_silent_store_asks_placement_for_a_new_leader(fake: FakeCluster) -> None:
+    call = asyncio.ensure_future(fake.client.get("a"))
+    op = await fake.next_op()
+    lookups: list[bytes] = []
+
+    def list_routes(request: kv.ListRoutesRequest) -> kv.ListRoutesResponse:
+        lookups.append(request.start_key)
+        return fake.page(fake.shards)
+
+    fake.list_routes = list_routes
+    await eventually(lambda: len(lookups) > 0)
+    assert lookups[0] == b""
+    fake.succeed(op)
+    await call

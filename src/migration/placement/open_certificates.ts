@@ -53,9 +53,12 @@ export class OpenCertificates implements UpgradeGate {
 
   listWarnings(): HealthWarning[] {
     if (!this.#isOpen) return [];
-    const problem =
-      'every certificate still has full access: give each application a user, and then enforce the grants';
-    return [...this.#listCertificates(), { problem, command: enforceNow }];
+    const problem = 'every certificate still has full access';
+    // Enforcing the grants now could lock out an application whose server has not reported it yet.
+    const advice = this.#hasWaited
+      ? { problem: `${problem}: give each application a user, and then enforce the grants`, command: enforceNow }
+      : { problem: `${problem}, and not all servers have named theirs yet`, command: 'skerry cluster version' };
+    return [...this.#listCertificates(), advice];
   }
 
   close(): void {

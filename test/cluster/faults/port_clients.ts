@@ -3,14 +3,23 @@ import { connect as connectHttp2 } from 'node:http2';
 import { connect, type Socket } from 'node:net';
 import { connect as connectTls } from 'node:tls';
 import { Prng } from '../../../src/base/prng.js';
+import { AdminClient } from '../../../src/client/index.js';
 import { pick } from './network.js';
 import { clientSettings, runWorkload } from './workload.js';
 
 /** Clients with short timeouts for the Redis, Deno KV, dashboard and metrics ports. Each request dials again. */
 
-const { seed, tls, ports } = clientSettings();
+const { seed, tls, ports, placement } = clientSettings();
 const random = new Prng(seed);
 const credentials = tls && { ca: readFileSync(tls.ca), cert: readFileSync(tls.cert), key: readFileSync(tls.key) };
+
+/** Deno KV always sends a token, which takes precedence over the certificate, so with TLS it must be valid. */
+async function createToken(): Promise<string> {
+  if (tls === undefined) return 'any';
+  await using admin = await AdminClient.connect({ placement: [...placement], tls, timeoutMs: 120_000 });
+  return (await admin.createToken('admin')).token;
+}
+const token = await createToken();
 
 class RequestFailed extends Error {}
 
@@ -45,7 +54,7 @@ function sendText(text: string): Exchange {
 
 const describeDatabase: Exchange = (socket, receive) => {
   const session = connectHttp2('http://skerry', { createConnection: () => socket });
-  const stream = session.request({ ':method': 'POST', ':path': '/', authorization: 'Bearer any' });
+  const stream = session.request({ ':method': 'POST', ':path': '/', authorization: `Bearer ${token}` });
   for (const emitter of [session, stream]) emitter.on('error', (error: Error) => socket.destroy(error));
   stream.on('data', (chunk: Buffer) => receive(chunk.toString())).end('{"supportedVersions":[3]}');
 };

@@ -1,5 +1,6 @@
 import t from 'tap';
 import type { MultiRaftOptionsInput } from '../../../src/consensus/host/options.js';
+import { healthyLink } from '../../../src/testing/simulated/memory_network/memory_network.js';
 import { Cluster } from './cluster.js';
 import { toyContext } from './toy_state_machine.js';
 import { ConfChangeTransition, ConfChangeType } from '../../../src/raft/confchange/conf_change.js';
@@ -309,17 +310,19 @@ t.test('when space is short, the older of two incoming snapshots has priority', 
   // Enough for one snapshot, which has about 800 bytes.
   const capacity = 1_000;
   let refused = 0;
+  let releaseSyncs: (() => void) | undefined;
   cluster.host(4).callbacks = {
-    acceptSnapshot: (_groupId, _head, stagedBytes) => {
+    acceptSnapshot: (groupId, _head, stagedBytes) => {
+      // Without its sync, the first snapshot is still staged when the rows of the second arrive.
+      if (groupId === 2) releaseSyncs ??= cluster.holdSyncs(4);
       if (stagedBytes > capacity) refused++;
+      if (refused > 0) releaseSyncs?.();
       return stagedBytes <= capacity;
     },
   };
-  // Without its syncs, the first snapshot is still staged when the second arrives.
-  const releaseSyncs = cluster.holdSyncs(4);
+  // With a constant delay, both transfers run at the same time.
+  cluster.network.setDefaultPolicy({ ...healthyLink, delayMinMs: 5, delayMaxMs: 5 });
   await Promise.all(groups.map((groupId) => addLearner(cluster, groupId, 4)));
-  await cluster.clock.until(() => refused > 0, 'a snapshot is refused');
-  releaseSyncs();
   for (const groupId of groups) await cluster.waitForCaughtUp(groupId);
   t.equal(refused, 1, 'only one was aborted, and it was sent again');
   for (const groupId of groups) t.equal(cluster.machine(4, groupId).installs, 1);

@@ -127,7 +127,7 @@ class Cluster:
                 self.stores.pop(known.id).retire()
             if store.store_id not in self.stores and store.address:
                 self.stores[store.store_id] = Store(
-                    self.placement.cluster_id, store.store_id, store.address, self.transport, self.tasks
+                    self.placement.cluster_id, store.store_id, store.address, self.transport, self.tasks, self.look_up
                 )
         for route in page.routes:
             self.routes.add_route(route, now())

@@ -127,6 +127,8 @@ LATE_TICK = 4 * TICK
 SIGNAL_CHECK_INTERVAL = 0.1
 # How long an operation waits at a store before it is retried at the shard's new leader.
 STRANDED_AFTER = 0.25
+# The shards of one silent store whose leaders are looked up at a time.
+STALLED_LOOKUPS_MAX = 32
 
 HEARTBEAT_MS = 1000
 # A store that has been silent for longer than a heartbeat is probed, first on its connection and then on a

@@ -3,7 +3,8 @@
 import asyncio
 import math
 from collections import deque
-from itertools import takewhile
+from collections.abc import Callable
+from itertools import islice, takewhile
 
 import grpc
 from google.protobuf.message import Message
@@ -41,7 +42,16 @@ class Attempt:
 
 
 class Store:
-    def __init__(self, cluster_id: int, store_id: int, address: str, transport: Transport, tasks: Tasks) -> None:
+    def __init__(
+        self,
+        cluster_id: int,
+        store_id: int,
+        address: str,
+        transport: Transport,
+        tasks: Tasks,
+        look_up: Callable[[bytes], object],
+    ) -> None:
+        self._look_up = look_up
         self.id = store_id
         self.address = address
         self.channel = transport.open(address)
@@ -255,12 +265,22 @@ class Store:
             self._bytes -= self._attempts.pop(attempt_id).size
         if len(self._unsent) > len(self._attempts):
             self._unsent = deque(one for one in self._unsent if one in self._attempts)
+        self._look_for_new_leaders(time)
         self._queue.expire(time)
         self._adjust_capacity(time, scheduled_at)
         self._admit_waiters()
         self._is_ticking = False
         if self._attempts or self._queue.waiters:
             self._schedule_tick()
+
+    def _look_for_new_leaders(self, time: float) -> None:
+        """A frozen store names no successor, so placement is asked for those of the shards that wait longest."""
+        since = time - limits.STRANDED_AFTER
+        if self.liveness.heard_at > since:
+            return
+        waiting = takewhile(lambda one: 0 < one.sent_at < since, self._attempts.values())
+        for start in islice({one.shard.start: None for one in waiting}, limits.STALLED_LOOKUPS_MAX):
+            self._look_up(start)
 
     def _adjust_capacity(self, time: float, scheduled_at: float) -> None:
         shedder, least = self._queue.shedder, limits.IN_FLIGHT_OPERATIONS_MIN

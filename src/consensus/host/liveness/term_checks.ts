@@ -47,7 +47,7 @@ interface Link {
   readonly hostId: number;
   /** Follows a faster response at once, and slower ones gradually. It is infinite before the first. */
   roundTripMs: number;
-  /** True from an overdue response until a timely one. */
+  /** True from an overdue response or a loss until a timely response. */
   isLate: boolean;
   open: Round | null;
   /** Oldest first. */
@@ -218,6 +218,12 @@ export class TermChecks {
     return this.#links.get(hostId)?.roundTripMs ?? Infinity;
   }
 
+  /** Keeps the successors of a lost host's leaders from asking that host first. */
+  avoid(hostId: number): void {
+    const link = this.#links.get(hostId);
+    if (link !== undefined) link.isLate = true;
+  }
+
   peerUp(hostId: number): void {
     this.peerDown(hostId);
     const link = { hostId, roundTripMs: Infinity, isLate: false, open: null, inFlight: [] };
@@ -240,7 +246,7 @@ export class TermChecks {
       const oldest = link.inFlight[0];
       const isLate = oldest !== undefined && isOverdue(link, leaseClock.stampMs - oldest.sentMs);
       if (isLate) this.#askOthers(link);
-      const isProbeDue = isLate || link.roundTripMs === Infinity || tick % probeTicks === 0;
+      const isProbeDue = link.isLate || link.roundTripMs === Infinity || tick % probeTicks === 0;
       if (link.open !== null) this.#host.wake();
       else if (isProbeDue) this.#openRound(link);
     }

@@ -40,7 +40,10 @@ export async function recover(o: RecoveryOptions): Promise<Recovered> {
     o.logger.warn({ directory: o.directory }, 'raft log: rewriting the corrupt identity file');
   }
   if (hasIdentity && segments.length === 0) {
-    throw new RaftLogError('segmentMissing', `${o.directory} held a Raft log, but none of its segments exists`);
+    throw new RaftLogError(
+      'segmentMissing',
+      `${o.directory} held a Raft log, but none of its segments exists ("Deleted files" in docs/store_failures.md)`,
+    );
   }
   const random32 = (): number => randomInt(o.runtime, 0, 2 ** 32 - 1);
   const logId = found ?? Buffer.from(Uint32Array.of(random32(), random32()).buffer);
