@@ -5,8 +5,10 @@ import { RecoveryCluster } from './recovery_cluster.js';
 
 const settleMs = 30_000;
 
-t.test('a recovery deletes former members that a restore has given a majority and a higher term', async (t) => {
-  const cluster = await RecoveryCluster.start(1, 6, []);
+const seedsMax = 30;
+
+async function restoreFormerMembers(seed: number): Promise<{ cluster: RecoveryCluster; shardId: number }> {
+  const cluster = await RecoveryCluster.start(seed, 6, []);
   const { clock, operator } = cluster;
   const { shardId } = must(cluster.listShards()[0], 'a shard');
   const kv = await cluster.newClient();
@@ -38,6 +40,21 @@ t.test('a recovery deletes former members that a restore has given a majority an
   }
   await cluster.restore(images, 3_000);
   await clock.advance(settleMs);
+  return { cluster, shardId };
+}
+
+/** Depending on the order of the reports, placement often removes the former members by itself. */
+async function findSurvivingFormerMembers(): ReturnType<typeof restoreFormerMembers> {
+  for (let seed = 2; seed <= seedsMax; seed++) {
+    const { cluster, shardId } = await restoreFormerMembers(seed);
+    if (cluster.stores.every(({ store }) => store?.replicas.group(shardId) !== undefined)) return { cluster, shardId };
+  }
+  throw new Error(`the former members survived with none of ${seedsMax} seeds`);
+}
+
+t.test('a recovery deletes former members that a restore has given a majority and a higher term', async (t) => {
+  const { cluster, shardId } = await findSurvivingFormerMembers();
+  const { clock } = cluster;
   const findTerm = (storeId: number): number =>
     must(cluster.machine(storeId).store?.replicas.group(shardId), 'a replica').status().term;
   t.ok(findTerm(1) > findTerm(4));
