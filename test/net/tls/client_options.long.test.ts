@@ -51,6 +51,7 @@ t.test('with TLS', async (t) => {
     placementFlags: flagsOf('placement'),
   });
   await cluster.createKeyspace('default');
+  await cluster.withAdmin((admin) => admin.setUser('ada', ['admin']));
   const { placement } = cluster;
 
   await t.test('an encrypted key needs its passphrase', async (t) => {
