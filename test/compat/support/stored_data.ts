@@ -94,7 +94,8 @@ export async function checkStoredData(t: Test, { release, stores, newFixtures }:
   await t.test('its backup and its export file are restored into a new cluster', async (t) => {
     const storeFlags = [...tokenCluster.storeFlags];
     const target = await clusterFor(t, { ...tokenCluster, stores, storeFlags });
-    const { command: restore } = await ClusterUser.open(target, packageRoot);
+    const { token } = await target.withAdmin((admin) => admin.createToken('admin'));
+    const { command: restore } = await ClusterUser.open(target, packageRoot, token);
     await restore.text(['backup', 'verify', '--from', backup]);
     await restore.text(['backup', 'restore', '--from', backup, '--policies', '--access', '--metadata']);
     const user = await ClusterUser.open(target, packageRoot, source.writer.options.token);

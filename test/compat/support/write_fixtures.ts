@@ -1,4 +1,5 @@
 import { deepStrictEqual as same, ok } from 'node:assert/strict';
+import { sessionIdFor } from '../../../src/access/session_owner.js';
 import { must } from '../../../src/base/assert.js';
 import { bytes, Caller, incrementOf } from '../../frontends/gateway/support.js';
 import type { ClusterUser, Fixture } from './cluster_user.js';
@@ -39,7 +40,15 @@ export const writeFixtures: readonly Fixture[] = [
     notInBackup: true,
     consumed: true,
     async create(user) {
-      const ticket = { sessionId: 2 ** 51, sequence: 1, ackedBelow: 1, key: bytes('a'), issuedAtMs: Date.now() };
+      const { users } = await (await user.admin()).accessRules();
+      const sessionId = sessionIdFor(
+        2 ** 41,
+        must(
+          users.find(({ name }) => name === 'root'),
+          'the user',
+        ).number,
+      );
+      const ticket = { sessionId, sequence: 1, ackedBelow: 1, key: bytes('a'), issuedAtMs: Date.now() };
       const request = { mutations: [incrementOf('a', 2), incrementOf('z', 3)], ticket };
       const first = await withGateway(user, (caller) => caller.write(request));
       return async (user) => {
