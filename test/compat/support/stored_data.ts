@@ -100,7 +100,8 @@ export async function checkStoredData(t: Test, { release, stores, newFixtures }:
     await restore.text(['backup', 'restore', '--from', backup, '--policies', '--access', '--metadata']);
     const user = await ClusterUser.open(target, packageRoot, source.writer.options.token);
     try {
-      await user.command.text('access require');
+      // The new cluster began with this user, whom the old one does not have.
+      await user.command.text('user delete admin');
       // A store with a Redis port creates the keyspace `redis`, which the restore must not find.
       storeFlags.push('--redis-address', '127.0.0.1:0');
       await must(target.stores[0], 'a store').restart();
