@@ -16,7 +16,7 @@ const credentials = tls && { ca: readFileSync(tls.ca), cert: readFileSync(tls.ce
 /** Deno KV always sends a token, which takes precedence over the certificate, so with TLS it must be valid. */
 async function createToken(): Promise<string> {
   if (tls === undefined) return 'any';
-  await using admin = await AdminClient.connect({ placement: [...placement], tls, timeoutMs: 120_000 });
+  using admin = await AdminClient.connect({ placement: [...placement], tls, timeoutMs: 120_000 });
   return (await admin.createToken('admin')).token;
 }
 const token = await createToken();
