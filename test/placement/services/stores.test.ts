@@ -43,11 +43,12 @@ t.test('rejects a store whose Raft timing differs from that of the connected sto
   const { error } = await register(cluster, {
     address: 'c:1',
     directoryId: 'c',
-    raftTiming: { ...usual, leases: false },
+    raftTiming: { ...usual, electionTicks: 20 },
   });
   t.equal(reasonOf(error), rejection);
-  t.match(error?.message, /raft\.leases false, store 1 has .* give this store the settings of the others/);
+  t.match(error?.message, /raft\.election_ticks 20, store 1 has .* give this store the settings of the others/);
   t.equal(await rejectionOf(usual), 'none');
+  t.equal(await rejectionOf({ ...usual, leases: false }), 'none', 'each store chooses whether it uses leases');
   second.raftTiming = { ...usual, tickMs: 20 };
   second.connect(cluster.channel());
   await cluster.until('its session is rejected', () => reasonOf(second.responses.at(-1)?.error) === rejection);
