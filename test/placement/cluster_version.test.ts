@@ -168,8 +168,9 @@ async function outdatedCluster(t: Test, { isMarked }: { readonly isMarked: boole
   for (const machine of group.machines) {
     if (isMarked) await group.memberOf(machine).options.directories.markRequired(latest.required);
     await group.clock.resolve(machine.engine.sync());
-    machine.kill();
   }
+  // They stop together, or the remaining members would elect a leader.
+  for (const machine of group.machines) machine.kill();
   const first = must(group.machines[0], 'a member');
   first.boot();
   await group.clock.advance(1_000);
