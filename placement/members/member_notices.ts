@@ -31,7 +31,7 @@ export interface MemberNoticesOptions {
  * Between two hosts, the one with the lower id dials. A member that was offline while all members it knew were
  * replaced would otherwise never find the new ones, although they may need its vote to elect a leader.
  *
- * A notice goes to every address that is recorded, configured, or named in a notice of another member, whoever may be
+ * A notice goes to every address that is recorded, configured, or named in a notice of another member, whichever is
  * there now. Its receiver learns where the sender is, and then notifies it in turn. Members that have all moved thus
  * find each other, as long as the addresses that they know connect them, directly or through others.
  *

@@ -16,7 +16,7 @@ interface PeerAddressesOptions {
  *
  * Only a leader can record a new address, and members that have all moved have none. The address that a member
  * claims in its notices (member_notices.ts) therefore overrides the listed one. A wrong address is harmless, because
- * the Raft handshake checks the id and the data directory of whoever responds.
+ * the Raft handshake checks the id and the data directory of the member that responds.
  */
 export class PeerAddresses {
   readonly #options: PeerAddressesOptions;

@@ -162,7 +162,8 @@ export class AdminClient implements Disposable {
     const request = { name, keyspaceId: options?.keyspaceId };
     const { keyspace, unconfirmedStoreIds } = await this.#caller.change(AdminService.dropKeyspace, request);
     if (unconfirmedStoreIds.length === 0) return must(keyspace, 'a keyspace in the reply');
-    const problem = `keyspace ${name} is dropped, but these stores may still serve it: ${unconfirmedStoreIds.join(', ')}`;
+    const stores = unconfirmedStoreIds.join(', ');
+    const problem = `keyspace ${name} is dropped, but these stores may still serve it: ${stores}`;
     throw new SkerryError('UNDETERMINED', `${problem}; start them, and finish the upgrade of placement`);
   }
 

@@ -17,7 +17,7 @@
  *      └─────────────────────────────────────────────────────────────────────┘
  *          │  1. release the messages that waited for a log sync                 turn_writer.ts
  *          │  2. per dirty group: batch its proposals into one entry and its     peer.ts, proposals.ts,
- *          │     reads into one round, then take the Ready                       reads.ts
+ *          │     unconfirmed reads into one Raft round, then take the Ready      reads.ts
  *          ├─ 3. appends of all groups ─▶ one log write ─▶ one sync ─▶ step 1    turn_writer.ts
  *          ├─ 4. messages, heartbeats, term checks ─▶ one frame per host         outbox.ts
  *          └─ 5. committed entries of all groups ─▶ one engine batch             apply_loop.ts

@@ -103,7 +103,7 @@ export class VirtualRuntime implements Runtime {
   /** The time that the monotonic clock has missed during suspensions, at this process's clock rate. */
   #sleptMs = 0;
   #wallStepMs = 0;
-  /** True while all clocks stand still, and the time that the wall clock and the uptime have missed in that way. */
+  /** True while no clock advances, and the time that the wall clock and the uptime have missed in that way. */
   #isHalted = false;
   #haltedMs = 0;
   /** The callbacks that became due while the process was paused. */
