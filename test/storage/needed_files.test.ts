@@ -21,6 +21,15 @@ for (const name of ['CURRENT', 'MANIFEST-000005', '000009.log', '000007.sst', '0
   });
 }
 
+void t.test('a blob file that is missing from the start is left to the repair of corruption', async (t) => {
+  const { listed, at } = createDatabase(t);
+  rmSync(at('000008.blob'));
+  const files = new NeededFiles(at('.'), () => listed);
+  t.equal(files.findLoss(), null);
+  rmSync(at('000007.sst'));
+  t.equal(files.findLoss(), `${at('000007.sst')} was deleted or moved`);
+});
+
 void t.test('the truncation of the WAL is a loss', async (t) => {
   const { files, at } = createDatabase(t);
   truncateSync(at('000009.log'));

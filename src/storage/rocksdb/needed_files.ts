@@ -25,10 +25,13 @@ export class NeededFiles {
   readonly #directory: string;
   readonly #listFiles: () => FileList;
   readonly #newest = new Map<RegExp, OpenFile>();
+  /** The database opens without a blob file. Reads report its absence as corruption, which a rebuild repairs. */
+  readonly #missingAtStart: ReadonlySet<string>;
 
   constructor(directory: string, listFiles: () => FileList) {
     this.#directory = directory;
     this.#listFiles = listFiles;
+    this.#missingAtStart = new Set(this.#listNeeded()).difference(new Set(readdirSync(directory)));
     this.findLoss();
   }
 
@@ -39,15 +42,19 @@ export class NeededFiles {
     return loss !== null && loss === this.#look() ? loss : null;
   }
 
+  #listNeeded(): string[] {
+    const { tables, blobs } = this.#listFiles();
+    const toName = (extension: string) => (file: { readonly number: number }) =>
+      `${String(file.number).padStart(6, '0')}.${extension}`;
+    return ['CURRENT', ...tables.map(toName('sst')), ...blobs.map(toName('blob'))];
+  }
+
   #look(): string | null {
     try {
-      const { tables, blobs } = this.#listFiles();
+      const needed = this.#listNeeded();
       const names = readdirSync(this.#directory);
       const present = new Set(names);
-      const toName = (extension: string) => (file: { readonly number: number }) =>
-        `${String(file.number).padStart(6, '0')}.${extension}`;
-      const needed = ['CURRENT', ...tables.map(toName('sst')), ...blobs.map(toName('blob'))];
-      const missing = needed.find((name) => !present.has(name));
+      const missing = needed.find((name) => !present.has(name) && !this.#missingAtStart.has(name));
       if (missing !== undefined) return `${join(this.#directory, missing)} was deleted or moved`;
       return this.#checkNewest(walName, names) ?? this.#checkNewest(manifestName, names);
     } catch (error) {
