@@ -306,20 +306,22 @@ func TestClusterGetManyReadsOneInstant(t *testing.T) {
 		keys[i] = Tuple{"instant", i}
 	}
 	first, last := keys[0], keys[requestKeysMax]
-	must(db.Put(ctx, first, 0))
-	must(db.Put(ctx, last, 0))
+	write := func(i int) {
+		check(t, db.Transaction(ctx, func(_ context.Context, tx *Tx) error {
+			return errors.Join(tx.Put(first, i), tx.Put(last, i))
+		}))
+	}
+	write(0)
 	writing, stop := context.WithCancel(ctx)
 	var writer sync.WaitGroup
 	writer.Go(func() {
 		for i := 1; writing.Err() == nil; i++ {
-			check(t, db.Transaction(ctx, func(_ context.Context, tx *Tx) error {
-				return errors.Join(tx.Put(first, i), tx.Put(last, i))
-			}))
+			write(i)
 		}
 	})
 	defer writer.Wait()
 	defer stop()
-	for _, some := range [][]Key{{first, last}, keys} {
+	for _, some := range slices.Repeat([][]Key{{first, last}, keys}, 5) {
 		entries := must(db.GetMany(ctx, some...))
 		expect(t, entries[0].Revision, entries[len(some)-1].Revision)
 	}

@@ -23,15 +23,14 @@ t.test('the audit log names the user of each range deletion through the gateway 
   const config = storeConfigSchema.parse({ placement, dataDir: join(directory, 'store'), redisAddress });
   const fatal = (error: Error): void => void t.error(error);
   const store = new StoreServer({ config, network: tcpNetwork, logger: silentLogger, fatal });
-  const admin = await AdminClient.connect({ placement });
   const redis = new Redis(`redis://${redisAddress}`, { lazyConnect: true, protocol: 2 });
   t.teardown(async () => {
     redis.disconnect();
-    admin.close();
     await store.close();
     await member.stop();
   });
   await store.start();
+  using admin = await AdminClient.connect({ placement });
   await admin.createKeyspace('default', { shards: 1, replicas: 1, wait: true });
   await admin.createKeyspace('redis', { splitKeys: ['m'], replicas: 1, wait: true });
   await admin.setUser('ada', ['admin']);
