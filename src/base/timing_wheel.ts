@@ -74,6 +74,14 @@ export class TimingWheel<T extends WheelEntry> {
     }
   }
 
+  /** Returns a time before which no entry is due, or Infinity if there is none. */
+  findNextMs(): number {
+    if (this.#size === 0) return Infinity;
+    let tick = this.#tick + 1;
+    while (this.#heads[tick & (wheelSlots - 1)] === null) tick++;
+    return tick * wheelTickMs;
+  }
+
   list(): T[] {
     const all: T[] = [];
     for (const head of this.#heads) {

@@ -12,11 +12,18 @@ export interface DeadlineEntry extends WheelEntry {
 /** Turns a plain function into a DeadlineEntry: `{ ...notInWheel, expire }`. */
 export const notInWheel: WheelEntry = Object.freeze({ wheelNext: null, wheelPrevious: null, dueTick: -1 });
 
-/** Tracks the deadlines of many operations with one timer, which runs only while there are any. */
+/** The timer may outlive the deadlines, and must not delay the exit of the process for long. */
+const timerMsMax = 1_000;
+
+/**
+ * Tracks the deadlines of many operations with one timer. Nearly all are removed long before they are due, so only
+ * an earlier deadline changes the timer, and a busy store is not woken for each tick of the wheel.
+ */
 export class DeadlineWheel {
   readonly #runtime: Runtime;
   readonly #wheel: TimingWheel<DeadlineEntry>;
   #timer: TimerHandle | null = null;
+  #timerMs = Infinity;
 
   constructor(runtime: Runtime) {
     this.#runtime = runtime;
@@ -27,12 +34,22 @@ export class DeadlineWheel {
   add(due: DeadlineEntry, delayMs: number): void {
     assert(due.dueTick === -1, 'a deadline is in the wheel once');
     this.#wheel.add(due, this.#runtime.nowMs() + delayMs);
-    this.#timer ??= this.#runtime.every(wheelTickMs, () => {
+    this.#wakeBy(due.dueTick * wheelTickMs);
+  }
+
+  #wakeBy(dueMs: number): void {
+    if (dueMs >= this.#timerMs) return;
+    this.#timer?.cancel();
+    const delayMs = Math.max(0, Math.min(dueMs - this.#runtime.nowMs(), timerMsMax));
+    this.#timerMs = this.#runtime.nowMs() + delayMs;
+    this.#timer = this.#runtime.after(delayMs, () => {
       // After a stall, process the input that arrived meanwhile before expiring any deadline.
       const nowMs = this.#runtime.nowMs();
       this.#runtime.nextTurn(() => {
+        if (this.#timer === null) return;
+        this.stop();
         this.#wheel.advance(nowMs, (due) => due.expire());
-        if (this.#wheel.size === 0) this.stop();
+        this.#wakeBy(this.#wheel.findNextMs());
       });
     });
   }
@@ -45,11 +62,11 @@ export class DeadlineWheel {
   /** Does nothing when it is not in the wheel. */
   remove(due: DeadlineEntry): void {
     this.#wheel.remove(due);
-    if (this.#wheel.size === 0) this.stop();
   }
 
   stop(): void {
     this.#timer?.cancel();
     this.#timer = null;
+    this.#timerMs = Infinity;
   }
 }

@@ -32,9 +32,9 @@ function makeWheel(): Made {
   const clock = new VirtualClock();
   const runtime = new VirtualRuntime(clock, 1);
   const timers = new Set<TimerHandle>();
-  const every = runtime.every.bind(runtime);
-  runtime.every = (periodMs, fn) => {
-    const timer = every(periodMs, fn);
+  const after = runtime.after.bind(runtime);
+  runtime.after = (delayMs, fn) => {
+    const timer = after(delayMs, fn);
     const handle = {
       cancel: () => {
         timers.delete(handle);
@@ -73,6 +73,20 @@ t.test('a removed deadline does not fire, and an empty wheel has no timer', asyn
   await clock.advance(200);
   t.ok(a.expiredAtMs > 0 && c.expiredAtMs > 0);
   t.equal(b.expiredAtMs, -1);
+  t.equal(timers.size, 0);
+});
+
+t.test('deadlines that are removed in time neither change the timer nor keep it running', async (t) => {
+  const { clock, wheel, timers, probe } = makeWheel();
+  const used = new Set<TimerHandle>();
+  for (let left = 500; left > 0; left--) {
+    const deadline = probe(5_000);
+    await clock.advance(1);
+    wheel.remove(deadline);
+    for (const timer of timers) used.add(timer);
+  }
+  t.equal(used.size, 1);
+  await clock.advance(1_000);
   t.equal(timers.size, 0);
 });
 

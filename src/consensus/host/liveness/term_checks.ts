@@ -1,8 +1,9 @@
 import { markReached } from '../../../base/coverage_marks.js';
+import { inMicrotask } from '../../../base/microtask.js';
 import type { TermCheck } from '../../../net/wire/term_check_codec.js';
 import { majoritySize } from '../../../raft/quorum/majority.js';
 import type { ReadDone, ReadFailure } from '../host.js';
-import type { HostContext } from '../host_context.js';
+import { isRunning, type HostContext } from '../host_context.js';
 
 /** A replica, as the one that asks or the one that is asked. */
 export interface TermHolder {
@@ -59,16 +60,16 @@ const votersMax = 31;
 /** A response is overdue after this time plus four round trips. Its reads then ask the other voters too. */
 const overdueMs = 40;
 /**
- * Within a zone, reads gather in the next round while one is in flight, which saves frames. On a longer link that
- * wait would matter, so it has one round in flight for each 2 ms of its round trip.
+ * Beyond the rounds in flight, reads gather in the next one, which saves frames. On a long link that wait would
+ * matter, so it has one round in flight for each 2 ms of its round trip.
  */
-const nearRoundTripMs = 4;
+const roundsInFlightMin = 2;
 const roundsInFlightMax = 128;
 /** The interval of the empty rounds that measure the round trip of an unused link. */
 const probeTicks = 50;
 
 /**
- * Confirms leadership for linearizable reads without a clock, in one round per host and turn for all groups.
+ * Confirms leadership for linearizable reads without a clock, in rounds that all groups share.
  *
  *     leader   read arrives ─ takes its read index in term T ─ asks ─────────────┬─ responds
  *     voter                                                     └ "my term is T" ┘
@@ -83,6 +84,7 @@ export class TermChecks {
   readonly #nextRound: () => number;
   readonly #links = new Map<number, Link>();
   #pending = 0;
+  #isFlushPlanned = false;
 
   /** `nextRound` must not repeat the numbers of an earlier process. */
   constructor(host: HostContext, replicas: ReadonlyMap<number, TermHolder>, nextRound: () => number) {
@@ -126,8 +128,18 @@ export class TermChecks {
     }
   }
 
+  /** Sends the open rounds after the present task, which has brought a client's whole frame. */
+  #planFlush(): void {
+    if (this.#isFlushPlanned) return;
+    this.#isFlushPlanned = true;
+    inMicrotask(() => {
+      this.#isFlushPlanned = false;
+      if (isRunning(this.#host)) this.#flush();
+    });
+  }
+
   #openRound(link: Link): Round {
-    this.#host.wake();
+    this.#planFlush();
     return (link.open = { round: this.#nextRound(), numbers: [], checks: [], sentMs: 0, sentTick: 0 });
   }
 
@@ -164,9 +176,8 @@ export class TermChecks {
     this.#pending--;
   }
 
-  /** Queues the rounds of this turn. */
-  flush(): void {
-    const { transport, counters, leaseClock, tick } = this.#host;
+  #flush(): void {
+    const { transport, counters, runtime, tick } = this.#host;
     for (const link of this.#links.values()) {
       const round = link.open;
       if (round === null) continue;
@@ -174,12 +185,13 @@ export class TermChecks {
       // One round per tick exceeds the limit, because only a later reply shows that the others were dropped.
       if (isFull && link.inFlight.at(-1)?.sentTick === tick) continue;
       link.open = null;
-      round.sentMs = leaseClock.stampMs;
+      round.sentMs = runtime.nowMs();
       round.sentTick = tick;
       link.inFlight.push(round);
       if (round.checks.length > 0) counters.readRounds++;
       transport.sendTermCheck(link.hostId, round);
     }
+    transport.flush();
   }
 
   onRequest(fromHost: number, { round, numbers }: TermCheck): void {
@@ -206,7 +218,7 @@ export class TermChecks {
     const tookMs = this.#host.leaseClock.stampMs - round.sentMs;
     link.isLate = isOverdue(link, tookMs);
     link.roundTripMs = tookMs < link.roundTripMs ? tookMs : link.roundTripMs + (tookMs - link.roundTripMs) / 16;
-    if (link.open !== null) this.#host.wake();
+    if (link.open !== null) this.#planFlush();
     const mismatches = reply.numbers.length === 0 ? null : new Set(reply.numbers);
     if (mismatches !== null) markReached('term-check-mismatch');
     round.checks.forEach((check, at) => this.#answer(check, mismatches?.has(at) !== true));
@@ -247,7 +259,7 @@ export class TermChecks {
       const isLate = oldest !== undefined && isOverdue(link, leaseClock.stampMs - oldest.sentMs);
       if (isLate) this.#askOthers(link);
       const isProbeDue = link.isLate || link.roundTripMs === Infinity || tick % probeTicks === 0;
-      if (link.open !== null) this.#host.wake();
+      if (link.open !== null) this.#planFlush();
       else if (isProbeDue) this.#openRound(link);
     }
   }
@@ -277,7 +289,7 @@ export class TermChecks {
 }
 
 function countRoundsInFlightMax({ roundTripMs }: Link): number {
-  return roundTripMs < nearRoundTripMs ? 1 : Math.min(roundsInFlightMax, Math.ceil(roundTripMs / 2));
+  return Math.min(roundsInFlightMax, Math.max(roundsInFlightMin, Math.ceil(roundTripMs / 2)));
 }
 
 function isNearer(link: Link, other: Link | null): boolean {

@@ -1,7 +1,6 @@
 import type { ApplyLoop } from './apply_loop.js';
 import type { CatchUp } from './catch_up.js';
 import { isRunning, type HostContext } from '../host_context.js';
-import type { TermChecks } from '../liveness/term_checks.js';
 import type { Outbox } from './outbox.js';
 import type { TurnWriter } from './turn_writer.js';
 import type { Replica } from '../replica/replica.js';
@@ -11,7 +10,6 @@ interface TurnParts {
   readonly outbox: Outbox;
   readonly apply: ApplyLoop;
   readonly catchUp: CatchUp;
-  readonly termChecks: TermChecks;
 }
 
 /** Schedules and runs turns, one at a time (see ../index.ts). Work that arises in a turn waits for the next. */
@@ -21,18 +19,16 @@ export class Turn {
   readonly #outbox: Outbox;
   readonly #apply: ApplyLoop;
   readonly #catchUp: CatchUp;
-  readonly #termChecks: TermChecks;
   #dirty: Replica[] = [];
   #scheduled = false;
   #started = false;
 
-  constructor(host: HostContext, { writer, outbox, apply, catchUp, termChecks }: TurnParts) {
+  constructor(host: HostContext, { writer, outbox, apply, catchUp }: TurnParts) {
     this.#host = host;
     this.#writer = writer;
     this.#outbox = outbox;
     this.#apply = apply;
     this.#catchUp = catchUp;
-    this.#termChecks = termChecks;
   }
 
   /** Enables turns. The first one handles the groups that are already dirty. */
@@ -78,7 +74,6 @@ export class Turn {
     // Start one write and sync for all groups before sending frames, since the disk is slower.
     this.#writer.flush();
     this.#outbox.flush();
-    this.#termChecks.flush();
     this.#host.transport.flush();
     // Apply the committed entries and notify their proposers. This comes last so that frames are not delayed.
     this.#apply.run();

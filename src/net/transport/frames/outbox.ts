@@ -1,6 +1,6 @@
 import { frameBytesMax } from '../../../base/limits.js';
 import { heartbeatBatchBytesMax } from '../../wire/heartbeat_codec.js';
-import { encodeEnvelope, forwardSize, type Forwarded } from '../../wire/raft_codec.js';
+import { encodeEnvelope, forwardSize, type Envelope, type Forwarded } from '../../wire/raft_codec.js';
 import { raftMessageSize, type GroupMessage } from '../../wire/raft_message_codec.js';
 import { termCheckBytesMax, type TermCheck } from '../../wire/term_check_codec.js';
 import { envelopeBytesMax, outboxBytesMax, outboxMessagesMax } from '../limits.js';
@@ -13,7 +13,7 @@ const noticeBytesMax = 64;
 /** The largest item that fits in a frame when it is alone in its envelope. */
 const itemBytesMax = frameBytesMax - 1024;
 
-interface OpenEnvelope {
+interface OpenEnvelope extends Envelope {
   messages: GroupMessage[];
   beat: HeartbeatBatch | null;
   forwards: Forwarded[];
@@ -21,6 +21,8 @@ interface OpenEnvelope {
   removalNotices: RemovalNotice[];
   termChecks: TermCheck[];
   termCheckReplies: TermCheck[];
+  logSequence: number;
+  anchored: boolean;
   items: number;
   /** Upper bound of the encoded size. */
   bytes: number;
@@ -28,6 +30,7 @@ interface OpenEnvelope {
 
 export function newEnvelope(): OpenEnvelope {
   return {
+    hello: null,
     messages: [],
     beat: null,
     forwards: [],
@@ -35,6 +38,8 @@ export function newEnvelope(): OpenEnvelope {
     removalNotices: [],
     termChecks: [],
     termCheckReplies: [],
+    logSequence: 0,
+    anchored: false,
     items: 0,
     bytes: 0,
   };
@@ -103,7 +108,9 @@ export class FrameQueue {
     }
     this.length -= envelope.items;
     this.#bytes -= envelope.bytes;
-    return encodeEnvelope({ hello: null, logSequence, anchored, ...envelope });
+    envelope.logSequence = logSequence;
+    envelope.anchored = anchored;
+    return encodeEnvelope(envelope);
   }
 
   /** Reserves `size` bytes for `count` items in the open envelope. Returns false if that exceeds a limit. */

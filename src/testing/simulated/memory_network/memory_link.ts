@@ -104,7 +104,7 @@ export class MemoryLink {
   #duplicate(frame: Buffer): void {
     const { messages, beat, termChecks, termCheckReplies } = decodeEnvelope(frame);
     if (messages.length + termChecks.length + termCheckReplies.length === 0 && beat === null) return;
-    const bytes = encodeEnvelope({ ...newEnvelope(), hello: null, messages, beat, termChecks, termCheckReplies });
+    const bytes = encodeEnvelope({ ...newEnvelope(), messages, beat, termChecks, termCheckReplies });
     const { delayMaxMs } = this.#world.policy();
     this.#world.runtime.after(delayMaxMs * (1 + this.#world.runtime.random() * reorderDelays), () => {
       if (!this.#world.isCut()) this.#deliver({ kind: 'frame', bytes });
