@@ -19,7 +19,7 @@
  *          │  2. per dirty group: batch its proposals into one entry and its     peer.ts, proposals.ts,
  *          │     unconfirmed reads into one Raft round, then take the Ready      reads.ts
  *          ├─ 3. appends of all groups ─▶ one log write ─▶ one sync ─▶ step 1    turn_writer.ts
- *          ├─ 4. messages, heartbeats, term checks ─▶ one frame per host         outbox.ts
+ *          ├─ 4. messages and heartbeats ─▶ one frame per host                   outbox.ts
  *          └─ 5. committed entries of all groups ─▶ one engine batch             apply_loop.ts
  *                ─▶ outcomes to proposers, reads released, effects
  *

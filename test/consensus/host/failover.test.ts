@@ -64,6 +64,17 @@ t.test('a follower with more entries does not wait for the one that campaigns fi
   await cluster.close();
 });
 
+t.test('a leader refuses a transfer to a silent host, which would block its writes', async (t) => {
+  const cluster = await start();
+  cluster.host(2).runtime.pause();
+  await cluster.clock.advance(500);
+  t.equal(cluster.leaderGroup(1).transferLeader(12), false);
+  cluster.host(2).runtime.resume();
+  await cluster.clock.advance(tickMs);
+  t.equal(cluster.leaderGroup(1).transferLeader(12), true);
+  await cluster.close();
+});
+
 t.test('a short silence that only one host observes wakes no group', async (t) => {
   const cluster = await start();
   await cluster.clock.advance(2 * hibernateAfterTicks * tickMs);
