@@ -368,6 +368,7 @@ export class StoreServer {
     return new Gateway({
       cluster: () => this.#describeCluster(store),
       clusterId: store.kv.clusterId,
+      clusterVersion: () => store.clusterVersion.active,
       admit: (caller) => store.access.admit(caller),
       audit: store.audit.beginDeletion.bind(store.audit),
       countCall: (method, outcome) => this.#gatewayCalls.add(method, outcome),

@@ -4,7 +4,7 @@
  * version and is used only once that version is active.
  *
  *  13  release 0.7.0; src/migration applies the entries of earlier versions
- *  14  no server of release 0.7.0 or earlier is left; expiries reach the change log
+ *  14  no server of release 0.7.0 or earlier is left; expiries reach the change log; idempotency records per key
  *
  * Placement raises the version in two steps (placement/leader/version_upgrade.ts). First it makes the version
  * required, and every server records that on disk in a form that older binaries refuse to open. When all
@@ -34,6 +34,9 @@ export const readableVersions: VersionRange = Object.freeze({ min: 1, max: suppo
 
 /** The first version with ExpireEntriesCommand. */
 export const loggedExpiryVersion = 14;
+
+/** The first version in which a write needs no idempotency record in another shard. */
+export const recordPerKeyVersion = 14;
 
 /** The version of stored data that names none. */
 export const initialClusterVersion: ClusterVersion = Object.freeze({ active: 1, required: 1 });

@@ -20,6 +20,8 @@ export interface GatewayOptions {
   /** Says how to reach the cluster. The addresses of placement can change. */
   readonly cluster: () => ConnectOptions;
   readonly clusterId: number;
+  /** Returns the active version that this store knows of. */
+  readonly clusterVersion: () => number;
   readonly admit: Admit;
   readonly audit?: AuditDeletion | undefined;
   /** Called once for each call when it ends, with `OK` or the code of its error. */
@@ -84,6 +86,10 @@ export class GatewayCall {
   /** The name of the caller, or empty if access control is disabled. @throws SkerryError */
   get user(): string {
     return this.#caller.authenticate()?.user ?? '';
+  }
+
+  get clusterVersion(): number {
+    return this.#options.clusterVersion();
   }
 
   /** The caller's user, host and gRPC library. Unlike its connection, these are the same at every store. */

@@ -20,6 +20,7 @@ import {
   WriteRequest,
   WriteResponse,
 } from '../../gen/skerry/gateway/v1/gateway.js';
+import { recordPerKeyVersion } from '../../model/cluster_version.js';
 import { matchHashToken } from '../../model/slot.js';
 import { idempotencyDigestBytes, idempotencyFormatVersion, idempotencyTag } from '../../net/wire/client_rows.js';
 import type { DecodedRow } from '../../net/wire/row_codec.js';
@@ -35,9 +36,9 @@ export interface OnceOptions {
   readonly isPerKey?: boolean | undefined;
 }
 
-/** The record of an idempotency key, and the first bytes of its value, which identify the request. */
+/** The copies of a write's record, and the first bytes of their value, which identify the request. */
 interface RecordIdentity {
-  readonly key: Buffer;
+  readonly keys: readonly Buffer[];
   readonly header: Buffer;
 }
 
@@ -51,7 +52,8 @@ interface RecordIdentity {
  * A failed check is recorded too. Otherwise a delayed attempt could be applied after the caller has learned
  * that the write was not.
  *
- * With `isPerKey`, the digest also covers the written key, and is adjusted to have the hash token of that key.
+ * In a hash keyspace, the record of a single mutation belongs to its key: the digest also covers that key, and is
+ * adjusted to have its hash token, so that the write stays in one shard.
  * @throws SkerryError
  */
 export async function writeOnce(
@@ -59,16 +61,27 @@ export async function writeOnce(
   client: KeyspaceClient,
   request: WriteRequest,
   plan: WritePlan,
-  { messages = [], isPerKey = false }: OnceOptions,
+  { messages = [], isPerKey }: OnceOptions,
 ): Promise<WriteResponse> {
   const first = must(plan.mutations[0], 'a write with a record has a mutation');
   const identity = [call.user, request.idempotencyKey];
-  const key = toRecordKey(isPerKey ? [...identity, 'key', first.key.toString('base64')] : identity);
-  if (isPerKey) matchHashToken(key, first.key);
-  const record = { key, header: await runSliced(client.runtime, toWriteHeader(request, messages)) };
+  const header = await runSliced(client.runtime, toWriteHeader(request, messages));
+  const isSingle = plan.mutations.length === 1 && messages.length === 0;
+  let keys = [toRecordKey(identity)];
+  if (isPerKey ?? (isSingle && !client.isOrdered)) {
+    const own = toRecordKey([...identity, 'key', first.key.toString('base64')]);
+    matchHashToken(own, first.key);
+    // Release 0.7.0 knows only the shared record. Once its stores are gone, any writer of that one writes both.
+    if (isPerKey === undefined && call.clusterVersion < recordPerKeyVersion) keys.push(own);
+    else {
+      const shared = isPerKey ? null : await client.getEntry(toRecordKey(identity), call.operationOptions());
+      if (shared !== null) return toRecordedResponse(shared, header);
+      keys = [own];
+    }
+  }
+  const record = { keys, header };
   const transact = (): Promise<WriteResponse> => transactOnce(call, client, request, plan, record);
-  const isPut = first.type === 'set' && plan.mutations.length === 1 && plan.checks.length + messages.length === 0;
-  if (!isPut) return transact();
+  if (!isSingle || first.type !== 'set' || plan.checks.length > 0) return transact();
   // A full quota, a standby or an unavailable shard must not hide the response of an earlier attempt.
   return putFirstTime(call, client, first, record).then(
     (response) => response ?? transact(),
@@ -98,12 +111,13 @@ async function putFirstTime(
   call: GatewayCall,
   client: KeyspaceClient,
   put: ClientMutation,
-  { key, header }: RecordIdentity,
+  { keys, header }: RecordIdentity,
 ): Promise<WriteResponse | null> {
   // The shard of the first mutation is the primary, so a repeated put ends at its prepare step.
-  const mutations = [put, toRecord(key, header, encodedPutResponse)];
+  const mutations = [put, ...keys.map((key) => toRecord(key, header, encodedPutResponse))];
+  const checks = keys.map((key) => ({ key, revision: 0 }));
   const options = { timeoutMs: call.timeoutMs() / 2, signal: call.signal };
-  const outcome = await client.writeForFrontend({ checks: [{ key, revision: 0 }], mutations, caller: call }, options);
+  const outcome = await client.writeForFrontend({ checks, mutations, caller: call }, options);
   return outcome.ok ? { ...putResponse, revision: outcome.revision } : null;
 }
 
@@ -112,21 +126,20 @@ async function transactOnce(
   client: KeyspaceClient,
   request: WriteRequest,
   plan: WritePlan,
-  { key, header }: RecordIdentity,
+  { keys, header }: RecordIdentity,
 ): Promise<WriteResponse> {
   // The results of these mutations depend on the entries, and must be known before the commit.
   const readKeys = plan.mutations.filter(({ type }) => type !== 'set').map((mutation) => mutation.key);
   const body = async (transaction: RawTransaction): Promise<WriteResponse> => {
     // The record does not count towards the limit on reads if it is in the step that reaches that limit.
-    const keys = [...plan.checks.map((check) => check.key), ...readKeys, key];
-    for (const some of divideBySize(keys, () => 1, sliceWorkMax)) await transaction.prefetch(some);
-    const record = await transaction.getEntry(key);
-    if (record !== null) {
-      const recorded = WriteResponse.decode(readRecord(record, header));
-      return recorded.applied ? { ...recorded, revision: record.revision } : recorded;
+    const all = [...plan.checks.map((check) => check.key), ...readKeys, ...keys];
+    for (const some of divideBySize(all, () => 1, sliceWorkMax)) await transaction.prefetch(some);
+    for (const key of keys) {
+      const record = await transaction.getEntry(key);
+      if (record !== null) return toRecordedResponse(record, header);
     }
     const response = await apply(client.runtime, transaction, request, plan);
-    transaction.add(toRecord(key, header, WriteResponse.encode(response).finish()));
+    for (const key of keys) transaction.add(toRecord(key, header, WriteResponse.encode(response).finish()));
     return response;
   };
   const listFailed = ({ failedChecks, lostLocks }: WriteResponse): number[] => [
@@ -138,6 +151,11 @@ async function transactOnce(
   const options = { ...call.operationOptions(), keys: readKeys, isIndependent: true, checked };
   const { value: response, revision } = await client.transaction(body, options);
   return response.applied && response.revision === 0 ? { ...response, revision } : response;
+}
+
+function toRecordedResponse(record: DecodedRow, header: Buffer): WriteResponse {
+  const recorded = WriteResponse.decode(readRecord(record, header));
+  return recorded.applied ? { ...recorded, revision: record.revision } : recorded;
 }
 
 async function apply(

@@ -263,7 +263,12 @@ function describeFrontend({ world, follower }: Scene) {
 async function openGateway(t: Test, scene: Scene): Promise<Record<string, Row>> {
   const store = storeOf(scene.follower);
   const options = describeFrontend(scene);
-  const served = new Gateway({ ...options, cluster: () => options.cluster, clusterId: store.kv.clusterId });
+  const served = new Gateway({
+    ...options,
+    cluster: () => options.cluster,
+    clusterId: store.kv.clusterId,
+    clusterVersion: () => store.clusterVersion.active,
+  });
   const call = await serveGrpc(t, store, served.service);
   t.teardown(() => scene.world.resolve(served.close()));
   const methods = gateway.GatewayService as Record<string, unknown> as Record<string, MethodDefinition<object, object>>;

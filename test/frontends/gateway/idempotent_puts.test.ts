@@ -85,15 +85,47 @@ t.test('an unknown outcome is reported unless the record resolves it', async (t)
   await assertRejects(t, first.put('d', 'w', { idempotencyKey: 'unknown' }), { info: { may_be_applied: 'true' } });
 });
 
-t.test('with idempotency_per_key, each key has its own record, in its own shard', async (t) => {
+const someKeys = ['a', 'b', 'c', 'd', 'e', 'f', '{tag}a', '{}', '}{'];
+
+t.test('in a hash keyspace, each key has its own record, in its own shard', async (t) => {
   const twoPhaseCommits = countCalls(t, CommitOperation.prototype, 'onSuspended');
-  for (const key of ['a', 'b', 'c', 'd', 'e', 'f', '{tag}a', '{}', '}{']) {
-    await hashed.put(key, key, { idempotencyKey: 'same', idempotencyPerKey: true });
-    t.equal(text((await hashed.get(key)).entry?.value), key);
+  for (const key of someKeys) {
+    for (const idempotencyPerKey of [true, undefined]) {
+      await hashed.put(key, key, { idempotencyKey: `same ${idempotencyPerKey}`, idempotencyPerKey });
+      t.equal(text((await hashed.get(key)).entry?.value), key);
+    }
+    await hashed.delete(key, { idempotencyKey: 'deletion' });
+    for (const attempt of [1, 2])
+      t.equal((await hashed.increment(key, { idempotencyKey: 'increment' })).value, '1', `attempt ${attempt}`);
+    await assertRejects(t, hashed.delete(key, { idempotencyKey: 'increment' }), reused);
   }
   t.equal(twoPhaseCommits(), 0);
-  for (const key of ['a', 'b', 'c', 'd']) await hashed.put(key, key, { idempotencyKey: `own ${key}` });
-  t.ok(twoPhaseCommits() > 0, 'without the field, a record can be in another shard');
+  for (const key of someKeys) await hashed.put(key, key, { idempotencyKey: `own ${key}`, idempotencyPerKey: false });
+  t.ok(twoPhaseCommits() > 0, 'a shared record can be in another shard');
+});
+
+t.test('attempts before, during and after the upgrade from 0.7.0 are applied once', async (t) => {
+  const unraised = await gatewayFor(t, cluster, { clusterVersion: () => 13 });
+  const during = new Caller(t, unraised.address, { keyspace: 'hashed' });
+  const stages = {
+    before: (key: string) => hashed.put(key, 'v', { idempotencyKey: key, idempotencyPerKey: false }),
+    during: (key: string) => during.put(key, 'v', { idempotencyKey: key }),
+    after: (key: string) => hashed.put(key, 'v', { idempotencyKey: key }),
+  };
+  // A store that has not learned of the raise yet can get a retry after one that has.
+  for (const order of ['before during', 'during before', 'before after', 'during after', 'after during']) {
+    const attempts = order.split(' ').map((stage) => stages[stage as keyof typeof stages]);
+    for (const key of someKeys.map((name) => `${order} ${name}`)) {
+      const revisions = new Set<number>();
+      for (const attempt of attempts) revisions.add((await attempt(key)).revision);
+      t.strictSame([...revisions], [(await hashed.get(key)).entry?.revision], key);
+    }
+  }
+  for (const key of someKeys.map((name) => `raced ${name}`)) {
+    const options = { idempotencyKey: key };
+    const responses = await Promise.all([during, hashed, during, hashed].map((one) => one.increment(key, options)));
+    t.strictSame(new Set(responses.map(({ value }) => value)), new Set(['1']), key);
+  }
 });
 
 t.test('a full quota does not hide the response of an earlier attempt', async (t) => {

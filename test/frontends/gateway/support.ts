@@ -16,6 +16,7 @@ import { must } from '../../../src/base/assert.js';
 import { silentLogger } from '../../../src/base/logger.js';
 import { nodeRuntime } from '../../../src/base/node_runtime.js';
 import { Gateway, type GatewayOptions } from '../../../src/frontends/gateway/index.js';
+import { supportedVersions } from '../../../src/model/cluster_version.js';
 import { OpenStreams } from '../../../src/frontends/shared/index.js';
 import { ErrorInfo, Status } from '../../../src/gen/google/rpc/status_details.js';
 import * as wire from '../../../src/gen/skerry/gateway/v1/gateway.js';
@@ -365,7 +366,17 @@ export async function gatewayFor(
 ): Promise<RunningGateway> {
   const runtime = connection.runtime ?? nodeRuntime();
   const shared = { admit: () => unrestricted, streams: new OpenStreams(runtime, () => true), logger: silentLogger };
-  const gateway = new Gateway({ cluster: () => connection, clusterId: 7, runtime, ...shared, ...options }, streamsMax);
+  const gateway = new Gateway(
+    {
+      cluster: () => connection,
+      clusterId: 7,
+      clusterVersion: () => supportedVersions.max,
+      runtime,
+      ...shared,
+      ...options,
+    },
+    streamsMax,
+  );
   const served = gatewayPaths.hasDirectCalls ? gateway.service : { ...gateway.service, directMethods: [] };
   const server = await startGrpcServer({ address: '127.0.0.1:0', services: [served], closeGraceMs: 10 });
   t.teardown(async () => {

@@ -34,6 +34,7 @@ function findGateway({ environment }: SimCluster, machine: StoreMachine, runtime
     new Gateway({
       cluster: () => ({ placement: environment.placementSeeds(), dial, ownStore: store.kv }),
       clusterId: machine.clusterId,
+      clusterVersion: () => store.clusterVersion.active,
       admit: (caller) => store.access.admit(caller),
       streams: new OpenStreams(runtime, isReachable),
       runtime: store.clusterRuntime,

@@ -10,6 +10,7 @@ import { GatewayCall } from '../../../../src/frontends/gateway/gateway_call.js';
 import { KeyspacePool } from '../../../../src/frontends/gateway/keyspace_pool.js';
 import { write } from '../../../../src/frontends/gateway/writes.js';
 import { OpenStreams } from '../../../../src/frontends/shared/index.js';
+import { supportedVersions } from '../../../../src/model/cluster_version.js';
 import { WriteRequest } from '../../../../src/gen/skerry/gateway/v1/gateway.js';
 import { hasAllRounds } from '../../../support/rounds.js';
 import { SimWorld } from '../../support/sim_world.js';
@@ -25,6 +26,7 @@ const connection = world.options(runtime);
 const gateway = {
   cluster: () => connection,
   clusterId: 0,
+  clusterVersion: () => supportedVersions.max,
   admit: () => unrestricted,
   streams: new OpenStreams(runtime, () => true),
   runtime,

@@ -123,8 +123,9 @@ export interface PutRequest {
   idempotencyKey: string;
   reservedKeys: boolean;
   /**
-   * If true, the idempotency key is remembered separately for each key, so its reuse for another key is not detected.
-   * In a hash keyspace, the put then needs no two-phase commit. All attempts must have the same setting.
+   * Whether the idempotency key is remembered separately for each key, so that its reuse for another key is not
+   * detected. That is the default in a hash keyspace, where it saves a two-phase commit. Setting it to true also saves
+   * a read. All attempts must have the same setting.
    */
   idempotencyPerKey?: boolean | undefined;
 }
@@ -241,7 +242,8 @@ export interface WriteRequest {
   /**
    * A unique text of up to 256 bytes, such as a UUID. For an hour, the same request from the same user with
    * this key gets the first response again at every store, and is not applied again. A different request with
-   * this key is rejected. A request without mutations is not recorded, and is evaluated again.
+   * this key is rejected, but a hash keyspace remembers a single mutation only for its key. A request without
+   * mutations is not recorded, and is evaluated again.
    */
   idempotencyKey: string;
   reservedKeys: boolean;
