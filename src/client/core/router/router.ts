@@ -6,7 +6,7 @@ import { decodeErrorResult, ResultKind, WireError } from '../../../net/wire/kv_c
 import { backoffMs } from '../../../base/backoff.js';
 import { consistencyLinearizable } from './consistency.js';
 import { SkerryError, withKeyspaceName } from '../../errors.js';
-import { redirectsMax, replicaStallMs, replicaTimeoutMsMin, retryDelays, serviceIntervalMs } from '../../limits.js';
+import { redirectsMax, replicaStallMs, retryDelays, serviceIntervalMs } from '../../limits.js';
 import { FlowControl } from '../load/flow_control.js';
 import type { FlowHost } from '../load/flow_host.js';
 import type { OverloadRejection } from '../load/overload_budget.js';
@@ -559,8 +559,7 @@ export class Router implements SuspendingRouter {
     this.#wheel.advance(nowMs, (operation) => {
       if (nowMs >= operation.deadlineMs) {
         this.#flow.finishAttempt(operation, operation.written ? 'unanswered' : 'unsent', nowMs);
-        const hasStalled = operation.written && nowMs - operation.writtenMs >= replicaTimeoutMsMin;
-        if (hasStalled && isReplicaRead(operation)) this.stores.avoidReplica(operation, nowMs);
+        if (operation.written && isReplicaRead(operation)) this.stores.learnFromTimeout(operation, nowMs);
         this.#fail(operation, this.#policyFor(operation).timeoutError(operation));
         return;
       }

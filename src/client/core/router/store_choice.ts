@@ -1,6 +1,14 @@
 import { consistencyFollower, consistencyStale } from './consistency.js';
 import type { Error as ErrorReply } from '../../../gen/skerry/v1/error.js';
-import { nearMs, nearShare, reconnectFirstMs, reconnectMaxMs, replicaAvoidedMs, replicaStallMs } from '../../limits.js';
+import {
+  nearMs,
+  nearShare,
+  reconnectFirstMs,
+  reconnectMaxMs,
+  replicaAvoidedMs,
+  replicaStallMs,
+  replicaTimeoutMsMin,
+} from '../../limits.js';
 import { noStoreIds, type Operation } from './operation.js';
 import type { RouterPort } from './router_port.js';
 import type { CachedReplica, CachedShard, ShardCache } from './shard_cache.js';
@@ -173,9 +181,16 @@ export class StoreChoice {
   learnFromFailure(operation: Operation, reply: ErrorReply | null, cache: ShardCache, nowMs: number): void {
     const detail = reply?.detail;
     if (detail?.$case === 'serverIsBusy' && detail.value.limit === 'snapshot') this.avoidReplica(operation, nowMs);
+    // The store can notice the deadline before the client does.
+    else if (detail?.$case === 'deadlineExceeded') this.learnFromTimeout(operation, nowMs);
     // A store that has corrected the client's route can serve the next attempt.
     if (operation.locate(cache) === operation.shard) this.recordFailure(operation, operation.storeId);
     else operation.failedStoreIds = noStoreIds;
+  }
+
+  /** Records that a follower or stale read has reached its deadline at a replica. */
+  learnFromTimeout(operation: Operation, nowMs: number): void {
+    if (nowMs - operation.writtenMs >= replicaTimeoutMsMin) this.avoidReplica(operation, nowMs);
   }
 
   /** Keeps later reads away from the replica of the operation's current attempt for a while. */
