@@ -1,4 +1,5 @@
 import t from 'tap';
+import { chooseTransferTarget } from '../../../src/consensus/host/host.js';
 import { defaultOptions } from '../../../src/consensus/host/options.js';
 import { healthyLink } from '../../../src/testing/simulated/memory_network/memory_network.js';
 import { rounds } from '../../support/rounds.js';
@@ -69,6 +70,7 @@ t.test('a leader refuses a transfer to a silent host, which would block its writ
   cluster.host(2).runtime.pause();
   await cluster.clock.advance(500);
   t.equal(cluster.leaderGroup(1).transferLeader(12), false);
+  t.equal(chooseTransferTarget(cluster.leaderGroup(1).status()), 13);
   cluster.host(2).runtime.resume();
   await cluster.clock.advance(tickMs);
   t.equal(cluster.leaderGroup(1).transferLeader(12), true);
