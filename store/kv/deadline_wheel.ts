@@ -40,9 +40,9 @@ export class DeadlineWheel {
   #wakeBy(dueMs: number): void {
     if (dueMs >= this.#timerMs) return;
     this.#timer?.cancel();
-    const delayMs = Math.max(0, Math.min(dueMs - this.#runtime.nowMs(), timerMsMax));
-    this.#timerMs = this.#runtime.nowMs() + delayMs;
-    this.#timer = this.#runtime.after(delayMs, () => {
+    const startMs = this.#runtime.nowMs();
+    this.#timerMs = Math.min(dueMs, startMs + timerMsMax);
+    this.#timer = this.#runtime.after(Math.max(0, this.#timerMs - startMs), () => {
       // After a stall, process the input that arrived meanwhile before expiring any deadline.
       const nowMs = this.#runtime.nowMs();
       this.#runtime.nextTurn(() => {

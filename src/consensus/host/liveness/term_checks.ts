@@ -134,7 +134,11 @@ export class TermChecks {
     this.#isFlushPlanned = true;
     inMicrotask(() => {
       this.#isFlushPlanned = false;
-      if (isRunning(this.#host)) this.#flush();
+      try {
+        if (isRunning(this.#host)) this.#flush();
+      } catch (error) {
+        this.#host.fail(error);
+      }
     });
   }
 
