@@ -71,7 +71,8 @@ export async function writeOnce(
   if (isPerKey ?? (isSingle && !client.isOrdered)) {
     const own = toRecordKey([...identity, 'key', first.key.toString('base64')]);
     matchHashToken(own, first.key);
-    // Release 0.7.0 knows only the shared record. Once its stores are gone, any writer of that one writes both.
+    // Release 0.7.0 knows only the shared record, so both are written while it can run. Afterwards, no attempt
+    // writes the shared record alone, and a plain read finds those that did.
     if (isPerKey === undefined && call.clusterVersion < recordPerKeyVersion) keys.push(own);
     else {
       const shared = isPerKey ? null : await client.getEntry(toRecordKey(identity), call.operationOptions());
@@ -82,7 +83,7 @@ export async function writeOnce(
   const record = { keys, header };
   const transact = (): Promise<WriteResponse> => transactOnce(call, client, request, plan, record);
   if (!isSingle || first.type !== 'set' || plan.checks.length > 0) return transact();
-  // A full quota, a standby or an unavailable shard must not hide the response of an earlier attempt.
+  // A full quota, a standby or a failed commit must not hide the response of an earlier attempt.
   return putFirstTime(call, client, first, record).then(
     (response) => response ?? transact(),
     (error: unknown) => {

@@ -78,7 +78,7 @@ export class ReadSet {
   async prefetch(keys: readonly Buffer[]): Promise<void> {
     const missing = keys.filter((key) => !this.#fetched.has(this.toMapKey(key)));
     if (missing.length === 0) return;
-    const count = this.#fetched.size + missing.length - (missing.some(isIdempotencyKey) ? 1 : 0);
+    const count = this.#fetched.size + missing.filter((key) => !isIdempotencyKey(key)).length;
     if (count > transactionKeysMax) throw tooManyReads(`${transactionKeysMax} keys`);
     const { rows, stamps } = await this.fetch(missing, true);
     for (const [at, key] of missing.entries()) {

@@ -125,7 +125,7 @@ export interface PutRequest {
   /**
    * Whether the idempotency key is remembered separately for each key, so that its reuse for another key is not
    * detected. That is the default in a hash keyspace, where it saves a two-phase commit. Setting it to true also saves
-   * a read. All attempts must have the same setting.
+   * a read. All attempts must have the same setting, and false differs from none.
    */
   idempotencyPerKey?: boolean | undefined;
 }
