@@ -89,6 +89,11 @@ export interface RaftSettings {
   /** Makes a follower reject proposals instead of forwarding them to its leader. */
   readonly disableProposalForwarding: boolean;
   readonly readOnlyOption: ReadOnlyOption;
+  /**
+   * A leader suspects the loss of an append after this many heartbeat responses without progress. The default is 1.
+   * These responses overtake the acknowledgements that wait for a sync.
+   */
+  readonly heartbeatsBeforeProbe?: number;
   /** The clock for leases. By default leases use ticks, which is safe only if ticks are never delayed. */
   readonly leaseClock?: LeaseClock;
   /** Returns a number in [0, 1). This is the core's only source of randomness. */

@@ -41,8 +41,8 @@ export const flowControl: readonly Mutant[] = [
     'Raft §5.3: the leader retries for ever',
     'replication',
     'roles/leader',
-    '  peer.flowPaused = false;\n  if (peer.match',
-    '  if (peer.match',
+    '  peer.flowPaused = false;\n  if (peer.state',
+    '  if (peer.state',
   ),
   mutant(
     'probe-is-repeated-with-every-proposal',

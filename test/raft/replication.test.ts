@@ -33,6 +33,23 @@ void t.test('an unreachable follower is probed, not flooded', (t) => {
   t.end();
 });
 
+void t.test('a lost append is sent again after heartbeatsBeforeProbe responses, and none before', (t) => {
+  const group = new Group(2, { heartbeatsBeforeProbe: 3 });
+  group.elect(1);
+  const leader = group.peer(1);
+  for (const value of ['a', 'b']) {
+    leader.node.propose(Buffer.from(value));
+    group.settle((m) => m.type !== MsgType.MsgApp);
+    const isStored = Array.from({ length: 3 }, () => {
+      leader.tick(testConfig(1).heartbeatTick);
+      group.settle();
+      return leader.values.includes(value);
+    });
+    t.strictSame(isStored, [false, false, true]);
+  }
+  t.end();
+});
+
 void t.test('proposed entries are applied on every replica, in order', (t) => {
   for (const asyncStorageWrites of [false, true]) {
     const group = new Group(5, { eager: true, asyncStorageWrites });

@@ -82,10 +82,15 @@ export const handleHeartbeatResponse: Handler = (core, m) => {
   peer.recentActive = true;
   // An append may have been lost, so send one even if the window is full. Its response reveals any gap.
   peer.flowPaused = false;
-  if (peer.match < core.log.lastIndex() || peer.state === 'probe') maybeSendAppend(core, peer, true);
+  if (peer.state === 'probe' || mayLackAppend(core, peer)) maybeSendAppend(core, peer, true);
   if (m.context !== 0) recordRoundAck(core, leadership, m.from, m.context);
   return stepOk;
 };
+
+function mayLackAppend({ config, log }: Core, peer: Progress): boolean {
+  if (peer.match >= log.lastIndex()) return false;
+  return peer.next <= log.lastIndex() || ++peer.vainHeartbeats >= (config.heartbeatsBeforeProbe ?? 1);
+}
 
 export function snapshotFinished(leadership: Leadership, id: number, ok: boolean): void {
   const peer = leadership.peers.find(id);

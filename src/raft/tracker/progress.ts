@@ -37,6 +37,8 @@ export class Progress {
   hadSnapshot = false;
   /** The commit index that was last sent to the member. */
   sentCommit = 0;
+  /** The heartbeat responses that have found entries in flight since `match` last advanced. */
+  vainHeartbeats = 0;
   /** The highest read round that the member has acknowledged. */
   ackedRound = 0;
 
@@ -112,6 +114,7 @@ export class Progress {
     if (index <= this.match) return false;
     this.match = index;
     this.next = Math.max(this.next, index + 1);
+    this.vainHeartbeats = 0;
     this.flowPaused = false;
     return true;
   }
