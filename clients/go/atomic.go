@@ -6,7 +6,6 @@ import (
 	"crypto/rand"
 	"maps"
 	"slices"
-	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -150,19 +149,12 @@ func (a *Atomic) send(ctx context.Context) (AtomicResult, error) {
 	if err != nil {
 		return AtomicResult{}, err
 	}
-	sent := time.Now()
-	a.client.rounds.recordAttempt(a.mutations)
 	response, err := a.client.sendCommit(ctx, planCommit(request, a.messages, nowMs))
 	if response == nil && err == nil {
 		response, err = a.sendWithRecord(ctx, withMessages)
 	}
 	if finish(Revision(response.GetRevision()), err); err != nil {
 		return AtomicResult{}, err
-	}
-	if response.Applied {
-		a.client.rounds.recordWin(ctx, sent, a.mutations, response.Revision)
-	} else {
-		a.client.rounds.recordLosses(a.checks, response.FailedChecks)
 	}
 	a.client.contended.recordFailures(a.checks, response.FailedChecks)
 	result := AtomicResult{Applied: response.Applied, Revision: Revision(response.Revision)}

@@ -79,7 +79,6 @@ type Client struct {
 	gatewayLanes   gatewayLanes
 	updates        keyCounts
 	contended      contendedKeys
-	rounds         writeRounds
 	tickets        ticketIssuer
 	// locks has a *Lock as a key for each lock that is held.
 	locks sync.Map

@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"time"
 
-	"skerry/internal/pb/gatewaypb"
 	"skerry/internal/pb/kvpb"
 )
 
@@ -105,8 +104,8 @@ func (c *Client) write(ctx context.Context, key Key, mutation *keyMutation, leas
 	}
 	op.setMutation(mutation)
 	op.wantsReport = wantsReport
-	if lease != nil || c.rounds.isUsed.Load() {
-		err = c.executeTracked(ctx, op, mutation, lease)
+	if lease != nil {
+		err = c.executeLeased(ctx, op, mutation, lease)
 	} else {
 		err = c.execute(ctx, op)
 	}
@@ -116,30 +115,19 @@ func (c *Client) write(ctx context.Context, key Key, mutation *keyMutation, leas
 	return Revision(op.written.Revision), op.written.Findings, nil
 }
 
-// executeTracked reports a write to the rounds of contended keys, and to its lease if it has one.
-func (c *Client) executeTracked(ctx context.Context, op *operation, mutation *keyMutation, lease *Lease) (failure error) {
-	key := op.key[hashBytes:]
-	if c.rounds.isUsed.Load() {
-		sent, changed := time.Now(), []*gatewaypb.Mutation{{Key: key, TtlMs: mutation.ttlMs}}
-		c.rounds.recordAttempt(changed)
-		defer func() {
-			if failure == nil {
-				c.rounds.recordWin(ctx, sent, changed, op.written.Revision)
-			}
-		}()
+// executeLeased reports a write to its lease.
+func (c *Client) executeLeased(ctx context.Context, op *operation, mutation *keyMutation, lease *Lease) error {
+	value := Value{Tag: TagCounter}
+	if mutation.kind == mutationSet {
+		value = Value{mutation.tag, mutation.content}
 	}
-	if lease != nil {
-		value := Value{Tag: TagCounter}
-		if mutation.kind == mutationSet {
-			value = Value{mutation.tag, mutation.content}
-		}
-		finish, err := leasedKeys{string(key): {lease: lease, value: value}}.beginWrite(c)
-		if err != nil {
-			return err
-		}
-		defer func() { finish(Revision(op.written.Revision), failure) }()
+	finish, err := leasedKeys{string(op.key[hashBytes:]): {lease: lease, value: value}}.beginWrite(c)
+	if err != nil {
+		return err
 	}
-	return c.execute(ctx, op)
+	err = c.execute(ctx, op)
+	finish(Revision(op.written.Revision), err)
+	return err
 }
 
 // WriteOption sets the expiry of an entry.

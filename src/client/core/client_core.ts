@@ -25,7 +25,6 @@ import { computeDeadlineMs, type OperationOptions, type WaitLimits } from './arg
 import { Signals, unlessAborted } from './abort_signals.js';
 import { StorePool, type StoreTraffic } from './connections/store_pool.js';
 import type { CloseCode } from './router/operation_errors.js';
-import { WriteRounds } from './write_rounds.js';
 import { readDurationMs, readEpochMs } from './time_values.js';
 import { CallAbort } from './call_abort.js';
 
@@ -79,7 +78,6 @@ export class ClientCore implements RouterPort, TransactionPort {
   readonly #pool: StorePool;
   readonly #ownStore: OwnStore | undefined;
   readonly locks = new LockReleaser(this);
-  readonly rounds: WriteRounds;
   readonly sharedReads: SharedReads;
   /** The latest read stamp of each store process (instant/instant_keys.ts). It is replaced, never modified. */
   knownStamps: ReadonlyMap<number, number> = new Map();
@@ -112,7 +110,6 @@ export class ClientCore implements RouterPort, TransactionPort {
     this.timeoutMs = options.timeoutMs;
     this.shedsLoad = options.limits.shedLoad ?? true;
     this.runtime = options.runtime;
-    this.rounds = new WriteRounds(this.runtime, () => this.clusterTimeMs());
     this.sharedReads = new SharedReads(this.runtime);
     this.#placement = placement;
     this.#ownStore = options.ownStore;

@@ -1,8 +1,6 @@
 import { validateKey, validateRevision, writeOptionNames } from './arguments.js';
 import type { RawTransactionOptions } from './raw_types.js';
 import type { Committed, TransactionRequest } from './transactions/runner.js';
-import type { CheckedWrite } from './transactions/checked_write.js';
-import type { RoundOutcome, RoundWrite } from './write_rounds.js';
 import { type Call, type SilentShardOptions, toBatchContext } from './call.js';
 
 /** The public options of a transaction, and the switches that the frontends need. */
@@ -10,10 +8,7 @@ export interface TransactionCallOptions<T = unknown>
   extends
     RawTransactionOptions,
     SilentShardOptions,
-    Pick<TransactionRequest<T>, 'requestTimeoutMs' | 'isIndependent' | 'onConflict'> {
-  /** With `mutations`, the write takes part in the rounds of a client whose callers have no writer ids. */
-  readonly checked?: (CheckedWrite<T> & Partial<Pick<RoundWrite, 'mutations'>>) | undefined;
-}
+    Pick<TransactionRequest<T>, 'requestTimeoutMs' | 'isIndependent' | 'onConflict' | 'checked'> {}
 
 type Body = TransactionRequest<unknown>['body'];
 type Parsed = Pick<TransactionRequest<unknown>, 'body' | 'keys' | 'after'>;
@@ -38,26 +33,18 @@ export const transactionCall: Call<Body, TransactionCallOptions, Parsed, Promise
     after: validateRevision(options.after ?? 0),
   }),
   run: async ({ core, transactions }, { body, keys, after }, options) => {
-    const { checked } = options;
     const context = toBatchContext(core, options);
     context.call = { isAdmitted: false };
-    const run = (): Promise<Committed<unknown>> =>
-      transactions.run({
-        body,
-        keys,
-        context,
-        report: options.report,
-        after,
-        requestTimeoutMs: options.requestTimeoutMs,
-        isIndependent: options.isIndependent,
-        onConflict: options.onConflict,
-        checked,
-      });
-    if (checked?.mutations === undefined) return run();
-    const toOutcome = ({ value, revision }: Committed<unknown>): RoundOutcome => {
-      const failed = checked.listFailed(value);
-      return failed.length === 0 ? { revision } : { failed };
-    };
-    return core.rounds.run({ ...checked, mutations: checked.mutations }, context, run, toOutcome);
+    return transactions.run({
+      body,
+      keys,
+      context,
+      report: options.report,
+      after,
+      requestTimeoutMs: options.requestTimeoutMs,
+      isIndependent: options.isIndependent,
+      onConflict: options.onConflict,
+      checked: options.checked,
+    });
   },
 };

@@ -12,7 +12,6 @@ import type {
   ValueLike,
 } from './arguments.js';
 import * as check from './arguments.js';
-import type { ClientCore } from './client_core.js';
 import { deleteRange, deleteRangeByShard } from './delete_range.js';
 import { invalidArgument, type SkerryError } from '../errors.js';
 import { batchKeysMax } from '../limits.js';
@@ -24,7 +23,6 @@ import { listKeys, nameWrite, type TracedOperationName } from './tracing.js';
 import { type CallerWrite, commitAtomically } from './transactions/commit.js';
 import { atomicWrite } from './transactions/commit_operation.js';
 import { clientOwner, type WriteCaller } from './write_caller.js';
-import type { RoundOutcome } from './write_rounds.js';
 import { allowSilentShardOption, type Call, toBatchContext, toOperationInit } from './call.js';
 
 /** The calls that write without reading first. KeyspaceClient has a method for each. */
@@ -44,9 +42,6 @@ function declareKeyWrite<Input extends { readonly key: KeyLike }, Options extend
     tracksItself: true,
     run: ({ core, pending }, mutations, options) => {
       const mutation = mutations[0];
-      if (mutation.kind === 'swap' || core.rounds.tracksAny(mutations)) {
-        return pending.follow(writeKeyInRound(core, mutation, options).then(toResult));
-      }
       return new Promise((resolve, reject) => {
         const fail = (error: SkerryError): void => pending.fail(error, resolve, reject);
         const init = toOperationInit(core, core.encodedKey(mutation.key), mutationBytes(mutation), options, fail);
@@ -59,22 +54,6 @@ function declareKeyWrite<Input extends { readonly key: KeyLike }, Options extend
       });
     },
   };
-}
-
-function writeKeyInRound(core: ClientCore, mutation: Mutation, options: OperationOptions): Promise<WriteResult> {
-  const { key } = mutation;
-  const mutations = [mutation];
-  const checks = mutation.kind === 'swap' ? [{ key, revision: mutation.expected === null ? 0 : undefined }] : [];
-  return core.rounds.run(
-    { checks, mutations, caller: clientOwner },
-    toBatchContext(core, options),
-    () =>
-      new Promise((resolve, reject) => {
-        const init = toOperationInit(core, core.encodedKey(key), mutationBytes(mutation), options, reject);
-        core.submit(new WriteOperation(init, noKeys, mutations, resolve), options);
-      }),
-    ({ applied, revision }: WriteResult) => (applied ? { revision } : { failed: [0] }),
-  );
 }
 
 type MutationOf<Type> = Extract<ClientMutation, { readonly type: Type }>;
@@ -145,21 +124,13 @@ function declareWrite(lane: Lane): Call<WriteRequest, OperationOptions, CallerWr
     run: async (target, request, options) => {
       const context = toBatchContext(target.core, options, lane);
       const isChecked = lane === 'queued' && request.checks.length > 0 && request.mutations.length > 0;
-      const commit = (): Promise<WriteResult> =>
-        isChecked ? target.transactions.commitChecked(context, request) : commitAtomically(context, request);
-      const { rounds } = target.core;
-      const isInRound = isChecked || (lane === 'queued' && rounds.tracksAny(request.mutations));
-      const { applied, revision, findings, failedChecks } = await (isInRound
-        ? rounds.run(request, context, commit, toRoundOutcome)
-        : commit());
+      const { applied, revision, findings, failedChecks } = await (isChecked
+        ? target.transactions.commitChecked(context, request)
+        : commitAtomically(context, request));
       if (applied) return { ok: true, revision, findings };
       return { ok: false, conflicts: failedChecks.flatMap((at) => request.checks[at]?.key ?? []) };
     },
   };
-}
-
-function toRoundOutcome({ applied, revision, failedChecks }: WriteResult): RoundOutcome {
-  return applied ? { revision } : { failed: failedChecks };
 }
 
 /** A write that a frontend makes for one of its users. */

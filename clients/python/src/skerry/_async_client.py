@@ -133,18 +133,13 @@ class AsyncClient:
         write = WriteCommand()
         write.mutations.add(key=encoded, set=data, tag=tag, expire_in_ms=to_expiry_ms(self._gateway, ttl, lease))
         if lease is None:
-            return (await self._write_key(encoded, write, len(data), seconds)).write.revision
+            return (await self._router.execute(encoded, write, len(data), seconds)).write.revision
         deadline = now() + seconds
 
         async def send() -> int:
             return (await self._router.execute(encoded, write, len(data), deadline - now())).write.revision
 
-        leased = write_leased({encoded: LeasedPut(lease, data, tag)}, deadline, send, int)
-        return await self._gateway.rounds.follow(encoded, write.mutations[0].expire_in_ms, seconds, leased, int)
-
-    def _write_key(self, key: bytes, write: WriteCommand, size: int, timeout: float) -> Awaitable[BatchResult]:
-        sent = self._router.execute(key, write, size, timeout)
-        return self._gateway.rounds.follow(key, write.mutations[0].expire_in_ms, timeout, sent, _read_revision)
+        return await write_leased({encoded: LeasedPut(lease, data, tag)}, deadline, send, int)
 
     async def delete(self, key: Key, *, timeout: Duration | None = None) -> bool:
         """Removes an entry, and returns whether it existed."""
@@ -153,7 +148,7 @@ class AsyncClient:
             await self._router.write_refusals.refuse()
         encoded, write = encode_key(key), WriteCommand(report=True)
         write.mutations.add(key=encoded, delete=True)
-        return (await self._write_key(encoded, write, 0, seconds)).write.findings[0].found
+        return (await self._router.execute(encoded, write, 0, seconds)).write.findings[0].found
 
     async def increment(
         self,
@@ -180,7 +175,7 @@ class AsyncClient:
         mutation = write.mutations.add(key=encoded, expire_in_ms=to_ttl_ms(ttl))
         fold = mutation.fold_keeping_expiry if keep_expiry else mutation.fold
         fold.by, fold.operand = FOLDING_SUM, encode_counter(by, "by")
-        result = await self._write_key(encoded, write, 0, seconds)
+        result = await self._router.execute(encoded, write, 0, seconds)
         return decode_counter(result.write.findings[0].counter)
 
     async def range(
@@ -438,7 +433,3 @@ class AsyncClient:
             keyspace=self._cluster.keyspace, name=encode_key(name), heartbeat_ms=limits.HEARTBEAT_MS
         )
         return AsyncSubscription(self._gateway, HolderWatch(self._gateway, request).read)
-
-
-def _read_revision(result: BatchResult) -> int:
-    return result.write.revision

@@ -163,19 +163,11 @@ class AtomicBuilder:
     async def _write(
         self, request: WriteRequest, messages: list[NewMessage], leases: Mapping[bytes, LeasedPut], deadline: float
     ) -> WriteResponse:
-        write = write_leased(
+        response = await write_leased(
             leases,
             deadline,
             lambda: self._send(request, messages, deadline),
             lambda written: written.revision if written.applied else 0,
-        )
-        response = await self._gateway.rounds.run(
-            request.checks,
-            [one.key for one in request.mutations],
-            (one.ttl_ms for one in request.mutations),
-            deadline - now(),
-            write,
-            lambda written: written.revision if written.applied else written.failed_checks,
         )
         self._gateway.contention.record_failures(request.checks, response.failed_checks)
         return response

@@ -28,7 +28,6 @@ from skerry._runtime import back_off, logger, now
 from skerry._store import Store
 from skerry._tickets import Tickets
 from skerry._transport import serialize
-from skerry._write_rounds import WriteRounds
 
 if TYPE_CHECKING:
     from skerry._lease import Keeper
@@ -48,7 +47,6 @@ class Gateway:
         self.time = ClusterTime(cluster, self._fetch_time_ms)
         self.tickets = Tickets(cluster, self.time)
         self.contention = Contention()
-        self.rounds = WriteRounds()
         self.keepers: set[Keeper] = set()
         """The leases that are being renewed."""
         self.inheriting: WeakValueDictionary[bytes, asyncio.Lock] = WeakValueDictionary()

@@ -100,12 +100,10 @@ async function readAndWrite(
     }
     return [];
   };
-  // A round needs the expiry of each mutation, to return the result before the entry is gone.
-  const mutations = changes.flatMap((change) => change.mutations);
   const { value: failedChecks, revision } = await source.client.transaction(body, {
     keys,
     after: source.latest,
-    checked: { checks, mutations, caller, listFailed: (failed) => failed },
+    checked: { checks, caller, listFailed: (failed) => failed },
   });
   return failedChecks.length > 0 ? { ok: false, failedChecks } : { ok: true, revision };
 }
