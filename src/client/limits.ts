@@ -207,6 +207,12 @@ export const resolveWaitMs = 1_000;
 export const resolveBatchKeysMax: number = 1_024;
 /** How long the deletion of resolved transactions' records is delayed, to batch them. */
 export const forgetDelayMs = 100;
+/**
+ * How long a leader may hold the resolution of locks, and the deletion of records, for the shard's next entry. The
+ * first is well below a store's wait for a lock, and all delays together are below resolveWaitMs.
+ */
+export const settleWaitMs = 40;
+export const forgetWaitMs = 300;
 /** The batch size of a range deletion that has to scan for its keys. */
 export const deletedKeysMax = 1_000;
 /** The routes in one page from placement. A larger page would block the member's event loop. */

@@ -72,6 +72,7 @@ export interface KvCallContext {
   readonly counters: KvCounters;
   readonly meter: RequestMeter;
   readonly lockConflict: LockListener;
+  readonly settlements: { release(shardId: number): void };
   readonly reservations: {
     protect(call: KvCall, needs: LockNeeds): void;
     protectRetry(call: KvCall, needs: LockNeeds, conflict: LockConflict): void;
@@ -175,6 +176,7 @@ export class KvCall extends RequestTimer implements DeadlineEntry, MeasuredReque
     const { machine } = this;
     const context = this.#context;
     this.beginLockWait(conflict.key);
+    context.settlements.release(machine.shardId);
     if (++this.#lockWaits === 2) context.reservations.protect(this, needs);
     const recheck = (): void => {
       if (this.isDone) return;

@@ -32,6 +32,7 @@ import { decodeCaller, type Forward } from './forward_call.js';
 import { Freshness } from './freshness.js';
 import { type Caller, type LockListener, noKvCounts } from './kv_call.js';
 import { KvReads } from './kv_reads.js';
+import { WaitingSettlements } from '../transactions/waiting_settlements.js';
 import { KvWrites } from './kv_writes.js';
 import { buildOperationTable } from './operations/operation_table.js';
 import { ReadBatcher } from './read_batcher.js';
@@ -128,7 +129,8 @@ export class KvService {
 
     const { admission, counters, deadlines, limiters, load, reservations, watches } = this;
     const batcher = this.#batcher;
-    const context = { admission, counters, deadlines, load, lockConflict, meter, reservations };
+    const settlements = new WaitingSettlements(deadlines, (shardId) => watches.hasShard(shardId));
+    const context = { admission, counters, deadlines, load, lockConflict, meter, reservations, settlements };
     this.#reads = new KvReads({ runtime, clock, replicas, context, batcher, freshness: this.#freshness, watches });
     const revisionBounds = new RevisionBounds(clock);
     this.history = new HistoryService({

@@ -22,6 +22,7 @@ import { writeWeight } from '../shard/write_effects.js';
 import type { WriteOutcome } from '../shard/write_outcome.js';
 import { findLockOwner } from '../transactions/keyed_step.js';
 import type { Reservations } from '../transactions/reservations.js';
+import type { WaitingSettlements } from '../transactions/waiting_settlements.js';
 import type { KvCall, KvCallContext, LockNeeds } from './kv_call.js';
 import type { ReadBatcher } from './read_batcher.js';
 import { leadingRevisions, type FinalOutcome, finalOutcomes, isPlainRun } from './write_run.js';
@@ -38,6 +39,7 @@ const foldErrors = {
 interface WriteContext extends KvCallContext {
   readonly load: LoadMeter;
   readonly reservations: Reservations;
+  readonly settlements: WaitingSettlements;
 }
 
 export interface KvWritesOptions {
@@ -68,8 +70,17 @@ export class KvWrites {
     this.#context.counters.writes += 1 + following.length;
     call.key = write.keys[0] ?? write.checkKeys[0];
     this.#context.meter.countWrite(call, write.keys, 1 + following.length);
-    if (this.#context.reservations.isIdle) this.#write(call, write, following);
-    else this.#context.reservations.admit(call, write, () => this.#write(call, write, this.#trimRun(call, following)));
+    const { reservations, settlements } = this.#context;
+    const waitMs = following.length === 0 ? settlements.findWaitMs(call.machine, write) : 0;
+    if (waitMs > 0) {
+      call.proposed = true;
+      settlements.hold(call.op.shardId, waitMs, () => this.#write(call, write, following));
+      return;
+    }
+    // They go first, so that this write does not meet their locks.
+    settlements.release(call.op.shardId);
+    if (reservations.isIdle) this.#write(call, write, following);
+    else reservations.admit(call, write, () => this.#write(call, write, this.#trimRun(call, following)));
   }
 
   /** Ends a run before its first write that has to wait. The client sends the rest again. */

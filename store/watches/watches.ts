@@ -58,6 +58,10 @@ export class Watches {
     this.#admission = admission;
   }
 
+  hasShard(shardId: number): boolean {
+    return this.#shards.has(shardId);
+  }
+
   /** Opens a watch that has its read index. `version` and `permissions` are those with which it was admitted. */
   begin(call: KvCall, version: number, permissions: Permissions | null, scan: ScanOp): void {
     const { op, caller, machine } = call;

@@ -38,6 +38,7 @@ t.test('reads that are fetched together complete together', async (t) => {
     counters,
     meter: new RequestMeter(runtime, silentLogger, 0),
     lockConflict: () => undefined,
+    settlements: { release: () => undefined },
     reservations: {
       protect: () => undefined,
       protectRetry: () => undefined,

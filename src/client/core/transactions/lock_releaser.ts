@@ -4,10 +4,12 @@ import { sleep, within } from '../../../base/runtime.js';
 import type { EncodedRange, ReleaseStep, Settlement, TransactionId } from '../../../gen/skerry/v1/kv.js';
 import {
   forgetDelayMs,
+  forgetWaitMs,
   largePreparesMax,
   resolveBatchKeysMax,
   resolveTimeoutMs,
   resolveWaitMs,
+  settleWaitMs,
   validatedRangesMax,
 } from '../../limits.js';
 import type { Operation } from '../router/operation.js';
@@ -19,6 +21,7 @@ type KeyLists = readonly (readonly Buffer[])[];
 
 interface PendingResolution {
   readonly settlements: readonly Settlement[];
+  readonly mayWait: boolean;
   readonly done: (isResolved: boolean) => void;
 }
 
@@ -35,17 +38,18 @@ export class LockReleaser {
   readonly #unfinished = new Set<Promise<unknown>>();
   /** The resolution of key locks that was started last. */
   #lastResolution: Promise<unknown> = Promise.resolve();
+  #lastCommitMs = -Infinity;
 
   constructor(port: TransactionPort) {
     this.#port = port;
   }
 
   /** Resolves the locks on these keys, a few groups at a time. Returns false if that failed. */
-  resolveLocks(id: TransactionId, groups: KeyLists, revision: number): Promise<boolean> {
+  resolveLocks(id: TransactionId, groups: KeyLists, revision: number, mayWait = false): Promise<boolean> {
     const resolveGroup = (keys: readonly Buffer[]): Promise<boolean> =>
       new Promise((done) => {
         if (this.#pending.length === 0) this.#port.runtime.nextTurn(() => this.#flushPending());
-        this.#pending.push({ settlements: keys.map((key) => ({ id, key, revision })), done });
+        this.#pending.push({ settlements: keys.map((key) => ({ id, key, revision })), mayWait, done });
       });
     const [first, second] = groups;
     if (first === undefined) return Promise.resolve(true);
@@ -81,13 +85,17 @@ export class LockReleaser {
     const pending = this.#pending;
     this.#pending = [];
     for (const batch of divideBySize(pending, ({ settlements }) => settlements.length, resolveBatchKeysMax)) {
-      const resolved = this.#resolveNow(batch.flatMap(({ settlements }) => settlements));
+      const waitMs = batch.every(({ mayWait }) => mayWait) ? settleWaitMs : undefined;
+      const resolved = this.#resolveNow(
+        batch.flatMap(({ settlements }) => settlements),
+        waitMs,
+      );
       for (const { done } of batch) void resolved.then(done);
     }
   }
 
   /** The keys may be in any number of shards. Returns false if the step has failed in one of them. */
-  #resolveNow(settlements: readonly Settlement[]): Promise<boolean> {
+  #resolveNow(settlements: readonly Settlement[], waitMs: number | undefined): Promise<boolean> {
     const port = this.#port;
     const deadlineMs = port.runtime.nowMs() + resolveTimeoutMs;
     return new Promise((done) => {
@@ -95,7 +103,7 @@ export class LockReleaser {
       const createStep = (part: readonly Settlement[]): Operation => {
         const [key = Buffer.alloc(0), ...moreKeys] = part.map((one) => port.encodedKey(Buffer.from(one.key)));
         const init = stepInit(key, deadlineMs, () => done(false));
-        const content: ProtocolStep = { $case: 'settle', value: { settlements: [...part] } };
+        const content: ProtocolStep = { $case: 'settle', value: { settlements: [...part], waitMs } };
         const step = createRepeatableStep(init, content, () => {
           if (--missing === 0) done(true);
         });
@@ -132,11 +140,19 @@ export class LockReleaser {
 
   /** Resolves the locks of a committed transaction, and then deletes its record. */
   async finish(id: TransactionId, primaryKey: Buffer, keys: KeyLists, revision: number): Promise<void> {
-    if (!(await this.resolveLocks(id, keys, revision))) return;
+    // Only a steady flow of commits brings the entries that these steps could share.
+    const nowMs = this.#port.runtime.nowMs();
+    const mayWait = nowMs - this.#lastCommitMs < forgetDelayMs && keys.length === 1;
+    this.#lastCommitMs = nowMs;
+    if (!(await this.resolveLocks(id, keys, revision, mayWait))) return;
     this.#forgotten.push({ id, key: primaryKey, revision: 0 });
     if (this.#forgotten.length > 1) return;
     await sleep(this.#port.runtime, forgetDelayMs);
-    while (this.#forgotten.length > 0) await this.#resolveNow(this.#forgotten.splice(0, resolveBatchKeysMax));
+    const records = this.#forgotten.splice(0);
+    const waitMs = records.length > 1 ? forgetWaitMs : undefined;
+    await Promise.all(
+      [...divideBySize(records, () => 1, resolveBatchKeysMax)].map((batch) => this.#resolveNow(batch, waitMs)),
+    );
   }
 }
 

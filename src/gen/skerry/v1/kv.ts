@@ -470,6 +470,8 @@ export interface PreparedFindings {
 /** SettleStep resolves the locks and removes the commit records of transactions at some keys. */
 export interface SettleStep {
   settlements: Settlement[];
+  /** The leader may hold the step this long, at most 500 ms, so that it shares the entry of the shard's next write. */
+  waitMs?: number | undefined;
 }
 
 /** Settlement resolves one transaction at one key. It has no effect if there is no such lock or record. */
@@ -4284,13 +4286,16 @@ export const PreparedFindings: MessageFns<PreparedFindings> = {
 };
 
 function createBaseSettleStep(): SettleStep {
-  return { settlements: [] };
+  return { settlements: [], waitMs: undefined };
 }
 
 export const SettleStep: MessageFns<SettleStep> = {
   encode(message: SettleStep, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     for (const v of message.settlements) {
       Settlement.encode(v!, writer.uint32(10).fork()).join();
+    }
+    if (message.waitMs !== undefined) {
+      writer.uint32(16).uint32(message.waitMs);
     }
     return writer;
   },
@@ -4316,6 +4321,14 @@ export const SettleStep: MessageFns<SettleStep> = {
             message.settlements.push(Settlement.decode(reader, reader.uint32()));
             continue;
           }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.waitMs = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4334,6 +4347,7 @@ export const SettleStep: MessageFns<SettleStep> = {
   fromPartial(object: DeepPartial<SettleStep>): SettleStep {
     const message = createBaseSettleStep();
     message.settlements = object.settlements?.map((e) => Settlement.fromPartial(e)) || [];
+    message.waitMs = object.waitMs ?? undefined;
     return message;
   },
 };

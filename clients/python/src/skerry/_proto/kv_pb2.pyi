@@ -1220,10 +1220,12 @@ class SessionExpired(_message.Message):
     def __init__(self, session_id: _Optional[int] = ...) -> None: ...
 
 class SettleStep(_message.Message):
-    __slots__ = ("settlements",)
+    __slots__ = ("settlements", "wait_ms")
     SETTLEMENTS_FIELD_NUMBER: _ClassVar[int]
+    WAIT_MS_FIELD_NUMBER: _ClassVar[int]
     settlements: _containers.RepeatedCompositeFieldContainer[Settlement]
-    def __init__(self, settlements: _Optional[_Iterable[_Union[Settlement, _Mapping]]] = ...) -> None: ...
+    wait_ms: int
+    def __init__(self, settlements: _Optional[_Iterable[_Union[Settlement, _Mapping]]] = ..., wait_ms: _Optional[int] = ...) -> None: ...
 
 class Settlement(_message.Message):
     __slots__ = ("id", "key", "revision")
