@@ -14,7 +14,7 @@ const specs = {
   seconds: { kind: 'number', about: 'seconds per case and round', default: 2, min: 0.1, max: 3_600 },
   splits: {
     kind: 'text',
-    about: 'allow early splits, which can favor either writer',
+    about: 'allow splits, which can favor either writer',
     default: 'no',
     among: ['yes', 'no'],
   },

@@ -1,30 +1,41 @@
+import { once } from 'node:events';
+import { Worker } from 'node:worker_threads';
 import { must } from '../src/base/assert.js';
 import { SkerryClient } from '../src/client/index.js';
 import { type LocalCluster, startLocalCluster } from '../src/tools/local_cluster/local_cluster.js';
-import { keepRate, repeat } from './support/drive.js';
+import { keepOutstanding, repeat } from './support/drive.js';
 import { writableMsMax } from './support/limits.js';
 import { scrape } from './support/prometheus_text.js';
 import { workload } from './support/workload.js';
 
 const specs = {
-  stores: { kind: 'integer', about: 'stores', default: 6, min: 3, max: 64 },
-  rate: { kind: 'integer', about: 'gets per second', default: 10_000, min: 5_000, max: 1_000_000 },
-  seconds: { kind: 'integer', about: 'duration of the load', default: 120, min: 10, max: 3_600 },
+  stores: { kind: 'integer', about: 'stores', default: 3, min: 3, max: 64 },
+  share: { kind: 'number', about: 'share of the time in which a store may run', default: 0.25, min: 0.05, max: 0.95 },
+  callers: { kind: 'integer', about: 'concurrent callers', default: 2_048, min: 1, max: 100_000 },
+  seconds: { kind: 'integer', about: 'duration of the load', default: 90, min: 10, max: 3_600 },
 } as const;
 
 const keyspace = 'bench';
 const periodS = 10;
-/** The load is this many times `shards.split_work`, like 200,000 reads per second with the default. */
-const splitWorkFactor = 10;
+const cycleMs = 60;
 const keys = Array.from({ length: 10_000 }, (_, at) => Buffer.from(`key-${at}`));
 
+/** Stops and continues the processes in cycles, as a CPU quota would, which needs no privileges. */
+const limiterScript = `
+  const { pids, runMs, stopMs, state } = require('node:worker_threads').workerData;
+  const send = (signal) => pids.forEach((pid) => process.kill(pid, signal));
+  while (Atomics.wait(state, 0, 0, runMs) === 'timed-out') {
+    send('SIGSTOP');
+    Atomics.wait(state, 0, 0, stopMs);
+    send('SIGCONT');
+  }`;
+
 /**
- * `npm run bench -- hot_range` sends all gets to the only shard of an ordered keyspace, and reports every ten
- * seconds how they are spread over the stores. Early splits are off, so that only the load causes splits.
+ * `npm run bench -- hot_range` saturates the only shard of a new keyspace with gets, and reports every ten
+ * seconds how they are spread over the stores. The stores have default settings, and equal limits on their CPU time.
  */
-export const run = workload('hot_range', specs, async ({ stores, rate, seconds }, report) => {
-  const placementFlags = ['--shards-split-work', `${Math.round(rate / splitWorkFactor)}`, '--shards-per-store', '0'];
-  const cluster = await startLocalCluster({ stores, placementFlags });
+export const run = workload('hot_range', specs, async ({ stores, share, callers, seconds }, report) => {
+  const cluster = await startLocalCluster({ stores });
   try {
     await cluster.withAdmin(async (admin) => {
       await admin.createKeyspace(keyspace, { wait: true });
@@ -34,10 +45,11 @@ export const run = workload('hot_range', specs, async ({ stores, rate, seconds }
     try {
       await repeat(keys.length, 256, (at) => client.set(must(keys[at], 'a key'), 'value'));
       await cluster.withAdmin((admin) => admin.setSettings({ 'pause.splits': null }));
+      await using _limits = limitCpu(cluster, share);
       const get = (): Promise<unknown> => client.get(must(keys[Math.floor(Math.random() * keys.length)], 'a key'));
       for (let elapsedS = periodS; elapsedS <= seconds; elapsedS += periodS) {
         const before = await countReads(cluster);
-        const { done, errors } = await keepRate(rate, periodS, get, { outstandingMax: rate });
+        const { done, errors } = await keepOutstanding(callers, periodS, get);
         const reads = (await countReads(cluster)).map((count, at) => count - (before[at] ?? 0));
         const mean = reads.reduce((sum, count) => sum + count, 0) / stores;
         report.add(`after ${elapsedS} s`, {
@@ -54,6 +66,23 @@ export const run = workload('hot_range', specs, async ({ stores, rate, seconds }
     await cluster.stop();
   }
 });
+
+function limitCpu({ stores }: LocalCluster, share: number): AsyncDisposable {
+  const state = new Int32Array(new SharedArrayBuffer(4));
+  const workerData = {
+    pids: stores.map(({ pid }) => pid),
+    runMs: share * cycleMs,
+    stopMs: (1 - share) * cycleMs,
+    state,
+  };
+  const exited = once(new Worker(limiterScript, { eval: true, workerData }), 'exit');
+  return {
+    [Symbol.asyncDispose]: async () => {
+      Atomics.store(state, 0, 1);
+      await exited;
+    },
+  };
+}
 
 async function countReads(cluster: LocalCluster): Promise<number[]> {
   const pages = await Promise.all(cluster.stores.map((store) => scrape(store.ready.metrics ?? '')));

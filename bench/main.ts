@@ -42,7 +42,7 @@ const workloads: Readonly<Record<string, string>> = {
   placement_scale: 'the stalls of placement with 500 modelled stores and 1,000,000 shards',
   scheduling: 'the data that the planner copies when stores and zones come and go, and how it spreads load',
   planning: "the planner's CPU time with 100,000 shards",
-  hot_range: 'the time until the load of one shard has spread over six stores',
+  hot_range: 'the time until the load of one shard has spread over stores with equal CPU limits',
   snapshot: 'the transfer of a shard between two processes',
   report: 'runs some of the above and generates docs/benchmarks.md',
 };

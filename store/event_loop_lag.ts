@@ -7,6 +7,8 @@ const sampleIntervalMs = 20;
 export interface LoopLag {
   readonly p99Us: number;
   readonly meanUs: number;
+  /** The share of the interval in which the loop was not idle. It includes the waits for a processor. */
+  readonly utilization?: number;
 }
 
 type Delays = Pick<ELDHistogram, 'count' | 'enable' | 'mean' | 'percentile' | 'reset'>;

@@ -6,6 +6,8 @@ import type { KvCounters } from './kv/kv_call.js';
 
 /** Reports within this interval repeat the previous figures, because a shorter sample would be noisy. */
 const measureMsMin = 500;
+/** The time constant of the utilization, so that a burst or a start does not count as saturation. */
+const utilizationMemoryMs = 4_000;
 
 interface Totals {
   atMs: number;
@@ -35,12 +37,15 @@ export class LoadMeter {
     const now = this.#readTotals(nowMs);
     this.#before = now;
     const lag = takeLag?.();
+    const earlier = this.#last?.utilization ?? 0;
+    const weight = 1 - Math.exp(-elapsedMs / utilizationMemoryMs);
     this.#last = {
       readsPerS: ((now.reads - before.reads) * 1_000) / elapsedMs,
       writesPerS: ((now.writes - before.writes) * 1_000) / elapsedMs,
       writeBuckets: now.writeBuckets.map((count, n) => count - (before.writeBuckets[n] ?? 0)),
       eventLoopLagP99Us: lag?.p99Us ?? 0,
       eventLoopLagMeanUs: lag?.meanUs,
+      utilization: lag?.utilization === undefined ? undefined : earlier + weight * (lag.utilization - earlier),
     };
     return this.#last;
   }

@@ -1,6 +1,6 @@
 import { uptime } from 'node:os';
 import type { Registry } from 'prom-client';
-import { realWallMs } from '../src/base/real_time.js';
+import { realEventLoopMs, realWallMs } from '../src/base/real_time.js';
 import { initialClusterVersion } from '../src/model/cluster_version.js';
 import { DirectoryFault } from '../src/model/only_copy.js';
 import { ConfigError } from '../src/base/config/config_schema.js';
@@ -498,8 +498,13 @@ function processUsage(): { cpuUs: number; residentBytes: number } {
 /** Returns a function that reads the event loop lag since its last call. */
 function eventLoopLag(): () => LoopLag {
   const lag = new EventLoopLag();
+  let before = realEventLoopMs();
   return () => {
-    const measured = { p99Us: lag.percentileUs(99), meanUs: lag.meanUs() };
+    const now = realEventLoopMs();
+    const [activeMs, idleMs] = [now.active - before.active, now.idle - before.idle];
+    const utilization = activeMs / Math.max(1, activeMs + idleMs);
+    const measured = { p99Us: lag.percentileUs(99), meanUs: lag.meanUs(), utilization };
+    before = now;
     lag.reset();
     return measured;
   };

@@ -1,7 +1,7 @@
 import { must } from '../../src/base/assert.js';
 import { appendTo } from '../../src/base/maps.js';
 import { hashSplitKeys } from '../../src/model/encoded_key.js';
-import { hashShardsDefault, hashShardsMax, keyBytesMax, keyspaceNameBytesMax } from '../../src/base/limits.js';
+import { hashShardsMax, keyBytesMax, keyspaceNameBytesMax } from '../../src/base/limits.js';
 import type { TypedError } from '../../src/model/wire_errors.js';
 import { failedPrecondition, keyspaceNotFound, placementUnavailable } from '../../src/model/wire_errors.js';
 import { CreateKeyspaceRequest } from '../../src/gen/skerry/v1/admin.js';
@@ -133,7 +133,7 @@ function checkPartitioning(request: CreateKeyspaceRequest): Pick<KeyspaceSpec, '
     rejectArgument('split_keys', 'SPLIT_KEYS_NOT_ALLOWED', 'a hash keyspace takes a number of shards, not split keys');
   if (shards > hashShardsMax)
     rejectArgument('shards', 'SHARDS_OUT_OF_RANGE', `a keyspace can be created with at most ${hashShardsMax} shards`);
-  return { partitioning: Partitioning.HASH, startKeys: hashSplitKeys(shards === 0 ? hashShardsDefault : shards) };
+  return { partitioning: Partitioning.HASH, startKeys: hashSplitKeys(Math.max(1, shards)) };
 }
 
 function rangeStartKeys(splitKeys: readonly Uint8Array[]): Buffer[] {

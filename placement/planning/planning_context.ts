@@ -95,9 +95,8 @@ export class PlanningContext {
   }
 
   /**
-   * The number of shards to which the keyspace should grow early, so that all stores share its load. An
-   * ordered keyspace starts with one shard because its keys are not known in advance. Returns 0 for a hash
-   * keyspace, which starts with enough shards.
+   * The number of shards to which `shards.per_store` lets the keyspace grow early. Returns 0 for a hash keyspace,
+   * which can be created with its shards, because its keys need not be known in advance.
    */
   targetShardCount({ partitioning }: ShardRecord): number {
     if (partitioning === Partitioning.HASH) return 0;

@@ -31,14 +31,16 @@ export const shardSizes = z.object({
     .default(4_000_000)
     .describe('number of keys above which a shard is split; 0 disables splitting by key count'),
   splitWork: amount
-    .default(20_000)
-    .describe('operations per second above which a shard is split; 0 disables splitting by load'),
+    .default(100_000)
+    .describe(
+      'operations per second above which a shard is split even if its store is not saturated; 0 disables splitting by load',
+    ),
   mergeBytes: amount
     .default(16 * mebibyte)
     .describe('size below which a shard may be merged, in bytes; 0 disables automatic merges'),
   mergeKeys: amount.default(200_000).describe('number of keys below which a shard may be merged'),
   perStore: amount
-    .default(4)
+    .default(0)
     .describe('shards per store into which a growing ordered keyspace is split early; 0 disables early splits'),
   restMs: amount.default(60 * 60_000).describe('cooldown in milliseconds before a split or merged shard is merged'),
 });

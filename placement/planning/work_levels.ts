@@ -1,5 +1,10 @@
 import { hotStoreOpsMin, hotTolerance } from '../limits.js';
-import { type ShardSizes, shardSizesDefault } from './planning_settings.js';
+import type { ClusterView } from '../view/cluster_view.js';
+import type { ShardSizes } from './planning_settings.js';
+
+const busyStoreWorkMax = 10_000;
+/** The utilization of an event loop above which latencies rise steeply. */
+const saturatedUtilization = 0.8;
 
 /** The levels of a store's work, in operations per second, at which the schedulers act. */
 export interface WorkLevels {
@@ -13,12 +18,18 @@ export interface WorkLevels {
 
 /** The work below which a store is far from saturation. A lower `shards.split_work` lowers it. */
 export function busyStoreWork({ splitWork }: ShardSizes): number {
-  return Math.min(splitWork || Infinity, shardSizesDefault.splitWork) / 2;
+  return Math.min(splitWork / 2 || Infinity, busyStoreWorkMax);
+}
+
+/** Returns a store's utilization relative to saturation, or undefined if the store does not measure it. */
+export function findSaturation(view: ClusterView, storeId: number): number | undefined {
+  const utilization = view.report(storeId)?.load?.utilization;
+  return utilization === undefined ? undefined : utilization / saturatedUtilization;
 }
 
 /** `mean` is the mean work of the stores that are compared. */
 export function computeWorkLevels(mean: number, sizes: ShardSizes): WorkLevels {
   const busy = busyStoreWork(sizes);
-  const tolerance = Math.max((hotStoreOpsMin * busy) / busyStoreWork(shardSizesDefault), mean * hotTolerance);
+  const tolerance = Math.max((hotStoreOpsMin * busy) / busyStoreWorkMax, mean * hotTolerance);
   return { tolerance, high: mean + tolerance / 2, overloaded: Math.max(busy, mean + tolerance) };
 }

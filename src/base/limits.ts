@@ -49,8 +49,6 @@ export const scanRowsDefault = 1_000;
 export const scanBytesMax = 4 * 1024 * 1024;
 /** Hash shards of one keyspace: one per Redis Cluster slot. */
 export const hashShardsMax = 16_384;
-/** Shards of a new hash keyspace if no number is specified. */
-export const hashShardsDefault = 16;
 /** The longest TTL, in milliseconds: a hundred years. */
 export const expireInMsMax = 100 * 366 * 24 * 60 * 60 * 1000;
 /** The latest time at which an entry may expire, in milliseconds since the Unix epoch: the year 2200. */

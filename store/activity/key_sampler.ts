@@ -4,10 +4,15 @@ import type { RequestCounts, ScopedCounts } from '../../src/gen/skerry/v1/activi
 import { decodeNextKey, type ScanOp } from '../../src/net/wire/kv_codec.js';
 import type { SplitSample } from '../shard/load_split_key.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
+import type { ShardWrite } from '../shard/shard_write.js';
 import { contendedKeysMax, keySamplesMin, keySamplesPerInterval, sampledIntervalsKept } from './limits.js';
 
 /** The shard fields that key sampling uses. */
 export type MeasuredShard = Pick<ShardStateMachine, 'shardId' | 'shard' | 'shardKeys'>;
+
+const smallWriteKeysMax = 32;
+
+export type SampledWrite = Pick<ShardWrite, 'keys' | 'checkKeys'>;
 
 interface TrackedKey {
   readonly machine: MeasuredShard;
@@ -49,11 +54,13 @@ export class KeySampler {
   }
 
   /** Counts `writes` writes to each of the keys, which have `bytes` in total. */
-  write(machine: MeasuredShard, engineKeys: readonly Buffer[], writes: number, bytes: number): void {
-    const accesses = engineKeys.length * writes;
+  write(machine: MeasuredShard, write: SampledWrite, writes: number, bytes: number): void {
+    const accesses = write.keys.length * writes;
+    let span: SplitSample | undefined;
     while (this.#skip < accesses) {
       const period = this.#period;
-      const counts = this.#sample(machine, engineKeys);
+      span ??= findWriteSpan(write);
+      const counts = this.#sample(machine, write.keys, span);
       counts.writes += period;
       counts.writtenBytes += Math.round((period * bytes) / accesses);
     }
@@ -108,11 +115,11 @@ export class KeySampler {
   }
 
   /** Samples the key at the current position, and chooses the next position. */
-  #sample(machine: MeasuredShard, engineKeys: readonly Buffer[]): RequestCounts {
+  #sample(machine: MeasuredShard, engineKeys: readonly Buffer[], span?: SplitSample): RequestCounts {
     const name = engineKeys[this.#skip % engineKeys.length]?.toString('latin1') ?? '';
     const tracked = this.#track(machine, name);
     tracked.samples++;
-    this.#advance(name);
+    this.#advance(span ?? name);
     return tracked.counts;
   }
 
@@ -128,4 +135,14 @@ export class KeySampler {
     if (tracked === undefined) this.#keys.set(name, (tracked = { machine, counts: zeroCounts(), samples: 0 }));
     return tracked;
   }
+}
+
+/** Returns the range of the keys of a small write. A large one shares the cost of crossing shards among many keys. */
+function findWriteSpan({ keys, checkKeys }: SampledWrite): SplitSample | undefined {
+  const count = keys.length + checkKeys.length;
+  if (count < 2 || count > smallWriteKeysMax) return undefined;
+  const all = [...keys, ...checkKeys];
+  const first = all.reduce((a, b) => (a.compare(b) <= 0 ? a : b));
+  const last = all.reduce((a, b) => (a.compare(b) >= 0 ? a : b));
+  return { start: first.toString('latin1'), end: `${last.toString('latin1')}\0`, isWrite: true };
 }

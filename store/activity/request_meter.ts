@@ -9,7 +9,7 @@ import type { TypedError } from '../../src/model/wire_errors.js';
 import type { RequestCounts, RequestPhases, ScopedCounts } from '../../src/gen/skerry/v1/activity.js';
 import { contentBytes, decodeScanOp, OpKind, type WireOp } from '../../src/net/wire/kv_codec.js';
 import { EngineReadTimer } from './engine_read_timer.js';
-import { KeySampler, type MeasuredShard } from './key_sampler.js';
+import { KeySampler, type MeasuredShard, type SampledWrite } from './key_sampler.js';
 import { CallbackClock } from './request_timer.js';
 import { type SlowRequestDetails, SlowRequestLog } from './slow_request_log.js';
 
@@ -99,9 +99,9 @@ export class RequestMeter {
   }
 
   /** Samples the keys of a write, or of a batch of `writes` writes to the same keys. */
-  countWrite(request: MeasuredRequest, engineKeys: readonly Buffer[], writes: number): void {
+  countWrite(request: MeasuredRequest, write: SampledWrite, writes: number): void {
     request.writes = writes;
-    this.keys.write(request.machine, engineKeys, writes, contentBytes(request.op));
+    this.keys.write(request.machine, write, writes, contentBytes(request.op));
   }
 
   countConflict(machine: MeasuredShard, engineKey: Buffer | undefined): void {

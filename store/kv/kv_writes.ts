@@ -69,7 +69,7 @@ export class KvWrites {
   start(call: KvCall, write: ShardWrite, following: readonly Command[]): void {
     this.#context.counters.writes += 1 + following.length;
     call.key = write.keys[0] ?? write.checkKeys[0];
-    this.#context.meter.countWrite(call, write.keys, 1 + following.length);
+    this.#context.meter.countWrite(call, write, 1 + following.length);
     const { reservations, settlements } = this.#context;
     const waitMs = following.length === 0 ? settlements.findWaitMs(call.machine, write) : 0;
     if (waitMs > 0) {

@@ -4,8 +4,13 @@ import { dataRange, toEncodedKey } from '../../src/storage/keys.js';
 import { loadSplitSamplesMin, loadSplitShareMin } from '../limits.js';
 import { splitKeyAt } from './split_shard.js';
 
-/** The engine key of a request, or the range of engine keys that a page of a scan covered, in latin1. */
-export type SplitSample = string | { readonly start: string; readonly end: string };
+/** The engine key of a request, or the range of engine keys of a scan's page or of a small write, in latin1. */
+export type SplitSample = string | { readonly start: string; readonly end: string; readonly isWrite?: true };
+
+/** What each half pays for a commit that crosses the key, relative to its cost within one shard. */
+const crossingCost = 4;
+/** Commits may cross the median, so the sorted samples at these fractions are tried too. */
+const candidateFractions = [0.45, 0.55, 0.4, 0.6, 0.3, 0.7];
 
 const startOf = (sample: SplitSample): string => (typeof sample === 'string' ? sample : sample.start);
 
@@ -18,7 +23,8 @@ const startOf = (sample: SplitSample): string => (typeof sample === 'string' ? s
  * several streams of such keys are divided between their prefixes instead.
  *
  * A scan across the key would go to both halves, so it counts for neither. Otherwise scans of a whole shard
- * would split off a few keys again and again, and the rest would be as busy as before.
+ * would split off a few keys again and again, and the rest would be as busy as before. A write across the key
+ * would need several entries, so it even counts against both.
  */
 export function findLoadSplitKey(shard: Shard, intervals: readonly (readonly SplitSample[])[]): Buffer | null {
   const range = dataRange(shard.keyspaceId, shard.startKey, shard.endKey);
@@ -33,16 +39,23 @@ export function findLoadSplitKey(shard: Shard, intervals: readonly (readonly Spl
     const left = requests.filter(
       (sample) => startOf(sample) < bound && (typeof sample === 'string' || sample.end <= bound),
     );
-    return [left.length / requests.length, right.length / requests.length];
+    const crossing = requests.filter(
+      (sample) => typeof sample !== 'string' && sample.isWrite === true && sample.start < bound && sample.end > bound,
+    );
+    const penalty = (crossingCost - 1) * crossing.length;
+    return [(left.length - penalty) / requests.length, (right.length - penalty) / requests.length];
   };
   const measureShare = (requests: readonly SplitSample[], key: Buffer): number =>
     Math.min(...measureSides(requests, key));
   const toSplitKeys = (key: string): Buffer | [] => splitKeyAt(shard, toEncodedKey(Buffer.from(key, 'latin1'))) ?? [];
   // If the median is a hot key, the better split may be on either side of it.
   const median = must(keys[keys.length >> 1], 'a sample');
-  const [best] = [median, keys.find((key) => key > median) ?? median]
+  const others = candidateFractions.flatMap((fraction) => keys[Math.floor(fraction * keys.length)] ?? []);
+  const [best] = [median, keys.find((key) => key > median) ?? median, ...others]
     .flatMap(toSplitKeys)
-    .sort((a, b) => measureShare(samples, b) - measureShare(samples, a));
+    .map((key) => ({ key, share: measureShare(samples, key) }))
+    .sort((a, b) => b.share - a.share)
+    .map(({ key }) => key);
   if (best !== undefined && measureShare(later, best) >= loadSplitShareMin) return best;
   const [gap] = findWidestGap(keys).flatMap(toSplitKeys);
   if (gap === undefined || measureShare(later, gap) < loadSplitShareMin) return null;

@@ -258,7 +258,7 @@ class SimFrontend {
     const ownStore = store && nearbyReads(store, client.runtime);
     const { runtime } = client;
     const keyspace = await client.open(async (options) => {
-      const opener = new KeyspaceOpener({ ...options, keyspace: keyspaceName, ownStore, runtime }, {}, silentLogger);
+      const opener = new KeyspaceOpener({ ...options, keyspace: keyspaceName, ownStore, runtime }, silentLogger);
       await opener.opened;
       return opener;
     });

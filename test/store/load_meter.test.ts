@@ -22,3 +22,13 @@ t.test('a report covers the load since the previous one', async (t) => {
   assertMatch(t, idle, { readsPerS: 0, writesPerS: 0 });
   t.equal(delayAtQuantile(idle?.writeBuckets ?? [], 0.99), null);
 });
+
+t.test('a burst does not look like saturation, but a lasting load does', async (t) => {
+  const meter = new LoadMeter({ ...noKvCounts }, 0);
+  const busy = (): LoopLag => ({ p99Us: 0, meanUs: 0, utilization: 1 });
+  const seen = Array.from({ length: 10 }, (_, at) => meter.report((at + 1) * 1_000, busy)?.utilization ?? NaN);
+  t.equal(
+    seen.findIndex((utilization) => utilization > 0.8),
+    6,
+  );
+});

@@ -107,7 +107,7 @@ export class Layout {
         out.number(2, shardId + 1);
         out.number(3, 6);
         for (let n = 0; n < 3; n++) out.numbers(4, shardId + 1 + n, 0, 0, 100_000);
-        // A small keyspace with large shards would be split early.
+        // A small keyspace with large shards would be split early with `shards.per_store`.
         out.number(5, (this.#perKeyspace < 32 ? 4 : 192) * 2 ** 20);
         out.number(6, 200_000);
         out.number(9, 1);

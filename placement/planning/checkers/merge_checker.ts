@@ -8,7 +8,7 @@ import { mergedShareMax } from '../planning_settings.js';
 import type { ShardRecord } from '../../state/state_records.js';
 import { hasSpace } from '../../view/store_loads.js';
 import type { PlanningContext } from '../planning_context.js';
-import { busyStoreWork } from '../work_levels.js';
+import { busyStoreWork, findSaturation } from '../work_levels.js';
 import { type CheckResult, repair, healthy } from './check_result.js';
 import { isSettled, ShardLayout } from '../shard_layout.js';
 
@@ -105,8 +105,10 @@ function findRejection(
       sizes.splitWork,
     );
   if (!staysWhole) return 'tooLarge';
-  const storeWork = view.usage.on(view.findLeader(shard.shardId)?.leaderStoreId ?? 0).work;
-  const isBusy = sizes.splitWork > 0 && storeWork > busyStoreWork(sizes) * mergedShareMax;
+  const storeId = view.findLeader(shard.shardId)?.leaderStoreId ?? 0;
+  // The merged shard's leader also takes the load of the other half.
+  const load = Math.max(view.usage.on(storeId).work / busyStoreWork(sizes), 2 * (findSaturation(view, storeId) ?? 0));
+  const isBusy = sizes.splitWork > 0 && load > mergedShareMax;
   return isBusy && view.isHot(shard.shardId) ? 'hot' : locationRejection(context, shard, neighbour);
 }
 

@@ -6,6 +6,7 @@ import type { ShardStatus } from '../../view/cluster_view.js';
 import type { ShardSizes } from '../planning_settings.js';
 import type { ShardRecord } from '../../state/state_records.js';
 import type { PlanningContext } from '../planning_context.js';
+import { findSaturation } from '../work_levels.js';
 import { type CheckResult, repair, healthy } from './check_result.js';
 
 const kind = 'split-shard';
@@ -14,11 +15,15 @@ export const boundarySplitKind = 'split-at-boundary';
 const automaticSplitKey = Buffer.alloc(0);
 /** The number of encoded tokens per slot. A shard of a hash keyspace consists of whole slots. */
 const tokensPerSlot = 4;
+/** A store with one shard of this share of its work stays the busiest if its other leaders move away. */
+const dominantShareMin = 0.5;
+/** A store that is nearly saturated itself is no relief. */
+const spareSaturationMax = 0.8;
 
 /**
- * Splits a shard that has too many bytes or keys, or too much load. While an ordered keyspace has few shards,
- * the thresholds are scaled down: with a quarter of its target number of shards, they are a quarter of their
- * values.
+ * Splits a shard that has too many bytes or keys, or that saturates its leader's store. Each split makes commits
+ * cross shards, so a keyspace otherwise keeps the shards that it has. With `shards.per_store`, the thresholds are
+ * scaled down: with a quarter of its target number of shards, they are a quarter of their values.
  *
  * For load, the leader's store splits at a key that divides the requests, and refuses if there is none. A
  * shard that has grown waits only until it reports its new size: with ascending keys, the last shard receives
@@ -31,7 +36,7 @@ export function checkSplit(context: PlanningContext, shard: ShardRecord): CheckR
   if (status === undefined) return healthy;
   const isSizeFresh = status.sizeKnown && status.version === shard.epoch.version;
   const excessSize = isSizeFresh ? describeExcessSize(status, sizes, share) : null;
-  const reason = excessSize ?? describeExcessLoad(status, sizes, share);
+  const reason = excessSize ?? describeExcessLoad(status, sizes, share) ?? describeSaturation(context, shard);
   if (reason === null || maxParts(shard) < 2) return healthy;
   const desired = { kind, reason };
   if (context.isPaused('splits')) return { kind: 'deferred', desired, blocker: { kind: 'paused', activity: 'splits' } };
@@ -96,6 +101,7 @@ export function splitStep(
 export function mayDivideLoad(context: PlanningContext, shard: ShardRecord): boolean {
   const { view, operators, sizes } = context;
   if (sizes.splitWork === 0 || context.isPaused('splits')) return false;
+  if ((findSaturation(view, view.findLeader(shard.shardId)?.leaderStoreId ?? 0) ?? 1) < 1) return false;
   return (
     maxParts(shard) >= 2 && view.isHealthy(shard) && operators.loadSplitBlocker(shard.shardId, view.nowMs) === null
   );
@@ -117,6 +123,22 @@ function describeExcessLoad(status: ShardStatus, sizes: ShardSizes, share: numbe
   const splitWork = Math.ceil(sizes.splitWork * share);
   const work = status.readsPerS + status.writesPerS;
   return splitWork > 0 && work > splitWork ? `${Math.round(work)} operations per second, above ${splitWork}` : null;
+}
+
+/**
+ * Describes a saturated store whose load is mostly this shard, if another store could take a half. A smaller
+ * shard is cheaper to move than to split (hot_shards.ts).
+ */
+function describeSaturation({ view, sizes, loads }: PlanningContext, { shardId }: ShardRecord): string | null {
+  if (sizes.splitWork === 0 || !view.isHot(shardId)) return null;
+  const leaderStoreId = view.findLeader(shardId)?.leaderStoreId ?? 0;
+  const saturation = findSaturation(view, leaderStoreId) ?? 0;
+  const work = view.shardOpsPerSecond(shardId) + (view.status(shardId)?.writesPerS ?? 0);
+  if (saturation < 1 || work < view.usage.on(leaderStoreId).work * dominantShareMin) return null;
+  const isRelief = (storeId: number): boolean =>
+    loads.get(storeId)?.acceptsLeaders === true && (findSaturation(view, storeId) ?? 1) < spareSaturationMax;
+  const relief = [...loads.keys()].find(isRelief);
+  return relief === undefined ? null : `store ${leaderStoreId} is saturated, and store ${relief} is not`;
 }
 
 /** The number of parts into which the shard could be split, which is Infinity in an ordered keyspace. */

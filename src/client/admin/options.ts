@@ -16,7 +16,7 @@ export interface CreateKeyspaceOptions {
   readonly splitKeys?: readonly AdminKey[] | undefined;
   /** Distributes keys evenly by hash instead of keeping them in order. */
   readonly hash?: boolean | undefined;
-  /** The number of shards of a hash keyspace. Implies `hash`. Default: 16. */
+  /** The number of shards of a hash keyspace. Implies `hash`. Default: 1. */
   readonly shards?: number | undefined;
   readonly replicas?: number | undefined;
   /** The placement policy for the keyspace's replicas. Use it instead of `replicas`. */

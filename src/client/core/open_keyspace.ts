@@ -1,7 +1,6 @@
 import { backoffMs } from '../../base/backoff.js';
 import type { Logger } from '../../base/logger.js';
 import { type Runtime, sleep } from '../../base/runtime.js';
-import type { CreateKeyspaceOptions } from '../admin/options.js';
 import { AdminClient } from '../admin_client.js';
 import { nullOn } from '../errors.js';
 import { openDelays } from '../limits.js';
@@ -13,17 +12,14 @@ export interface KeyspaceOptions extends ConnectOptions {
 }
 
 /** Connects to a keyspace, and creates it if it is missing, which requires permission. @throws SkerryError */
-export async function openKeyspace(
-  options: KeyspaceOptions,
-  shape: CreateKeyspaceOptions = {},
-): Promise<KeyspaceClient> {
+export async function openKeyspace(options: KeyspaceOptions): Promise<KeyspaceClient> {
   const existing = await KeyspaceClient.connect(options).catch(nullOn('KEYSPACE_NOT_FOUND'));
   if (existing !== null) return existing;
   const { placement, tls, dial, runtime, token, clusterId, keyspace, signal, connectTimeoutMs: timeoutMs } = options;
   const admin = await AdminClient.connect({ placement, tls, dial, runtime, token, clusterId, timeoutMs, signal });
   try {
     // ALREADY_EXISTS means that another client created it first.
-    await admin.createKeyspace(keyspace, { ...shape, wait: true, signal }).catch(nullOn('ALREADY_EXISTS'));
+    await admin.createKeyspace(keyspace, { wait: true, signal }).catch(nullOn('ALREADY_EXISTS'));
   } finally {
     admin.close();
   }
@@ -37,9 +33,9 @@ export class KeyspaceOpener {
   #isClosed = false;
   #client: KeyspaceClient | null = null;
 
-  constructor(options: KeyspaceOptions & { readonly runtime: Runtime }, shape: CreateKeyspaceOptions, logger: Logger) {
+  constructor(options: KeyspaceOptions & { readonly runtime: Runtime }, logger: Logger) {
     this.opened = new Promise((resolve) => {
-      void this.#open(options, shape, logger).then((opened) => {
+      void this.#open(options, logger).then((opened) => {
         this.#client = opened;
         if (this.#isClosed) opened?.close();
         else if (opened !== null) resolve(opened);
@@ -56,13 +52,12 @@ export class KeyspaceOpener {
 
   async #open(
     options: KeyspaceOptions & { readonly runtime: Runtime },
-    shape: CreateKeyspaceOptions,
     logger: Logger,
   ): Promise<KeyspaceClient | null> {
     const { runtime, keyspace } = options;
     for (let attempt = 0; !this.#isClosed; attempt++) {
       try {
-        return await openKeyspace(options, shape);
+        return await openKeyspace(options);
       } catch (err) {
         if (attempt % 10 === 1) logger.warn({ err, keyspace }, 'the keyspace cannot be used yet');
         await sleep(runtime, backoffMs(attempt, openDelays, runtime.random()));

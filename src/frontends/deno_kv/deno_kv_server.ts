@@ -48,7 +48,7 @@ export class DenoKvServer {
     const { cluster, runtime, logger } = options;
     this.#options = options;
     this.#server = server;
-    this.#keyspace = new KeyspaceOpener({ ...cluster, runtime }, {}, logger);
+    this.#keyspace = new KeyspaceOpener({ ...cluster, runtime }, logger);
     this.#database = this.#keyspace.opened.then((client) => {
       logger.info({ address: this.address, keyspace: cluster.keyspace }, 'serving Deno KV clients');
       return { client, runtime, latest: 0 };

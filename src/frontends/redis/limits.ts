@@ -203,8 +203,6 @@ export const sharedRowsMax = 8;
 export const scriptNameBytes = 128;
 /** The lines that one script can log. Further lines are dropped. */
 export const scriptLogsMax = 1_000;
-/** The initial number of shards in the keyspace. They later split and merge by load and size. */
-export const shardsFirst = 16;
 /** The SCAN positions that a store remembers. Each holds a row key. */
 export const cursorsMax = 10_000;
 /** The rows that one step of a scan reads. */

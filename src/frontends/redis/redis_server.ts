@@ -14,13 +14,12 @@ import { commands } from './commands/index.js';
 import { keyspaceCommandsWithin } from './commands/keyspace.js';
 import { publish, publishingWithin } from './commands/publishing.js';
 import { Connection } from './connection.js';
-import { evenSplitKeys } from './data/rows.js';
 import { SnapshotReads } from './data/snapshot_reads.js';
 import { Cursors } from './cursors.js';
 import type { Frontend, RedisMemory } from './frontend.js';
 import { GarbageCollector } from './garbage.js';
 import { IndexBuilds } from './index_builds.js';
-import { clientIdsPerStore, closeDrainMs, closeGraceMs, settingsWaitMs, shardsFirst } from './limits.js';
+import { clientIdsPerStore, closeDrainMs, closeGraceMs, settingsWaitMs } from './limits.js';
 import { KeyCensus } from './monitoring/key_census.js';
 import { SlowLog } from './monitoring/slow_log.js';
 import { Statistics } from './monitoring/statistics.js';
@@ -85,11 +84,7 @@ export class RedisServer {
     this.#threads = new ScriptThreads(options.runtime);
     const { cluster, runtime, logger } = options;
     // CLUSTER SLOTS and MOVED need the current leader of every slot.
-    this.#keyspace = new KeyspaceOpener(
-      { ...cluster, runtime, listedShards: Infinity },
-      { splitKeys: evenSplitKeys(shardsFirst) },
-      logger,
-    );
+    this.#keyspace = new KeyspaceOpener({ ...cluster, runtime, listedShards: Infinity }, logger);
     void this.#open().then((frontend) => this.#serveAll(frontend));
   }
 

@@ -5,7 +5,7 @@ import { unrestricted } from '../../../src/access/authenticator.js';
 import { Permissions } from '../../../src/access/permissions.js';
 import { SkerryClient } from '../../../src/client/index.js';
 import { Permission } from '../../../src/gen/skerry/v1/access.js';
-import { shardsFirst } from '../../../src/frontends/redis/limits.js';
+import { testShards } from './split_keys.js';
 import { until } from '../../placement/support/running_members.js';
 import { assertMatch, assertRejects } from '../../support/assertions.js';
 import { redisFor } from './support.js';
@@ -106,7 +106,7 @@ t.test('a grant for a prefix of Redis keys gives no access to rows over the KV p
   // The hash, its field, the script, the library, its function and the store.
   t.equal(rows.length, 6);
   const [, ...splitKeys] = client.shards().map(({ startKey }) => startKey);
-  t.equal(splitKeys.length, shardsFirst - 1);
+  t.equal(splitKeys.length, testShards - 1);
   // This byte never occurs in UTF-8.
   t.strictSame(new Set([...rows, ...splitKeys].map(([first]) => first)), new Set([0xff]));
 });

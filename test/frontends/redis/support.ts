@@ -6,15 +6,14 @@ import { unrestricted } from '../../../src/access/authenticator.js';
 import { silentLogger } from '../../../src/base/logger.js';
 import { nodeRuntime } from '../../../src/base/node_runtime.js';
 import { OpenStreams } from '../../../src/frontends/shared/index.js';
+import { AdminClient } from '../../../src/client/admin_client.js';
 import { KeyspaceClient } from '../../../src/client/core/keyspace_client.js';
-import { evenSplitKeys } from '../../../src/frontends/redis/data/rows.js';
 import { RedisServer, type RedisServerOptions } from '../../../src/frontends/redis/index.js';
-import { shardsFirst } from '../../../src/frontends/redis/limits.js';
 import { SlotQueues } from '../../../src/frontends/redis/slot_queues.js';
 import { BlockedClients } from '../../../src/frontends/redis/waiters.js';
 import { startCluster, type TestCluster } from '../../../src/testing/index.js';
 import { until } from '../../placement/support/running_members.js';
-import { createUnreplicatedKeyspace } from '../../support/keyspaces.js';
+import { evenSplitKeys, testShards } from './split_keys.js';
 
 export interface RedisCluster {
   readonly cluster: TestCluster;
@@ -77,7 +76,9 @@ export async function redisFor(t: Test, options: Partial<RedisServerOptions> = {
     for (const server of servers) await server.close();
     await cluster.stop();
   });
-  if (stores < 3) await createUnreplicatedKeyspace(cluster, 'redis', { splitKeys: evenSplitKeys(shardsFirst) });
+  const admin = await AdminClient.connect(cluster.connection);
+  const shape = { splitKeys: evenSplitKeys(testShards), replicas: stores < 3 ? 1 : 3, wait: true };
+  await admin.createKeyspace('redis', shape).finally(() => admin.close());
   for (const { id } of cluster.stores) {
     const server = await serveRedis(cluster, id, options);
     servers.push(server);

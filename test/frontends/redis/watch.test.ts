@@ -2,7 +2,8 @@ import t, { type Test } from 'tap';
 import { KeyspaceClient } from '../../../src/client/core/keyspace_client.js';
 import { SkerryError } from '../../../src/client/errors.js';
 import { keyRow } from '../../../src/frontends/redis/data/rows.js';
-import { shardsFirst, watchedKeysMax } from '../../../src/frontends/redis/limits.js';
+import { watchedKeysMax } from '../../../src/frontends/redis/limits.js';
+import { testShards } from './split_keys.js';
 import type { KvService } from '../../../store/kv/kv_service.js';
 import { Watches } from '../../../store/watches/watches.js';
 import { until } from '../../placement/support/running_members.js';
@@ -83,7 +84,7 @@ t.test('WATCH of a missing key', async (t) => {
   };
 
   await t.test('takes one request for each shard, and notices a change of any key', async (t) => {
-    t.equal(await countRequests(t, many), shardsFirst);
+    t.equal(await countRequests(t, many), testShards);
     await other.set('unwatched', 1);
     t.strictSame(await watcher.multi().set('result', 1).exec(), [[null, 'OK']]);
     for (const [at, key] of ['many0', 'many77', 'many150', 'many199'].entries()) {

@@ -48,8 +48,13 @@ cases:
   - name: two shards are not merged if the result would soon be split by load
     stores: [up, up, up]
     initialShards: 1
-    shards: [{ replicas: '1 2 3', bytes: 1 MiB, reads: 3000 }, { replicas: '1 2 3', bytes: 1 MiB, writes: 7001 }]
+    shards: [{ replicas: '1 2 3', bytes: 1 MiB, reads: 15000 }, { replicas: '1 2 3', bytes: 1 MiB, writes: 35001 }]
     finds: 'deferred: less than 16.0 MiB and 200000 keys; shard 2 would be too large after the merge'
+  - name: a merge does not saturate a store again
+    stores: [utilization=0.5, utilization=0.5, utilization=0.3]
+    initialShards: 1
+    shards: [{ replicas: '1 2 3', bytes: 1 MiB, reads: 900 }, { replicas: '1 2 3', leader: 2, bytes: 1 MiB, reads: 900 }]
+    finds: 'deferred: less than 16.0 MiB and 200000 keys; shard 2 would get load that is better kept apart'
   - name: a merge waits for a neighbour with a lagging replica
     stores: [up, up, up]
     initialShards: 1
@@ -63,7 +68,7 @@ cases:
   - name: a shard under load is not merged
     stores: [up, up, up]
     initialShards: 1
-    shards: [{ replicas: '1 2 3', bytes: 1 MiB, reads: 11000 }, { replicas: '1 2 3', bytes: 1 MiB }]
+    shards: [{ replicas: '1 2 3', bytes: 1 MiB, reads: 55000 }, { replicas: '1 2 3', bytes: 1 MiB }]
     finds: 'healthy'
   - name: shards of different keyspaces are not neighbours
     stores: [up, up, up]

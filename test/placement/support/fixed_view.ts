@@ -37,6 +37,7 @@ export interface StoreSpec {
   readonly capacity?: number;
   readonly used?: number;
   readonly space?: DiskSpace | undefined;
+  readonly utilization?: number;
   readonly diskFull?: boolean;
   readonly diskStalled?: boolean;
   readonly clockAheadMs?: number;
@@ -163,6 +164,8 @@ function heartbeat(view: ClusterView, storeId: number, spec: StoreSpec): void {
     capacityBytes: spec.capacity ?? 1_000,
     usedBytes: spec.used ?? 0,
     space: spec.space,
+    load: StoreReport.create({ load: spec.utilization === undefined ? undefined : { utilization: spec.utilization } })
+      .load,
     diskFull: spec.diskFull ?? false,
     diskStalled: spec.diskStalled ?? false,
     wallMs: view.nowMs + (spec.clockAheadMs ?? 0),

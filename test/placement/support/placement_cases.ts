@@ -100,6 +100,7 @@ function storeOf(text: string): StoreSpec {
     else if (word === 'slow') spec = { ...spec, slow: true };
     else if (word === 'clock-ahead') spec = { ...spec, clockAheadMs: 60_000 };
     else if (key === 'capacity') spec = { ...spec, capacity: Number(value) };
+    else if (key === 'utilization') spec = { ...spec, utilization: Number(value) };
     else if (key === 'used') spec = { ...spec, used: Number(value) };
     else if (value === undefined) throw new Error(`a store is not described by "${word}"`);
     else spec = { ...spec, labels: { ...spec.labels, [key]: value } };

@@ -139,7 +139,7 @@ export async function frontendCloses(stage: Stage): Promise<void> {
   const sweepers = cluster.running().map(({ store }) => store.lockSweeper);
   for (const sweeper of sweepers) sweeper.abandon = () => undefined;
   const writeAndClose = client.open(async (options) => {
-    const opener = new KeyspaceOpener({ ...options, keyspace, runtime: client.runtime }, {}, silentLogger);
+    const opener = new KeyspaceOpener({ ...options, keyspace, runtime: client.runtime }, silentLogger);
     await (await opener.opened).write({ mutations });
     await opener.close();
   });

@@ -14,7 +14,7 @@ const row = Buffer.alloc(100);
 t.test('counts a light load exactly', async (t) => {
   const sampler = new KeySampler();
   sampler.read(machine, [engineKey('a'), engineKey('b')], [row, null]);
-  sampler.write(machine, [engineKey('a')], 5, 50);
+  sampler.write(machine, { keys: [engineKey('a')], checkKeys: [] }, 5, 50);
   assertMatch(t, sampler.take(), [
     {
       keyspaceId: 3,

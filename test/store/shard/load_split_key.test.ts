@@ -5,6 +5,7 @@ import { KeySampler } from '../../../store/activity/key_sampler.js';
 import { loadSplitSamplesMin } from '../../../store/limits.js';
 import { findLoadSplitKey } from '../../../store/shard/load_split_key.js';
 import { ShardKeys } from '../../../store/shard/shard_keys.js';
+import { createRandom } from '../../support/random.js';
 
 const bounds = { startKey: Buffer.from('b'), endKey: Buffer.from('y') };
 const ordered = Shard.create({ shardId: 1, keyspaceId: 2, partitioning: Partitioning.RANGE, ...bounds });
@@ -19,7 +20,7 @@ interface Page {
 }
 
 /** Returns the split key after these requests, of which the first half is in an earlier interval. */
-function split(count: number, requestAt: (at: number) => string | Page, shard = ordered): Buffer | null {
+function split(count: number, requestAt: (at: number) => string | string[] | Page, shard = ordered): Buffer | null {
   const sampler = new KeySampler();
   const machine = { shardId: 1, shard, shardKeys: new ShardKeys(shard) };
   for (let at = 0; at < count; at++) {
@@ -27,6 +28,11 @@ function split(count: number, requestAt: (at: number) => string | Page, shard = 
     const request = requestAt(at);
     if (typeof request === 'string') {
       sampler.read(machine, [machine.shardKeys.engineKey(Buffer.from(request))], [null]);
+      continue;
+    }
+    if (Array.isArray(request)) {
+      const keys = request.map((key) => machine.shardKeys.engineKey(Buffer.from(key)));
+      sampler.write(machine, { keys, checkKeys: [] }, 1, 0);
       continue;
     }
     const { start = '', end = '', next = '', reverse = false } = request;
@@ -86,4 +92,21 @@ t.test('a shard of a hash keyspace is split between slots', async (t) => {
   t.strictSame([key?.length, (key?.readUInt16BE(0) ?? 1) % 4], [2, 0]);
   const tagged = split(200, (at) => `{tag}${at % 20}`, hashed);
   t.equal(tagged, null, 'one hash tag');
+});
+
+t.test('keeps the keys of small writes together', async (t) => {
+  const random = createRandom();
+  const account = (): string => `c${random.int(1_000, 9_999)}`;
+  const transfers = (at: number): string | string[] => (at % 3 === 0 ? [account(), account()] : account());
+  t.equal(split(600, transfers), null, 'transfers between any two accounts');
+  const withinTenants = (at: number): string[] => ['a', 'z'].map((field) => `c${at % 10}/${field}`);
+  t.match(split(200, withinTenants)?.toString(), /^c[4-6]\/a$/, 'writes within tenants');
+  t.ok(
+    split(20, () => Array.from({ length: 40 }, account)),
+    'bulk writes',
+  );
+  t.ok(
+    split(600, (at) => (at % 100 === 0 ? [account(), account()] : account())),
+    'rare transfers',
+  );
 });

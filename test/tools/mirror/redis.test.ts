@@ -1,6 +1,6 @@
 import { Redis } from 'ioredis';
 import t, { type Test } from 'tap';
-import { evenSplitKeys } from '../../../src/frontends/redis/data/rows.js';
+import { evenSplitKeys } from '../../frontends/redis/split_keys.js';
 import { nodeRenewalMs, sweepIntervalMs } from '../../../src/frontends/redis/limits.js';
 import { switchOver } from '../../../src/tools/mirror/promote.js';
 import { resetStandby } from '../../../src/tools/mirror/standby.js';

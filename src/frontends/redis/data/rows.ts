@@ -160,8 +160,3 @@ export function nodeRow(storeId: number): Buffer {
 export function storeOfNodeRow(row: Buffer): number {
   return row.readUInt32BE(redisNodeRows.length);
 }
-
-/** Returns the keys that divide the slots evenly between this number of shards. */
-export function evenSplitKeys(shards: number): Buffer[] {
-  return Array.from({ length: shards - 1 }, (_, at) => areaStart(((at + 1) * slots) / shards, 0));
-}

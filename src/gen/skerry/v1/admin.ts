@@ -195,7 +195,7 @@ export interface CopyProgress {
 }
 
 /**
- * CreateKeyspaceRequest describes a new keyspace. A hash keyspace uses `shards` (default 16, at most 16,384),
+ * CreateKeyspaceRequest describes a new keyspace. A hash keyspace uses `shards` (default 1, at most 16,384),
  * and a range keyspace uses `split_keys`. Without a partitioning, it is a hash keyspace if `shards` is set,
  * and a range keyspace otherwise.
  */

@@ -239,6 +239,8 @@ export interface StoreLoad {
   eventLoopLagP99Us: number;
   /** The mean event loop delay. Absent if the store is of version 4 or older. */
   eventLoopLagMeanUs?: number | undefined;
+  /** The share of the last seconds in which the event loop was not idle, from 0 to 1. Absent before version 14. */
+  utilization?: number | undefined;
 }
 
 /** ReplicaProgress is a replica's progress, as its leader sees it. */
@@ -2590,7 +2592,14 @@ export const ClockReport: MessageFns<ClockReport> = {
 };
 
 function createBaseStoreLoad(): StoreLoad {
-  return { readsPerS: 0, writesPerS: 0, writeBuckets: [], eventLoopLagP99Us: 0, eventLoopLagMeanUs: undefined };
+  return {
+    readsPerS: 0,
+    writesPerS: 0,
+    writeBuckets: [],
+    eventLoopLagP99Us: 0,
+    eventLoopLagMeanUs: undefined,
+    utilization: undefined,
+  };
 }
 
 export const StoreLoad: MessageFns<StoreLoad> = {
@@ -2613,6 +2622,9 @@ export const StoreLoad: MessageFns<StoreLoad> = {
     }
     if (message.eventLoopLagMeanUs !== undefined) {
       writer.uint32(40).uint32(message.eventLoopLagMeanUs);
+    }
+    if (message.utilization !== undefined) {
+      writer.uint32(49).double(message.utilization);
     }
     return writer;
   },
@@ -2680,6 +2692,14 @@ export const StoreLoad: MessageFns<StoreLoad> = {
             message.eventLoopLagMeanUs = reader.uint32();
             continue;
           }
+          case 6: {
+            if (tag !== 49) {
+              break;
+            }
+
+            message.utilization = reader.double();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2702,6 +2722,7 @@ export const StoreLoad: MessageFns<StoreLoad> = {
     message.writeBuckets = object.writeBuckets?.map((e) => e) || [];
     message.eventLoopLagP99Us = object.eventLoopLagP99Us ?? 0;
     message.eventLoopLagMeanUs = object.eventLoopLagMeanUs ?? undefined;
+    message.utilization = object.utilization ?? undefined;
     return message;
   },
 };

@@ -68,7 +68,7 @@ export function keyspaceCommand(): Command {
     .description('create a keyspace and its shards')
     .argument('<name>')
     .option('--hash', 'spread the keys evenly by their hash, instead of keeping them in order')
-    .option('--shards <count>', 'hash shards (default 16); implies --hash', wholeNumber(1))
+    .option('--shards <count>', 'hash shards (default 1); implies --hash', wholeNumber(1))
     .option(
       '--split-key <key>',
       'first key of an additional shard of an ordered keyspace; may be repeated',

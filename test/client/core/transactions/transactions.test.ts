@@ -111,7 +111,7 @@ t.test('a client that closes gracefully leaves no locks or records', async (t) =
 t.test('a server that shuts down leaves no locks or records in the keyspace that it serves', async (t) => {
   const world = await SimWorld.start({ splitKeys });
   const runtime = world.newProcess();
-  const keyspace = new KeyspaceOpener({ ...world.options(runtime), runtime }, {}, silentLogger);
+  const keyspace = new KeyspaceOpener({ ...world.options(runtime), runtime }, silentLogger);
   const client = await world.resolve(keyspace.opened);
   const closeAfter = async (): Promise<void> => {
     await client.write({ mutations: [set('a', '1'), set('z', '1')] });

@@ -1,4 +1,4 @@
-import { evenSplitKeys } from '../../../../src/frontends/redis/data/rows.js';
+import { evenSplitKeys } from '../split_keys.js';
 import { startCluster } from '../../../../src/testing/index.js';
 import { createUnreplicatedKeyspace } from '../../../support/keyspaces.js';
 import { serveRedis } from '../support.js';
