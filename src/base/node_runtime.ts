@@ -9,10 +9,15 @@ export function nodeRuntime(): Runtime {
     nowMs: realNowMs,
     wallMs: () => Date.now(),
     nextTurn: (fn) => void realTimers.immediate(fn),
-    after: (delayMs, fn) => toTimerHandle((due) => realTimers.timeout(Math.min(delayMs, timerDelayMsMax), due), fn),
-    every: (periodMs, fn) => toTimerHandle((due) => realTimers.interval(Math.min(periodMs, timerDelayMsMax), due), fn),
+    after: (delayMs, fn) => toTimerHandle((due) => realTimers.timeout(clampDelay(delayMs), due), fn),
+    every: (periodMs, fn) => toTimerHandle((due) => realTimers.interval(clampDelay(periodMs), due), fn),
     random: pooledRandom(),
   };
+}
+
+/** Node.js prints a warning for a delay outside these bounds, such as that of a deadline that has passed. */
+function clampDelay(delayMs: number): number {
+  return Math.min(Math.max(delayMs, 0), timerDelayMsMax);
 }
 
 /** For code that runs in a user's process, where a test may fake Date. Servers read Date.now() directly. */

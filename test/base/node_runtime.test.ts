@@ -34,6 +34,12 @@ for (const kind of ['after', 'every'] as const) {
   });
 }
 
+t.test('a timer whose deadline has passed fires without a warning', async (t) => {
+  const warnings = t.capture(process, 'emitWarning');
+  await sleep(nodeRuntime(), -5);
+  t.strictSame(warnings(), []);
+});
+
 t.test('a cancelled timer does not fire, even if it was already due', async (t) => {
   const runtime = nodeRuntime();
   const fail = (): void => void t.fail('it fired');
