@@ -1,11 +1,12 @@
 import { within } from '../../base/runtime.js';
-import { toMapKey } from '../../model/encoded_key.js';
+import { noKey, partitioningRange, toMapKey } from '../../model/encoded_key.js';
 import type { Check } from '../../net/wire/kv_codec.js';
 import { unlessAborted } from '../core/abort_signals.js';
 import * as check from '../core/arguments.js';
 import type { OperationOptions } from '../core/arguments.js';
 import type { ClientMutation } from '../core/mutations.js';
 import type { WriteAnswer } from '../core/raw_types.js';
+import { encodedRange } from '../core/router/range_scan.js';
 import { abortedError, SkerryError } from '../errors.js';
 import type { EndLeaseWrite, Lease } from '../recipes/locks/lease.js';
 import { findUnconfirmed, type Fingerprints } from '../recipes/locks/unconfirmed_writes.js';
@@ -59,7 +60,9 @@ export function sendWrite(scope: Scope, write: AtomicWrite, options?: OperationO
 export async function sendDeletion(scope: Scope, range: EncodedRange, options?: OperationOptions): Promise<void> {
   const { client, leases } = scope;
   const includes = (key: Buffer): boolean => isInRange(key, range);
-  const place = leases.queue.enterDeletion(includes);
+  // The queue has user keys, which have this order in a hash keyspace too.
+  const span = encodedRange(partitioningRange, { start: noKey, end: noKey, ...range, fullScan: false });
+  const place = span === null ? null : leases.queue.enterDeletion(span);
   try {
     const limits = place && new CallLimits(scope, options);
     if (place?.turn) await limits?.waitFor(place.turn);

@@ -98,14 +98,42 @@ t.test('writes to ranges and writes to their keys start in call order, and none 
           const write = new Write(names);
           model.push(write);
           if (kind === 'enterRange') ranges.add(write);
+          const sorted = names.toSorted();
+          const span = { startKey: Buffer.from(sorted[0] ?? ''), endKey: Buffer.from(`${sorted.at(-1)}\0`) };
           const contains = (key: Buffer): boolean => names.includes(key.toString());
-          if (kind === 'enter' ? queues.enter(write) : queues.enterRange(write, contains)) begun.add(write);
+          if (kind === 'enter' ? queues.enter(write) : queues.enterRange(write, span, contains)) begun.add(write);
         }
         for (let next = queues.next(); next !== null; next = queues.next()) begun.add(next);
         return model.every(isInOrder);
       });
     }),
   );
+});
+
+t.test('a range and a write examine only each other', (t) => {
+  const queues = new KeyQueues<Write>();
+  let examined = 0;
+  const enterRange = (prefix: string): boolean =>
+    queues.enterRange(
+      new Write([prefix]),
+      { startKey: Buffer.from(`${prefix}/`), endKey: Buffer.from(`${prefix}0`) },
+      (key) => {
+        examined++;
+        return key.toString().startsWith(`${prefix}/`);
+      },
+    );
+  const users = Array.from({ length: 200 }, (_, at) => `user${at}`);
+  const enterWrite = (name: string): boolean => queues.enter(new Write([name]));
+  t.ok(users.every((user) => enterWrite(`${user}/old`) && !enterRange(user) && !enterWrite(`${user}/new`)));
+  t.equal(examined, 2 * users.length);
+  // The sorted keys are dropped meanwhile.
+  for (let at = 0; at < 3 * keyQueueSlots; at++) {
+    const write = new Write([`brief/${at}`]);
+    queues.enter(write);
+    queues.leave(write);
+  }
+  t.ok(enterWrite('late/1') && enterRange('brief') && !enterRange('late'));
+  t.end();
 });
 
 t.test('a write runs exactly when no earlier one conflicts with it, and checks do not conflict', async (t) => {

@@ -1,5 +1,7 @@
 import { assert, must } from '../../../base/assert.js';
+import { type IntervalNode, IntervalTree } from '../../../base/interval_tree.js';
 import type { Sliced } from '../../../base/slices.js';
+import { type KeySpan, toMapKey } from '../../../model/encoded_key.js';
 import { keyQueueSlots } from '../../limits.js';
 
 /** The checks of one key that run at a time. A store rewrites all read locks of a key when one changes. */
@@ -54,14 +56,32 @@ interface QueuedRange<T> {
   readonly contains: KeyFilter;
   /** The later writes to keys of the range. Each counts the range as one blocked queue. */
   readonly blocked: Set<T>;
-  readonly family: RangeFamily;
 }
 
-/** A range and all that were split from it. They do not overlap, so a binary search finds the one of a key. */
-interface RangeFamily {
-  /** In the order of their start keys. Those that have left stay here, because they mark where the others end. */
-  readonly members: QueuedWrite[];
-  queued: number;
+/** The keys that have a queue, in order. */
+class QueuedKeys {
+  /** The keys that were added or deleted since the last search. */
+  changes = 0;
+  readonly #tree = new IntervalTree<Buffer>();
+  readonly #nodes = new Map<string, IntervalNode<Buffer>>();
+
+  add(key: Buffer): void {
+    const name = toMapKey(key);
+    this.#nodes.set(name, this.#tree.addPoint(name, key));
+    this.changes++;
+  }
+
+  delete(key: Buffer): void {
+    const name = toMapKey(key);
+    this.#tree.delete(must(this.#nodes.get(name), 'the node of a queued key'));
+    this.#nodes.delete(name);
+    this.changes++;
+  }
+
+  find({ startKey, endKey }: KeySpan): Buffer[] {
+    this.changes = 0;
+    return this.#tree.findOverlapping(toMapKey(startKey), toMapKey(endKey));
+  }
 }
 
 /** The queue positions of a write. */
@@ -122,8 +142,11 @@ export class KeyQueues<T extends QueuedWrite> {
   #queueCount = 0;
   /** Queued writes that can start now. They do not conflict, so they may start in any order. */
   readonly #ready: T[] = [];
-  readonly #ranges = new Map<QueuedWrite, QueuedRange<T>>();
-  readonly #families = new Set<RangeFamily>();
+  readonly #ranges = new Map<QueuedWrite, IntervalNode<QueuedRange<T>>>();
+  /** A range keeps the span with which it entered. Splits halve it, so a key is in few spans that have lost it. */
+  readonly #spans = new IntervalTree<QueuedRange<T>>();
+  /** Only ranges need the order of the keys. It is dropped once keeping it has cost as much as building it. */
+  #sortedKeys: QueuedKeys | null = null;
 
   /**
    * Queues a write. Returns false if it must wait for an earlier write, in which case next() returns it
@@ -155,28 +178,43 @@ export class KeyQueues<T extends QueuedWrite> {
     });
   }
 
-  /** Like enter(), for a write to a range. Two such writes may run concurrently, so they must commute. */
-  enterRange(write: T, contains: KeyFilter): boolean {
+  /**
+   * Like enter(), for a write to the keys of `span` that `contains` selects. Two such writes may run concurrently,
+   * so they must commute.
+   */
+  enterRange(write: T, span: KeySpan, contains: KeyFilter): boolean {
     const origin = write.splitFrom ?? null;
-    const family = origin === null ? { members: [], queued: 0 } : this.#getRange(origin).family;
-    family.members.splice(findMember(family, write.key) + 1, 0, write);
-    family.queued++;
-    this.#families.add(family);
-    this.#ranges.set(write, { contains, blocked: new Set(), family });
-    if (origin === null) this.#joinQueues(write, contains);
+    const range = { contains, blocked: new Set<T>() };
+    this.#ranges.set(write, this.#spans.add(toMapKey(span.startKey), toMapKey(span.endKey), range));
+    if (origin === null) this.#joinQueues(write, span, contains);
     else this.#takeOver(write, origin as T);
     return write.blockedQueues === 0;
   }
 
-  #joinQueues(write: T, contains: KeyFilter): void {
-    const nodes: KeyNode[] = [];
-    for (const first of this.#heads) {
-      for (let head = first; head !== null; head = head.nextKey) {
-        if (contains(head.key) && this.#hasKeyWrite(head)) nodes.push(createNode(head.key, write));
-      }
+  #joinQueues(write: T, span: KeySpan, contains: KeyFilter): void {
+    if (this.#sortedKeys === null) {
+      this.#sortedKeys = new QueuedKeys();
+      for (const { key } of this.#listHeads()) this.#sortedKeys.add(key);
     }
-    for (const node of nodes) this.#queue(node);
+    const nodes: KeyNode[] = [];
+    for (const key of this.#sortedKeys.find(span)) {
+      const hash = hashKey(key);
+      if (!contains(key) || !this.#hasKeyWrite(must(this.#findHead(hash, key), 'the head of a queue'))) continue;
+      const node = createNode(key, write);
+      this.#queue(node, hash);
+      nodes.push(node);
+    }
     write.moreKeyNodes = nodes;
+  }
+
+  /** Returns the sorted keys if they are still worth updating. */
+  #keepSortedKeys(): QueuedKeys | null {
+    if (this.#sortedKeys !== null && this.#sortedKeys.changes > this.#heads.length) this.#sortedKeys = null;
+    return this.#sortedKeys;
+  }
+
+  *#listHeads(): Generator<KeyNode, void> {
+    for (const first of this.#heads) for (let head = first; head !== null; head = head.nextKey) yield head;
   }
 
   /** The filter of `origin` must already exclude the keys of `write`. */
@@ -211,18 +249,14 @@ export class KeyQueues<T extends QueuedWrite> {
   }
 
   #getRange(write: QueuedWrite): QueuedRange<T> {
-    return must(this.#ranges.get(write), 'the range of a write that has entered');
+    return must(this.#ranges.get(write), 'the range of a write that has entered').value;
   }
 
   /** Returns the ranges that contain a key of the write. */
   #findRanges(write: T): Set<QueuedRange<T>> {
     const found = new Set<QueuedRange<T>>();
-    const keys = [write.key, ...write.moreKeys];
-    for (const family of this.#families) {
-      for (const key of keys) {
-        const range = this.#ranges.get(must(family.members[findMember(family, key)], 'a member of a family'));
-        if (range?.contains(key) === true) found.add(range);
-      }
+    for (const key of [write.key, ...write.moreKeys]) {
+      for (const range of this.#spans.findContaining(toMapKey(key))) if (range.contains(key)) found.add(range);
     }
     return found;
   }
@@ -253,15 +287,15 @@ export class KeyQueues<T extends QueuedWrite> {
       if (write.blockedQueues > 0) for (const { blocked } of this.#findRanges(write)) blocked.delete(write);
       return;
     }
-    for (const later of range.blocked) if (--later.blockedQueues === 0) this.#ready.push(later);
+    for (const later of range.value.blocked) if (--later.blockedQueues === 0) this.#ready.push(later);
     this.#ranges.delete(write);
-    if (--range.family.queued === 0) this.#families.delete(range.family);
+    this.#spans.delete(range);
   }
 
   /** Yields the first write of each queue, and the writes to ranges. The oldest write is among them. */
   *firstWrites(): Generator<T, void> {
     for (const write of this.#ranges.keys()) yield write as T;
-    for (const first of this.#heads) for (let head = first; head !== null; head = head.nextKey) yield head.holder as T;
+    for (const { holder } of this.#listHeads()) yield holder as T;
   }
 
   /** Returns the next queued write that can start, or null. */
@@ -319,6 +353,7 @@ export class KeyQueues<T extends QueuedWrite> {
       node.nextKey = this.#heads[slot] ?? null;
       node.previous = node;
       this.#heads[slot] = node;
+      this.#keepSortedKeys()?.add(node.key);
       if (++this.#queueCount > this.#heads.length) this.#resize(2 * this.#heads.length);
       return;
     }
@@ -372,7 +407,8 @@ export class KeyQueues<T extends QueuedWrite> {
     }
     clear(node);
     if (by === null) {
-      // A range write visits every slot, so the table does not stay large after a burst.
+      this.#keepSortedKeys()?.delete(node.key);
+      // Sorting the keys visits every slot, so the table does not stay large after a burst.
       const slots = this.#heads.length;
       if (--this.#queueCount < slots / 8 && slots > keyQueueSlots) this.#resize(slots / 2);
       return;
@@ -439,17 +475,6 @@ export function waitsBehind(write: QueuedWrite, count: number): boolean {
 
 function hasKeyIn({ key, moreKeys }: QueuedWrite, contains: KeyFilter): boolean {
   return contains(key) || moreKeys.some(contains);
-}
-
-/** Returns the index of the last member that starts at or before a key, or 0 if there is none. */
-function findMember({ members }: RangeFamily, key: Buffer): number {
-  let [low, high] = [0, members.length - 1];
-  while (low < high) {
-    const middle = (low + high + 1) >>> 1;
-    if (must(members[middle], 'a member of a family').key.compare(key) <= 0) low = middle;
-    else high = middle - 1;
-  }
-  return low;
 }
 
 function countNodes(head: KeyNode): number {

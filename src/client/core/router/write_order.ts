@@ -11,7 +11,7 @@ export class WriteOrder {
   /** Returns false if the write must wait for an earlier one. next() then returns it later. */
   enter(write: WriteOperation): boolean {
     if (write.usesKeyQueues) return this.#keyQueues.enter(write.queueEntry);
-    return !(write instanceof RangeWrite) || this.#keyQueues.enterRange(write.queueEntry, write.contains);
+    return !(write instanceof RangeWrite) || this.#keyQueues.enterRange(write.queueEntry, write.span, write.contains);
   }
 
   /** Returns an unfinished write that no longer waits, or null. */

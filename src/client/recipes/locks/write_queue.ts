@@ -1,14 +1,10 @@
-import { toMapKey } from '../../../model/encoded_key.js';
+import { type IntervalNode, IntervalTree } from '../../../base/interval_tree.js';
+import { type KeySpan, toMapKey } from '../../../model/encoded_key.js';
 
 /** A place in the queue. `turn` is null if no earlier write is in the way. Call leave() when the write has ended. */
 export interface QueuePlace {
   readonly turn: Promise<unknown> | null;
   readonly leave: () => void;
-}
-
-interface Deletion {
-  readonly includes: (key: Buffer) => boolean;
-  readonly ended: Promise<unknown>;
 }
 
 /**
@@ -17,41 +13,52 @@ interface Deletion {
  */
 export class WriteQueue {
   /** For each key, its last write and all earlier ones. */
-  readonly #keys = new Map<string, { readonly key: Buffer; readonly ended: Promise<unknown> }>();
-  readonly #deletions = new Set<Deletion>();
+  readonly #keys = new Map<string, IntervalNode<Promise<unknown>>>();
+  readonly #sortedKeys = new IntervalTree<Promise<unknown>>();
+  readonly #deletions = new IntervalTree<Promise<unknown>>();
 
   get isEmpty(): boolean {
-    return this.#keys.size + this.#deletions.size === 0;
+    return this.#keys.size === 0 && this.#deletions.isEmpty;
   }
 
   has(key: Buffer): boolean {
-    return this.#listEarlier(key).length > 0;
+    return this.#listEarlier(toMapKey(key)).length > 0;
   }
 
   enter(keys: readonly Buffer[]): QueuePlace {
-    const { ended, ...place } = createPlace(keys.flatMap((key) => this.#listEarlier(key)));
-    for (const key of keys) this.#keys.set(toMapKey(key), { key, ended });
+    const names = keys.map(toMapKey);
+    const { ended, ...place } = createPlace(names.flatMap((name) => this.#listEarlier(name)));
+    for (const name of names) {
+      this.#forget(name);
+      this.#keys.set(name, this.#sortedKeys.addPoint(name, ended));
+    }
     void ended.then(() => {
-      for (const name of keys.map(toMapKey)) if (this.#keys.get(name)?.ended === ended) this.#keys.delete(name);
+      for (const name of names) if (this.#keys.get(name)?.value === ended) this.#forget(name);
     });
     return place;
   }
 
-  /** Returns null if the deletion need not wait. Ranges are not compared, so it waits for all earlier deletions. */
-  enterDeletion(includes: (key: Buffer) => boolean): QueuePlace | null {
-    const earlier = [...this.#keys.values().filter(({ key }) => includes(key)), ...this.#deletions];
+  /** Returns null if the deletion need not wait. */
+  enterDeletion({ startKey, endKey }: KeySpan): QueuePlace | null {
+    const [start, end] = [toMapKey(startKey), toMapKey(endKey)];
+    const earlier = [this.#sortedKeys, this.#deletions].flatMap((tree) => tree.findOverlapping(start, end));
     if (earlier.length === 0) return null;
-    const { ended, ...place } = createPlace(earlier.map((one) => one.ended));
-    const deletion = { includes, ended };
-    this.#deletions.add(deletion);
+    const { ended, ...place } = createPlace(earlier);
+    const deletion = this.#deletions.add(start, end, ended);
     void ended.then(() => this.#deletions.delete(deletion));
     return place;
   }
 
-  #listEarlier(key: Buffer): Promise<unknown>[] {
-    const earlier = [...this.#deletions].filter(({ includes }) => includes(key)).map(({ ended }) => ended);
-    const last = this.#keys.get(toMapKey(key));
-    return last === undefined ? earlier : [...earlier, last.ended];
+  #forget(name: string): void {
+    const node = this.#keys.get(name);
+    if (node !== undefined) this.#sortedKeys.delete(node);
+    this.#keys.delete(name);
+  }
+
+  #listEarlier(name: string): Promise<unknown>[] {
+    const earlier = this.#deletions.findContaining(name);
+    const last = this.#keys.get(name);
+    return last === undefined ? earlier : [...earlier, last.value];
   }
 }
 
