@@ -46,6 +46,8 @@ export class ReadSet {
   readonly #fetched = new Map<string, FetchedKey>();
   #assumedCounts: readonly CountedRange[] = [];
   #bytes = 0;
+  /** The keys in `#fetched` that count towards the limit. */
+  #keyCount = 0;
 
   constructor(context: BatchContext) {
     this.#context = context;
@@ -78,13 +80,16 @@ export class ReadSet {
   async prefetch(keys: readonly Buffer[]): Promise<void> {
     const missing = keys.filter((key) => !this.#fetched.has(this.toMapKey(key)));
     if (missing.length === 0) return;
-    const count = this.#fetched.size + missing.filter((key) => !isIdempotencyKey(key)).length;
+    const count = this.#keyCount + missing.filter((key) => !isIdempotencyKey(key)).length;
     if (count > transactionKeysMax) throw tooManyReads(`${transactionKeysMax} keys`);
     const { rows, stamps } = await this.fetch(missing, true);
     for (const [at, key] of missing.entries()) {
       const name = this.toMapKey(key);
       // If two reads of a key overlap, the first result stands, so that reads are repeatable.
       if (this.#fetched.has(name)) continue;
+      // The check above does not see the reads that were in flight.
+      if (!isIdempotencyKey(key) && ++this.#keyCount > transactionKeysMax)
+        throw tooManyReads(`${transactionKeysMax} keys`);
       const row = rows[at] ?? null;
       this.#bytes += key.length + (row?.value.length ?? 0);
       if (this.#bytes > transactionReadBytesMax) throw tooManyReads(`${transactionReadBytesMax} bytes by key`);

@@ -144,6 +144,16 @@ t.test('a transaction beyond the limit is rejected before anything is sent', asy
   });
 });
 
+furtherTest(t, 'concurrent reads count together towards the limit', async (t) => {
+  const keysOf = (part: number): string[] =>
+    Array.from({ length: transactionKeysMax / 2 - 1 }, (_, at) => `${part}/${at}`);
+  const tooLarge = kv.transaction(async (tx) => {
+    const reads = await Promise.allSettled([tx.getMany(keysOf(0)), tx.getMany(keysOf(1)), tx.getMany(['x', 'y', 'z'])]);
+    for (const read of reads) if (read.status === 'rejected') throw read.reason;
+  });
+  await assertRejects(t, tooLarge, { code: 'INVALID_ARGUMENT', message: /a transaction can read at most \d+ keys/ });
+});
+
 t.test('an atomic write with too many mutations of one key is rejected', async (t) => {
   const write = kv.atomic();
   for (let at = 0; at <= 4_096; at++) write.set('a', at);
