@@ -11,6 +11,8 @@ export const nearDiskWatchMs = 100;
 const nearGrowthShare = 1 / 64;
 /** An urgent collection continues until this many reserves are free, so that writers need not wait again at once. */
 const recoveredReserves = 2;
+/** While writes wait, the log says so this often. They may begin and cease to wait with every measurement. */
+export const waitLogMs = 10_000;
 
 /** What the store does with the state of its disk. */
 export interface DiskUsers {
@@ -36,6 +38,9 @@ export class DiskWatch {
   #nearTimer: TimerHandle | null = null;
   #level: DiskSpaceLevel = 'enough';
   #rejectsWrites = false;
+  /** Whether the last line in the log says that writes wait. */
+  #hasLoggedWait = false;
+  #nextWaitLogMs = 0;
   #pausedUntilMs = 0;
   #allowsBlobFiles = false;
   #isMeasuring = false;
@@ -197,7 +202,12 @@ export class DiskWatch {
     const { underPressure, diskBytes, diskBytesMax, liveBytes } = raftLog.stats();
     const level = diskLevel === 'enough' && underPressure ? 'full' : diskLevel;
     const rejectsWrites = state === 'full' || underPressure;
-    if (level === this.#level && rejectsWrites === this.#rejectsWrites) return;
+    const isChanged = level !== this.#level || rejectsWrites !== this.#rejectsWrites;
+    const waits = state === 'slowed' && !rejectsWrites;
+    const nowMs = this.#parts.runtime.nowMs();
+    if (!isChanged && (waits ? nowMs < this.#nextWaitLogMs : !this.#hasLoggedWait)) return;
+    this.#hasLoggedWait = waits;
+    if (waits) this.#nextWaitLogMs = nowMs + waitLogMs;
     if (state === 'full')
       logger.error(
         { room: level, ...figures, diskReserveBytes },
@@ -210,6 +220,7 @@ export class DiskWatch {
       );
     else if (state === 'slowed') logger.warn(figures, 'the disk is nearly full: writes wait while space is freed');
     else logger.info({ freeBytes: figures.freeBytes }, 'the disk has free space again: writes are accepted');
+    if (!isChanged) return;
     this.#level = level;
     this.#rejectsWrites = rejectsWrites;
     this.#users.setLevel(level, rejectsWrites);

@@ -102,7 +102,7 @@ export class RequestPipeline {
     const op = { kind: OpKind.get, body: userKey, consistency: Consistency.LINEARIZABLE };
     const request = operation.decode(op);
     const limiter = limiters.find(machine.shard.keyspaceId);
-    if (limiter?.hasCapacity === false || check(operation, request, machine, null) !== null) return undefined;
+    if (limiter?.hasCapacity === false || check(operation, request, machine, null, Infinity) !== null) return undefined;
     const isAhead = group.readsAhead();
     const row = operation.readNow(request, op, machine, group, isAhead);
     if (row === undefined) return undefined;
@@ -199,7 +199,8 @@ export class RequestPipeline {
     if (expiryMs > 0) return serverIsBusy('expiry_backlog', expiryMs);
 
     const limiter = this.#parts.limiters.find(machine.shard.keyspaceId);
-    const rejection = check(operation, request, machine, permissions) ?? charge(operation, request, limiter, priority);
+    const rejection =
+      check(operation, request, machine, permissions, opTimeoutMs(op)) ?? charge(operation, request, limiter, priority);
     if (rejection !== null) {
       operation.rejected?.(request, machine, caller, rejection);
       return this.#auditRejection(caller, machine, mutations, rejection);
@@ -305,9 +306,10 @@ function check(
   request: unknown,
   machine: ShardStateMachine,
   permissions: Permissions | null,
+  timeoutMs: number,
 ): TypedError | null {
   const denied = permissions === null ? null : operation.authorize(request, machine, permissions);
-  return denied ?? operation.validate(request, machine, permissions);
+  return denied ?? operation.validate(request, machine, permissions, timeoutMs);
 }
 
 /** Counts a request against the rate limit of its keyspace, or returns the error if it is throttled. */
@@ -334,7 +336,7 @@ function admitRun(
   limiter: KeyspaceLimiter | undefined,
 ): readonly Command[] | TypedError {
   const isAcceptable = (write: ShardWrite): boolean =>
-    check(operation, write, machine, permissions) === null && (limiter?.admitFollowing(write) ?? true);
+    check(operation, write, machine, permissions, opTimeoutMs(op)) === null && (limiter?.admitFollowing(write) ?? true);
   return followingCommands(op, first, machine.shardKeys, isAcceptable);
 }
 

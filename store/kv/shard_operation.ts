@@ -25,7 +25,12 @@ export interface ShardOperation<Request = unknown> {
   /** Checks every key and range of the request against the grants (../access/key_authorization.ts). */
   authorize(request: Request, machine: ShardStateMachine, permissions: Permissions): TypedError | null;
   /** Checks that the keys are in the shard, that the sizes are within limits, and that it can run now. */
-  validate(request: Request, machine: ShardStateMachine, permissions: Permissions | null): TypedError | null;
+  validate(
+    request: Request,
+    machine: ShardStateMachine,
+    permissions: Permissions | null,
+    timeoutMs: number,
+  ): TypedError | null;
   /** The number of keys that count against the keyspace's rate limit. With 0, it is never throttled. */
   cost(request: Request): number;
   /** Whether the request is counted, but admitted even above the rate limit. */

@@ -1,8 +1,10 @@
 import t from 'tap';
+import { retryDelays } from '../../src/client/limits.js';
 import { ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
 import { MemoryEngine } from '../../src/storage/memory/memory_engine.js';
 import { slowing } from '../../src/storage/space/limits.js';
-import { nearDiskWatchMs } from '../../store/disk_watch.js';
+import { silentLogger } from '../../src/base/logger.js';
+import { nearDiskWatchMs, waitLogMs } from '../../store/disk_watch.js';
 import { assertMatch, assertRejects } from '../support/assertions.js';
 import { SimWorld } from '../client/support/sim_world.js';
 import { del, set } from './support/machine_driver.js';
@@ -88,6 +90,26 @@ t.test('writes wait while the engine collects, and are rejected only once it res
   await world.clock.until(() => world.store(leader).store.kv.diskFull, 'writes are rejected');
   await world.clock.advance(2_500);
   t.not(await world.leaderOf(1), leader, 'only now does the leadership move');
+  await world.close();
+});
+
+t.test('while writes wait for space, the log says so, and a writer learns the cause before its timeout', async (t) => {
+  const world = await oneShard();
+  const leader = await world.leaderOf(1);
+  const [warnings, notes] = [t.capture(silentLogger, 'warn'), t.capture(silentLogger, 'info')];
+  const count = (calls: typeof warnings, text: string): number =>
+    calls().filter(({ args }) => args[1].includes(text)).length;
+  world.store(leader).store.replicas.engine.reclaimSpace = () => new Promise<void>(() => undefined);
+  await leave(world, leader, diskReserveBytes * 0.8);
+  t.equal(count(warnings, 'writes wait'), 1);
+  await world.clock.advance(waitLogMs);
+  t.equal(count(warnings, 'writes wait'), 1, 'and again later');
+  const writeWithin = (timeoutMs: number): Promise<unknown> =>
+    world.write(leader, [set('b', 'v'.repeat(2_000))], {}, { timeoutMs });
+  t.strictSame(await writeWithin(1_000), { error: 'serverIsBusy disk_space' });
+  t.strictSame(await writeWithin(nearDiskWatchMs + retryDelays.maxMs), { error: 'diskFull' });
+  await leave(world, leader, plenty);
+  t.equal(count(notes, 'free space again'), 1);
   await world.close();
 });
 

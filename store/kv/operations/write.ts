@@ -22,6 +22,12 @@ import type { SessionQuota } from '../session_quota.js';
 import type { ShardOperation } from '../shard_operation.js';
 import { checkTime } from '../time_checks.js';
 
+/**
+ * A write that waits for space is told that the disk is full once it has less time left, so that its caller learns
+ * the cause. It exceeds the longest backoff of the clients, which go on retrying.
+ */
+const spaceWaitMsMin = 500;
+
 export interface WriteParts extends Pick<StoreParts, 'memory'> {
   readonly restored: Pick<RestoredReplicas, 'awaitsTimeline'>;
   readonly clock: ClusterClock;
@@ -44,13 +50,13 @@ export function writeOperation(parts: WriteParts): ShardOperation<ShardWrite> {
     precheck: ({ body }) => (body.length > writeBytesMax ? writeTooLarge() : null),
     decode: ({ body }, { shardKeys }) => new ShardWrite(decodeWriteCommand(body), shardKeys),
     authorize: (write, machine, permissions) => authorizeWrite(permissions, machine, write, revisionBounds),
-    validate: (write, machine) =>
+    validate: (write, machine, _permissions, timeoutMs) =>
       checkWrite(machine.shard, machine.shardKeys, write, revisionBounds) ??
       checkDamage(parts, machine, write) ??
       checkTime(clock, machine, write) ??
       checkRestore(parts, machine, write) ??
       sessionQuota.check(machine.state.sessions, write) ??
-      checkSpace(parts, machine, write),
+      checkSpace(parts, machine, write, timeoutMs),
     cost: (write) => (isUnthrottledStep(write) ? write.mutations.length : Math.max(1, write.mutations.length)),
     bypassesRateLimit: isUnthrottledStep,
     run(write, call, permissions, following) {
@@ -96,12 +102,13 @@ function checkSpace(
   { replicas, memory, isDiskFull, reserveSpace }: WriteParts,
   { shardId, shard, replicaId }: ShardStateMachine,
   write: ShardWrite,
+  timeoutMs: number,
 ): TypedError | null {
   if (replicas.engine.writeBacklogBytes > memory.operations.bytesMax) {
     return serverIsBusy('engine_write_backlog', busyRetryAfterMs);
   }
   if (!reserveSpace(measureWrite(write)) && !isDiskFull() && addsData(write.mutations)) {
-    return serverIsBusy('disk_space', nearDiskWatchMs);
+    return timeoutMs < spaceWaitMsMin ? diskFull(replicas.storeId) : serverIsBusy('disk_space', nearDiskWatchMs);
   }
   const isFull = isDiskFull() || replicas.group(shardId)?.needsFullDisk() === true;
   if (!isFull || !addsData(write.mutations)) return null;
