@@ -1,14 +1,13 @@
-// Joins the compiled modules of the servers, the `skerry` command and `skerry/embedded` into a few files in
+// Joins the compiled modules of the servers, the `skerry` command and the library into a few files in
 // dist/programs. Node.js spends more time on finding and linking 500 modules than on running them.
-// Dependencies stay separate packages, except the AWS SDK, two parsers and in the single files below.
-// The library (`import 'skerry'`) is not bundled.
+// Dependencies stay separate packages, except the AWS SDK, two parsers, a codec and in the single files below.
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { relative, resolve } from 'node:path';
+import { basename, relative, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { build } from 'esbuild';
 import { bundleAwsSdk } from './bundle_aws_sdk.js';
 import { formatLicences } from './bundled_licences.js';
-import { filesIn, programsFolder } from './compiled_files.js';
+import { filesIn, programsFolder, unbundledEntryOf } from './compiled_files.js';
 
 const programs = {
   skerry: 'dist/src/tools/cli/main.js',
@@ -31,7 +30,15 @@ const singleFiles = {
   storage_thread: 'dist/src/storage/rocksdb/storage_thread.js',
 };
 
-/** What a single file imports on demand, such as the metrics and the frontends, stays in dist. */
+/** The other exports of the package share their chunks, and thus one copy of each class. */
+const library = Object.fromEntries(
+  Object.values(JSON.parse(readFileSync('package.json', 'utf8')).exports)
+    .filter((target) => typeof target === 'object')
+    .map((target) => [basename(target.default, '.js'), unbundledEntryOf(target)])
+    .filter(([name]) => !(name in singleFiles)),
+);
+
+/** What a single file or the library imports on demand, such as the metrics and the frontends, stays in dist. */
 const keepDynamicImports = {
   name: 'keep-dynamic-imports',
   setup: (bundler) =>
@@ -40,14 +47,14 @@ const keepDynamicImports = {
     ),
 };
 
+const include = (filter) => ({
+  name: 'include',
+  setup: (bundler) => bundler.onResolve({ filter }, ({ path }) => ({ path: fileURLToPath(import.meta.resolve(path)) })),
+});
 /** Only the command uses the parsers of dates and CSV, and it needs little of the 11 MB that they take on disk. */
-const includeParsers = {
-  name: 'include-parsers',
-  setup: (bundler) =>
-    bundler.onResolve({ filter: /^(chrono-node|csv-parse)(\/|$)/ }, ({ path }) => ({
-      path: fileURLToPath(import.meta.resolve(path)),
-    })),
-};
+const includeParsers = include(/^(chrono-node|csv-parse)(\/|$)/);
+/** The client needs two classes of it, and no other package. */
+const includeCodec = include(/^@bufbuild\/protobuf\/wire$/);
 
 const common = {
   outdir: programsFolder,
@@ -61,8 +68,18 @@ const common = {
   metafile: true,
   write: false,
 };
-const [shared, single] = await Promise.all([
+const [shared, exported, single] = await Promise.all([
   build({ ...common, entryPoints: programs, splitting: true, packages: 'external', plugins: [includeParsers] }),
+  build({
+    ...common,
+    entryPoints: library,
+    splitting: true,
+    chunkNames: 'library-[hash]',
+    packages: 'external',
+    plugins: [keepDynamicImports, includeCodec],
+    // Applications step through this code in their debuggers.
+    minifyWhitespace: false,
+  }),
   build({
     ...common,
     entryPoints: singleFiles,
@@ -83,12 +100,24 @@ for (const [file, { imports }] of Object.entries(single.metafile.outputs)) {
 
 const licences = [
   ['skerry.licenses.txt', 'The files of the skerry command contain', shared],
+  ['library.licenses.txt', 'client.js and the files library-*.js contain', exported],
   ['embedded.licenses.txt', 'embedded.js and its threads contain', single],
 ].map(([name, subject, { metafile }]) => ({
   path: resolve(programsFolder, name),
   contents: Buffer.from(formatLicences(subject, Object.keys(metafile.inputs))),
 }));
-const outputFiles = [...shared.outputFiles, ...single.outputFiles, ...licences];
+
+/** The bundler prefixes an underscore to a class that refers to itself, which would show in logs and stack traces. */
+function restoreClassNames({ path, text }) {
+  const renamed = new Set(Array.from(text.matchAll(/^var (\w+) = class _\1\b/gm), ([, name]) => name));
+  return { path, contents: Buffer.from(text.replace(/\b_(\w+)/g, (word, name) => (renamed.has(name) ? name : word))) };
+}
+const outputFiles = [
+  ...shared.outputFiles,
+  ...exported.outputFiles.map(restoreClassNames),
+  ...single.outputFiles,
+  ...licences,
+];
 
 // Unchanged files are left alone, because a running cluster may be loading them.
 const stale = new Set(filesIn([programsFolder]).map((file) => resolve(file)));

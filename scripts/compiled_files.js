@@ -3,8 +3,11 @@ import { existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 
 export const productFolders = ['src', 'store', 'placement'];
-/** The bundled servers and command, which bin/ runs. */
+/** The bundles: the servers and the command, which bin/ runs, and the exports of the package. */
 export const programsFolder = 'dist/programs';
+
+/** Returns the module from which an export of package.json is bundled. */
+export const unbundledEntryOf = ({ types }) => types.slice('./'.length).replace(/\.d\.ts$/, '.js');
 
 /** Returns the files under these directories, in a stable order. */
 export function filesIn(folders) {

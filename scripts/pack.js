@@ -12,6 +12,7 @@ import {
   compiledProductFiles,
   hasSource,
   programsFolder,
+  unbundledEntryOf,
   withoutPrivateMembers,
   withoutSourceMap,
 } from './compiled_files.js';
@@ -24,7 +25,6 @@ const wireSource = 'node_modules/@bufbuild/protobuf/dist/esm';
 const wireCopy = 'dist/protobuf';
 
 const isOfClient = (name) => name === '.' || name.startsWith('./adapters/');
-const entryOf = ({ default: path }) => path.slice(2);
 const exported = Object.entries(whole.exports).filter(([, target]) => typeof target === 'object');
 
 const specifiers = /(\bfrom\s+|\bimport\s*\(?\s*)(['"])([^'"\n]+)\2/g;
@@ -87,7 +87,8 @@ const toRelative = (from, to) => {
   return path.startsWith('.') ? path : `./${path}`;
 };
 
-const clientEntries = exported.filter(([name]) => isOfClient(name)).map(([, target]) => entryOf(target));
+const clientExports = exported.filter(([name]) => isOfClient(name));
+const clientEntries = clientExports.map(([, target]) => unbundledEntryOf(target));
 const clientFiles = closure(clientEntries);
 const publicDeclarations = new Set([...closure(clientEntries, (path) => [typesOf(path)])].map(typesOf));
 
@@ -143,7 +144,9 @@ function makeClient(directory) {
     types: './dist/src/client/index.d.ts',
     sideEffects: false,
     exports: {
-      ...Object.fromEntries(exported.filter(([name]) => isOfClient(name))),
+      ...Object.fromEntries(
+        clientExports.map(([name, target]) => [name, { ...target, default: `./${unbundledEntryOf(target)}` }]),
+      ),
       // Early releases of the skerry package import these paths.
       './internal/*': { types: './dist/*.d.ts', default: './dist/*.js' },
       './package.json': './package.json',
@@ -155,7 +158,7 @@ function makeClient(directory) {
 
 function makeServers(directory) {
   // A program can import only the exports, so it needs only the declarations that those refer to.
-  const typed = exported.map(([, { types }]) => types.slice(2).replace(/\.d\.ts$/, '.js'));
+  const typed = exported.map(([, target]) => unbundledEntryOf(target));
   const declarations = [...closure(typed, (path) => [typesOf(path)])].map(typesOf);
   const untypedFolders = whole.files.flatMap((pattern) => /^!(.+\/)\*\*\/\*\.d\.ts$/.exec(pattern)?.[1] ?? []);
   const missing = declarations.find((file) => untypedFolders.some((folder) => file.startsWith(folder)));

@@ -42,7 +42,7 @@ const subcommands: ReadonlyMap<string, () => Promise<Command>> = new Map([
  * The `skerry` command. The subcommands (kv, keyspace, shard, ...) are in commands/, and the playground is in
  * playground/. This file assembles the program and handles errors and exit codes.
  *
- * If `firstArgument` names a subcommand, the program contains only that one.
+ * If `firstArgument` names a subcommand, the program contains only that one. If it asks for the version, it has none.
  */
 export async function program(json: boolean, firstArgument = ''): Promise<Command> {
   const words = (name: string): string => name.replace(/[A-Z]/g, (letter) => ` ${letter.toLowerCase()}`);
@@ -54,7 +54,8 @@ export async function program(json: boolean, firstArgument = ''): Promise<Comman
     .hook('preAction', (_program, command) => printAs(commonOptions(command).output))
     .hook('preAction', (_program, command) => checkPathArguments(command));
   const named = subcommands.get(firstArgument);
-  const loaders = named === undefined ? [...subcommands.values()] : [named];
+  const others = firstArgument === '--version' || firstArgument === '-V' ? [] : [...subcommands.values()];
+  const loaders = named === undefined ? others : [named];
   for (const command of await Promise.all(loaders.map((load) => load()))) root.addCommand(command);
   throwInsteadOfExit(root, json);
   return root;
