@@ -5,7 +5,7 @@ import { errorMessage } from '../../base/thrown.js';
 import type { Keyspace, Label, ShardRoute } from '../../gen/skerry/v1/meta.js';
 import { abortedError, SkerryError } from '../errors.js';
 import { backoffMs } from '../../base/backoff.js';
-import { readyWaitMs, retryDelays, timeoutMsDefault, timeProbeMs } from '../limits.js';
+import { readyWaitMs, refusalErrorsMax, retryDelays, timeoutMsDefault, timeProbeMs } from '../limits.js';
 import { wheelTickMs, placementCallTimeoutMs } from '../../base/limits.js';
 import type { Operation, SubmitOptions, WaitOptions } from './router/operation.js';
 import { LockReleaser } from './transactions/lock_releaser.js';
@@ -75,6 +75,9 @@ export class ClientCore implements RouterPort, TransactionPort {
   onDropped: () => void = () => undefined;
   readonly #placement: PlacementClient;
   readonly #router: Router;
+  /** The refusals that await their delivery: how many have a promise of their own, and the one of all others. */
+  #ownRefusals = 0;
+  #sharedRefusal: Promise<never> | null = null;
   readonly #pool: StorePool;
   readonly #ownStore: OwnStore | undefined;
   readonly locks = new LockReleaser(this);
@@ -342,7 +345,18 @@ export class ClientCore implements RouterPort, TransactionPort {
 
   /** Returns the outcome of a call that the client is too overloaded to begin. */
   refuse(): Promise<never> {
-    return new Promise((_, reject) => this.#router.refuse(reject));
+    if (this.#sharedRefusal !== null) {
+      this.#router.refuse(ignoreRefusal);
+      return this.#sharedRefusal;
+    }
+    const { promise, reject } = Promise.withResolvers<never>();
+    this.#router.refuse((error) => {
+      this.#ownRefusals = 0;
+      this.#sharedRefusal = null;
+      reject(error);
+    });
+    if (++this.#ownRefusals === refusalErrorsMax) this.#sharedRefusal = promise;
+    return promise;
   }
 
   /** Submits an operation, which settles its own promise. */
@@ -477,4 +491,8 @@ export class ClientCore implements RouterPort, TransactionPort {
 
 function toKnownShard({ startKey, endKey, leaderStoreId, replicas }: CachedShard): KnownShard {
   return { startKey, endKey, leaderStoreId, storeIds: replicas.map(({ storeId }) => storeId) };
+}
+
+function ignoreRefusal(): void {
+  // The promise that the call shares is rejected for an earlier one.
 }

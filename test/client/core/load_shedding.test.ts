@@ -1,6 +1,7 @@
 import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import t, { type Test } from 'tap';
 import { connect, type Kv, type KvOptions, SkerryError } from '../../../src/client/index.js';
+import { refusalErrorsMax } from '../../../src/client/limits.js';
 import { assertMatch, assertRejects } from '../../support/assertions.js';
 import { SimWorld } from '../support/sim_world.js';
 import { collect, times } from './transactions/support.js';
@@ -64,6 +65,16 @@ async function overload(kv: Kv<number>): Promise<void> {
 
 const slowUpdate = (kv: Kv<number>, key: string): Promise<unknown> =>
   kv.update(key, async (old) => (await world.pass(20), (old ?? 0) + 1));
+
+test('many refusals of one turn share a promise, and later calls do not get it', { inFlightOps: 1 }, async (t, kv) => {
+  await overload(kv);
+  const calls = Array.from({ length: 3 * refusalErrorsMax }, () => kv.get('a'));
+  t.ok(new Set(calls).size <= refusalErrorsMax);
+  t.strictSame(new Set(await Promise.all(calls.map(outcomeOf))), new Set(['CLIENT_OVERLOADED']));
+  const later = kv.get('a');
+  t.notOk(calls.includes(later));
+  await outcomeOf(later);
+});
 
 test('a refused call is not encoded or run, and a lock is still released', { inFlightOps: 1 }, async (t, kv) => {
   const lock = await kv.lock('lock');
