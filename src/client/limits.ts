@@ -38,8 +38,8 @@ export const serviceRateHalfLifeMs = 250;
 /** An overload ends after this time without growth. */
 export const overloadGapMs = 1_000;
 /**
- * The refusals of one iteration of the event loop that get an error object of their own. The others share the
- * last one, because creating it would be most of the cost of a refusal.
+ * The refusals of one iteration of the event loop that get an error object and a promise of their own. The others
+ * share the last ones, because creating them would be most of the cost of a refusal.
  */
 export const refusalErrorsMax = 16;
 
@@ -271,8 +271,10 @@ export const leaseUnconfirmedWritesMax = 1_000;
 export const leaseEarlyRenewalEntriesMin = 1_000;
 /** How long the client tries to delete a released lease's entries before it leaves them to expire. */
 export const releaseTimeoutMs = 2_000;
-/** The maximum waiters per lock. Each reads the whole wait queue when it joins or advances. */
+/** The calls of one client that may wait for a lock. */
 export const lockWaitersMax = 1_000;
+/** The entries of a lock's wait queue, each of which has the consecutive waiters of one client. */
+export const lockQueueEntriesMax = 1_000;
 
 /** The maximum keys of one batchGet or batchWrite call, over all shards. */
 export const batchKeysMax: number = 65_536;

@@ -15,12 +15,12 @@ import { guardTransaction, guardWrite, refuseIfNested, runCallback } from '../co
 import { invalidArgument } from '../errors.js';
 import { type Collection, openCollection } from '../recipes/collections/collection.js';
 import type { CollectionOptions, FieldsOfType, FieldValue, IndexDefinitions } from '../recipes/collections/types.js';
+import { lockRecords } from '../recipes/locks/candidate.js';
 import { Lease, OpenLeases, validateTtl } from '../recipes/locks/lease.js';
 import {
   type Lock,
   type LockOptions,
   type LockRecord,
-  lockRecords,
   takeLock,
   type Term,
   type TermOptions,

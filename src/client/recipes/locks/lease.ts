@@ -37,6 +37,9 @@ interface LeasedEntry extends KeptEntry {
 /** Takes the revision of a write, or null if it failed. `unconfirmed` is what it may have stored anyway. */
 export type EndLeaseWrite = (revision: number | null, unconfirmed?: Fingerprints) => void;
 
+/** Replaces the entry with this revision, and resolves with whether it has. Returns null if it does not try. */
+export type Handover = (revision: number) => Promise<boolean> | null;
+
 /** The leases that a client keeps alive. They are released when it closes. */
 export class OpenLeases extends Set<Lease> {
   /** True once the client is closing. No new lease can then be created. */
@@ -155,8 +158,10 @@ export class Lease implements AsyncDisposable {
   /** Keys that have an entry or a write in flight. */
   #size = 0;
   #addedSinceRenewal = 0;
-  readonly #controller = new AbortController();
+  /** It is created on demand, because a signal and its reason cost more than the rest of a brief lock. */
+  #controller: AbortController | null = null;
   #hasEnded = false;
+  #ending: { readonly how: string; readonly cause: SkerryError | undefined } | null = null;
   /** Why the last renewal failed. It becomes the cause of the signal's reason. */
   #failure: SkerryError | undefined;
   /** A lower bound for the last renewal time of every entry. */
@@ -176,8 +181,17 @@ export class Lease implements AsyncDisposable {
     this.#endsWithEntry = on === 'one entry';
     this.#renewals = host.runtime.every(ttl * leaseRenewalShare, () => this.#renewAll());
     host.leases.add(this);
+  }
+
+  /** Aborted when the lease is lost, before any of its entries can have expired, or when it is released. */
+  get signal(): AbortSignal {
+    this.#checkDeadline();
+    return this.#controller?.signal ?? this.#createSignal();
+  }
+
+  #createSignal(): AbortSignal {
     const checkDeadline = (): boolean => this.#checkDeadline();
-    const { signal } = this.#controller;
+    const { signal } = (this.#controller = new AbortController());
     Object.defineProperties(signal, {
       aborted: { get: checkDeadline },
       throwIfAborted: {
@@ -186,12 +200,16 @@ export class Lease implements AsyncDisposable {
         },
       },
     });
+    this.#abortIfEnded();
+    return signal;
   }
 
-  /** Aborted when the lease is lost, before any of its entries can have expired, or when it is released. */
-  get signal(): AbortSignal {
-    this.#checkDeadline();
-    return this.#controller.signal;
+  #abortIfEnded(): void {
+    const [controller, ending] = [this.#controller, this.#ending];
+    if (controller === null || ending === null) return;
+    const reason = new SkerryError('ABORTED', `${this.#title} ${ending.how}`, { cause: ending.cause });
+    // Any code can be the first to notice the end, and the listeners are no part of it.
+    outsideCallbacks(() => controller.abort(reason));
   }
 
   /**
@@ -342,10 +360,20 @@ export class Lease implements AsyncDisposable {
   }
 
   /** Ends the lease and deletes its entries. If no store responds, the entries are left to expire. */
-  async release(): Promise<void> {
+  release(): Promise<void> {
+    return this.releaseTo(undefined);
+  }
+
+  /** @internal Like release(), but deletes only the entries that `handover` does not replace. */
+  async releaseTo(handover: Handover | undefined): Promise<void> {
     const entries = [...this.#entries.values()];
     this.#finish('was released');
-    await Promise.all(entries.map((entry) => this.#delete(entry)));
+    const remove = (entry: LeasedEntry): Promise<unknown> => {
+      const replaced = handover?.(entry.revision) ?? null;
+      if (replaced === null) return this.#delete(entry);
+      return this.#host.client.track(replaced.then((isReplaced) => (isReplaced ? null : this.#delete(entry))));
+    };
+    await Promise.all(entries.map(remove));
   }
 
   [Symbol.asyncDispose](): Promise<void> {
@@ -451,9 +479,8 @@ export class Lease implements AsyncDisposable {
     this.#renewals.cancel();
     this.#end?.cancel();
     for (const name of this.#entries.keys()) this.forget(name);
-    const reason = new SkerryError('ABORTED', `${this.#title} ${how}`, { cause: this.#failure });
-    // Any code can be the first to notice the end, and the listeners are no part of it.
-    outsideCallbacks(() => this.#controller.abort(reason));
+    this.#ending = { how, cause: this.#failure };
+    this.#abortIfEnded();
   }
 
   #armDeadline(): void {
