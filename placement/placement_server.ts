@@ -176,7 +176,6 @@ export class PlacementServer {
     const sizes = {
       cacheBytes: engineCacheBytes,
       writeBufferBytes: engineWriteBufferBytes,
-      releasesWalSpace: isEmbedded,
       avoidsPool: isEmbedded,
     };
     this.#engine = await openEngine({ binding, ...sizes, path: directory.enginePath, onFatal: fatal }, logger);

@@ -130,7 +130,7 @@ export const storeConfigSchema = z.object({
         .min(segmentBytesMin)
         .max(logSegmentBytesMax)
         .default(64 * 1024 * 1024)
-        .describe('size of a Raft log segment, in bytes'),
+        .describe('size to which the segments of a busy Raft log grow, in bytes'),
       cacheBytes: bytes
         .optional()
         .describe('size of the cache of recent log entries, in bytes; defaults to 1/16 of memory_bytes, up to 128 MiB'),

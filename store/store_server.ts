@@ -193,8 +193,7 @@ export class StoreServer {
     const memory = this.#divideMemory(accelerator);
     const path = directory.enginePath;
     const engineSettings = { ...config.engine, ...sizeEngine(memory), binding, accelerator, onFatal: fatal };
-    const hosting = { releasesWalSpace: isEmbedded, avoidsPool: isEmbedded };
-    this.#engine = await openEngine({ ...engineSettings, ...hosting, path }, logger);
+    this.#engine = await openEngine({ ...engineSettings, avoidsPool: isEmbedded, path }, logger);
     const { segmentBytes, cacheBytes = memory.log_cache.bytesMax, diskStallMs, ...raft } = config.raft;
     const logOptions = { disk, directory: directory.raftLogPath, runtime, logger, segmentBytes, onFatal: fatal };
     this.#raftLog = await openRaftLog({ ...logOptions, cacheBytesMax: cacheBytes });

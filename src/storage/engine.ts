@@ -166,6 +166,8 @@ export interface RangePage {
 
 /** A consistent snapshot of the engine, unaffected by later writes. */
 export interface EngineView {
+  /** Like Engine.getMany(). */
+  getMany(keys: readonly Buffer[], bytesMax: number): Promise<(Buffer | null)[]>;
   /** Scans forwards only. */
   scan(options: Omit<RangeScan, 'reverse'>): Promise<RangePage>;
   /** Returns a page of rows in packed form, without the closing count (packed_rows.ts). */

@@ -23,6 +23,10 @@ export function withHoles(engine: Engine, holes: readonly RowRange[]): Engine {
     return page;
   };
   const guardView = (view: EngineView): EngineView => ({
+    getMany: async (keys, bytesMax) => {
+      for (const key of keys) check(key, keyAfter(key));
+      return view.getMany(keys, bytesMax);
+    },
     scan: (options) => scan({ ...options, reverse: false }, view.scan(options)),
     pack: async (options) => {
       const page = await view.pack(options);

@@ -48,6 +48,8 @@ export const cutPageBytesMax = 16 * 1024 * 1024;
 export const viewSliceBytes = 512 * 1024;
 /** The maximum number of rows in such a slice. */
 export const viewSliceRows = 4_096;
+/** The gets of a view after which the storage thread lets other requests run. Each may wait for the disk. */
+export const viewGetsPerSlice = 16;
 
 /** Gets go to reader threads once a key takes this long on average. A handoff costs a fraction of it. */
 export const slowGetMs = 0.2;

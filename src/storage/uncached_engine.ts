@@ -15,6 +15,7 @@ import type { RowRange } from './keys.js';
 import { openLoadersMax, openViewsMax } from './limits.js';
 import { OpBatch, RowSlabs } from './op_batch.js';
 import { rowLoader, type RowUnpacker } from './packed_rows.js';
+import { limitValues, valueIn } from './scan_options.js';
 import { packPage, unpackPage } from './rocksdb/rocksdb_protocol.js';
 
 /** The base class of engines that have no value cache. */
@@ -158,6 +159,10 @@ export abstract class LocalEngine<View> extends UncachedEngine {
         : Promise.reject(new EngineError('closed', 'the view is closed'));
     const noop = (): void => undefined;
     return {
+      getMany: async (keys, bytesMax) => {
+        const values = await Promise.all(keys.map((key) => valueIn({ scan }, key)));
+        return limitValues(values, bytesMax);
+      },
       scan,
       pack: async (options) => unpackPage(packPage(await scan(options), options), options.chunkBytes),
       // Close after the pending reads. After a failure or the engine's close(), there is nothing to close.

@@ -1,5 +1,8 @@
 import type { Permissions } from '../../src/access/permissions.js';
-import { inRange, type KeySpan } from '../../src/model/encoded_key.js';
+import { must } from '../../src/base/assert.js';
+import { toError } from '../../src/base/thrown.js';
+import { firstIndex } from '../../src/base/first_index.js';
+import { inRange, type KeySpan, keyAfter, noKey } from '../../src/model/encoded_key.js';
 import { scanRowsMax, viewIdleMs } from '../../src/base/limits.js';
 import { sleep, within } from '../../src/base/runtime.js';
 import {
@@ -22,7 +25,7 @@ import { type DeadlineWheel, type DeadlineEntry, notInWheel } from '../kv/deadli
 import { checkSpan } from '../kv/kv_checks.js';
 import type { KeyspaceOperation } from '../kv/shard_operation.js';
 import type { StoreAdmission } from '../kv/store_admission.js';
-import { busyRetryAfterMs } from '../limits.js';
+import { busyRetryAfterMs, pageBytesMax } from '../limits.js';
 import type { Replicas } from '../replicas/replicas.js';
 import { tryDecode } from '../shard/own_proposals.js';
 import type { StoreParts } from '../store_parts.js';
@@ -33,7 +36,7 @@ import {
   snapshotCatchUpMs,
   snapshotPagesInFlightMax,
 } from './limits.js';
-import { type PageRequest, SnapshotPart } from './snapshot_part.js';
+import { SnapshotPart } from './snapshot_part.js';
 
 export interface ReadSnapshotsOptions extends Pick<StoreParts, 'runtime' | 'memory'> {
   readonly replicas: Replicas;
@@ -46,6 +49,7 @@ interface OpenSnapshot {
   readonly keyspaceId: number;
   readonly isBrief: boolean;
   readonly view: Promise<EngineView>;
+  /** In key order. */
   readonly parts: readonly SnapshotPart[];
   /** The highest revision of the replicas when the view was opened. */
   readonly revision: number;
@@ -92,8 +96,9 @@ export class ReadSnapshots implements KeyspaceOperation<SnapshotRequest> {
       : null;
   }
 
-  validate({ span }: SnapshotRequest): TypedError | null {
-    return checkSpan(span);
+  validate({ op: { keys }, span }: SnapshotRequest): TypedError | null {
+    const longest = keys.reduce((found, key) => (key.length > found.length ? key : found), noKey);
+    return checkSpan(span) ?? checkSpan({ startKey: asBuffer(longest), endKey: noKey });
   }
 
   async run(
@@ -121,7 +126,7 @@ export class ReadSnapshots implements KeyspaceOperation<SnapshotRequest> {
 
   async #dispatch(
     name: string,
-    { request, keyspaceId, keysOnly, countBelow, isBrief = false }: ReadSnapshotOp,
+    { request, keyspaceId, keys, keysOnly, countBelow, isBrief = false }: ReadSnapshotOp,
     span: SnapshotRequest['span'],
     caller: Caller,
     permissions: Permissions | null,
@@ -148,11 +153,14 @@ export class ReadSnapshots implements KeyspaceOperation<SnapshotRequest> {
     const { deadlines } = this.#options;
     deadlines.remove(snapshot.idle);
     deadlines.add(snapshot.idle, viewIdleMs);
-    await snapshot.view;
+    const view = await snapshot.view;
     if (request.$case === 'seal') return this.#seal(snapshot, request.value);
     if (request.$case !== 'read') return { revision: snapshot.revision };
+    if (keys.length > 0) return this.#readKeys(snapshot, view, keys.slice(0, scanRowsMax), caller, permissions);
+    const part = findReadablePart(snapshot, span, permissions);
+    if ('message' in part) return part;
     const limit = Math.max(1, Math.min(request.value, scanRowsMax));
-    return this.#read(snapshot, { ...span, limit, keysOnly, countBelow }, caller, permissions);
+    return this.#read(part, caller, () => part.read(view, { ...span, limit, keysOnly, countBelow }));
   }
 
   #begin(name: string, { keyspaceId, isBrief }: Pick<OpenSnapshot, 'keyspaceId' | 'isBrief'>, span: KeySpan): void {
@@ -166,7 +174,9 @@ export class ReadSnapshots implements KeyspaceOperation<SnapshotRequest> {
       keyspaceId,
       isBrief,
       view,
-      parts: machines.map((machine) => new SnapshotPart(machine, span, this.#options.memory.read_snapshots)),
+      parts: machines
+        .map((machine) => new SnapshotPart(machine, span, this.#options.memory.read_snapshots))
+        .sort((a, b) => a.span.startKey.compare(b.span.startKey)),
       revision: machines.reduce((highest, { revision }) => Math.max(highest, revision), 0),
       idle: { ...notInWheel, expire: () => void this.#close(name) },
     });
@@ -191,23 +201,52 @@ export class ReadSnapshots implements KeyspaceOperation<SnapshotRequest> {
     return { spans: parts.filter(({ state }) => state === 'sealed').map(({ span }) => span) };
   }
 
-  async #read(
+  /** Reads the keys before the first one that cannot be read. That one fails when it is the first of a request. */
+  async #readKeys(
     snapshot: OpenSnapshot,
-    request: PageRequest,
+    view: EngineView,
+    keys: readonly Uint8Array[],
     caller: Caller,
     permissions: Permissions | null,
   ): Promise<Outcome> {
-    const view = await snapshot.view;
-    const part = snapshot.parts.find(({ span }) => inRange(request.startKey, span.startKey, span.endKey));
-    if (part?.state !== 'sealed') return snapshotLost();
-    const denied = permissions === null ? null : authorizeScan(permissions, part.shard, request);
-    if (denied !== null) return denied;
+    const wanted: { readonly part: SnapshotPart; readonly key: Buffer }[] = [];
+    for (const startKey of keys.map(asBuffer)) {
+      const part = findReadablePart(snapshot, { startKey, endKey: keyAfter(startKey) }, permissions);
+      if ('message' in part && wanted.length === 0) return part;
+      if ('message' in part) break;
+      wanted.push({ part, key: part.toEngineKey(startKey) });
+    }
+    const read = async (some: typeof wanted): Promise<Outcome> => {
+      const stored = await view.getMany(
+        some.map(({ key }) => key),
+        pageBytesMax,
+      );
+      const keyRows: Buffer[] = [];
+      let bytes = 0;
+      for (const [at, { part, key }] of some.slice(0, stored.length).entries()) {
+        // A snapshot that was closed meanwhile has lost its overlays.
+        if (part.state !== 'sealed') return snapshotLost();
+        const row = part.selectRow(key, stored[at] ?? null) ?? noKey;
+        keyRows.push(row);
+        bytes += row.length;
+        if (bytes > pageBytesMax) break;
+      }
+      return { keyRows };
+    };
+    const first = wanted.slice(0, 1);
+    return this.#read(must(wanted[0], 'a key').part, caller, () =>
+      // Only a read of one key shows which replica is corrupt.
+      read(wanted).catch((error: unknown) => (isCorruptionError(error) ? read(first) : Promise.reject(toError(error)))),
+    );
+  }
+
+  async #read(part: SnapshotPart, caller: Caller, read: () => Promise<Outcome>): Promise<Outcome> {
     if (this.#pagesInFlight >= snapshotPagesInFlightMax || !this.#options.admission.hasCapacityFor(caller.load)) {
       return serverIsBusy('snapshot_reads', busyRetryAfterMs);
     }
     this.#pagesInFlight++;
     try {
-      return await part.read(view, request);
+      return await read();
     } catch (error) {
       const { replicas } = this.#options;
       const machine = replicas.machine(part.shard.shardId);
@@ -239,6 +278,19 @@ export class ReadSnapshots implements KeyspaceOperation<SnapshotRequest> {
     const view = await snapshot.view.catch(() => null);
     await view?.close();
   }
+}
+
+/** Returns the sealed part in which a span starts, if the user may read the span. */
+function findReadablePart(
+  { parts }: OpenSnapshot,
+  span: KeySpan & { readonly prefix?: Buffer },
+  permissions: Permissions | null,
+): SnapshotPart | TypedError {
+  const { startKey } = span;
+  const part =
+    parts[firstIndex(parts.length, (at) => must(parts[at], 'a part').span.startKey.compare(startKey) > 0) - 1];
+  if (part?.state !== 'sealed' || !inRange(startKey, part.span.startKey, part.span.endKey)) return snapshotLost();
+  return (permissions && authorizeScan(permissions, part.shard, span)) ?? part;
 }
 
 function snapshotLost(reason = 'the store was restarted, or the snapshot was idle for too long'): TypedError {

@@ -27,7 +27,7 @@ interface OverlayRow {
   readonly value: Buffer | null;
 }
 
-export interface PageRequest extends KeySpan {
+interface PageRequest extends KeySpan {
   readonly prefix: Buffer;
   readonly limit: number;
   readonly keysOnly: boolean;
@@ -46,6 +46,7 @@ export interface PageRequest extends KeySpan {
 export class SnapshotPart implements ChangeListener {
   state: 'collecting' | 'sealed' | 'lost' = 'collecting';
   readonly shard: Shard;
+  readonly span: KeySpan;
   readonly #machine: ShardStateMachine;
   readonly #keys: ShardKeys;
   /** A Raft snapshot replaces the shard's state, which is how it is detected. */
@@ -68,13 +69,14 @@ export class SnapshotPart implements ChangeListener {
     this.#keys = machine.shardKeys;
     this.#shardState = machine.state;
     this.#range = machine.shardKeys.scanRange(span);
+    this.span = { startKey: toEncodedKey(this.#range.start), endKey: toEncodedKey(this.#range.end) };
     this.#budget = budget;
     this.#timeUs = machine.timeUs;
     machine.changes.subscribe(this);
   }
 
-  get span(): KeySpan {
-    return { startKey: toEncodedKey(this.#range.start), endKey: toEncodedKey(this.#range.end) };
+  toEngineKey(encodedKey: Buffer): Buffer {
+    return this.#keys.fromEncoded(encodedKey);
   }
 
   changed(change: AppliedChange): void {
@@ -116,6 +118,19 @@ export class SnapshotPart implements ChangeListener {
     this.#charge(-this.#bytes);
   }
 
+  /** Returns the row that an engine key has in the snapshot, given its row in the view. */
+  selectRow(key: Buffer, stored: Buffer | null): Buffer | null {
+    assert(this.state === 'sealed', 'INV-70: a key is read only once its revision is resolved');
+    const newer = this.#overlay[findInOverlay(this.#overlay, key)];
+    const older = this.#isDeleted(key) ? null : stored;
+    const row = newer?.key.equals(key) === true ? newer.value : older;
+    return row === null || isExpired(row, this.#timeUs) ? null : row;
+  }
+
+  #isDeleted(key: Buffer): boolean {
+    return this.#deletedRanges.some(({ start, end }) => inRange(key, start, end));
+  }
+
   /** Reads a page from the start of a span, which must lie in this part. The page may be empty. */
   async read(view: EngineView, request: PageRequest): Promise<Pick<ReadSnapshotResult, 'rows' | 'nextKey' | 'count'>> {
     assert(this.state === 'sealed', 'INV-70: a part is read only once its revision is resolved');
@@ -127,9 +142,7 @@ export class SnapshotPart implements ChangeListener {
     const headers = keysOnly ? { valueBytesMax: rowHeaderBytesMax } : {};
     const page = await view.scan({ start, end, limit, maxBytes: pageBytesMax, ...headers });
     let next = nextStart(page) ?? end;
-    const indexOf = (key: Buffer): number =>
-      firstIndex(overlay.length, (at) => (overlay[at]?.key ?? key).compare(key) >= 0);
-    const newer = overlay.slice(indexOf(start), indexOf(next));
+    const newer = overlay.slice(findInOverlay(overlay, start), findInOverlay(overlay, next));
     const rows: SnapshotRow[] = [];
     let bytes = 0;
     let count = 0;
@@ -152,11 +165,7 @@ export class SnapshotPart implements ChangeListener {
   #merge(stored: readonly OverlayRow[], newer: readonly OverlayRow[]): readonly OverlayRow[] {
     if (newer.length + this.#deletedRanges.length === 0) return stored;
     const replaced = new Set(newer.map(({ key }) => key.toString('latin1')));
-    const kept = stored.filter(
-      ({ key }) =>
-        !replaced.has(key.toString('latin1')) &&
-        !this.#deletedRanges.some(({ start, end }) => inRange(key, start, end)),
-    );
+    const kept = stored.filter(({ key }) => !replaced.has(key.toString('latin1')) && !this.#isDeleted(key));
     return [...kept, ...newer].sort((a, b) => a.key.compare(b.key));
   }
 
@@ -182,4 +191,9 @@ export class SnapshotPart implements ChangeListener {
     this.#budget.add(bytes);
     assert(this.#bytes >= 0 && this.#budget.bytes >= this.#bytes, 'the budget counts the bytes of every part');
   }
+}
+
+/** Returns the index of the first row that is not below the key. */
+function findInOverlay(overlay: readonly OverlayRow[], key: Buffer): number {
+  return firstIndex(overlay.length, (at) => (overlay[at]?.key ?? key).compare(key) >= 0);
 }

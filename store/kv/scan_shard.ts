@@ -1,10 +1,11 @@
-import { hasPrefix, keyAfter } from '../../src/model/encoded_key.js';
+import { hasPrefix, keyAfter, noKey } from '../../src/model/encoded_key.js';
 import { scanEncoded } from '../../src/storage/encoded_page.js';
 import type { Engine } from '../../src/storage/engine.js';
 import { toEncodedKey } from '../../src/storage/keys.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { KeyRow, RowsResult, ScanOp } from '../../src/net/wire/kv_codec.js';
 import { countRowsBelow, decodeRowsResult, encodeRowsResult } from '../../src/net/wire/kv_codec.js';
+import { toCountResult } from '../../src/net/wire/read_codec.js';
 import { mayExpire, rowHeaderBytesMax, sliceRowHeader } from '../../src/net/wire/row_codec.js';
 import { scanBytesMax, scanRowsDefault, scanRowsMax } from '../../src/base/limits.js';
 import type { ExpiryFilter } from './expiry_filter.js';
@@ -38,22 +39,28 @@ export async function scanShardEncoded(engine: Engine, request: ShardScan): Prom
   const { shard, expiry, scan, locks, inOrder = false } = request;
   const keys = new ShardKeys(shard);
   const { start, end } = keys.scanRange(scan);
-  const { reverse, keysOnly, countOnly = false, countBelow } = scan;
+  const { reverse, keysOnly, countOnly = false, countBelow = noKey } = scan;
+  const encode = (page: RowsResult): Buffer =>
+    encodeRowsResult(countOnly ? { ...page, rows: [], count: countRowsBelow(page.rows, countBelow) } : page);
   const isFiltered = keys.hashed && scan.prefix.length > 0;
-  if (keysOnly || countOnly || isFiltered || locks?.isEmpty === false || Buffer.compare(start, end) >= 0) {
+  if (isFiltered || locks?.isEmpty === false || Buffer.compare(start, end) >= 0) {
     const page = await scanShard(engine, request);
-    if (page === 'overtaken' || !('rows' in page)) return page;
-    return encodeRowsResult(countOnly ? { ...page, rows: [], count: countRowsBelow(page.rows, countBelow) } : page);
+    return page === 'overtaken' || !('rows' in page) ? page : encode(page);
   }
   const limit = Math.min(pageRows(scan), scanStepRowsMax);
   const options = { start, end, limit, maxBytes: scanBytesMax, reverse, userKeyAt: keys.userKeyAt, inOrder };
   const lockPuts = locks?.putCount;
-  const { body, mayExpire: hasExpiry, isLate } = await scanEncoded(engine, options);
+  const reading = scanEncoded(engine, keysOnly ? { ...options, valueBytesMax: rowHeaderBytesMax } : options);
+  const { body, mayExpire: hasExpiry, isLate } = await reading;
   if (isLate && (hasExpiry || locks?.putCount !== lockPuts)) return 'overtaken';
-  if (!hasExpiry) return body;
+  const isAllBelow = countBelow.length === 0 || (!keys.hashed && end.compare(keys.engineKey(countBelow)) <= 0);
+  if (!hasExpiry && countOnly && isAllBelow) return toCountResult(body);
+  if (!hasExpiry && !countOnly && !keysOnly) return body;
   const page = decodeRowsResult(body);
   const rows = page.rows.filter(({ row }) => !expiry.hasExpired(row));
-  return rows.length === page.rows.length ? body : encodeRowsResult({ ...page, rows });
+  if (countOnly) return encode({ ...page, rows });
+  if (keysOnly) return encode({ ...page, rows: rows.map(({ key, row }) => ({ key, row: sliceRowHeader(row) })) });
+  return rows.length === page.rows.length ? body : encode({ ...page, rows });
 }
 
 function pageRows({ limit }: ScanOp): number {

@@ -342,6 +342,16 @@ function testViews(test: Define): void {
     t.equal((await valueIn(view, bytes(numbered(17))))?.toString(), '17');
     t.equal((await valueIn(view, bytes(numbered(2_500))))?.toString(), '2500');
     t.equal(await valueIn(view, bytes('absent')), null);
+    const numbers = Array.from({ length: 50 }, (_, at) => (at * 2_500) % 3_010);
+    const keys = [bytes(`${numbered(5)}a`), ...numbers.map((number) => bytes(numbered(number)))];
+    const expected = [undefined, ...numbers.map((number) => (number < 3_000 ? String(number) : undefined))];
+    const getTexts = async (bytesMax: number): Promise<(string | undefined)[]> =>
+      (await view.getMany(keys, bytesMax)).map((value) => value?.toString());
+    const firstPage = await view.scan({ ...all(), limit: 10 });
+    t.strictSame(await getTexts(1_000), expected);
+    t.strictSame(await getTexts(1), expected.slice(0, 3), 'the result ends after the value that exceeds the limit');
+    const rest = await view.scan({ ...all(), start: Buffer.concat([bytes(numbered(9)), Buffer.of(0)]) });
+    t.equal(firstPage.rows.length + rest.rows.length, 3_000, 'gets do not disturb a scan');
     t.equal((await view.scan(all())).rows.length, 3_000);
     t.equal((await scan(engine)).rows.length, 1_000);
     await view.close();

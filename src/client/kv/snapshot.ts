@@ -1,9 +1,7 @@
 import { revisionText } from '../../net/wire/row_codec.js';
 import * as check from '../core/arguments.js';
 import type { OperationOptions, WaitLimits } from '../core/arguments.js';
-import { forEachBounded } from '../core/bounded.js';
 import { invalidArgument } from '../errors.js';
-import { snapshotGetsMax } from '../core/history/limits.js';
 import type { ReadSnapshot } from '../core/history/read_snapshot.js';
 import { type MaybeEntry, decodeMaybeEntry, type Revision, type Scope } from './entry.js';
 import type { Key, KeyRange } from './key_codec.js';
@@ -59,14 +57,18 @@ export class Snapshot<V = unknown> implements AsyncDisposable {
   }
 
   /** Reads several entries, and returns them in the order of `keyList`. */
-  async getMany<T extends V = V>(keyList: readonly Key[], options?: OperationOptions): Promise<MaybeEntry<T>[]> {
+  async getMany<T extends V = V>(
+    keyList: readonly Key[],
+    options: OperationOptions = check.noOptions,
+  ): Promise<MaybeEntry<T>[]> {
     const isList: boolean = Array.isArray(keyList);
     if (!isList) throw invalidArgument('keys', 'WRONG_TYPE', 'getMany() takes an array of keys');
-    const entries = new Array<MaybeEntry<T>>(keyList.length);
-    await forEachBounded(keyList.entries(), snapshotGetsMax, async ([at, key]) => {
-      entries[at] = await this.get<T>(key, options);
-    });
-    return entries;
+    check.checkOptionNames(options, check.writeOptionNames);
+    const { client, keys } = this.#scope;
+    const wanted = [...keyList];
+    const encoded = wanted.map((key) => check.validateKey(keys.encode(key)));
+    const found = await client.pending.follow(this.#source.getEntries(encoded, this.#toLimits(options)));
+    return wanted.map((key, at) => decodeMaybeEntry(this.#scope, key, found[at] ?? null));
   }
 
   /** Lists the entries of a range in key order. `{}` selects all. Pages are fetched as you iterate. */

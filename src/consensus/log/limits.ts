@@ -6,6 +6,10 @@ const MiB = 1024 * KiB;
 
 /** The segment size. It balances rare rollovers, which cost four syncs each, against early recycling. */
 export const segmentBytesDefault = 64 * MiB;
+/** The size of a new log's segments, unless a smaller one is configured. An idle server then takes little space. */
+export const firstSegmentBytes = 8 * MiB;
+/** A log that fills a segment faster than this doubles the size of new segments, up to the configured size. */
+export const segmentGrowthMs = 600_000;
 /** The smallest supported segment size, used by tests. */
 export const segmentBytesMin = 4 * KiB;
 /** Recently written log bytes kept in memory for followers and the apply loop. */

@@ -15,7 +15,7 @@ import {
   frameHeaderBytes,
   frameOverheadBytes,
 } from './format.js';
-import { batchBytesBounds, syncSamplesMax, syncSecondsBounds } from './limits.js';
+import { batchBytesBounds, segmentGrowthMs, syncSamplesMax, syncSecondsBounds } from './limits.js';
 import { RaftLogError } from './log_error.js';
 import { putVarint, tableItemBytesMax } from './record_codec.js';
 import type { EntryAccess } from './segmented_group.js';
@@ -92,6 +92,8 @@ export class LogWriter {
   #open: WriteBatch | null = null;
   #writing: WriteBatch | null = null;
   #startedMs = 0;
+  /** When the writer began to fill `writtenSegment`. */
+  #rolledAtMs: number;
   /** Sorted by sequence number. */
   readonly #waiters: Waiter[] = [];
 
@@ -101,6 +103,7 @@ export class LogWriter {
     this.#nextSequence = nextSequence;
     this.#parts = parts;
     this.writtenSegment = table.last;
+    this.#rolledAtMs = parts.runtime.nowMs();
     this.nextSegment = parts.files.plan(this.writtenSegment, 0);
   }
 
@@ -204,7 +207,7 @@ export class LogWriter {
   #segmentFor(bytes: number): Segment {
     let segment = this.#table.last;
     while (segment.freeBytes < bytes) {
-      segment = this.nextSegment ?? this.#parts.files.plan(segment, bytes);
+      segment = this.nextSegment ?? this.#parts.files.plan(segment, bytes, { grows: true });
       this.nextSegment = null;
       this.#table.push(segment);
     }
@@ -278,8 +281,11 @@ export class LogWriter {
       await this.writtenSegment.openFile().writeThrough([seal], this.writtenSegment.tail);
       this.writtenSegment = next;
     }
+    const nowMs = this.#parts.runtime.nowMs();
+    const grows = nowMs - this.#rolledAtMs < segmentGrowthMs;
+    this.#rolledAtMs = nowMs;
     if (this.nextSegment === null && this.writtenSegment === this.#table.last)
-      this.nextSegment = this.#parts.files.plan(this.writtenSegment, 0);
+      this.nextSegment = this.#parts.files.plan(this.writtenSegment, 0, { grows });
     this.#write(batch);
   }
 

@@ -272,6 +272,22 @@ export function decodeNextKey(body: Buffer): Buffer {
   return emptyBytes;
 }
 
+/** Returns a RowsResult that has the number of a page's rows instead of them. @throws WireError */
+export function toCountResult(body: Buffer): Buffer {
+  const reader = new Reader(body);
+  let count = 0;
+  let nextKey = emptyBytes;
+  let more = false;
+  while (reader.more()) {
+    const tag = reader.tag();
+    if (tag === rowsTag) count++;
+    if (tag === rowsMoreTag) more = reader.bool();
+    else if (tag === rowsNextKeyTag) nextKey = reader.bytes();
+    else reader.skip(tag);
+  }
+  return encodeRowsResult({ rows: [], more, nextKey, count });
+}
+
 /** @throws WireError */
 export function decodeRowsResult(body: Buffer): RowsResult {
   const reader = new Reader(body);

@@ -168,7 +168,7 @@ constexpr napi_type_tag attachmentTag = {0x736b657272792061, 0x74746163686d656e}
 
 struct Call {
   napi_env env;
-  napi_value arguments[9];
+  napi_value arguments[11];
 
   /** The result is valid while JavaScript keeps the buffer. */
   Slice bytes(napi_value value) const {
@@ -466,6 +466,7 @@ std::chrono::nanoseconds readClock() {
 napi_value encodePage(const Call& call) {
   const bool reverse = call.flag(3);
   const size_t limit = call.count(4), maxBytes = call.count(5), userKeyAt = call.count(6);
+  const size_t valueBytesMax = call.count(9), cutBytesMax = call.count(10);
   rocksdb::ReadOptions options;
   options.max_skippable_internal_keys = call.count(7);
   options.readahead_size = call.count(8);
@@ -485,8 +486,11 @@ napi_value encodePage(const Call& call) {
   page.bytes.clear();
   string last;
   bool mayExpire = false;
-  for (size_t rows = 0, bytes = 0; iterator.Valid() && rows < limit && bytes < maxBytes; rows++) {
-    const Slice key = iterator.key(), userKey = withoutPrefix(key, userKeyAt), value = iterator.value();
+  size_t bytes = 0, cutBytes = 0;
+  for (size_t rows = 0; iterator.Valid() && rows < limit && bytes < maxBytes && cutBytes < cutBytesMax; rows++) {
+    const Slice key = iterator.key(), userKey = withoutPrefix(key, userKeyAt), whole = iterator.value();
+    const Slice value(whole.data(), std::min(whole.size(), valueBytesMax));
+    if (value.size() < whole.size()) cutBytes += whole.size();
     if (rows == 0) reservePage(page.bytes, key.size() + value.size() + 1, limit, maxBytes);
     putHeader(page.bytes, rowsTag, fieldSize(userKey) + fieldSize(value));
     putField(page.bytes, rowKeyTag, userKey);

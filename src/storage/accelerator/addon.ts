@@ -57,6 +57,8 @@ export interface Addon {
     userKeyAt: number,
     skippedMax: number,
     readAheadBytes: number,
+    valueBytesMax: number,
+    cutBytesMax: number,
   ): [body: Buffer, mayExpire: number, more: number, lastKeyLatin1: string, seekNs: number] | undefined;
   /** The keys have the layout of packBuffers(). Returns undefined as encodePage() does. */
   listKeys(

@@ -7,6 +7,7 @@ import {
   acceleratedGetThreadsMax,
   acceleratedReadAheadBytes,
   blobFileBytes,
+  cutPageBytesMax,
   readAheadRowsMin,
   readWindowBytesMin,
   scanCheckpointStride,
@@ -51,8 +52,9 @@ export class NativeAccelerator implements Accelerator {
   }
 
   encodePage(options: EncodedScan, emptySpans: Pick<EmptySpans, 'firstGap'>): AcceleratedPage | null {
-    const { reverse, limit, maxBytes, userKeyAt } = options;
-    if ((options.valueBytesMax ?? Infinity) !== Infinity) return null;
+    const { reverse, limit, maxBytes, userKeyAt, valueBytesMax = Infinity } = options;
+    // RocksDB's own iterator would read the blob of every key.
+    if (valueBytesMax === 0) return null;
     const { start, end, isLast } = emptySpans.firstGap(rowBounds(options.start, options.end), reverse);
     if (Buffer.compare(start, end) >= 0) return null;
     const readAhead = limit >= readAheadRowsMin ? acceleratedReadAheadBytes : 0;
@@ -67,6 +69,8 @@ export class NativeAccelerator implements Accelerator {
         userKeyAt,
         scanCheckpointStride,
         readAhead,
+        Math.min(valueBytesMax, Number.MAX_SAFE_INTEGER),
+        cutPageBytesMax,
       ),
     );
     if (page === undefined) return null;

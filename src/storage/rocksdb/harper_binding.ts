@@ -231,6 +231,7 @@ class Connection implements Database {
     cursor.seek(lowestKey, afterAllKeys);
     return {
       seek: (start, end) => cursor.seek(start, end),
+      readNow: (rowsMax) => translateErrors(() => cursor.readAndSuspend(rowsMax)),
       read: (rowsMax) => runLater(() => cursor.readAndSuspend(rowsMax)),
       close: () => {
         cursor.close();

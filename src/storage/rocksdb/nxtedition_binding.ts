@@ -160,6 +160,7 @@ class NxteditionDatabase implements Database {
     });
     return {
       seek: (start) => translateErrors(() => native.iterator_seek(iterator, start)),
+      readNow: (rowsMax) => translateErrors(() => native.iterator_nextv_sync(iterator, rowsMax)),
       read: (rowsMax) =>
         (avoidsPool ? this.#readLater(iterator, rowsMax) : this.#readInPool(iterator, rowsMax)).catch(rethrow),
       close: () => native.iterator_close(iterator),

@@ -88,6 +88,7 @@ export interface ViewCursor {
   /** The reads that follow may finish at `end`, or continue beyond it. */
   seek(start: Buffer, end: Buffer): void;
   read(rowsMax: number): Promise<CursorRows>;
+  readNow(rowsMax: number): CursorRows;
   close(): void;
 }
 
@@ -118,8 +119,6 @@ export interface StorageSettings {
   readonly pausesCompactions?: boolean;
   /** Syncs and reads views on the storage thread, instead of in libuv's pool. Default false. */
   readonly avoidsPool?: boolean | undefined;
-  /** Frees the space that RocksDB reserves for its first WAL file. Default false. */
-  readonly releasesWalSpace?: boolean | undefined;
 }
 
 const cacheBytesMax = 0xffffffff;

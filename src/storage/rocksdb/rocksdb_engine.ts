@@ -85,7 +85,6 @@ export async function openRocksdbEngine(options: RocksdbEngineOptions): Promise<
       blobBytesMin: options.blobBytesMin,
       clock: options.clock ?? 'real',
       avoidsPool: options.avoidsPool,
-      releasesWalSpace: options.releasesWalSpace,
     },
     name: 'skerry-storage',
   });
@@ -213,6 +212,8 @@ class RocksdbEngine extends UncachedEngine implements Engine, PageEncoder {
   async openView(): Promise<EngineView> {
     const view = await this.#request({ kind: 'openView' }, null, ({ id }) => id);
     return {
+      getMany: (keys, bytesMax) =>
+        this.#request({ kind: 'getInView', view, bytesMax }, keys, ({ packed }) => unpackBuffers(packed)),
       scan: (options) => this.#scanView(view, { ...options, reverse: false }),
       pack: ({ start, end, chunkBytes, ...limits }) => {
         assertScan({ start, end, ...limits, reverse: false });

@@ -42,6 +42,8 @@ export type StorageCall =
     }
   /** Sends the keys. */
   | { readonly kind: 'getMany'; readonly bytesMax: number }
+  /** Sends the keys. */
+  | { readonly kind: 'getInView'; readonly view: number; readonly bytesMax: number }
   /** Sends start and end. View 0 is the live data. */
   | { readonly kind: 'scan'; readonly view: number; readonly limits: Omit<RangeScan, 'start' | 'end'> }
   /** Sends start and end. */
@@ -79,6 +81,7 @@ interface Packed {
 interface ReplyBodies {
   /** Packs the values. */
   readonly getMany: Packed;
+  readonly getInView: Packed;
   /** Packs alternating keys and values. */
   readonly scan: Packed & Omit<RangePage, 'rows'>;
   /** The memory is the body of the page. */

@@ -1,3 +1,4 @@
+import { setImmediate as nextIteration } from 'node:timers/promises';
 import { AssertionError } from '../../base/assert.js';
 import { isBelow, keyAfter } from '../../model/encoded_key.js';
 import type { PackingView } from '../accelerator/accelerator.js';
@@ -14,6 +15,7 @@ import {
   sizeSliceRows,
   slowStepMs,
   slowStepMsMax,
+  viewGetsPerSlice,
   viewSliceBytes,
   viewSliceRows,
 } from '../limits.js';
@@ -199,6 +201,33 @@ export class RocksdbView {
     this.#emptySpans = emptySpans.copy();
     this.#cursor = db.openView(viewSliceBytes, avoidsPool);
     this.#packer = avoidsPool ? undefined : db.accelerator?.openView();
+  }
+
+  getMany(keys: readonly Buffer[], bytesMax: number): Promise<(Buffer | null)[]> {
+    return this.#inOrder(() => this.#readValues(keys, bytesMax));
+  }
+
+  /** A seek reads the disk on this thread anyway, so only the trip to the pool is saved by reading the row here. */
+  async #readValues(keys: readonly Buffer[], bytesMax: number): Promise<(Buffer | null)[]> {
+    this.#leftover = null;
+    await this.#discardAhead();
+    const values: (Buffer | null)[] = [];
+    let bytes = 0;
+    for (const key of keys) {
+      if (values.length > 0 && values.length % viewGetsPerSlice === 0) await nextIteration();
+      const value = this.#readValue(key);
+      values.push(value);
+      bytes += value?.length ?? 0;
+      if (bytes > bytesMax) break;
+    }
+    return values;
+  }
+
+  #readValue(key: Buffer): Buffer | null {
+    if (!this.#emptySpans.skipUp(key).equals(key)) return null;
+    this.#cursor.seek(key, keyAfter(key));
+    const [found, value = emptyBuffer] = this.#cursor.readNow(1).rows;
+    return found?.equals(key) === true ? value : null;
   }
 
   scan(options: RangeScan): Promise<RangePage> {

@@ -106,7 +106,8 @@ class Storage {
   #readKeys = 0;
   readonly #syncs: number[] = [];
   #isSyncing = false;
-  #mustReleaseWalSpace: boolean;
+  /** Only the first WAL file gives up its space, so that a server with little data takes little. */
+  #mustReleaseWalSpace = true;
   readonly #avoidsPool: boolean;
   readonly #clock: StorageClock;
   readonly #neededFiles: NeededFiles;
@@ -114,12 +115,11 @@ class Storage {
 
   constructor(opened: OpenedDatabase, readers: ReaderPool, clock: StorageClock, settings: ThreadSettings) {
     const { db, isNew, openDatabase } = opened;
-    const { path: directory, alwaysUsesReaders = false, releasesWalSpace = false, avoidsPool = false } = settings;
+    const { path: directory, alwaysUsesReaders = false, avoidsPool = false } = settings;
     const { blobBytesMin = blobBytesMinDefault, compression = false, backgroundJobs = 2 } = settings;
     this.#db = db;
     this.#directory = directory;
     this.#readers = readers;
-    this.#mustReleaseWalSpace = releasesWalSpace;
     this.#avoidsPool = avoidsPool;
     this.#clock = clock;
     this.#neededFiles = new NeededFiles(directory, () => db.listFiles());
@@ -197,6 +197,11 @@ class Storage {
       case 'getMany':
         this.#flushWrites();
         this.#queueGet(id, buffers, call.bytesMax);
+        return;
+      case 'getInView':
+        this.#readView(id, call.view, async (view) => ({
+          packed: packBuffers(await view.getMany(buffers, call.bytesMax)),
+        }));
         return;
       case 'scan': {
         const options = { ...call.limits, start, end };
@@ -497,7 +502,11 @@ class Storage {
   }
 
   /** Reads a page of a view concurrently with other requests. */
-  #readView(id: number, viewId: number, read: (view: RocksdbView) => Promise<ReplyBody<'scan' | 'pack'>>): void {
+  #readView(
+    id: number,
+    viewId: number,
+    read: (view: RocksdbView) => Promise<ReplyBody<'getInView' | 'scan' | 'pack'>>,
+  ): void {
     const view = this.#views.get(viewId);
     if (this.#failure !== null) this.#finish(id);
     else if (view === undefined) this.#replyWithError(id, new EngineError('closed', 'the view is closed'));

@@ -383,7 +383,7 @@ export class MockServers {
       .filter(({ key }) => request?.$case === 'read' && inRange(key, startKey, endKey))
       .filter(({ key }) => decodeKey(this.partitioning, key).subarray(0, prefix.length).equals(prefix))
       .sort((a, b) => a.key.compare(b.key));
-    const value = { revision: 1, spans: [{ startKey, endKey }], rows, nextKey: endKey, count: 0 };
+    const value = { revision: 1, spans: [{ startKey, endKey }], rows, nextKey: endKey, count: 0, keyRows: [] };
     return { $case: 'readSnapshot', value };
   }
 

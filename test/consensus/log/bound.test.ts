@@ -1,7 +1,8 @@
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
+import { nodeRuntime } from '../../../src/base/node_runtime.js';
 import { Prng } from '../../../src/base/prng.js';
-import { reserveSegments } from '../../../src/consensus/log/limits.js';
+import { firstSegmentBytes, reserveSegments, segmentGrowthMs } from '../../../src/consensus/log/limits.js';
 import type { RaftLogError } from '../../../src/consensus/log/log_error.js';
 import type { LogRecord, RaftLog } from '../../../src/consensus/log/raft_log.js';
 import { MemoryDisk } from '../../../src/testing/simulated/memory_disk.js';
@@ -157,6 +158,31 @@ furtherTest(t, 'garbage collection of a segment full of tiny entries yields to t
   const moved = log.stats().syncs - batches - 72;
   t.ok(moved >= 3, `the entries were moved in ${moved} batches`);
   t.equal((await readAll(log, 1)).length, 50_000);
+  await log.close();
+});
+
+t.test('segments start small, and grow to the configured size only while they fill quickly', async (t) => {
+  const runtime = nodeRuntime();
+  let nowMs = 0;
+  const segmentBytes = 3 * firstSegmentBytes;
+  const log = await openLog(new MemoryDisk(), {
+    segmentBytes,
+    runtime: Object.assign(runtime, { nowMs: () => nowMs }),
+  });
+  await log.write([create(1)]);
+  const data = Buffer.alloc(firstSegmentBytes / 8);
+  let index = 0;
+  /** Fills a segment in this time, and returns the size of the next one that is prepared, in first segments. */
+  const fillSegment = async (durationMs: number): Promise<number> => {
+    const { segments, diskBytes } = log.stats();
+    nowMs += durationMs;
+    while (log.stats().segments === segments) await log.write([append(1, entry(++index, 1, data))]);
+    return (log.stats().diskBytes - diskBytes) / firstSegmentBytes;
+  };
+  t.equal(log.stats().diskBytes, 2 * firstSegmentBytes);
+  const sizes: number[] = [];
+  for (const durationMs of [segmentGrowthMs, 1, 1, 1]) sizes.push(await fillSegment(durationMs));
+  t.strictSame(sizes, [1, 2, 3, 3]);
   await log.close();
 });
 

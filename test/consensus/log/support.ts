@@ -1,6 +1,7 @@
 import { silentLogger } from '../../../src/base/logger.js';
 import { nodeRuntime } from '../../../src/base/node_runtime.js';
 import { must } from '../../../src/base/assert.js';
+import type { Runtime } from '../../../src/base/runtime.js';
 import type { Disk } from '../../../src/base/disk.js';
 import type { LogEntry } from '../../../src/raft/message.js';
 import { type LogRecord, openRaftLog, type RaftLog } from '../../../src/consensus/log/raft_log.js';
@@ -8,6 +9,7 @@ import { type LogRecord, openRaftLog, type RaftLog } from '../../../src/consensu
 export const directory = '/data/raftlog';
 
 export interface OpenOptions {
+  readonly runtime?: Runtime;
   readonly segmentBytes?: number;
   readonly cacheBytesMax?: number;
   readonly logBytesMax?: number;

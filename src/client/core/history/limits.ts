@@ -42,5 +42,8 @@ export const snapshotRetryDelays: DelayBounds = { firstMs: 10, maxMs: 500 };
  * disk.
  */
 export const snapshotUnusedMsMax = 10 * 60_000;
-/** Keys that getMany() reads from a snapshot at a time. */
-export const snapshotGetsMax = 32;
+/** The keys of one request to a snapshot. Their bytes stay well below the limit of a generated message. */
+export const snapshotGetKeysMax = 256;
+export const snapshotGetBytesMax = 64 * 1024;
+/** The keys that one call reads from a snapshot at a time. */
+export const snapshotGetsMax: number = 4 * snapshotGetKeysMax;

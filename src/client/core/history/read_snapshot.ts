@@ -1,3 +1,5 @@
+import { must } from '../../../base/assert.js';
+import { firstIndex } from '../../../base/first_index.js';
 import { backoffMs } from '../../../base/backoff.js';
 import { scanRowsDefault, scanRowsMax, viewIdleMs } from '../../../base/limits.js';
 import { decodeKey, encodeKey, inRange, keyAfter, type KeySpan, noKey, spanFrom } from '../../../model/encoded_key.js';
@@ -14,7 +16,14 @@ import { stepThroughSpan } from '../router/span_steps.js';
 import { invalidArgument, SkerryError } from '../../errors.js';
 import { countedShardsMax } from '../../limits.js';
 import { callShards, callStore, hasReason, highest, isTransient, type Selection } from './history_calls.js';
-import { snapshotRetryDelays, snapshotStoreTimeoutMs, snapshotUnusedMsMax, slowStoreWaitMs } from './limits.js';
+import {
+  snapshotGetsMax,
+  snapshotRetryDelays,
+  snapshotStoreTimeoutMs,
+  snapshotUnusedMsMax,
+  slowStoreWaitMs,
+} from './limits.js';
+import { SnapshotGets } from './snapshot_gets.js';
 import { CallAbort } from '../call_abort.js';
 
 export interface SnapshotScan extends Selection {
@@ -23,12 +32,13 @@ export interface SnapshotScan extends Selection {
   readonly keysOnly: boolean;
   /** See ReadSnapshotOp. */
   readonly countBelow?: Buffer;
+  readonly keys?: readonly Buffer[];
 }
 
 /** One store's part of the snapshot. */
 interface Source {
   readonly storeId: number;
-  /** The spans that it can serve. Empty until it has sealed them, and after it has lost them. */
+  /** The spans that it can serve, in key order. Empty until it has sealed them, and after it has lost them. */
   spans: readonly KeySpan[];
 }
 
@@ -61,6 +71,7 @@ export class ReadSnapshot {
   readonly #registry: Set<ReadSnapshot>;
   /** In the order of preference. */
   #sources: Source[] = [];
+  readonly #gets = new SnapshotGets((keys, limits) => this.#readKeys(keys, limits));
   #renewal: TimerHandle | null = null;
   #usedAtMs: number;
   /** Why reads fail, or null while the snapshot is open. */
@@ -126,10 +137,12 @@ export class ReadSnapshot {
     await callShards(core, this.#span, { $case: 'close', value: this.revision }, limits);
     const sealing = this.#sources.map(async (source) => {
       const spans = (await callSource(source, { $case: 'seal', value: this.revision }))?.spans ?? [];
-      source.spans = spans.map(({ startKey, endKey }) => ({
-        startKey: Buffer.from(startKey),
-        endKey: Buffer.from(endKey),
-      }));
+      source.spans = spans
+        .map(({ startKey, endKey }) => ({
+          startKey: Buffer.from(startKey),
+          endKey: Buffer.from(endKey),
+        }))
+        .sort((a, b) => a.startKey.compare(b.startKey));
       if (spans.length === 0) this.#drop(source);
     });
     // The remaining replicas are sealed in the background.
@@ -159,13 +172,7 @@ export class ReadSnapshot {
   async *pages(scan: SnapshotScan, limits: WaitLimits): AsyncGenerator<readonly SnapshotRow[], void, undefined> {
     const { startKey, endKey } = this.#span;
     const endsInside = endKey.length === 0 || (scan.endKey.length > 0 && scan.endKey.compare(endKey) <= 0);
-    if (scan.startKey.compare(startKey) < 0 || !endsInside) {
-      throw invalidArgument(
-        'range',
-        'OUTSIDE_SNAPSHOT',
-        'the keys are outside the range for which the snapshot was taken',
-      );
-    }
+    if (scan.startKey.compare(startKey) < 0 || !endsInside) throw outsideSnapshotError();
     let remaining = scan.limit;
     const fetch = (span: KeySpan): Promise<ReadSnapshotResult> =>
       this.#readPage({ ...scan, ...span }, Math.min(scan.pageSize, remaining), limits);
@@ -202,11 +209,39 @@ export class ReadSnapshot {
     }
   }
 
-  async getEntry(userKey: Buffer, limits: WaitLimits): Promise<DecodedRow | null> {
-    const startKey = this.#core.encodedKey(userKey);
-    const scan = { startKey, endKey: keyAfter(startKey), prefix: noKey, limit: 1, pageSize: 1, keysOnly: false };
-    const [found] = (await Array.fromAsync(this.pages(scan, limits))).flat();
-    return found === undefined ? null : decodeRow(Buffer.from(found.row));
+  /** Concurrent calls share their requests. */
+  getEntry(userKey: Buffer, limits: WaitLimits): Promise<DecodedRow | null> {
+    const key = this.#core.encodedKey(userKey);
+    if (!inRange(key, this.#span.startKey, this.#span.endKey)) return Promise.reject(outsideSnapshotError());
+    return this.#gets.get(key, this.#findSources(key)[0]?.storeId ?? 0, limits);
+  }
+
+  /** Returns the entries in the order of the keys. */
+  async getEntries(userKeys: readonly Buffer[], limits: WaitLimits): Promise<(DecodedRow | null)[]> {
+    const rows: (DecodedRow | null)[] = [];
+    for (let at = 0; at < userKeys.length; at += snapshotGetsMax) {
+      const some = userKeys.slice(at, at + snapshotGetsMax);
+      rows.push(...(await Promise.all(some.map((key) => this.getEntry(key, limits)))));
+    }
+    return rows;
+  }
+
+  /** Returns the rows of the first keys, and at least one. */
+  async #readKeys(keys: readonly Buffer[], limits: WaitLimits): Promise<(DecodedRow | null)[]> {
+    const startKey = must(keys[0], 'a key');
+    const scan = { startKey, endKey: keyAfter(startKey), prefix: noKey, limit: 1, pageSize: 1, keysOnly: false, keys };
+    const { keyRows, rows } = await this.#readPage(scan, 1, limits);
+    // A store of the previous release scans the span of the first key.
+    const found = keyRows.length > 0 ? keyRows : [rows[0]?.row ?? noKey];
+    return found.map((row) => (row.length === 0 ? null : decodeRow(Buffer.from(row))));
+  }
+
+  /** Returns the stores that can serve a key, in the order of preference. */
+  #findSources(key: Buffer): Source[] {
+    return this.#sources.filter(({ spans }) => {
+      const span = spans[firstIndex(spans.length, (at) => must(spans[at], 'a span').startKey.compare(key) > 0) - 1];
+      return span !== undefined && inRange(key, span.startKey, span.endKey);
+    });
   }
 
   /** Counts the entries whose user keys are below `countBelow`, or all if that is empty. */
@@ -233,9 +268,7 @@ export class ReadSnapshot {
     for (let attempt = 0; ; attempt++) {
       if (this.#closeReason !== null) throw this.#closeReason;
       this.#usedAtMs = runtime.nowMs();
-      const [source, other] = this.#sources.filter(({ spans }) =>
-        spans.some(({ startKey, endKey }) => inRange(scan.startKey, startKey, endKey)),
-      );
+      const [source, other] = this.#findSources(scan.startKey);
       if (source === undefined) throw snapshotLostError('the stores that held some of its keys were restarted');
       const timeoutMs = other === undefined ? limits.time.timeoutMs : snapshotStoreTimeoutMs * (attempt + 1);
       try {
@@ -291,6 +324,7 @@ export class ReadSnapshot {
       prefix,
       keysOnly,
       countBelow: scan?.countBelow,
+      keys: [...(scan?.keys ?? [])],
       isBrief: this.#isBrief,
       request,
     };
@@ -333,6 +367,14 @@ function cannotOpen(failures: readonly unknown[]): unknown {
   const causes = 'too many were being opened, shards were changing or stores were unavailable';
   const message = `a snapshot for this read could not be opened in time, because ${causes}: try again`;
   return new SkerryError('DEADLINE_EXCEEDED', message, { retryable: true, cause: failures[0] });
+}
+
+function outsideSnapshotError(): SkerryError {
+  return invalidArgument(
+    'range',
+    'OUTSIDE_SNAPSHOT',
+    'the keys are outside the range for which the snapshot was taken',
+  );
 }
 
 function snapshotLostError(reason: string): SkerryError {

@@ -8,7 +8,7 @@ import { isInCallback } from '../nested_writes.js';
 import { type BatchContext, batchGet, type BatchItem, type KeysResponse, toBatchItem } from '../router/batch.js';
 import { acceptsOldData, consistencyLinearizable } from '../router/consistency.js';
 import { coveringSpan } from '../transactions/commit_plan.js';
-import { rollBackRows, withSnapshot } from './brief_snapshot.js';
+import { withSnapshot } from './brief_snapshot.js';
 
 /** Each start of a store adds a stamp source. Above this number they are all forgotten, which costs a second round. */
 const knownStampsMax = 4_096;
@@ -92,9 +92,7 @@ function readSnapshot(
 ): Promise<Entries> {
   const span = coveringSpan(items.map(({ encodedKey }) => encodedKey));
   const limits = { time: { timeoutMs: Infinity, endMs: context.deadlineMs }, signal: context.signal };
-  return withSnapshot(context.core, span, limits, async (snapshot) =>
-    rollBackRows(snapshot, keys, await readKeysByShard(context, keys), limits),
-  );
+  return withSnapshot(context.core, span, limits, (snapshot) => snapshot.getEntries(keys, limits));
 }
 
 /** Reads each shard at an instant of its own. */

@@ -11,7 +11,7 @@ import { acceptsOldData } from '../router/consistency.js';
 import { type CountRequest, countSpan } from '../router/range_count.js';
 import { fetchPage, type PageMarks, scanPages, toScanRequest } from '../router/range_scan.js';
 import type { ScanPage } from '../router/repeatable_operations.js';
-import { rollBackRows, withSnapshot } from './brief_snapshot.js';
+import { withSnapshot } from './brief_snapshot.js';
 import { readKeysByShard } from './instant_keys.js';
 
 /** Reads a range forwards. The time limits and the consistency are those of the whole call. */
@@ -61,7 +61,7 @@ export async function readRangeAtInstant<T>(
   return withSnapshot(core, span, request, (snapshot) =>
     read({
       mayChange: false,
-      getEntries: async (keys) => rollBackRows(snapshot, keys, await getCurrent(keys), request),
+      getEntries: (keys) => snapshot.getEntries(keys, request),
       scanPages: (scan) => snapshot.scanPages(scan, request),
       count: (selection, below) => snapshot.count(selection, below, request),
     }),

@@ -8,7 +8,7 @@ import {
   segmentName,
   segmentSeed,
 } from '../format.js';
-import { fillSyncBytes, spareSegmentsMax } from '../limits.js';
+import { fillSyncBytes, firstSegmentBytes, spareSegmentsMax } from '../limits.js';
 
 const sizeAlignBytes = 4096;
 const fillBytes = 1024 * 1024;
@@ -200,19 +200,22 @@ export class SegmentFiles {
     return this.spares.length * this.#segmentBytes + this.recyclingBytes;
   }
 
-  /** Plans the segment after `previous`, large enough for `frameBytes`, and starts creating its file. */
-  plan(previous: Segment | null, frameBytes: number): Segment {
+  /**
+   * Plans the segment after `previous`, large enough for `frameBytes`, and starts creating its file. Up to the
+   * configured size, it is as large as `previous`, or twice as large with `grows`.
+   */
+  plan(previous: Segment | null, frameBytes: number, { grows = false } = {}): Segment {
     const sequence = (previous?.sequence ?? 0) + 1;
-    const size = this.sizeFor(frameBytes);
+    const wantedBytes = Math.max(firstSegmentBytes, (previous?.sizeBytes ?? 0) * (grows ? 2 : 1));
+    const size = Math.max(Math.min(wantedBytes, this.#segmentBytes), sizeOfSegmentWith(frameBytes));
     const segment = new Segment(sequence, previous?.end ?? 0, size, segmentSeed(this.logId, sequence));
     segment.ready = this.#enqueue(() => this.#prepare(segment));
     return segment;
   }
 
-  /** Size of the segment that a frame of this length would get. */
+  /** The largest size that the segment for a frame of this length can have. */
   sizeFor(frameBytes: number): number {
-    const needed = framesOffset + frameBytes + emptyFrameBytes;
-    return Math.max(this.#segmentBytes, Math.ceil(needed / sizeAlignBytes) * sizeAlignBytes);
+    return Math.max(this.#segmentBytes, sizeOfSegmentWith(frameBytes));
   }
 
   /** Turns an obsolete segment's file into a spare, or deletes it. */
@@ -298,4 +301,8 @@ export class SegmentFiles {
     await file.datasync();
     return { name, file };
   }
+}
+
+function sizeOfSegmentWith(frameBytes: number): number {
+  return Math.ceil((framesOffset + frameBytes + emptyFrameBytes) / sizeAlignBytes) * sizeAlignBytes;
 }

@@ -154,6 +154,11 @@ export interface ReadSnapshotOp {
   countBelow?: Uint8Array | undefined;
   /** With `open`: the snapshot serves a single call. Such snapshots have a limit of their own. */
   isBrief?: boolean | undefined;
+  /**
+   * With `read`: the encoded keys whose entries are wanted, from any replicas. The span must be that of the first key,
+   * which a store that does not know this field reads.
+   */
+  keys: Uint8Array[];
 }
 
 /** ReadSnapshotResult answers a ReadSnapshotOp. */
@@ -167,6 +172,8 @@ export interface ReadSnapshotResult {
   nextKey: Uint8Array;
   /** With count_below, the number of entries that were counted instead of returned. */
   count: number;
+  /** With `keys`, the rows of the first keys, or of all. That of a missing entry is empty. */
+  keyRows: Uint8Array[];
 }
 
 /** SealedSpan is the key range of one replica in a read snapshot. */
@@ -1137,6 +1144,7 @@ function createBaseReadSnapshotOp(): ReadSnapshotOp {
     keysOnly: false,
     countBelow: undefined,
     isBrief: undefined,
+    keys: [],
   };
 }
 
@@ -1182,6 +1190,9 @@ export const ReadSnapshotOp: MessageFns<ReadSnapshotOp> = {
     }
     if (message.isBrief !== undefined) {
       writer.uint32(104).bool(message.isBrief);
+    }
+    for (const v of message.keys) {
+      writer.uint32(114).bytes(v!);
     }
     return writer;
   },
@@ -1303,6 +1314,14 @@ export const ReadSnapshotOp: MessageFns<ReadSnapshotOp> = {
             message.isBrief = reader.bool();
             continue;
           }
+          case 14: {
+            if (tag !== 114) {
+              break;
+            }
+
+            message.keys.push(reader.bytes());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1360,12 +1379,13 @@ export const ReadSnapshotOp: MessageFns<ReadSnapshotOp> = {
     message.keysOnly = object.keysOnly ?? false;
     message.countBelow = object.countBelow ?? undefined;
     message.isBrief = object.isBrief ?? undefined;
+    message.keys = object.keys?.map((e) => e) || [];
     return message;
   },
 };
 
 function createBaseReadSnapshotResult(): ReadSnapshotResult {
-  return { revision: 0, spans: [], rows: [], nextKey: new Uint8Array(0), count: 0 };
+  return { revision: 0, spans: [], rows: [], nextKey: new Uint8Array(0), count: 0, keyRows: [] };
 }
 
 export const ReadSnapshotResult: MessageFns<ReadSnapshotResult> = {
@@ -1384,6 +1404,9 @@ export const ReadSnapshotResult: MessageFns<ReadSnapshotResult> = {
     }
     if (message.count !== 0) {
       writer.uint32(40).uint32(message.count);
+    }
+    for (const v of message.keyRows) {
+      writer.uint32(50).bytes(v!);
     }
     return writer;
   },
@@ -1441,6 +1464,14 @@ export const ReadSnapshotResult: MessageFns<ReadSnapshotResult> = {
             message.count = reader.uint32();
             continue;
           }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.keyRows.push(reader.bytes());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1463,6 +1494,7 @@ export const ReadSnapshotResult: MessageFns<ReadSnapshotResult> = {
     message.rows = object.rows?.map((e) => SnapshotRow.fromPartial(e)) || [];
     message.nextKey = object.nextKey ?? new Uint8Array(0);
     message.count = object.count ?? 0;
+    message.keyRows = object.keyRows?.map((e) => e) || [];
     return message;
   },
 };

@@ -24,6 +24,9 @@ await t.test('snapshots, feeds and history settings need their grants', async (t
   const snapshot = await world.resolve(ada.snapshot());
   t.equal((await world.resolve(snapshot.get('a1'))).value, 1);
   await denies('another key of a snapshot', () => snapshot.get('b1'));
+  const toCode = ({ code }: { code: string }): string => code;
+  const together = ['a0', 'b1', 'a1', 'b2'].map((key) => snapshot.get(key).then(({ value }) => value, toCode));
+  t.strictSame(await world.resolve(Promise.all(together)), [0, 'PERMISSION_DENIED', 1, 'PERMISSION_DENIED']);
   await denies('a wider list of a snapshot', () => snapshot.list({}).keys().next());
   await denies('a wider feed', () => take(ada.changes({}, { after }), 1));
   await denies('a wider initial snapshot', () => take(ada.changes({}, { snapshot: true }), 1));

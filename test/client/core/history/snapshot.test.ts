@@ -2,6 +2,7 @@ import t from 'tap';
 import { must } from '../../../../src/base/assert.js';
 import { viewIdleMs } from '../../../../src/base/limits.js';
 import { connect, type Entry, type Kv, type Snapshot } from '../../../../src/client/index.js';
+import { ReadSnapshots } from '../../../../store/history/read_snapshots.js';
 import { assertMatch, assertThrows } from '../../../support/assertions.js';
 import { errorOf } from '../../support/set_up.js';
 import { SimWorld } from '../../support/sim_world.js';
@@ -58,6 +59,27 @@ for (const [name, keyspace] of variants(
     t.equal(openSnapshots(world), 0);
   });
 
+  await world.test(t, `${name}: concurrent gets of a snapshot share requests, and see its transfers`, async (t, kv) => {
+    const stop = await transfer(kv);
+    const large = 'x'.repeat(600_000);
+    for (const key of ['large/0', 'large/1', 'large/2']) await kv.set(key, large);
+    const missing = Array.from({ length: 1_500 }, (_, at) => `missing/${at}`);
+    const requests = t.capture(ReadSnapshots.prototype, 'run', Reflect.get(ReadSnapshots.prototype, 'run'));
+    for (let i = 0; i < 5; i++) {
+      await using snapshot = await kv.snapshot();
+      const entries = await Promise.all(accounts.map((key) => snapshot.get<bigint>(key)));
+      t.equal(
+        entries.reduce((sum, { value }) => sum + (value ?? 0n), 0n),
+        await total(snapshot),
+      );
+      requests();
+      const values = (await snapshot.getMany(['large/0', 'large/1', ...missing, 'large/2'])).map(({ value }) => value);
+      t.ok(values.every((value, at) => value === (at < 2 || at === values.length - 1 ? large : null)));
+      t.ok(requests().length < 20);
+    }
+    await stop();
+  });
+
   await world.test(t, `${name}: a snapshot has the earlier writes and ignores later ones`, async (t, kv) => {
     const users = kv.at('{user}');
     const revision = await users.set([1], 'Ada');
@@ -99,6 +121,7 @@ await world.test(t, 'a snapshot is read in pages through splits, merges and the 
   for (const store of world.cluster.stores.slice(0, 2)) {
     store.kill();
     t.equal((await all(snapshot.list({}))).length, count);
+    t.notOk((await snapshot.getMany(accounts)).some(({ revision }) => revision === null));
     store.boot();
     await until(world, () => store.state === 'running');
   }

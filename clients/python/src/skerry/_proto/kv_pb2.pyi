@@ -1030,7 +1030,7 @@ class ReadChanges(_message.Message):
     def __init__(self, after: _Optional[int] = ..., position: _Optional[bytes] = ..., up_to: _Optional[int] = ..., wait_ms: _Optional[int] = ..., page_bytes: _Optional[int] = ..., timelines: _Optional[_Union[TimelineIds, _Mapping]] = ...) -> None: ...
 
 class ReadSnapshotOp(_message.Message):
-    __slots__ = ("snapshot_id", "keyspace_id", "start_key", "end_key", "prefix", "open", "seal", "read", "renew", "release", "keys_only", "count_below", "is_brief")
+    __slots__ = ("snapshot_id", "keyspace_id", "start_key", "end_key", "prefix", "open", "seal", "read", "renew", "release", "keys_only", "count_below", "is_brief", "keys")
     SNAPSHOT_ID_FIELD_NUMBER: _ClassVar[int]
     KEYSPACE_ID_FIELD_NUMBER: _ClassVar[int]
     START_KEY_FIELD_NUMBER: _ClassVar[int]
@@ -1044,6 +1044,7 @@ class ReadSnapshotOp(_message.Message):
     KEYS_ONLY_FIELD_NUMBER: _ClassVar[int]
     COUNT_BELOW_FIELD_NUMBER: _ClassVar[int]
     IS_BRIEF_FIELD_NUMBER: _ClassVar[int]
+    KEYS_FIELD_NUMBER: _ClassVar[int]
     snapshot_id: int
     keyspace_id: int
     start_key: bytes
@@ -1057,21 +1058,24 @@ class ReadSnapshotOp(_message.Message):
     keys_only: bool
     count_below: bytes
     is_brief: bool
-    def __init__(self, snapshot_id: _Optional[int] = ..., keyspace_id: _Optional[int] = ..., start_key: _Optional[bytes] = ..., end_key: _Optional[bytes] = ..., prefix: _Optional[bytes] = ..., open: _Optional[bool] = ..., seal: _Optional[int] = ..., read: _Optional[int] = ..., renew: _Optional[bool] = ..., release: _Optional[bool] = ..., keys_only: _Optional[bool] = ..., count_below: _Optional[bytes] = ..., is_brief: _Optional[bool] = ...) -> None: ...
+    keys: _containers.RepeatedScalarFieldContainer[bytes]
+    def __init__(self, snapshot_id: _Optional[int] = ..., keyspace_id: _Optional[int] = ..., start_key: _Optional[bytes] = ..., end_key: _Optional[bytes] = ..., prefix: _Optional[bytes] = ..., open: _Optional[bool] = ..., seal: _Optional[int] = ..., read: _Optional[int] = ..., renew: _Optional[bool] = ..., release: _Optional[bool] = ..., keys_only: _Optional[bool] = ..., count_below: _Optional[bytes] = ..., is_brief: _Optional[bool] = ..., keys: _Optional[_Iterable[bytes]] = ...) -> None: ...
 
 class ReadSnapshotResult(_message.Message):
-    __slots__ = ("revision", "spans", "rows", "next_key", "count")
+    __slots__ = ("revision", "spans", "rows", "next_key", "count", "key_rows")
     REVISION_FIELD_NUMBER: _ClassVar[int]
     SPANS_FIELD_NUMBER: _ClassVar[int]
     ROWS_FIELD_NUMBER: _ClassVar[int]
     NEXT_KEY_FIELD_NUMBER: _ClassVar[int]
     COUNT_FIELD_NUMBER: _ClassVar[int]
+    KEY_ROWS_FIELD_NUMBER: _ClassVar[int]
     revision: int
     spans: _containers.RepeatedCompositeFieldContainer[SealedSpan]
     rows: _containers.RepeatedCompositeFieldContainer[SnapshotRow]
     next_key: bytes
     count: int
-    def __init__(self, revision: _Optional[int] = ..., spans: _Optional[_Iterable[_Union[SealedSpan, _Mapping]]] = ..., rows: _Optional[_Iterable[_Union[SnapshotRow, _Mapping]]] = ..., next_key: _Optional[bytes] = ..., count: _Optional[int] = ...) -> None: ...
+    key_rows: _containers.RepeatedScalarFieldContainer[bytes]
+    def __init__(self, revision: _Optional[int] = ..., spans: _Optional[_Iterable[_Union[SealedSpan, _Mapping]]] = ..., rows: _Optional[_Iterable[_Union[SnapshotRow, _Mapping]]] = ..., next_key: _Optional[bytes] = ..., count: _Optional[int] = ..., key_rows: _Optional[_Iterable[bytes]] = ...) -> None: ...
 
 class ReleaseStep(_message.Message):
     __slots__ = ("id", "range", "revision", "clock")
