@@ -1,6 +1,7 @@
 import type { Runtime } from '../../base/runtime.js';
 import type { KeyspaceClient } from '../../client/core/keyspace_client.js';
 import type { RawTransaction } from '../../client/index.js';
+import { BatchPrefetch, type ElementCall } from './data/element_prefetch.js';
 import { Keys } from './data/keys.js';
 import { type BatchedCommand, RowTransaction, type RowTransactionOptions } from './data/row_transaction.js';
 import { keyRow } from './data/rows.js';
@@ -17,6 +18,8 @@ export interface BatchTask extends BatchedCommand {
   readonly isReadOnly?: boolean;
   /** True in the queue of a connection. Such tasks share a batch if they have a queue in common. */
   readonly isOrdered?: boolean;
+  /** Set for a command that reads elements of the key in its first argument. They are prefetched too. */
+  readonly elementCall?: ElementCall | undefined;
   readonly run: (keys: Keys) => Reply | Promise<Reply>;
 }
 
@@ -55,7 +58,9 @@ export async function runBatch(
   const runLane = async (lane: number): Promise<RowTransaction> => {
     const tx = new RowTransaction(transaction, options);
     const own = tasks.filter((_task, at) => at % lanes === lane);
+    const prefetch = lanes === 1 && !writesAhead ? new BatchPrefetch(tx, runtime, own) : null;
     for (const [at, task] of own.entries()) {
+      if (prefetch?.isDue(at) === true) await prefetch.readFrom(at);
       tx.begin(own.slice(at + 1));
       tx.changedKeyRows = task.scriptArgs === undefined ? null : new Set();
       if (tx.changedKeyRows !== null) changedRows.set(task, tx.changedKeyRows);

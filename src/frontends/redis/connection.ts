@@ -3,6 +3,7 @@ import type { Identity } from '../../model/identity.js';
 import { redactSecrets } from '../../base/redact.js';
 import { checkArity, type RedisCommand, extractKeys, noKeys, type Waiting, toKeyword } from './commands/command.js';
 import { sessionCommands } from './commands/session.js';
+import { readsNamedElements } from './data/element_prefetch.js';
 import { areaStart, distinctSlots } from './data/rows.js';
 import {
   type Frontend,
@@ -22,6 +23,7 @@ import {
   sparedPendingBytesMax,
   unreadBytesMax,
   unreadRepliesMax,
+  wholePipelineLimits,
 } from './limits.js';
 import { OutputAccount } from './output_account.js';
 import { peerCommand } from './peers.js';
@@ -32,6 +34,7 @@ import { ReplyWriter } from './protocol/reply_writer.js';
 import { estimateRequestBytes, type Request, RequestParser } from './protocol/request_parser.js';
 import { toErrorReply, type Task } from './slot_queues.js';
 import { type BlockedCommand, waitElsewhere } from './waiters.js';
+import type { PipelinedCall, PipelineRun } from './whole_pipelines.js';
 
 /** The part of a socket that a connection uses. */
 export interface ClientSocket {
@@ -104,6 +107,10 @@ export class Connection extends RedisSession {
   /** The protocol error that follows the held requests. No further input is parsed. */
   #malformed: RedisError | null = null;
   #runsExclusively = false;
+  /** How many of the held requests run as a whole pipeline. They stay there, because some may have to run again. */
+  #wholeRequests = 0;
+  /** True if a whole pipeline has left the first held request to the ordinary path. */
+  #skipsWholePipeline = false;
   readonly #order = new PipelineOrder();
   readonly #queue: PipelineQueue = new PipelineQueue(this.frontend, this);
   #isPaused = false;
@@ -276,9 +283,11 @@ export class Connection extends RedisSession {
   /** Handles the held requests and applies backpressure. It is also called when the socket drains. */
   handleHeld(): void {
     this.#queue.resume();
+    if (this.#held.length > 1) this.#tryWholePipeline();
     let taken = 0;
     for (let request = this.#held[0]; request !== undefined && this.#mayHandleMore(); request = this.#held[taken]) {
       taken++;
+      this.#skipsWholePipeline = false;
       this.#handle(request);
     }
     if (taken > 0) this.#held = this.#held.slice(taken);
@@ -290,11 +299,65 @@ export class Connection extends RedisSession {
     // While a command is blocked, keep reading up to a limit, because that is the only way to notice a
     // disconnect. Otherwise pause immediately, so that the end of the input cannot overtake held requests
     // and lose them.
-    const isFull = this.#blocked === null ? this.#held.length > 0 : sumRequestBytes(this.#held) > heldBytesMax;
+    const isFull =
+      this.#blocked === null ? this.#held.length > this.#wholeRequests : sumRequestBytes(this.#held) > heldBytesMax;
     if (isFull === this.#isPaused) return;
     this.#isPaused = isFull;
     if (isFull) this.#socket.pause();
     else this.#socket.resume();
+  }
+
+  #tryWholePipeline(): void {
+    const { commands, ordersPipelines, waiters } = this.frontend;
+    if (this.#skipsWholePipeline || !ordersPipelines || !this.#mayHandleMore()) return;
+    if (this.#pendingReplies.some(({ reply }) => reply === undefined)) return;
+    const name = toCommandName(this.#held[0]?.[0], this.lastCommand);
+    const command = commands[name];
+    if (command === undefined || (command.readRow ?? command.put) === undefined) return;
+    const isOrdinary = this.transaction === null && this.replyMode === 'on' && !this.isInSubscribedMode;
+    // A read must not overtake the blocked clients that an earlier push has woken.
+    if (!isOrdinary || this.hasRetryHold || waiters.isServing) return;
+    const requests = this.#held.slice(0, wholePipelineLimits.commandsMax);
+    if (!requests.every(([word]) => toCommandName(word, name) === name)) return;
+    const run = this.#planWholePipeline(name, command, requests);
+    if (run === null) return;
+    const beganMs = (this.activeAtMs = this.frontend.runtime.nowMs());
+    this.lastCommand = name;
+    this.#wholeRequests = requests.length;
+    this.#scheduleExclusive(this.#enqueueReply(requests.flat()), async () => {
+      const replies = await run();
+      for (const [at, reply] of replies.entries()) {
+        this.#record({ name, request: requests[at] ?? [], beganMs }, reply instanceof RedisError);
+        if (reply instanceof RedisError) this.frontend.statistics.addError(reply);
+      }
+      this.#held = this.#held.slice(replies.length);
+      this.#wholeRequests = 0;
+      this.#skipsWholePipeline = replies.length < requests.length;
+      return new Several(replies);
+    });
+  }
+
+  /** Returns null if any request would be rejected. The ordinary path then reports why. */
+  #planWholePipeline(name: string, command: RedisCommand, requests: readonly Request[]): PipelineRun | null {
+    const calls: PipelinedCall[] = [];
+    const allKeys: Buffer[] = [];
+    try {
+      for (const request of requests) {
+        const args = request.slice(1);
+        checkArity(name, command, args);
+        const keys = extractKeys(command, args);
+        if (keys.length !== 1) return null;
+        const slots = distinctSlots(keys);
+        if (this.frontend.redirects && this.database === 0) this.#redirect(slots);
+        calls.push({ args, slot: slots[0] ?? 0 });
+        allKeys.push(...keys);
+      }
+      this.authorize(name, command, allKeys);
+      return this.frontend.wholePipelines.plan(command, calls, this.database);
+    } catch (error) {
+      if (error instanceof RedisError) return null;
+      throw error;
+    }
   }
 
   #mayHandleMore(): boolean {
@@ -391,6 +454,7 @@ export class Connection extends RedisSession {
       run: (found) => command.run(found, args, this),
       scriptArgs: command.isScript === true ? args : undefined,
       argumentBytes: pending.bytes,
+      elementCall: readsNamedElements(name) ? { name, args } : undefined,
       single: isSingle ? { command, args } : undefined,
       settle: (reply) => this.#settle(pending, reply),
     };

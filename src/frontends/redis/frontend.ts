@@ -24,6 +24,7 @@ import type { Scripts } from './scripts/scripts.js';
 import type { Settings } from './settings.js';
 import type { SlotQueues, Task } from './slot_queues.js';
 import type { BlockedClients } from './waiters.js';
+import type { WholePipelines } from './whole_pipelines.js';
 
 /** The state that all connections to a store's Redis port share. */
 export interface Frontend {
@@ -35,6 +36,7 @@ export interface Frontend {
   readonly commands: Commands;
   readonly scripts: Scripts;
   readonly queues: SlotQueues;
+  readonly wholePipelines: WholePipelines;
   readonly waiters: BlockedClients;
   readonly cursors: Cursors;
   readonly snapshots: SnapshotReads;

@@ -15,12 +15,12 @@ import {
   keyRow,
   slotOfRow,
 } from './data/rows.js';
-import { garbageMax, scannedRowsMax, sweepIntervalMs, sweepPauseFactor } from './limits.js';
+import { garbageDeletionsMax, garbageMax, scannedRowsMax, sweepIntervalMs, sweepPauseFactor } from './limits.js';
 
 const retryDelays: DelayBounds = { firstMs: 100, maxMs: 10_000 };
 
 /**
- * Removes the elements of deleted collections in the background, one collection at a time. The elements are
+ * Removes the elements of deleted collections in the background, several at a time so that they share Raft entries. The elements are
  * unreachable, so no client waits for this. If the store exits first, the periodic sweep that one of the
  * stores runs finds the orphaned elements.
  */
@@ -61,20 +61,24 @@ export class GarbageCollector {
 
   async #deleteQueued(): Promise<void> {
     this.#isDeleting = true;
+    // A commit reports all its deleted collections in one task of the event loop.
+    await Promise.resolve();
     for (let failures = 0; this.#queuedPrefixes.length > 0;) {
-      const [prefix] = this.#queuedPrefixes;
-      try {
-        await this.#client.deleteRange({ prefix });
-        this.#queuedPrefixes.shift();
-        failures = 0;
-      } catch (err) {
-        if (isMirrorRejection(err)) {
-          // The mirror may bring the collection back before a retry succeeds. A later sweep decides again.
-          this.#queuedPrefixes = [];
-          break;
-        }
-        if (failures === 0 && !this.#isStopped)
-          this.#logger.warn({ err }, 'failed to remove the elements of deleted keys; will retry');
+      const prefixes = this.#queuedPrefixes.slice(0, garbageDeletionsMax);
+      const outcomes = await Promise.allSettled(prefixes.map((prefix) => this.#client.deleteRange({ prefix })));
+      if (this.#isStopped) break;
+      this.#queuedPrefixes.splice(
+        0,
+        prefixes.length,
+        ...prefixes.filter((_, at) => outcomes[at]?.status === 'rejected'),
+      );
+      const failed = outcomes.find((outcome) => outcome.status === 'rejected');
+      const err: unknown = failed?.reason;
+      if (failed === undefined) failures = 0;
+      // The mirror may bring the collection back before a retry succeeds. A later sweep decides again.
+      else if (isMirrorRejection(err)) this.#queuedPrefixes = [];
+      else {
+        if (failures === 0) this.#logger.warn({ err }, 'failed to remove the elements of deleted keys; will retry');
         await sleep(this.#runtime, backoffMs(failures++, retryDelays, this.#runtime.random()));
       }
     }

@@ -26,6 +26,7 @@
  * - monitoring/: the figures of INFO and SLOWLOG.
  * - index_builds.ts: adds rank indexes to the sorted sets of earlier cluster versions.
  * - pipeline_queue.ts: runs the commands of a pipeline in order.
+ * - whole_pipelines.ts: runs a pipeline of GETs or SETs as one call.
  * - bulk_gate.ts: lets the bulk writes of several connections share a commit.
  * - parked_tasks.ts: keeps the commands for an unavailable shard out of the slot queues.
  * - shared_rows.ts: predicts the keys for which the runs of a script compete.

@@ -99,6 +99,8 @@ export const interruptionsMax = 4;
 /** The pipelined reads of single rows that run together, and the time after which they run one by one. */
 export const readRunCommandsMax = 512;
 export const readRunMsMax = 2_000;
+/** A pipeline that runs as one call (whole_pipelines.ts). Its further commands run afterwards. */
+export const wholePipelineLimits = { commandsMax: 256, replyBytesMax: 1024 * 1024 } as const;
 /** The error replies to a connection for which the store is not ready. It is closed after them. */
 export const unreadyRepliesMax = 128;
 /** A key row has a prefix of 4 bytes, including the slot. An element row has 10 more around the key. */
@@ -249,6 +251,8 @@ export const expiryPollMs = 200;
 export const expiredKeysPerStepMax = 1_000;
 /** The deleted collections that are queued for garbage collection. The sweep finds any excess. */
 export const garbageMax = 10_000;
+/** The deleted collections whose elements are removed concurrently. */
+export const garbageDeletionsMax = 64;
 /** The interval of the sweep for orphaned elements, and the ratio of its pauses to its work. */
 export const sweepIntervalMs = 10 * 60_000;
 export const sweepPauseFactor = 9;

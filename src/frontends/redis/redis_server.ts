@@ -32,6 +32,7 @@ import { Settings } from './settings.js';
 import { SlotQueues } from './slot_queues.js';
 import { rejectUnlessServed } from './unready_connection.js';
 import { BlockedClients } from './waiters.js';
+import { WholePipelines } from './whole_pipelines.js';
 
 export interface RedisServerOptions {
   /** The host:port to listen on. Port 0 picks a free port. */
@@ -246,6 +247,7 @@ export class RedisServer {
       peers,
       scripts,
       queues,
+      wholePipelines: new WholePipelines(client, runtime, queues),
       waiters: this.#waiters,
       nodes,
       connections,

@@ -375,10 +375,9 @@ export class SlotQueues {
     return true;
   }
 
-  /** Moves waiting tasks into a batch, and returns whether there were any. */
-  #fill(batch: Batch, isWanted: (task: Task) => boolean): boolean {
+  /** Moves waiting tasks into a batch. */
+  #fill(batch: Batch, isWanted: (task: Task) => boolean): void {
     const { tasks } = batch;
-    const count = tasks.length;
     const first = must(tasks[0], 'a batch has a task');
     const addNext = (slot: number): boolean => {
       const next = this.#waiting.get(slot)?.[0];
@@ -386,7 +385,6 @@ export class SlotQueues {
       return mayShareBatch(first, next) && isWanted(next) && this.#tryAdd(batch, next);
     };
     while (tasks.length < sharedCommandsMax && tasks.at(-1)?.slots.some(addNext) === true);
-    return tasks.length > count;
   }
 
   /**
@@ -394,18 +392,18 @@ export class SlotQueues {
    * because the batch would have to release its keys and queue for that key too. Scripts do join, because
    * those of a job queue each have a key of their own, for which nothing else competes.
    */
-  #extendBatch(batch: Batch): boolean {
+  #extendBatch(batch: Batch): void {
     let rows: Set<string> | null = null;
     const isKnown = (row: Buffer): boolean =>
       (rows ??= new Set(batch.tasks.flatMap(knownRows).map(toMapKey))).has(toMapKey(row));
-    return this.#fill(batch, (task) => task.isOrdered === true || knownRows(task).every(isKnown));
+    this.#fill(batch, (task) => task.isOrdered === true || knownRows(task).every(isKnown));
   }
 
   /**
    * Never rejects. The tasks after the last reply were interrupted, and have had no effect. `extend` may
    * append to `tasks` before each attempt.
    */
-  async #run(tasks: readonly Task[], writesAhead = false, extend?: () => boolean): Promise<Reply[]> {
+  async #run(tasks: readonly Task[], writesAhead = false, extend?: () => void): Promise<Reply[]> {
     try {
       return await (this.#readSameRow(tasks) ?? this.#transact(tasks, writesAhead, extend));
     } catch (error) {
@@ -451,12 +449,19 @@ export class SlotQueues {
     return tasks.every((task) => task.hasRetryHold !== true && this.#parked.mayInterrupt(task)) ? 'fail' : 'wait';
   }
 
-  async #transact(tasks: readonly Task[], writesAhead: boolean, extend?: () => boolean): Promise<Reply[]> {
+  async #transact(tasks: readonly Task[], writesAhead: boolean, extend?: () => void): Promise<Reply[]> {
     const isReadOnly = tasks.every((task) => task.isReadOnly === true);
     const { value } = await this.#options.client.transaction(
-      (transaction) => {
-        // The client may have read the keys before the new tasks arrived.
-        if (!isReadOnly && extend?.() === true) transaction.requireValidation();
+      async (transaction) => {
+        if (!isReadOnly && extend !== undefined) {
+          const { length } = tasks;
+          extend();
+          // The clients of the previous batch send their next commands during this read, and save a commit by joining.
+          await transaction.prefetch(tasks.flatMap(knownRows));
+          extend();
+          // The client may have read the keys before the new tasks arrived.
+          if (tasks.length > length) transaction.requireValidation();
+        }
         const memory = this.#openAccount(tasks);
         return runBatch(transaction, tasks, { ...this.#options, memory }, writesAhead).finally(() => memory.close());
       },

@@ -51,14 +51,20 @@ async function start(t: Test, inspect: Inspect = () => undefined) {
   return { clients, sendAll, reader: connect() };
 }
 
-t.test('only pipelines of plain SETs for many shards share their commits', async (t) => {
+t.test('only pipelines of plain SETs for many shards or the same one share their commits', async (t) => {
   let largest = 0;
   const { sendAll } = await start(t, (keys) => (largest = Math.max(largest, keys.length)));
-  await sendAll((client, at) => ['set', `{${client}}${at}`, 'one shard']);
+  const findTag = (shard: number): string | undefined =>
+    Array.from({ length: 500 }, (_, at) => `{${at}}`).find((tag) => computeHashToken(Buffer.from(tag)) >> 12 === shard);
+  const tags = Array.from({ length: 8 }, (_, shard) => findTag(shard));
+  await sendAll((client, at) => ['set', `${tags[client] ?? ''}${at}`, 'a shard of its own']);
   await sendAll((client, at) => ['set', `${client}:${at}`, 'expires', 'EX', '100']);
   t.equal(largest, 32);
   await sendAll((client, at) => ['set', `${client}:${at}`, 'plain']);
   t.ok(largest > 32, `a commit had ${largest} keys`);
+  largest = 0;
+  await sendAll((client, at) => ['set', `{shared}${client}:${at}`, 'plain']);
+  t.ok(largest > 32, `a commit in one shard had ${largest} keys`);
 });
 
 t.test('a connection does not get the error of another', async (t) => {

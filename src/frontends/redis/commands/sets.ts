@@ -27,7 +27,7 @@ async function pop(keys: Keys, [key = none, count, more]: Request): Promise<Repl
   if (more !== undefined) throw syntaxError();
   const requested = count === undefined ? 1 : parseCount(count);
   const set = await open(keys, key);
-  const names = (await set.sample(requested, false)).map(({ name }) => name);
+  const names = (await set.sampleToPop(requested)).map(({ name }) => name);
   if (names.length === set.size) await keys.delete(key);
   else {
     for (const name of names) set.delete(name);

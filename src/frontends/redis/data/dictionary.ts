@@ -108,9 +108,9 @@ export class Dictionary extends RedisCollection {
    * Picks random elements from a pool of adjacent rows that is at least twice as large as `count`. The
    * distribution is uniform for a small collection and nearly uniform for a large one.
    */
-  async sample(count: number, hasRepeats: boolean): Promise<Element[]> {
+  async sample(count: number, hasRepeats: boolean, from = this.#randomBetween(0, hashesEnd)): Promise<Element[]> {
     if (this.size === 0) return [];
-    const pool = await this.#pool(Math.max(2 * count, randomPoolMin));
+    const pool = await this.#pool(Math.max(2 * count, randomPoolMin), from);
     if (hasRepeats)
       return Array.from({ length: count }, () => pool[this.#randomBetween(0, pool.length)]).filter((one) => !!one);
     const wanted = Math.min(count, pool.length);
@@ -122,10 +122,14 @@ export class Dictionary extends RedisCollection {
     return pool.slice(0, wanted);
   }
 
-  async #pool(count: number): Promise<Element[]> {
+  /** Like sample(), for elements that the caller removes. The pops of a batch share a pool, so they share its read. */
+  sampleToPop(count: number): Promise<Element[]> {
+    return this.sample(count, false, (this.keys.tx.popPoolStart ??= this.#randomBetween(0, hashesEnd)));
+  }
+
+  async #pool(count: number, from: number): Promise<Element[]> {
     if (count >= this.size) return this.all();
     const pool: Element[] = [];
-    const from = this.#randomBetween(0, hashesEnd);
     for (const start of [from, 0]) {
       for await (const { name, value } of this.scan(start, Math.min(count, scannedRowsMax))) {
         pool.push({ name: this.retain(name), value: this.retain(value) });

@@ -85,6 +85,8 @@ export class RowTransaction {
   laterCommands: readonly BatchedCommand[] = [];
   /** The value of the last pop that has read ahead, followed by the values of the next pops. */
   valuesAhead: readonly Buffer[] = [];
+  /** The hash from which random pops take their elements, once there has been one. */
+  popPoolStart: number | null = null;
   readonly #transaction: RawTransaction;
   readonly #batchMemory: MemoryAccount | undefined;
   readonly #discard: RowTransactionOptions['discard'];

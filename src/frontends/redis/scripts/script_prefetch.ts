@@ -1,9 +1,9 @@
 import { toMapKey } from '../../../model/encoded_key.js';
-import { Dictionary } from '../data/dictionary.js';
-import { decodeCollectionHead, type Keys, readKeyType } from '../data/keys.js';
+import { type ElementNames, listElementNames, prefetchElements } from '../data/element_prefetch.js';
+import type { Keys } from '../data/keys.js';
 import { MemoryBudget } from '../data/memory_budget.js';
 import { prefetchedCallsMax, prefetchedElementsMax, redisKeyBytesMax } from '../limits.js';
-import { RedisError, type Reply } from '../protocol/reply.js';
+import type { Reply } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
 
 /** The KEYS and ARGV of one run of a script. */
@@ -15,15 +15,7 @@ export interface ScriptInput {
 /** What a command reads: a key, and some or all elements of its hash, set or sorted set. */
 interface Read {
   readonly key: string;
-  readonly names: readonly string[] | 'all';
-}
-
-/** Returns the elements that a call reads, given its arguments after the key. */
-function elementNames(command: string, args: readonly string[]): Read['names'] {
-  if (/^(HGETALL|HVALS|HKEYS|SMEMBERS)$/.test(command)) return 'all';
-  if (/^(HM?GET|HDEL|HEXISTS|HSTRLEN|SADD|SREM|SM?ISMEMBER|ZM?SCORE|ZREM)$/.test(command)) return args;
-  if (/^H(M?SET|SETNX|INCRBY|INCRBYFLOAT)$/.test(command)) return args.filter((_arg, at) => at % 2 === 0);
-  return /^Z(ADD|INCRBY)$/.test(command) ? args.slice(-1) : [];
+  readonly names: ElementNames<string>;
 }
 
 /**
@@ -64,7 +56,7 @@ export class ScriptPrefetch {
 
   /** Call it before observe(), for a call on one key that has needed a round trip. */
   async prefetchSimilar(keys: Keys, command: string, [key = '', ...args]: readonly string[]): Promise<void> {
-    const read = { key, names: elementNames(command, args) };
+    const read = { key, names: listElementNames(command, args) };
     if (read.names.length > prefetchedElementsMax) return;
     const byId = this.#withFollowingIds(read);
     const reads = (byId.length > 0 ? byId : this.#inLaterRuns(read)).filter(
@@ -77,7 +69,11 @@ export class ScriptPrefetch {
     tx.memory = new MemoryBudget();
     try {
       await keys.prepare(reads.map((one) => toBytes(one.key)));
-      await Promise.all(reads.map((one) => readElements(keys, one)));
+      await Promise.all(
+        reads.map(({ key, names }) =>
+          prefetchElements(keys, toBytes(key), names === 'all' ? names : names.map(toBytes)),
+        ),
+      );
     } finally {
       tx.memory = memory;
     }
@@ -142,21 +138,6 @@ class Ids {
   after(id: string): readonly string[] {
     const at = (this.#index?.positions.get(id) ?? Infinity) + 1;
     return this.#index?.ids.slice(at, at + prefetchedCallsMax) ?? [];
-  }
-}
-
-async function readElements(keys: Keys, { key, names }: Read): Promise<void> {
-  if (names.length === 0) return;
-  const row = await keys.row(toBytes(key));
-  const type = row && readKeyType(row);
-  if (type !== 'hash' && type !== 'set' && type !== 'zset') return;
-  if (names === 'all' && (decodeCollectionHead(row, type)?.size ?? 0) > prefetchedElementsMax) return;
-  const dictionary = await Dictionary.open(keys, toBytes(key), type);
-  try {
-    await (names === 'all' ? dictionary.all() : dictionary.get(names.map(toBytes)));
-  } catch (error) {
-    // A name may be too long. The real call reports that, if it is made.
-    if (!(error instanceof RedisError)) throw error;
   }
 }
 

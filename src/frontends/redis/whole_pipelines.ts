@@ -1,0 +1,154 @@
+import { must } from '../../base/assert.js';
+import { appendTo } from '../../base/maps.js';
+import type { Runtime } from '../../base/runtime.js';
+import type { KeyspaceClient } from '../../client/core/keyspace_client.js';
+import { mayHaveApplied } from '../../client/core/router/operation_errors.js';
+import { clientOwner } from '../../client/core/write_caller.js';
+import { type ClientMutation, SkerryError } from '../../client/index.js';
+import { toMapKey } from '../../model/encoded_key.js';
+import { BulkGate } from './bulk_gate.js';
+import type { RedisCommand } from './commands/command.js';
+import { keyRowIn, type RedisRow } from './data/rows.js';
+import { bulkLimits, readRunMsMax, redisKeyBytesMax, requestMsMax, wholePipelineLimits } from './limits.js';
+import { ok, RedisError, type Reply } from './protocol/reply.js';
+import type { Request } from './protocol/request_parser.js';
+import { type SlotQueues, toErrorReply } from './slot_queues.js';
+
+/** One command of a pipeline. Its first argument is its only key. */
+export interface PipelinedCall {
+  readonly args: Request;
+  readonly slot: number;
+}
+
+/** Never rejects. It resolves with the replies to the first calls. The others have had no effect. */
+export type PipelineRun = () => Promise<Reply[]>;
+
+/** The rows of a pipeline that waits for its write. */
+interface WaitingWrite {
+  readonly mutations: readonly (ClientMutation & { readonly key: Buffer })[];
+  /** Receives the reply to each command, or null if none was applied. */
+  readonly resolve: (reply: Reply) => void;
+}
+
+const readOptions = { timeoutMs: readRunMsMax } as const;
+const writeOptions = { timeoutMs: requestMsMax, onSilentShard: 'fail' } as const;
+
+/**
+ * Runs a pipeline that repeats one command on single rows, such as GET or SET, as one call of the client. A task for
+ * each command would cost more than the call. The SETs must be in one shard, where concurrent pipelines share a write.
+ *
+ * This is only a fast path. What it cannot finish joins the queue of the connection (pipeline_queue.ts), which
+ * paces large replies, parks the commands for an unavailable shard, and gives each command its own error.
+ */
+export class WholePipelines {
+  readonly #client: KeyspaceClient;
+  readonly #runtime: Runtime;
+  readonly #queues: Pick<SlotQueues, 'isIdle'>;
+  readonly #gate: BulkGate;
+  /** By shard. Each connection has at most one write here. */
+  readonly #waiting = new Map<number, WaitingWrite[]>();
+
+  constructor(client: KeyspaceClient, runtime: Runtime, queues: Pick<SlotQueues, 'isIdle'>) {
+    this.#client = client;
+    this.#runtime = runtime;
+    this.#queues = queues;
+    this.#gate = new BulkGate(runtime, (shardIds) => {
+      for (const shardId of shardIds) this.#sendWaiting(shardId);
+    });
+  }
+
+  /** Returns null if the calls must run in the ordinary way. */
+  plan({ readRow, put }: RedisCommand, calls: readonly PipelinedCall[], database: number): PipelineRun | null {
+    if (this.#client.unresponsiveShards().size > 0) return null;
+    const rows: Buffer[] = [];
+    for (const { args, slot } of calls) {
+      const [key] = args;
+      // A write that overtook the queue of its slot would make the batch there conflict.
+      if (key === undefined || key.length > redisKeyBytesMax || (put && !this.#queues.isIdle(slot))) return null;
+      rows.push(keyRowIn(slot, key, database));
+    }
+    if (readRow !== undefined) return () => this.#read(readRow, calls, rows);
+    return put === undefined || this.#gate.isPaused ? null : this.#planWrite(put, calls, rows);
+  }
+
+  async #read(
+    readRow: NonNullable<RedisCommand['readRow']>,
+    calls: readonly PipelinedCall[],
+    keys: readonly Buffer[],
+  ): Promise<Reply[]> {
+    let rows: (RedisRow | null)[];
+    try {
+      rows = await this.#client.getInOrder(keys, readOptions);
+    } catch (error) {
+      return [toErrorReply(error)];
+    }
+    const nowMs = this.#runtime.wallMs();
+    const replies: Reply[] = [];
+    let bytes = 0;
+    for (const row of rows) {
+      // The rows of one read are bounded, but many replies can repeat the same row.
+      if (bytes > wholePipelineLimits.replyBytesMax) break;
+      bytes += row?.value.length ?? 0;
+      try {
+        replies.push(readRow(row, must(calls[replies.length], 'a call').args, nowMs));
+      } catch (error) {
+        replies.push(toErrorReply(error));
+      }
+    }
+    return replies;
+  }
+
+  /** A SET with options may have a TTL, which a store can throttle. */
+  #planWrite(
+    put: NonNullable<RedisCommand['put']>,
+    calls: readonly PipelinedCall[],
+    keys: readonly Buffer[],
+  ): PipelineRun | null {
+    const shardId = this.#client.shardOf(must(keys[0], 'a key'));
+    if (shardId === 0 || keys.some((key) => this.#client.shardOf(key) !== shardId)) return null;
+    const nowMs = this.#runtime.wallMs();
+    const mutations: WaitingWrite['mutations'][number][] = [];
+    for (const [at, { args }] of calls.entries()) {
+      const row = args.length === 2 ? put(args, nowMs) : null;
+      if (row === null || row.value.length > bulkLimits.valueBytesMax) return null;
+      mutations.push({ type: 'set', key: must(keys[at], 'a key'), value: row.value, tag: row.tag });
+    }
+    return async () => {
+      const reply = await new Promise<Reply>((resolve) => {
+        appendTo(this.#waiting, shardId, { mutations, resolve });
+        this.#gate.add(shardId);
+      });
+      return reply === null ? [] : calls.map(() => reply);
+    };
+  }
+
+  #sendWaiting(shardId: number): void {
+    const waiting = this.#waiting.get(shardId) ?? [];
+    this.#waiting.delete(shardId);
+    let [sharing, commands]: [WaitingWrite[], number] = [[], 0];
+    for (const write of waiting) {
+      if (commands + write.mutations.length > bulkLimits.commandsMax) {
+        void this.#write(sharing);
+        [sharing, commands] = [[], 0];
+      }
+      sharing.push(write);
+      commands += write.mutations.length;
+    }
+    if (sharing.length > 0) void this.#write(sharing);
+  }
+
+  async #write(writes: readonly WaitingWrite[]): Promise<void> {
+    const end = this.#gate.begin();
+    const lastByKey = new Map<string, ClientMutation>();
+    for (const { mutations } of writes) for (const one of mutations) lastByKey.set(toMapKey(one.key), one);
+    let reply: Reply = ok;
+    try {
+      // The write combines the commands of several users, but it has no check that could fail.
+      await this.#client.writeForFrontend({ mutations: [...lastByKey.values()], caller: clientOwner }, writeOptions);
+    } catch (error) {
+      reply = error instanceof SkerryError && !mayHaveApplied(error) ? null : toErrorReply(error);
+    }
+    end(reply !== null && !(reply instanceof RedisError));
+    for (const { resolve } of writes) resolve(reply);
+  }
+}
