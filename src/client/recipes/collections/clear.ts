@@ -14,6 +14,8 @@ export async function clearDocuments(catalog: CollectionCatalog, options: Operat
   const deleteBatch = async (transaction: Transaction, from: PassPosition): Promise<PassPosition | null> => {
     const batch = await listBatch(transaction.state.raw, extent, from);
     if (batch === null) return null;
+    // Each write would otherwise send a read of its own, which includes the definition.
+    await transaction.state.raw.prefetch([catalog.key, ...batch.rows.map(({ key }) => key)]);
     const keys = batch.rows.map(({ key }) => documents.keys.decode(key));
     await Promise.all(keys.map((key) => writeDocument(catalog, transaction, { key, row: null }, noOptions)));
     return batch.position;
