@@ -1,8 +1,7 @@
 import { createHistogram } from 'node:perf_hooks';
 import { connect, type Kv } from '../src/client/index.js';
-import { revisionText } from '../src/net/wire/row_codec.js';
 import { BenchCluster, keyspace, pause } from './support/bench_cluster.js';
-import { keepOutstanding, keepRate, loadFigures, repeat } from './support/drive.js';
+import { keepOutstanding, keepRate, loadFigures } from './support/drive.js';
 import { type OptionsOf, workload } from './support/workload.js';
 
 const specs = {
@@ -13,18 +12,16 @@ const specs = {
   seconds: { kind: 'number', about: 'seconds per put run', default: 1, min: 0.1, max: 3_600 },
   rate: { kind: 'integer', about: 'changes per second for the feed', default: 5_000, min: 1, max: 1_000_000 },
   follow: { kind: 'number', about: 'seconds of following the feed', default: 4, min: 0.1, max: 3_600 },
-  rows: { kind: 'integer', about: 'rows for the catch-up', default: 100_000, min: 1, max: 100_000_000 },
 } as const;
 type Options = OptionsOf<typeof specs>;
 
 const retainMs = 60 * 60 * 1000;
 
 /**
- * `npm run bench -- history` measures the cost of the change log and the speed of its readers:
+ * `npm run bench -- history` measures the cost of the change log and the delay of its readers:
  *
  * - puts with history off and on, in alternating runs on two keyspaces of one cluster;
- * - the delay from the acknowledgement of a write to its delivery by a feed, at a steady rate;
- * - the rate at which a feed catches up and at which a snapshot is read, compared with `list()`.
+ * - the delay from the acknowledgement of a write to its delivery by a feed, at a steady rate.
  *
  * `npm run bench -- put --against REVISION` shows whether puts without history have become slower.
  */
@@ -37,7 +34,6 @@ export const run = workload('history', specs, async (options, report) => {
   await using reader = await connectTo(keyspace);
   await using plain = await connectTo('plain');
   await logged.raw.history.setRetention(retainMs);
-  report.add('catch-up', await measureCatchUp(logged, options));
   for (const transactions of [false, true]) {
     report.add(
       transactions ? 'feed of transactions' : 'feed',
@@ -99,38 +95,4 @@ async function measureDelay(
     delay.record(Math.max(1, Math.round(((delivered.get(value) ?? 0) - atMs) * 1000)));
   const ms = (percent: number): number => delay.percentile(percent) / 1000;
   return { 'delay p99 ms': ms(99), 'delay p50 ms': ms(50), ...loadFigures(driven, 'changes') };
-}
-
-async function measureCatchUp(kv: Kv, { rows, value }: Options): Promise<Record<string, number>> {
-  const after = revisionText(await kv.raw.history.closeRevision());
-  const batchRows = 500;
-  await repeat(Math.ceil(rows / batchRows), 8, (batch) => {
-    const keys = Array.from({ length: Math.min(batchRows, rows - batch * batchRows) }, (_, at) => `row/${batch}/${at}`);
-    return kv.raw.batchWrite(keys.map((key) => ({ type: 'set', key, value: Buffer.alloc(value, 'v') })));
-  });
-  const rate = async (read: () => Promise<number>): Promise<number> => {
-    const startMs = performance.now();
-    const count = await read();
-    if (count !== rows) throw new Error(`${count} of ${rows} rows were read`);
-    return (rows * 1000) / (performance.now() - startMs);
-  };
-  const countAll = async (entries: AsyncIterable<unknown>): Promise<number> => {
-    let count = 0;
-    for (const iterator = entries[Symbol.asyncIterator](); (await iterator.next()).done !== true;) count++;
-    return count;
-  };
-  const catchUp = async (): Promise<number> => {
-    let count = 0;
-    for await (const { changes } of kv.changes({}, { after })) if ((count += changes.length) >= rows) break;
-    return count;
-  };
-  const readSnapshot = async (): Promise<number> => {
-    await using snapshot = await kv.snapshot();
-    return await countAll(snapshot.list({}));
-  };
-  // The first list also warms the caches.
-  await countAll(kv.list({}));
-  const list = await rate(() => countAll(kv.list({})));
-  const [feed, snapshot] = [await rate(catchUp), await rate(readSnapshot)];
-  return { 'list rows/s': list, 'feed rows/s': feed, 'snapshot rows/s': snapshot, 'feed / list': feed / list };
 }

@@ -9,6 +9,7 @@ import { UsageError, type Workload } from './support/workload.js';
  * Performance is measured here and never asserted in tests. Set TMPDIR to choose the disk.
  */
 const workloads: Readonly<Record<string, string>> = {
+  survey: 'the CPU time per item of every feature, at two sizes and compared with another revision',
   compare: 'puts, gets, checked writes and transactions compared with etcd and dragonboat',
   gateway: 'the CPU time of unary calls, compared with another revision',
   application: 'contention, transactions and YCSB through connect()',
@@ -34,7 +35,7 @@ const workloads: Readonly<Record<string, string>> = {
   memory: "a store's peak memory under all loads that take much of it",
   overload: 'three times the load that the cluster can sustain',
   watch: 'the delay of watch events and the cost of idle watches',
-  history: 'puts with the change log, and the delay and speed of feeds and snapshots',
+  history: 'puts with the change log, and the delay of feeds',
   mirror: 'the lag of a standby cluster, and what its mirror costs the source',
   backup: 'backup throughput and its effect on puts',
   soak: 'memory, latency and disk usage over time',

@@ -22,6 +22,22 @@ export function cpuSeconds(pid: number): number {
   return (Number(fields[11]) + Number(fields[12])) / ticksPerSecond;
 }
 
+/** Reads the scheduler's nanoseconds, because the ticks of /proc/PID/stat are too coarse for an idle server. */
+export function sumCpuUs(servers: readonly { readonly pid: number }[]): number {
+  const threads = servers.flatMap(({ pid }) => readdirSync(`/proc/${pid}/task`).map((id) => `/proc/${pid}/task/${id}`));
+  return threads.reduce((sum, thread) => sum + readThreadCpuUs(thread), 0);
+}
+
+function readThreadCpuUs(thread: string): number {
+  try {
+    return Number(readFileSync(`${thread}/schedstat`, 'utf8').split(' ')[0]) / 1_000;
+  } catch (error) {
+    // The thread has ended.
+    if (error instanceof Error && 'code' in error && ['ENOENT', 'ESRCH'].includes(String(error.code))) return 0;
+    throw error;
+  }
+}
+
 /** Returns the CPU seconds that all processes and the kernel have used, or NaN if /proc does not exist. */
 export function machineCpuSeconds(): number {
   if (!existsSync('/proc/stat')) return NaN;

@@ -34,6 +34,14 @@ t.test('the application benchmark runs the selected scenarios against another ch
   t.notMatch(output, /increment|YCSB A/);
 });
 
+t.test('the survey measures the selected cases at two sizes against another checkout', async (t) => {
+  const only = 'snapshot.get,|enqueues|pipelines|SPOP';
+  const { code, output } = await bench(`survey --only ${only} --scale 0.01 --warmups 0 --rounds 1 --against .`);
+  t.equal(code, 0, output);
+  t.equal(output.match(/^(keys|recipes|redis): .* \(.* to .*\) .* \(.* to .*\)$/gm)?.length, 10, output);
+  assertMatch(t, await bench('survey --only nothing'), { code: 2, output: /--only matches none of/ });
+});
+
 t.test('the comparison explains what to do about a missing etcd or Go', async (t) => {
   const PATH = testDirectory(t);
   assertMatch(t, await bench('compare', { PATH, ETCD: join(PATH, 'etcd') }), {

@@ -1,4 +1,3 @@
-import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { must } from '../../../src/base/assert.js';
@@ -7,6 +6,7 @@ import type * as Local from '../../../src/tools/local_cluster/local_cluster.js';
 import { pause } from '../bench_cluster.js';
 import { EtcdClient } from '../peers/etcd_client.js';
 import { startEtcdTarget } from '../peers/etcd_target.js';
+import { sumCpuUs } from '../process_meters.js';
 import { scrape } from '../prometheus_text.js';
 
 export type FaultSignal = 'SIGKILL' | 'SIGSTOP';
@@ -135,20 +135,4 @@ async function repeatUntilDone(attempt: () => Promise<unknown>): Promise<void> {
   start();
   await done.promise;
   clearInterval(timer);
-}
-
-/** Reads the scheduler's nanoseconds, because the ticks of /proc/PID/stat are too coarse for an idle server. */
-function sumCpuUs(servers: readonly { readonly pid: number }[]): number {
-  const threads = servers.flatMap(({ pid }) => readdirSync(`/proc/${pid}/task`).map((id) => `/proc/${pid}/task/${id}`));
-  return threads.reduce((sum, thread) => sum + readThreadCpuUs(thread), 0);
-}
-
-function readThreadCpuUs(thread: string): number {
-  try {
-    return Number(readFileSync(`${thread}/schedstat`, 'utf8').split(' ')[0]) / 1_000;
-  } catch (error) {
-    // The thread has ended.
-    if (error instanceof Error && 'code' in error && ['ENOENT', 'ESRCH'].includes(String(error.code))) return 0;
-    throw error;
-  }
 }
