@@ -42,7 +42,7 @@ interface DenoDatabase {
   set(key: [string, number], value: string): Promise<unknown>;
   get(key: [string, number]): Promise<unknown>;
   list(selector: { prefix: [string] }, options: { limit: number }): AsyncIterable<unknown>;
-  close(): unknown;
+  close(): void | Promise<void>;
 }
 
 function listDenoCases(
@@ -50,9 +50,7 @@ function listDenoCases(
   size: number,
   open: (system: SurveyedSystem) => Promise<DenoDatabase>,
 ): SurveyCase[] {
-  const getDatabase = oncePerSystem(async (system) =>
-    system.resources.adopt(await open(system), async (one) => void (await one.close())),
-  );
+  const getDatabase = oncePerSystem(async (system) => system.resources.adopt(await open(system), (one) => one.close()));
   const set = (database: DenoDatabase, count: number): Promise<number> =>
     callMany(count, 64, (at) => database.set([kind, at], surveyValue));
   const fill = oncePerSystem(async (system, count) => set(await getDatabase(system), count));

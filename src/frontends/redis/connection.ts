@@ -29,12 +29,19 @@ import { OutputAccount } from './output_account.js';
 import { peerCommand } from './peers.js';
 import { type CommandEffect, PipelineOrder } from './pipeline_order.js';
 import { PipelineQueue } from './pipeline_queue.js';
-import { CommandFormError, Push, queued, RedisError, type Reply, Several, Shaped } from './protocol/reply.js';
+import {
+  CommandFormError,
+  estimateReplyBytes,
+  Push,
+  queued,
+  RedisError,
+  type Reply,
+  Several,
+} from './protocol/reply.js';
 import { ReplyWriter } from './protocol/reply_writer.js';
 import { estimateRequestBytes, type Request, RequestParser } from './protocol/request_parser.js';
 import { toErrorReply, type Task } from './slot_queues.js';
 import { type BlockedCommand, waitElsewhere } from './waiters.js';
-import type { PipelinedCall, PipelineRun } from './whole_pipelines.js';
 
 /** The part of a socket that a connection uses. */
 export interface ClientSocket {
@@ -319,7 +326,13 @@ export class Connection extends RedisSession {
     if (!isOrdinary || this.hasRetryHold || waiters.isServing) return;
     const requests = this.#held.slice(0, wholePipelineLimits.commandsMax);
     if (!requests.every(([word]) => toCommandName(word, name) === name)) return;
-    const run = this.#planWholePipeline(name, command, requests);
+    const run = this.frontend.wholePipelines.plan(name, command, requests, {
+      database: this.database,
+      admit: (keys, slots) => {
+        this.authorize(name, command, keys);
+        if (this.frontend.redirects && this.database === 0) for (const slot of slots) this.#redirect([slot]);
+      },
+    });
     if (run === null) return;
     const beganMs = (this.activeAtMs = this.frontend.runtime.nowMs());
     this.lastCommand = name;
@@ -335,29 +348,6 @@ export class Connection extends RedisSession {
       this.#skipsWholePipeline = replies.length < requests.length;
       return new Several(replies);
     });
-  }
-
-  /** Returns null if any request would be rejected. The ordinary path then reports why. */
-  #planWholePipeline(name: string, command: RedisCommand, requests: readonly Request[]): PipelineRun | null {
-    const calls: PipelinedCall[] = [];
-    const allKeys: Buffer[] = [];
-    try {
-      for (const request of requests) {
-        const args = request.slice(1);
-        checkArity(name, command, args);
-        const keys = extractKeys(command, args);
-        if (keys.length !== 1) return null;
-        const slots = distinctSlots(keys);
-        if (this.frontend.redirects && this.database === 0) this.#redirect(slots);
-        calls.push({ args, slot: slots[0] ?? 0 });
-        allKeys.push(...keys);
-      }
-      this.authorize(name, command, allKeys);
-      return this.frontend.wholePipelines.plan(command, calls, this.database);
-    } catch (error) {
-      if (error instanceof RedisError) return null;
-      throw error;
-    }
   }
 
   #mayHandleMore(): boolean {
@@ -717,14 +707,6 @@ function formatAddress(host = '', port = 0): string {
 
 function sumRequestBytes(requests: readonly Request[]): number {
   return requests.reduce((sum, request) => sum + estimateRequestBytes(request), 0);
-}
-
-/** Estimates the size of a reply from its values, the only parts that can be large. */
-function estimateReplyBytes(reply: Reply): number {
-  if (Buffer.isBuffer(reply)) return reply.length;
-  const content = reply instanceof Shaped ? reply.content : reply;
-  const parts: readonly Reply[] = Array.isArray(content) ? content : [];
-  return parts.reduce<number>((sum, one) => sum + estimateReplyBytes(one), 0);
 }
 
 /** The commands that a subscribed RESP2 client may send. */

@@ -134,6 +134,8 @@ export const cachedRangesPerCollectionMax = 8;
 /** The calls of scripts for which one step prefetches, and the elements for each call. */
 export const prefetchedCallsMax: number = readAheadRowsMax;
 export const prefetchedElementsMax = 32;
+/** The keys of a call such as DEL, for each of which the similar ones are prefetched. */
+export const prefetchedKeysMax = 6;
 /** The first page of a search in a list. Each further page is larger, up to scannedRowsMax. */
 export const searchPageRowsMin = 32;
 /** The entries that an approximate trim of a stream (`~`) removes without LIMIT. Redis has the same default. */

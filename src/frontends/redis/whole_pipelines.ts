@@ -7,21 +7,27 @@ import { clientOwner } from '../../client/core/write_caller.js';
 import { type ClientMutation, SkerryError } from '../../client/index.js';
 import { toMapKey } from '../../model/encoded_key.js';
 import { BulkGate } from './bulk_gate.js';
-import type { RedisCommand } from './commands/command.js';
-import { keyRowIn, type RedisRow } from './data/rows.js';
+import { checkArity, extractKeys, type RedisCommand } from './commands/command.js';
+import { distinctSlots, keyRowIn, type RedisRow } from './data/rows.js';
 import { bulkLimits, readRunMsMax, redisKeyBytesMax, requestMsMax, wholePipelineLimits } from './limits.js';
 import { ok, RedisError, type Reply } from './protocol/reply.js';
 import type { Request } from './protocol/request_parser.js';
 import { type SlotQueues, toErrorReply } from './slot_queues.js';
 
 /** One command of a pipeline. Its first argument is its only key. */
-export interface PipelinedCall {
+interface PipelinedCall {
   readonly args: Request;
   readonly slot: number;
 }
 
+interface PipelineSender {
+  readonly database: number;
+  /** @throws RedisError if a command for one of these keys must be rejected or redirected */
+  readonly admit: (keys: readonly Buffer[], slots: readonly number[]) => void;
+}
+
 /** Never rejects. It resolves with the replies to the first calls. The others have had no effect. */
-export type PipelineRun = () => Promise<Reply[]>;
+type PipelineRun = () => Promise<Reply[]>;
 
 /** The rows of a pipeline that waits for its write. */
 interface WaitingWrite {
@@ -57,8 +63,31 @@ export class WholePipelines {
     });
   }
 
-  /** Returns null if the calls must run in the ordinary way. */
-  plan({ readRow, put }: RedisCommand, calls: readonly PipelinedCall[], database: number): PipelineRun | null {
+  /** Returns null if the requests must run in the ordinary way, which also reports why one is rejected. */
+  plan(name: string, command: RedisCommand, requests: readonly Request[], sender: PipelineSender): PipelineRun | null {
+    const calls: PipelinedCall[] = [];
+    const allKeys: Buffer[] = [];
+    try {
+      for (const request of requests) {
+        const args = request.slice(1);
+        checkArity(name, command, args);
+        const keys = extractKeys(command, args);
+        if (keys.length !== 1) return null;
+        calls.push({ args, slot: distinctSlots(keys)[0] ?? 0 });
+        allKeys.push(...keys);
+      }
+      sender.admit(
+        allKeys,
+        calls.map(({ slot }) => slot),
+      );
+      return this.#planCalls(command, calls, sender.database);
+    } catch (error) {
+      if (error instanceof RedisError) return null;
+      throw error;
+    }
+  }
+
+  #planCalls({ readRow, put }: RedisCommand, calls: readonly PipelinedCall[], database: number): PipelineRun | null {
     if (this.#client.unresponsiveShards().size > 0) return null;
     const rows: Buffer[] = [];
     for (const { args, slot } of calls) {

@@ -43,7 +43,8 @@ void t.test('pages have the same bytes as those of the JavaScript code', { skip 
   for (let round = 0; round < 300; round++) {
     const range = { start: key(prng.int(0, 300)), end: round % 9 === 0 ? none : key(prng.int(100, 420)) };
     const limits = { ...range, limit: 2 ** prng.int(0, 9), maxBytes: 4 ** prng.int(0, 11) };
-    const options = { ...limits, reverse: round % 2 === 0, userKeyAt: prng.int(5, 11) };
+    const cut = round % 3 === 0 ? { valueBytesMax: prng.int(1, 130) } : {};
+    const options = { ...limits, ...cut, reverse: round % 2 === 0, userKeyAt: prng.int(5, 11) };
     const [found, wanted] = [await scanEncoded(engine, options), encodePage(await scan(engine, options), options)];
     const packing = { ...limits, tag: 8, skip: prng.int(0, 9), chunkBytes: 1 << 30 };
     const packed = await view.pack(packing);

@@ -50,6 +50,11 @@ export class Dictionary extends RedisCollection {
     return found;
   }
 
+  /** Returns the keys of the rows that get() reads. @throws RedisError if a name is too long */
+  listRowKeys(names: readonly Buffer[]): Buffer[] {
+    return names.map((name) => this.#rowKeyForName(name));
+  }
+
   /** Sets elements and returns how many are new. If a name is repeated, its last value wins. */
   async put(elements: readonly Element[]): Promise<number> {
     const distinct = [...new Map(elements.map((element) => [element.name.toString('latin1'), element])).values()];

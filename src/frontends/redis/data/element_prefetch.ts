@@ -9,8 +9,8 @@ import {
   redisKeyBytesMax,
 } from '../limits.js';
 import { RedisError } from '../protocol/reply.js';
-import { Dictionary } from './dictionary.js';
-import { decodeCollectionHead, Keys, readKeyType } from './keys.js';
+import { Dictionary, type Element } from './dictionary.js';
+import { Keys, readKeyType } from './keys.js';
 import { RankIndex } from './rank_index.js';
 import type { RowTransaction } from './row_transaction.js';
 
@@ -21,6 +21,12 @@ export type ElementNames<Name> = readonly Name[] | 'all';
 export interface ElementCall {
   readonly name: string;
   readonly args: readonly Buffer[];
+}
+
+interface ElementRead {
+  readonly keys: Keys;
+  readonly key: Buffer;
+  readonly names: ElementNames<Buffer>;
 }
 
 interface PrefetchedTask {
@@ -46,25 +52,43 @@ export function listElementNames<Name>(command: string, args: readonly Name[]): 
 }
 
 /** Reads elements into the cache of the transaction. Returns false if any was too large for it. */
-export async function prefetchElements(keys: Keys, key: Buffer, names: ElementNames<Buffer>): Promise<boolean> {
-  if (names.length === 0) return true;
-  const row = await keys.row(key);
-  const type = row && readKeyType(row);
-  if (type !== 'hash' && type !== 'set' && type !== 'zset') return true;
-  if (names === 'all' && (decodeCollectionHead(row, type)?.size ?? 0) > prefetchedElementsMax) return true;
-  const dictionary = await Dictionary.open(keys, key, type);
-  try {
-    const readAll = async (): Promise<Buffer[]> => (await dictionary.all()).map(({ value }) => value);
+export async function prefetchElements(tx: RowTransaction, reads: readonly ElementRead[]): Promise<boolean> {
+  const rowKeys: Buffer[] = [];
+  const whole: Dictionary[] = [];
+  for (const { keys, key, names } of reads) {
+    const row = names.length === 0 ? null : await keys.row(key);
+    const type = row && readKeyType(row);
+    if (type !== 'hash' && type !== 'set' && type !== 'zset') continue;
+    const dictionary = await Dictionary.open(keys, key, type);
+    if (names !== 'all') rowKeys.push(...listRowKeys(dictionary, names));
+    else if (dictionary.size <= prefetchedElementsMax) whole.push(dictionary);
     // A change to a large sorted set also needs the root of its rank index.
-    const hasIndex = type === 'zset' && dictionary.size > rankIndexShape.bucketElementsMax;
-    const [values] = await Promise.all([
-      names === 'all' ? readAll() : dictionary.get(names),
-      hasIndex ? new RankIndex(keys.tx, dictionary.head.elements, rankIndexShape).root() : null,
-    ]);
-    return values.every((value) => (value?.length ?? 0) <= readAheadValueBytesMax);
+    if (type === 'zset' && dictionary.size > rankIndexShape.bucketElementsMax)
+      rowKeys.push(new RankIndex(tx, dictionary.head.elements, rankIndexShape).rootRowKey);
+  }
+  const parts = Array.from({ length: Math.ceil(rowKeys.length / cachedRangeRowsMax) }, (_, at) =>
+    rowKeys.slice(at * cachedRangeRowsMax, (at + 1) * cachedRangeRowsMax),
+  );
+  const found = await Promise.all([...parts.map((part) => tx.elements(part)), ...whole.map(readAll)]);
+  return found.flat().every((row) => (row?.value.length ?? 0) <= readAheadValueBytesMax);
+}
+
+/** A name may be too long. The real call reports that, if it is made. */
+function listRowKeys(dictionary: Dictionary, names: readonly Buffer[]): Buffer[] {
+  try {
+    return dictionary.listRowKeys(names);
   } catch (error) {
-    // A name may be too long. The real call reports that, if it is made.
-    if (error instanceof RedisError) return true;
+    if (error instanceof RedisError) return [];
+    throw error;
+  }
+}
+
+/** The elements may exceed the memory of a command. The real call reports that, if it is made. */
+async function readAll(dictionary: Dictionary): Promise<Element[]> {
+  try {
+    return await dictionary.all();
+  } catch (error) {
+    if (error instanceof RedisError) return [];
     throw error;
   }
 }
@@ -106,10 +130,7 @@ export class BatchPrefetch {
       calls++;
     }
     if (calls < 2) return;
-    const areSmall = await Promise.all(
-      byKey.values().map(({ keys, key, names }) => prefetchElements(keys, key, names)),
-    );
-    if (areSmall.includes(false)) this.#next = Infinity;
-    this.#elementsMax = cachedRangeRowsMax - prefetchedElementsMax;
+    if (!(await prefetchElements(this.#tx, [...byKey.values()]))) this.#next = Infinity;
+    this.#elementsMax = cachedRangeRowsMax;
   }
 }

@@ -76,9 +76,13 @@ export class RankIndex {
     this.#shape = shape;
   }
 
+  get rootRowKey(): Buffer {
+    return this.#nodeRow(rootId);
+  }
+
   /** Returns null if the set has no index. */
   async root(): Promise<RankNode | null> {
-    const [row = null] = await this.#tx.elements([this.#nodeRow(rootId)]);
+    const [row = null] = await this.#tx.elements([this.rootRowKey]);
     return row === null ? null : decodeNode(row.value);
   }
 

@@ -136,3 +136,11 @@ export function doubleText(value: number): string {
   if (!isPlain) return `${mantissa}e${power}`;
   return lastPlace < 0 ? String(value) : mantissa.replace('.', '') + '0'.repeat(lastPlace);
 }
+
+/** Estimates the size of a reply from its values, the only parts that can be large. */
+export function estimateReplyBytes(reply: Reply): number {
+  if (Buffer.isBuffer(reply)) return reply.length;
+  const content = reply instanceof Shaped ? reply.content : reply;
+  const parts: readonly Reply[] = Array.isArray(content) ? content : [];
+  return parts.reduce<number>((sum, one) => sum + estimateReplyBytes(one), 0);
+}

@@ -2,7 +2,7 @@ import { toMapKey } from '../../../model/encoded_key.js';
 import { type ElementNames, listElementNames, prefetchElements } from '../data/element_prefetch.js';
 import type { Keys } from '../data/keys.js';
 import { MemoryBudget } from '../data/memory_budget.js';
-import { prefetchedCallsMax, prefetchedElementsMax, redisKeyBytesMax } from '../limits.js';
+import { prefetchedCallsMax, prefetchedElementsMax, prefetchedKeysMax, redisKeyBytesMax } from '../limits.js';
 import type { Reply } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
 
@@ -17,6 +17,8 @@ interface Read {
   readonly key: string;
   readonly names: ElementNames<string>;
 }
+
+const takesOnlyKeys = /^(DEL|UNLINK|EXISTS|MGET)$/;
 
 /**
  * Prefetches for scripts. A script waits for each call, so it would pay a round trip per key that it does
@@ -54,14 +56,17 @@ export class ScriptPrefetch {
     }
   }
 
-  /** Call it before observe(), for a call on one key that has needed a round trip. */
-  async prefetchSimilar(keys: Keys, command: string, [key = '', ...args]: readonly string[]): Promise<void> {
-    const read = { key, names: listElementNames(command, args) };
-    if (read.names.length > prefetchedElementsMax) return;
-    const byId = this.#withFollowingIds(read);
-    const reads = (byId.length > 0 ? byId : this.#inLaterRuns(read)).filter(
-      (one) => one.key.length <= redisKeyBytesMax,
-    );
+  /** Call it before observe(), for a call that has needed a round trip. */
+  async prefetchSimilar(keys: Keys, command: string, [first = '', ...args]: readonly string[]): Promise<void> {
+    const names = listElementNames(command, args);
+    if (names.length > prefetchedElementsMax) return;
+    const moreKeys = takesOnlyKeys.test(command) && args.length < prefetchedKeysMax ? args : [];
+    const reads = [first, ...moreKeys]
+      .flatMap((key) => {
+        const byId = this.#withFollowingIds({ key, names });
+        return byId.length > 0 ? byId : this.#inLaterRuns({ key, names });
+      })
+      .filter(({ key }) => key.length <= redisKeyBytesMax);
     if (reads.length === 0) return;
     const { tx } = keys;
     const { memory } = tx;
@@ -69,10 +74,13 @@ export class ScriptPrefetch {
     tx.memory = new MemoryBudget();
     try {
       await keys.prepare(reads.map((one) => toBytes(one.key)));
-      await Promise.all(
-        reads.map(({ key, names }) =>
-          prefetchElements(keys, toBytes(key), names === 'all' ? names : names.map(toBytes)),
-        ),
+      await prefetchElements(
+        tx,
+        reads.map((one) => ({
+          keys,
+          key: toBytes(one.key),
+          names: one.names === 'all' ? 'all' : one.names.map(toBytes),
+        })),
       );
     } finally {
       tx.memory = memory;
