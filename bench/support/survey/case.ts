@@ -2,7 +2,7 @@ import type { Kv } from '../../../src/client/index.js';
 import type { SurveyedSystem } from './system.js';
 
 /** The timed part of a case. It resolves with the number of its items. */
-export type SurveyWork = () => Promise<number>;
+type SurveyWork = () => Promise<number>;
 
 export interface SurveyCase {
   readonly name: string;

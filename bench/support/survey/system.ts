@@ -8,7 +8,6 @@ import type * as Client from '../../../src/client/index.js';
 import type * as Local from '../../../src/tools/local_cluster/local_cluster.js';
 import { pause } from '../bench_cluster.js';
 import { ownCpuMs, sumCpuUs } from '../process_meters.js';
-import type { SurveyWork } from './case.js';
 
 const timeoutMs = 60_000;
 /** Followers apply their entries once per tick. */
@@ -70,7 +69,7 @@ export class SurveyedSystem implements AsyncDisposable {
     this.emptyDiskBytes = 512 * names.reduce((sum, name) => sum + countBlocks(name), 0);
   }
 
-  async measure(work: SurveyWork): Promise<Record<'items' | 'serverUs' | 'clientUs' | 'wallMs', number>> {
+  async measure(work: () => Promise<number>): Promise<Record<'items' | 'serverUs' | 'clientUs' | 'wallMs', number>> {
     await pause(applyDelayMs);
     const [serversUs, clientsUs, startMs] = [this.#readServersCpuUs(), this.#readClientsCpuUs(), performance.now()];
     const items = await work();

@@ -20,9 +20,9 @@ import { garbageDeletionsMax, garbageMax, scannedRowsMax, sweepIntervalMs, sweep
 const retryDelays: DelayBounds = { firstMs: 100, maxMs: 10_000 };
 
 /**
- * Removes the elements of deleted collections in the background, several at a time so that they share Raft entries. The elements are
- * unreachable, so no client waits for this. If the store exits first, the periodic sweep that one of the
- * stores runs finds the orphaned elements.
+ * Removes the elements of deleted collections in the background, several at a time so that they share Raft
+ * entries. The elements are unreachable, so no client waits for this. If the store exits first, the periodic sweep
+ * that one of the stores runs finds the orphaned elements.
  */
 export class GarbageCollector {
   readonly #client: KeyspaceClient;
