@@ -10,24 +10,32 @@ import { workload } from './support/workload.js';
 
 const specs = {
   stores: { kind: 'integer', about: 'stores', default: 3, min: 3, max: 64 },
-  share: { kind: 'number', about: 'share of the time in which a store may run', default: 0.25, min: 0.05, max: 0.95 },
+  share: { kind: 'number', about: 'cores that a store may use', default: 0.1, min: 0.05, max: 0.95 },
   callers: { kind: 'integer', about: 'concurrent callers', default: 2_048, min: 1, max: 100_000 },
   seconds: { kind: 'integer', about: 'duration of the load', default: 90, min: 10, max: 3_600 },
 } as const;
 
 const keyspace = 'bench';
 const periodS = 10;
-const cycleMs = 60;
+const cycleMs = 100;
 const keys = Array.from({ length: 10_000 }, (_, at) => Buffer.from(`key-${at}`));
 
-/** Stops and continues the processes in cycles, as a CPU quota would, which needs no privileges. */
+/** Imitates a container's CPU quota for the main threads, which needs no privileges. */
 const limiterScript = `
-  const { pids, runMs, stopMs, state } = require('node:worker_threads').workerData;
-  const send = (signal) => pids.forEach((pid) => process.kill(pid, signal));
-  while (Atomics.wait(state, 0, 0, runMs) === 'timed-out') {
-    send('SIGSTOP');
-    Atomics.wait(state, 0, 0, stopMs);
-    send('SIGCONT');
+  const { readFileSync } = require('node:fs');
+  const { pids, quotaMs, cycleMs, state } = require('node:worker_threads').workerData;
+  const readUsedMs = (pid) => parseInt(readFileSync('/proc/' + pid + '/schedstat', 'latin1')) / 1e6;
+  const stores = pids.map((pid) => ({ pid, allowedMs: readUsedMs(pid) }));
+  while (Atomics.load(state, 0) === 0) {
+    for (const store of stores) store.allowedMs = Math.min(store.allowedMs, readUsedMs(store.pid)) + quotaMs;
+    const stopped = new Set();
+    for (const endMs = performance.now() + cycleMs; performance.now() < endMs; Atomics.wait(state, 0, 0, 2)) {
+      for (const { pid } of stores.filter(({ pid, allowedMs }) => readUsedMs(pid) > allowedMs)) {
+        stopped.add(pid);
+        process.kill(pid, 'SIGSTOP');
+      }
+    }
+    for (const pid of stopped) process.kill(pid, 'SIGCONT');
   }`;
 
 /**
@@ -71,8 +79,8 @@ function limitCpu({ stores }: LocalCluster, share: number): AsyncDisposable {
   const state = new Int32Array(new SharedArrayBuffer(4));
   const workerData = {
     pids: stores.map(({ pid }) => pid),
-    runMs: share * cycleMs,
-    stopMs: (1 - share) * cycleMs,
+    quotaMs: share * cycleMs,
+    cycleMs,
     state,
   };
   const exited = once(new Worker(limiterScript, { eval: true, workerData }), 'exit');

@@ -7,7 +7,7 @@ const sampleIntervalMs = 20;
 export interface LoopLag {
   readonly p99Us: number;
   readonly meanUs: number;
-  /** The share of the interval in which the loop was not idle. It includes the waits for a processor. */
+  /** The share of the interval in which the loop could not have begun more work. */
   readonly utilization?: number;
 }
 
@@ -43,6 +43,15 @@ export class EventLoopLag {
     const unrecordedMs = this.#unrecordedLagMs();
     const samples = count + (unrecordedMs > 0 ? 1 : 0);
     return samples === 0 ? 0 : toMicroseconds((this.#recordedMs() - count * sampleIntervalMs + unrecordedMs) / samples);
+  }
+
+  /**
+   * Returns the utilization, given the share of the time in which the loop was active. A thread that has used up its
+   * CPU quota often stalls in its poll. That counts as idle time, but shows as lag.
+   */
+  utilization(activeShare: number): number {
+    const lagMs = this.meanUs() / 1_000;
+    return Math.min(1, activeShare + lagMs / (lagMs + sampleIntervalMs));
   }
 
   reset(): void {

@@ -501,7 +501,7 @@ function eventLoopLag(): () => LoopLag {
   return () => {
     const now = realEventLoopMs();
     const [activeMs, idleMs] = [now.active - before.active, now.idle - before.idle];
-    const utilization = activeMs / Math.max(1, activeMs + idleMs);
+    const utilization = lag.utilization(activeMs / Math.max(1, activeMs + idleMs));
     const measured = { p99Us: lag.percentileUs(99), meanUs: lag.meanUs(), utilization };
     before = now;
     lag.reset();

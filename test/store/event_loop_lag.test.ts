@@ -48,5 +48,6 @@ t.test('a stall counts even if the histogram has not recorded it', (t) => {
   t.strictSame([lag.meanUs(), lag.percentileUs(99)], [0, 0], 'an idle loop also has unrecorded time');
   nowMs += 800;
   t.strictSame([lag.meanUs(), lag.percentileUs(50), lag.percentileUs(99)], [80_000, 0, 800_000]);
+  t.strictSame([lag.utilization(0), lag.utilization(0.5)], [0.8, 1], 'a stall in the poll is no idle time');
   t.end();
 });
