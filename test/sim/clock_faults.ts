@@ -29,6 +29,11 @@ export class ClockFaults {
    * The two can cancel out, and then only its next periodic check notices the suspension.
    */
   readonly #mayLagUntilMs = new WeakMap<object, number>();
+  /**
+   * The processes that were halted with all their clocks, and have not caught up since. Only the samples of a majority
+   * tell them the time, and faults can withhold those.
+   */
+  readonly #halted = new Set<object>();
 
   constructor(cluster: SimCluster, plan: Plan) {
     this.#cluster = cluster;
@@ -94,6 +99,7 @@ export class ClockFaults {
     if (stores.includes(machine) && (boundedReaders > 0 || !mayBeWrong.includes(machine))) return false;
     machine.halt();
     this.#mayLagUntilMs.set(runtime, Infinity);
+    this.#halted.add(runtime);
     return true;
   }
 
@@ -109,6 +115,12 @@ export class ClockFaults {
     return clockAgreementMs + sampleDelayMs + rate * (nowMs - skippedMs);
   }
 
+  /** Once the cluster has healed, a store that was halted must know the time too. */
+  observeHealed(): void {
+    this.#halted.clear();
+    this.observe();
+  }
+
   /** No shard's time is ahead of the true time, and every verified store knows the true time. */
   observe(): void {
     const { trueTimeMs, slackMs } = this;
@@ -118,7 +130,9 @@ export class ClockFaults {
       const { nowMs } = this.#cluster.clock;
       if (this.#mayLagUntilMs.get(machine.runtime) === Infinity)
         this.#mayLagUntilMs.set(machine.runtime, nowMs + clockCheckMs);
-      const mayLag = errorMs < 0 && nowMs <= (this.#mayLagUntilMs.get(machine.runtime) ?? -1);
+      if (errorMs >= -clockAgreementMs) this.#halted.delete(machine.runtime);
+      const isExcused = this.#halted.has(machine.runtime) || nowMs <= (this.#mayLagUntilMs.get(machine.runtime) ?? -1);
+      const mayLag = errorMs < 0 && isExcused;
       if (store.clock.isVerified && Math.abs(errorMs) > slackMs && !mayLag) {
         throw new SafetyError(`the cluster time at ${machine.name} is off by ${Math.round(errorMs)} ms`);
       }

@@ -276,7 +276,7 @@ class Simulation {
     if (this.#options.focus !== 'calm') await this.#checkProgress();
     await this.#converge();
     await this.#verify();
-    this.#clocks.observe();
+    this.#clocks.observeHealed();
     await this.#ageing.audit(() => this.#observe(true));
     const { focus, scenario = focus === undefined ? chooseScenario(this.#seed) : undefined } = this.#options;
     this.#scenarioMarks = new Set();
