@@ -4,6 +4,7 @@ import type { Test } from 'tap';
 import { must } from '../../../src/base/assert.js';
 import type { AdminClient } from '../../../src/client/index.js';
 import { changeShard, eventually, isSettled, leaderOf, shardId, shardsOf } from '../../cluster/support.js';
+import { evenSplitKeys, testShards } from '../../frontends/redis/split_keys.js';
 import { Actor, awaitWithAllowance, Cast, type Role } from '../cast.js';
 import type { EntryPointName } from '../entry_points.js';
 import type { Stage } from '../stage.js';
@@ -119,6 +120,8 @@ export async function divideKeyspaces(admin: AdminClient): Promise<void> {
   if ((await admin.listKeyspaces()).some(({ name }) => name === 'halves')) return;
   await admin.createKeyspace('halves', { splitKeys: ['!m'], wait: true });
   await changeFirst(admin, 'deno', (id) => admin.splitShard({ shardId: id, splitKey: '\x02!m', wait: true }));
+  const [splitKey] = evenSplitKeys(testShards);
+  await changeFirst(admin, 'redis', (id) => admin.splitShard({ shardId: id, splitKey, wait: true }));
 }
 
 async function removeVoters(admin: AdminClient, storeId: number): Promise<void> {
