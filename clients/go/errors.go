@@ -70,6 +70,8 @@ type Error struct {
 	Details map[string]string
 
 	cause error
+	// isShedHere spares the refusals of this client a lookup in Details, which adds a tenth to their cost.
+	isShedHere bool
 }
 
 func (e *Error) Error() string { return e.Code.Error() + ": " + e.Message }

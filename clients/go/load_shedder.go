@@ -141,9 +141,9 @@ var shedDetails = map[string]string{"limit": shedLimit}
 
 func shedError() *Error {
 	const message = "calls keep arriving faster than they are served, so this one was refused: make fewer at a time, or retry later"
-	return &Error{Code: ErrClientOverloaded, Message: message, Retryable: true, Details: shedDetails}
+	return &Error{Code: ErrClientOverloaded, Message: message, Retryable: true, Details: shedDetails, isShedHere: true}
 }
 
 func (e *Error) isShed() bool {
-	return e != nil && e.Code == ErrClientOverloaded && e.Details["limit"] == shedLimit
+	return e != nil && e.Code == ErrClientOverloaded && (e.isShedHere || e.Details["limit"] == shedLimit)
 }
