@@ -24,18 +24,16 @@ const programs = {
  * JavaScript packages that it uses. That saves a quarter of the CPU time of open().
  */
 const singleFiles = {
-  embedded: 'dist/src/embedded/index.js',
   embedded_thread: 'dist/src/embedded/embedded_thread.js',
   file_thread: 'dist/src/embedded/file_thread.js',
   storage_thread: 'dist/src/storage/rocksdb/storage_thread.js',
 };
 
-/** The other exports of the package share their chunks, and thus one copy of each class. */
+/** The exports of the package share their chunks, and thus one copy of each class. */
 const library = Object.fromEntries(
   Object.values(JSON.parse(readFileSync('package.json', 'utf8')).exports)
     .filter((target) => typeof target === 'object')
-    .map((target) => [basename(target.default, '.js'), unbundledEntryOf(target)])
-    .filter(([name]) => !(name in singleFiles)),
+    .map((target) => [basename(target.default, '.js'), unbundledEntryOf(target)]),
 );
 
 /** What a single file or the library imports on demand, such as the metrics and the frontends, stays in dist. */
@@ -77,8 +75,6 @@ const [shared, exported, single] = await Promise.all([
     chunkNames: 'library-[hash]',
     packages: 'external',
     plugins: [keepDynamicImports, includeCodec],
-    // Applications step through this code in their debuggers.
-    minifyWhitespace: false,
   }),
   build({
     ...common,
@@ -100,8 +96,8 @@ for (const [file, { imports }] of Object.entries(single.metafile.outputs)) {
 
 const licences = [
   ['skerry.licenses.txt', 'The files of the skerry command contain', shared],
-  ['library.licenses.txt', 'client.js and the files library-*.js contain', exported],
-  ['embedded.licenses.txt', 'embedded.js and its threads contain', single],
+  ['library.licenses.txt', 'The files library-*.js contain', exported],
+  ['embedded.licenses.txt', 'The threads of skerry/embedded contain', single],
 ].map(([name, subject, { metafile }]) => ({
   path: resolve(programsFolder, name),
   contents: Buffer.from(formatLicences(subject, Object.keys(metafile.inputs))),
@@ -109,7 +105,7 @@ const licences = [
 
 /** The bundler prefixes an underscore to a class that refers to itself, which would show in logs and stack traces. */
 function restoreClassNames({ path, text }) {
-  const renamed = new Set(Array.from(text.matchAll(/^var (\w+) = class _\1\b/gm), ([, name]) => name));
+  const renamed = new Set(Array.from(text.matchAll(/\b(\w+)\s*=\s*class\s+_\1\b/g), ([, name]) => name));
   return { path, contents: Buffer.from(text.replace(/\b_(\w+)/g, (word, name) => (renamed.has(name) ? name : word))) };
 }
 const outputFiles = [
