@@ -2,7 +2,11 @@ import { inMicrotask } from '../../../base/microtask.js';
 import type { DecodedRow } from '../../../net/wire/row_codec.js';
 import { SkerryError } from '../../errors.js';
 import type { WaitLimits } from '../arguments.js';
+import { forEachBounded } from '../bounded.js';
 import { snapshotGetBytesMax, snapshotGetKeysMax } from './limits.js';
+
+/** The concurrent requests for a batch whose store returns one row at a time. */
+const singleGetsMax = 32;
 
 /** Returns the rows of the first keys, and at least one. If it fails, it has failed for the first key. */
 type KeyReader = (keys: readonly Buffer[], limits: WaitLimits) => Promise<(DecodedRow | null)[]>;
@@ -46,12 +50,15 @@ export class SnapshotGets {
     return batch;
   }
 
-  async #send({ gets, limits }: GetBatch): Promise<void> {
+  async #send({ gets, limits }: Pick<GetBatch, 'gets' | 'limits'>): Promise<void> {
     while (gets.length > 0) {
       try {
         const keys = gets.map(({ key }) => key);
         const rows = await this.#read(keys, limits);
         for (const [at, { resolve }] of gets.splice(0, rows.length).entries()) resolve(rows[at] ?? null);
+        // The rows are large, or the store is of the previous release, which reads one key at a time.
+        if (rows.length === 1)
+          await forEachBounded(gets.splice(0), singleGetsMax, (get) => this.#send({ gets: [get], limits }));
       } catch (error) {
         const isForOneKey =
           error instanceof SkerryError && (error.code === 'PERMISSION_DENIED' || error.code === 'FAILED_PRECONDITION');
