@@ -173,7 +173,7 @@ for (const [name, driftPerS] of [
   t.test(`${name} causes no split, and ever fewer attempts`, async (t) => {
     const cluster = filledCluster({ stores: 3, shards: 12 });
     const before = cluster.finished.length;
-    cluster.traffic.range = { from: 0.3, width: 0, driftPerS, writesPerS: 50_000 };
+    cluster.traffic.range = { from: 0.3, width: 0, driftPerS, writesPerS: 250_000 };
     cluster.run(4 * ticksPerMinute);
     t.equal(cluster.shards.size, 12);
     const attempts = cluster.finished.slice(before).map(({ plan, state }) => `${plan.kind} ${state}`);
