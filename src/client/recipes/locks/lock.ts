@@ -102,7 +102,8 @@ const contended = new WeakMap<OpenLeases, Map<string, LockWaiters>>();
  */
 export async function takeLock(scope: Scope, name: Key, options: LockOptions = noOptions): Promise<Lock | null> {
   checkOptionNames(options, lockOptionNames);
-  const { ttl = lockTtlMsDefault, value, wait = true, signal, timeoutMs } = options;
+  const { ttl = lockTtlMsDefault, value, wait = true, timeoutMs } = options;
+  const signal = options.signal ?? undefined;
   const target = { host: scope, key: scope.keys.locks.encode(name), title: `the lock ${String(name)}` };
   const candidate = new Candidate(target, validateTtl(ttl), wait, value);
   const queueKeys = scope.keys.waitQueue(name);

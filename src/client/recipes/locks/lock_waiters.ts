@@ -41,6 +41,8 @@ export class LockWaiters {
   #arrivals = new Set<Candidate>();
   readonly #groups: WaiterGroup[] = [];
   readonly #groupOf = new Map<Candidate, WaiterGroup>();
+  /** The deletions of entries whose waiters have left. */
+  readonly #departures = new Set<Promise<void>>();
   /** The calls that are willing to wait. */
   #waiting = 0;
   #isAdmitting = false;
@@ -81,7 +83,7 @@ export class LockWaiters {
   #startLoops(): void {
     if (!this.#isAdmitting && this.#arrivals.size > 0) outsideCallbacks(() => void this.#admit());
     if (!this.#isAdvancing && this.#groups.length > 0) outsideCallbacks(() => void this.#advance());
-    if (!this.#isAdmitting && !this.#isAdvancing) this.#onIdle();
+    if (!this.#isAdmitting && !this.#isAdvancing && this.#departures.size === 0) this.#onIdle();
   }
 
   async #admit(): Promise<void> {
@@ -104,6 +106,8 @@ export class LockWaiters {
   async #admitAll(candidates: readonly Candidate[]): Promise<void> {
     const { leases } = this.#target.host;
     if (leases.isClosed) throw closedError(leases.failure?.message);
+    // A call that does not wait must not be refused for one that has given up.
+    if (this.#departures.size > 0 && candidates.some(({ waits }) => !waits)) await Promise.all(this.#departures);
     let tail = await this.#queue.readTail();
     let mayBeFree = tail.length === 0 && this.#groups.length === 0;
     for (const candidate of candidates) {
@@ -162,7 +166,7 @@ export class LockWaiters {
     // Close() or a stall has ended the lease, so the call begins again.
     if (signal.aborted) throw new SkerryError('ABORTED', `the wait for ${title} was interrupted`, { retryable: true });
     if (candidate.hasEnded) {
-      void lease.release();
+      this.#depart(lease);
       return tail;
     }
     const group = { members: new Set<Candidate>(), place, tail, lease, predecessor: tail.at(-1), isLeaving: false };
@@ -198,7 +202,15 @@ export class LockWaiters {
     if (group === undefined) return;
     this.#groupOf.delete(candidate);
     group.members.delete(candidate);
-    if (group.members.size === 0) void group.lease.release();
+    if (group.members.size === 0) this.#depart(group.lease);
+  }
+
+  #depart(lease: Lease): void {
+    const departure = lease.release().then(() => {
+      this.#departures.delete(departure);
+      this.#startLoops();
+    });
+    this.#departures.add(departure);
   }
 
   /** The group's entry was released or lost. In the second case, its members join again at the end. */

@@ -197,3 +197,33 @@ await world.test(t, 'random callers exclude each other, and leave nothing behind
     await Promise.all(clients.map(({ kv }) => kv.close()));
   }
 });
+
+await t.test('a waiter that has given up does not make a free lock look contended', async (t) => {
+  const { kv, client } = await world.resolve(connectCounting());
+  const release = client.release.bind(client);
+  const refused: number[] = [];
+  for (let afterMs = 0; afterMs < 12; afterMs++) {
+    const name = `given up after ${afterMs} ms`;
+    const held = must(await world.resolve(kv.lock(name)), 'a free lock');
+    // The waiter's entry takes longer to delete than the lock.
+    const lockKey = KeyCodec.whole.locks.encode(name);
+    client.release = async (...call) => {
+      if (!lockKey.equals(call[0].checks?.[0]?.key as Buffer)) await world.pass(20);
+      return release(...call);
+    };
+    const controller = new AbortController();
+    const waiter = kv.lock(name, { signal: controller.signal }).catch(nullOn('ABORTED'));
+    await world.clock.advance(afterMs);
+    controller.abort();
+    await world.resolve(waiter);
+    await world.resolve(held.release());
+    const lock = await world.resolve(kv.lock(name, { wait: false }));
+    if (lock === null) refused.push(afterMs);
+    else await world.resolve(lock.release());
+  }
+  t.strictSame(refused, []);
+  const signal = new AbortController() as never;
+  for (const call of [() => kv.lock('any', { signal }), () => kv.get('any', { signal })])
+    await t.rejects(world.resolve<unknown>(call()), { code: 'INVALID_ARGUMENT' });
+  await world.resolve(kv.close());
+});
