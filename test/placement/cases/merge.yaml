@@ -53,7 +53,8 @@ cases:
   - name: a merge does not saturate a store again
     stores: [utilization=0.5, utilization=0.5, utilization=0.3]
     initialShards: 1
-    shards: [{ replicas: '1 2 3', bytes: 1 MiB, reads: 900 }, { replicas: '1 2 3', leader: 2, bytes: 1 MiB, reads: 900 }]
+    shards:
+      [{ replicas: '1 2 3', bytes: 1 MiB, reads: 900 }, { replicas: '1 2 3', leader: 2, bytes: 1 MiB, reads: 900 }]
     finds: 'deferred: less than 16.0 MiB and 200000 keys; shard 2 would get load that is better kept apart'
   - name: a merge waits for a neighbour with a lagging replica
     stores: [up, up, up]
