@@ -9,7 +9,8 @@ import { walName } from './wal_sync.js';
  * writes to the database may call this, because a concurrent write would be cut off.
  */
 export function releaseWalSpace(directory: string): void {
-  for (const name of readdirSync(directory).filter((one) => walName.test(one))) {
+  const entries = readdirSync(directory, { withFileTypes: true });
+  for (const { name } of entries.filter((one) => one.isFile() && walName.test(one.name))) {
     const path = join(directory, name);
     // RocksDB deletes flushed WAL files in the background.
     tryCall(() => truncateSync(path, statSync(path).size), 'ENOENT');
