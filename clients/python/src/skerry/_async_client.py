@@ -28,7 +28,7 @@ from skerry._lock import AsyncLock
 from skerry._lock_holders import HolderWatch, LockHolder, to_holder
 from skerry._nested_writes import check_write
 from skerry._proto import gateway_pb2 as pb
-from skerry._proto.kv_pb2 import FOLDING_SUM, BatchResult, WriteCommand
+from skerry._proto.kv_pb2 import FOLDING_SUM, WriteCommand
 from skerry._queue import AsyncQueue
 from skerry._reads import encode_keys, read_pages, to_entry
 from skerry._router import Router
