@@ -53,7 +53,8 @@ export const run = workload('hot_range', specs, async ({ stores, share, callers,
     try {
       await repeat(keys.length, 256, (at) => client.set(must(keys[at], 'a key'), 'value'));
       await cluster.withAdmin((admin) => admin.setSettings({ 'pause.splits': null }));
-      await using _limits = limitCpu(cluster, share);
+      await using limits = new AsyncDisposableStack();
+      limits.use(limitCpu(cluster, share));
       const get = (): Promise<unknown> => client.get(must(keys[Math.floor(Math.random() * keys.length)], 'a key'));
       for (let elapsedS = periodS; elapsedS <= seconds; elapsedS += periodS) {
         const before = await countReads(cluster);

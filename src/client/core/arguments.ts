@@ -141,7 +141,7 @@ export function checkOptionNames(options: object, allowed: ReadonlySet<string>):
       const known = [...allowed.difference(internalOptionNames)].join(', ');
       throw invalidArgument(name, 'UNKNOWN_OPTION', `unknown option ${name}; known: ${known}`);
     }
-    if (name === 'signal') validateSignal((options as AbortOptions).signal ?? undefined);
+    if (name === 'signal') validateSignal((options as { signal: unknown }).signal ?? undefined);
   }
 }
 

@@ -2,7 +2,13 @@ import { must } from '../../../base/assert.js';
 import { toMapKey } from '../../../model/encoded_key.js';
 import { revisionText } from '../../../net/wire/row_codec.js';
 import { onAbort, Signals } from '../../core/abort_signals.js';
-import { checkOptionNames, noOptions, validateTimeoutMs, type OperationOptions } from '../../core/arguments.js';
+import {
+  checkOptionNames,
+  noOptions,
+  validateSignal,
+  validateTimeoutMs,
+  type OperationOptions,
+} from '../../core/arguments.js';
 import { abortedError, SkerryError } from '../../errors.js';
 import { type Held, toLockCheck } from '../../kv/atomic.js';
 import type { Revision, Scope } from '../../kv/entry.js';
@@ -103,7 +109,7 @@ const contended = new WeakMap<OpenLeases, Map<string, LockWaiters>>();
 export async function takeLock(scope: Scope, name: Key, options: LockOptions = noOptions): Promise<Lock | null> {
   checkOptionNames(options, lockOptionNames);
   const { ttl = lockTtlMsDefault, value, wait = true, timeoutMs } = options;
-  const signal = options.signal ?? undefined;
+  const signal = validateSignal(options.signal);
   const target = { host: scope, key: scope.keys.locks.encode(name), title: `the lock ${String(name)}` };
   const candidate = new Candidate(target, validateTtl(ttl), wait, value);
   const queueKeys = scope.keys.waitQueue(name);

@@ -7,7 +7,7 @@ import { createKv, type Kv } from '../../../../src/client/kv/kv.js';
 import { lockQueueEntriesMax, lockWaitersMax } from '../../../../src/client/limits.js';
 import { LockQueue, type LockQueueEntry } from '../../../../src/client/recipes/locks/lock_queue.js';
 import { must } from '../../../../src/base/assert.js';
-import { assertMatch } from '../../../support/assertions.js';
+import { assertMatch, assertRejects } from '../../../support/assertions.js';
 import { rounds } from '../../../support/rounds.js';
 import { errorOf } from '../../support/set_up.js';
 import { SimWorld } from '../../support/sim_world.js';
@@ -222,8 +222,8 @@ await t.test('a waiter that has given up does not make a free lock look contende
     else await world.resolve(lock.release());
   }
   t.strictSame(refused, []);
-  const signal = new AbortController() as never;
+  const signal = new AbortController() as unknown as AbortSignal;
   for (const call of [() => kv.lock('any', { signal }), () => kv.get('any', { signal })])
-    await t.rejects(world.resolve<unknown>(call()), { code: 'INVALID_ARGUMENT' });
+    await assertRejects(t, world.resolve<unknown>(call()), { code: 'INVALID_ARGUMENT' });
   await world.resolve(kv.close());
 });
