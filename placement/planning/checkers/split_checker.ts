@@ -17,7 +17,7 @@ const automaticSplitKey = Buffer.alloc(0);
 const tokensPerSlot = 4;
 /** A store with one shard of this share of its work stays the busiest if its other leaders move away. */
 const dominantShareMin = 0.5;
-/** A store that is nearly saturated itself is no relief. */
+/** A store that is nearly saturated itself cannot take more load. */
 const spareSaturationMax = 0.8;
 
 /**
