@@ -56,7 +56,7 @@
  *
  * Limitations:
  *
- * - The seeks of views block the storage thread, and so do their reads with the harper binding.
+ * - The seeks and gets of views block the storage thread, and so do their scans with the harper binding.
  * - The binding cannot estimate sizes from RocksDB's file metadata. size_map.ts samples writes and counts
  *   rows instead.
  * - The write buffer size can be set only together with compression, because the binding couples the two.

@@ -23,8 +23,8 @@ import type { ShardOperation } from '../shard_operation.js';
 import { checkTime } from '../time_checks.js';
 
 /**
- * A write that waits for space is told that the disk is full once it has less time left, so that its caller learns
- * the cause. It exceeds the longest backoff of the clients, which go on retrying.
+ * A write that waits for space fails with `diskFull` once it has less than this time left, so that its caller learns
+ * the cause. The time exceeds the longest backoff of the clients, which go on retrying.
  */
 const spaceWaitMsMin = 500;
 
