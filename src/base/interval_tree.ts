@@ -6,8 +6,10 @@ export interface IntervalNode<T> {
   /** Orders the nodes with equal starts. */
   readonly serial: number;
   readonly priority: number;
-  /** The highest end in the subtree. */
+  readonly position: number;
+  /** The highest end and the lowest position in the subtree. */
   endMax: string;
+  positionMin: number;
   left: IntervalNode<T> | null;
   right: IntervalNode<T> | null;
 }
@@ -22,22 +24,36 @@ const openEnd = '\u0100';
 export class IntervalTree<T> {
   #root: IntervalNode<T> | null = null;
   #serial = 0;
+  #searches = 0;
 
   get isEmpty(): boolean {
     return this.#root === null;
   }
 
-  add(start: string, end: string, value: T): IntervalNode<T> {
+  /** `position` matters only to findAny(). */
+  add(start: string, end: string, value: T, position = 0): IntervalNode<T> {
     const serial = this.#serial++;
     const endMax = end === '' ? openEnd : end;
-    const node = { value, start, end: endMax, serial, priority: mix(serial), endMax, left: null, right: null };
+    const priority = mix(serial);
+    const node = {
+      value,
+      start,
+      end: endMax,
+      serial,
+      priority,
+      position,
+      endMax,
+      positionMin: position,
+      left: null,
+      right: null,
+    };
     this.#root = insert(this.#root, node);
     return node;
   }
 
   /** Adds the interval that has only this string. */
-  addPoint(point: string, value: T): IntervalNode<T> {
-    return this.add(point, `${point}\0`, value);
+  addPoint(point: string, value: T, position = 0): IntervalNode<T> {
+    return this.add(point, `${point}\0`, value, position);
   }
 
   delete(node: IntervalNode<T>): void {
@@ -49,6 +65,19 @@ export class IntervalTree<T> {
     const found: T[] = [];
     collect(this.#root, start, end === '' ? openEnd : end, found);
     return found;
+  }
+
+  /** Returns a pseudo-random one of the overlapping values that have a position below `below` and are accepted. */
+  findAny(start: string, end: string, below: number, accepts: (value: T) => boolean): T | undefined {
+    const [limit, salt] = [end === '' ? openEnd : end, mix(this.#searches++)];
+    const search = (node: Subtree<T>): IntervalNode<T> | undefined => {
+      if (node === null || node.endMax <= start || node.positionMin >= below) return undefined;
+      if (node.start >= limit) return search(node.left);
+      if (node.end > start && node.position < below && accepts(node.value)) return node;
+      const isLeftFirst = (mix(node.priority ^ salt) & 1) === 0;
+      return search(isLeftFirst ? node.left : node.right) ?? search(isLeftFirst ? node.right : node.left);
+    };
+    return search(this.#root)?.value;
   }
 
   findContaining(point: string): T[] {
@@ -103,6 +132,7 @@ function update<T>(node: IntervalNode<T>): IntervalNode<T> {
   const { left, right } = node;
   node.endMax = left !== null && left.endMax > node.end ? left.endMax : node.end;
   if (right !== null && right.endMax > node.endMax) node.endMax = right.endMax;
+  node.positionMin = Math.min(node.position, left?.positionMin ?? Infinity, right?.positionMin ?? Infinity);
   return node;
 }
 

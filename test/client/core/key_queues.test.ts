@@ -18,6 +18,7 @@ class Write implements QueuedWrite {
   previous: KeyNode | null = null;
   following: KeyNode | null = null;
   moreKeyNodes: readonly KeyNode[] | null = null;
+  position = 0;
   blockedQueues = 0;
   readonly names: readonly string[];
 

@@ -1,8 +1,8 @@
 import { assert, must } from '../../../base/assert.js';
-import { type IntervalNode, IntervalTree } from '../../../base/interval_tree.js';
 import type { Sliced } from '../../../base/slices.js';
-import { type KeySpan, toMapKey } from '../../../model/encoded_key.js';
+import type { KeySpan } from '../../../model/encoded_key.js';
 import { keyQueueSlots } from '../../limits.js';
+import { type KeyFilter, type PositionedWrite, RangeWaits } from './range_waits.js';
 
 /** The checks of one key that run at a time. A store rewrites all read locks of a key when one changes. */
 export const sharedChecksMax = 128;
@@ -12,7 +12,7 @@ export interface KeyNode {
   /** The encoded key. */
   readonly key: Buffer;
   /** The write that owns this node. */
-  holder: QueuedWrite;
+  readonly holder: QueuedWrite;
   /** True if the write only checks the key. */
   readonly isShared: boolean;
   /** True while it waits for an earlier node. */
@@ -34,54 +34,16 @@ export interface PreparedNodes {
 }
 
 /** A write's entry is also the node for its first key, so that a single-key write needs only one object. */
-export interface QueuedWrite extends KeyNode {
-  readonly moreKeys: readonly Buffer[];
+export interface QueuedWrite extends KeyNode, PositionedWrite {
   moreKeyNodes: readonly KeyNode[] | null;
   /** The result of prepareNodes(), which only a large write has. */
   readonly prepared?: PreparedNodes | null;
-  /** The number of queues in which it waits for another write. */
-  blockedQueues: number;
   /** Selects the keys whose queues the write does not join. `at` is an index in [key, ...moreKeys]. */
   readonly isUnordered?: ((key: Buffer, at: number) => boolean) | null;
   /** The index in [key, ...moreKeys] from which the keys are those of checks, or -1. */
   readonly checksFrom: number;
   /** The queued range whose keys from `key` on this range takes over, together with their positions. */
   readonly splitFrom?: QueuedWrite | null;
-}
-
-/** Whether an encoded key is in a range. */
-export type KeyFilter = (key: Buffer) => boolean;
-
-interface QueuedRange<T> {
-  readonly contains: KeyFilter;
-  /** The later writes to keys of the range. Each counts the range as one blocked queue. */
-  readonly blocked: Set<T>;
-}
-
-/** The keys that have a queue, in order. */
-class QueuedKeys {
-  /** The keys that were added or deleted since the last search. */
-  changes = 0;
-  readonly #tree = new IntervalTree<Buffer>();
-  readonly #nodes = new Map<string, IntervalNode<Buffer>>();
-
-  add(key: Buffer): void {
-    const name = toMapKey(key);
-    this.#nodes.set(name, this.#tree.addPoint(name, key));
-    this.changes++;
-  }
-
-  delete(key: Buffer): void {
-    const name = toMapKey(key);
-    this.#tree.delete(must(this.#nodes.get(name), 'the node of a queued key'));
-    this.#nodes.delete(name);
-    this.changes++;
-  }
-
-  find({ startKey, endKey }: KeySpan): Buffer[] {
-    this.changes = 0;
-    return this.#tree.findOverlapping(toMapKey(startKey), toMapKey(endKey));
-  }
 }
 
 /** The queue positions of a write. */
@@ -97,6 +59,7 @@ export class KeyQueueEntry<W extends Pick<QueuedWrite, 'key' | 'moreKeys' | 'spl
   following: KeyNode | null = null;
   moreKeyNodes: readonly KeyNode[] | null = null;
   prepared: PreparedNodes | null = null;
+  position = 0;
   blockedQueues = 0;
   isUnordered: ((key: Buffer, at: number) => boolean) | null = null;
 
@@ -133,8 +96,8 @@ export class KeyQueueEntry<W extends Pick<QueuedWrite, 'key' | 'moreKeys' | 'spl
  * This is a hash table of intrusive linked lists. A write joins the queues of all its keys in one step, so
  * writes cannot deadlock.
  *
- * A write to a range cannot list its keys. It joins the queues that exist in the range, and blocks the writes
- * that enter later. It can be split at any time into ranges that keep its position, but wait separately.
+ * A write to a range cannot list its keys, so it is in no queue (range_waits.ts). It can be split at any time into
+ * ranges that keep its position, but wait separately.
  */
 export class KeyQueues<T extends QueuedWrite> {
   /** The head nodes of the queues, by hash slot. There are at least as many slots as queues. */
@@ -142,11 +105,10 @@ export class KeyQueues<T extends QueuedWrite> {
   #queueCount = 0;
   /** Queued writes that can start now. They do not conflict, so they may start in any order. */
   readonly #ready: T[] = [];
-  readonly #ranges = new Map<QueuedWrite, IntervalNode<QueuedRange<T>>>();
-  /** A range keeps the span with which it entered. Splits halve it, so a key is in few spans that have lost it. */
-  readonly #spans = new IntervalTree<QueuedRange<T>>();
-  /** Only ranges need the order of the keys. It is dropped once keeping it has cost as much as building it. */
-  #sortedKeys: QueuedKeys | null = null;
+  readonly #ranges = new RangeWaits(
+    () => this.#listNodes(),
+    (write) => this.#ready.push(write as T),
+  );
 
   /**
    * Queues a write. Returns false if it must wait for an earlier write, in which case next() returns it
@@ -154,6 +116,7 @@ export class KeyQueues<T extends QueuedWrite> {
    */
   enter(write: T): boolean {
     const { prepared = null } = write;
+    write.position = this.#ranges.position;
     if (write.isUnordered?.(write.key, 0) !== true) this.#queue(write);
     if (prepared !== null) this.#queuePrepared(write, prepared);
     else if (write.moreKeys.length > 0) {
@@ -162,7 +125,7 @@ export class KeyQueues<T extends QueuedWrite> {
         if (write.isUnordered?.(node.key, at + 1) !== true) this.#queue(node);
       }
     }
-    if (this.#ranges.size > 0) this.#waitForRanges(write);
+    this.#ranges.enter(write);
     return write.blockedQueues === 0;
   }
 
@@ -183,118 +146,44 @@ export class KeyQueues<T extends QueuedWrite> {
    * so they must commute.
    */
   enterRange(write: T, span: KeySpan, contains: KeyFilter): boolean {
-    const origin = write.splitFrom ?? null;
-    const range = { contains, blocked: new Set<T>() };
-    this.#ranges.set(write, this.#spans.add(toMapKey(span.startKey), toMapKey(span.endKey), range));
-    if (origin === null) this.#joinQueues(write, span, contains);
-    else this.#takeOver(write, origin as T);
+    this.#ranges.enterRange(write, span, contains, write.splitFrom ?? null);
     return write.blockedQueues === 0;
-  }
-
-  #joinQueues(write: T, span: KeySpan, contains: KeyFilter): void {
-    if (this.#sortedKeys === null) {
-      this.#sortedKeys = new QueuedKeys();
-      for (const { key } of this.#listHeads()) this.#sortedKeys.add(key);
-    }
-    const nodes: KeyNode[] = [];
-    for (const key of this.#sortedKeys.find(span)) {
-      const hash = hashKey(key);
-      if (!contains(key) || !this.#hasKeyWrite(must(this.#findHead(hash, key), 'the head of a queue'))) continue;
-      const node = createNode(key, write);
-      this.#queue(node, hash);
-      nodes.push(node);
-    }
-    write.moreKeyNodes = nodes;
-  }
-
-  /** Returns the sorted keys if they are still worth updating. */
-  #keepSortedKeys(): QueuedKeys | null {
-    if (this.#sortedKeys !== null && this.#sortedKeys.changes > this.#heads.length) this.#sortedKeys = null;
-    return this.#sortedKeys;
   }
 
   *#listHeads(): Generator<KeyNode, void> {
     for (const first of this.#heads) for (let head = first; head !== null; head = head.nextKey) yield head;
   }
 
-  /** The filter of `origin` must already exclude the keys of `write`. */
-  #takeOver(write: T, origin: T): void {
-    const { contains, blocked } = this.#getRange(write);
-    const nodes = origin.moreKeyNodes ?? [];
-    write.moreKeyNodes = nodes.filter((node) => contains(node.key));
-    for (const node of write.moreKeyNodes) {
-      node.holder = write;
-      if (!node.isBlocked) continue;
-      write.blockedQueues++;
-      if (--origin.blockedQueues === 0) this.#ready.push(origin);
+  *#listNodes(): Generator<KeyNode, void> {
+    for (const head of this.#listHeads()) {
+      for (let node: KeyNode | null = head; node !== null; node = node.following) yield node;
     }
-    origin.moreKeyNodes = nodes.filter((node) => node.holder === origin);
-    for (const later of this.#getRange(origin).blocked) {
-      if (!hasKeyIn(later, contains)) continue;
-      blocked.add(later);
-      later.blockedQueues++;
-    }
-    this.narrowRange(origin);
   }
 
   /** Releases the keys that the filter of a range no longer contains. */
   narrowRange(write: T): void {
-    const { contains, blocked } = this.#getRange(write);
-    for (const node of write.moreKeyNodes ?? []) if (!contains(node.key)) this.#dequeue(node);
-    for (const later of blocked) {
-      if (hasKeyIn(later, contains)) continue;
-      blocked.delete(later);
-      if (--later.blockedQueues === 0) this.#ready.push(later);
-    }
-  }
-
-  #getRange(write: QueuedWrite): QueuedRange<T> {
-    return must(this.#ranges.get(write), 'the range of a write that has entered').value;
-  }
-
-  /** Returns the ranges that contain a key of the write. */
-  #findRanges(write: T): Set<QueuedRange<T>> {
-    const found = new Set<QueuedRange<T>>();
-    for (const key of [write.key, ...write.moreKeys]) {
-      for (const range of this.#spans.findContaining(toMapKey(key))) if (range.contains(key)) found.add(range);
-    }
-    return found;
-  }
-
-  /** Ranges that joined each other's queues could keep those queues alive indefinitely. */
-  #hasKeyWrite(head: KeyNode): boolean {
-    let node: KeyNode | null = head;
-    while (node !== null && this.#ranges.has(node.holder)) node = node.following;
-    return node !== null;
-  }
-
-  #waitForRanges(write: T): void {
-    for (const { blocked } of this.#findRanges(write)) {
-      blocked.add(write);
-      write.blockedQueues++;
-    }
+    this.#ranges.narrow(write);
   }
 
   waitsForRange(write: T): boolean {
-    if (this.#ranges.size === 0 || write.blockedQueues === 0) return false;
-    for (const { blocked } of this.#findRanges(write)) if (blocked.has(write)) return true;
-    return false;
+    return this.#ranges.waitsForRange(write);
   }
 
-  #leaveRanges(write: T): void {
-    const range = this.#ranges.get(write);
-    if (range === undefined) {
-      if (write.blockedQueues > 0) for (const { blocked } of this.#findRanges(write)) blocked.delete(write);
-      return;
-    }
-    for (const later of range.value.blocked) if (--later.blockedQueues === 0) this.#ready.push(later);
-    this.#ranges.delete(write);
-    this.#spans.delete(range);
+  /** Whether at least `count` writes, including this one, wait in the queue of one of its keys, or for its blocker. */
+  waitsBehind(write: T, count: number): boolean {
+    const isLong = (last: KeyNode): boolean => {
+      let left = count;
+      for (let node: KeyNode | null = last; left > 0 && node?.isBlocked === true; node = node.previous) left--;
+      return left === 0;
+    };
+    return (
+      isLong(write) || write.moreKeyNodes?.some(isLong) === true || this.#ranges.countFellowWaiters(write) >= count
+    );
   }
 
   /** Yields the first write of each queue, and the writes to ranges. The oldest write is among them. */
   *firstWrites(): Generator<T, void> {
-    for (const write of this.#ranges.keys()) yield write as T;
+    for (const write of this.#ranges.listRanges()) yield write as T;
     for (const { holder } of this.#listHeads()) yield holder as T;
   }
 
@@ -314,7 +203,7 @@ export class KeyQueues<T extends QueuedWrite> {
       !isBlocked || (previous !== null && !previous.isShared && earlier.has(previous.holder));
     for (let node = findNextInQueue(write); node !== null; node = node.following) {
       const holder = node.holder as T;
-      if (this.#ranges.has(holder) || this.waitsForRange(holder)) return;
+      if (this.waitsForRange(holder)) return;
       if (!isNext(holder) || holder.moreKeyNodes?.every(isNext) === false) return;
       yield holder;
       earlier.add(holder);
@@ -326,7 +215,7 @@ export class KeyQueues<T extends QueuedWrite> {
     this.#dequeue(write);
     for (const node of write.moreKeyNodes ?? []) this.#dequeue(node);
     write.moreKeyNodes = null;
-    if (this.#ranges.size > 0) this.#leaveRanges(write);
+    this.#ranges.leave(write);
   }
 
   /** Replaces a started write by its parts. Each group contains indexes into [key, ...moreKeys]. */
@@ -336,10 +225,13 @@ export class KeyQueues<T extends QueuedWrite> {
     for (const [at, part] of parts.entries()) {
       const own = [part, ...part.moreKeys.map((key) => createNode(key, part))];
       part.moreKeyNodes = own.slice(1);
+      part.position = write.position;
       for (const [i, index] of (groups[at] ?? []).entries()) {
         const [from, to] = [nodes[index], own[i]];
         assert(from !== undefined && to !== undefined, 'a part has the keys of its group');
         this.#replaceHead(from, to);
+        this.#ranges.recordKey(from, 'delete', this.#heads.length);
+        this.#ranges.recordKey(to, 'add', this.#heads.length);
       }
     }
   }
@@ -353,12 +245,13 @@ export class KeyQueues<T extends QueuedWrite> {
       node.nextKey = this.#heads[slot] ?? null;
       node.previous = node;
       this.#heads[slot] = node;
-      this.#keepSortedKeys()?.add(node.key);
+      this.#ranges.recordKey(node, 'add', this.#heads.length);
       if (++this.#queueCount > this.#heads.length) this.#resize(2 * this.#heads.length);
       return;
     }
     // An atomic batch may contain the same key twice. Its mutations come before its checks.
     if (last.holder === node.holder) return;
+    this.#ranges.recordKey(node, 'add', this.#heads.length);
     node.keyHash = hash;
     last.following = node;
     node.previous = last;
@@ -380,6 +273,7 @@ export class KeyQueues<T extends QueuedWrite> {
   #dequeue(node: KeyNode): void {
     const { keyHash, previous, following } = node;
     if (keyHash < 0 || previous === null) return;
+    this.#ranges.recordKey(node, 'delete', this.#heads.length);
     if (previous.following === null) {
       this.#replaceHead(node, following);
       if (following !== null) this.#unblock(following);
@@ -407,7 +301,6 @@ export class KeyQueues<T extends QueuedWrite> {
     }
     clear(node);
     if (by === null) {
-      this.#keepSortedKeys()?.delete(node.key);
       // Sorting the keys visits every slot, so the table does not stay large after a burst.
       const slots = this.#heads.length;
       if (--this.#queueCount < slots / 8 && slots > keyQueueSlots) this.#resize(slots / 2);
@@ -461,20 +354,6 @@ function isCheck({ checksFrom }: QueuedWrite, at: number): boolean {
 export function findNextInQueue({ isShared, following, moreKeyNodes }: QueuedWrite): KeyNode | null {
   if (isShared) return null;
   return following ?? moreKeyNodes?.find((node) => !node.isShared && node.following !== null)?.following ?? null;
-}
-
-/** Whether at least `count` writes, including this one, wait in the queue of one of its keys. */
-export function waitsBehind(write: QueuedWrite, count: number): boolean {
-  const isLong = (last: KeyNode): boolean => {
-    let left = count;
-    for (let node: KeyNode | null = last; left > 0 && node?.isBlocked === true; node = node.previous) left--;
-    return left === 0;
-  };
-  return isLong(write) || write.moreKeyNodes?.some(isLong) === true;
-}
-
-function hasKeyIn({ key, moreKeys }: QueuedWrite, contains: KeyFilter): boolean {
-  return contains(key) || moreKeys.some(contains);
 }
 
 function countNodes(head: KeyNode): number {

@@ -1,8 +1,9 @@
 import { must } from '../../../base/assert.js';
 import { inRange, type KeySpan } from '../../../model/encoded_key.js';
-import type { KeyFilter, QueuedWrite } from './key_queues.js';
+import type { QueuedWrite } from './key_queues.js';
 import { noKeys, type OperationInit, type WriteOwner } from './operation.js';
 import type { KeyGroups } from './operation_policy.js';
+import type { KeyFilter } from './range_waits.js';
 import { SuspendableWrite, type SuspendingRouter } from './suspendable_write.js';
 
 export interface RangeInit extends OperationInit {

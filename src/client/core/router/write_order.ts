@@ -1,5 +1,5 @@
 import { waitingOpsMin } from '../../limits.js';
-import { type KeyQueueEntry, KeyQueues, waitsBehind } from './key_queues.js';
+import { type KeyQueueEntry, KeyQueues } from './key_queues.js';
 import { type Operation, WriteOperation } from './operation.js';
 import { RangeWrite } from './range_write.js';
 import { SuspendableWrite } from './suspendable_write.js';
@@ -48,7 +48,7 @@ export class WriteOrder {
   }
 
   waitsBehindMany(operation: Operation): boolean {
-    return operation instanceof WriteOperation && waitsBehind(operation.queueEntry, waitingOpsMin);
+    return operation instanceof WriteOperation && this.#keyQueues.waitsBehind(operation.queueEntry, waitingOpsMin);
   }
 
   /** Whether a write has been in the key queues since this time, and may be holding up a caller. */
