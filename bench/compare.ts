@@ -152,8 +152,7 @@ async function startContenders(
   ): Promise<Contender[]> => {
     const started: [string, System][] = [];
     if (clients.includes('go')) started.push(['Go', await skerry.startGoClient(root)]);
-    if (clients.includes('python'))
-      started.push(['Python', await skerry.startPythonClient(findPython(), 'client', root)]);
+    if (clients.includes('python')) started.push(['Python', await skerry.startPythonClient(findPython(), root)]);
     return started.map(([language, system]) => ({
       ...system,
       name: `${label} ${language}`,

@@ -67,7 +67,7 @@ async function startServices(skerry: Skerry, python: string, clientRoot?: string
   const systems = [
     ['TypeScript', 'update', skerry],
     ['Go', 'checked update', await skerry.startGoClient(clientRoot)],
-    ['Python', 'checked update', await skerry.startPythonClient(python, 'client', clientRoot)],
+    ['Python', 'checked update', await skerry.startPythonClient(python, clientRoot)],
   ] as const;
   return systems.map(([language, operation, { generators }]) => ({
     language,

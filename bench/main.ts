@@ -13,7 +13,6 @@ const workloads: Readonly<Record<string, string>> = {
   compare: 'puts, gets, checked writes and transactions compared with etcd and dragonboat',
   gateway: 'the CPU time of unary calls, compared with another revision',
   application: 'contention, transactions and YCSB through connect()',
-  python: 'gets of the Python client compared with unary calls',
   fairness: 'the shares of services in TypeScript, Go and Python that update one key',
   put: 'durable puts through the byte-level client',
   get: 'linearizable gets through the byte-level client',

@@ -44,7 +44,7 @@ const entryPoints = {
   node: { ...javaScript, start: (skerry) => Promise.resolve(skerry) },
   node4: { ...javaScript, start: (skerry) => skerry.startClients(4) },
   go: { goal, loads, start: (skerry) => skerry.startGoClient() },
-  python: { goal, loads, start: (skerry) => skerry.startPythonClient(findPython(), 'client') },
+  python: { goal, loads, start: (skerry) => skerry.startPythonClient(findPython()) },
   gateway: {
     goal,
     loads: { get: ['get', 256], put: ['put', 256], transaction: ['put once', 256] },

@@ -40,8 +40,8 @@ export interface Skerry extends System {
   startGatewayClient(): Promise<System>;
   /** Starts a Go client of the Redis port of one store. The cluster needs the option `redis`. */
   startRedisClient(): Promise<System>;
-  /** Starts an asyncio process that uses the Python client, or makes unary calls. */
-  startPythonClient(python: string, kind: 'client' | 'unary', clientRoot?: string): Promise<System>;
+  /** Starts an asyncio process that uses the Python client. */
+  startPythonClient(python: string, clientRoot?: string): Promise<System>;
 }
 
 /** The figure that is 1 while the member to which etcd's client is connected leads. */
@@ -124,14 +124,14 @@ export class Systems implements AsyncDisposable {
       const addresses = cluster.stores.map(({ address }) => address);
       return { generators: [await this.#own(startGoGenerator('skerry-gateway', addresses, byteReader))], serverPids };
     };
-    const startPythonClient = async (python: string, kind: string, clientRoot = packageRoot): Promise<System> => {
+    const startPythonClient = async (python: string, clientRoot = packageRoot): Promise<System> => {
       const root = join(packageRoot, 'clients', 'python');
       const command = [
         `PYTHONPATH=${join(clientRoot, 'clients', 'python', 'src')}`,
         python,
         join(root, 'tools', 'load.py'),
       ];
-      const started = LoadGenerator.start('env', [...command, kind, cluster.placement], byteReader);
+      const started = LoadGenerator.start('env', [...command, cluster.placement], byteReader);
       return { generators: [await this.#own(started)], serverPids };
     };
     const startRedisClient = async (): Promise<System> => {

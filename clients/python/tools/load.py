@@ -1,4 +1,4 @@
-"""The load generator of the benchmarks: load.py client|unary PLACEMENT
+"""The load generator of the benchmarks: load.py PLACEMENT
 
 bench/support/load/protocol.ts defines its input and output. The keyspace is `default`.
 """
@@ -12,44 +12,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import Any
 
-import grpc
-
 import skerry
-from skerry._keys import hash_prefix
-from skerry._proto import kv_pb2
-
-Get = Callable[[str], Awaitable[bytes | None]]
-
-
-def batched_get(kv: skerry.AsyncClient) -> Get:
-    async def get(key: str) -> bytes | None:
-        entry = await kv.get(key)
-        return None if entry is None else entry.value
-
-    return get
-
-
-def unary_get(kv: skerry.AsyncClient) -> Get:
-    """The best case for unary calls: each goes to its shard's leader, by the routes of the client."""
-    cluster = kv._cluster
-    methods = {
-        store.id: grpc.aio.insecure_channel(store.address, [("grpc.enable_http_proxy", 0)]).unary_unary(
-            "/skerry.v1.Kv/Get", kv_pb2.GetRequest.SerializeToString, kv_pb2.GetResponse.FromString
-        )
-        for store in cluster.stores.values()
-    }
-
-    async def get(key: str) -> bytes | None:
-        encoded = key.encode()
-        shard = cluster.routes.find(hash_prefix(encoded) + encoded)
-        assert shard is not None
-        header = kv_pb2.RequestHeader(cluster_id=cluster.placement.cluster_id, shard_id=shard.id, allow_forward=True)
-        response = await methods[shard.leader or shard.voters[0]](kv_pb2.GetRequest(header=header, key=encoded))
-        if response.HasField("error"):
-            raise skerry.SkerryError("INTERNAL", response.error.message)
-        return response.value
-
-    return get
 
 
 async def update_with_check(kv: skerry.AsyncClient) -> None:
@@ -62,12 +25,13 @@ async def update_with_check(kv: skerry.AsyncClient) -> None:
             return
 
 
-def create_operation(kv: skerry.AsyncClient, get: Get, request: dict[str, Any]) -> Callable[[int], Awaitable[object]]:
+def create_operation(kv: skerry.AsyncClient, request: dict[str, Any]) -> Callable[[int], Awaitable[object]]:
     """The result makes one call for the key with a number."""
     keys, value = [f"user{number}" for number in range(request["keys"])], random.randbytes(request["valueBytes"])
 
     async def get_preloaded(key: int) -> None:
-        if len(await get(keys[key]) or b"") != len(value):
+        entry = await kv.get(keys[key])
+        if entry is None or len(entry.value) != len(value):
             raise skerry.SkerryError("INTERNAL", "a preloaded value is missing")
 
     def add_one(old: int | None) -> int:
@@ -108,8 +72,8 @@ def create_operation(kv: skerry.AsyncClient, get: Get, request: dict[str, Any]) 
     return operations[request["operation"]]
 
 
-async def measure(kv: skerry.AsyncClient, get: Get, request: dict[str, Any]) -> dict[str, object]:
-    operation, keys = create_operation(kv, get, request), request["keys"]
+async def measure(kv: skerry.AsyncClient, request: dict[str, Any]) -> dict[str, object]:
+    operation, keys = create_operation(kv, request), request["keys"]
     first = time.perf_counter()
     start = first + request["settleSeconds"]
     end = start + request["seconds"]
@@ -121,7 +85,7 @@ async def measure(kv: skerry.AsyncClient, get: Get, request: dict[str, Any]) -> 
         nonlocal succeeded, measured, failed, first_error
         try:
             await operation(int(random.random() * keys))
-        except (skerry.SkerryError, grpc.aio.AioRpcError) as error:
+        except skerry.SkerryError as error:
             failed, first_error = failed + 1, first_error or str(error)
             return
         succeeded += 1
@@ -158,23 +122,22 @@ async def measure(kv: skerry.AsyncClient, get: Get, request: dict[str, Any]) -> 
     return {**counts, "firstError": first_error, "p50Ms": p50, "p99Ms": p99}
 
 
-async def measure_with_lock(kv: skerry.AsyncClient, get: Get, request: dict[str, Any]) -> dict[str, object]:
+async def measure_with_lock(kv: skerry.AsyncClient, request: dict[str, Any]) -> dict[str, object]:
     if "lockTtlMs" not in request:
-        return await measure(kv, get, request)
+        return await measure(kv, request)
     lock = kv.lock("load", ttl=request["lockTtlMs"] / 1000)
     await lock.acquire()
-    result = {**await measure(kv, get, request), "isLockLost": not lock.held}
+    result = {**await measure(kv, request), "isLockLost": not lock.held}
     with suppress(skerry.LockLostError):
         await lock.release()
     return result
 
 
-async def main(kind: str, placement: str) -> None:
+async def main(placement: str) -> None:
     async with skerry.AsyncClient(placement) as kv:
-        get = {"client": batched_get, "unary": unary_get}[kind](kv)
         print("ready", flush=True)
         while line := await asyncio.to_thread(sys.stdin.readline):
-            print(json.dumps(await measure_with_lock(kv, get, json.loads(line))), flush=True)
+            print(json.dumps(await measure_with_lock(kv, json.loads(line))), flush=True)
 
 
 if __name__ == "__main__":
