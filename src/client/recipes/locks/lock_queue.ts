@@ -4,6 +4,7 @@ import type { ScanOptions } from '../../core/arguments.js';
 import type { KeyspaceClient } from '../../core/keyspace_client.js';
 import type { KeyCodec } from '../../kv/key_codec.js';
 import { lockQueueEntriesMax } from '../../limits.js';
+import { EmptyQueues } from './empty_queues.js';
 
 /** An entry of a wait queue. The entries are served in the order of their ranks. */
 export interface LockQueueEntry {
@@ -19,6 +20,8 @@ export interface LockQueuePlace extends Omit<LockQueueEntry, 'revision'> {
   /** The revision that the entry's own must exceed. */
   readonly after: number;
 }
+
+const emptyQueues = new WeakMap<KeyspaceClient, EmptyQueues>();
 
 const radix = 36;
 const digits = { revision: 11, ahead: 2, random: 10 } as const;
@@ -50,6 +53,8 @@ export class LockQueue {
 
   /** Returns the last two entries in order, or all of them if some key has no rank. @throws SkerryError */
   async readTail(): Promise<LockQueueEntry[]> {
+    const shared = emptyQueues.getOrInsertComputed(this.#client, (client) => new EmptyQueues(client));
+    if (await shared.isKnownEmpty(this.#prefix)) return [];
     const last = await this.#read({ reverse: true, limit: 2 });
     return hasUnranked(last) ? this.#read({}) : last;
   }

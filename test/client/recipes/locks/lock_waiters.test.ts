@@ -5,6 +5,7 @@ import { nullOn, SkerryError } from '../../../../src/client/errors.js';
 import { KeyCodec } from '../../../../src/client/kv/key_codec.js';
 import { createKv, type Kv } from '../../../../src/client/kv/kv.js';
 import { lockQueueEntriesMax, lockWaitersMax } from '../../../../src/client/limits.js';
+import { sharedScanRowsMax } from '../../../../src/client/recipes/locks/empty_queues.js';
 import { LockQueue, type LockQueueEntry } from '../../../../src/client/recipes/locks/lock_queue.js';
 import { must } from '../../../../src/base/assert.js';
 import { assertMatch, assertRejects } from '../../../support/assertions.js';
@@ -17,12 +18,12 @@ const world = await SimWorld.start({ splitKeys: ['m'] });
 interface CountingClient extends AsyncDisposable {
   readonly kv: Kv;
   readonly client: KeyspaceClient;
-  readonly counts: { writes: number; rows: number };
+  readonly counts: { writes: number; scans: number; rows: number };
 }
 
 async function connectCounting(): Promise<CountingClient> {
   const client = await KeyspaceClient.connect(world.options());
-  const counts = { writes: 0, rows: 0 };
+  const counts = { writes: 0, scans: 0, rows: 0 };
   for (const method of ['write', 'release'] as const) {
     const write = client[method].bind(client);
     client[method] = (...call) => {
@@ -32,6 +33,7 @@ async function connectCounting(): Promise<CountingClient> {
   }
   const scanPages = client.scanPages.bind(client);
   client.scanPages = async function* (...call) {
+    counts.scans++;
     for await (const rows of scanPages(...call)) {
       counts.rows += rows.length;
       yield rows;
@@ -81,6 +83,25 @@ await world.test(t, 'a waiter reads a constant number of rows', async (t, kv) =>
   await Promise.all(calls);
   t.strictSame(order, [...calls.keys()]);
   t.ok(a.counts.rows + b.counts.rows <= 3 * calls.length);
+});
+
+await world.test(t, 'concurrent calls share a scan, and overtake no waiter of a free lock', async (t, kv) => {
+  await using caller = await connectCounting();
+  const names = Array.from({ length: 50 }, (_, at) => ['shared', at]);
+  const findRefused = async (): Promise<number[]> => {
+    const locks = await Promise.all(names.map((name) => caller.kv.lock(name, { wait: false })));
+    for (const lock of locks) await lock?.release();
+    return [...locks.keys()].filter((at) => locks[at] === null);
+  };
+  const addWaiter = (at: number, owner = 0): Promise<unknown> =>
+    kv.raw.set(KeyCodec.whole.waitQueue(['shared', at]).encode(String(owner).padStart(24, '0')), '');
+  await findRefused();
+  caller.counts.scans = 0;
+  t.strictSame([await findRefused(), caller.counts.scans], [[], 1]);
+  for (const at of [0, 20, 49]) await addWaiter(at);
+  t.strictSame(await findRefused(), [0, 20, 49]);
+  for (let owner = 1; owner <= sharedScanRowsMax; owner++) await addWaiter(0, owner);
+  t.strictSame(await findRefused(), [0, 20, 49], 'also if the scan ends before their entries');
 });
 
 await world.test(t, 'an entry of cluster version 13 keeps its place among the others', async (t, kv) => {
