@@ -126,7 +126,7 @@ export class ReadSnapshots implements KeyspaceOperation<SnapshotRequest> {
 
   async #dispatch(
     name: string,
-    { request, keyspaceId, keys, keysOnly, countBelow, isBrief = false }: ReadSnapshotOp,
+    { request, keyspaceId, keys, keysOnly, countBelow, countWithoutIndexRowsBelow, isBrief = false }: ReadSnapshotOp,
     span: SnapshotRequest['span'],
     caller: Caller,
     permissions: Permissions | null,
@@ -160,7 +160,9 @@ export class ReadSnapshots implements KeyspaceOperation<SnapshotRequest> {
     const part = findReadablePart(snapshot, span, permissions);
     if ('message' in part) return part;
     const limit = Math.max(1, Math.min(request.value, scanRowsMax));
-    return this.#read(part, caller, () => part.read(view, { ...span, limit, keysOnly, countBelow }));
+    const hidesIndexRows = countWithoutIndexRowsBelow !== undefined;
+    const page = { ...span, limit, keysOnly, countBelow: countWithoutIndexRowsBelow ?? countBelow, hidesIndexRows };
+    return this.#read(part, caller, () => part.read(view, page));
   }
 
   #begin(name: string, { keyspaceId, isBrief }: Pick<OpenSnapshot, 'keyspaceId' | 'isBrief'>, span: KeySpan): void {

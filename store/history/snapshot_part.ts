@@ -1,6 +1,7 @@
 import type { MemoryAccount } from '../../src/base/memory_account.js';
 import { assert } from '../../src/base/assert.js';
 import { hasPrefix, inRange, type KeySpan, keyAfter } from '../../src/model/encoded_key.js';
+import { isIndexRow } from '../../src/model/index_rows.js';
 import { firstIndex } from '../../src/base/first_index.js';
 import type { EngineView } from '../../src/storage/engine.js';
 import { toEncodedKey, type RowRange } from '../../src/storage/keys.js';
@@ -33,6 +34,7 @@ interface PageRequest extends KeySpan {
   readonly keysOnly: boolean;
   /** See ReadSnapshotOp. */
   readonly countBelow?: Uint8Array | undefined;
+  readonly hidesIndexRows?: boolean;
 }
 
 /**
@@ -134,7 +136,7 @@ export class SnapshotPart implements ChangeListener {
   /** Reads a page from the start of a span, which must lie in this part. The page may be empty. */
   async read(view: EngineView, request: PageRequest): Promise<Pick<ReadSnapshotResult, 'rows' | 'nextKey' | 'count'>> {
     assert(this.state === 'sealed', 'INV-70: a part is read only once its revision is resolved');
-    const { prefix, limit, keysOnly, countBelow } = request;
+    const { prefix, limit, keysOnly, countBelow, hidesIndexRows = false } = request;
     const requested = this.#keys.scanRange({ startKey: request.startKey, endKey: request.endKey });
     const { start } = requested;
     const end = requested.end.compare(this.#range.end) < 0 ? requested.end : this.#range.end;
@@ -149,6 +151,7 @@ export class SnapshotPart implements ChangeListener {
     for (const { key, value } of this.#merge(page.rows, newer)) {
       if (value === null || isExpired(value, this.#timeUs)) continue;
       if (prefix.length > 0 && !hasPrefix(key.subarray(this.#keys.userKeyAt), prefix)) continue;
+      if (hidesIndexRows && isIndexRow(this.#keys.userKey(key))) continue;
       if (countBelow !== undefined) {
         if (countBelow.length === 0 || key.compare(countBelow, 0, undefined, this.#keys.userKeyAt) < 0) count++;
         continue;

@@ -1,4 +1,5 @@
 import { hasPrefix, keyAfter, noKey } from '../../src/model/encoded_key.js';
+import { isIndexRow, mayContainIndexRows } from '../../src/model/index_rows.js';
 import { scanEncoded } from '../../src/storage/encoded_page.js';
 import type { Engine } from '../../src/storage/engine.js';
 import { toEncodedKey } from '../../src/storage/keys.js';
@@ -39,9 +40,12 @@ export async function scanShardEncoded(engine: Engine, request: ShardScan): Prom
   const { shard, expiry, scan, locks, inOrder = false } = request;
   const keys = new ShardKeys(shard);
   const { start, end } = keys.scanRange(scan);
-  const { reverse, keysOnly, countOnly = false, countBelow = noKey } = scan;
-  const encode = (page: RowsResult): Buffer =>
-    encodeRowsResult(countOnly ? { ...page, rows: [], count: countRowsBelow(page.rows, countBelow) } : page);
+  const { reverse, keysOnly, countWithoutIndexRows = false, countBelow = noKey } = scan;
+  const countOnly = countWithoutIndexRows || scan.countOnly === true;
+  const encode = (page: RowsResult): Buffer => {
+    const rows = countWithoutIndexRows ? page.rows.filter(({ key }) => !isIndexRow(key)) : page.rows;
+    return encodeRowsResult(countOnly ? { ...page, rows: [], count: countRowsBelow(rows, countBelow) } : page);
+  };
   const isFiltered = keys.hashed && scan.prefix.length > 0;
   if (isFiltered || locks?.isEmpty === false || Buffer.compare(start, end) >= 0) {
     const page = await scanShard(engine, request);
@@ -54,7 +58,8 @@ export async function scanShardEncoded(engine: Engine, request: ShardScan): Prom
   const { body, mayExpire: hasExpiry, isLate } = await reading;
   if (isLate && (hasExpiry || locks?.putCount !== lockPuts)) return 'overtaken';
   const isAllBelow = countBelow.length === 0 || (!keys.hashed && end.compare(keys.engineKey(countBelow)) <= 0);
-  if (!hasExpiry && countOnly && isAllBelow) return toCountResult(body);
+  const countsAll = countOnly && isAllBelow && !(countWithoutIndexRows && mayContainIndexRows(body));
+  if (!hasExpiry && countsAll) return toCountResult(body);
   if (!hasExpiry && !countOnly && !keysOnly) return body;
   const page = decodeRowsResult(body);
   const rows = page.rows.filter(({ row }) => !expiry.hasExpired(row));

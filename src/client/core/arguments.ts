@@ -93,11 +93,15 @@ export interface ScanOptions extends ReadOptions, UserKeyRange {
   readonly keysOnly?: boolean | undefined;
   /** The number of rows to fetch per request. */
   readonly pageSize?: number | undefined;
+  /** @internal Omits the index rows of collections (src/model/index_rows.ts). */
+  readonly hidesIndexRows?: boolean | undefined;
 }
 
 export interface CountOptions extends ReadOptions, UserKeyRange {
   /** Counts only the keys below this one. Unlike `end`, it also works in a hash keyspace, as a filter. */
   readonly below?: KeyLike | undefined;
+  /** @internal Omits the index rows of collections (src/model/index_rows.ts). */
+  readonly hidesIndexRows?: boolean | undefined;
 }
 
 export interface WatchOptions {
@@ -118,7 +122,12 @@ export const setOptionNames: ReadonlySet<string> = new Set([...operationOptions,
 export const batchWriteOptionNames: ReadonlySet<string> = new Set([...operationOptions, 'atomic']);
 export const watchOptionNames: ReadonlySet<string> = new Set(['timeoutMs', 'signal', 'sinceRevision']);
 export const rangeOptionNames: ReadonlySet<string> = new Set(['prefix', 'start', 'end', 'fullScan']);
-export const countOptionNames: ReadonlySet<string> = new Set([...readOptionNames, ...rangeOptionNames, 'below']);
+export const countOptionNames: ReadonlySet<string> = new Set([
+  ...readOptionNames,
+  ...rangeOptionNames,
+  'below',
+  'hidesIndexRows',
+]);
 export const scanOptionNames: ReadonlySet<string> = new Set([
   ...readOptionNames,
   ...rangeOptionNames,
@@ -127,10 +136,17 @@ export const scanOptionNames: ReadonlySet<string> = new Set([
   'after',
   'keysOnly',
   'pageSize',
+  'hidesIndexRows',
 ]);
 
 /** The options that only Skerry itself passes. Messages and the published types omit them. */
-export const internalOptionNames: ReadonlySet<string> = new Set(['runtime', 'dial', 'ownStore', 'isRestore']);
+export const internalOptionNames: ReadonlySet<string> = new Set([
+  'runtime',
+  'dial',
+  'ownStore',
+  'isRestore',
+  'hidesIndexRows',
+]);
 
 /** Rejects unknown options, which are most likely misspelled. */
 export function checkOptionNames(options: object, allowed: ReadonlySet<string>): void {

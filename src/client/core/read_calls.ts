@@ -162,7 +162,8 @@ export const countCall: Call<CountOptions, CountOptions, KeyBounds & { readonly 
     const end = bounds.end.length === 0 && partitioning !== partitioningHash ? below : bounds.end;
     const span = encodedRange(partitioning, { ...bounds, end });
     if (span === null) return 0;
-    return readRangeAtInstant(core, span, options, (reader) => reader.count({ ...span, prefix }, below));
+    const selection = { ...span, prefix, hidesIndexRows: options.hidesIndexRows };
+    return readRangeAtInstant(core, span, options, (reader) => reader.count(selection, below));
   },
 };
 

@@ -1,4 +1,5 @@
 import { decodeKey, encodeKey, inRange, partitioningHash, partitioningRange } from '../../model/encoded_key.js';
+import { mustHideIndexRows } from '../../model/index_rows.js';
 import { decodeRow, revisionText } from '../../net/wire/row_codec.js';
 import { parseBounds, checkOptionNames, noOptions, validateFlag, validateTimeoutMs } from '../core/arguments.js';
 import { SkerryError } from '../errors.js';
@@ -96,7 +97,11 @@ export function followChanges<T>(
   // An async generator would queue return() behind a next() that waits for changes.
   const stop = new AbortController();
   const feed = history.openFeed({
-    selection: { ...history.spanFor({ ...bounds, fullScan: true }), prefix: bounds.prefix },
+    selection: {
+      ...history.spanFor({ ...bounds, fullScan: true }),
+      prefix: bounds.prefix,
+      hidesIndexRows: mustHideIndexRows(bounds.prefix),
+    },
     after: options.after === '' ? undefined : (options.after ?? undefined),
     withSnapshot: validateFlag(options.snapshot, 'snapshot'),
     isOrdered,

@@ -1,8 +1,10 @@
 import { scanRowsDefault } from '../../base/limits.js';
+import { mustHideIndexRows } from '../../model/index_rows.js';
 import type { KeyRow } from '../../net/wire/kv_codec.js';
 import { decodeRowInPlace } from '../../net/wire/row_codec.js';
 import {
   checkOptionNames,
+  type CountOptions,
   validatePositiveInteger,
   readOptionNames,
   type ReadOptions,
@@ -13,7 +15,7 @@ import type { KeyEntry } from '../core/raw_types.js';
 import { decodeEntry, type Entry, type Scope } from './entry.js';
 import { scanFlat } from './flat_scan.js';
 import { flattenPages } from './flatten_pages.js';
-import type { Key, KeyRange } from './key_codec.js';
+import type { EncodedRange, Key, KeyCodec, KeyRange } from './key_codec.js';
 import { checkOnUnreadable, explainHowToSkip, type UnreadableOptions } from './unreadable.js';
 
 export interface ListOptions extends ReadOptions, UnreadableOptions {
@@ -102,7 +104,9 @@ export class List<T> implements AsyncIterable<Entry<T>> {
     const isBounded = range.prefix.length > 0 || end !== undefined;
     const most = isBounded ? { limit: rowsMax } : { pageSize: Math.min(rowsMax, scanRowsDefault) };
     const fullScan = range.fullScan ?? false;
-    const scan = { ...options, ...range, end, ...most, keysOnly, fullScan, after: decodeCursor(after) };
+    // scanFlat() skips all longer keys.
+    const hidesIndexRows = !keys.isFlat && mustHideIndexRows(range.prefix);
+    const scan = { ...options, ...range, end, ...most, keysOnly, fullScan, hidesIndexRows, after: decodeCursor(after) };
     const progress = { left, onUnreadable };
     this.#hasMore = true;
     try {
@@ -145,8 +149,14 @@ export class List<T> implements AsyncIterable<Entry<T>> {
 /** Implements Kv.count(). */
 export async function countRange({ client, keys }: Scope, range: KeyRange, options: ReadOptions): Promise<number> {
   checkOptionNames(options, readOptionNames);
+  return client.count({ ...options, ...encodeCountedRange(keys, range) });
+}
+
+/** Selects the rows that a list of the range returns. */
+export function encodeCountedRange(keys: KeyCodec, range: KeyRange): CountOptions & EncodedRange {
   const encoded = keys.encodeRange(range);
-  return client.count({ ...options, ...encoded, fullScan: encoded.fullScan ?? false, below: keys.ownKeysEnd });
+  const hidesIndexRows = mustHideIndexRows(encoded.prefix);
+  return { ...encoded, fullScan: encoded.fullScan ?? false, below: keys.ownKeysEnd, hidesIndexRows };
 }
 
 /** Counts the entries of a flat subspace, which the stores cannot tell from longer keys. */

@@ -18,7 +18,7 @@ import { decodeMaybeEntry, type MaybeEntry, type Scope } from './entry.js';
 import { type Key, KeyCodec, type KeyPart, type KeyRange } from './key_codec.js';
 import { type Span, toKeySpan, toPrefixSpan } from './key_spans.js';
 import { keepsExpiry } from './leased_write.js';
-import { List, type ListOptions } from './list.js';
+import { encodeCountedRange, List, type ListOptions } from './list.js';
 import type { Schema, SchemaWithInput } from './value_codec.js';
 import { prepareMessage, type Queue } from '../recipes/queue/queue.js';
 import type { PendingMessage } from '../recipes/queue/queue_layout.js';
@@ -106,11 +106,10 @@ export class ReadOnlyTransaction<V = unknown> {
   /** Counts the entries of a range. The transaction conflicts only with writes that change the count. */
   async count(range: KeyRange, options?: never): Promise<number> {
     rejectMaxStaleness(options);
-    const { keys } = this.scope;
-    const encoded = keys.encodeRange(range);
+    const encoded = encodeCountedRange(this.scope.keys, range);
     return this.state.order.read(
       () => [toPrefixSpan(encoded.prefix)],
-      () => this.state.raw.count({ ...encoded, fullScan: encoded.fullScan ?? false, below: keys.ownKeysEnd }),
+      () => this.state.raw.count(encoded),
     );
   }
 

@@ -1,16 +1,10 @@
 import { type Cause, revisionText } from '../../net/wire/row_codec.js';
-import {
-  checkIsObject,
-  checkOptionNames,
-  type KeyLike,
-  noOptions,
-  type UserKeyRange,
-  type WatchOptions,
-} from '../core/arguments.js';
+import { isIndexRow, mustHideIndexRows } from '../../model/index_rows.js';
+import { checkIsObject, checkOptionNames, noOptions, type WatchOptions } from '../core/arguments.js';
 import { invalidArgument, type SkerryError } from '../errors.js';
 import type { KeyChange } from '../core/watch/watch_part.js';
 import { decodeEntry, revisionNumber, type Entry, type Revision, type Scope } from './entry.js';
-import type { Key, KeyRange } from './key_codec.js';
+import type { EncodedRange, Key, KeyRange } from './key_codec.js';
 import { withOrigin } from './origin.js';
 import { checkOnUnreadable, decodeReadable, explainHowToSkip, type UnreadableOptions } from './unreadable.js';
 
@@ -45,13 +39,15 @@ export function watch<T>(
   checkOnUnreadable(options);
   const { since, onUnreadable = fail, ...rest } = options;
   const sinceRevision = since === undefined ? undefined : revisionNumber(since);
-  const changes = scope.client.watch(parseSubject(scope, what), { ...rest, sinceRevision });
+  const subject = parseSubject(scope, what);
+  const hidesIndexRows = 'prefix' in subject && mustHideIndexRows(subject.prefix);
+  const changes = scope.client.watch(subject, { ...rest, sinceRevision });
   const next = async (): Promise<IteratorResult<readonly Change<T>[], undefined>> => {
     for (;;) {
       const result = await changes.next();
       if (result.done === true) return result;
       // A watch on a whole keyspace also sees lock keys.
-      const own = result.value.filter(({ key }) => scope.keys.has(key));
+      const own = result.value.filter(({ key }) => scope.keys.has(key) && !(hidesIndexRows && isIndexRow(key)));
       try {
         const value = decodeReadable(own, (change) => decodeChange<T>(scope, change), onUnreadable);
         // An empty list marks the end of the initial state, so skipping changes must not produce one.
@@ -82,7 +78,7 @@ function fail(error: SkerryError): never {
   throw explainHowToSkip(error);
 }
 
-function parseSubject({ keys }: Scope, what: Key | KeyList | KeyRange): KeyLike | KeyLike[] | UserKeyRange {
+function parseSubject({ keys }: Scope, what: Key | KeyList | KeyRange): Buffer | Buffer[] | EncodedRange {
   if (typeof what === 'string' || what instanceof Uint8Array || isTuple(what)) return keys.encode(what);
   checkIsObject(what, '{ prefix } or { keys }');
   if (!('keys' in what)) return keys.encodeRange(what);

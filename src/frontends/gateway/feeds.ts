@@ -4,6 +4,7 @@ import type { LoggedChange } from '../../client/core/history/change_reader.js';
 import type { KeyChange } from '../../client/core/watch/watch_part.js';
 import { invalidArgument } from '../../client/errors.js';
 import { tokenBytes } from '../../model/encoded_key.js';
+import { isIndexRow } from '../../model/index_rows.js';
 import type * as wire from '../../gen/skerry/gateway/v1/gateway.js';
 import { Change, ChangesResponse, ChangeType } from '../../gen/skerry/gateway/v1/gateway.js';
 import { asBuffer } from '../../net/wire/generated_messages.js';
@@ -31,8 +32,9 @@ export async function* watch(
   await stream.waitForMemory();
   const subject = selection?.range ?? (keys.length === 1 ? keys[0] : undefined) ?? keys;
   const sinceRevision = request.sinceRevision === 0 ? undefined : request.sinceRevision;
+  const { needsFilter = false, hidesIndexRows = false } = selection ?? {};
   for await (const found of client.watch(subject, { sinceRevision, signal: call.signal }, stream.meter)) {
-    const shown = selection?.needsFilter === true ? found.filter(({ key }) => !isReserved(key)) : found;
+    const shown = found.filter(({ key }) => !(needsFilter && isReserved(key)) && !(hidesIndexRows && isIndexRow(key)));
     // An empty response marks the end of the initial state, so omitting changes must not produce one.
     if (shown.length === 0 && found.length > 0) continue;
     for (const part of divide(shown.map(fromWatch))) yield { changes: part, heartbeat: false };
@@ -47,10 +49,10 @@ export async function* changes(
   stream.startHeartbeats(request.heartbeatMs, ChangesResponse.create({ heartbeat: true }));
   const { client } = await call.open(request.keyspace, streamOpenMs);
   const { history, isOrdered } = client;
-  const { range, needsFilter } = selectRange((need) => call.require(need), isOrdered, request);
+  const { range, needsFilter, hidesIndexRows } = selectRange((need) => call.require(need), isOrdered, request);
   const bounds = parseBounds(range);
   const feed = history.openFeed({
-    selection: { ...history.spanFor({ ...bounds, fullScan: true }), prefix: bounds.prefix },
+    selection: { ...history.spanFor({ ...bounds, fullScan: true }), prefix: bounds.prefix, hidesIndexRows },
     after: request.after === '' ? undefined : request.after,
     withSnapshot: request.snapshot,
     isOrdered: request.transactions,

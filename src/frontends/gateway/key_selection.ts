@@ -1,4 +1,5 @@
 import type { UserKeyRange } from '../../client/core/arguments.js';
+import { mustHideIndexRows } from '../../model/index_rows.js';
 import { invalidArgument, type SkerryError } from '../../client/errors.js';
 import { type Entry, KeyRange } from '../../gen/skerry/gateway/v1/gateway.js';
 import { lockTag } from '../../net/wire/client_rows.js';
@@ -23,6 +24,8 @@ export interface RequestedRange {
   readonly range: UserKeyRange;
   /** True if the range contains reserved keys, which must be omitted from the results. */
   readonly needsFilter: boolean;
+  /** True if a read must omit the index rows of collections. */
+  readonly hidesIndexRows: boolean;
 }
 
 /** Converts a range, and passes what is needed to read it to `require`. @throws SkerryError */
@@ -40,6 +43,7 @@ export function selectRange(
   return {
     range: { prefix, start, end: bound.length === 0 ? undefined : bound, fullScan: range.fullScan },
     needsFilter: reachesReserved && !isOrdered,
+    hidesIndexRows: !reservedKeys && mustHideIndexRows(prefix),
   };
 }
 

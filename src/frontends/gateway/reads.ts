@@ -1,11 +1,5 @@
 import { scanRowsDefault, scanRowsMax } from '../../base/limits.js';
-import {
-  type ConsistencyName,
-  type CountOptions,
-  type ReadOptions,
-  type UserKeyRange,
-  validateKey,
-} from '../../client/core/arguments.js';
+import { type ConsistencyName, type CountOptions, type ReadOptions, validateKey } from '../../client/core/arguments.js';
 import type { RawTransaction } from '../../client/core/transactions/raw_transaction.js';
 import { invalidArgument } from '../../client/errors.js';
 import { decodeCursor } from '../../client/kv/list.js';
@@ -91,7 +85,11 @@ async function fillResponse(keys: readonly Buffer[], stepKeys: number, read: Rea
 
 export async function range(call: GatewayCall, request: wire.RangeRequest): Promise<wire.RangeResponse> {
   const { client, runtime } = await call.open(request.keyspace);
-  const { range: bounds, needsFilter } = selectRange((need) => call.check(need), client.isOrdered, request);
+  const {
+    range: bounds,
+    needsFilter,
+    hidesIndexRows,
+  } = selectRange((need) => call.check(need), client.isOrdered, request);
   const { timeoutMs, signal } = call.operationOptions();
   const limit = pageLimit(request);
   // One entry beyond the limit shows whether another page exists. Omitted keys must not count towards it.
@@ -102,6 +100,7 @@ export async function range(call: GatewayCall, request: wire.RangeRequest): Prom
     ...toReadOptions(request),
     reverse: request.reverse,
     keysOnly: request.keysOnly,
+    hidesIndexRows,
     after: decodeCursor(request.pageToken, 'page_token'),
     deadline: new Date(runtime.wallMs() + timeoutMs),
     signal,
@@ -132,7 +131,7 @@ export async function rangeInTransaction(
   request: wire.RangeRequest,
 ): Promise<wire.RangeResponse> {
   rejectReadOptions(request);
-  const { range: bounds, needsFilter } = selectRange((need) => call.check(need), isOrdered, request);
+  const { range: bounds, needsFilter, hidesIndexRows } = selectRange((need) => call.check(need), isOrdered, request);
   const { reverse, keysOnly } = request;
   const limit = pageLimit(request);
   const after = decodeCursor(request.pageToken, 'page_token');
@@ -140,7 +139,7 @@ export async function rangeInTransaction(
   const size = needsFilter ? {} : { limit, pageSize: limit };
   const entries: wire.Entry[] = [];
   let bytes = 0;
-  for await (const { key, ...row } of attempt.scan({ ...bounds, ...size, reverse, keysOnly, after })) {
+  for await (const { key, ...row } of attempt.scan({ ...bounds, ...size, reverse, keysOnly, after, hidesIndexRows })) {
     if (needsFilter && isReserved(key)) continue;
     const last = entries.at(-1);
     bytes += key.length + row.value.length + entryOverheadBytes;
@@ -175,13 +174,9 @@ export function countInTransaction(
   return attempt.count(selectCounted(call, isOrdered, request));
 }
 
-function selectCounted(
-  call: GatewayCall,
-  isOrdered: boolean,
-  request: wire.CountRequest,
-): UserKeyRange & Pick<CountOptions, 'below'> {
-  const { range: bounds, needsFilter } = selectRange((need) => call.check(need), isOrdered, request);
-  return needsFilter ? { ...bounds, below: Buffer.of(lockTag) } : bounds;
+function selectCounted(call: GatewayCall, isOrdered: boolean, request: wire.CountRequest): CountOptions {
+  const { range: bounds, needsFilter, hidesIndexRows } = selectRange((need) => call.check(need), isOrdered, request);
+  return { ...bounds, below: needsFilter ? Buffer.of(lockTag) : undefined, hidesIndexRows };
 }
 
 const consistencyNames: ReadonlyMap<Consistency, ConsistencyName | undefined> = new Map([

@@ -21,6 +21,8 @@ export interface ScanOp {
   readonly countOnly?: boolean;
   /** If this key is not empty, a scan with countOnly counts only the user keys below it. */
   readonly countBelow?: Buffer;
+  /** Like countOnly, which it replaces, but index rows are not counted. */
+  readonly countWithoutIndexRows?: boolean;
   /** If this list is not empty, a watch covers these user keys instead of the range. */
   readonly watchedKeys?: readonly Buffer[];
   /** See ScanOp in kv.proto. */
@@ -129,9 +131,16 @@ const scanCountOnlyTag = (7 << 3) | 0;
 const scanCountBelowTag = (8 << 3) | 2;
 const scanWatchedKeysTag = (9 << 3) | 2;
 const scanMarkTag = (10 << 3) | 2;
+const scanCountWithoutIndexRowsTag = (11 << 3) | 0;
 
 export function encodeScanOp(scan: ScanOp): Buffer {
-  const { countOnly = false, countBelow = emptyBytes, watchedKeys = [], mark = null } = scan;
+  const {
+    countOnly = false,
+    countWithoutIndexRows = false,
+    countBelow = emptyBytes,
+    watchedKeys = [],
+    mark = null,
+  } = scan;
   const writer = new Writer(
     plainBytesFieldSize(scan.startKey) +
       plainBytesFieldSize(scan.endKey) +
@@ -140,6 +149,7 @@ export function encodeScanOp(scan: ScanOp): Buffer {
       (scan.keysOnly ? 2 : 0) +
       plainBytesFieldSize(scan.prefix) +
       (countOnly ? 2 : 0) +
+      (countWithoutIndexRows ? 2 : 0) +
       plainBytesFieldSize(countBelow) +
       optionalBytesFieldSize(mark) +
       watchedKeys.reduce((size, key) => size + bytesFieldSize(key.length), 0),
@@ -154,6 +164,7 @@ export function encodeScanOp(scan: ScanOp): Buffer {
   writer.plainBytesField(scanCountBelowTag, countBelow);
   for (const key of watchedKeys) writer.bytesField(scanWatchedKeysTag, key);
   if (mark !== null) writer.bytesField(scanMarkTag, mark);
+  writer.boolField(scanCountWithoutIndexRowsTag, countWithoutIndexRows);
   return writer.finish();
 }
 
@@ -167,6 +178,7 @@ export function decodeScanOp(body: Buffer): ScanOp {
   let keysOnly = false;
   let prefix = emptyBytes;
   let countOnly = false;
+  let countWithoutIndexRows = false;
   let countBelow = emptyBytes;
   let mark: Buffer | undefined;
   const watchedKeys: Buffer[] = [];
@@ -180,13 +192,26 @@ export function decodeScanOp(body: Buffer): ScanOp {
     else if (tag === scanPrefixTag) prefix = reader.bytes();
     else if (tag === scanCountOnlyTag) countOnly = reader.bool();
     else if (tag === scanCountBelowTag) countBelow = reader.bytes();
+    else if (tag === scanCountWithoutIndexRowsTag) countWithoutIndexRows = reader.bool();
     else if (tag === scanMarkTag) mark = reader.bytes();
     else if (tag === scanWatchedKeysTag) {
       reader.countItem();
       watchedKeys.push(reader.bytes());
     } else reader.skip(tag);
   }
-  return { startKey, endKey, limit, reverse, keysOnly, prefix, countOnly, countBelow, watchedKeys, mark };
+  return {
+    startKey,
+    endKey,
+    limit,
+    reverse,
+    keysOnly,
+    prefix,
+    countOnly,
+    countWithoutIndexRows,
+    countBelow,
+    watchedKeys,
+    mark,
+  };
 }
 
 const rowsTag = (1 << 3) | 2;

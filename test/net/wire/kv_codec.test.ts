@@ -119,6 +119,7 @@ const scan: fc.Arbitrary<Required<wire.ScanOp> & gen.ScanOp> = record({
   keysOnly: flag,
   prefix: bytes,
   countOnly: flag,
+  countWithoutIndexRows: flag,
   countBelow: bytes,
   watchedKeys: fc.array(bytes),
   mark: fc.option(bytes, { nil: undefined }),

@@ -35,4 +35,18 @@ t.test('the command line and an application see the same data', async (t) => {
   t.equal(await kv(['count']), '4\n');
   await kv(['delete', '--stdin'], scanned);
   t.equal(await app.count({}), 1);
+
+  await app.raw.history.setRetention(60_000);
+  await app.set(['t', 'a#indexes', 0], 1);
+  await app.set(['t', 'b'], 2);
+  const prefix = ['--prefix', '["t"]'];
+  t.equal(await kv(['scan', ...prefix, '--limit', '1']), '["t", "b"]\t2\n', 'index rows are hidden');
+  t.equal(await kv(['count', ...prefix]), '1\n');
+  t.equal(await kv(['watch', ...prefix, '--full-scan', '--limit', '1']), 'set\t["t", "b"]\t2\n');
+  const exported = await kv(['export', ...prefix]);
+  t.equal(exported.trimEnd().split('\n').length, 1);
+  const changes = await kv(['changes', ...prefix, '--snapshot', '--limit', '1']);
+  t.ok(changes.startsWith(`{"type":"set",${exported.slice(1, exported.indexOf('"value"'))}`), changes);
+  t.equal(await kv(['count', '--prefix', '["t", "a#indexes"]']), '1\n', 'unless the prefix names them');
+  t.equal(await kv(['delete', ...prefix, '--full-scan', '--dry-run']), '2\n');
 });

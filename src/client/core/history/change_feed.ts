@@ -1,4 +1,5 @@
 import { keyAfter, type KeySpan, spanFrom } from '../../../model/encoded_key.js';
+import { findIndexSpan } from '../../../model/index_rows.js';
 import { historyStepMs, scanRowsDefault } from '../../../base/limits.js';
 import { asBuffer } from '../../../net/wire/generated_messages.js';
 import { readRevision } from '../../../net/wire/row_codec.js';
@@ -82,7 +83,8 @@ export class ChangeFeed {
     if (isStarting) yield { changes: [], cursor: this.#cursors.encode(position, timelines.digest), isInitial: false };
     const reader = this.#openReader(position, timelines, Infinity);
     let yieldedAtMs = runtime.nowMs();
-    for await (const { changes } of reader.batches()) {
+    for await (const batch of reader.batches()) {
+      const changes = this.#selectChanges(batch.changes);
       // A batch without changes keeps the consumer's cursor from expiring while its keys are not written.
       const intervalMs = Math.min(emptyBatchIntervalMs, historyStepMs(reader.retainMs));
       if (changes.length === 0 && runtime.nowMs() - yieldedAtMs < intervalMs) continue;
@@ -93,6 +95,16 @@ export class ChangeFeed {
         isInitial: false,
       };
     }
+  }
+
+  /** A range deletion that starts among index rows is kept if it reaches beyond them. */
+  #selectChanges(changes: readonly LoggedChange[]): readonly LoggedChange[] {
+    if (this.#request.selection.hidesIndexRows !== true) return changes;
+    return changes.filter((change) => {
+      const hidden = findIndexSpan(this.#core.keyspace.partitioning, change.key);
+      if (hidden === null) return true;
+      return change.type === 'deleteRange' && (change.endKey.length === 0 || change.endKey.compare(hidden.endKey) > 0);
+    });
   }
 
   #openReader({ spans }: FeedPosition, timelines: KnownTimelines, upTo: number): ChangeReader {
@@ -110,7 +122,8 @@ export class ChangeFeed {
     const upTo = Math.max(await this.#retry(() => this.#checkHistory()), ...start.spans.map(({ after }) => after));
     const reader = this.#openReader(start, timelines, upTo);
     const position = (): FeedPosition => ({ spans: reader.positions, snapshotFrom: null });
-    for await (const { changes } of reader.batches()) {
+    for await (const batch of reader.batches()) {
+      const changes = this.#selectChanges(batch.changes);
       if (changes.length > 0)
         yield { changes, cursor: this.#cursors.encode(position(), timelines.digest), isInitial: true };
     }
@@ -161,6 +174,7 @@ export class ChangeFeed {
         const scan = {
           ...span,
           prefix: selection.prefix,
+          hidesIndexRows: selection.hidesIndexRows,
           limit: Infinity,
           pageSize: scanRowsDefault,
           keysOnly: false,

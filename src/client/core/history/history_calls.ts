@@ -20,6 +20,8 @@ export const wholeKeyspace: KeySpan = { startKey: noKey, endKey: noKey };
 /** A span of encoded keys, and the prefix of the user keys that are wanted in it. */
 export interface Selection extends KeySpan {
   readonly prefix: Buffer;
+  /** Snapshots, counts and feeds then omit the index rows of collections. */
+  readonly hidesIndexRows?: boolean | undefined;
 }
 
 type ShardRequest = NonNullable<HistoryOp['request']>;

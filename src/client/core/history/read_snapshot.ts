@@ -3,6 +3,7 @@ import { firstIndex } from '../../../base/first_index.js';
 import { backoffMs } from '../../../base/backoff.js';
 import { scanRowsDefault, scanRowsMax, viewIdleMs } from '../../../base/limits.js';
 import { decodeKey, encodeKey, inRange, keyAfter, type KeySpan, noKey, spanFrom } from '../../../model/encoded_key.js';
+import { findIndexSpan, isIndexRow } from '../../../model/index_rows.js';
 import { type TimerHandle, within } from '../../../base/runtime.js';
 import type { ReadSnapshotOp, ReadSnapshotResult, SnapshotRow } from '../../../gen/skerry/v1/history.js';
 import { asBuffer } from '../../../net/wire/generated_messages.js';
@@ -198,13 +199,14 @@ export class ReadSnapshot {
   async *scanPages(options: ScanOptions, limits: WaitLimits): AsyncGenerator<readonly KeyRow[], void, undefined> {
     const { partitioning } = this.#core.keyspace;
     const bounds = parseBounds(options);
-    const { after, limit = Infinity, pageSize = scanRowsDefault, keysOnly = false } = options;
+    const { after, limit = Infinity, pageSize = scanRowsDefault, keysOnly = false, hidesIndexRows } = options;
     let span = encodedRange(partitioning, bounds);
     if (span !== null && after !== undefined) {
       span = rangeAfterKey(span, encodeKey(partitioning, toKeyBytes(after, 'after')), false);
     }
     if (span === null) return;
-    for await (const rows of this.pages({ ...span, prefix: bounds.prefix, limit, pageSize, keysOnly }, limits)) {
+    const scan = { ...span, prefix: bounds.prefix, limit, pageSize, keysOnly, hidesIndexRows };
+    for await (const rows of this.pages(scan, limits)) {
       yield this.#toUserRows(rows);
     }
   }
@@ -246,10 +248,9 @@ export class ReadSnapshot {
 
   /** Counts the entries whose user keys are below `countBelow`, or all if that is empty. */
   async count(selection: Selection, countBelow: Buffer, limits: WaitLimits): Promise<number> {
-    const { prefix } = selection;
     let total = 0;
     await stepThroughSpan(this.#core, selection, limits, countedShardsMax, async (rest, time) => {
-      const scan = { ...rest, prefix, limit: Infinity, pageSize: scanRowsMax, keysOnly: true, countBelow };
+      const scan = { ...selection, ...rest, limit: Infinity, pageSize: scanRowsMax, keysOnly: true, countBelow };
       const { count, rows, nextKey } = await this.#readPage(scan, scanRowsMax, { ...limits, time });
       total += count + countRowsBelow(this.#toUserRows(rows), countBelow);
       return spanFrom(asBuffer(nextKey), rest);
@@ -272,12 +273,13 @@ export class ReadSnapshot {
       if (source === undefined) throw snapshotLostError('the stores that held some of its keys were restarted');
       const timeoutMs = other === undefined ? limits.time.timeoutMs : snapshotStoreTimeoutMs * (attempt + 1);
       try {
-        return await this.#call(
+        const page = await this.#call(
           source,
           { $case: 'read', value: rows },
           { ...limits, time: { timeoutMs, endMs } },
           scan,
         );
+        return scan.hidesIndexRows === true ? this.#skipIndexRows(page) : page;
       } catch (error) {
         const pauseMs = backoffMs(attempt, snapshotRetryDelays, runtime.random());
         if (hasReason(error, 'SNAPSHOT_LOST')) source.spans = [];
@@ -286,6 +288,13 @@ export class ReadSnapshot {
         await new CallAbort(limits.signal).sleep(runtime, pauseMs);
       }
     }
+  }
+
+  /** Removes the index rows of a page. If it ends among such rows, the scan continues beyond all of them. */
+  #skipIndexRows(page: ReadSnapshotResult): ReadSnapshotResult {
+    const { partitioning } = this.#core.keyspace;
+    const rows = page.rows.filter(({ key }) => !isIndexRow(decodeKey(partitioning, asBuffer(key))));
+    return { ...page, rows, nextKey: findIndexSpan(partitioning, asBuffer(page.nextKey))?.endKey ?? page.nextKey };
   }
 
   /** Releases the snapshot. A store that cannot be reached releases its part after an idle timeout. */
@@ -323,7 +332,9 @@ export class ReadSnapshot {
       endKey,
       prefix,
       keysOnly,
-      countBelow: scan?.countBelow,
+      ...(scan?.hidesIndexRows === true
+        ? { countWithoutIndexRowsBelow: scan.countBelow }
+        : { countBelow: scan?.countBelow }),
       keys: [...(scan?.keys ?? [])],
       isBrief: this.#isBrief,
       request,

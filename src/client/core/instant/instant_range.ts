@@ -85,7 +85,8 @@ async function readCurrent<T>(
       const bounds = check.parseBounds(scan);
       return scanPages(core, { ...toScanRequest(core, bounds, scan), ...watch(bounds.prefix) });
     },
-    count: ({ prefix, ...span }, below) => countSpan(core, { ...watch(prefix), prefix, below }, span),
+    count: ({ prefix, hidesIndexRows, ...span }, below) =>
+      countSpan(core, { ...watch(prefix), prefix, below, hidesIndexRows }, span),
   });
   if (chains.length <= 1) return result;
   await forEachBounded(chains, shardCallsMax, async (chain) => {

@@ -1,6 +1,7 @@
 import { assert } from '../../../base/assert.js';
 import { scanRowsDefault, scanRowsMax } from '../../../base/limits.js';
 import { encodeKey, endOfPrefix, type KeySpan, noKey, partitioningHash, keyAfter } from '../../../model/encoded_key.js';
+import { findIndexSpan, isIndexRow, mayContainIndexRows } from '../../../model/index_rows.js';
 import type { KeyRow } from '../../../net/wire/kv_codec.js';
 import * as check from '../arguments.js';
 import { computeDeadlineMs, type KeyBounds, type ScanOptions, type TimeLimits } from '../arguments.js';
@@ -37,6 +38,7 @@ interface ScanRequest extends KeyBounds {
   readonly onLockedKey?: 'wait' | 'fail';
   readonly prefersLeader?: boolean;
   readonly marks?: PageMarks | undefined;
+  readonly hidesIndexRows?: boolean | undefined;
 }
 
 /** @throws SkerryError INVALID_ARGUMENT */
@@ -50,6 +52,7 @@ export function toScanRequest(core: ClientCore, { start, end, prefix }: KeyBound
     limit: options.limit === undefined ? Infinity : check.validatePositiveInteger(options.limit, 'limit'),
     reverse: options.reverse ?? false,
     keysOnly: options.keysOnly ?? false,
+    hidesIndexRows: options.hidesIndexRows,
     pageSize: check.validatePositiveInteger(options.pageSize ?? scanRowsDefault, 'pageSize', scanRowsMax),
     consistency: check.parseConsistency(options),
     maxStalenessMs: check.parseMaxStaleness(options),
@@ -155,7 +158,9 @@ export function fetchPage(
   remaining: number,
 ): Promise<ScanPage> {
   const { prefix, reverse, keysOnly, pageSize, consistency, maxStalenessMs, time, countBelow, marks } = request;
-  const counting = countBelow === undefined ? {} : { countOnly: true, countBelow };
+  const { hidesIndexRows = false } = request;
+  const counting =
+    countBelow === undefined ? {} : { countOnly: !hidesIndexRows, countWithoutIndexRows: hidesIndexRows, countBelow };
   const { startKey, endKey } = range;
   const limit = Math.min(pageSize, remaining);
   const marked = marks?.begin(range);
@@ -168,18 +173,34 @@ export function fetchPage(
     operation.prefersLeader = request.prefersLeader ?? false;
     core.submit(operation, request);
   });
-  return marked === undefined ? fetched : fetched.then((page) => (marked.accept(page), page));
+  if (marked === undefined && !hidesIndexRows) return fetched;
+  return fetched.then((page) => {
+    marked?.accept(page);
+    return hidesIndexRows ? skipIndexRows(core.keyspace.partitioning, page, reverse) : page;
+  });
+}
+
+/** Removes the index rows of a page. If it ends among such rows, the scan continues beyond all of them. */
+function skipIndexRows(partitioning: number, page: ScanPage, reverse: boolean): ScanPage {
+  const rows = mayContainIndexRows(page.body) ? page.rows.filter(({ key }) => !isIndexRow(key)) : page.rows;
+  const skipped = findIndexSpan(partitioning, findNextKey(page, reverse));
+  if (skipped === null) return { ...page, rows };
+  return { ...page, rows, more: true, nextKey: reverse ? skipped.startKey : skipped.endKey };
+}
+
+function findNextKey({ more, nextKey, shard }: ScanPage, reverse: boolean): Buffer {
+  if (more) return nextKey;
+  return reverse ? shard.startKey : shard.endKey;
 }
 
 /** Returns the part of the range that remains after a page, or null if the scan is complete. */
 export function rangeAfter(page: ScanPage, range: KeySpan, reverse: boolean): KeySpan | null {
   const { startKey, endKey } = range;
+  const next = findNextKey(page, reverse);
   if (reverse) {
-    const next = page.more ? page.nextKey : page.shard.startKey;
     assert(endKey.length === 0 || next.compare(endKey) < 0, 'each page of a reverse scan lowers the end key');
     return next.length === 0 || next.compare(startKey) <= 0 ? null : { startKey, endKey: Buffer.from(next) };
   }
-  const next = page.more ? page.nextKey : page.shard.endKey;
   assert(next.length === 0 || next.compare(startKey) > 0, 'each page of a scan advances the start key');
   const isDone = next.length === 0 || (endKey.length > 0 && next.compare(endKey) >= 0);
   return isDone ? null : { startKey: Buffer.from(next), endKey };

@@ -88,6 +88,8 @@ export function batchGetOperation(
 /** One page of a scan, and its shard. */
 export interface ScanPage extends RowsResult {
   readonly shard: CachedShard;
+  /** The encoded response, of which the rows are views. */
+  readonly body: Buffer;
 }
 
 export class ScanOperation extends RepeatableOperation {
@@ -95,7 +97,11 @@ export class ScanOperation extends RepeatableOperation {
 
   constructor(init: OperationInit, bounds: ScanOp, resolve: (page: ScanPage) => void) {
     super(init, OpKind.scan, encodeScanOp(bounds), ResultKind.rows, (body) =>
-      resolve({ shard: must(this.shard, 'the route of an operation that has a response'), ...decodeRowsResult(body) }),
+      resolve({
+        shard: must(this.shard, 'the route of an operation that has a response'),
+        body,
+        ...decodeRowsResult(body),
+      }),
     );
     this.#bounds = bounds;
   }

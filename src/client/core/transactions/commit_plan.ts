@@ -24,6 +24,8 @@ import type { TransactionPort } from './steps.js';
 /** A span of encoded keys. In a hash keyspace, it contains only the user keys with `prefix`. */
 export interface PrefixedSpan extends KeySpan {
   readonly prefix: Buffer;
+  /** Reads of the span then omit the index rows of collections. Its locks still cover them. */
+  readonly hidesIndexRows?: boolean | undefined;
 }
 
 export function toFootprintRange({ startKey, endKey, prefix }: PrefixedSpan): FootprintRange {

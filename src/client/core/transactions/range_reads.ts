@@ -30,9 +30,10 @@ export async function* readPages(
   options: Pick<ScanPageRequest, 'reverse' | 'keysOnly' | 'pageSize'>,
 ): AsyncGenerator<ScanPage, void, undefined> {
   const { core, consistency, signal, onSilentShard, lane, call } = context;
+  const { prefix, hidesIndexRows } = span;
   for (let rest: KeySpan | null = span; rest !== null;) {
     const time = { timeoutMs: Infinity, endMs: context.deadlineMs };
-    const request = { ...options, prefix: span.prefix, consistency, time, signal, onSilentShard, lane, call };
+    const request = { ...options, prefix, hidesIndexRows, consistency, time, signal, onSilentShard, lane, call };
     const page = await fetchPage(core, request, rest, Infinity);
     rest = rangeAfter(page, rest, options.reverse);
     yield page;
@@ -112,21 +113,23 @@ export class CountedRange implements RangeRead {
   static async read(context: BatchContext, span: PrefixedSpan, below: Buffer): Promise<CountedRange> {
     const { core, consistency, deadlineMs, signal, onSilentShard, lane, call } = context;
     const time = { timeoutMs: Infinity, endMs: deadlineMs };
+    const { prefix, hidesIndexRows } = span;
     const entries = await countSpan(
       core,
-      { prefix: span.prefix, below, consistency, time, signal, onSilentShard, lane, call },
+      { prefix, hidesIndexRows, below, consistency, time, signal, onSilentShard, lane, call },
       span,
     );
     return new CountedRange(span, below, entries);
   }
 
   /** Whether this is the count of the same entries. */
-  matches({ startKey, endKey, prefix }: PrefixedSpan, below: Buffer): boolean {
+  matches({ startKey, endKey, prefix, hidesIndexRows }: PrefixedSpan, below: Buffer): boolean {
     const own = this.covered;
     return (
       own.startKey.equals(startKey) &&
       own.endKey.equals(endKey) &&
       own.prefix.equals(prefix) &&
+      own.hidesIndexRows === hidesIndexRows &&
       this.#below.equals(below)
     );
   }

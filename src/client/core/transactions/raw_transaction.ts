@@ -1,9 +1,10 @@
 import { hasPrefix, noKey, partitioningHash } from '../../../model/encoded_key.js';
+import { isIndexRow } from '../../../model/index_rows.js';
 import { type Footprint, rangeContains } from '../../../model/footprint.js';
 import { scanRowsDefault, scanRowsMax } from '../../../base/limits.js';
 import type { Check } from '../../../net/wire/kv_codec.js';
 import { decodeRow, type DecodedRow } from '../../../net/wire/row_codec.js';
-import type { CountOptions, KeyLike, ScanOptions, UserKeyRange } from '../arguments.js';
+import type { CountOptions, KeyLike, ReadOptions, ScanOptions, UserKeyRange } from '../arguments.js';
 import * as check from '../arguments.js';
 import { invalidArgument, type SkerryError } from '../../errors.js';
 import { type ClientMutation, isNotification, toWireMutation } from '../mutations.js';
@@ -35,7 +36,10 @@ export interface TransactionScanOptions
   extends
     TransactionReadOptions,
     UserKeyRange,
-    Pick<ScanOptions, 'after' | 'limit' | 'reverse' | 'keysOnly' | 'pageSize'> {}
+    Pick<ScanOptions, 'after' | 'limit' | 'reverse' | 'keysOnly' | 'pageSize'> {
+  /** @internal See ScanOptions. */
+  readonly hidesIndexRows?: boolean | undefined;
+}
 
 /** A condition that a retry cannot make true. */
 export interface Requirement extends Check {
@@ -200,7 +204,7 @@ export class TransactionAttempt {
   }
 
   /** Counts like SkerryClient.count(). */
-  async count(options: TransactionReadOptions & UserKeyRange & Pick<CountOptions, 'below'> = {}): Promise<number> {
+  async count(options: TransactionReadOptions & Omit<CountOptions, keyof ReadOptions> = {}): Promise<number> {
     this.checkOpen();
     check.rejectMaxStaleness(options);
     const below = check.toKeyBytes(options.below ?? '', 'below');
@@ -318,12 +322,14 @@ export class TransactionAttempt {
       span = rangeAfterKey(span, core.encodedKey(check.toKeyBytes(options.after, 'after')), options.reverse ?? false);
     }
     // In an ordered keyspace, the span already excludes the keys without the prefix.
-    return span === null ? null : { ...span, prefix: partitioning === partitioningHash ? bounds.prefix : noKey };
+    const prefix = partitioning === partitioningHash ? bounds.prefix : noKey;
+    return span === null ? null : { ...span, prefix, hidesIndexRows: options.hidesIndexRows };
   }
 
-  #bufferedKeysInRange({ startKey, endKey, prefix }: PrefixedSpan): BufferedKey[] {
+  #bufferedKeysInRange({ startKey, endKey, prefix, hidesIndexRows = false }: PrefixedSpan): BufferedKey[] {
     const found = this.#writes.inRange(startKey.toString('latin1'), endKey.toString('latin1'));
-    return prefix.length === 0 ? found : found.filter(({ key }) => hasPrefix(key, prefix));
+    const shown = hidesIndexRows ? found.filter(({ key }) => !isIndexRow(key)) : found;
+    return prefix.length === 0 ? shown : shown.filter(({ key }) => hasPrefix(key, prefix));
   }
 
   /** @throws SkerryError INVALID_ARGUMENT if the attempt has ended */

@@ -95,7 +95,7 @@ async function scan(reader: Reader, { start, end, limit, reverse }: ReadRange, o
   const last = end.length === 0 || end.compare(entriesEnd) > 0 ? entriesEnd : end;
   if (end.length === 0 || start.compare(last) >= 0) return [];
   const rows: KeyEntry[] = [];
-  for await (const row of reader.scan({ start, end: last, limit, reverse, pageSize: limit })) {
+  for await (const row of reader.scan({ start, end: last, limit, reverse, pageSize: limit, hidesIndexRows: true })) {
     rows.push(row);
     onRow(row);
   }

@@ -159,6 +159,11 @@ export interface ReadSnapshotOp {
    * which a store that does not know this field reads.
    */
   keys: Uint8Array[];
+  /**
+   * Like count_below, but the index rows of collections are not counted. It is sent instead of that field, so that a
+   * store that does not know it returns the rows.
+   */
+  countWithoutIndexRowsBelow?: Uint8Array | undefined;
 }
 
 /** ReadSnapshotResult answers a ReadSnapshotOp. */
@@ -1145,6 +1150,7 @@ function createBaseReadSnapshotOp(): ReadSnapshotOp {
     countBelow: undefined,
     isBrief: undefined,
     keys: [],
+    countWithoutIndexRowsBelow: undefined,
   };
 }
 
@@ -1193,6 +1199,9 @@ export const ReadSnapshotOp: MessageFns<ReadSnapshotOp> = {
     }
     for (const v of message.keys) {
       writer.uint32(114).bytes(v!);
+    }
+    if (message.countWithoutIndexRowsBelow !== undefined) {
+      writer.uint32(122).bytes(message.countWithoutIndexRowsBelow);
     }
     return writer;
   },
@@ -1322,6 +1331,14 @@ export const ReadSnapshotOp: MessageFns<ReadSnapshotOp> = {
             message.keys.push(reader.bytes());
             continue;
           }
+          case 15: {
+            if (tag !== 122) {
+              break;
+            }
+
+            message.countWithoutIndexRowsBelow = reader.bytes();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1380,6 +1397,7 @@ export const ReadSnapshotOp: MessageFns<ReadSnapshotOp> = {
     message.countBelow = object.countBelow ?? undefined;
     message.isBrief = object.isBrief ?? undefined;
     message.keys = object.keys?.map((e) => e) || [];
+    message.countWithoutIndexRowsBelow = object.countWithoutIndexRowsBelow ?? undefined;
     return message;
   },
 };

@@ -1138,6 +1138,11 @@ export interface ScanOp {
    * it. It is empty for the first page in a shard, and otherwise the mark of the previous page.
    */
   mark?: Uint8Array | undefined;
+  /**
+   * Like count_only, but the index rows of collections are not counted. It is sent instead of that field, so that a
+   * store that does not know it returns the rows.
+   */
+  countWithoutIndexRows: boolean;
 }
 
 /** BatchResponse is one frame of the batch stream, store to client. */
@@ -9458,6 +9463,7 @@ function createBaseScanOp(): ScanOp {
     countBelow: new Uint8Array(0),
     watchedKeys: [],
     mark: undefined,
+    countWithoutIndexRows: false,
   };
 }
 
@@ -9492,6 +9498,9 @@ export const ScanOp: MessageFns<ScanOp> = {
     }
     if (message.mark !== undefined) {
       writer.uint32(82).bytes(message.mark);
+    }
+    if (message.countWithoutIndexRows !== false) {
+      writer.uint32(88).bool(message.countWithoutIndexRows);
     }
     return writer;
   },
@@ -9589,6 +9598,14 @@ export const ScanOp: MessageFns<ScanOp> = {
             message.mark = reader.bytes();
             continue;
           }
+          case 11: {
+            if (tag !== 88) {
+              break;
+            }
+
+            message.countWithoutIndexRows = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -9616,6 +9633,7 @@ export const ScanOp: MessageFns<ScanOp> = {
     message.countBelow = object.countBelow ?? new Uint8Array(0);
     message.watchedKeys = object.watchedKeys?.map((e) => e) || [];
     message.mark = object.mark ?? undefined;
+    message.countWithoutIndexRows = object.countWithoutIndexRows ?? false;
     return message;
   },
 };

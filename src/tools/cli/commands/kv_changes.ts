@@ -1,5 +1,6 @@
 import type { Command } from 'commander';
 import { decodeKey, noKey, partitioningHash, partitioningRange } from '../../../model/encoded_key.js';
+import { mustHideIndexRows } from '../../../model/index_rows.js';
 import type { LoggedChange, SkerryClient } from '../../../client/index.js';
 import { KeyCodec } from '../../../client/kv/key_codec.js';
 import { decodeRow, revisionText } from '../../../net/wire/row_codec.js';
@@ -21,7 +22,11 @@ async function printChanges(client: SkerryClient, flags: ChangesFlags): Promise<
   const prefix = parsePrefixArgument(flags.prefix ?? '', flags);
   const partitioning = client.isOrdered ? partitioningRange : partitioningHash;
   const feed = client.history.openFeed({
-    selection: { ...client.history.spanFor({ start: noKey, end: noKey, prefix, fullScan: true }), prefix },
+    selection: {
+      ...client.history.spanFor({ start: noKey, end: noKey, prefix, fullScan: true }),
+      prefix,
+      hidesIndexRows: mustHideIndexRows(prefix),
+    },
     after: flags.after === '' ? undefined : flags.after,
     withSnapshot: flags.snapshot === true,
     isOrdered: flags.transactions === true,

@@ -1,7 +1,10 @@
 import { type Command, Option } from 'commander';
 import { plural } from '../../../base/plural.js';
 import { must } from '../../../base/assert.js';
+import { noKey } from '../../../model/encoded_key.js';
 import { formatKey } from '../../../model/text_form/keys.js';
+import { isIndexRow, mustHideIndexRows } from '../../../model/index_rows.js';
+import type { CountOptions } from '../../../client/core/arguments.js';
 import { forEachBounded } from '../../../client/core/bounded.js';
 import { codecs, type KeyChange, type UserKeyRange, type SkerryClient, SkerryError } from '../../../client/index.js';
 import { KeyCodec } from '../../../client/kv/key_codec.js';
@@ -84,10 +87,12 @@ function withRangeOptions<C extends Command>(command: C): C {
   );
 }
 
-function parseRange(flags: RangeFlags): UserKeyRange {
-  const { prefix, start, end, fullScan } = flags;
+function parseRange(flags: RangeFlags): CountOptions {
+  const { start, end, fullScan } = flags;
+  const prefix = flags.prefix === undefined ? undefined : parsePrefixArgument(flags.prefix, flags);
   return {
-    prefix: prefix === undefined ? undefined : parsePrefixArgument(prefix, flags),
+    prefix,
+    hidesIndexRows: mustHideIndexRows(prefix ?? noKey),
     start: start === undefined ? undefined : parseKeyArgument(start, flags),
     end: end === undefined ? undefined : parseKeyArgument(end, flags),
     fullScan,
@@ -166,7 +171,9 @@ async function watch(client: SkerryClient, key: string | undefined, flags: Watch
   const formatLine = wantsJson() ? asJson : asText;
   const range = { prefix: parsePrefixArgument(flags.prefix ?? '', flags), fullScan: flags.fullScan };
   let left = flags.limit ?? Infinity;
-  for await (const changes of client.watch(key === undefined ? range : await resolveKey(client, key, flags))) {
+  const hidesIndexRows = key === undefined && mustHideIndexRows(range.prefix);
+  for await (const found of client.watch(key === undefined ? range : await resolveKey(client, key, flags))) {
+    const changes = hidesIndexRows ? found.filter((change) => !isIndexRow(change.key)) : found;
     for (const change of changes.slice(0, left)) await writeLines([formatLine(change)]);
     left -= changes.length;
     if (left <= 0) return;

@@ -1,6 +1,8 @@
 import { pipeline } from 'node:stream/promises';
 import type { Command } from 'commander';
 import { replaceFile } from '../../../base/replace_file.js';
+import { noKey } from '../../../model/encoded_key.js';
+import { mustHideIndexRows } from '../../../model/index_rows.js';
 import type { KeyEntry, SkerryClient } from '../../../client/index.js';
 import { isLock } from '../../../client/recipes/locks/is_lock.js';
 import { isIdempotencyRow } from '../../../net/wire/client_rows.js';
@@ -49,7 +51,9 @@ async function exportTo(client: SkerryClient, file: string | undefined, flags: E
   // In this command, --base64 applies only to the output.
   const prefix =
     flags.prefix === undefined ? undefined : parsePrefixArgument(flags.prefix, { ...flags, base64: false });
-  const entries = client.history.scanSnapshot({ prefix, fullScan: true, pageSize: exportPageRows });
+  // A collection rebuilds its indexes from the imported documents.
+  const hidesIndexRows = mustHideIndexRows(prefix ?? noKey);
+  const entries = client.history.scanSnapshot({ prefix, hidesIndexRows, fullScan: true, pageSize: exportPageRows });
   const lines = async function* (): AsyncGenerator<string> {
     for await (const line of readLines(entries, flags.base64)) {
       yield line;

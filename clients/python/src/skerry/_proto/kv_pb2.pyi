@@ -1030,7 +1030,7 @@ class ReadChanges(_message.Message):
     def __init__(self, after: _Optional[int] = ..., position: _Optional[bytes] = ..., up_to: _Optional[int] = ..., wait_ms: _Optional[int] = ..., page_bytes: _Optional[int] = ..., timelines: _Optional[_Union[TimelineIds, _Mapping]] = ...) -> None: ...
 
 class ReadSnapshotOp(_message.Message):
-    __slots__ = ("snapshot_id", "keyspace_id", "start_key", "end_key", "prefix", "open", "seal", "read", "renew", "release", "keys_only", "count_below", "is_brief", "keys")
+    __slots__ = ("snapshot_id", "keyspace_id", "start_key", "end_key", "prefix", "open", "seal", "read", "renew", "release", "keys_only", "count_below", "is_brief", "keys", "count_without_index_rows_below")
     SNAPSHOT_ID_FIELD_NUMBER: _ClassVar[int]
     KEYSPACE_ID_FIELD_NUMBER: _ClassVar[int]
     START_KEY_FIELD_NUMBER: _ClassVar[int]
@@ -1045,6 +1045,7 @@ class ReadSnapshotOp(_message.Message):
     COUNT_BELOW_FIELD_NUMBER: _ClassVar[int]
     IS_BRIEF_FIELD_NUMBER: _ClassVar[int]
     KEYS_FIELD_NUMBER: _ClassVar[int]
+    COUNT_WITHOUT_INDEX_ROWS_BELOW_FIELD_NUMBER: _ClassVar[int]
     snapshot_id: int
     keyspace_id: int
     start_key: bytes
@@ -1059,7 +1060,8 @@ class ReadSnapshotOp(_message.Message):
     count_below: bytes
     is_brief: bool
     keys: _containers.RepeatedScalarFieldContainer[bytes]
-    def __init__(self, snapshot_id: _Optional[int] = ..., keyspace_id: _Optional[int] = ..., start_key: _Optional[bytes] = ..., end_key: _Optional[bytes] = ..., prefix: _Optional[bytes] = ..., open: _Optional[bool] = ..., seal: _Optional[int] = ..., read: _Optional[int] = ..., renew: _Optional[bool] = ..., release: _Optional[bool] = ..., keys_only: _Optional[bool] = ..., count_below: _Optional[bytes] = ..., is_brief: _Optional[bool] = ..., keys: _Optional[_Iterable[bytes]] = ...) -> None: ...
+    count_without_index_rows_below: bytes
+    def __init__(self, snapshot_id: _Optional[int] = ..., keyspace_id: _Optional[int] = ..., start_key: _Optional[bytes] = ..., end_key: _Optional[bytes] = ..., prefix: _Optional[bytes] = ..., open: _Optional[bool] = ..., seal: _Optional[int] = ..., read: _Optional[int] = ..., renew: _Optional[bool] = ..., release: _Optional[bool] = ..., keys_only: _Optional[bool] = ..., count_below: _Optional[bytes] = ..., is_brief: _Optional[bool] = ..., keys: _Optional[_Iterable[bytes]] = ..., count_without_index_rows_below: _Optional[bytes] = ...) -> None: ...
 
 class ReadSnapshotResult(_message.Message):
     __slots__ = ("revision", "spans", "rows", "next_key", "count", "key_rows")
@@ -1178,7 +1180,7 @@ class RunResult(_message.Message):
     def __init__(self, results: _Optional[_Iterable[_Union[BatchResult, _Mapping]]] = ...) -> None: ...
 
 class ScanOp(_message.Message):
-    __slots__ = ("start_key", "end_key", "limit", "reverse", "keys_only", "prefix", "count_only", "count_below", "watched_keys", "mark")
+    __slots__ = ("start_key", "end_key", "limit", "reverse", "keys_only", "prefix", "count_only", "count_below", "watched_keys", "mark", "count_without_index_rows")
     START_KEY_FIELD_NUMBER: _ClassVar[int]
     END_KEY_FIELD_NUMBER: _ClassVar[int]
     LIMIT_FIELD_NUMBER: _ClassVar[int]
@@ -1189,6 +1191,7 @@ class ScanOp(_message.Message):
     COUNT_BELOW_FIELD_NUMBER: _ClassVar[int]
     WATCHED_KEYS_FIELD_NUMBER: _ClassVar[int]
     MARK_FIELD_NUMBER: _ClassVar[int]
+    COUNT_WITHOUT_INDEX_ROWS_FIELD_NUMBER: _ClassVar[int]
     start_key: bytes
     end_key: bytes
     limit: int
@@ -1199,7 +1202,8 @@ class ScanOp(_message.Message):
     count_below: bytes
     watched_keys: _containers.RepeatedScalarFieldContainer[bytes]
     mark: bytes
-    def __init__(self, start_key: _Optional[bytes] = ..., end_key: _Optional[bytes] = ..., limit: _Optional[int] = ..., reverse: _Optional[bool] = ..., keys_only: _Optional[bool] = ..., prefix: _Optional[bytes] = ..., count_only: _Optional[bool] = ..., count_below: _Optional[bytes] = ..., watched_keys: _Optional[_Iterable[bytes]] = ..., mark: _Optional[bytes] = ...) -> None: ...
+    count_without_index_rows: bool
+    def __init__(self, start_key: _Optional[bytes] = ..., end_key: _Optional[bytes] = ..., limit: _Optional[int] = ..., reverse: _Optional[bool] = ..., keys_only: _Optional[bool] = ..., prefix: _Optional[bytes] = ..., count_only: _Optional[bool] = ..., count_below: _Optional[bytes] = ..., watched_keys: _Optional[_Iterable[bytes]] = ..., mark: _Optional[bytes] = ..., count_without_index_rows: _Optional[bool] = ...) -> None: ...
 
 class SealedSpan(_message.Message):
     __slots__ = ("start_key", "end_key")

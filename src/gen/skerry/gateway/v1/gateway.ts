@@ -7411,7 +7411,8 @@ export const WatchLockResponse: MessageFns<WatchLockResponse> = {
  *
  * Keys are bytes, and a string key of Skerry's clients is its UTF-8. Keys that begin with a byte from 0xfa to
  * 0xff are reserved for locks, queues and idempotency records. Unless a request sets `reserved_keys`, writes
- * to them are rejected and ranges omit them.
+ * to them are rejected and ranges omit them. Reads of ranges then also omit the index rows of collections, unless the
+ * prefix has their tuple part, which ends in `#indexes`.
  *
  * A failed call has a google.rpc.ErrorInfo with the domain `skerry` in its status details. Its `reason` is
  * Skerry's error code, such as SERVER_BUSY. Its metadata has `retryable` and `may_be_applied`, which are `true`
