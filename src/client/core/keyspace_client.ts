@@ -369,6 +369,11 @@ export class KeyspaceClient {
     return this.#core.findShard(check.validateKey(key))?.shardId ?? 0;
   }
 
+  /** Like shardOf(), for valid keys. It also returns 0 if they are in several shards. */
+  commonShardOf(keys: readonly Buffer[]): number {
+    return this.#core.findCommonShard(keys)?.shardId ?? 0;
+  }
+
   /** Returns the ids of the shards that do not respond, and since when (router/unresponsive_shards.ts). */
   unresponsiveShards(): ReadonlyMap<number, number> {
     return this.#core.unresponsiveShards();

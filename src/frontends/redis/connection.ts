@@ -300,7 +300,7 @@ export class Connection extends RedisSession {
     if (taken > 0) this.#held = this.#held.slice(taken);
     if (this.#isOver) this.#held = [];
     if ((this.#malformed !== null || this.#isEnded) && this.#held.length === 0 && !this.#isOver) {
-      if (this.#malformed !== null) this.#settle(this.#enqueueReply([]), this.#malformed);
+      if (this.#malformed !== null) this.#settle(this.#enqueueReply(0), this.#malformed);
       this.finish();
     }
     // While a command is blocked, keep reading up to a limit, because that is the only way to notice a
@@ -337,10 +337,11 @@ export class Connection extends RedisSession {
     const beganMs = (this.activeAtMs = this.frontend.runtime.nowMs());
     this.lastCommand = name;
     this.#wholeRequests = requests.length;
-    this.#scheduleExclusive(this.#enqueueReply(requests.flat()), async () => {
+    this.#scheduleExclusive(this.#enqueueReply(sumRequestBytes(requests)), async () => {
       const replies = await run();
+      const nowMs = this.frontend.runtime.nowMs();
       for (const [at, reply] of replies.entries()) {
-        this.#record({ name, request: requests[at] ?? [], beganMs }, reply instanceof RedisError);
+        this.#record({ name, request: requests[at] ?? [], beganMs }, reply instanceof RedisError, nowMs);
         if (reply instanceof RedisError) this.frontend.statistics.addError(reply);
       }
       this.#held = this.#held.slice(replies.length);
@@ -360,7 +361,7 @@ export class Connection extends RedisSession {
 
   #handle(request: Request): void {
     const args = request.slice(1);
-    const pending = this.#enqueueReply(request);
+    const pending = this.#enqueueReply(estimateRequestBytes(request));
     const name = toCommandName(request[0], this.lastCommand);
     if (this.replyMode !== 'off') this.replyMode = this.replyMode === 'skip-next' ? 'skip' : 'on';
     pending.isMuted = this.replyMode !== 'on';
@@ -593,27 +594,20 @@ export class Connection extends RedisSession {
     this.handleHeld();
   }
 
-  #enqueueReply(request: Request): PendingReply {
-    const pending: PendingReply = {
-      protocol: this.protocol,
-      bytes: estimateRequestBytes(request),
-      reply: undefined,
-      begin: null,
-      call: null,
-    };
+  #enqueueReply(bytes: number): PendingReply {
+    const pending: PendingReply = { protocol: this.protocol, bytes, reply: undefined, begin: null, call: null };
     this.#pending.add(pending.bytes);
     this.#pendingReplies.push(pending);
     return pending;
   }
 
-  #record({ name, request, beganMs }: Call, hasFailed: boolean): void {
+  #record({ name, request, beganMs }: Call, hasFailed: boolean, nowMs = this.frontend.runtime.nowMs()): void {
     const { runtime, statistics, settings, slowLog } = this.frontend;
-    const nowMs = runtime.nowMs();
     const durationMs = nowMs - (beganMs ?? nowMs);
     statistics.addCall(name, durationMs, hasFailed, nowMs);
     if (durationMs < settings.slowMsMin) return;
-    const command = { atMs: runtime.wallMs(), durationMs, request, clientAddress: this.address, clientName: this.name };
-    slowLog.add(name, command, settings.slowLogLength);
+    const details = { atMs: runtime.wallMs(), durationMs, clientAddress: this.address, clientName: this.name };
+    slowLog.add(name, request, details, settings.slowLogLength);
   }
 
   #settle(pending: PendingReply, reply: Reply): void {

@@ -9,7 +9,14 @@ import { toMapKey } from '../../model/encoded_key.js';
 import { BulkGate } from './bulk_gate.js';
 import { checkArity, extractKeys, type RedisCommand } from './commands/command.js';
 import { distinctSlots, keyRowIn, type RedisRow } from './data/rows.js';
-import { bulkLimits, readRunMsMax, redisKeyBytesMax, requestMsMax, wholePipelineLimits } from './limits.js';
+import {
+  bulkLimits,
+  readRunCommandsMax,
+  readRunMsMax,
+  redisKeyBytesMax,
+  requestMsMax,
+  wholePipelineLimits,
+} from './limits.js';
 import { ok, RedisError, type Reply } from './protocol/reply.js';
 import type { Request } from './protocol/request_parser.js';
 import { type SlotQueues, toErrorReply } from './slot_queues.js';
@@ -36,12 +43,19 @@ interface WaitingWrite {
   readonly resolve: (reply: Reply) => void;
 }
 
+/** The keys of the pipelines that share a read, and its result. */
+interface SharedRead {
+  readonly keys: Buffer[];
+  readonly rows: Promise<(RedisRow | null)[]>;
+}
+
 const readOptions = { timeoutMs: readRunMsMax } as const;
 const writeOptions = { timeoutMs: requestMsMax, onSilentShard: 'fail' } as const;
 
 /**
  * Runs a pipeline that repeats one command on single rows, such as GET or SET, as one call of the client. A task for
- * each command would cost more than the call. The SETs must be in one shard, where concurrent pipelines share a write.
+ * each command would cost more than the call. Concurrent pipelines within one shard share a read or a write, and the
+ * SETs must be in one shard.
  *
  * This is only a fast path. What it cannot finish joins the queue of the connection (pipeline_queue.ts), which
  * paces large replies, parks the commands for an unavailable shard, and gives each command its own error.
@@ -53,6 +67,8 @@ export class WholePipelines {
   readonly #gate: BulkGate;
   /** By shard. Each connection has at most one write here. */
   readonly #waiting = new Map<number, WaitingWrite[]>();
+  /** By shard, the reads that begin in the next turn and still have room. */
+  readonly #nextReads = new Map<number, SharedRead>();
 
   constructor(client: KeyspaceClient, runtime: Runtime, queues: Pick<SlotQueues, 'isIdle'>) {
     this.#client = client;
@@ -107,7 +123,7 @@ export class WholePipelines {
   ): Promise<Reply[]> {
     let rows: (RedisRow | null)[];
     try {
-      rows = await this.#client.getInOrder(keys, readOptions);
+      rows = await this.#readRows(keys);
     } catch (error) {
       return [toErrorReply(error)];
     }
@@ -127,14 +143,37 @@ export class WholePipelines {
     return replies;
   }
 
+  /** Returns the rows of the first keys. In several shards, a key that changes would cut the others' reads short. */
+  async #readRows(keys: readonly Buffer[]): Promise<(RedisRow | null)[]> {
+    const shardId = this.#client.commonShardOf(keys);
+    if (shardId === 0) return this.#client.getInOrder(keys, readOptions);
+    let read = this.#nextReads.get(shardId);
+    if (read === undefined || read.keys.length + keys.length > readRunCommandsMax) read = this.#planRead(shardId);
+    const end = read.keys.push(...keys);
+    return (await read.rows).slice(end - keys.length, end);
+  }
+
+  /** The next turn includes the other connections that are readable now. */
+  #planRead(shardId: number): SharedRead {
+    const keys: Buffer[] = [];
+    const rows = new Promise<(RedisRow | null)[]>((resolve) => {
+      this.#runtime.nextTurn(() => {
+        this.#nextReads.delete(shardId);
+        resolve(this.#client.getInOrder(keys, readOptions));
+      });
+    });
+    this.#nextReads.set(shardId, { keys, rows });
+    return { keys, rows };
+  }
+
   /** A SET with options may have a TTL, which a store can throttle. */
   #planWrite(
     put: NonNullable<RedisCommand['put']>,
     calls: readonly PipelinedCall[],
     keys: readonly Buffer[],
   ): PipelineRun | null {
-    const shardId = this.#client.shardOf(must(keys[0], 'a key'));
-    if (shardId === 0 || keys.some((key) => this.#client.shardOf(key) !== shardId)) return null;
+    const shardId = this.#client.commonShardOf(keys);
+    if (shardId === 0) return null;
     const nowMs = this.#runtime.wallMs();
     const mutations: WaitingWrite['mutations'][number][] = [];
     for (const [at, { args }] of calls.entries()) {

@@ -2,11 +2,12 @@ import t from 'tap';
 import { KeyspaceClient } from '../../../src/client/core/keyspace_client.js';
 import { ReadSet } from '../../../src/client/core/transactions/read_set.js';
 import { SkerryError } from '../../../src/client/index.js';
-import { wholePipelineLimits } from '../../../src/frontends/redis/limits.js';
+import { readRunCommandsMax, wholePipelineLimits } from '../../../src/frontends/redis/limits.js';
 import { SlotQueues } from '../../../src/frontends/redis/slot_queues.js';
 import { redisFor } from './support.js';
 
-const redis = (await redisFor(t)).connect();
+const { connect } = await redisFor(t);
+const redis = connect();
 const range = (count: number): number[] => Array.from({ length: count }, (_, at) => at);
 
 /** Returns the replies, with the first word of each error. */
@@ -47,6 +48,20 @@ await t.test('the commands beyond the limit of the replies run afterwards', asyn
     replies.map((reply) => reply === value || reply),
     [true, true, true, true, null],
   );
+});
+
+await t.test('concurrent pipelines of GET in one shard share a read, and each gets its own values', async (t) => {
+  await send(range(40).map((at) => ['set', `{e}${at}`, at]));
+  const clients = range(4).map(() => connect());
+  await Promise.all(clients.map((client) => client.ping()));
+  const reads = t.capture(KeyspaceClient.prototype, 'getInOrder', Reflect.get(KeyspaceClient.prototype, 'getInOrder'));
+  const numbers = (from: number): number[] => range(wholePipelineLimits.commandsMax).map((at) => (from + at) % 50);
+  const replies = clients.map((client, from) => client.pipeline(numbers(from).map((at) => ['get', `{e}${at}`])).exec());
+  t.strictSame(
+    await Promise.all(replies),
+    clients.map((_, from) => numbers(from).map((at) => [null, at < 40 ? String(at) : null])),
+  );
+  t.equal(reads().length, (clients.length * wholePipelineLimits.commandsMax) / readRunCommandsMax);
 });
 
 await t.test('a failed write is repeated only if it had no effect', async (t) => {

@@ -50,7 +50,8 @@ function readSlowLog({ frontend: { slowLog, settings } }: RedisSession, args: Re
   const count = text === undefined ? slowLogCountDefault : integerWithin(text, -1, problem);
   return slowLog
     .latest(Math.min(count < 0 ? Infinity : count, settings.slowLogLength))
-    .map(({ id, atMs, durationMs, request, clientAddress, clientName }) => {
+    .map(({ id, atMs, durationMs, words, clientAddress, clientName }) => {
+      const request = words.map((word) => Buffer.from(word, 'latin1'));
       return [id, Math.floor(atMs / 1000), Math.round(durationMs * 1000), request, clientAddress, clientName];
     });
 }

@@ -1,4 +1,4 @@
-import { slowLogArgumentBytesMax, slowLogArgumentsMax, slowLogSharedBytesMax } from '../limits.js';
+import { slowLogArgumentBytesMax, slowLogArgumentsMax } from '../limits.js';
 import type { Request } from '../protocol/request_parser.js';
 
 export interface SlowCommand {
@@ -6,7 +6,8 @@ export interface SlowCommand {
   /** Milliseconds since the Unix epoch. */
   readonly atMs: number;
   readonly durationMs: number;
-  readonly request: Request;
+  /** The abbreviated request as latin1 strings, because a buffer would retain all the memory that it was cut from. */
+  readonly words: readonly string[];
   readonly clientAddress: string;
   readonly clientName: string;
 }
@@ -21,10 +22,10 @@ export class SlowLog {
   #entries: SlowCommand[] = [];
   #nextId = 0;
 
-  add(name: string, command: Omit<SlowCommand, 'id'>, lengthMax: number): void {
-    const hasSecret = commandsWithSecrets.has(name);
-    const request = hasSecret ? command.request.map((part, at) => (at === 0 ? part : redacted)) : command.request;
-    this.#entries.push({ ...command, id: this.#nextId++, request: abbreviate(request) });
+  add(name: string, request: Request, details: Omit<SlowCommand, 'id' | 'words'>, lengthMax: number): void {
+    const { atMs, durationMs, clientAddress, clientName } = details;
+    const shown = commandsWithSecrets.has(name) ? request.map((part, at) => (at === 0 ? part : redacted)) : request;
+    this.#entries.push({ id: this.#nextId++, atMs, durationMs, words: abbreviate(shown), clientAddress, clientName });
     // Under overload every command is slow, so the log is not shifted for each one.
     if (this.#entries.length > 2 * lengthMax) this.#entries = this.latest(lengthMax).reverse();
   }
@@ -39,16 +40,12 @@ export class SlowLog {
   }
 }
 
-function abbreviate(request: Request): Request {
+function abbreviate(request: Request): string[] {
   const shown = request.length > slowLogArgumentsMax ? slowLogArgumentsMax - 1 : request.length;
-  const parts = request.slice(0, shown).map((part) => {
-    const excess = part.length - slowLogArgumentBytesMax;
-    if (excess > 0) {
-      return Buffer.concat([part.subarray(0, slowLogArgumentBytesMax), Buffer.from(`... (${excess} more bytes)`)]);
-    }
-    // A view retains all the memory that it was cut from.
-    return part.buffer.byteLength > slowLogSharedBytesMax ? Buffer.from(part) : part;
+  const words = request.slice(0, shown).map((part) => {
+    const start = part.toString('latin1', 0, slowLogArgumentBytesMax);
+    return part.length > start.length ? `${start}... (${part.length - start.length} more bytes)` : start;
   });
-  if (shown < request.length) parts.push(Buffer.from(`... (${request.length - shown} more arguments)`));
-  return parts;
+  if (shown < request.length) words.push(`... (${request.length - shown} more arguments)`);
+  return words;
 }
