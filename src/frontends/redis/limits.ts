@@ -66,6 +66,8 @@ export const sparedBytesMax = 64 * 1024;
 export const sparedPendingBytesMax: number = pendingRequestBytesMax + 2 * valueBytesMax;
 /** The commands that are batched into one write. */
 export const sharedCommandsMax = 128;
+/** How often a batch that has run its commands takes on further ones. Their reads delay the earlier commands. */
+export const lateJoinsMax = 2;
 /** When the pipelines of several connections share a commit (bulk_gate.ts). */
 export const bulkLimits = {
   /** A pipeline with fewer shards is cheap, and its connection may not use the shards of the others. */
@@ -131,6 +133,11 @@ export const readAheadValueBytesMax = 16 * 1024;
 export const cachedBytesMax = 8 * 1024 * 1024;
 export const cachedRangeRowsMax = 256;
 export const cachedRangesPerCollectionMax = 8;
+/** The approximate memory of a cached collection without its rows. */
+export const cachedCollectionOverheadBytes = 600;
+/** The cached element rows that a store keeps for later batches, in all and for one collection. */
+export const retainedBytesMax = 4 * 1024 * 1024;
+export const retainedBytesPerCollectionMax = 256 * 1024;
 /** The calls of scripts for which one step prefetches, and the elements for each call. */
 export const prefetchedCallsMax: number = readAheadRowsMax;
 export const prefetchedElementsMax = 32;
@@ -235,8 +242,6 @@ export const slowLogEntriesMax = 10_000;
 /** The arguments of a command that the slow log keeps, and the size of each. Redis has the same limits. */
 export const slowLogArgumentsMax = 32;
 export const slowLogArgumentBytesMax = 128;
-/** The slow log copies an argument instead of retaining a receive buffer that is larger than this. */
-export const slowLogSharedBytesMax = 8 * 1024;
 /** The kinds of error that INFO counts separately. */
 export const errorKindsMax = 128;
 /** The time over which INFO measures the rate of commands. */

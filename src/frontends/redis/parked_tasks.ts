@@ -97,7 +97,7 @@ export class ParkedTasks<T extends ParkableTask> {
   }
 
   #listShards(task: T): number[] {
-    const rows = knownRows({ keys: task.namedKeys ?? [], database: task.database ?? 0 });
+    const rows = knownRows([{ keys: task.namedKeys ?? [], database: task.database ?? 0 }]);
     return [...rows.map((row) => this.#client.shardOf(row)), this.#interruptions.get(task)?.shardId ?? 0];
   }
 }

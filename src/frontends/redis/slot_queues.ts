@@ -13,6 +13,7 @@ import { type BatchOptions, type BatchTask, knownRows, runBatch } from './batch_
 import { BulkGate } from './bulk_gate.js';
 import type { RedisCommand } from './commands/command.js';
 import { commandMemoryLimit } from './data/memory_budget.js';
+import { RetainedElements } from './data/retained_elements.js';
 import { keyRowIn, type RedisRow } from './data/rows.js';
 import {
   bulkLimits,
@@ -92,7 +93,7 @@ export interface Task extends BatchTask, ParkableTask {
  *
  * A batch is one transaction of the client. If another store has changed one of its keys, the batch reserves
  * those keys at their leaders and runs again. Commands for the same keys that arrive while it
- * waits join the batch, so that one reservation serves all clients of this store.
+ * waits or reads join the batch, so that one reservation and one commit serve all clients of this store.
  *
  * A command that only reads or only replaces the row of one key needs no transaction, and neither do
  * bulk writes.
@@ -105,6 +106,7 @@ export class SlotQueues {
   readonly #waiting = new Map<number, Task[]>();
   readonly #busy = new Set<number>();
   readonly #sharedRows = new SharedRows();
+  readonly #retained = new RetainedElements();
   readonly #running = new Set<Batch>();
   readonly #parked: ParkedTasks<Task>;
   readonly #bulk: BulkGate;
@@ -395,13 +397,13 @@ export class SlotQueues {
   #extendBatch(batch: Batch): void {
     let rows: Set<string> | null = null;
     const isKnown = (row: Buffer): boolean =>
-      (rows ??= new Set(batch.tasks.flatMap(knownRows).map(toMapKey))).has(toMapKey(row));
-    this.#fill(batch, (task) => task.isOrdered === true || knownRows(task).every(isKnown));
+      (rows ??= new Set(knownRows(batch.tasks).map(toMapKey))).has(toMapKey(row));
+    this.#fill(batch, (task) => task.isOrdered === true || knownRows([task]).every(isKnown));
   }
 
   /**
    * Never rejects. The tasks after the last reply were interrupted, and have had no effect. `extend` may
-   * append to `tasks` before each attempt.
+   * append to `tasks` during each attempt.
    */
   async #run(tasks: readonly Task[], writesAhead = false, extend?: () => void): Promise<Reply[]> {
     try {
@@ -434,7 +436,7 @@ export class SlotQueues {
   /** Serves a batch with one plain read, if all its commands only read the same row. */
   #readSameRow(tasks: readonly Task[]): Promise<Reply[]> | null {
     if (!tasks.every(({ single }) => single?.command.readRow !== undefined)) return null;
-    const rows = tasks.flatMap(knownRows);
+    const rows = tasks.flatMap((task) => knownRows([task]));
     const [key] = rows;
     if (key === undefined || rows.length < tasks.length || !rows.every((row) => row.equals(key))) return null;
     const { client, runtime } = this.#options;
@@ -451,23 +453,21 @@ export class SlotQueues {
 
   async #transact(tasks: readonly Task[], writesAhead: boolean, extend?: () => void): Promise<Reply[]> {
     const isReadOnly = tasks.every((task) => task.isReadOnly === true);
-    const { value } = await this.#options.client.transaction(
-      async (transaction) => {
-        if (!isReadOnly && extend !== undefined) {
-          const { length } = tasks;
-          extend();
-          // The clients of the previous batch send their next commands during this read, and save a commit by joining.
-          await transaction.prefetch(tasks.flatMap(knownRows));
-          extend();
-          // The client may have read the keys before the new tasks arrived.
-          if (tasks.length > length) transaction.requireValidation();
-        }
+    const attempt = {
+      writesAhead,
+      extend: isReadOnly ? undefined : extend,
+      retained: isReadOnly || writesAhead ? undefined : this.#retained,
+    };
+    const { value, revision } = await this.#options.client.transaction(
+      (transaction) => {
         const memory = this.#openAccount(tasks);
-        return runBatch(transaction, tasks, { ...this.#options, memory }, writesAhead).finally(() => memory.close());
+        return runBatch(transaction, tasks, { ...this.#options, ...attempt, memory }).finally(() => memory.close());
       },
       {
         // A batch that only reads does not queue for its keys unless it has had a conflict.
-        keys: isReadOnly ? undefined : tasks.flatMap((task) => [...knownRows(task), ...this.#sharedRows.predict(task)]),
+        keys: isReadOnly
+          ? undefined
+          : [...knownRows(tasks), ...tasks.flatMap((task) => this.#sharedRows.predict(task))],
         timeoutMs: commandMsMax,
         requestTimeoutMs: requestMsMax,
         onSilentShard: this.#chooseOnSilentShard(tasks),
@@ -476,7 +476,7 @@ export class SlotQueues {
       },
     );
     for (const [task, rows] of value.changedRows) this.#sharedRows.record(task, [...rows]);
-    for (const tx of value.views) tx.runEffects();
+    for (const tx of value.views) tx.finish(revision);
     return value.replies;
   }
 

@@ -71,7 +71,7 @@ t.test('repeated pops from a list read ahead, and see the writes in between', as
   const before = rows.counts.reads;
   const replies = await runAll(new RowTransaction(rows.transaction(), options), lines);
   t.strictSame(replies.slice(3, 6).map(String), ['2', 'changed', '4']);
-  t.equal(rows.counts.reads - before - 1, 3, 'three reads of elements besides that of the key');
+  t.equal(rows.counts.reads - before - 1, 2, 'two reads of elements besides that of the key');
 });
 
 t.test('the requests of a transaction grow linearly, although its pops leave deleted rows to skip', async (t) => {

@@ -9,12 +9,15 @@ import { countUpTo, type RedisRowRange } from '../../../src/frontends/redis/data
 export class MemoryRows {
   /** A scan counts as one read, and its rows count as they are consumed. */
   readonly counts = { reads: 0, rowsRead: 0, rowsWritten: 0 };
+  /** The revision of the latest transaction. */
+  revision = 0;
   #rows = new BTree<string, KeyEntry>();
 
   /** Returns an independent copy, in constant time. */
   clone(): MemoryRows {
     const copy = new MemoryRows();
     copy.#rows = this.#rows.clone();
+    copy.revision = this.revision;
     return copy;
   }
 
@@ -40,6 +43,7 @@ export class MemoryRows {
 
   /** Returns a transaction whose writes are applied immediately. */
   transaction(): RawTransaction {
+    this.revision++;
     const savepoints: BTree<string, KeyEntry>[] = [];
     const read = (keys: readonly Buffer[]): (KeyEntry | null)[] => {
       this.counts.reads++;
@@ -85,7 +89,7 @@ export class MemoryRows {
     if (mutation.type !== 'set') this.#rows.delete(toMapKey(key));
     else {
       const { value, tag = 0, expiresAtMs = 0 } = mutation;
-      this.#rows.set(toMapKey(key), { key, value: value as Buffer, tag, expiresAtMs, revision: 1 });
+      this.#rows.set(toMapKey(key), { key, value: value as Buffer, tag, expiresAtMs, revision: this.revision });
     }
   }
 }

@@ -53,6 +53,8 @@ async function dropIndex(key: string, rows: SkerryClient | MemoryRows = client):
     if (rows instanceof MemoryRows) rows.transaction().add({ type: 'delete', key: row.key });
     else await rows.delete(row.key);
   }
+  // Elements change only together with their key row.
+  if (!(rows instanceof MemoryRows)) await redis.pexpire(key, 3_600_000);
 }
 
 /** Checks the structure of a stored index, and returns its height and the sizes of its buckets. */

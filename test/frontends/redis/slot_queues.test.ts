@@ -2,7 +2,7 @@ import t from 'tap';
 import type { KeyspaceClient } from '../../../src/client/core/keyspace_client.js';
 import type { Keys } from '../../../src/frontends/redis/data/keys.js';
 import { keyRow, distinctSlots } from '../../../src/frontends/redis/data/rows.js';
-import { argumentBytesMax, redisKeyBytesMax } from '../../../src/frontends/redis/limits.js';
+import { argumentBytesMax, lateJoinsMax, redisKeyBytesMax } from '../../../src/frontends/redis/limits.js';
 import { RedisError, type Reply } from '../../../src/frontends/redis/protocol/reply.js';
 import type { Task } from '../../../src/frontends/redis/slot_queues.js';
 import { assertMatch } from '../../support/assertions.js';
@@ -41,6 +41,40 @@ t.test('a failing command does not fail the others in its batch', async (t) => {
     new RedisError('ERR internal error: RangeError: a fault of ours'),
     4,
   ]);
+});
+
+t.test('commands that arrive while a batch runs', async (t) => {
+  const { queues, client } = await queuesFor(t);
+  const key = Buffer.from('key');
+  const submit = (run: Task['run']): Promise<Reply> =>
+    new Promise((settle) => queues.submit({ keys: [key], slots: distinctSlots([key]), run, settle }));
+
+  await t.test('join it a limited number of times', async (t) => {
+    const transactions: unknown[] = [];
+    const replies: Promise<Reply>[] = [];
+    const write: Task['run'] = (keys) => {
+      if (transactions.push(keys.tx) <= lateJoinsMax + 1) replies.push(submit(write));
+      keys.setString(key, Buffer.from('old'));
+      return null;
+    };
+    replies.push(submit(write));
+    for (const reply of replies) await reply;
+    t.strictSame(
+      transactions.map((tx) => tx === transactions[0]),
+      [...Array<boolean>(lateJoinsMax + 1).fill(true), false],
+    );
+  });
+
+  await t.test('see a write that was acknowledged before they arrived', async (t) => {
+    let late: Promise<Reply> | undefined;
+    await submit(async (keys) => {
+      await keys.string(key);
+      if (late === undefined) await client.set(keyRow(key, 0), 'new');
+      late ??= submit(async (later) => (await later.string(key))?.value ?? null);
+      return null;
+    });
+    t.strictSame(await late, Buffer.from('new'));
+  });
 });
 
 t.test('a command that exceeds the size of a transaction does not fail the others in its batch', async (t) => {

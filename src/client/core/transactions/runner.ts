@@ -144,8 +144,9 @@ export class TransactionRunner {
         const counts = this.#policy?.mayReuseCounts(beganMs) === true ? progress.counts : [];
         progress.counts = [];
         transaction.reads.assumeCounts(counts);
+        if (request.keys.length > 0) transaction.reads.provisionalAfter = 0;
         // A frontend's read commands declare several responses consistent, and so avoid the validation.
-        if (request.isIndependent !== true) transaction.reads.provisionalAfter = request.keys.length > 0 ? 0 : 1;
+        else if (request.isIndependent !== true) transaction.reads.provisionalAfter = 1;
         const committed = await this.#attempt(transaction, progress, request, context);
         if (committed !== null) return committed;
         request.onConflict?.();

@@ -94,7 +94,10 @@ export class Keys {
   async collection(key: Buffer, type: CollectionType): Promise<Head> {
     const row = await this.tx.read(this.#rowKey(key));
     const content = decodeCollectionHead(row, type);
-    return row === null || content === null ? this.newCollection(key, type) : this.#openHead(key, row, content);
+    if (row === null || content === null) return this.newCollection(key, type);
+    const head = this.#openHead(key, row, content);
+    this.tx.open(head.elements, row.revision);
+    return head;
   }
 
   /** Creates an empty collection. It is stored only when it is saved with elements. */

@@ -15,9 +15,10 @@ import {
   scannedRowsMax,
 } from '../limits.js';
 import { RedisError, type Reply } from '../protocol/reply.js';
-import { ElementCache } from './element_cache.js';
+import { ElementCache, nameCollection } from './element_cache.js';
 import { EmptyRanges, type NamedRange } from './empty_ranges.js';
 import { MemoryBudget } from './memory_budget.js';
+import type { RetainedElements } from './retained_elements.js';
 import { isElementRow, type KeyedRow, type RedisRow } from './rows.js';
 import { WriteAhead } from './write_ahead.js';
 
@@ -42,6 +43,8 @@ export interface RowTransactionOptions {
   readonly buildIndex?: ((key: Buffer, database: number) => void) | undefined;
   /** Counts what the commands retain from their reads. */
   readonly memory?: MemoryAccount | undefined;
+  /** Supplies the elements that earlier batches have cached, and receives those of this one. */
+  readonly retained?: RetainedElements | undefined;
   /**
    * Set for a command whose transaction was too large. The elements of new collections are then written
    * through this client, ahead of the commit.
@@ -93,6 +96,9 @@ export class RowTransaction {
   readonly #buildIndex: RowTransactionOptions['buildIndex'];
   readonly #writeAhead: WriteAhead | null;
   readonly #cache = new ElementCache();
+  readonly #retained: RetainedElements | undefined;
+  /** By element prefix, the revision of each collection's key row. It is 0 if this transaction has written to it. */
+  readonly #revisions = new Map<string, number>();
   /** Caches the key rows that were read, including later writes. Most calls of a script use the same few. */
   readonly #keyRows = new Map<string, Promise<KeyRow | null>>();
   /** By element prefix. `writing` is set while the writes are in progress. */
@@ -101,6 +107,8 @@ export class RowTransaction {
   #emptyRanges: EmptyRanges | null = null;
   /** True if the transaction has popped an element, and the last one was small. */
   #readsAhead = false;
+  /** The pops that the last read-ahead still covers. */
+  #popsAhead = 0;
   /** The undo log of the state that the client's transaction does not hold. */
   readonly #undo: (() => void)[] = [];
   /** Callbacks that run after the commit. */
@@ -123,6 +131,7 @@ export class RowTransaction {
     this.#batchMemory = options.memory;
     this.memory = new MemoryBudget(options.memory);
     this.#discard = discard;
+    this.#retained = options.retained;
     this.#writeAhead = writeAheadClient === undefined ? null : new WriteAhead(writeAheadClient, transaction);
   }
 
@@ -221,8 +230,12 @@ export class RowTransaction {
     if (this.#commands === 1 && !this.#needsValidation) this.#transaction.declareConsistent();
   }
 
-  /** Call it once the transaction has committed. */
-  runEffects(): void {
+  /** Call it once the transaction has committed. `revision` is that of its writes, or 0 if there were none. */
+  finish(revision: number): void {
+    for (const [collection, read] of this.#revisions) {
+      const cached = this.#cache.collections.get(collection);
+      if (cached !== undefined && (read || revision) > 0) this.#retained?.put(collection, read || revision, cached);
+    }
     for (const effect of this.#effects) effect();
   }
 
@@ -245,6 +258,16 @@ export class RowTransaction {
     const row = this.#keyRows.get(name) ?? this.#transaction.getEntry(key);
     this.#keyRows.set(name, row);
     return row;
+  }
+
+  /** Call it after reading the key row of a collection, with its element prefix and the revision of that row. */
+  open(elements: Buffer, revision: number): void {
+    if (this.#retained === undefined) return;
+    const collection = toMapKey(elements);
+    if (this.#revisions.has(collection)) return;
+    this.#revisions.set(collection, revision);
+    const cached = this.#retained.take(collection, revision);
+    if (cached !== null) this.#cache.adopt(collection, cached);
   }
 
   /** Reads element rows. They are not added to the read set. */
@@ -278,12 +301,14 @@ export class RowTransaction {
    * `following` elements, because a batch or script that pops twice usually continues.
    */
   async elementToPop(key: Buffer, following: (count: number) => readonly Buffer[]): Promise<RedisRow | null> {
-    const readsAhead = this.#readsAhead && this.#cache.get(key) === undefined;
+    const readsAhead = this.#readsAhead && (this.#popsAhead-- <= 0 || this.#cache.get(key) === undefined);
     const count = Math.min(Math.max(this.laterCommands.length, readAheadRowsMin), readAheadRowsMax);
     const rows = await this.elements(readsAhead ? [key, ...following(count)] : [key]);
     const [row = null] = rows;
     this.#readsAhead = (row?.value.length ?? 0) <= readAheadValueBytesMax;
-    if (readsAhead) this.valuesAhead = rows.flatMap((one) => one?.value ?? []);
+    if (!readsAhead) return row;
+    this.valuesAhead = rows.flatMap((one) => one?.value ?? []);
+    this.#popsAhead = count;
     return row;
   }
 
@@ -400,8 +425,18 @@ export class RowTransaction {
       );
       this.onRollback(() => writeAhead.set(key, previous));
     } else this.#transaction.add(toMutation(key, row));
-    if (isElementRow(key)) this.#cache.write(key, row);
+    if (isElementRow(key)) this.#rememberElement(key, row, newCollection);
     else this.#rememberKeyRow(key, row);
+  }
+
+  #rememberElement(key: Buffer, row: RedisRow | null, newCollection: Buffer | undefined): void {
+    const collection = nameCollection(key);
+    if (this.#retained !== undefined) {
+      if (newCollection !== undefined && !this.#revisions.has(collection))
+        this.#cache.addEmpty(collection, toNamedRange(newCollection, {}));
+      this.#revisions.set(collection, 0);
+    }
+    this.#cache.write(collection, key, row);
   }
 
   #rememberKeyRow(key: Buffer, row: RedisRow | null): void {

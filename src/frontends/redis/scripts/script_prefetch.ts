@@ -35,6 +35,7 @@ const takesOnlyKeys = /^(DEL|UNLINK|EXISTS|MGET)$/;
 export class ScriptPrefetch {
   readonly #input: ScriptInput;
   readonly #listLaterRuns: () => readonly ScriptInput[];
+  #laterRuns: readonly ScriptInput[] | null = null;
   /** The most recent reply with several values, or a value and those that the same call would return next. */
   #ids = new Ids([]);
   /** The ids of a range stay useful while the script reads the collections that they name. */
@@ -88,7 +89,7 @@ export class ScriptPrefetch {
   }
 
   #inLaterRuns({ key, names }: Read): Read[] {
-    const runs = this.#listLaterRuns();
+    const runs = (this.#laterRuns ??= this.#listLaterRuns());
     if (runs.length === 0) return [];
     const [declared, args] = [this.#input.keys.map(toMapKey), this.#input.args.map(toMapKey)];
     const stem = declared.filter((one) => key.startsWith(one)).sort((a, b) => b.length - a.length)[0];
