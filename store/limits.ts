@@ -405,3 +405,6 @@ export const healthyProbeChecks = 5;
 /** The failed links of a report that carry their reason, and its length. They bound the report's size. */
 export const linkReasonsMax = 16;
 export const linkReasonLengthMax = 200;
+
+/** The collections with indexes whose documents can be in one shard. A guard takes about 400 bytes of memory. */
+export const guardsPerShardMax = 1_000_000;

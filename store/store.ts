@@ -27,6 +27,7 @@ import { SessionSweeper } from './shard/session_sweeper.js';
 import { CommandExecutor } from './placement/command_executor.js';
 import type { DiskSpace } from '../src/gen/skerry/v1/meta.js';
 import type { SpaceFigures } from '../src/storage/space/account.js';
+import { StaleGuards } from './collections/stale_guards.js';
 import { DiskWatch } from './disk_watch.js';
 import { ExpirySweeper } from './expiry/expiry_sweeper.js';
 import { RestoredReplicas } from './history/restored_replicas.js';
@@ -201,7 +202,8 @@ export class Store {
     const restored = (this.#restored = new RestoredReplicas({ ...parts, replicas, execute, forward, fatal }));
     const reserveSpace = (bytes: number): boolean => this.diskWatch.reserveWrite(bytes);
     const calls = { ...locks, reserveSpace, diskBytes: () => this.#capacityBytes, forward, fatal };
-    this.kv = new KvService({ ...parts, clock, replicas, access, meter, audit, restored, ...calls });
+    const staleGuards = new StaleGuards({ ...parts, replicas, execute, forward, fatal });
+    this.kv = new KvService({ ...parts, clock, replicas, access, meter, audit, restored, staleGuards, ...calls });
     this.#reports = new ShardReports(replicas, runtime);
     this.addresses = new KnownAddresses({ ...parts, storesChanged: (removedIds) => clock.storesChanged(removedIds) });
     this.#links = new LinkMonitor({ ...parts, otherStoreIds: () => this.addresses.otherStoreIds() });

@@ -4,7 +4,8 @@
  * version and is used only once that version is active.
  *
  *  13  release 0.7.0; src/migration applies the entries of earlier versions
- *  14  no server of release 0.7.0 or earlier is left; expiries reach the change log; idempotency records per key
+ *  14  no server of release 0.7.0 or earlier is left; expiries reach the change log; idempotency records per key;
+ *      guards of collections
  *
  * Placement raises the version in two steps (placement/leader/version_upgrade.ts). First it makes the version
  * required, and every server records that on disk in a form that older binaries refuse to open. When all
@@ -37,6 +38,9 @@ export const loggedExpiryVersion = 14;
 
 /** The first version in which a write needs no idempotency record in another shard. */
 export const recordPerKeyVersion = 14;
+
+/** The first version with CollectionGuard. */
+export const collectionGuardVersion = 14;
 
 /** The version of stored data that names none. */
 export const initialClusterVersion: ClusterVersion = Object.freeze({ active: 1, required: 1 });

@@ -1,7 +1,8 @@
 import type { Permissions } from '../../src/access/permissions.js';
 import { classifyRoleChange, compareClaims, compareRecords } from '../../src/model/mirror_state.js';
 import type { MirrorCommand, ShardMirror } from '../../src/gen/skerry/v1/mirror.js';
-import { inRange, type KeySpan, noKey } from '../../src/model/encoded_key.js';
+import { collectionGuardVersion } from '../../src/model/cluster_version.js';
+import { encodeKey, inRange, type KeySpan, noKey } from '../../src/model/encoded_key.js';
 import { historyStepMs, holdTtlMsMax, retainMsMax, retainMsMin } from '../../src/base/limits.js';
 import { randomInt } from '../../src/base/runtime.js';
 import { clipTimelines, cursorExpiredReason, describeNewTimeline, timelineIdEnd } from '../../src/model/timeline.js';
@@ -16,6 +17,7 @@ import {
 } from '../../src/model/wire_errors.js';
 import { toEncodedKey } from '../../src/storage/keys.js';
 import {
+  type CollectionGuard,
   type HistoryCommand,
   HistoryOp,
   HistoryResult,
@@ -23,6 +25,7 @@ import {
   type ShardPosition,
 } from '../../src/gen/skerry/v1/history.js';
 import type { ProposalOutcome } from '../../src/consensus/host/host.js';
+import { toDefinitionKey } from '../../src/net/wire/collection_rows.js';
 import { ResultKind, WireError, type WireOp } from '../../src/net/wire/kv_codec.js';
 import { decodeGenerated, encodeGenerated, asBuffer } from '../../src/net/wire/generated_messages.js';
 import { authorizeRoutes, authorizeScan } from '../access/key_authorization.js';
@@ -37,7 +40,7 @@ import type { ShardRead } from '../kv/fetch_queue.js';
 import type { ShardOperation } from '../kv/shard_operation.js';
 import type { ReadBatcher } from '../kv/read_batcher.js';
 import { droppedError, epochError, leaderError, unreadableError } from '../kv/wrong_replica.js';
-import { busyRetryAfterMs, clockAheadMsMax, nonAdminRevisionLeadMsMax } from '../limits.js';
+import { busyRetryAfterMs, clockAheadMsMax, guardsPerShardMax, nonAdminRevisionLeadMsMax } from '../limits.js';
 import { checkPublishedRecord, markNewTimeline, reportDamage } from '../mirror/shard_mirror.js';
 import type { Replicas } from '../replicas/replicas.js';
 import type { ChangeListener } from '../shard/applied_changes.js';
@@ -66,7 +69,7 @@ export interface HistoryRequest extends KeySpan {
   readonly version: number;
 }
 
-export interface HistoryServiceOptions extends Pick<StoreParts, 'runtime' | 'ancestry'> {
+export interface HistoryServiceOptions extends Pick<StoreParts, 'runtime' | 'ancestry' | 'clusterVersion'> {
   readonly restored: Pick<RestoredReplicas, 'awaitsTimeline'>;
   readonly clock: ClusterClock;
   readonly replicas: Replicas;
@@ -95,7 +98,7 @@ class ChangeWaiters implements ChangeListener {
 
 /**
  * Serves the history operations of the shards that this store leads: closing revisions, changing the
- * retention, the holds, the timeline and the mirroring state, and reading the change log.
+ * retention, the holds, the timeline and the mirroring state, adding guards, and reading the change log.
  *
  * A feed is a sequence of long polls that read from the log. The store keeps nothing for a consumer between
  * two requests, so a slow one costs no memory. A poll does not involve Raft and lets its shard hibernate.
@@ -133,6 +136,10 @@ export class HistoryService implements ShardOperation<HistoryRequest> {
       case 'hold':
       case 'release':
         return keyspacePermissions.read.isAll ? null : permissionDenied(permissions.user, 'read', shard.keyspaceId);
+      case 'guard':
+        return keyspacePermissions.write.has(asBuffer(op.request.value.prefix))
+          ? null
+          : permissionDenied(permissions.user, 'write', shard.keyspaceId);
       case 'setRetention':
       case 'mirror':
       case 'startTimeline':
@@ -147,7 +154,7 @@ export class HistoryService implements ShardOperation<HistoryRequest> {
       checkSpan(op) ??
       (inRange(op.startKey, shard.startKey, shard.endKey) ? null : keyNotInShard(shard, op.startKey)) ??
       this.#checkArguments(op.request, permissions === null || permissions.forKeyspace(shard.keyspaceId).admin) ??
-      this.#checkRestore(op, machine) ??
+      (op.request.$case === 'guard' ? this.#checkGuard(op.request.value, machine) : this.#checkRestore(op, machine)) ??
       checkPublishedRecord(this.#readMirror(machine), record)
     );
   }
@@ -178,6 +185,7 @@ export class HistoryService implements ShardOperation<HistoryRequest> {
     else if (request.$case === 'read') this.#poll(call, op, request.value);
     else if (request.$case === 'mirror') this.#mirror(call, op, request.value);
     else if (request.$case === 'startTimeline') this.#startTimeline(call, op, request.value);
+    else if (request.$case === 'guard') this.#guard(call, op, request.value);
     else this.#configure(call, op, request);
   }
 
@@ -212,10 +220,34 @@ export class HistoryService implements ShardOperation<HistoryRequest> {
         return checkHoldId(request.value);
       case 'mirror':
         return checkMirrorCommand(request.value);
+      case 'guard':
       case 'startTimeline':
       case 'status':
         return null;
     }
+  }
+
+  #checkGuard(guard: CollectionGuard, { shard, state }: ShardStateMachine): TypedError | null {
+    if (this.#options.clusterVersion.current.active < collectionGuardVersion) {
+      return failedPrecondition('VERSION_UNSUPPORTED', `a guard needs cluster version ${collectionGuardVersion}`);
+    }
+    if ((state.guards?.size ?? 0) >= guardsPerShardMax) {
+      const message = `a shard guards at most ${guardsPerShardMax} collections with indexes: split it, or delete some`;
+      return failedPrecondition('TOO_MANY_COLLECTIONS', message);
+    }
+    const prefix = asBuffer(guard.prefix);
+    if (!encodeKey(shard.partitioning, toDefinitionKey(prefix)).equals(guard.definitionKey)) {
+      return invalidArgument('definition_key', 'MALFORMED', 'the definition must be that of the prefix');
+    }
+    return checkSpan({ startKey: asBuffer(guard.startKey), endKey: asBuffer(guard.endKey), prefix });
+  }
+
+  #guard(call: KvCall, op: HistoryRequest, value: CollectionGuard): void {
+    const applied = ({ kind }: WriteOutcome): void => {
+      if (kind === 'refused') call.fail(serverIsBusy('shard_merging', busyRetryAfterMs));
+      else this.#respond(call, op);
+    };
+    proposeAdmin(call.group, { $case: 'addGuard', value }, whenApplied(call, applied));
   }
 
   /** A restored replica serves nothing of its history until it is on a new timeline (INV-74). */

@@ -1,4 +1,5 @@
 import type { Credentials } from '../../src/access/authenticator.js';
+import { must } from '../../src/base/assert.js';
 import { placementCallTimeoutMs } from '../../src/base/limits.js';
 import { type Identity, identityUri, parseIdentity } from '../../src/model/identity.js';
 import { type TypedError, undetermined } from '../../src/model/wire_errors.js';
@@ -14,6 +15,8 @@ import {
   type WireOp,
 } from '../../src/net/wire/kv_codec.js';
 import type { Requester } from '../access/store_access.js';
+import type { Replicas } from '../replicas/replicas.js';
+import type { StoreParts } from '../store_parts.js';
 import { type KvCall, opTimeoutMs } from './kv_call.js';
 
 /** Sends an encoded operation to another store, and returns its encoded result. */
@@ -79,4 +82,21 @@ export async function callLeader(
   const { kind, body } = decodeResult(reply);
   if (kind === ResultKind.error) throw new Error(decodeErrorResult(body).message);
   return body;
+}
+
+export interface LeaderLookup extends Pick<StoreParts, 'clusterId' | 'members' | 'connector'> {
+  readonly replicas: Pick<Replicas, 'ranges' | 'machine' | 'group'>;
+}
+
+/** Finds the shard and leader for an encoded key. It prefers a local replica, which works while placement is down. */
+export async function findLeader(
+  { clusterId, replicas, members, connector }: LeaderLookup,
+  keyspaceId: number,
+  key: Buffer,
+): Promise<{ shardId: number; leaderStoreId: number }> {
+  const { shardId = 0 } = replicas.ranges.find(keyspaceId, key) ?? {};
+  const leaderStoreId = replicas.machine(shardId)?.findHost(replicas.group(shardId)?.leaderId() ?? 0) ?? 0;
+  if (leaderStoreId > 0) return { shardId, leaderStoreId };
+  const { route } = await members.findShard(connector, { clusterId, shardId: 0, keyspaceId, startKey: key });
+  return { shardId: route?.shard?.shardId ?? 0, leaderStoreId: must(route, 'a route').leaderStoreId };
 }

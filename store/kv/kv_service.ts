@@ -22,6 +22,7 @@ import { busyRetryAfterMs } from '../limits.js';
 import { LoadMeter } from '../load_meter.js';
 import { KeyspaceLimiters } from '../quotas/keyspace_limiter.js';
 import type { Replicas } from '../replicas/replicas.js';
+import type { StaleGuards } from '../collections/stale_guards.js';
 import type { StoreParts } from '../store_parts.js';
 import type { AbandonLocks } from '../transactions/connection_locks.js';
 import type { LockSweeper } from '../transactions/lock_sweeper.js';
@@ -45,7 +46,7 @@ const linearizableGet = { consistency: Consistency.LINEARIZABLE };
 
 export interface KvServiceOptions extends Pick<
   StoreParts,
-  'clusterId' | 'storeId' | 'runtime' | 'uptimeMs' | 'ancestry' | 'memory'
+  'clusterId' | 'storeId' | 'runtime' | 'uptimeMs' | 'ancestry' | 'memory' | 'clusterVersion'
 > {
   readonly clock: ClusterClock;
   readonly replicas: Replicas;
@@ -54,6 +55,7 @@ export interface KvServiceOptions extends Pick<
   readonly meter: RequestMeter;
   readonly audit: AuditRecords;
   readonly lockConflict: LockListener;
+  readonly staleGuards: StaleGuards;
   readonly lockSweeper: Pick<LockSweeper, 'abandon'>;
   /** Reserves the disk space of a write, or returns false if there is none at present. */
   readonly reserveSpace: (bytes: number) => boolean;
@@ -137,6 +139,7 @@ export class KvService {
       runtime,
       clock,
       ancestry,
+      clusterVersion: options.clusterVersion,
       replicas,
       restored,
       access,
@@ -159,6 +162,7 @@ export class KvService {
       batcher,
       sessionArchiver: this.sessionArchiver,
       sessionQuota: this.sessionQuota,
+      staleGuards: options.staleGuards,
       history: this.history,
       readSnapshots: this.readSnapshots,
       reads: this.#reads,

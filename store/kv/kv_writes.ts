@@ -13,6 +13,7 @@ import {
   type WireResult,
 } from '../../src/net/wire/kv_codec.js';
 import { lateCommitToResult, statusToResult } from '../../src/net/wire/transaction_status.js';
+import { indexedDocumentError } from '../collections/guard_table.js';
 import { immediateResultsMax } from '../limits.js';
 import type { LoadMeter } from '../load_meter.js';
 import { mirrorError } from '../mirror/shard_mirror.js';
@@ -270,6 +271,8 @@ function encodeWriteResponse(
       return encodeWriteResult({ ...emptyWriteResult, ...result, applied: true });
     case 'counterFailed':
       return counterError(result);
+    case 'guarded':
+      return indexedDocumentError(result.prefix, result.key);
     case 'mirrored':
       return mirrorError(result.reason, state.mirror);
     case 'sessionExpired':

@@ -5,6 +5,7 @@ import { noKey } from '../../src/model/encoded_key.js';
 import { lockKey, type RowRange } from '../../src/storage/keys.js';
 import type { ApplyContext } from '../../src/consensus/host/host.js';
 import type { MutationResult } from '../../src/net/wire/kv_codec.js';
+import type { GuardTable } from '../collections/guard_table.js';
 import { clockLeadUsMax, revisionLeadUsMax } from '../limits.js';
 import { recordProgress } from '../mirror/shard_mirror.js';
 import { applyIdempotentStep, lockRanges, prepare, recordCommit, type StepTarget } from '../transactions/apply_step.js';
@@ -85,6 +86,12 @@ export function applyWrite(
     sessions.record(command, index, null, rules, ctx);
     return { kind: 'mirrored', reason };
   }
+  const { guards } = shard.state;
+  const bypass = guards === null || command.mirror !== undefined ? null : findBypass(guards, write);
+  if (bypass !== null) {
+    sessions.record(command, index, null, rules, ctx);
+    return bypass;
+  }
   const group = findGroupStep(write);
   // Each member gets a revision. The commit deadline applies to the last one.
   if (group !== null) clock.advancePast(clock.revision + group.members.length - 1);
@@ -112,12 +119,21 @@ export function applyWrite(
     return refusedGroup;
   }
   const findings = applyMutations(shard, write, ranges, versions, ctx);
+  if (!takesLocks(step)) guards?.liftDeleted(write);
   if (mirror !== null && command.mirror !== undefined && !takesLocks(step)) {
     shard.state.setMirror(recordProgress(mirror, command.mirror, clock.timeMs));
   }
   const written = { kind: 'written', revision: clock.revision, findings } as const;
   sessions.record(command, index, written, rules, ctx);
   return written;
+}
+
+function findBypass(guards: GuardTable, { mutations }: ShardWrite): WriteOutcome | null {
+  for (const mutation of mutations) {
+    const guard = guards.find(mutation);
+    if (guard !== undefined) return { kind: 'guarded', prefix: guard.prefix, key: mutation.key };
+  }
+  return null;
 }
 
 function applyMutations(

@@ -73,6 +73,7 @@ export function encodeSessionRecord(record: SessionRecord): Buffer {
     record.idleRank !== undefined ||
     record.expiredHashedUpTo !== undefined ||
     record.archive !== undefined ||
+    record.guard !== undefined ||
     record.rejections.length + record.keyWatermarks.length + record.rollbacks.length + record.timelines.length > 0
   )
     return Buffer.from(SessionRecord.encode(record).finish());

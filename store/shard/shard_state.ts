@@ -1,12 +1,13 @@
 import { assert } from '../../src/base/assert.js';
 import { markReached } from '../../src/base/coverage_marks.js';
-import type { ShardHistory, TimelineSpan } from '../../src/gen/skerry/v1/history.js';
+import type { CollectionGuard, ShardHistory, TimelineSpan } from '../../src/gen/skerry/v1/history.js';
 import type { SessionRecord } from '../../src/gen/skerry/v1/kv.js';
 import type { ShardMirror } from '../../src/gen/skerry/v1/mirror.js';
 import { noKey } from '../../src/model/encoded_key.js';
 import { clipTimelines } from '../../src/model/timeline.js';
 import { initialPosition } from '../../src/model/initial_position.js';
 import { toEncodedKey } from '../../src/storage/keys.js';
+import { GuardTable } from '../collections/guard_table.js';
 import { mergeTimelines, noTimelines } from '../history/shard_timelines.js';
 import { mergeMirrors } from '../mirror/shard_mirror.js';
 import { mergeHistories, type ShardProgress, splitHistory } from '../history/shard_history.js';
@@ -31,7 +32,8 @@ export const historyRowId = 2 ** 63;
  *
  * Locks are stored by key, and their rows are written as they change (lock_table.ts). Everything else is
  * stored by shard, in rows of one format (SessionRecord): the header, one row per active session, the
- * summary of each archive of sessions, and the history. takeChanges() returns those once per engine batch.
+ * summary of each archive of sessions, each guard of a collection, and the history. takeChanges() returns those
+ * once per engine batch.
  */
 export class ShardState {
   readonly locks: LockTable;
@@ -41,6 +43,7 @@ export class ShardState {
   #history: ShardHistory | null;
   #timelines: readonly TimelineSpan[];
   #mirror: ShardMirror | null;
+  #guards: GuardTable | null;
   #mayExpire: boolean;
   /** The revision in the stored header. Every change to the clock raises the revision. */
   #storedRevision: number;
@@ -61,6 +64,7 @@ export class ShardState {
     this.#timelines = sessions.get(historyRowId)?.timelines ?? noTimelines;
     sessions.delete(headerRowId);
     sessions.delete(historyRowId);
+    this.#guards = GuardTable.load(sessions);
     this.#sessions = SessionTable.load(sessions, header, limits);
   }
 
@@ -109,6 +113,15 @@ export class ShardState {
     this.#mirror = mirror;
   }
 
+  /** Null in the many shards that have had no guard. */
+  get guards(): GuardTable | null {
+    return this.#guards;
+  }
+
+  addGuard(guard: CollectionGuard): void {
+    (this.#guards ??= new GuardTable()).add(guard, this.#clock.revision);
+  }
+
   /** Whether the shard has ever had an entry with an expiry. */
   get mayExpire(): boolean {
     return this.#mayExpire;
@@ -124,6 +137,7 @@ export class ShardState {
     const header = this.#header();
     if (header.clock > 0 || header.droppedUpTo.length + header.expiredUpTo.length > 0) yield [headerRowId, header];
     yield* this.#sessions.rows();
+    yield* this.#guards?.rows() ?? [];
     const history = this.#historyRow();
     if (history !== null) yield [historyRowId, history];
   }
@@ -137,6 +151,7 @@ export class ShardState {
     if (revision > this.#storedRevision || this.#isHeaderChanged || changes.some(isDeletion)) {
       changes.push([headerRowId, this.#header()]);
     }
+    this.#guards?.takeChanges(changes);
     if (this.#isHistoryChanged) changes.push([historyRowId, this.#historyRow()]);
     this.#storedRevision = revision;
     this.#isHeaderChanged = this.#isHistoryChanged = false;
@@ -161,6 +176,7 @@ export class ShardState {
     right.#sessions = this.#sessions.copyFor(initialPosition.index, rules);
     right.setHistory(history);
     const splitKey = Buffer.from(toEncodedKey(engineKey));
+    right.#guards = this.#guards?.splitAt(splitKey) ?? null;
     right.setTimelines(clipTimelines(this.#timelines, { startKey: splitKey, endKey: noKey }));
     this.setTimelines(clipTimelines(this.#timelines, { startKey: noKey, endKey: splitKey }));
     return { right, leftRows, boundaryRow };
@@ -192,6 +208,7 @@ export class ShardState {
     this.#sessions = rules.mergeSessions(this.#sessions, source.#sessions, index, boundary, writer);
     if (!source.locks.isEmpty) markReached('merge-inherits-locks');
     this.locks.take(source.locks);
+    if (source.#guards !== null) (this.#guards ??= new GuardTable()).take(source.#guards);
     this.rollbacks.take(source.rollbacks, this.#clock.revision);
     const changes = new Map<number, SessionRecord | null>(earlierRows.map(([rowId]) => [rowId, null]));
     for (const [rowId, record] of this.rows()) changes.set(rowId, record);

@@ -500,6 +500,13 @@ export class ShardStateMachine implements StateMachine<WriteOutcome>, Required<S
         return this.#applyHistory(command.value, rules, ctx);
       case 'mirror':
         return this.#applyMirror(rules.readMirrorCommand(command.value), rules, ctx);
+      case 'addGuard':
+      case 'liftGuard':
+        if (this.isMerging) return { kind: 'refused', reason: 'merging' };
+        rules.tick(this.#state.clock, ctx.stamp);
+        if (command.$case === 'addGuard') this.#state.addGuard(command.value);
+        else this.#state.guards?.lift(command.value.prefix, command.value.slot);
+        return { kind: 'changed', shard: this.#current };
       case 'timeline':
         return this.#applyTimeline(command.value, rules, ctx);
     }

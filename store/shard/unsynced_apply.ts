@@ -21,6 +21,8 @@ function isSelfContained(adminCommand: Buffer): boolean {
     case 'history':
     case 'mirror':
     case 'timeline':
+    case 'addGuard':
+    case 'liftGuard':
       return true;
     case 'split':
     case 'prepareMerge':

@@ -34,6 +34,8 @@ export type WriteOutcome =
   | { readonly kind: 'sessionExpired'; readonly sessionId: number }
   /** The keyspace is a standby or is frozen, or the write is from a mirror that has lost its claim. */
   | { readonly kind: 'mirrored'; readonly reason: MirrorRejection }
+  /** The write would bypass the indexes of the collection with this prefix (../collections/guard_table.ts). */
+  | { readonly kind: 'guarded'; readonly prefix: string; readonly key: Buffer }
   /** The key is locked by an unfinished transaction. */
   | ({ readonly kind: 'locked' } & LockConflict)
   /** The shard's only copy could not read the rows of this write, or of one that was applied with it. */

@@ -13,9 +13,8 @@ import {
 } from '../../src/gen/skerry/v1/kv.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import { decodeWriteResult, encodeWriteCommand, OpKind, type WriteResult } from '../../src/net/wire/kv_codec.js';
-import { callLeader, type LeaderAccess } from '../kv/forward_call.js';
+import { callLeader, findLeader, type LeaderAccess, type LeaderLookup } from '../kv/forward_call.js';
 import { lockResolutionsMax, trackedLocksMax, resolvedBytesMax, resolvedKeysMax } from '../limits.js';
-import type { Replicas } from '../replicas/replicas.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 import type { StoreParts } from '../store_parts.js';
 import { transactionLifetimeMs, type LockConflict } from './lock_table.js';
@@ -23,10 +22,7 @@ import { toEncodedKey } from '../../src/storage/keys.js';
 import { statusFromResult } from '../../src/net/wire/transaction_status.js';
 import type { StepContent } from './keyed_step.js';
 
-interface LockResolverOptions
-  extends LeaderAccess, Pick<StoreParts, 'clusterId' | 'runtime' | 'logger' | 'members' | 'connector'> {
-  readonly replicas: Pick<Replicas, 'ranges' | 'machine' | 'group'>;
-}
+type LockResolverOptions = LeaderAccess & LeaderLookup & Pick<StoreParts, 'runtime' | 'logger'>;
 
 /**
  * Resolves the locks and commit records that a crashed coordinator left behind. It gets the transaction's
@@ -168,7 +164,7 @@ export class LockResolver {
 
   /** Executes a step in the shard of the keyspace that holds the encoded key. */
   async #executeStep(shard: Shard, key: Buffer, step: StepContent, unavailable: Set<number>): Promise<WriteResult> {
-    const { shardId, leaderStoreId } = await this.#findLeader(shard.keyspaceId, key);
+    const { shardId, leaderStoreId } = await findLeader(this.#options, shard.keyspaceId, key);
     if (unavailable.has(shardId)) throw new Error(`shard ${shardId} is unavailable`);
     try {
       return await this.#send(shardId, leaderStoreId, step);
@@ -183,17 +179,6 @@ export class LockResolver {
     const head = { sessionId: 0, sequence: 0, ackedBelow: 0, retry: false, partOf: [], mutations: [] };
     const op = { shardId, kind: OpKind.write, body: encodeWriteCommand({ ...head, transaction }) };
     return decodeWriteResult(await callLeader(this.#options, leaderStoreId, op));
-  }
-
-  /** Finds the shard and leader for a key. It prefers a local replica, which works while placement is down. */
-  async #findLeader(keyspaceId: number, key: Buffer): Promise<{ shardId: number; leaderStoreId: number }> {
-    const { clusterId, replicas, members, connector } = this.#options;
-    const { shardId = 0 } = replicas.ranges.find(keyspaceId, key) ?? {};
-    const leaderStoreId = replicas.machine(shardId)?.findHost(replicas.group(shardId)?.leaderId() ?? 0) ?? 0;
-    if (leaderStoreId > 0) return { shardId, leaderStoreId };
-    const request = { clusterId, shardId: 0, keyspaceId, startKey: key };
-    const { route } = await members.findShard(connector, request);
-    return { shardId: route?.shard?.shardId ?? 0, leaderStoreId: must(route, 'a route').leaderStoreId };
   }
 }
 

@@ -21,6 +21,7 @@ import type {
 import * as check from './arguments.js';
 import type { ClientCore, ClientStats, KnownShard } from './client_core.js';
 import { type ConnectOptions, toCoreOptions } from './connect_options.js';
+import { addGuard, guardCopies } from './history/collection_guards.js';
 import { KeyspaceHistory } from './history/keyspace_history.js';
 import { MirrorAccess } from './history/mirror_access.js';
 import type { InstantReader } from './instant/instant_range.js';
@@ -342,6 +343,15 @@ export class KeyspaceClient {
   ): Promise<Committed<T>> {
     // A constant declaration cannot be generic. The committed value is the one that `body` returned.
     return this.#calls.invoke(transactionCall, body, options as TransactionCallOptions) as Promise<Committed<T>>;
+  }
+
+  /** See collection_guards.ts. */
+  addGuard(prefix: Buffer, options: OperationOptions): Promise<boolean> {
+    return this.pending.follow(addGuard(this.#core, prefix, options));
+  }
+
+  guardCopies(writes: Parameters<typeof guardCopies>[1], options: OperationOptions): Promise<void> {
+    return guardCopies(this.#core, writes, options);
   }
 
   /** Returns the cached shards, between which there may be gaps. */

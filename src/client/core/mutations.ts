@@ -1,4 +1,5 @@
 import { counterBytes, type Folding, type Mutation } from '../../net/wire/kv_codec.js';
+import { maintainsIndexes } from '../../net/wire/mutation_codec.js';
 import type { KeyLike, ValueLike } from './arguments.js';
 import * as check from './arguments.js';
 import { invalidArgument } from '../errors.js';
@@ -51,6 +52,11 @@ export function isNotification(mutation: ClientMutation | Mutation): boolean {
   return 'isNotification' in mutation;
 }
 
+/** Marks a set or a touch whose caller keeps the indexes of a collection right, so that its guard lets it pass. */
+export function asMaintaining<T extends ClientMutation | Mutation>(mutation: T): T {
+  return { ...mutation, maintainsIndexes: true };
+}
+
 /** Whether the mutation's effect depends on the current entry. */
 export function readsValue(mutation: ClientMutation): boolean {
   return mutation.type !== 'set' && mutation.type !== 'delete';
@@ -60,10 +66,11 @@ export function readsValue(mutation: ClientMutation): boolean {
 export function toWireMutation(mutation: ClientMutation): Mutation {
   const key = check.validateKey(mutation.key);
   switch (mutation.type) {
-    case 'set':
-      return isNotification(mutation)
-        ? asNotification(toSetMutation(key, mutation.value, mutation))
-        : toSetMutation(key, mutation.value, mutation);
+    case 'set': {
+      const set = toSetMutation(key, mutation.value, mutation);
+      if (maintainsIndexes(mutation)) return asMaintaining(set);
+      return isNotification(mutation) ? asNotification(set) : set;
+    }
     case 'delete':
       return { kind: 'delete', key };
     case 'compareAndSwap': {
@@ -86,6 +93,7 @@ export function toWireMutation(mutation: ClientMutation): Mutation {
         key,
         expireInMs: check.validateExpireIn(mutation.expireInMs ?? 0),
         expiresAtMs: check.validateExpiryTime(mutation.expiresAtMs ?? 0),
+        ...(maintainsIndexes(mutation) && { maintainsIndexes: true }),
       };
     default: {
       const message = 'the type of a mutation must be set, delete, compareAndSwap, fold or touch';

@@ -4,7 +4,7 @@ import { checkOptionNames, noOptions, type OperationOptions, rejectMaxStaleness 
 import { invalidArgument, SkerryError } from '../errors.js';
 import type { EndLeaseWrite, Lease } from '../recipes/locks/lease.js';
 import { findUnconfirmed } from '../recipes/locks/unconfirmed_writes.js';
-import type { ClientMutation } from '../core/mutations.js';
+import { asMaintaining, type ClientMutation } from '../core/mutations.js';
 import type { AttemptGuard } from '../core/nested_writes.js';
 import type { RawTransactionOptions } from '../core/raw_types.js';
 import type { RawTransaction } from '../core/transactions/raw_transaction.js';
@@ -221,7 +221,7 @@ export function readInOrder({ raw, order }: AttemptState, keys: readonly Buffer[
 }
 
 /** Buffers all mutations of a write, or none if they exceed a limit. The caller must have its turn. */
-export function bufferWrite(state: AttemptState, write: Atomic, { isKept = false } = {}): void {
+export function bufferWrite(state: AttemptState, write: Pick<Atomic, 'content'>, { isKept = false } = {}): void {
   const { mutations, leased } = write.content;
   bufferMutations(state, mutations);
   for (const [lease, keys] of leased) for (const key of keys) state.leased.set(toMapKey(key), { lease, isKept });
@@ -260,7 +260,8 @@ async function keepLeases({ client, leases }: Scope, { raw, mutations, leased }:
   for (const [at, key] of keys.entries()) {
     const lease = await leases.findHolder(key, rows[at] ?? null);
     if (lease === undefined) continue;
-    raw.add({ type: 'touch', key, expireInMs: lease.ttl });
+    // The write that keeps the expiry decides whether a guard lets the two pass.
+    raw.add(asMaintaining({ type: 'touch', key, expireInMs: lease.ttl }));
     leased.set(toMapKey(key), { lease, isKept: true });
   }
 }

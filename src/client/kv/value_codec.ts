@@ -75,6 +75,14 @@ export class ValueCodec {
     return this.#schema;
   }
 
+  get codec(): Codec<unknown> {
+    return this.#codec;
+  }
+
+  hasCodec(tag: number): boolean {
+    return tag === this.#codec.tag || builtIn.has(tag);
+  }
+
   get withoutSchema(): ValueCodec {
     return new ValueCodec(this.#codec, null);
   }
@@ -248,6 +256,11 @@ export class ValueCodec {
       const message = `the codec cannot read a value with the tag ${tag}: ${String(cause)}`;
       throw new SkerryError('UNREADABLE', message, { cause, details });
     }
+    return this.parse(decoded, tag);
+  }
+
+  /** Returns what a read makes of a decoded value. @throws SkerryError UNREADABLE */
+  parse(decoded: unknown, _tag: number): unknown {
     return this.#check(decoded, 'UNREADABLE');
   }
 

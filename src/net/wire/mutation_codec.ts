@@ -12,9 +12,23 @@ export type Mutation =
   | { readonly kind: 'deleteRange'; readonly key: Buffer; readonly end: Buffer }
   | FoldMutation
   /** Sets the expiry of an entry, or removes it if expireInMs is 0 and expiresAtMs is not given. */
-  | { readonly kind: 'touch'; readonly key: Buffer; readonly expireInMs: number; readonly expiresAtMs?: number };
+  | ({
+      readonly kind: 'touch';
+      readonly key: Buffer;
+      readonly expireInMs: number;
+      readonly expiresAtMs?: number;
+    } & IndexMaintenance);
 
-interface SetMutation {
+export interface IndexMaintenance {
+  /** @internal Only with this can a mutation change a document of a collection that has indexes. */
+  readonly maintainsIndexes?: boolean;
+}
+
+export function maintainsIndexes(mutation: object): boolean {
+  return (mutation as IndexMaintenance).maintainsIndexes === true;
+}
+
+interface SetMutation extends IndexMaintenance {
   readonly kind: 'set';
   readonly key: Buffer;
   readonly value: Buffer;
@@ -79,6 +93,7 @@ const mutationTagTag = (9 << 3) | 0;
 const mutationExpiresAtTag = (10 << 3) | 0;
 const mutationFoldKeepingExpiryTag = (11 << 3) | 2;
 const mutationSetKeepingExpiryTag = (12 << 3) | 2;
+const mutationMaintainsIndexesTag = (13 << 3) | 0;
 const swapExpectedTag = (1 << 3) | 2;
 const swapValueTag = (2 << 3) | 2;
 const foldByTag = (1 << 3) | 0;
@@ -89,7 +104,7 @@ function swapSize(expected: Buffer | null, value: Buffer | null): number {
 }
 
 export function mutationSize(mutation: Mutation): number {
-  const keySize = plainBytesFieldSize(mutation.key);
+  const keySize = plainBytesFieldSize(mutation.key) + (maintainsIndexes(mutation) ? 2 : 0);
   switch (mutation.kind) {
     case 'set': {
       const { value, tag = 0, expireInMs = 0, expiresAtMs = 0 } = mutation;
@@ -112,6 +127,11 @@ export function mutationSize(mutation: Mutation): number {
 }
 
 export function writeMutation(writer: Writer, mutation: Mutation): void {
+  writeOperation(writer, mutation);
+  writer.boolField(mutationMaintainsIndexesTag, maintainsIndexes(mutation));
+}
+
+function writeOperation(writer: Writer, mutation: Mutation): void {
   writer.plainBytesField(mutationKeyTag, mutation.key);
   switch (mutation.kind) {
     case 'set':
@@ -158,6 +178,7 @@ export function readMutation(reader: Reader): Mutation {
   let expireInMs = 0;
   let expiresAtMs = 0;
   let valueTag = 0;
+  let isMaintained = false;
   while (reader.more()) {
     const tag = reader.tag();
     if (tag === mutationKeyTag) key = reader.bytes();
@@ -184,12 +205,14 @@ export function readMutation(reader: Reader): Mutation {
     } else if (tag === mutationExpireInTag) expireInMs = reader.varint();
     else if (tag === mutationExpiresAtTag) expiresAtMs = reader.varint();
     else if (tag === mutationTagTag) valueTag = reader.uint32();
+    else if (tag === mutationMaintainsIndexesTag) isMaintained = reader.bool();
     else reader.skip(tag);
   }
   switch (kind) {
     case 'set': {
       const set = { kind, key, value: value ?? emptyBytes, tag: valueTag, expireInMs, expiresAtMs };
-      return keepExpiry ? { ...set, keepExpiry } : set;
+      const kept = keepExpiry ? { ...set, keepExpiry } : set;
+      return isMaintained ? { ...kept, maintainsIndexes: true } : kept;
     }
     case 'delete':
       return { kind, key };
@@ -204,7 +227,7 @@ export function readMutation(reader: Reader): Mutation {
       return keepExpiry ? { ...fold, keepExpiry } : fold;
     }
     case 'touch':
-      return { kind, key, expireInMs, expiresAtMs };
+      return { kind, key, expireInMs, expiresAtMs, ...(isMaintained && { maintainsIndexes: true }) };
     case null:
       throw new WireError('a mutation must have an operation');
   }

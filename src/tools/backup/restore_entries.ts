@@ -1,6 +1,7 @@
 import { decodeKey, endOfPrefix, hasPrefix, inRange, rangesOverlap, toMapKey } from '../../model/encoded_key.js';
 import { forEachBounded } from '../../client/core/bounded.js';
 import type { KeyspaceClient } from '../../client/core/keyspace_client.js';
+import { asMaintaining } from '../../client/core/mutations.js';
 import type { ClientMutation } from '../../client/index.js';
 import { isLock } from '../../client/recipes/locks/is_lock.js';
 import { Partitioning } from '../../gen/skerry/v1/meta.js';
@@ -208,7 +209,7 @@ class RestorePass {
     const { tag, value, expiresAtMs } = decodeRow(row);
     const hasExpired = expiresAtMs !== 0 && expiresAtMs <= this.#context.client.clusterTimeMs();
     const entry = { key, value, tag, expiresAtMs };
-    return hasExpired || isLock(entry) ? { type: 'delete', key } : { type: 'set', ...entry };
+    return hasExpired || isLock(entry) ? { type: 'delete', key } : asMaintaining({ type: 'set', ...entry });
   }
 
   /** Writes mutations of distinct keys. */
@@ -224,6 +225,7 @@ class RestorePass {
     await forEachBounded(splitIntoBatches(mutations), batchesInFlight, async (batch) => {
       await claim.check();
       await client.batchWrite(batch, timeout);
+      await client.guardCopies(batch, timeout);
     });
   }
 

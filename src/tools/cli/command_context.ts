@@ -8,7 +8,7 @@ import {
   AdminClient,
   connect,
   MetaClient,
-  SkerryClient,
+  type SkerryClient,
   type ClientTls,
   type ConnectOptions,
   type Kv,
@@ -177,15 +177,15 @@ async function withClosing<C extends { close(): void | Promise<void> }, T>(
 }
 
 export async function withClient<T>(command: Command, use: (client: SkerryClient) => Promise<T>): Promise<T> {
-  return withClosing(SkerryClient.connect({ ...connectOptions(command), shedLoad: false }), async (client) => {
-    const result = await use(client);
-    await client.settled();
-    return result;
-  });
+  return withKv(command, (kv) => use(kv.raw));
 }
 
 export async function withKv<T>(command: Command, use: (kv: Kv) => Promise<T>): Promise<T> {
-  return withClosing(connect(connectOptions(command)), use);
+  return withClosing(connect({ ...connectOptions(command), shedLoad: false }), async (kv) => {
+    const result = await use(kv);
+    await kv.raw.settled();
+    return result;
+  });
 }
 
 function connectOptions(command: Command): ConnectOptions {

@@ -5,6 +5,7 @@ import { mutationSize } from '../../../src/net/wire/mutation_codec.js';
 import { authorizeWrite } from '../../access/key_authorization.js';
 import type { ClusterClock } from '../../clock/cluster_clock.js';
 import type { RevisionBounds } from '../../clock/revision_bounds.js';
+import type { StaleGuards } from '../../collections/stale_guards.js';
 import { nearDiskWatchMs } from '../../disk_watch.js';
 import type { RestoredReplicas } from '../../history/restored_replicas.js';
 import { busyRetryAfterMs, writeBytesMax } from '../../limits.js';
@@ -36,6 +37,7 @@ export interface WriteParts extends Pick<StoreParts, 'memory'> {
   readonly reservations: Reservations;
   readonly sessionArchiver: SessionArchiver;
   readonly sessionQuota: SessionQuota;
+  readonly staleGuards: StaleGuards;
   readonly writes: KvWrites;
   readonly isDiskFull: () => boolean;
   readonly reserveSpace: (bytes: number) => boolean;
@@ -64,7 +66,8 @@ export function writeOperation(parts: WriteParts): ShardOperation<ShardWrite> {
       sessionArchiver.archiveSurplus(call.machine);
       const step = write.step?.content;
       if (step?.$case === 'reserve') reservations.execute(call, step.value);
-      else writes.start(call, write, following);
+      else if (call.machine.state.guards === null) writes.start(call, write, following);
+      else parts.staleGuards.examine(call, write, following, () => writes.start(call, write, following));
     },
   };
 }

@@ -106,8 +106,10 @@ await world.test(t, 'dates outside the years 0 to 9999 are sorted by time', asyn
         if (/"[:/]\d/.test(JSON.stringify(key))) await kv.delete(key);
       }
     }
+    await kv.update<object>([`${name}#indexes`, 0], (definition) => ({ ...definition, version: 1 }));
+    await view.collection(name, { key: 'id', indexes: byTime });
     t.strictSame([await events.index('at').count(), (await events.index('at').get([new Date(8.64e15)])).key], [9, [8]]);
-    t.strictSame(await events.verify(), { ...clean, missing: 12 });
+    t.strictSame(await events.verify(), clean);
     t.strictSame(await listIds(events.index('byTeam').list()), ids);
     await events.clear();
     t.equal(await kv.count({ prefix: [`${name}#indexes`] }), 1);

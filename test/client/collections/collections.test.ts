@@ -1,6 +1,8 @@
 import t, { type Test } from 'tap';
 import { z } from 'zod';
-import { codecs, connect, type Entry, type Kv } from '../../../src/client/index.js';
+import { asMaintaining } from '../../../src/client/core/mutations.js';
+import { codecs, connect, type Entry, type Key, type Kv } from '../../../src/client/index.js';
+import { KeyCodec } from '../../../src/client/kv/key_codec.js';
 import { assertRejects, assertThrows } from '../../support/assertions.js';
 import { SimWorld } from '../support/sim_world.js';
 
@@ -10,6 +12,12 @@ const indexes = { byEmail: { on: ['email'], unique: true }, byTeam: { on: ['team
 const clean = { missing: 0, stale: 0, violations: [] };
 
 const open = (kv: Kv, name: string) => kv.collection(name, { schema: User, key: 'id', indexes });
+
+/** Writes as a faulty client could. */
+function bypass(kv: Kv, key: Key, document: object): Promise<unknown> {
+  const set = { type: 'set', key: KeyCodec.whole.encode(key), tag: 1, value: JSON.stringify(document) } as const;
+  return kv.raw.write({ mutations: [asMaintaining(set)] });
+}
 
 async function listIds(list: AsyncIterable<Entry<{ id?: unknown }>>): Promise<unknown[]> {
   const ids: unknown[] = [];
@@ -43,7 +51,7 @@ await world.test(t, 'an index is listed in pages, without the documents that do 
   t.strictSame(await listIds(byTeam.list()), [1, 4, 7, 0, 3, 6]);
   t.strictSame(await listIds(byTeam.list({ start: ['a', 4], end: ['b', 3] }, { reverse: true })), [0, 7, 4]);
   t.strictSame(await listIds(users.index('byEmail').list({ prefix: ['e2'] })), [2]);
-  await kv.set(['tenant', 'pages', 1], { id: 1, email: 'e2', team: 'c' });
+  await bypass(kv, ['tenant', 'pages', 1], { id: 1, email: 'e2', team: 'c' });
   const first = byTeam.list({ prefix: ['a'] }, { limit: 1 });
   t.strictSame([await listIds(first), first.hasMore], [[4], true]);
   const second = byTeam.list({ prefix: ['a'] }, { limit: 1, after: first.cursor });
@@ -157,7 +165,7 @@ await world.test(t, 'the compiler and the client reject mistakes', async (t, kv)
     'MISSING_AWAIT',
     kv.transaction((tx) => void users.in(tx).set({ id: 1 })),
   );
-  await kv.set(['bad#indexes', 0], { version: 2 });
+  await kv.set(['bad#indexes', 0], { version: 3 });
   await rejects('UNKNOWN_LAYOUT', users.set({ id: 1 }));
   await kv.set(['bad', 2], { id: 2 });
   await kv.deleteRange({ prefix: ['bad#indexes'] });

@@ -118,37 +118,15 @@ await world.test(t, 'an id is normalized like the key field, unless a document h
   }
 });
 
-await world.test(t, 'an index has the defaults and the case that reads return', async (t, kv) => {
-  const old = await kv.collection('roles', { schema: z.object({ id: z.number(), email: z.string() }), key: 'id' });
-  const revision = await old.set({ id: 1, email: 'Ada' });
-  const schema = z.object({ id: z.number(), email: z.string().toLowerCase(), role: z.string().default('member') });
-  const indexes = { byRole: { on: ['role'] }, byEmail: { on: ['email'], unique: true } } as const;
-  const users = await kv.collection('roles', { schema, key: 'id', indexes });
-  const listMembers = () => listIds(users.index('byRole').list({ prefix: ['member'] }));
-  t.strictSame([await listMembers(), await listIds(users.index('byEmail').list())], [[1], [1]]);
-  t.equal((await users.index('byEmail').get(['ADA'])).revision, revision, 'the build has not rewritten the document');
-  await assertRejects(t, users.set({ id: 2, email: 'ada' }), { code: 'ALREADY_EXISTS', details: { key: [1] } });
-  await assertRejects(t, old.set({ id: 2, email: 'Ada' }), { code: 'ALREADY_EXISTS', details: { key: [1] } });
-  await old.set({ id: 2, email: 'grace' });
-  t.strictSame([await users.verify({ repair: false }), await listMembers()], [clean, [1, 2]]);
-  t.strictSame([await users.verify(), await old.verify(), await listMembers()], [clean, clean, [1, 2]]);
-  await users.update(1, (user) => user && { ...user, role: 'admin' });
-  await users.delete(2);
-  t.strictSame([await listMembers(), await users.verify()], [[], clean]);
-  await old.set({ id: 3, email: 'ADA' });
-  t.strictSame((await users.verify()).violations, [{ index: 'byEmail', key: [3], duplicateOf: [1] }]);
-});
-
-await world.test(t, 'an index is sorted and kept unique by transformed values', async (t, kv) => {
-  const cents = z.number().transform((units) => units * 100);
-  const schema = z.object({ id: z.number(), bytes: z.string().transform(Number), cents });
-  const indexes = { byBytes: { on: ['bytes'] }, byCents: { on: ['cents'], unique: true } } as const;
+await world.test(t, 'an index is sorted and kept unique by normalized values', async (t, kv) => {
+  const schema = z.object({ id: z.number(), at: z.coerce.date(), bytes: z.coerce.number(), name: z.string().trim() });
+  const indexes = { byBytes: { on: ['bytes'] }, byName: { on: ['name', 'at'], unique: true } } as const;
   const files = await kv.collection('files', { schema, key: 'id', indexes });
-  for (const [id, units] of [100, 1, 10_000].entries()) await files.set({ id, bytes: `${8 + id}`, cents: units });
+  for (const [id, name] of [' c', 'a ', 'b'].entries()) await files.set({ id, at: '2027', bytes: `${8 + id}`, name });
   t.strictSame(await listIds(files.index('byBytes').list({ start: [9] })), [1, 2]);
-  t.strictSame(await listIds(files.index('byCents').list()), [1, 0, 2]);
-  t.strictSame((await files.index('byCents').get([100])).key, [1]);
-  await assertRejects(t, files.set({ id: 3, bytes: '1', cents: 100 }), { details: { key: [0] } });
+  t.strictSame(await listIds(files.index('byName').list()), [1, 2, 0]);
+  t.strictSame((await files.index('byName').get([' a', new Date('2027')])).key, [1]);
+  await assertRejects(t, files.set({ id: 3, at: '2027-01-01', bytes: 1, name: 'c ' }), { details: { key: [0] } });
   t.strictSame(await files.verify(), clean);
   for (const id of [0, 1, 2]) await files.delete(id);
   t.equal(await kv.count({ prefix: ['files#indexes'] }), 1);

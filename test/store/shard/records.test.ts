@@ -16,7 +16,7 @@ import {
   recordAt,
 } from '../../../store/shard/replica_records.js';
 import { testShard } from '../support/machine_driver.js';
-import { TimelineSpan } from '../../../src/gen/skerry/v1/history.js';
+import { CollectionGuard, TimelineSpan } from '../../../src/gen/skerry/v1/history.js';
 import { ShardMirror } from '../../../src/gen/skerry/v1/mirror.js';
 
 const number = fc.integer({ min: 0, max: Number.MAX_SAFE_INTEGER });
@@ -53,6 +53,10 @@ t.test('the session encoder writes every field exactly as the generated code doe
     archive: fc.constantFrom(
       undefined,
       SessionArchive.decode(Buffer.of(0x0a, 1, 1, 0x12, 1, 2, 0x1a, 1, 3, 0x22, 1, 4)),
+    ),
+    guard: fc.constantFrom(
+      undefined,
+      CollectionGuard.decode(Buffer.of(0x0a, 1, 1, 0x12, 1, 2, 0x1a, 1, 3, 0x22, 1, 4)),
     ),
     timelines: fc.array(fc.constant(TimelineSpan.decode(Buffer.of(0x18, 1))), { maxLength: 1 }),
     mirror: fc.constantFrom(undefined, ShardMirror.decode(Buffer.of(0x18, 1))),

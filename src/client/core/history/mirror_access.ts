@@ -21,6 +21,7 @@ import { deleteSpan } from '../delete_range.js';
 import { consistencyLinearizable } from '../router/consistency.js';
 import { fetchPage, rangeAfter } from '../router/range_scan.js';
 import { commitAtomically } from '../transactions/commit.js';
+import { guardCopies } from './collection_guards.js';
 import { callShards, hasReason, highest, readTimeline, wholeKeyspace } from './history_calls.js';
 
 /** The mirroring state of a keyspace, combined from all its shards. */
@@ -126,6 +127,7 @@ export class MirrorAccess {
     const mirror = record === undefined ? noRecord : encodeGenerated(MirrorRecord, record);
     const checks = mutations.length === 0 ? [anyCheck] : [];
     const { core } = this.#binding;
+    await guardCopies(core, mutations, options);
     // A transaction would have to roll back if it met a lock of the previous one.
     await core.locks.waitUntilUnlocked();
     const result = await commitAtomically(toBatchContext(core, options), { mutations, checks, after, mirror });

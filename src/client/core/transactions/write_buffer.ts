@@ -1,10 +1,11 @@
 import { firstIndex } from '../../../base/first_index.js';
 import { isIdempotencyKey } from '../../../net/wire/client_rows.js';
 import { counterBytes, counterTag, type FoldMutation, foldCounter, type Mutation } from '../../../net/wire/kv_codec.js';
+import { maintainsIndexes } from '../../../net/wire/mutation_codec.js';
 import type { DecodedRow } from '../../../net/wire/row_codec.js';
 import { invalidArgument, SkerryError } from '../../errors.js';
 import { chainedMutationBytes, sortedInsertionsMax, transactionBytesMax, transactionKeysMax } from '../../limits.js';
-import { mutationBytes } from '../mutations.js';
+import { asMaintaining, mutationBytes } from '../mutations.js';
 
 export type BufferedMutation = Exclude<Mutation, { kind: 'swap' | 'deleteRange' }>;
 
@@ -137,6 +138,7 @@ function append(name: string, before: MutationChain | undefined, next: BufferedM
 
 /** Combines mutations where that needs no read, so that repeated writes of a key stay blind and small. */
 function combine(last: BufferedMutation, next: BufferedMutation): BufferedMutation | null {
+  if (maintainsIndexes(last) !== maintainsIndexes(next)) return null;
   if (last.kind === 'touch' && next.kind === 'touch') return next;
   // The entry exists after `last`, so a mutation that keeps the expiry keeps the one that `last` has left.
   if (last.kind === 'set' && next.kind === 'set') return { ...last, value: next.value, tag: next.tag ?? 0 };
@@ -173,7 +175,8 @@ export function combinedMutation(buffered: BufferedKey, stored: DecodedRow | nul
   const row = rowAfter(buffered, stored, timeMs);
   if (row === null) return { kind: 'delete', key };
   const { value, tag, expireInMs = 0, expiresAtMs } = row;
-  return { kind: 'set', key, value, tag, expireInMs, expiresAtMs: expireInMs > 0 ? 0 : expiresAtMs };
+  const set = { kind: 'set', key, value, tag, expireInMs, expiresAtMs: expireInMs > 0 ? 0 : expiresAtMs } as const;
+  return buffered.mutations.every((one) => one.kind === 'delete' || maintainsIndexes(one)) ? asMaintaining(set) : set;
 }
 
 function applyMutation(row: PendingRow | null, mutation: BufferedMutation, timeMs: number): PendingRow | null {

@@ -1,65 +1,64 @@
 import type { DecodedRow } from '../../../net/wire/row_codec.js';
-import { checkIsObject, checkOptionNames, type OperationOptions, type ReadOptions } from '../../core/arguments.js';
+import type { OperationOptions, ReadOptions } from '../../core/arguments.js';
+import { outsideCallbacks } from '../../core/nested_writes.js';
 import type { KeyEntry } from '../../core/raw_types.js';
 import type { RawTransaction } from '../../core/transactions/raw_transaction.js';
-import type { Committed } from '../../core/transactions/runner.js';
 import { invalidArgument, SkerryError } from '../../errors.js';
 import { codecs } from '../../kv/codecs.js';
+import type { Scope } from '../../kv/entry.js';
 import { scanFlat } from '../../kv/flat_scan.js';
-import { type CollectionDefinition, withReading } from './definition.js';
-import { findFingerprint, plainFingerprint } from './fingerprint.js';
-import type { CollectionLayout, IndexReading, StoredIndex } from './layout.js';
+import {
+  type CollectionDefinition,
+  type DeclaredIndexes,
+  isField,
+  layoutVersion,
+  listDefaults,
+  parseIndexes,
+  replaceIndex,
+  type StoredIndex,
+  withDeclared,
+  withGuard,
+} from './definition.js';
+import { DocumentCodec } from './document_codec.js';
 import type { LookupSource } from './index_count.js';
+import { CollectionLayout } from './layout.js';
 import { rethrowWithoutCallback } from './timeouts.js';
 import type { IndexDefinition } from './types.js';
 
-const layoutVersion = 1;
-/** Each index adds up to two mutations to every write. */
-const indexesMax = 64;
-const indexOptionNames: ReadonlySet<string> = new Set(['on', 'unique']);
+interface CatalogOptions {
+  readonly name: string;
+  readonly keyField: string;
+  readonly indexes: Readonly<Record<string, IndexDefinition>>;
+  /** Does again what collection() has done. */
+  readonly reopen: () => Promise<void>;
+}
 
 /** The stored definition of a collection. Every write checks it, so none can miss a new index. */
 export class CollectionCatalog {
   readonly layout: CollectionLayout;
+  readonly values: DocumentCodec;
   readonly key: Buffer;
   readonly keyField: string;
   /** The indexes that this program knows. */
-  readonly declared = new Map<string, Pick<StoredIndex, 'on' | 'unique'>>();
-  /** Whether the program has put off the builds, and has not finished them yet. */
-  isBuildDeferred = false;
-  /** For each index, the number of marks that the last call has had to read. */
-  readonly marksRead = new Map<string, number>();
-  /** The indexes whose marks a call of this object is replacing by entries. */
-  readonly catchingUp = new Set<string>();
-  /** For each declared index, the incarnation of the collection in which this object has last had it. */
-  readonly #incarnations = new Map<string, number | undefined>();
-  readonly #fingerprints = new Map<string, string>();
+  readonly declared: DeclaredIndexes;
+  /** The collection that this object has opened, which differs from the stored one after a deletion. */
+  incarnation: number | undefined;
+  readonly #reopen: () => Promise<void>;
+  #reopening: Promise<void> | null = null;
+  /** The declared indexes that this object has dropped, and does not restore. */
+  readonly #abandoned = new Set<string>();
   #last: CollectionDefinition;
   #lastRevision = -1;
 
-  constructor(layout: CollectionLayout, keyField: string, indexes: Readonly<Record<string, IndexDefinition>>) {
+  constructor(scope: Scope, { name, keyField, indexes, reopen }: CatalogOptions) {
     if (!isField(keyField)) throw invalidArgument('key', 'WRONG_TYPE', "key must be the name of a field, such as 'id'");
-    checkIsObject(indexes, "{ byEmail: { on: ['email'] } }");
-    for (const [name, index] of Object.entries(indexes)) {
-      checkOptionNames(index, indexOptionNames);
-      const { on, unique = false }: { on: unknown; unique?: unknown } = index;
-      if (!Array.isArray(on) || on.length === 0 || !on.every(isField) || typeof unique !== 'boolean') {
-        const message = `${layout.describe(name)} must have the form { on: ['field', ...], unique: true or false }`;
-        throw invalidArgument('indexes', 'WRONG_TYPE', message);
-      }
-      if (on.some((field) => field.includes('.'))) {
-        // Such an index would silently stay empty, and enforce nothing.
-        throw invalidArgument(
-          'indexes',
-          'MALFORMED',
-          `${layout.describe(name)} names a path: copy that value to a top-level field without a dot`,
-        );
-      }
-      this.declared.set(name, { on: [...on], unique });
-    }
-    this.layout = layout;
-    this.key = layout.keys.encode([0]);
+    this.declared = parseIndexes(name, indexes);
+    const rules = { name, keyField, declared: this.declared, nowMs: scope.runtime.wallMs() };
+    this.values = new DocumentCodec(scope.values, rules);
+    this.layout = new CollectionLayout({ ...scope, values: this.values }, name);
+    this.key = this.layout.keys.encode([0]);
     this.keyField = keyField;
+    this.#reopen = reopen;
     this.#last = { version: layoutVersion, key: keyField, indexes: [], nextId: 1, dropped: [] };
   }
 
@@ -68,18 +67,59 @@ export class CollectionCatalog {
     return this.#last;
   }
 
+  /** Returns the stored definition as it is. */
   async read(transaction: RawTransaction): Promise<CollectionDefinition> {
     return this.resolve(await transaction.getEntry(this.key), transaction);
   }
 
-  async readLatest({ timeoutMs, deadline, signal }: OperationOptions): Promise<CollectionDefinition> {
+  /** Returns the present definition, after restoring what it has lost of this program's. */
+  async readLatest(options: OperationOptions): Promise<CollectionDefinition> {
+    const definition = await this.readStored(options);
+    if (!this.isLost(definition)) return definition;
+    await this.reopen();
+    return this.readStored(options);
+  }
+
+  async readStored({ timeoutMs, deadline, signal }: OperationOptions): Promise<CollectionDefinition> {
     const options = { timeoutMs, deadline, signal, consistency: 'linearizable' } as const;
     return this.resolve(await this.layout.documents.client.getEntry(this.key, options), null, options);
   }
 
+  /** Returns the definition for a write. If the collection has to be opened again, the transaction is repeated. */
+  async resolveForWrite(
+    row: DecodedRow | null,
+    raw: RawTransaction,
+    isDeletion: boolean,
+  ): Promise<CollectionDefinition> {
+    const definition = await this.resolve(row, raw);
+    const isCurrent =
+      definition.version === layoutVersion && (isDeletion || (row !== null && !this.isLost(definition)));
+    return isCurrent ? definition : this.restart(raw);
+  }
+
+  /** Opens the collection again. That changes the definition, so the error of the attempt is taken for a conflict. */
+  async restart(raw: Pick<RawTransaction, 'requireValidation'>): Promise<never> {
+    await this.reopen();
+    raw.requireValidation();
+    throw this.#deletedError();
+  }
+
+  reopen(): Promise<void> {
+    return (this.#reopening ??= outsideCallbacks(this.#reopen).finally(() => (this.#reopening = null)));
+  }
+
+  /** Whether the collection was deleted and created again, without all that this program has declared. */
+  isLost(definition: CollectionDefinition): boolean {
+    if (definition.incarnation === this.incarnation) return false;
+    const isComplete = (index: StoredIndex): boolean => index.pass === undefined || !this.declared.has(index.name);
+    if (this.#withDeclared(definition) !== definition || !definition.indexes.every(isComplete)) return true;
+    this.incarnation = definition.incarnation;
+    return false;
+  }
+
   /**
    * Decodes the definition. If it was deleted together with all documents, as between two tests, the last one still
-   * holds, and its empty indexes are complete. A caller that writes a document must then store it again.
+   * holds for lookups, because its empty indexes are complete.
    */
   async resolve(
     row: DecodedRow | null,
@@ -93,32 +133,29 @@ export class CollectionCatalog {
     const pages = scanFlat<KeyEntry>(documents, (scan) => source.scan(scan), request);
     const { done } = await pages.next();
     await pages.return();
-    if (done === true) return this.#recreate();
+    if (done === true) {
+      const empty = { ...this.#withDeclared(this.#last), dropped: [], incarnation: this.incarnation };
+      return { ...empty, indexes: empty.indexes.map(toComplete) };
+    }
     // Another writer may have stored the definition and a document since the first read.
     const stored = await source.getEntry(this.key, {
       ...options,
       ...(transaction === null ? {} : { validate: false }),
     });
-    if (stored !== null) return this.#decode(stored);
-    const message = `the collection ${JSON.stringify(this.layout.name)} was deleted: call collection() again`;
-    throw stateError('COLLECTION_DELETED', message);
+    if (stored === null) throw this.#deletedError();
+    return this.#decode(stored);
   }
 
-  #recreate(): CollectionDefinition {
-    const empty = { ...this.#last, dropped: [], incarnation: this.layout.documents.client.runtime.random() };
-    const definition = this.withMissing(empty, [...this.declared.keys()]);
-    const indexes = definition.indexes.map((index): StoredIndex => {
-      const readings = index.readings?.map(({ id, fingerprint }) => ({ id, fingerprint, state: 'ready' as const }));
-      return { ...index, state: 'ready', readings };
-    });
-    return { ...definition, indexes };
+  #deletedError(): SkerryError {
+    const message = `the collection ${JSON.stringify(this.layout.name)} was deleted: call collection() again`;
+    return stateError('COLLECTION_DELETED', message);
   }
 
   #decode(row: DecodedRow): CollectionDefinition {
     if (row.revision === this.#lastRevision) return this.#last;
     const subject = `the collection ${JSON.stringify(this.layout.name)}`;
     const definition = row.tag === codecs.json.tag ? (codecs.json.decode(row.value) as CollectionDefinition) : null;
-    if (definition?.version !== layoutVersion) {
+    if (definition === null || ![1, layoutVersion].includes(definition.version)) {
       throw stateError('UNKNOWN_LAYOUT', `${subject} has a layout that this client does not know: upgrade the client`);
     }
     if (definition.key !== this.keyField) {
@@ -126,62 +163,20 @@ export class CollectionCatalog {
       throw stateError('KEY_CHANGED', message);
     }
     // The transaction that has written this row may never commit.
-    if (row.revision === 0) return definition;
+    if (row.revision !== 0) this.#remember(definition, row.revision);
+    return definition;
+  }
+
+  #remember(definition: CollectionDefinition, revision: number): void {
     this.#last = definition;
-    this.#lastRevision = row.revision;
-    for (const name of this.#incarnations.keys()) {
-      if (!this.isLost(definition, name)) this.#incarnations.set(name, definition.incarnation);
-    }
-    return definition;
+    this.#lastRevision = revision;
+    this.values.storedDefaults = new Map(listDefaults(definition.indexes, ({ defaults }) => defaults));
   }
 
-  /** Whether the collection was deleted and created again, and this declared index is not complete in the new one. */
-  isLost({ incarnation, indexes }: CollectionDefinition, name: string): boolean {
-    if (!this.#incarnations.has(name) || this.#incarnations.get(name) === incarnation) return false;
-    return !indexes.some((one) => one.name === name && one.state === 'ready');
-  }
-
-  listLost(definition: CollectionDefinition): string[] {
-    return [...this.#incarnations.keys()].filter((name) => this.isLost(definition, name));
-  }
-
-  findFingerprint({ on }: Pick<StoredIndex, 'on'>): string {
-    const name = on.join('.');
-    const fingerprint = this.#fingerprints.get(name) ?? findFingerprint(this.layout.documents.values.schema, on);
-    this.#fingerprints.set(name, fingerprint);
-    return fingerprint;
-  }
-
-  /** Returns this program's reading of an index, if it is registered. */
-  findReading(index: StoredIndex): IndexReading | undefined {
-    return index.readings?.find(({ fingerprint }) => fingerprint === this.findFingerprint(index));
-  }
-
-  /** Adds those of the named indexes that are lost, and their readings. Returns `old` if it lacks nothing. */
-  withMissing(old: CollectionDefinition, names: readonly string[]): CollectionDefinition {
-    let definition = this.#withIndexes(
-      old,
-      names.filter((name) => this.isLost(old, name)),
-    );
-    for (const index of definition.indexes.filter(({ name }) => names.includes(name))) {
-      const fingerprint = this.findFingerprint(index);
-      if (fingerprint !== plainFingerprint) definition = withReading(definition, index.name, fingerprint);
-    }
-    return definition;
-  }
-
-  #withIndexes(old: CollectionDefinition, names: readonly string[]): CollectionDefinition {
-    const indexes = [...old.indexes];
-    let { nextId } = old;
-    for (const [name, index] of this.declared) {
-      if (!names.includes(name)) continue;
-      if (indexes.some((one) => one.name === name)) this.find(old, name);
-      else indexes.push({ name, ...index, id: nextId++, state: 'building' });
-    }
-    if (indexes.length > indexesMax) {
-      throw invalidArgument('indexes', 'TOO_MANY', `a collection has at most ${indexesMax} indexes: drop some`);
-    }
-    return nextId === old.nextId ? old : { ...old, indexes, nextId };
+  #withDeclared(old: CollectionDefinition): CollectionDefinition {
+    const wanted = new Map(this.declared.entries().filter(([name]) => !this.#abandoned.has(name)));
+    for (const { name } of old.indexes) if (wanted.has(name)) this.find(old, name);
+    return withDeclared(old, wanted, this.values.schemaDefaults);
   }
 
   /** Returns a stored index. @throws SkerryError FAILED_PRECONDITION unless it is as this program expects */
@@ -201,83 +196,102 @@ export class CollectionCatalog {
     throw stateError('INDEX_CHANGED', message, name);
   }
 
-  #transact<T>(body: (transaction: RawTransaction) => Promise<T>, options: OperationOptions): Promise<Committed<T>> {
-    return this.layout.documents.client.transaction(body, options).catch(rethrowWithoutCallback);
+  /** Whether an index has all documents as this program reads them. */
+  isReady({ state, on, defaults }: StoredIndex): boolean {
+    const lacksDefault = (field: string, at: number): boolean =>
+      this.values.schemaDefaults.has(field) && (defaults?.[at] ?? null) === null;
+    return state === 'ready' && !on.some(lacksDefault);
   }
 
-  /** Stores the declared indexes. It writes nothing if they exist, so that a read grant suffices. */
-  async register(options: OperationOptions): Promise<void> {
-    const empty = { ...this.#last, incarnation: this.layout.documents.client.runtime.random() };
-    const { value } = await this.#transact(async (transaction) => {
+  /** Stores the declared indexes and defaults. It writes nothing if they exist, so that a read grant suffices. */
+  register(options: OperationOptions): Promise<CollectionDefinition> {
+    const incarnation = this.layout.documents.client.runtime.random();
+    return this.#commit(options, async (transaction) => {
       const row = await transaction.getEntry(this.key);
-      const old = row === null ? empty : this.#decode(row);
-      const definition = this.#withIndexes(old, [...this.declared.keys()]);
-      if (row === null || definition !== old) this.write(transaction, definition);
-      return definition;
-    }, options);
-    this.#last = value;
-    this.#lastRevision = -1;
-    for (const name of this.declared.keys()) this.#incarnations.set(name, value.incarnation);
+      // A deleted collection gets back the indexes of other programs too.
+      const indexes = this.#last.indexes.map((one) => ({ ...one, state: 'building' as const }));
+      const old = row === null ? null : this.#decode(row);
+      const empty = (): CollectionDefinition => ({ ...withGuard({ ...this.#last, indexes }), isGuarded: false });
+      return { old, next: this.#withDeclared(old ?? { ...empty(), incarnation }) };
+    });
   }
 
-  /** Stores the result of withMissing(), unless `known` lacks nothing. */
-  async registerMissing(
-    known: CollectionDefinition,
-    names: readonly string[],
+  /** Has the stores reject plain writes, if the cluster version allows it. The definition must be stored first. */
+  guard(options: OperationOptions): Promise<CollectionDefinition> {
+    const { client, keys } = this.layout.documents;
+    return this.change(options, async (old) => {
+      if (old.indexes.length === 0 || !(await client.addGuard(keys.encodePrefix([]), options))) return old;
+      return old.isGuarded === true ? old : withGuard(old);
+    });
+  }
+
+  /** Changes the stored definition, and returns the result. */
+  change(
     options: OperationOptions,
+    change: (old: CollectionDefinition) => CollectionDefinition | Promise<CollectionDefinition>,
   ): Promise<CollectionDefinition> {
-    if (this.withMissing(known, names) === known) return known;
-    const { value } = await this.#transact(async (transaction) => {
-      const old = await this.read(transaction);
-      const definition = this.withMissing(old, names);
-      if (definition !== old) this.write(transaction, definition);
-      return definition;
-    }, options);
+    return this.#commit(options, async (transaction) => {
+      const row = await transaction.getEntry(this.key);
+      const old = await this.resolve(row, transaction);
+      return { old, next: row === null ? old : await change(old) };
+    });
+  }
+
+  async #commit(
+    options: OperationOptions,
+    plan: (transaction: RawTransaction) => Promise<{ old: CollectionDefinition | null; next: CollectionDefinition }>,
+  ): Promise<CollectionDefinition> {
+    const body = async (transaction: RawTransaction): Promise<CollectionDefinition> => {
+      const { old, next } = await plan(transaction);
+      if (next !== old) this.write(transaction, old, next);
+      return next;
+    };
+    const { client } = this.layout.documents;
+    const { value, revision } = await client.transaction(body, options).catch(rethrowWithoutCallback);
+    if (revision !== 0) this.#remember(value, revision);
     return value;
   }
 
-  /** Drops an index, which this object then no longer restores. */
-  dropIndex(name: string, options: OperationOptions): Promise<boolean> {
-    this.#incarnations.delete(name);
-    return this.drop((index) => index.name === name, options);
+  /** Drops an index, which this object then no longer restores. Resolves with whether it existed. */
+  async dropIndex(name: string, options: OperationOptions): Promise<boolean> {
+    this.#abandoned.add(name);
+    let index: StoredIndex | undefined;
+    const definition = await this.change(options, (old) => {
+      index = old.indexes.find((one) => one.name === name);
+      return index === undefined ? old : replaceIndex(old, index.id, null);
+    });
+    await this.deleteDropped(definition, options);
+    return index !== undefined;
   }
 
-  /** Drops the selected indexes, finishes interrupted drops, and returns whether any was selected. */
-  async drop(isSelected: (index: StoredIndex) => boolean, options: OperationOptions): Promise<boolean> {
+  /** Deletes the keys of dropped indexes, including those whose drop was interrupted. */
+  async deleteDropped({ dropped }: CollectionDefinition, options: OperationOptions): Promise<void> {
     const { documents, keys } = this.layout;
-    const { value } = await this.#transact(async (transaction) => {
-      const old = await this.read(transaction);
-      const ids = old.indexes
-        .filter(isSelected)
-        .flatMap(({ id, readings = [] }) => [id, ...readings.map((one) => one.id)]);
-      const dropped = [...old.dropped, ...ids];
-      const indexes = old.indexes.filter((one) => !isSelected(one));
-      if (ids.length > 0) this.write(transaction, { ...old, indexes, dropped });
-      for (const id of dropped) transaction.add({ type: 'delete', key: this.progressKey(id) });
-      return { dropped, wasFound: ids.length > 0 };
-    }, options);
-    for (const id of value.dropped) {
+    for (const id of dropped) {
       await documents.client.deleteRange({ prefix: keys.encodePrefix([id]), fullScan: true }, options);
-      await this.#transact(async (transaction) => {
-        const old = await this.read(transaction);
-        this.write(transaction, { ...old, dropped: old.dropped.filter((one) => one !== id) });
-      }, options);
+      await documents.client.delete(this.progressKey(id), options);
+      await this.change(options, (old) => ({ ...old, dropped: old.dropped.filter((one) => one !== id) }));
     }
-    return value.wasFound;
   }
 
-  write(transaction: RawTransaction, definition: CollectionDefinition): void {
-    transaction.add({ type: 'set', key: this.key, tag: codecs.json.tag, value: codecs.json.encode(definition) });
+  write(transaction: RawTransaction, old: CollectionDefinition | null, next: CollectionDefinition): void {
+    transaction.add({ type: 'set', key: this.key, tag: codecs.json.tag, value: codecs.json.encode(next) });
+    for (const { pass } of old?.indexes ?? []) {
+      if (pass === undefined || next.indexes.some((one) => one.pass?.id === pass.id)) continue;
+      transaction.add({ type: 'delete', key: this.progressKey(pass.id) });
+    }
   }
 
-  /** A build records its position outside the definition, or each batch would conflict with all writers. */
-  progressKey(indexId: number): Buffer {
-    return this.layout.keys.encode([0, indexId]);
+  /** A pass records its position outside the definition, or each batch would conflict with all writers. */
+  progressKey(passId: number): Buffer {
+    return this.layout.keys.encode([0, passId]);
   }
 }
 
-function isField(field: unknown): field is string {
-  return typeof field === 'string' && field !== '';
+/** Returns an index as it is after its pass. */
+export function toComplete(index: StoredIndex): StoredIndex {
+  const defaults = index.pass?.defaults ?? index.defaults;
+  return { ...index, state: 'ready', defaults, pass: undefined, isInherited: undefined };
 }
 
 export function stateError(reason: string, message: string, index?: string): SkerryError {

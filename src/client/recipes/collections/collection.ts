@@ -24,9 +24,10 @@ import {
   type TransactionListOptions,
 } from '../../kv/transaction.js';
 import { checkChange, commitUpdate, type Updater, withUpdateDefaults } from '../../kv/update.js';
+import type { EncodedValue } from '../../kv/value_codec.js';
 import { type Changes, type KeyList, type KvWatchOptions, watch } from '../../kv/watch.js';
+import { buildIndexes, openIndexes } from './builds.js';
 import { CollectionCatalog } from './catalog.js';
-import { catchUp, commitCaughtUp } from './catch_up.js';
 import { clearDocuments } from './clear.js';
 import { type DocumentWrite, encodeDocument, runInTurn, updateDocument, writeDocument } from './document_writes.js';
 import {
@@ -39,9 +40,9 @@ import {
   type WatchedDocuments,
 } from './ids.js';
 import { CollectionIndex } from './index_reader.js';
-import { CollectionLayout, layoutSuffix, readField } from './layout.js';
+import { readField } from './index_values.js';
+import { layoutSuffix } from './layout.js';
 import { getDocument, getDocuments } from './lookups.js';
-import { buildIndexes, verifyIndexes } from './maintenance.js';
 import { rethrowWithoutCallback } from './timeouts.js';
 import { touchDocument } from './touch.js';
 import type {
@@ -53,6 +54,7 @@ import type {
   VerifyOptions,
   VerifyResult,
 } from './types.js';
+import { verifyIndexes } from './verify.js';
 import type { Duration } from '../../core/time_values.js';
 
 type AnyIndexes = Readonly<Record<string, IndexDefinition>>;
@@ -77,13 +79,13 @@ export async function openCollection<T, Id extends KeyPart, Indexes extends AnyI
   checkOptions(options, openOptionNames);
   const { schema, key, indexes = {}, build = true, onProgress, ...call } = options;
   const values = schema === undefined ? scope.values : scope.values.typed(schema);
-  const catalog = new CollectionCatalog(new CollectionLayout({ ...scope, values }, name), key, indexes);
-  await catalog.register(call);
-  const collection = new Collection<T, Id, Indexes, In>(catalog);
-  catalog.isBuildDeferred = true;
-  if (build) await collection.build({ ...call, onProgress });
-  else await catchUp(catalog, catalog.last, [...catalog.declared.keys()], { ...call, build });
-  return collection;
+  const reopen = (): Promise<void> => openIndexes(catalog, { build: true, mustWrite: true });
+  const catalog: CollectionCatalog = new CollectionCatalog(
+    { ...scope, values },
+    { name, keyField: key, indexes, reopen },
+  );
+  await openIndexes(catalog, { ...call, onProgress, build, mustWrite: false });
+  return new Collection<T, Id, Indexes, In>(catalog);
 }
 
 /** Documents with indexes, which each write updates in the same transaction. See docs/collections.md. */
@@ -138,7 +140,7 @@ export class Collection<T, Id extends KeyPart = KeyPart, Indexes extends AnyInde
       const write = encodeDocument(this.#catalog, document);
       // Invalid options fail whether or not the document exists.
       checkExpiry({ expireIn, lease });
-      const { value: isNew, revision } = await this.#commitDocument(write.key, call, async (transaction) => {
+      const { value: isNew, revision } = await this.#commit(write.key, call, async (transaction) => {
         const { raw } = transaction.state;
         const encoded = this.#scope.keys.encode(write.key);
         await raw.prefetch([this.#catalog.key, encoded]);
@@ -170,11 +172,8 @@ export class Collection<T, Id extends KeyPart = KeyPart, Indexes extends AnyInde
       checkOptionNames(options, documentOptionNames);
       checkChange(change);
       const [callersKey, call] = [toTargetKey(this.#catalog, id), { ...options }];
-      return commitCaughtUp(this.#catalog, call, (begin) =>
-        commitUpdate(this.#scope, callersKey, call, (transaction, key, expiry) => {
-          begin(transaction.state.raw);
-          return updateDocument<T>(this.#catalog, transaction, { key, change }, expiry);
-        }),
+      return commitUpdate(this.#scope, callersKey, call, (transaction, key, expiry) =>
+        updateDocument<T>(this.#catalog, transaction, { key, change }, expiry),
       );
     });
   }
@@ -221,22 +220,7 @@ export class Collection<T, Id extends KeyPart = KeyPart, Indexes extends AnyInde
     { expireIn, lease, keepExpiry, ...call }: OperationOptions & CounterExpiry,
   ): Promise<Committed<boolean>> {
     const expiry = { expireIn, lease, keepExpiry };
-    const body = (transaction: Transaction): Promise<boolean> =>
-      writeDocument(this.#catalog, transaction, write, expiry);
-    return write.row === null ? this.#commit(write.key, call, body) : this.#commitDocument(write.key, call, body);
-  }
-
-  #commitDocument(
-    key: Key,
-    options: OperationOptions,
-    body: (transaction: Transaction) => Promise<boolean>,
-  ): Promise<Committed<boolean>> {
-    return commitCaughtUp(this.#catalog, options, (begin) =>
-      this.#commit(key, options, (transaction) => {
-        begin(transaction.state.raw);
-        return body(transaction);
-      }),
-    );
+    return this.#commit(write.key, call, (transaction) => writeDocument(this.#catalog, transaction, write, expiry));
   }
 
   #commit(
@@ -292,14 +276,8 @@ export class Collection<T, Id extends KeyPart = KeyPart, Indexes extends AnyInde
 
   /** Lists the stored indexes, including those that only other programs declare. */
   async indexes(options: OperationOptions = noOptions): Promise<IndexStatus[]> {
-    const catalog = this.#catalog;
-    const definition = await catalog.readLatest(options);
-    return catalog.withMissing(definition, catalog.listLost(definition)).indexes.map(({ name, on, unique, state }) => ({
-      name,
-      on: [...on],
-      unique,
-      state,
-    }));
+    const { indexes } = await this.#catalog.readLatest(options);
+    return indexes.map(({ name, on, unique, state }) => ({ name, on: [...on], unique, state }));
   }
 
   /**
@@ -309,21 +287,7 @@ export class Collection<T, Id extends KeyPart = KeyPart, Indexes extends AnyInde
   async build(options: BuildOptions = noOptions): Promise<void> {
     checkOptions(options, buildOptionNames);
     const catalog = this.#catalog;
-    const definition = await catalog.readLatest(options);
-    const declared = [...catalog.declared.keys()];
-    const lost = catalog.listLost(definition);
-    await buildIndexes(
-      catalog,
-      definition,
-      declared.filter((name) => !lost.includes(name)),
-      options,
-    );
-    // The build of a reading reports its progress, unless the index has just done so.
-    const isNew = (name: string): boolean =>
-      definition.indexes.some((one) => one.name === name && one.state === 'building');
-    const onProgress: BuildOptions['onProgress'] = (one) => (isNew(one.index) ? undefined : options.onProgress?.(one));
-    await catchUp(catalog, definition, declared, { ...options, onProgress });
-    catalog.isBuildDeferred = false;
+    await buildIndexes(catalog, await catalog.readLatest(options), [...catalog.declared.keys()], options);
   }
 
   /** Deletes an index, and resolves with false if it did not exist. No program may declare it any more. */
@@ -334,22 +298,17 @@ export class Collection<T, Id extends KeyPart = KeyPart, Indexes extends AnyInde
     });
   }
 
+  /** @internal Writes a document in its stored form, for an import. */
+  async setStored(key: Key, stored: EncodedValue, options: OperationOptions & Expiry): Promise<Revision> {
+    return revisionText(
+      (await this.#write({ key, row: { ...stored, revision: 0, expiresAtMs: 0 } }, options)).revision,
+    );
+  }
+
   /** Compares the complete indexes with the documents, and repairs them. Writes can continue meanwhile. */
   async verify(options: VerifyOptions = noOptions): Promise<VerifyResult> {
     checkOptions(options, verifyOptionNames);
-    const catalog = this.#catalog;
-    const { timeoutMs, deadline, signal, repair = true } = options;
-    let definition = await catalog.readLatest(options);
-    const lost = catalog.listLost(definition);
-    if (repair && lost.length > 0) {
-      await catchUp(catalog, definition, lost, { timeoutMs, deadline, signal });
-      definition = await catalog.readLatest(options);
-    }
-    return verifyIndexes(
-      catalog,
-      definition.indexes.filter(({ state }) => state === 'ready'),
-      options,
-    );
+    return verifyIndexes(this.#catalog, options);
   }
 }
 

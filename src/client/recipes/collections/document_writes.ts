@@ -1,76 +1,45 @@
 import { toMapKey } from '../../../model/encoded_key.js';
 import type { DecodedRow } from '../../../net/wire/row_codec.js';
 import { runCallback } from '../../core/nested_writes.js';
-import type { RawTransaction } from '../../core/transactions/raw_transaction.js';
-import { hasErrorCode, invalidArgument, SkerryError } from '../../errors.js';
-import { Atomic, checkExpiry, type CounterExpiry, toExpiryOptions } from '../../kv/atomic.js';
+import { hasErrorCode, invalidArgument } from '../../errors.js';
+import { checkExpiry, type CounterExpiry } from '../../kv/atomic.js';
 import type { RunCallback } from '../../kv/call_order.js';
-import { codecs } from '../../kv/codecs.js';
-import type { Key, KeyCodec, KeyPart } from '../../kv/key_codec.js';
+import type { Key, KeyPart } from '../../kv/key_codec.js';
 import { toKeySpan, toPrefixSpan } from '../../kv/key_spans.js';
 import { type AttemptState, bufferWrite, type LeaseUse, type Transaction } from '../../kv/transaction.js';
 import { checkChange, encodeUpdate, type UpdateResult } from '../../kv/update.js';
 import type { EncodedValue } from '../../kv/value_codec.js';
 import type { CollectionCatalog } from './catalog.js';
-import { restartAtGap } from './catch_up.js';
-import type { CollectionDefinition } from './definition.js';
-import {
-  encodeEntryKeys,
-  type EntryKeys,
-  findEntryKeys,
-  findEntryOwner,
-  hasEntryKey,
-  listEntryKeys,
-  toEntryTag,
-} from './entry_keys.js';
-import {
-  encodeReference,
-  findTtlMs,
-  type CollectionLayout,
-  leaseMarker,
-  readField,
-  type StoredIndex,
-  toEntryTtlMs,
-  touchMarker,
-} from './layout.js';
+import type { StoredIndex } from './definition.js';
+import { planReplacement } from './index_entries.js';
+import { findUnsortableClass, readField } from './index_values.js';
+import { type CollectionLayout, encodeReference, isExclusive } from './layout.js';
 import { findDocuments, listCandidateKeys } from './lookups.js';
-import { PendingMarks } from './pending_marks.js';
-import { findUniqueGap, listUnindexed } from './unindexed.js';
-
-/** A document as it was at the call, whatever its caller changes afterwards. */
-export interface EncodedDocument {
-  readonly key: readonly [KeyPart];
-  readonly row: DecodedRow;
-}
 
 export interface DocumentWrite {
   readonly key: Key;
   /** Null deletes the document. */
   readonly row: DecodedRow | null;
+  /** The document as the caller has given it and as it is read, where its fields may still be objects. */
+  readonly forms?: readonly unknown[];
 }
 
-interface WriteContext {
-  readonly catalog: CollectionCatalog;
-  readonly raw: RawTransaction;
-  readonly definition: CollectionDefinition;
-  readonly marks: PendingMarks;
+/** A document as it was at the call, whatever its caller changes afterwards. */
+export interface EncodedDocument extends DocumentWrite {
+  readonly key: readonly [KeyPart];
+  readonly row: DecodedRow;
 }
 
-interface EntryChange {
-  readonly index: StoredIndex;
-  readonly removed: readonly Buffer[];
-  readonly added: readonly { readonly key: Buffer; readonly tag: number }[];
-}
-
-/** @throws SkerryError INVALID_ARGUMENT */
+/** @throws SkerryError INVALID_ARGUMENT, or FAILED_PRECONDITION if the schema changes an indexed value */
 export function encodeDocument(catalog: CollectionCatalog, document: unknown): EncodedDocument {
-  return toDocument(catalog, catalog.layout.documents.values.encode(document));
+  return toDocument(catalog, catalog.values.encode(document), document);
 }
 
-function toDocument({ layout, keyField }: CollectionCatalog, stored: EncodedValue): EncodedDocument {
+function toDocument({ layout, keyField }: CollectionCatalog, stored: EncodedValue, given: unknown): EncodedDocument {
   const { values, keys } = layout.documents;
   const row = { ...stored, revision: 0, expiresAtMs: 0 };
-  const key = [readField(values.decode(row), keyField) as KeyPart] as const;
+  const read = values.decode(row);
+  const key = [readField(read, keyField) as KeyPart] as const;
   try {
     keys.encode(key);
   } catch (error) {
@@ -78,7 +47,7 @@ function toDocument({ layout, keyField }: CollectionCatalog, stored: EncodedValu
     const message = `a document must be an object with its key in ${JSON.stringify(keyField)}: ${error.message}`;
     throw invalidArgument('value', 'BAD_DOCUMENT_KEY', message);
   }
-  return { key, row };
+  return { key, row, forms: [{ ...(given as object) }, read] };
 }
 
 /**
@@ -96,7 +65,7 @@ export async function runInTurn<T>(
   const candidates = row === null ? listCandidateKeys(catalog, key) : [key];
   const encoded = candidates.map((one) => layout.documents.keys.encode(one));
   const claims = catalog.last.indexes.flatMap((index) =>
-    index.unique ? listEntryKeys(findEntryKeys(layout, index, key, row)) : [],
+    isExclusive(index) ? (layout.findEntryKey(index, key, row) ?? []) : [],
   );
   const access = {
     writes: [...encoded.map(toKeySpan), toPrefixSpan(layout.keys.encodePrefix([]))],
@@ -136,12 +105,16 @@ export function updateDocument<T>(
   const { documents } = catalog.layout;
   return runInTurn(catalog, transaction, { key: callersKey, hasCallback: true }, async (key, runInOrder) => {
     const old = await transaction.state.raw.getEntry(documents.keys.encode(key));
-    const next = await encodeUpdate(documents, key, old, (value) =>
-      runInOrder(() => runCallback(documents.client, () => change(value))),
+    let given: unknown;
+    const next = await encodeUpdate(
+      documents,
+      key,
+      old,
+      async (value) => (given = await runInOrder(() => runCallback(documents.client, () => change(value)))),
     );
-    const document = next && toDocument(catalog, next);
+    const document = next && toDocument(catalog, next, given);
     if (document !== null) checkKeyIsKept(catalog, document, key, old);
-    const replaced = await replaceDocument(catalog, transaction, { key, row: document?.row ?? null }, expiry);
+    const replaced = await replaceDocument(catalog, transaction, { row: null, ...document, key }, expiry);
     return { key, value: next && (documents.values.decode(next, true) as T), old: replaced };
   });
 }
@@ -165,27 +138,29 @@ async function replaceDocument(
   const { layout } = catalog;
   const { raw } = state;
   const [stored = null, old = null] = await raw.getEntries([catalog.key, layout.documents.keys.encode(write.key)]);
-  const found = await catalog.resolve(stored, raw);
   const isDeleted = write.row === null;
-  if (!isDeleted) restartAtGap(catalog, found, raw);
-  const lost = isDeleted ? [] : catalog.listLost(found);
-  const definition = lost.length === 0 ? found : catalog.withMissing(found, lost);
+  const definition = await catalog.resolveForWrite(stored, raw, isDeleted);
   checkExpiry(callersExpiry);
+  for (const index of definition.indexes) checkOrder(layout, index, write);
   const mayKeepLease = callersExpiry.keepExpiry === true && !isDeleted && old !== null && old.expiresAtMs !== 0;
   const use = mayKeepLease ? await findLeaseUse(layout, state, write.key, old) : undefined;
   // The marker and the index entries need the lease too.
   const expiry = use === undefined ? callersExpiry : { lease: use.lease };
-  const current = expiry.keepExpiry === true ? await confirmExpiry(layout, raw, write.key, old) : old;
-  const marks = new PendingMarks(catalog, definition);
-  const changes: EntryChange[] = [];
-  for (const index of definition.indexes) {
-    marks.unmark(index, write.key, isDeleted);
-    if (!isDeleted) marks.markChanged(index, write.key, findEntryTtlMs(current, expiry));
-    changes.push(await planEntry({ catalog, raw, definition, marks }, index, write, old));
+  const planned = await planReplacement(layout, raw, definition, { key: write.key, row: write.row, old }, expiry);
+  bufferWrite(state, planned, use);
+  return planned.old;
+}
+
+/** Refuses a value that an index would sort by a text instead of its meaning. */
+function checkOrder(layout: CollectionLayout, index: StoredIndex, { key, row, forms = [] }: DocumentWrite): void {
+  for (const field of index.on) {
+    for (const form of forms) {
+      const name = row && findUnsortableClass(readField(form, field), readField(layout.decode(key, row), field));
+      if (name === null) continue;
+      const remedy = 'index a Date, a number such as epochMilliseconds, or a string whose order you want';
+      throw layout.refuseValue(index, `a ${name} is stored as a text that sorts differently: ${remedy}`);
+    }
   }
-  bufferWrite(state, toAtomicWrite(layout, { ...write, old: current, changes }, expiry), use);
-  marks.addTo(raw, stored === null && !isDeleted ? null : found);
-  return current;
 }
 
 /** Returns the lease that a document has, or that the transaction has given it. */
@@ -199,103 +174,4 @@ async function findLeaseUse(
   if (row.revision === 0) return leased.get(toMapKey(encoded));
   const lease = await leases.findHolder(encoded, row);
   return lease && { lease, isKept: true };
-}
-
-/** Returns the document with an expiry that no touch() can extend without making this transaction conflict. */
-async function confirmExpiry(
-  layout: CollectionLayout,
-  raw: RawTransaction,
-  key: Key,
-  row: DecodedRow | null,
-): Promise<DecodedRow | null> {
-  if (row === null || row.expiresAtMs === 0) return row;
-  if ((await raw.getEntry(layout.keys.encode(touchMarker(key)))) === null) return row;
-  return (await raw.getEntry(layout.documents.keys.encode(key), { validate: false })) ?? row;
-}
-
-async function planEntry(
-  { catalog, raw, definition, marks }: WriteContext,
-  index: StoredIndex,
-  { key, row }: DocumentWrite,
-  old: DecodedRow | null,
-): Promise<EntryChange> {
-  const { layout } = catalog;
-  const next = encodeEntryKeys(layout, index, key, row);
-  let before: EntryKeys;
-  try {
-    before = findEntryKeys(layout, index, key, old);
-  } catch (error) {
-    // An unreadable document can still be replaced. Lookups skip any entry that it leaves behind.
-    if (!hasErrorCode(error, 'UNREADABLE')) throw error;
-    before = { read: null, stored: null };
-  }
-  const removed: Buffer[] = [];
-  for (const entryKey of listEntryKeys(before)) {
-    if (hasEntryKey(next, entryKey)) continue;
-    // During a build, or after a plain write, the entry can belong to a duplicate.
-    if (!index.unique || (await raw.getEntry(entryKey))?.value.equals(encodeReference(key)) === true) {
-      removed.push(entryKey);
-    }
-  }
-  const added: { key: Buffer; tag: number }[] = [];
-  for (const entryKey of listEntryKeys(next)) {
-    const owner = index.unique ? await findEntryOwner(layout, raw, index, { key, keys: next, entryKey }, marks) : null;
-    if (owner === null) added.push({ key: entryKey, tag: toEntryTag(next, entryKey) });
-    if (owner?.isDuplicate !== true) continue;
-    // The build has yet to reach this document, and will fail there. Its writers need not, unless it
-    // expires: the build may then not notice this write, and give the entry the old expiry.
-    if (hasEntryKey(before, entryKey) && index.state === 'building' && old?.expiresAtMs === 0) continue;
-    throw duplicateError(layout, index, owner.key);
-  }
-  const claim = next.read;
-  const gap = findUniqueGap(catalog, definition, index);
-  if (gap !== 'none' && claim !== null && before.read?.equals(claim) !== true) {
-    // A program that adds a mark meanwhile may write a duplicate anyway, and one of this reading changes the entry.
-    for await (const other of listUnindexed(catalog, { index, gap, validate: gap === 'any' }, raw)) {
-      if (other.keys.read?.equals(claim) !== true) continue;
-      const current = await raw.getEntry(layout.documents.keys.encode(other.key));
-      if (findEntryKeys(layout, index, other.key, current).read?.equals(claim) !== true) continue;
-      throw duplicateError(layout, index, other.key);
-    }
-  }
-  return { index, removed, added };
-}
-
-function duplicateError(layout: CollectionLayout, index: StoredIndex, other: Key): SkerryError {
-  const fields = index.on.join(' and ');
-  const message = `${layout.describe(index.name)} is unique, and another document (details.key) has this ${fields}`;
-  return new SkerryError('ALREADY_EXISTS', message, {
-    details: { reason: 'DUPLICATE', index: index.name, key: other },
-  });
-}
-
-function findEntryTtlMs(old: DecodedRow | null, { keepExpiry, expireIn }: CounterExpiry): number | undefined {
-  return toEntryTtlMs(keepExpiry === true && old !== null ? findTtlMs(old) : toExpiryOptions(expireIn).expireInMs);
-}
-
-function toAtomicWrite(
-  layout: CollectionLayout,
-  { key, row, old, changes }: DocumentWrite & { old: DecodedRow | null; changes: readonly EntryChange[] },
-  expiry: CounterExpiry,
-): Atomic {
-  const { documents } = layout;
-  const write = new Atomic(documents);
-  const view = (keys: KeyCodec, tag: number): Atomic =>
-    write.view({ ...documents, keys, values: documents.values.typed({ ...codecs.bytes, tag }) });
-  // The document goes first, because update() reports the expiry of the first mutation.
-  if (row !== null) view(documents.keys, row.tag).set(key, row.value, expiry);
-  else if (old !== null) write.delete(key);
-  const entries = view(layout.keys, codecs.bytes.tag);
-  const { lease } = expiry;
-  const reference = encodeReference(key);
-  if (row !== null && lease !== undefined) entries.set(leaseMarker(key), reference, { lease });
-  else if (old !== null && old.expiresAtMs !== 0) entries.delete(leaseMarker(key));
-  const expireIn = findEntryTtlMs(old, expiry);
-  for (const { index, removed, added } of changes) {
-    for (const entryKey of removed) entries.delete(layout.keys.decode(entryKey));
-    // The entries of a lease end one by one, so a unique value could become free before its document is gone.
-    const entryExpiry = { expireIn, lease: index.unique ? undefined : lease };
-    for (const entry of added) view(layout.keys, entry.tag).set(layout.keys.decode(entry.key), reference, entryExpiry);
-  }
-  return write;
 }

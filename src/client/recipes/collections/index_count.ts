@@ -6,7 +6,7 @@ import type { RawTransaction } from '../../core/transactions/raw_transaction.js'
 import type { CollectionLayout } from './layout.js';
 
 /** The reads that a lookup needs, from a transaction or from another source of one instant. */
-export type LookupSource = Pick<RawTransaction, 'scan' | 'getEntry' | 'getEntries'>;
+export type LookupSource = Pick<RawTransaction, 'scan' | 'getEntry' | 'getEntries' | 'requireValidation'>;
 
 /**
  * Counts documents through an index, at one instant. The current entries are from one instant, but their documents
@@ -28,6 +28,7 @@ export function countAtInstant(
       reader.getEntries(some.map((key) => validateKey(key)));
     const found = await count({
       getEntries,
+      requireValidation: () => undefined,
       getEntry: async (key) => (await getEntries([key]))[0] ?? null,
       async *scan(scan) {
         for await (const rows of reader.scanPages({ ...scan, pageSize: scanRowsMax })) {

@@ -1,30 +1,18 @@
-import { types } from 'node:util';
 import { expireInMsMax, transactionLifetimeMsMax } from '../../../base/limits.js';
 import type { DecodedRow } from '../../../net/wire/row_codec.js';
-import { invalidArgument, SkerryError } from '../../errors.js';
+import { hasErrorCode, invalidArgument, SkerryError } from '../../errors.js';
 import { decodeEntry, type Scope } from '../../kv/entry.js';
 import { type Key, KeyCodec, type KeyPart, toParts } from '../../kv/key_codec.js';
-import type { IndexStatus } from './types.js';
-
-/** An index id is never reused, so that the entries of a dropped index cannot affect a later one. */
-export interface StoredIndex extends IndexStatus {
-  readonly id: number;
-  readonly readings?: readonly IndexReading[] | undefined;
-}
-
-/** How some schemas read the fields of an index. See definition.ts. */
-export interface IndexReading {
-  readonly id: number;
-  readonly fingerprint: string;
-  readonly state: IndexStatus['state'];
-  /** It is set while marks may exist, and is the time since which the reading has not been seen in use. */
-  readonly pendingSinceMs?: number | undefined;
-}
+import { describeIndex, type FieldDefaults, findWriteDefaults, type StoredIndex } from './definition.js';
+import { decodeDefault, readField, toKeyPart } from './index_values.js';
 
 export const layoutSuffix = '#indexes';
 
 /** Each shard computes its own expiry during a commit, and an index entry must outlive its document. */
 const expiryGraceMs = 2 * transactionLifetimeMsMax;
+
+/** A write needs the document for each index. */
+const decodedRows = new WeakMap<DecodedRow, unknown>();
 
 /** The keys and values of a collection. docs/collections.md ("Stored layout") defines them. */
 export class CollectionLayout {
@@ -44,14 +32,53 @@ export class CollectionLayout {
 
   /** Returns the stored form of a document. @throws SkerryError UNREADABLE */
   decode(key: Key, row: DecodedRow): unknown {
-    return decodeEntry(this.#stored, key, row).value;
+    return decodedRows.getOrInsertComputed(row, () => decodeEntry(this.#stored, key, row).value);
   }
 
-  /** Returns null if the document lacks a field. @throws SkerryError INVALID_ARGUMENT */
-  encodeEntryKey(index: StoredIndex, key: Key, document: unknown): Buffer | null {
-    const values = index.on.map((field) => readField(document, field));
+  canDecode(key: Key, row: DecodedRow): boolean {
+    try {
+      this.decode(key, row);
+      return true;
+    } catch (error) {
+      if (!hasErrorCode(error, 'UNREADABLE')) throw error;
+      return false;
+    }
+  }
+
+  /** @throws SkerryError UNREADABLE if only a program with another codec could find the entries of a document */
+  checkCodec(key: Key, row: DecodedRow): void {
+    if (!this.documents.values.hasCodec(row.tag)) this.decode(key, row);
+  }
+
+  /**
+   * Returns the key of a document's entry in an index, or null if the document lacks a field.
+   * @throws SkerryError UNREADABLE, or INVALID_ARGUMENT if the index cannot hold the document
+   */
+  encodeEntryKey(
+    index: StoredIndex,
+    key: Key,
+    row: DecodedRow | null,
+    defaults = findWriteDefaults(index),
+  ): Buffer | null {
+    // Release 0.6.0 also indexed the longer keys under the prefix.
+    if (row === null || toParts(key).length !== 1) return null;
+    const document = this.decode(key, row);
+    const values = index.on.map((field, at) => {
+      const [value, fallback = null] = [readField(document, field), defaults[at]];
+      return value === undefined && fallback !== null ? decodeDefault(fallback) : value;
+    });
     if (values.some((value) => value === undefined || value === null)) return null;
-    return this.encodeValues(index, values, index.unique ? undefined : toParts(key));
+    return this.encodeValues(index, values, isExclusive(index) ? undefined : toParts(key));
+  }
+
+  /** Like encodeEntryKey(), but a document that no index could have has no entry. */
+  findEntryKey(index: StoredIndex, key: Key, row: DecodedRow | null, defaults?: FieldDefaults): Buffer | null {
+    try {
+      return this.encodeEntryKey(index, key, row, defaults);
+    } catch (error) {
+      if (!hasErrorCode(error, 'INVALID_ARGUMENT', 'UNREADABLE')) throw error;
+      return null;
+    }
   }
 
   /** The last part lets a prefix with all values match. @throws SkerryError INVALID_ARGUMENT */
@@ -60,29 +87,23 @@ export class CollectionLayout {
       return this.keys.encode([index.id, ...values.map(toKeyPart), ...last]);
     } catch (error) {
       if (!(error instanceof SkerryError)) throw error;
-      const message = `${this.describe(index.name)} cannot hold this value of ${index.on.join(', ')}: ${error.message}`;
-      throw invalidArgument('value', 'NOT_INDEXABLE', message);
+      throw this.refuseValue(index, error.message);
     }
   }
 
-  /** The subspace of a reading's marks. Its hash tag spares a lookup the scan of a whole hash keyspace. */
-  marksOf({ id }: IndexReading): KeyCodec {
-    return this.keys.at([id, '{', '}']);
+  refuseValue({ name, on }: StoredIndex, cause: string): SkerryError {
+    const message = `${this.describe(name)} cannot hold this value of ${on.join(', ')}: ${cause}`;
+    return invalidArgument('value', 'NOT_INDEXABLE', message);
   }
 
   describe(indexName: string): string {
-    return `the index ${JSON.stringify(indexName)} of the collection ${JSON.stringify(this.name)}`;
+    return describeIndex(this.name, indexName);
   }
 }
 
-export function readField(document: unknown, field: string): unknown {
-  const hasField = typeof document === 'object' && document !== null && Object.hasOwn(document, field);
-  return hasField ? (document as Record<string, unknown>)[field] : undefined;
-}
-
-/** The key codec rejects what is not a part. */
-export function toKeyPart(value: unknown): KeyPart {
-  return (types.isDate(value) ? value.toJSON() : value) as KeyPart;
+/** Whether the documents with the same values compete for one entry. */
+export function isExclusive({ unique, hasDuplicates = false }: StoredIndex): boolean {
+  return unique && !hasDuplicates;
 }
 
 /** The value of an index entry is the key of its document, relative to the collection. */

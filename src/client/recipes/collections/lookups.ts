@@ -2,9 +2,8 @@ import { must } from '../../../base/assert.js';
 import type { DecodedRow } from '../../../net/wire/row_codec.js';
 import { decodeMaybeEntry, type MaybeEntry } from '../../kv/entry.js';
 import { type Key, toParts } from '../../kv/key_codec.js';
-import type { Schema } from '../../kv/value_codec.js';
 import type { CollectionCatalog } from './catalog.js';
-import { findFieldSchema } from './fingerprint.js';
+import { parseField } from './document_codec.js';
 import type { CollectionLayout } from './layout.js';
 
 /*
@@ -20,12 +19,11 @@ type ReadRows = (keys: readonly Buffer[]) => Promise<readonly (DecodedRow | null
  */
 export function normalizeValue<T>(layout: CollectionLayout, field: string | undefined, value: T): T | string {
   if (field === undefined || typeof value !== 'string') return value;
-  const schema = findFieldSchema(layout.documents.values.schema, field);
-  if (schema === null) return value;
-  const normalized = parseText(schema, value);
-  if (normalized === null || normalized === value || parseText(schema, normalized) !== normalized) return value;
+  const parse = (input: unknown): unknown => parseField(layout.documents.values.schema, field, input);
+  const normalized = parse(value);
+  if (typeof normalized !== 'string' || normalized === value || parse(normalized) !== normalized) return value;
   // A schema with a fallback would turn a search for any invalid value into one for that fallback.
-  return parseText(schema, Symbol('invalid')) === normalized ? value : normalized;
+  return parse(Symbol('invalid')) === normalized ? value : normalized;
 }
 
 /** Returns the keys that an id can mean. The id itself is first, because an older schema may have stored it so. */
@@ -60,18 +58,4 @@ export async function getDocuments<T>(
 ): Promise<MaybeEntry<T>[]> {
   const found = await findDocuments(catalog, keys, read);
   return found.map(({ key, row }) => decodeMaybeEntry<T>(catalog.layout.documents, key, row));
-}
-
-function parseText(schema: Schema<unknown>, value: unknown): string | null {
-  try {
-    const result = schema['~standard'].validate(value);
-    if (!(result instanceof Promise)) {
-      return result.issues === undefined && typeof result.value === 'string' ? result.value : null;
-    }
-    // Zod turns an exception into a rejected promise.
-    result.catch(() => undefined);
-  } catch {
-    // A transform may throw for a value that no document has. The lookup then uses the value as it is.
-  }
-  return null;
 }

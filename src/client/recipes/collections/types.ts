@@ -80,7 +80,7 @@ export interface VerifyOptions extends BuildOptions {
 export interface IndexViolation {
   readonly index: string;
   readonly key: Key;
-  /** The document that has the same unique value, or null if the value cannot be indexed at all. */
+  /** The document that has the same unique value, or null if the value cannot be indexed or the schema changes it. */
   readonly duplicateOf: Key | null;
 }
 

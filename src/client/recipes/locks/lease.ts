@@ -146,6 +146,8 @@ export interface LeaseHost {
 export class Lease implements AsyncDisposable {
   /** How many milliseconds the entries live without a renewal. */
   readonly ttl: number;
+  /** @internal True once a collection has used the lease. Its index entries then allow for the renewals. */
+  hasDocuments = false;
   readonly #host: LeaseHost;
   /** Describes the lease in error messages. */
   readonly #title: string;
@@ -414,7 +416,7 @@ export class Lease implements AsyncDisposable {
     const name = toMapKey(entry.key);
     const leftMs = this.ttl * leaseHeldShare - this.#since(entry.sent);
     const result = await this.#send(leftMs, async (options) => {
-      const isRenewed = await renewEntry(client, entry, this.ttl, options);
+      const isRenewed = await renewEntry(client, entry, this.ttl, options, this.hasDocuments);
       const loss = isRenewed || this.#endsWithEntry ? null : await findLoss(client, entry, this.ttl, options);
       const needsRow = !isRenewed && this.#hasUnconfirmed(name);
       const [row] = needsRow ? await client.getEntriesUrgently([entry.key], options) : [];
@@ -515,8 +517,9 @@ export async function renewEntry(
   entry: Check,
   ttl: number,
   options: OperationOptions,
+  maintainsIndexes = false,
 ): Promise<boolean> {
-  const touch = { type: 'touch', key: entry.key, expireInMs: ttl } as const;
+  const touch = { type: 'touch', key: entry.key, expireInMs: ttl, maintainsIndexes } as const;
   return (await client.writeUrgently({ checks: [entry], mutations: [touch] }, options)).ok;
 }
 

@@ -42,8 +42,21 @@ export interface HistoryOp {
      * Starts a new timeline in the shard, unless the keys of the span have one that started after this position. A
      * store sends it for a replica that it has from a restore.
      */
-    | { $case: 'startTimeline'; value: ShardPosition }
+    | { $case: 'startTimeline'; value: ShardPosition } //
+    /** Adds the guard of a collection (cluster version 14). */
+    | { $case: 'guard'; value: CollectionGuard }
     | undefined;
+}
+
+/** CollectionGuard makes a shard reject the writes to the documents of a collection that do not maintain its indexes. */
+export interface CollectionGuard {
+  /** The user keys of the documents have this prefix, and one more part. */
+  prefix: Uint8Array;
+  /** The span of their encoded keys. An empty end means the end of the keyspace. */
+  startKey: Uint8Array;
+  endKey: Uint8Array;
+  /** The encoded key of the definition, whose deletion ends the guard. */
+  definitionKey: Uint8Array;
 }
 
 /** ReadChanges reads a page of the change log. */
@@ -349,6 +362,9 @@ export const HistoryOp: MessageFns<HistoryOp> = {
       case 'startTimeline':
         ShardPosition.encode(message.request.value, writer.uint32(90).fork()).join();
         break;
+      case 'guard':
+        CollectionGuard.encode(message.request.value, writer.uint32(98).fork()).join();
+        break;
     }
     return writer;
   },
@@ -454,6 +470,14 @@ export const HistoryOp: MessageFns<HistoryOp> = {
             message.request = { $case: 'startTimeline', value: ShardPosition.decode(reader, reader.uint32()) };
             continue;
           }
+          case 12: {
+            if (tag !== 98) {
+              break;
+            }
+
+            message.request = { $case: 'guard', value: CollectionGuard.decode(reader, reader.uint32()) };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -523,7 +547,109 @@ export const HistoryOp: MessageFns<HistoryOp> = {
         }
         break;
       }
+      case 'guard': {
+        if (object.request?.value !== undefined && object.request?.value !== null) {
+          message.request = { $case: 'guard', value: CollectionGuard.fromPartial(object.request.value) };
+        }
+        break;
+      }
     }
+    return message;
+  },
+};
+
+function createBaseCollectionGuard(): CollectionGuard {
+  return {
+    prefix: new Uint8Array(0),
+    startKey: new Uint8Array(0),
+    endKey: new Uint8Array(0),
+    definitionKey: new Uint8Array(0),
+  };
+}
+
+export const CollectionGuard: MessageFns<CollectionGuard> = {
+  encode(message: CollectionGuard, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.prefix.length !== 0) {
+      writer.uint32(10).bytes(message.prefix);
+    }
+    if (message.startKey.length !== 0) {
+      writer.uint32(18).bytes(message.startKey);
+    }
+    if (message.endKey.length !== 0) {
+      writer.uint32(26).bytes(message.endKey);
+    }
+    if (message.definitionKey.length !== 0) {
+      writer.uint32(34).bytes(message.definitionKey);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CollectionGuard {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCollectionGuard();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.prefix = reader.bytes();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.startKey = reader.bytes();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.endKey = reader.bytes();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.definitionKey = reader.bytes();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<CollectionGuard>): CollectionGuard {
+    return CollectionGuard.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<CollectionGuard>): CollectionGuard {
+    const message = createBaseCollectionGuard();
+    message.prefix = object.prefix ?? new Uint8Array(0);
+    message.startKey = object.startKey ?? new Uint8Array(0);
+    message.endKey = object.endKey ?? new Uint8Array(0);
+    message.definitionKey = object.definitionKey ?? new Uint8Array(0);
     return message;
   },
 };

@@ -9,6 +9,7 @@ import { BinaryReader, BinaryWriter } from '@bufbuild/protobuf/wire';
 import type { handleBidiStreamingCall, handleUnaryCall, UntypedServiceImplementation } from '@grpc/grpc-js';
 import { Error } from './error.js';
 import {
+  CollectionGuard,
   HistoryCommand,
   HistoryOp,
   HistoryResult,
@@ -257,6 +258,8 @@ export interface Mutation {
    * most one of this and expire_in_ms is given.
    */
   expiresAtMs: number;
+  /** The caller also writes the index entries, if the key is that of a document (see CollectionGuard). */
+  maintainsIndexes?: boolean | undefined;
 }
 
 /**
@@ -677,7 +680,16 @@ export interface AdminCommand {
     | { $case: 'archiveSessions'; value: ArchiveSessionsCommand } //
     /** Cluster version 14. */
     | { $case: 'expireEntries'; value: ExpireEntriesCommand }
+    | { $case: 'addGuard'; value: CollectionGuard }
+    | { $case: 'liftGuard'; value: LiftGuardCommand }
     | undefined;
+}
+
+/** LiftGuardCommand removes the guard of a collection that has no index any more. */
+export interface LiftGuardCommand {
+  prefix: Uint8Array;
+  /** The row of the guard before the leader read the definition. A guard that was added again has another. */
+  slot: number;
 }
 
 /** ExpireEntriesCommand deletes those of its entries that have expired, in a shard that keeps a change log. */
@@ -912,6 +924,8 @@ export interface SessionRecord {
   archive?: SessionArchive | undefined;
   /** Session 0: like expired_up_to, for the ids that end in the hash of a name (cluster version 13). */
   expiredHashedUpTo?: number | undefined;
+  /** Only in the rows from 2^61 up to 2^62 (cluster version 14). */
+  guard?: CollectionGuard | undefined;
 }
 
 /** SessionArchive summarizes the rows of sessions that have made room for more recently used ones. */
@@ -2613,7 +2627,7 @@ export const BatchGetResponse: MessageFns<BatchGetResponse> = {
 };
 
 function createBaseMutation(): Mutation {
-  return { key: new Uint8Array(0), op: undefined, expireInMs: 0, tag: 0, expiresAtMs: 0 };
+  return { key: new Uint8Array(0), op: undefined, expireInMs: 0, tag: 0, expiresAtMs: 0, maintainsIndexes: undefined };
 }
 
 export const Mutation: MessageFns<Mutation> = {
@@ -2655,6 +2669,9 @@ export const Mutation: MessageFns<Mutation> = {
     }
     if (message.expiresAtMs !== 0) {
       writer.uint32(80).uint64(message.expiresAtMs);
+    }
+    if (message.maintainsIndexes !== undefined) {
+      writer.uint32(104).bool(message.maintainsIndexes);
     }
     return writer;
   },
@@ -2768,6 +2785,14 @@ export const Mutation: MessageFns<Mutation> = {
             message.expiresAtMs = longToNumber(reader.uint64());
             continue;
           }
+          case 13: {
+            if (tag !== 104) {
+              break;
+            }
+
+            message.maintainsIndexes = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2839,6 +2864,7 @@ export const Mutation: MessageFns<Mutation> = {
     message.expireInMs = object.expireInMs ?? 0;
     message.tag = object.tag ?? 0;
     message.expiresAtMs = object.expiresAtMs ?? 0;
+    message.maintainsIndexes = object.maintainsIndexes ?? undefined;
     return message;
   },
 };
@@ -5721,6 +5747,12 @@ export const AdminCommand: MessageFns<AdminCommand> = {
       case 'expireEntries':
         ExpireEntriesCommand.encode(message.command.value, writer.uint32(138).fork()).join();
         break;
+      case 'addGuard':
+        CollectionGuard.encode(message.command.value, writer.uint32(146).fork()).join();
+        break;
+      case 'liftGuard':
+        LiftGuardCommand.encode(message.command.value, writer.uint32(154).fork()).join();
+        break;
     }
     return writer;
   },
@@ -5861,6 +5893,22 @@ export const AdminCommand: MessageFns<AdminCommand> = {
             message.command = { $case: 'expireEntries', value: ExpireEntriesCommand.decode(reader, reader.uint32()) };
             continue;
           }
+          case 18: {
+            if (tag !== 146) {
+              break;
+            }
+
+            message.command = { $case: 'addGuard', value: CollectionGuard.decode(reader, reader.uint32()) };
+            continue;
+          }
+          case 19: {
+            if (tag !== 154) {
+              break;
+            }
+
+            message.command = { $case: 'liftGuard', value: LiftGuardCommand.decode(reader, reader.uint32()) };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5972,7 +6020,86 @@ export const AdminCommand: MessageFns<AdminCommand> = {
         }
         break;
       }
+      case 'addGuard': {
+        if (object.command?.value !== undefined && object.command?.value !== null) {
+          message.command = { $case: 'addGuard', value: CollectionGuard.fromPartial(object.command.value) };
+        }
+        break;
+      }
+      case 'liftGuard': {
+        if (object.command?.value !== undefined && object.command?.value !== null) {
+          message.command = { $case: 'liftGuard', value: LiftGuardCommand.fromPartial(object.command.value) };
+        }
+        break;
+      }
     }
+    return message;
+  },
+};
+
+function createBaseLiftGuardCommand(): LiftGuardCommand {
+  return { prefix: new Uint8Array(0), slot: 0 };
+}
+
+export const LiftGuardCommand: MessageFns<LiftGuardCommand> = {
+  encode(message: LiftGuardCommand, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.prefix.length !== 0) {
+      writer.uint32(10).bytes(message.prefix);
+    }
+    if (message.slot !== 0) {
+      writer.uint32(16).uint64(message.slot);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): LiftGuardCommand {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseLiftGuardCommand();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.prefix = reader.bytes();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.slot = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<LiftGuardCommand>): LiftGuardCommand {
+    return LiftGuardCommand.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<LiftGuardCommand>): LiftGuardCommand {
+    const message = createBaseLiftGuardCommand();
+    message.prefix = object.prefix ?? new Uint8Array(0);
+    message.slot = object.slot ?? 0;
     return message;
   },
 };
@@ -7295,6 +7422,7 @@ function createBaseSessionRecord(): SessionRecord {
     rejections: [],
     archive: undefined,
     expiredHashedUpTo: undefined,
+    guard: undefined,
   };
 }
 
@@ -7394,6 +7522,9 @@ export const SessionRecord: MessageFns<SessionRecord> = {
     }
     if (message.expiredHashedUpTo !== undefined) {
       writer.uint32(200).uint64(message.expiredHashedUpTo);
+    }
+    if (message.guard !== undefined) {
+      CollectionGuard.encode(message.guard, writer.uint32(210).fork()).join();
     }
     return writer;
   },
@@ -7661,6 +7792,14 @@ export const SessionRecord: MessageFns<SessionRecord> = {
             message.expiredHashedUpTo = longToNumber(reader.uint64());
             continue;
           }
+          case 26: {
+            if (tag !== 210) {
+              break;
+            }
+
+            message.guard = CollectionGuard.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -7709,6 +7848,8 @@ export const SessionRecord: MessageFns<SessionRecord> = {
     message.archive =
       object.archive !== undefined && object.archive !== null ? SessionArchive.fromPartial(object.archive) : undefined;
     message.expiredHashedUpTo = object.expiredHashedUpTo ?? undefined;
+    message.guard =
+      object.guard !== undefined && object.guard !== null ? CollectionGuard.fromPartial(object.guard) : undefined;
     return message;
   },
 };

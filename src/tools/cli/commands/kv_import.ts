@@ -3,8 +3,8 @@ import { stat } from 'node:fs/promises';
 import { TextDecoder } from 'node:util';
 import { Command, InvalidArgumentError, Option } from 'commander';
 import { formatKey } from '../../../model/text_form/keys.js';
-import type { SkerryClient } from '../../../client/index.js';
-import { keyspaceOption, withClient } from '../command_context.js';
+import { keyspaceOption, withKv } from '../command_context.js';
+import { DocumentWriter } from '../import/document_writer.js';
 import { EntryWriter } from '../import/entry_writer.js';
 import { ImportReport } from '../import/import_report.js';
 import { type ImportFlags, readEntries } from '../import/read_entries.js';
@@ -17,7 +17,7 @@ import { codecName, formatStoredValue, withCodecOptions } from '../value_codecs.
 /** `skerry kv import` writes the entries that src/tools/cli/import reads. */
 
 /** A `client` of null makes a dry run. */
-async function importFrom(client: SkerryClient | null, file: string | undefined, flags: ImportFlags): Promise<void> {
+async function importFrom(client: DocumentWriter | null, file: string | undefined, flags: ImportFlags): Promise<void> {
   const fileBytes = file === undefined ? 0 : (await stat(file)).size;
   const input = file === undefined ? process.stdin : createReadStream(file);
   if (file === undefined) printInputPrompt('records');
@@ -87,6 +87,6 @@ export function importCommand(): Command {
     (file: string | undefined, flags: ImportFlags & { readonly dryRun?: boolean }) =>
       flags.dryRun === true
         ? importFrom(null, file, flags)
-        : withClient(command, (client) => importFrom(client, file, flags)),
+        : withKv(command, (kv) => importFrom(new DocumentWriter(kv), file, flags)),
   );
 }

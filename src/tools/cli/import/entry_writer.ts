@@ -1,6 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
+import { errorMessage } from '../../../base/thrown.js';
+import { hasReason } from '../../../client/core/history/history_calls.js';
 import { hasErrorCode } from '../../../client/errors.js';
-import type { SkerryClient } from '../../../client/index.js';
 import { toMapKey } from '../../../model/encoded_key.js';
 import {
   importBytesInFlightMax,
@@ -10,15 +11,17 @@ import {
   importSlowWriteMs,
   transferInFlightMax,
 } from '../limits.js';
+import type { DocumentWriter } from './document_writer.js';
 import type { ImportReport } from './import_report.js';
 import type { ImportedEntry } from './record_mapping.js';
+import { lineError } from './source_record.js';
 
 /**
  * Writes the entries of an import as fast as the cluster accepts them. The window of writes in flight grows
  * while they are fast, and is halved when they are slow or rejected, for example at a rate limit.
  */
 export class EntryWriter {
-  readonly #client: Pick<SkerryClient, 'set' | 'clusterTimeMs'>;
+  readonly #client: Pick<DocumentWriter, 'set' | 'clusterTimeMs'>;
   readonly #report: ImportReport;
   readonly #count: () => void;
   readonly #failures: unknown[] = [];
@@ -33,7 +36,7 @@ export class EntryWriter {
   #wake = (): void => undefined;
 
   /** `count` is called for each entry that was written. */
-  constructor(client: Pick<SkerryClient, 'set' | 'clusterTimeMs'>, report: ImportReport, count: () => void) {
+  constructor(client: Pick<DocumentWriter, 'set' | 'clusterTimeMs'>, report: ImportReport, count: () => void) {
     this.#client = client;
     this.#report = report;
     this.#count = count;
@@ -107,7 +110,9 @@ export class EntryWriter {
         await sleep(importRetryMs);
         return false;
       }
-      this.#failures.push(error);
+      // An index of a collection has refused the record.
+      const isInvalid = hasErrorCode(error, 'ALREADY_EXISTS', 'UNREADABLE') || hasReason(error, 'NOT_INDEXABLE');
+      this.#failures.push(isInvalid ? lineError(line, errorMessage(error)) : error);
     }
     return true;
   }

@@ -1,9 +1,11 @@
-import { deepStrictEqual, throws } from 'node:assert/strict';
+import { deepStrictEqual, rejects, throws } from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { inspect, isDeepStrictEqual } from 'node:util';
 import { must } from '../../../../src/base/assert.js';
-import type { Collection, Entry, Key, KeyPart, Kv } from '../../../../src/client/index.js';
+import { codecs, type Collection, type Entry, type Key, type KeyPart, type Kv } from '../../../../src/client/index.js';
+import { KeyCodec } from '../../../../src/client/kv/key_codec.js';
 import type { TestCluster } from '../../../../src/testing/index.js';
+import { DocumentWriter } from '../../../../src/tools/cli/import/document_writer.js';
 import { Draws, ids } from './draws.js';
 import { type Call, compareParts, MapModel } from './map_model.js';
 import { createSchema, defaultRole, type Features, type Id, type Library, type User, type Version } from './schemas.js';
@@ -15,7 +17,6 @@ const newerIndexes = {
   byBadge: { on: ['badge'], unique: true },
   byRole: { on: ['role'] },
   byNote: { on: ['note', 'email'] },
-  bySize: { on: ['size'] },
   byDates: { on: ['joined', 'seen'] },
 } as const;
 const indexesOf: Record<Version, Record<string, { on: readonly (keyof User)[]; unique?: boolean }>> = {
@@ -69,10 +70,6 @@ export class Trial {
   readonly #startMs: number;
   /** The entries that belong to neither place. */
   #neighbours: string[] = [];
-  /** Whether the older version has written to the collection in this step. */
-  #hasOlderWrite = false;
-  /** The documents that the older version has ever written. */
-  readonly #olderIds = new Set<Id>();
 
   constructor(cluster: TestCluster, kv: Kv, library: Library, seed: number) {
     this.#cluster = cluster;
@@ -153,11 +150,6 @@ export class Trial {
   }
 
   #apply(place: Place, call: Call): unknown {
-    const isWrite = call.name === 'clear' || writes.some((name) => name === call.name);
-    if (isWrite && place === 'users' && call.version === 'older') {
-      this.#hasOlderWrite = true;
-      if ('user' in call || 'id' in call) this.#olderIds.add('user' in call ? call.user.id : call.id);
-    }
     return this.#models[place].apply(call);
   }
 
@@ -202,11 +194,7 @@ export class Trial {
   async #passHour(): Promise<void> {
     this.history.push('an hour passes');
     await this.#cluster.advance(hourMs);
-    const before = [...this.#models.users.rows.keys()];
     for (const place of places) this.#models[place].passHour();
-    const leavesEntries = before.some((id) => !this.#models.users.rows.has(id) && this.#olderIds.has(id));
-    // The older version could not shorten the life of an entry for the newer default.
-    if (leavesEntries && this.features.defaults) deepStrictEqual((await this.#newest.collection.verify()).missing, 0);
   }
 
   /** Hands the key of an entry back to its source, and to a checked write of its own or another view. */
@@ -253,7 +241,7 @@ export class Trial {
     this.#neighbours = (await this.#readKeyspace()).neighbours;
   }
 
-  /** The manual restores a document with a plain write, followed by verify(). */
+  /** The manual restores a document with an import. */
   async #undoDelete(): Promise<void> {
     const { rows } = this.#models.users;
     const id = this.#draws.pick(ids);
@@ -263,8 +251,9 @@ export class Trial {
     const { collection } = this.#newest;
     const { value } = await this.#kv.get(['users', id]);
     await collection.delete(id);
-    await this.#kv.set(['users', id], value);
-    deepStrictEqual((await collection.verify()).violations, []);
+    await rejects(this.#kv.set(['users', id], value), /collection .*users/);
+    const stored = Buffer.from(JSON.stringify(value));
+    await new DocumentWriter(this.#kv).set(KeyCodec.whole.encode(['users', id]), stored, { tag: codecs.json.tag });
     rows.set(id, { ...row, expiresAtHour: null });
   }
 
@@ -274,7 +263,6 @@ export class Trial {
     if (place !== null) return this.#run(program, place, { name: 'clear', version: program.version });
     this.history.push('the cluster is cleared');
     await this.#cluster.clear();
-    this.#olderIds.clear();
     for (const one of places) this.#models[one].rows.clear();
     this.#neighbours = [];
     if (this.#draws.chance(0.5)) {
@@ -288,8 +276,6 @@ export class Trial {
   async #check(): Promise<void> {
     await Promise.all(this.#programs.flatMap((program) => places.map((place) => this.#checkReads(program, place))));
     for (const program of this.#programs) await this.#checkIndexes(program);
-    if (this.#hasOlderWrite) await this.#removeStale();
-    this.#hasOlderWrite = false;
     const before = await this.#readKeyspace();
     await Promise.all(places.map((place) => this.#updateNothing(place)));
     const [after, ...findings] = await Promise.all([
@@ -299,13 +285,6 @@ export class Trial {
     deepStrictEqual(after.documents, before.documents, 'update(id, (old) => old) has changed a stored value');
     deepStrictEqual(after.neighbours, this.#neighbours, 'another key has changed');
     for (const found of findings) this.#compare(found, { missing: 0, stale: 0, violations: [] }, 'verify()');
-  }
-
-  /** The older version cannot remove the entry for the newer default of `role`. Lookups skip it. */
-  async #removeStale(): Promise<void> {
-    if (!this.features.defaults) return;
-    const { missing, violations } = await this.#newest.collection.verify();
-    deepStrictEqual([missing, violations], [0, []]);
   }
 
   async #checkReads(program: Program, place: Place): Promise<void> {

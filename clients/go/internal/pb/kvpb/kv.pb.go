@@ -137,12 +137,13 @@ type Mutation struct {
 	//	*Mutation_Touch
 	//	*Mutation_FoldKeepingExpiry
 	//	*Mutation_SetKeepingExpiry
-	Op            isMutation_Op `protobuf_oneof:"op"`
-	ExpireInMs    uint64        `protobuf:"varint,8,opt,name=expire_in_ms,json=expireInMs,proto3" json:"expire_in_ms,omitempty"`
-	Tag           uint32        `protobuf:"varint,9,opt,name=tag,proto3" json:"tag,omitempty"`
-	ExpiresAtMs   uint64        `protobuf:"varint,10,opt,name=expires_at_ms,json=expiresAtMs,proto3" json:"expires_at_ms,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Op               isMutation_Op `protobuf_oneof:"op"`
+	ExpireInMs       uint64        `protobuf:"varint,8,opt,name=expire_in_ms,json=expireInMs,proto3" json:"expire_in_ms,omitempty"`
+	Tag              uint32        `protobuf:"varint,9,opt,name=tag,proto3" json:"tag,omitempty"`
+	ExpiresAtMs      uint64        `protobuf:"varint,10,opt,name=expires_at_ms,json=expiresAtMs,proto3" json:"expires_at_ms,omitempty"`
+	MaintainsIndexes *bool         `protobuf:"varint,13,opt,name=maintains_indexes,json=maintainsIndexes,proto3,oneof" json:"maintains_indexes,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *Mutation) Reset() {
@@ -271,6 +272,13 @@ func (x *Mutation) GetExpiresAtMs() uint64 {
 		return x.ExpiresAtMs
 	}
 	return 0
+}
+
+func (x *Mutation) GetMaintainsIndexes() bool {
+	if x != nil && x.MaintainsIndexes != nil {
+		return *x.MaintainsIndexes
+	}
+	return false
 }
 
 type isMutation_Op interface {
@@ -1271,7 +1279,7 @@ var File_skerry_go_v1_kv_proto protoreflect.FileDescriptor
 
 const file_skerry_go_v1_kv_proto_rawDesc = "" +
 	"\n" +
-	"\x15skerry_go/v1/kv.proto\x12\fskerry_go.v1\x1a\x18skerry_go/v1/error.proto\"\x85\x03\n" +
+	"\x15skerry_go/v1/kv.proto\x12\fskerry_go.v1\x1a\x18skerry_go/v1/error.proto\"\xcd\x03\n" +
 	"\bMutation\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x12\n" +
 	"\x03set\x18\x02 \x01(\fH\x00R\x03set\x12\x18\n" +
@@ -1285,8 +1293,10 @@ const file_skerry_go_v1_kv_proto_rawDesc = "" +
 	"expireInMs\x12\x10\n" +
 	"\x03tag\x18\t \x01(\rR\x03tag\x12\"\n" +
 	"\rexpires_at_ms\x18\n" +
-	" \x01(\x04R\vexpiresAtMsB\x04\n" +
-	"\x02op\"G\n" +
+	" \x01(\x04R\vexpiresAtMs\x120\n" +
+	"\x11maintains_indexes\x18\r \x01(\bH\x01R\x10maintainsIndexes\x88\x01\x01B\x04\n" +
+	"\x02opB\x14\n" +
+	"\x12_maintains_indexes\"G\n" +
 	"\x04Fold\x12%\n" +
 	"\x02by\x18\x01 \x01(\x0e2\x15.skerry_go.v1.FoldingR\x02by\x12\x18\n" +
 	"\aoperand\x18\x02 \x01(\fR\aoperand\"5\n" +

@@ -285,6 +285,18 @@ class ClusterVersion(_message.Message):
     required: int
     def __init__(self, active: _Optional[int] = ..., required: _Optional[int] = ...) -> None: ...
 
+class CollectionGuard(_message.Message):
+    __slots__ = ("prefix", "start_key", "end_key", "definition_key")
+    PREFIX_FIELD_NUMBER: _ClassVar[int]
+    START_KEY_FIELD_NUMBER: _ClassVar[int]
+    END_KEY_FIELD_NUMBER: _ClassVar[int]
+    DEFINITION_KEY_FIELD_NUMBER: _ClassVar[int]
+    prefix: bytes
+    start_key: bytes
+    end_key: bytes
+    definition_key: bytes
+    def __init__(self, prefix: _Optional[bytes] = ..., start_key: _Optional[bytes] = ..., end_key: _Optional[bytes] = ..., definition_key: _Optional[bytes] = ...) -> None: ...
+
 class CommitMember(_message.Message):
     __slots__ = ("session_id", "sequence", "acked_below", "is_recent", "operands", "positions", "omits_results")
     SESSION_ID_FIELD_NUMBER: _ClassVar[int]
@@ -566,7 +578,7 @@ class GroupWriters(_message.Message):
     def __init__(self, keys: _Optional[_Iterable[_Union[KeyWriters, _Mapping]]] = ...) -> None: ...
 
 class HistoryOp(_message.Message):
-    __slots__ = ("start_key", "end_key", "prefix", "status", "close", "read", "set_retention", "hold", "release", "mirror", "start_timeline")
+    __slots__ = ("start_key", "end_key", "prefix", "status", "close", "read", "set_retention", "hold", "release", "mirror", "start_timeline", "guard")
     START_KEY_FIELD_NUMBER: _ClassVar[int]
     END_KEY_FIELD_NUMBER: _ClassVar[int]
     PREFIX_FIELD_NUMBER: _ClassVar[int]
@@ -578,6 +590,7 @@ class HistoryOp(_message.Message):
     RELEASE_FIELD_NUMBER: _ClassVar[int]
     MIRROR_FIELD_NUMBER: _ClassVar[int]
     START_TIMELINE_FIELD_NUMBER: _ClassVar[int]
+    GUARD_FIELD_NUMBER: _ClassVar[int]
     start_key: bytes
     end_key: bytes
     prefix: bytes
@@ -589,7 +602,8 @@ class HistoryOp(_message.Message):
     release: str
     mirror: MirrorCommand
     start_timeline: ShardPosition
-    def __init__(self, start_key: _Optional[bytes] = ..., end_key: _Optional[bytes] = ..., prefix: _Optional[bytes] = ..., status: _Optional[bool] = ..., close: _Optional[int] = ..., read: _Optional[_Union[ReadChanges, _Mapping]] = ..., set_retention: _Optional[int] = ..., hold: _Optional[_Union[TakeHold, _Mapping]] = ..., release: _Optional[str] = ..., mirror: _Optional[_Union[MirrorCommand, _Mapping]] = ..., start_timeline: _Optional[_Union[ShardPosition, _Mapping]] = ...) -> None: ...
+    guard: CollectionGuard
+    def __init__(self, start_key: _Optional[bytes] = ..., end_key: _Optional[bytes] = ..., prefix: _Optional[bytes] = ..., status: _Optional[bool] = ..., close: _Optional[int] = ..., read: _Optional[_Union[ReadChanges, _Mapping]] = ..., set_retention: _Optional[int] = ..., hold: _Optional[_Union[TakeHold, _Mapping]] = ..., release: _Optional[str] = ..., mirror: _Optional[_Union[MirrorCommand, _Mapping]] = ..., start_timeline: _Optional[_Union[ShardPosition, _Mapping]] = ..., guard: _Optional[_Union[CollectionGuard, _Mapping]] = ...) -> None: ...
 
 class HistoryResult(_message.Message):
     __slots__ = ("shard_id", "end_key", "revision", "time_ms", "log_from", "retain_ms", "holds", "changes", "resolved", "position", "more", "mirror", "restored_at_ms", "recovered_up_to", "has_timelines", "timelines")
@@ -922,7 +936,7 @@ class MirrorRecord(_message.Message):
     def __init__(self, claim: _Optional[_Union[MirrorClaim, _Mapping]] = ..., sequence: _Optional[int] = ..., role: _Optional[_Union[MirrorRole, str]] = ..., peer: _Optional[_Union[MirrorPeer, _Mapping]] = ..., cursor: _Optional[int] = ..., complete_at_ms: _Optional[int] = ..., copy_from: _Optional[bytes] = ..., consistent_at: _Optional[int] = ..., source_revision: _Optional[int] = ..., source_time_ms: _Optional[int] = ..., retain_ms: _Optional[int] = ..., promoted_at: _Optional[int] = ..., is_lossless: _Optional[bool] = ..., is_damaged: _Optional[bool] = ..., is_handed_over: _Optional[bool] = ..., lineage: _Optional[_Union[MirrorLineage, _Mapping]] = ...) -> None: ...
 
 class Mutation(_message.Message):
-    __slots__ = ("key", "set", "delete", "compare_and_swap", "delete_range", "fold", "touch", "fold_keeping_expiry", "set_keeping_expiry", "expire_in_ms", "tag", "expires_at_ms")
+    __slots__ = ("key", "set", "delete", "compare_and_swap", "delete_range", "fold", "touch", "fold_keeping_expiry", "set_keeping_expiry", "expire_in_ms", "tag", "expires_at_ms", "maintains_indexes")
     KEY_FIELD_NUMBER: _ClassVar[int]
     SET_FIELD_NUMBER: _ClassVar[int]
     DELETE_FIELD_NUMBER: _ClassVar[int]
@@ -935,6 +949,7 @@ class Mutation(_message.Message):
     EXPIRE_IN_MS_FIELD_NUMBER: _ClassVar[int]
     TAG_FIELD_NUMBER: _ClassVar[int]
     EXPIRES_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    MAINTAINS_INDEXES_FIELD_NUMBER: _ClassVar[int]
     key: bytes
     set: bytes
     delete: bool
@@ -947,7 +962,8 @@ class Mutation(_message.Message):
     expire_in_ms: int
     tag: int
     expires_at_ms: int
-    def __init__(self, key: _Optional[bytes] = ..., set: _Optional[bytes] = ..., delete: _Optional[bool] = ..., compare_and_swap: _Optional[_Union[Swap, _Mapping]] = ..., delete_range: _Optional[bytes] = ..., fold: _Optional[_Union[Fold, _Mapping]] = ..., touch: _Optional[bool] = ..., fold_keeping_expiry: _Optional[_Union[Fold, _Mapping]] = ..., set_keeping_expiry: _Optional[bytes] = ..., expire_in_ms: _Optional[int] = ..., tag: _Optional[int] = ..., expires_at_ms: _Optional[int] = ...) -> None: ...
+    maintains_indexes: bool
+    def __init__(self, key: _Optional[bytes] = ..., set: _Optional[bytes] = ..., delete: _Optional[bool] = ..., compare_and_swap: _Optional[_Union[Swap, _Mapping]] = ..., delete_range: _Optional[bytes] = ..., fold: _Optional[_Union[Fold, _Mapping]] = ..., touch: _Optional[bool] = ..., fold_keeping_expiry: _Optional[_Union[Fold, _Mapping]] = ..., set_keeping_expiry: _Optional[bytes] = ..., expire_in_ms: _Optional[int] = ..., tag: _Optional[int] = ..., expires_at_ms: _Optional[int] = ..., maintains_indexes: _Optional[bool] = ...) -> None: ...
 
 class NotLeader(_message.Message):
     __slots__ = ("shard_id", "leader_replica_id", "leader_store_id", "term")
