@@ -118,7 +118,7 @@ export const jobs = {
   },
   clients: {
     subject: 'Concurrent workloads of the JavaScript, Go and Python clients',
-    files: below('clients', 'bank histories mixed'),
+    files: below('clients', 'bank collections histories mixed'),
     covers: entryPoints,
   },
   embedded: {

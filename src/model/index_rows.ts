@@ -8,7 +8,7 @@ import { decodeKey, type KeySpan } from './encoded_key.js';
 export const indexRowsSuffix = '#indexes';
 
 const suffix = Buffer.from(indexRowsSuffix);
-const tupleTag = 0xf9;
+export const tupleTag = 0xf9;
 const separator = 1;
 const [bytesCode, stringCode, numberCode, bigintCode] = [1, 2, 3, 4];
 const numberBytes = 8;
@@ -44,19 +44,24 @@ export function findIndexSpan(partitioning: number, key: Buffer): KeySpan | null
 /** Returns the offset after the text of the first string part with the suffix. The key may be incomplete. */
 function findIndexPartEnd(key: Buffer): number | null {
   if (key[0] !== tupleTag) return null;
-  let at = 1;
-  while (at < key.length) {
-    const code = key[at++];
-    if (code === stringCode || code === bytesCode) {
-      const start = at;
-      while (at < key.length && (key[at] !== 0 || key[at + 1] === 0xff)) at++;
-      if (code === stringCode && at - start >= suffix.length && hasSuffixBefore(key, at)) return at;
-      at++;
-    } else if (code === numberCode) at += numberBytes;
-    else if (code === bigintCode) at += 1 + Math.abs((key[at] ?? bigintZero) - bigintZero);
-    if (key[at++] !== separator) return null;
+  for (let start = 1; start < key.length;) {
+    const end = skipTuplePart(key, start);
+    if (key[start] === stringCode && end - start - 2 >= suffix.length && hasSuffixBefore(key, end - 1)) return end - 1;
+    if (key[end] !== separator) return null;
+    start = end + 1;
   }
   return null;
+}
+
+/** Returns the end of the part that begins at an offset. It is beyond the key if the part is incomplete. */
+export function skipTuplePart(key: Buffer, start: number): number {
+  const code = key[start];
+  let at = start + 1;
+  if (code === numberCode) return at + numberBytes;
+  if (code === bigintCode) return at + 1 + Math.abs((key[at] ?? bigintZero) - bigintZero);
+  if (code !== stringCode && code !== bytesCode) return at;
+  while (at < key.length && (key[at] !== 0 || key[at + 1] === 0xff)) at++;
+  return at + 1;
 }
 
 /** Most parts differ in the first byte, where a loop is cheaper than a native call. */

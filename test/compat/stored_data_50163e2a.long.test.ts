@@ -1,5 +1,5 @@
 import t from 'tap';
-import { collectionFixture } from './support/collection_fixture.js';
+import { bypassedCollectionFixture, collectionFixture } from './support/collection_fixture.js';
 import { dropFixture } from './support/drop_fixture.js';
 import { checkEmbeddedDirectory } from './support/embedded_directory.js';
 import { backupFixtures, historyFixture } from './support/history_fixtures.js';
@@ -28,6 +28,7 @@ const newFixtures = [
   groupCommitFixture,
   locationFixture,
   collectionFixture,
+  bypassedCollectionFixture,
   requestIdFixture,
 ];
 

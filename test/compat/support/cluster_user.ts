@@ -103,5 +103,7 @@ export interface Fixture {
   readonly notInBackup?: true;
   /** The check consumes the data, so it can run only once in a cluster. */
   readonly consumed?: true;
+  /** The current client converts the data, after which the released one must refuse it. */
+  readonly converted?: true;
   create(user: ClusterUser): Promise<Check>;
 }

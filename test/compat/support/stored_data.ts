@@ -5,7 +5,7 @@ import { must } from '../../../src/base/assert.js';
 import { packageRoot } from '../../../src/base/package_root.js';
 import { supportedVersions } from '../../../src/model/cluster_version.js';
 import { clusterFor } from '../../cluster/support.js';
-import { assertMatch } from '../../support/assertions.js';
+import { assertMatch, assertRejects } from '../../support/assertions.js';
 import { ClusterUser, type Fixture } from './cluster_user.js';
 import { pollCommand } from './command.js';
 import { crashFixtures } from './crash_fixtures.js';
@@ -54,6 +54,12 @@ export async function checkStoredData(t: Test, { release, stores, newFixtures }:
   await source.create(crashFixtures);
   await source.restart('SIGKILL', packageRoot);
 
+  if (release === previousRelease) {
+    await t.test('the released client uses what the current one has not converted yet', async (t) => {
+      await source.verify(t, await source.openUser(t, released), ({ converted }) => converted === true);
+    });
+  }
+
   await t.test('the current client reads it from the current servers', async (t) => {
     const user = await source.openUser(t, packageRoot);
     await user.command.waitUntilHealthy();
@@ -68,7 +74,9 @@ export async function checkStoredData(t: Test, { release, stores, newFixtures }:
 
   const checkReleasedUser = async (t: Test): Promise<void> => {
     const user = await source.openUser(t, released);
-    await source.verify(t, user, ({ consumed }) => consumed !== true);
+    await source.verify(t, user, ({ consumed, converted }) => consumed !== true && converted !== true);
+    const refusal = { message: /upgrade the client/, details: { reason: 'UNKNOWN_LAYOUT' } };
+    await assertRejects(t, (await user.kv('documents')).collection('members', { key: 'id' }), refusal);
     const kv = await user.kv();
     const watch = kv.watch('a/watched');
     await watch.next();

@@ -1,4 +1,5 @@
 import { scanRowsMax } from '../../../base/limits.js';
+import { indexRowsSuffix } from '../../../model/index_rows.js';
 import { revisionText } from '../../../net/wire/row_codec.js';
 import {
   checkOptionNames,
@@ -41,7 +42,6 @@ import {
 } from './ids.js';
 import { CollectionIndex } from './index_reader.js';
 import { readField } from './index_values.js';
-import { layoutSuffix } from './layout.js';
 import { getDocument, getDocuments } from './lookups.js';
 import { rethrowWithoutCallback } from './timeouts.js';
 import { touchDocument } from './touch.js';
@@ -72,8 +72,8 @@ export async function openCollection<T, Id extends KeyPart, Indexes extends AnyI
   options: CollectionOptions<T, string, Indexes, In>,
 ): Promise<Collection<T, Id, Indexes, In>> {
   const isText: boolean = typeof name === 'string';
-  if (!isText || name === '' || name.endsWith(layoutSuffix)) {
-    const message = `the name of a collection must be a string that is not empty and does not end in ${layoutSuffix}`;
+  if (!isText || name === '' || name.endsWith(indexRowsSuffix)) {
+    const message = `the name of a collection must be a string that is not empty and does not end in ${indexRowsSuffix}`;
     throw invalidArgument('name', 'MALFORMED', message);
   }
   checkOptions(options, openOptionNames);

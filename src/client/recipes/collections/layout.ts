@@ -1,12 +1,11 @@
 import { expireInMsMax, transactionLifetimeMsMax } from '../../../base/limits.js';
+import { indexRowsSuffix } from '../../../model/index_rows.js';
 import type { DecodedRow } from '../../../net/wire/row_codec.js';
 import { hasErrorCode, invalidArgument, SkerryError } from '../../errors.js';
 import { decodeEntry, type Scope } from '../../kv/entry.js';
 import { type Key, KeyCodec, type KeyPart, toParts } from '../../kv/key_codec.js';
 import { describeIndex, type FieldDefaults, findWriteDefaults, type StoredIndex } from './definition.js';
 import { decodeDefault, readField, toKeyPart } from './index_values.js';
-
-export const layoutSuffix = '#indexes';
 
 /** Each shard computes its own expiry during a commit, and an index entry must outlive its document. */
 const expiryGraceMs = 2 * transactionLifetimeMsMax;
@@ -26,7 +25,7 @@ export class CollectionLayout {
   constructor(parent: Scope, name: string) {
     this.name = name;
     this.documents = { ...parent, keys: parent.keys.at([name]).flat };
-    this.keys = parent.keys.at([name + layoutSuffix]);
+    this.keys = parent.keys.at([name + indexRowsSuffix]);
     this.#stored = { ...this.documents, values: parent.values.withoutSchema };
   }
 
