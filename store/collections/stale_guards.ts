@@ -1,7 +1,7 @@
 import { decodeKey } from '../../src/model/encoded_key.js';
 import { isWritable } from '../../src/model/mirror_state.js';
 import { serverIsBusy } from '../../src/model/wire_errors.js';
-import { findGuardedPrefix } from '../../src/net/wire/collection_rows.js';
+import { readIndexedDefinition } from '../../src/net/wire/collection_rows.js';
 import type { Command } from '../../src/net/wire/entry_codec.js';
 import { decodeValueResult, OpKind } from '../../src/net/wire/kv_codec.js';
 import { decodeRow } from '../../src/net/wire/row_codec.js';
@@ -63,7 +63,7 @@ export class StaleGuards {
       const key = decodeKey(partitioning, fromGuardKey(definitionKey));
       const response = await callLeader(this.#options, leaderStoreId, { shardId, kind: OpKind.get, body: key });
       const row = decodeValueResult(response);
-      if (call.isDone || (row !== null && findGuardedPrefix(key, decodeRow(row).value) !== null)) return;
+      if (call.isDone || (row !== null && readIndexedDefinition(key, decodeRow(row).value) !== null)) return;
       const command = { $case: 'liftGuard', value: { prefix: fromGuardKey(prefix), slot } } as const;
       const { status } = await new Promise<{ status: string }>((done) => proposeAdmin(call.group, command, done));
       if (status !== 'applied') throw new Error('the guard was not lifted');

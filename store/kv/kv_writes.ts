@@ -143,7 +143,8 @@ export class KvWrites {
   }
 
   #finishRun(call: KvCall, write: ShardWrite, following: readonly Command[], results: readonly WriteOutcome[]): void {
-    const outcomes = isPlainRun(write, following) ? [] : finalOutcomes(results);
+    const isPlain = isPlainRun(write, following) && results.every(({ kind }) => kind !== 'guarded');
+    const outcomes = isPlain ? [] : finalOutcomes(results);
     if (outcomes.length > 0) {
       for (const { kind } of outcomes)
         if (kind === 'conflict') this.#context.meter.countConflict(call.machine, call.key);
@@ -235,8 +236,11 @@ function counterError({ reason, key }: Extract<WriteOutcome, { kind: 'counterFai
 
 /** Encodes the outcome of one write of a run. */
 function toRunEntry(outcome: FinalOutcome): WireResult {
-  if (outcome.kind === 'counterFailed')
-    return { id: 0, kind: ResultKind.error, body: encodeErrorResult(counterError(outcome)) };
+  if (outcome.kind === 'counterFailed' || outcome.kind === 'guarded') {
+    const error =
+      outcome.kind === 'guarded' ? indexedDocumentError(outcome.prefix, outcome.key) : counterError(outcome);
+    return { id: 0, kind: ResultKind.error, body: encodeErrorResult(error) };
+  }
   const body = outcome.kind === 'written' ? encodeApplied(outcome) : encodeConflict(outcome);
   return { id: 0, kind: ResultKind.write, body };
 }

@@ -69,15 +69,17 @@ function isPlain({ command, mutations, checkKeys }: ShardWrite): boolean {
   return mutations.length === 1 && mutations[0]?.kind !== 'fold' && checkKeys.length === 0 && command.report !== true;
 }
 
+const finalKinds = ['written', 'conflict', 'counterFailed', 'guarded'] as const;
+
 /** An outcome that is final. The client sends a write with any other outcome again. */
-export type FinalOutcome = Extract<WriteOutcome, { kind: 'written' | 'conflict' | 'counterFailed' }>;
+export type FinalOutcome = Extract<WriteOutcome, { kind: (typeof finalKinds)[number] }>;
 
 /** Returns the outcomes of a run up to the first one that is not final. */
 export function finalOutcomes(outcomes: readonly WriteOutcome[]): FinalOutcome[] {
   const final: FinalOutcome[] = [];
   for (const outcome of outcomes) {
-    if (outcome.kind !== 'written' && outcome.kind !== 'conflict' && outcome.kind !== 'counterFailed') break;
-    final.push(outcome);
+    if (!(finalKinds as readonly string[]).includes(outcome.kind)) break;
+    final.push(outcome as FinalOutcome);
   }
   return final;
 }

@@ -15,15 +15,15 @@ export function toDefinitionKey(prefix: Buffer): Buffer {
   return Buffer.concat([prefix.subarray(0, -nameEnd.length), definitionEnd]);
 }
 
-/** Returns the prefix of the documents if this row is the definition of a collection that needs a guard. */
-export function findGuardedPrefix(key: Buffer, value: Buffer): Buffer | null {
+/** Returns null unless a row is the definition of a collection that needs a guard. */
+export function readIndexedDefinition(key: Buffer, value: Buffer): { prefix: Buffer; isGuarded: boolean } | null {
   const end = key.length - definitionEnd.length;
   if (key[0] !== tupleTag || end <= 0 || !hasPrefix(key.subarray(end), definitionEnd)) return null;
   try {
-    const { version, indexes } = JSON.parse(value.toString()) as { version: number; indexes: unknown[] };
-    return version >= guardedLayoutVersion && indexes.length > 0
-      ? Buffer.concat([key.subarray(0, end), nameEnd])
-      : null;
+    const stored = JSON.parse(value.toString()) as { version: number; indexes: unknown[]; isGuarded?: boolean };
+    const prefix = Buffer.concat([key.subarray(0, end), nameEnd]);
+    const isIndexed = stored.version >= guardedLayoutVersion && stored.indexes.length > 0;
+    return isIndexed ? { prefix, isGuarded: stored.isGuarded === true } : null;
   } catch {
     // Any program can write such a key.
     return null;

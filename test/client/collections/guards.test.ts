@@ -93,6 +93,17 @@ for (const [kind, world] of Object.entries({ ordered, hashed })) {
   });
 }
 
+await ordered.test(t, 'the writes that are sent together with a rejected one are applied once', async (t, kv) => {
+  await kv.at('run').collection('users', options);
+  const counter = ['run', 'counter'];
+  const writes = Array.from({ length: 12 }, (_, at) => {
+    const write = kv.atomic().sum(counter, 1);
+    return isRejected((at % 3 === 1 ? write.set(['run', 'users', 1], {}) : write).commit());
+  });
+  t.equal((await Promise.all(writes)).filter(Boolean).length, 4);
+  t.equal((await kv.get(counter)).value, 8n);
+});
+
 await ordered.test(t, 'a deleted tenant leaves no guard behind', async (t, kv) => {
   const countGuards = (): number =>
     ordered.shardIds().reduce((sum, id) => {

@@ -291,6 +291,7 @@ await world.test(t, 'layout 1 opens with the values that its schema read, and ke
     { role: [] },
   ];
   for (const [id, fields] of documents.entries()) await kv.set(['old', id], { id, ...fields }, { expireIn: 3_600_000 });
+  await kv.collection('old', { key: 'id' });
   const users = await kv.collection('old', { schema: newer, key: 'id', indexes, build: false });
   const ada = [0, 1].map((id) => ({ id, name: 'ada', cents: id + 1, role: 'member' }));
   t.strictSame(await listValues(users.index('byName').list({ prefix: ['ada'] })), ada);
@@ -305,4 +306,14 @@ await world.test(t, 'layout 1 opens with the values that its schema read, and ke
   await assertRejects(t, users.set({ id: 5, name: 'ada' }), { details: { key: [1] } });
   t.strictSame((await users.index('byName').get(['Ada'])).key, [1]);
   t.equal((await users.index('byName').get(['cy'])).value, null);
+});
+
+await world.test(t, 'the conversion of layout 1 never stores a fallback', async (t, kv) => {
+  const stored = [{ name: 'byRole', on: ['role'], unique: false, id: 1, state: 'ready' }];
+  await kv.set(['lossy#indexes', 0], { version: 1, key: 'id', indexes: stored, nextId: 2, dropped: [] });
+  await kv.set(['lossy', 1], { id: 1, role: 'owner' });
+  const schema = z.object({ id: z.number(), role: z.enum(['member']).catch('member') });
+  const users = await kv.collection('lossy', { schema, key: 'id', indexes: { byRole: indexes.byRole } });
+  await assertRejects(t, users.get(1), changed);
+  t.strictSame((await kv.get(['lossy', 1])).value, { id: 1, role: 'owner' });
 });

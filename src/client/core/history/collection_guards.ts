@@ -1,6 +1,8 @@
-import { findGuardedPrefix, toDefinitionKey } from '../../../net/wire/collection_rows.js';
+import { readIndexedDefinition, toDefinitionKey } from '../../../net/wire/collection_rows.js';
+import { collectionGuardVersion } from '../../../model/cluster_version.js';
 import { noKey } from '../../../model/encoded_key.js';
 import { must } from '../../../base/assert.js';
+import { SkerryError } from '../../errors.js';
 import type { OperationOptions } from '../arguments.js';
 import { forEachBounded } from '../bounded.js';
 import { toTimeLimits } from '../call.js';
@@ -34,6 +36,13 @@ export async function guardCopies(
   writes: readonly { readonly key: Buffer; readonly value?: unknown }[],
   options: OperationOptions,
 ): Promise<void> {
-  const prefixes = writes.flatMap(({ key, value }) => (Buffer.isBuffer(value) && findGuardedPrefix(key, value)) || []);
-  await forEachBounded(prefixes, shardCallsMax, async (prefix) => void (await addGuard(core, prefix, options)));
+  const definitions = writes.flatMap(({ key, value }) =>
+    Buffer.isBuffer(value) ? (readIndexedDefinition(key, value) ?? []) : [],
+  );
+  await forEachBounded(definitions, shardCallsMax, async ({ prefix, isGuarded }) => {
+    // Otherwise the next collection() adds the guard.
+    if (!isGuarded || (await addGuard(core, prefix, options))) return;
+    const message = `the data has collections that need cluster version ${collectionGuardVersion}: finish the upgrade of this cluster`;
+    throw new SkerryError('FAILED_PRECONDITION', message, { details: { reason: 'VERSION_UNSUPPORTED' } });
+  });
 }

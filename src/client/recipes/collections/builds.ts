@@ -8,6 +8,7 @@ import type { Key } from '../../kv/key_codec.js';
 import { type Extent, findExtent, listBatch, type PassPosition, start } from './batches.js';
 import { type CollectionCatalog, toComplete } from './catalog.js';
 import { type CollectionDefinition, replaceIndex, type StoredIndex, withEmptyIndex } from './definition.js';
+import { normalizeDocuments } from './normalize.js';
 import type { BuildOptions, IndexViolation } from './types.js';
 import { addMissing, type Batch, type Findings, runBatch, violationsMax } from './missing_entries.js';
 
@@ -26,6 +27,7 @@ export async function openIndexes(
   try {
     let definition = await catalog.register(options);
     if (definition.isGuarded !== true && definition.indexes.length > 0) definition = await catalog.guard(options);
+    definition = await normalizeDocuments(catalog, definition, options);
     // Programs rely on an inherited or a ready index, although they may never build one.
     const isDue = ({ name, state, isInherited = false }: StoredIndex): boolean =>
       isInherited || (build && (state === 'ready' || declared.includes(name)));
@@ -96,12 +98,11 @@ async function runPass(
     if (violations.push(...value.violations) > 0) own = value.position;
     onProgress?.({ index: index.name, documents: value.position.documents });
   }
-  const [first] = violations;
-  if (first === undefined) return;
+  if (violations.length === 0) return;
   const changed = await catalog.change(options, (old) => {
     if (!isCurrent(old)) return old;
     if (index.isInherited === true) {
-      return withEmptyIndex(old, { ...catalog.find(old, first.index), isInherited: true, hasDuplicates: true });
+      return withEmptyIndex(old, { ...index, hasDuplicates: true });
     }
     // A new index is dropped, and one that is in use goes without the new default.
     return replaceIndex(old, index.id, index.state === 'ready' ? { ...index, pass: undefined } : null);
@@ -112,12 +113,12 @@ async function runPass(
 
 /** Returns null at the end. */
 async function buildBatch(
-  context: Batch,
+  { definition, ...context }: Batch & { readonly definition: CollectionDefinition },
   passId: number,
   extent: Extent,
   own: PassPosition | null,
 ): Promise<(Pick<Findings, 'violations'> & { readonly position: PassPosition }) | null> {
-  const { catalog, transaction, definition, index } = context;
+  const { catalog, transaction, index } = context;
   const key = catalog.progressKey(passId);
   const stored = await transaction.getEntry(key);
   const from = own ?? (stored === null ? start : (codecs.json.decode(stored.value) as PassPosition));

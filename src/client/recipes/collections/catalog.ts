@@ -17,7 +17,7 @@ import {
   replaceIndex,
   type StoredIndex,
   withDeclared,
-  withGuard,
+  withRecheck,
 } from './definition.js';
 import { DocumentCodec } from './document_codec.js';
 import type { LookupSource } from './index_count.js';
@@ -209,9 +209,10 @@ export class CollectionCatalog {
     return this.#commit(options, async (transaction) => {
       const row = await transaction.getEntry(this.key);
       // A deleted collection gets back the indexes of other programs too.
-      const indexes = this.#last.indexes.map((one) => ({ ...one, state: 'building' as const }));
+      const reset = { state: 'building', isInherited: undefined, hasDuplicates: undefined } as const;
+      const indexes = this.#last.indexes.map((one) => ({ ...one, ...reset }));
       const old = row === null ? null : this.#decode(row);
-      const empty = (): CollectionDefinition => ({ ...withGuard({ ...this.#last, indexes }), isGuarded: false });
+      const empty = (): CollectionDefinition => ({ ...withRecheck({ ...this.#last, indexes }), isGuarded: false });
       return { old, next: this.#withDeclared(old ?? { ...empty(), incarnation }) };
     });
   }
@@ -221,7 +222,7 @@ export class CollectionCatalog {
     const { client, keys } = this.layout.documents;
     return this.change(options, async (old) => {
       if (old.indexes.length === 0 || !(await client.addGuard(keys.encodePrefix([]), options))) return old;
-      return old.isGuarded === true ? old : withGuard(old);
+      return old.isGuarded === true ? old : { ...withRecheck(old), isGuarded: true };
     });
   }
 

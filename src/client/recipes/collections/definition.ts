@@ -26,6 +26,8 @@ export interface StoredIndex extends IndexStatus {
   readonly isInherited?: boolean | undefined;
   /** Such a pass has found duplicates. The entries are then those of an index that is not unique. */
   readonly hasDuplicates?: boolean | undefined;
+  /** The index is from layout 1, and no schema has normalized its documents yet (normalize.ts). */
+  readonly awaitsSchema?: boolean | undefined;
   /** Only in layout 1. Each id names the keys that served one schema. */
   readonly readings?: readonly { readonly id: number }[] | undefined;
 }
@@ -97,14 +99,14 @@ export function withEmptyIndex(old: CollectionDefinition, index: StoredIndex): C
   return { ...replaceIndex(old, index.id, empty), nextId: id + 1 };
 }
 
-/** Plain writes may have bypassed any index until the guard was added. */
-export function withGuard(old: CollectionDefinition): CollectionDefinition {
+/** Starts a pass of every index, because writes may have bypassed them. */
+export function withRecheck(old: CollectionDefinition): CollectionDefinition {
   let definition = old;
   for (const index of old.indexes) {
     const isInherited = index.isInherited === true || index.state === 'ready';
     definition = withPass(definition, { ...index, isInherited }, findWriteDefaults(index));
   }
-  return { ...definition, isGuarded: true };
+  return definition;
 }
 
 /** The entries of layout 1 depend on schemas, so its indexes are built again. */
@@ -112,7 +114,7 @@ function migrate(old: CollectionDefinition): CollectionDefinition {
   const dropped = [...old.dropped, ...old.indexes.flatMap(({ readings = [] }) => readings.map(({ id }) => id))];
   let definition: CollectionDefinition = { ...old, version: layoutVersion, dropped };
   for (const index of old.indexes) {
-    definition = withEmptyIndex(definition, { ...index, isInherited: index.state === 'ready' });
+    definition = withEmptyIndex(definition, { ...index, isInherited: index.state === 'ready', awaitsSchema: true });
   }
   return definition;
 }

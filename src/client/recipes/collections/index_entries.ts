@@ -5,6 +5,7 @@ import { SkerryError } from '../../errors.js';
 import { Atomic, type CounterExpiry, toExpiryOptions } from '../../kv/atomic.js';
 import { codecs } from '../../kv/codecs.js';
 import { type Key, type KeyCodec, toParts } from '../../kv/key_codec.js';
+import { stateError } from './catalog.js';
 import type { CollectionDefinition, StoredIndex } from './definition.js';
 import {
   type CollectionLayout,
@@ -24,6 +25,8 @@ export interface Replacement {
   readonly old: DecodedRow | null;
   /** Null deletes the document. */
   readonly row: DecodedRow | null;
+  /** If true, a duplicate gets no entry instead of an error. A pass must follow. */
+  readonly mayRepeat?: boolean;
 }
 
 interface EntryChange {
@@ -65,7 +68,7 @@ async function planEntry(
   layout: CollectionLayout,
   raw: RawTransaction,
   index: StoredIndex,
-  { key, row, old }: Replacement,
+  { key, row, old, mayRepeat = false }: Replacement,
 ): Promise<EntryChange> {
   const added = layout.encodeEntryKey(index, key, row);
   // An unreadable document can still be replaced. Lookups skip any entry that it leaves behind.
@@ -75,13 +78,25 @@ async function planEntry(
   const isOwn = async (entryKey: Buffer): Promise<boolean> =>
     !isExclusive(index) || (await raw.getEntry(entryKey))?.value.equals(encodeReference(key)) === true;
   const removed = before !== null && !isKept && (await isOwn(before)) ? before : null;
-  // The duplicates that an index has inherited may stay, and its pass may produce more by normalizing.
-  const mayRepeat = index.hasDuplicates === true && (isKept || index.state === 'building');
-  const owner = added === null || mayRepeat ? null : await findOwner(layout, raw, index, key, added);
+  if (
+    added !== null &&
+    !isKept &&
+    !mayRepeat &&
+    index.unique &&
+    index.isInherited === true &&
+    index.state === 'building'
+  ) {
+    const message = `${layout.describe(index.name)} is being built again, and cannot check a new value: await build()`;
+    throw stateError('INDEX_BUILDING', message, index.name);
+  }
+  // The duplicates that an index has inherited may stay.
+  const isChecked = added !== null && !(index.hasDuplicates === true && (isKept || mayRepeat));
+  const owner = isChecked ? await findOwner(layout, raw, index, key, added) : null;
   if (owner === null) return { index, removed, added };
   // The pass has yet to reach this document, and will fail there. Its writers need not, unless it
   // expires: the pass may then not notice this write, and give the entry the old expiry.
-  if (isKept && index.pass !== undefined && old?.expiresAtMs === 0) return { index, removed, added: null };
+  if (mayRepeat || (isKept && index.pass !== undefined && old?.expiresAtMs === 0))
+    return { index, removed, added: null };
   const fields = index.on.join(' and ');
   const message = `${layout.describe(index.name)} is unique, and another document (details.key) has this ${fields}`;
   throw new SkerryError('ALREADY_EXISTS', message, { details: { reason: 'DUPLICATE', index: index.name, key: owner } });

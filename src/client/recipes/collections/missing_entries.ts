@@ -9,8 +9,8 @@ import { toExpiryOptions } from '../../kv/atomic.js';
 import type { Key } from '../../kv/key_codec.js';
 import { retryBatch } from './batches.js';
 import type { CollectionCatalog } from './catalog.js';
-import type { CollectionDefinition, StoredIndex } from './definition.js';
-import { findOwner, planReplacement } from './index_entries.js';
+import type { StoredIndex } from './definition.js';
+import { findOwner } from './index_entries.js';
 import { type CollectionLayout, encodeReference, findTtlMs, leaseMarker, toEntryTtlMs } from './layout.js';
 import type { IndexViolation } from './types.js';
 
@@ -24,7 +24,6 @@ export const violationsMax = 100;
 export interface Batch {
   readonly catalog: CollectionCatalog;
   readonly transaction: RawTransaction;
-  readonly definition: CollectionDefinition;
   readonly index: StoredIndex;
   /** The commit does not validate them. */
   readonly rows: readonly KeyEntry[];
@@ -56,12 +55,7 @@ export async function addMissing(batch: Batch): Promise<Findings> {
   );
   const violations: IndexViolation[] = [];
   let count = 0;
-  for (const { key, row: listed } of documents) {
-    const row = index.isInherited === true ? await normalize(batch, key, listed) : listed;
-    if ('duplicateOf' in row) {
-      violations.push(row);
-      continue;
-    }
+  for (const { key, row } of documents) {
     let plan = await planMissing(batch, key, row);
     if (plan === null) continue;
     // At worst, a pass adds an entry like those that expired documents leave behind.
@@ -88,7 +82,7 @@ async function planMissing(batch: Batch, key: Key, row: DecodedRow): Promise<Pla
   const { layout } = catalog;
   const unfit = { index: index.name, key, duplicateOf: null };
   layout.checkCodec(key, row);
-  const isLeased = await hasLease(batch, key, row);
+  const isLeased = await hasLease(layout, transaction, key, row);
   if (index.isInherited !== true && listSchemaChanges(catalog, key, row).some(([field]) => index.on.includes(field)))
     return unfit;
   try {
@@ -108,7 +102,11 @@ async function planMissing(batch: Batch, key: Key, row: DecodedRow): Promise<Pla
   }
 }
 
-function listSchemaChanges({ layout, values }: CollectionCatalog, key: Key, row: DecodedRow): [string, unknown][] {
+export function listSchemaChanges(
+  { layout, values }: CollectionCatalog,
+  key: Key,
+  row: DecodedRow,
+): [string, unknown][] {
   try {
     return values.schema === null ? [] : values.listChanges(layout.decode(key, row), values.plain.decode(row));
   } catch (error) {
@@ -117,34 +115,13 @@ function listSchemaChanges({ layout, values }: CollectionCatalog, key: Key, row:
   }
 }
 
-async function hasLease({ catalog: { layout }, transaction }: Batch, key: Key, row: DecodedRow): Promise<boolean> {
+export async function hasLease(
+  layout: CollectionLayout,
+  transaction: RawTransaction,
+  key: Key,
+  row: DecodedRow,
+): Promise<boolean> {
   return row.expiresAtMs !== 0 && (await transaction.getEntry(layout.keys.encode(leaseMarker(key)))) !== null;
-}
-
-/**
- * Layout 1 indexed what a schema reads, so its documents get those values, if the schema reads them back unchanged.
- * A write would take a document from its lease. Returns the document as it then is.
- */
-async function normalize(batch: Batch, key: Key, listed: KeyEntry): Promise<KeyEntry | IndexViolation> {
-  const { catalog, transaction, definition } = batch;
-  const { layout, values } = catalog;
-  if (listSchemaChanges(catalog, key, listed).length === 0) return listed;
-  const old = await transaction.getEntry(listed.key);
-  if (old === null || (await hasLease(batch, key, old))) return listed;
-  try {
-    const stored = values.withoutSchema.decode(old, true) as object;
-    const changes = Object.fromEntries(listSchemaChanges(catalog, key, old));
-    const row = { ...old, ...values.withoutSchema.beginUpdate(old, stored)({ ...stored, ...changes }) };
-    if (values.listChanges(layout.decode(key, row), values.plain.decode(row)).length > 0) return listed;
-    const { content } = await planReplacement(layout, transaction, definition, { key, old, row }, { keepExpiry: true });
-    for (const mutation of content.mutations) transaction.add(mutation);
-    return { ...row, key: listed.key };
-  } catch (error) {
-    if (hasErrorCode(error, 'INVALID_ARGUMENT', 'UNREADABLE')) return listed;
-    if (!hasErrorCode(error, 'ALREADY_EXISTS')) throw error;
-    const { index, key: duplicateOf } = error.details as { index: string; key: Key };
-    return { index, key, duplicateOf };
-  }
 }
 
 /** A batch that validated such rows would conflict for as long as the oldest ones keep expiring. */

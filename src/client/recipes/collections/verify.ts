@@ -27,7 +27,7 @@ export async function verifyIndexes(
         const batch = await listBatch(transaction, extent, from);
         if (batch === null) return null;
         const visit = kind === 'stale' ? removeStale : addMissing;
-        return { ...batch, ...(await visit({ catalog, transaction, definition, index, rows: batch.rows, repair })) };
+        return { ...batch, ...(await visit({ catalog, transaction, index, rows: batch.rows, repair })) };
       };
       const value = await runBatch(layout, verifyBatch, options);
       if (value === null) return;

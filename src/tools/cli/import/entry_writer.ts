@@ -3,6 +3,7 @@ import { errorMessage } from '../../../base/thrown.js';
 import { hasReason } from '../../../client/core/history/history_calls.js';
 import { hasErrorCode } from '../../../client/errors.js';
 import { toMapKey } from '../../../model/encoded_key.js';
+import { isIndexRow } from '../../../model/index_rows.js';
 import {
   importBytesInFlightMax,
   importFirstWindow,
@@ -89,6 +90,11 @@ export class EntryWriter {
 
   /** Returns false if the entry had no effect and should be sent again. */
   async #attempt({ line, key, value, tag, expiresAt }: ImportedEntry): Promise<boolean> {
+    // The exports of earlier releases have these rows, which would replace the definition of a collection.
+    if (isIndexRow(key)) {
+      this.#report.note('index', line);
+      return true;
+    }
     const expiry = expiresAt === undefined ? {} : { expireInMs: expiresAt - this.#client.clusterTimeMs() };
     if ((expiry.expireInMs ?? Infinity) <= 0) {
       this.#report.note('expired', line);

@@ -7,6 +7,7 @@ const phrases = {
   title: (count: number) => `skipped ${plural(count, 'line')} above the header`,
   header: (count: number) => `skipped ${plural(count, 'repetition')} of the header`,
   expired: (count: number) => `skipped ${plural(count, 'expired record')}`,
+  index: (count: number) => `skipped ${plural(count, 'index row')}, because a collection builds its indexes itself`,
   null: (count: number) => `skipped ${plural(count, 'record')} whose value is null`,
   duplicate: (count: number) => `${plural(count, 'record')} replaced an earlier record with the same key`,
 };
