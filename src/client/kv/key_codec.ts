@@ -112,6 +112,11 @@ export class KeyCodec {
     return KeyCodec.#queues.at([...toParts(whole), '}']).#root;
   }
 
+  /** The codec for the names of this subspace's queues, each of which is followed by the end of its hash tag. */
+  get queues(): KeyCodec {
+    return new KeyCodec(Buffer.concat([KeyCodec.#queues.#root, this.#root.subarray(1)]));
+  }
+
   /** Whether the bytes begin and end like a result of queuePrefix(). */
   static isQueuePrefix(bytes: Buffer): boolean {
     const end = Buffer.of(separator, stringCode, '}'.charCodeAt(0), 0, separator);

@@ -27,6 +27,7 @@ import {
   terms,
 } from '../recipes/locks/lock.js';
 import { Queue } from '../recipes/queue/queue.js';
+import { listQueueNames } from '../recipes/queue/queue_names.js';
 import type { EnqueueOptions } from '../recipes/queue/types.js';
 import { connectOptionNames, type ConnectOptions } from '../core/connect_options.js';
 import { SkerryClient } from '../skerry_client.js';
@@ -411,6 +412,11 @@ export class Kv<V = unknown, In = never> implements AsyncDisposable {
   /** Returns the durable queue with this name. Queues have their own namespace, separate from keys. */
   queue<T extends V = V>(name: Key): Queue<T, In> {
     return new Queue(this.#scope, name);
+  }
+
+  /** Lists the queues of this view that have messages, including those of dead letters. */
+  async *queues<T extends V = V>(options: ReadOptions = noOptions): AsyncGenerator<Queue<T, In>, void, undefined> {
+    for await (const name of listQueueNames(this.#scope, options)) yield this.queue<T>(name);
   }
 
   /** Adds a message to a queue, and resolves with its id. It is short for `queue(name).enqueue()`. */

@@ -30,6 +30,7 @@ const subcommands: ReadonlyMap<string, () => Promise<Command>> = new Map([
   ['cert', async () => (await import('./commands/cert_command.js')).certCommand()],
   ['placement', async () => (await import('./commands/placement_command.js')).placementCommand()],
   ['recover', async () => (await import('./commands/recover_command.js')).recoverCommand()],
+  ['queue', async () => (await import('./commands/queue_command.js')).queueCommand()],
   ['lock', async () => (await import('./commands/lock_command.js')).lockCommand()],
   ['meta', async () => (await import('./commands/meta_command.js')).metaCommand()],
   ['access', async () => (await import('./commands/access_command.js')).accessCommand()],

@@ -258,6 +258,9 @@ t.test('one signal serves a whole program, and keeps no listener', async (t) => 
       () => queue.count({ signal }),
       () => Array.fromAsync(queue.list({ signal })),
       () => queue.clear({ signal }),
+      () => queue.delete(['0'.repeat(32)], { signal }),
+      () => queue.moveTo(queue, { signal }),
+      () => Array.fromAsync(kv.queues({ signal })),
       () => queue.consume(() => undefined, { signal }).stop({ signal }),
     ];
   };

@@ -18,9 +18,11 @@ import { abortedError, closedError, hasErrorCode, invalidArgument, SkerryError }
 import type { Scope } from '../../kv/entry.js';
 import { copyKey, type Key, KeyCodec, type KeyPart, toParts } from '../../kv/key_codec.js';
 import * as limits from './limits.js';
+import { removeMessages, validateIds } from './message_changes.js';
 import { decodeMessage, encodeMessage, type StoredMessage, writeEnqueuedAt } from './message_codec.js';
 import { type ConsumerSettings, QueueConsumer } from './queue_consumer.js';
 import { newMessageId, type PendingMessage, QueueLayout, type QueueMutation } from './queue_layout.js';
+import { messagesTag, notificationsTag } from './queue_names.js';
 import { validateBackoff, validateDelay, withRetryPolicy } from './retry_policy.js';
 import type { ConsumeOptions, Consumer, EnqueueOptions, ListedMessage, MessageHandler, QueueMessage } from './types.js';
 import { sendWrite } from '../../kv/leased_write.js';
@@ -29,6 +31,7 @@ import { CallAbort } from '../../core/call_abort.js';
 
 const delayOptionNames: ReadonlySet<string> = new Set(['delay']);
 const enqueueOptionNames: ReadonlySet<string> = new Set([...delayOptionNames, ...writeOptionNames]);
+const moveOptionNames: ReadonlySet<string> = new Set(['ids', ...writeOptionNames]);
 const listOptionNames: ReadonlySet<string> = new Set(['limit', ...readOptionNames]);
 const consumeOptionNames: ReadonlySet<string> = new Set([
   'concurrency',
@@ -41,13 +44,6 @@ const consumeOptionNames: ReadonlySet<string> = new Set([
   'signal',
 ]);
 const stopOptionNames: ReadonlySet<string> = new Set(['signal']);
-
-/**
- * These bytes follow the name. They differ from all type codes of key parts, so a longer name cannot contain
- * them.
- */
-const messagesTag = Buffer.from('m');
-const notificationsTag = Buffer.from('n');
 
 /**
  * A durable queue with at-least-once delivery. It needs no setup, and its messages are not visible as
@@ -233,13 +229,49 @@ export class Queue<T = unknown, In = never> {
   async *list(
     options: ReadOptions & { readonly limit?: number | undefined } = noOptions,
   ): AsyncGenerator<ListedMessage<T>, void, undefined> {
+    for await (const { listed, stored } of this.listStored(options)) yield this.#withValue(listed, stored);
+  }
+
+  /** @internal Like list(), but leaves the values encoded. */
+  async *listStored(
+    options: ReadOptions & { readonly limit?: number | undefined },
+  ): AsyncGenerator<{ listed: Omit<ListedMessage<T>, 'value'>; stored: StoredMessage }, void, undefined> {
     checkOptionNames(options, listOptionNames);
     const layout = this.#layout;
     for await (const { key, value } of this.#scope.client.scan({ ...options, prefix: layout.messagePrefix })) {
       const { message, isLeased } = decodeMessage(value);
       const listed = { ...toEnvelope(message, layout.readId(key)), dueAt: layout.readDueMs(key), isLeased };
-      yield this.#withValue(listed, message);
+      yield { listed, stored: message };
     }
+  }
+
+  /** Deletes the messages with these ids, except those that are being handled. Resolves with their number. */
+  delete(ids: readonly string[], options: OperationOptions = noOptions): Promise<number> {
+    return guardWrite(this.#scope.client, async () => {
+      checkOptionNames(options, writeOptionNames);
+      return removeMessages(this.#scope.client, this.#layout, validateIds(ids), options, () => []);
+    });
+  }
+
+  /**
+   * Moves all messages, or those with `ids`, to a queue, where each is due at once and has all its attempts. It
+   * skips those that are being handled, and resolves with the number of the others.
+   */
+  moveTo(
+    target: Queue<T, unknown> | Queue<T>,
+    options: OperationOptions & { readonly ids?: readonly string[] } = noOptions,
+  ): Promise<number> {
+    const { client } = this.#scope;
+    return guardWrite(client, async () => {
+      checkOptionNames(options, moveOptionNames);
+      if (!(target instanceof Queue) || target.#scope.client !== client) {
+        throw invalidArgument('target', 'WRONG_TYPE', 'target must be a queue of the same connection');
+      }
+      const { ids, ...call } = options;
+      return removeMessages(client, this.#layout, 'ids' in options ? validateIds(ids) : null, call, (id, message) =>
+        target.#layout.enqueue(id, client.clusterTimeMs(), encodeMessage({ ...message, failures: 0 }, false)),
+      );
+    });
   }
 
   /** Deletes all messages and everything else that the queue stores, except for its dead letters. */

@@ -34,6 +34,8 @@ const writes: Record<string, () => Promise<unknown>> = {
   atomic: () => kv.atomic().set('new', 1).commit(),
   enqueue: () => kv.enqueue('jobs', 1),
   'queue.enqueue': () => kv.queue('jobs').enqueue(1),
+  'queue.delete': () => kv.queue('jobs').delete(['0'.repeat(32)]),
+  'queue.moveTo': () => kv.queue('jobs').moveTo(kv.queue('other')),
   'queue.clear': () => kv.queue('jobs').clear(),
   'collection.set': () => orders.set({ id: 2 }),
   'collection.create': () => orders.create({ id: 2 }),
