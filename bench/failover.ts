@@ -1,5 +1,4 @@
-import { type SkerryClient, SkerryError } from '../src/client/index.js';
-import type { ShardRoute } from '../src/gen/skerry/v1/meta.js';
+import { type SkerryClient, SkerryError, type RouteInfo } from '../src/client/index.js';
 import { BenchCluster, keyspace, pause } from './support/bench_cluster.js';
 import { retryMs, signalMs, writableMsMax } from './support/limits.js';
 import type { ServerProcess } from '../src/tools/local_cluster/server_process.js';
@@ -146,9 +145,9 @@ async function setWithRetries(client: SkerryClient, key: string): Promise<void> 
 /** Returns the store id of each shard's leader, in key order. */
 function leaderStores(cluster: BenchCluster): Promise<number[]> {
   return cluster.local.withAdmin(async (admin) => {
-    const routes: ShardRoute[] = [];
+    const routes: RouteInfo[] = [];
     for await (const { route } of admin.listShards(keyspace)) if (route !== undefined) routes.push(route);
-    const startOf = ({ shard }: ShardRoute): Uint8Array => shard?.startKey ?? Buffer.alloc(0);
+    const startOf = ({ shard }: RouteInfo): Uint8Array => shard?.startKey ?? Buffer.alloc(0);
     routes.sort((a, b) => Buffer.compare(startOf(a), startOf(b)));
     return routes.map(({ leaderStoreId }) => leaderStoreId);
   });

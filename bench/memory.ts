@@ -1,4 +1,3 @@
-import { ReplicaRole } from '../src/gen/skerry/v1/meta.js';
 import type { AdminClient } from '../src/client/index.js';
 import { must } from '../src/base/assert.js';
 import { BenchCluster, keyspace, pause } from './support/bench_cluster.js';
@@ -71,7 +70,7 @@ export const run = workload('memory', specs, async ({ mib, seconds, replicas, on
 async function gatherLeaders(admin: AdminClient, storeId: number): Promise<void> {
   for await (const { route } of admin.listShards(keyspace)) {
     const { shardId, replicas } = must(route?.shard, 'a shard');
-    const isVoter = replicas.some((one) => one.storeId === storeId && one.role === ReplicaRole.VOTER);
+    const isVoter = replicas.some((one) => one.storeId === storeId && one.role === 'voter');
     if (!isVoter) throw new Error(`shard ${shardId} has no voter on store ${storeId}`);
     if (route?.leaderStoreId !== storeId) await admin.transferLeader({ shardId, storeId, wait: true });
   }

@@ -1,6 +1,5 @@
 import { must } from '../src/base/assert.js';
-import type { AdminClient, SkerryClient } from '../src/client/index.js';
-import type { ShardRoute } from '../src/gen/skerry/v1/meta.js';
+import type { AdminClient, SkerryClient, RouteInfo } from '../src/client/index.js';
 import { BenchCluster, keyspace, pause } from './support/bench_cluster.js';
 import { CallLog } from './support/call_log.js';
 import { repeat } from './support/drive.js';
@@ -20,7 +19,7 @@ const halves = ['left', 'right'] as const;
 /** The writers continue this long after a change, because a client learns of it only from a later call. */
 const aftermathMs = 1_000;
 
-type Change = (admin: AdminClient, routes: readonly ShardRoute[]) => Promise<unknown>;
+type Change = (admin: AdminClient, routes: readonly RouteInfo[]) => Promise<unknown>;
 
 /** The changes of a round, which starts and ends with one shard. */
 const changes: Readonly<Record<string, Change>> = {
@@ -89,7 +88,7 @@ async function measureChange(writers: readonly Writer[], change: () => Promise<u
 }
 
 /** Moves a replica to the store that has none. */
-async function move(admin: AdminClient, route: ShardRoute, role: 'leader' | 'follower'): Promise<void> {
+async function move(admin: AdminClient, route: RouteInfo, role: 'leader' | 'follower'): Promise<void> {
   const { shardId, replicas } = must(route.shard, 'a shard');
   const from = replicas.find(({ storeId }) => (storeId === route.leaderStoreId) === (role === 'leader'));
   const to = (await admin.listStores()).find((store) => replicas.every(({ storeId }) => storeId !== store.storeId));
@@ -102,12 +101,12 @@ async function move(admin: AdminClient, route: ShardRoute, role: 'leader' | 'fol
 }
 
 /** Returns the routes of the keyspace in key order. */
-async function listRoutes(admin: AdminClient): Promise<ShardRoute[]> {
-  const routes: ShardRoute[] = [];
+async function listRoutes(admin: AdminClient): Promise<RouteInfo[]> {
+  const routes: RouteInfo[] = [];
   for await (const { route } of admin.listShards(keyspace)) routes.push(must(route, 'a route'));
   return routes.sort((a, b) => Buffer.compare(must(a.shard, 'a shard').startKey, must(b.shard, 'a shard').startKey));
 }
 
-function getShardId(route: ShardRoute | undefined): number {
+function getShardId(route: RouteInfo | undefined): number {
   return must(route?.shard, 'a shard').shardId;
 }

@@ -209,14 +209,14 @@ async function change(
   applyChange: () => Promise<unknown>,
 ): Promise<Step & Pick<Settling, 'firstMoveMs'>> {
   const before = await ReplicaMap.read(admin);
-  const earlier = new Set((await admin.listOperators(true)).map(({ operatorId }) => operatorId));
+  const earlier = new Set((await admin.listOperators({ history: true })).map(({ operatorId }) => operatorId));
   const from = readUsage(cluster);
   await applyChange();
   const { firstMoveMs, lastMoveMs, leadersMs, lastOperatorMs, usage } = await watchPlacement(cluster, admin, before);
   const figures = (await ReplicaMap.read(admin)).changesSince(before);
   const moves = figures['replicas moved'] ?? 0;
   if (moves === 0) throw new Error(`placement moved no replica within ${placementIdleMs} ms`);
-  const operators = (await admin.listOperators(true)).filter(({ operatorId }) => !earlier.has(operatorId));
+  const operators = (await admin.listOperators({ history: true })).filter(({ operatorId }) => !earlier.has(operatorId));
   const copies = operators.flatMap(({ progress }) => progress?.copiedBytes ?? []);
   // Placement keeps a limited history, so the sum is unknown after very many moves.
   const copiedBytes = copies.length < moves ? NaN : sum(copies);

@@ -226,12 +226,12 @@ export class PlacementServer {
     this.#grpc = await port.serve({
       services: [
         { definition: { ...PlacementService, watchRoutes, storeSession }, implementation: placementService(member) },
-        { definition: AccessService, implementation: accessService(member) },
-        { definition: adminMethods, implementation: adminService(member) },
+        { definition: AccessService, implementation: accessService(member), failsWithStatus: true },
+        { definition: adminMethods, implementation: adminService(member), failsWithStatus: true },
         { definition: DashboardService, implementation: handlers },
         { definition: DebugService, implementation: { inspect } },
-        { definition: MembersService, implementation: membersService(member) },
-        { definition: RecoverService, implementation: recoverService(member) },
+        { definition: MembersService, implementation: membersService(member), failsWithStatus: true },
+        { definition: RecoverService, implementation: recoverService(member), failsWithStatus: true },
         { definition: MetadataService, implementation: metadataService(member) },
       ],
       serverOnlyMethods,

@@ -1,6 +1,5 @@
 import { must } from '../../src/base/assert.js';
-import type { AdminClient } from '../../src/client/index.js';
-import type { Shard } from '../../src/gen/skerry/v1/meta.js';
+import type { AdminClient, RoutedShard } from '../../src/client/index.js';
 import { type BenchCluster, keyspace, pause } from './bench_cluster.js';
 import { storeDownMs } from './limits.js';
 
@@ -61,8 +60,12 @@ export async function changeRepeatedly(
 }
 
 /** Picks two adjacent shards. With `together`, both are on the same stores, as a merge requires. */
-async function neighbours(admin: AdminClient, round: number, together = false): Promise<readonly [Shard, Shard]> {
-  const shards: Shard[] = [];
+async function neighbours(
+  admin: AdminClient,
+  round: number,
+  together = false,
+): Promise<readonly [RoutedShard, RoutedShard]> {
+  const shards: RoutedShard[] = [];
   for await (const { route } of admin.listShards(keyspace)) if (route?.shard !== undefined) shards.push(route.shard);
   shards.sort((a, b) => Buffer.compare(a.startKey, b.startKey));
   const pairs = shards.slice(1).map((right, at) => [must(shards[at], 'its neighbour'), right] as const);
@@ -70,6 +73,6 @@ async function neighbours(admin: AdminClient, round: number, together = false): 
   return must(candidates[(round * 19) % candidates.length], 'two neighbours');
 }
 
-function storesOf({ replicas }: Shard): string {
+function storesOf({ replicas }: RoutedShard): string {
   return String(replicas.map(({ storeId }) => storeId).sort());
 }

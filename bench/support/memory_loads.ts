@@ -5,9 +5,8 @@ import { connect } from 'node:net';
 import { Client, type ClientDuplexStream, credentials, type MethodDefinition } from '@grpc/grpc-js';
 import { must } from '../../src/base/assert.js';
 import { valueBytesMax } from '../../src/base/limits.js';
-import { type AdminClient, SkerryClient } from '../../src/client/index.js';
+import { type AdminClient, SkerryClient, type RoutedShard } from '../../src/client/index.js';
 import * as wire from '../../src/gen/skerry/gateway/v1/gateway.js';
-import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import { type BenchCluster, keyspace, pause } from './bench_cluster.js';
 import { repeat } from './drive.js';
 import { connectRedis, sendPipeline } from './redis_calls.js';
@@ -241,7 +240,7 @@ export class MemoryLoads implements Disposable {
   }
 }
 
-async function readCopiedShard(admin: AdminClient): Promise<Shard> {
+async function readCopiedShard(admin: AdminClient): Promise<RoutedShard> {
   for await (const { route } of admin.listShards(copiedKeyspace)) return must(route?.shard, 'a shard');
   throw new Error(`the keyspace ${copiedKeyspace} has no shard`);
 }

@@ -1,6 +1,5 @@
 import { balanceTolerance } from '../../placement/planning/schedulers/scheduler.js';
 import type { AdminClient } from '../../src/client/index.js';
-import { ReplicaRole, StoreState } from '../../src/gen/skerry/v1/meta.js';
 import { keyspace } from './bench_cluster.js';
 
 interface ShardLocation {
@@ -31,11 +30,11 @@ export class ReplicaMap {
     const shards = new Map<number, ShardLocation>();
     for await (const { route } of admin.listShards(keyspace)) {
       const { shardId = 0, replicas = [], epoch } = route?.shard ?? {};
-      const isMoving = replicas.some((r) => r.role !== ReplicaRole.VOTER);
+      const isMoving = replicas.some((r) => r.role !== 'voter');
       const stores = replicas.map((r) => r.storeId);
       shards.set(shardId, { stores, isMoving, leader: route?.leaderStoreId ?? 0, confVer: epoch?.confVer ?? 0 });
     }
-    const up = (await admin.listStores()).filter((store) => store.state === StoreState.UP);
+    const up = (await admin.listStores()).filter((store) => store.state === 'up');
     return new ReplicaMap(
       shards,
       up.map((store) => store.storeId),

@@ -15,7 +15,8 @@ export function accessService(member: PlacementMember): AccessServer {
     }),
     // Changes are safe to retry, because a retry finds the result of the first attempt.
     change: atLeader(member, methods.change, async ({ change }, ctx) => {
-      if (change === undefined) return rejectArgument('change', 'MISSING');
+      if (change === undefined)
+        return rejectArgument('change', 'MISSING', 'a change is required, such as put_user or put_role');
       const { hasTls } = member.access;
       if (hasTls && change.change?.$case === 'require' && !change.change.value) checkOpening(member);
       const author = { ...ctx.caller.author, hasTls };

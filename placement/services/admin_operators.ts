@@ -1,6 +1,6 @@
 import { inRange } from '../../src/model/encoded_key.js';
 import { keyBytesMax } from '../../src/base/limits.js';
-import { alreadyExists, failedPrecondition, operatorNotFound } from '../../src/model/wire_errors.js';
+import { alreadyExists, failedPrecondition, operatorNotFound, withRemedy } from '../../src/model/wire_errors.js';
 import { isJointShard, replicaOn } from '../../src/model/shard_rules.js';
 import type { PlanReplicaChangeRequest } from '../../src/gen/skerry/v1/admin.js';
 import { Partitioning, type Replica, ReplicaRole, StoreState } from '../../src/gen/skerry/v1/meta.js';
@@ -284,7 +284,12 @@ function toOverride({ work: { view } }: LeaderContext, shard: ShardRecord, reque
 function checkNewHolder(ctx: LeaderContext, shard: ShardRecord, storeId: number, withoutStoreId: number): void {
   const store = ctx.member.state.stores.find(storeId);
   if (replicaOn(shard, storeId) !== undefined) {
-    throw new TypedFailure(alreadyExists(`a replica of shard ${shard.shardId} on store ${storeId}`));
+    throw new TypedFailure(
+      withRemedy(
+        alreadyExists(`a replica of shard ${shard.shardId} on store ${storeId}`),
+        `see \`skerry shard show ${shard.shardId}\``,
+      ),
+    );
   }
   const { view } = ctx.work;
   const leaderStoreId = view.findLeader(shard.shardId)?.leaderStoreId;
@@ -385,7 +390,12 @@ export function promoteLearner(ctx: LeaderContext, storeId: number): ChangeFor {
   return (shard) => {
     const replica = presentOn(ctx, shard, storeId);
     if (replica.role !== ReplicaRole.LEARNER) {
-      throw new TypedFailure(alreadyExists(`a voter of shard ${shard.shardId} on store ${storeId}`));
+      throw new TypedFailure(
+        withRemedy(
+          alreadyExists(`a voter of shard ${shard.shardId} on store ${storeId}`),
+          `see \`skerry shard show ${shard.shardId}\``,
+        ),
+      );
     }
     return {
       kind: 'promote-learner',
@@ -458,7 +468,9 @@ function checkSplitKey({ member }: LeaderContext, shard: ShardRecord, splitKey: 
     rejectArgument('split_key', 'KEY_TOO_LARGE', `a split key must not exceed ${keyBytesMax} bytes`);
   const holder = member.state.shards.at(shard.keyspaceId, splitKey);
   if (splitKey.equals(shard.startKey) || splitKey.equals(shard.endKey) || holder?.startKey.equals(splitKey) === true) {
-    throw new TypedFailure(alreadyExists('a shard that begins at this key'));
+    throw new TypedFailure(
+      withRemedy(alreadyExists('a shard that begins at this key'), `see \`skerry shard show ${shard.shardId}\``),
+    );
   }
   if (!inRange(splitKey, shard.startKey, shard.endKey)) {
     const remedy = holder === undefined ? '' : `: split shard ${holder.shardId} instead`;

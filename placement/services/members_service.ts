@@ -129,8 +129,10 @@ export function listMemberStatuses(member: PlacementMember): MemberStatus[] {
 }
 
 function checkAddress(address: string): void {
-  if (!parseHostPort(address)?.port) rejectArgument('address', 'NOT_AN_ADDRESS', `"${address}" is not host:port`);
+  if (!parseHostPort(address)?.port)
+    rejectArgument('address', 'NOT_AN_ADDRESS', `"${address}" is not host:port, as in 10.0.0.4:4000`);
   if (isWildcard(address)) rejectArgument('address', 'ADDRESS_WILDCARD', wildcardProblem(address));
-  if (Buffer.byteLength(address, 'utf8') > addressBytesMax) rejectArgument('address', 'ADDRESS_TOO_LONG');
+  if (Buffer.byteLength(address, 'utf8') > addressBytesMax)
+    rejectArgument('address', 'ADDRESS_TOO_LONG', `an address may have at most ${addressBytesMax} bytes`);
   checkCharacters('address', 'NOT_AN_ADDRESS', [address]);
 }

@@ -7,6 +7,7 @@ import {
   failedPrecondition,
   placementUnavailable,
   undetermined,
+  withRemedy,
 } from '../../src/model/wire_errors.js';
 import { toError } from '../../src/base/thrown.js';
 import type { LeaderWork } from '../leader/leader_work.js';
@@ -205,7 +206,9 @@ async function checkCluster(path: string, request: object, ctx: UnaryContext): P
   const error =
     findClusterError(member.state.clusterId, isOmitted ? member.state.clusterId : request.clusterId) ??
     findGenerationError(member, callerGeneration(ctx));
-  if (error !== null) throw new TypedFailure(error);
+  if (error === null) return;
+  const mayOmitId = error.detail?.$case === 'clusterMismatch' && administrativeCalls.test(path);
+  throw new TypedFailure(mayOmitId ? withRemedy(error, 'check the address, or omit the cluster id') : error);
 }
 
 export function findClusterError(actual: number, clusterId: number): TypedError | null {

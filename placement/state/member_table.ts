@@ -1,4 +1,4 @@
-import { alreadyExists, failedPrecondition, type TypedError } from '../../src/model/wire_errors.js';
+import { alreadyExists, failedPrecondition, type TypedError, withRemedy } from '../../src/model/wire_errors.js';
 import { membersMax } from '../limits.js';
 import { rejectPrecondition, TypedFailure } from '../typed_failure.js';
 import type { PlacementCommand } from './commands.js';
@@ -64,7 +64,11 @@ export class MemberTable {
   /** Returns the error that prevents the member's removal, or null if it may be removed. */
   checkRemoval(memberId: number): TypedError | null {
     const member = this.#byId.get(memberId);
-    if (member === undefined) return failedPrecondition('MEMBER_NOT_FOUND', `there is no placement member ${memberId}`);
+    if (member === undefined)
+      return failedPrecondition(
+        'MEMBER_NOT_FOUND',
+        `there is no placement member ${memberId}: see \`skerry placement list\``,
+      );
     const remaining = this.all().filter((m) => !m.leaving && m.memberId !== memberId);
     if (remaining.length > 0) return null;
     return failedPrecondition('LAST_MEMBER', `placement member ${memberId} is the last remaining member`);
@@ -108,7 +112,9 @@ export class MemberTable {
     const holder = this.atAddress(address);
     if (memberId === 0 && holder !== undefined && !holder.leaving) return holder.memberId;
     if (holder !== undefined && holder.memberId !== memberId) {
-      throw new TypedFailure(alreadyExists(`placement member ${holder.memberId} at ${address}`));
+      throw new TypedFailure(
+        withRemedy(alreadyExists(`placement member ${holder.memberId} at ${address}`), 'see `skerry placement list`'),
+      );
     }
     if (this.#byId.has(memberId)) return memberId;
     if (memberId !== 0 && memberId < nextMemberId) {

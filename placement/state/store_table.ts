@@ -1,4 +1,4 @@
-import { failedPrecondition, storeNotFound, type TypedError } from '../../src/model/wire_errors.js';
+import { failedPrecondition, storeNotFound, type TypedError, withRemedy } from '../../src/model/wire_errors.js';
 import { storesMax } from '../limits.js';
 import { rejectPrecondition, TypedFailure } from '../typed_failure.js';
 import { RecordTable } from './record_table.js';
@@ -12,7 +12,7 @@ export class StoreTable extends RecordTable<StoreRecord> {
   /** @throws TypedFailure StoreNotFound */
   find(storeId: number): StoreRecord {
     const store = this.byId.get(storeId);
-    if (store === undefined) throw new TypedFailure(storeNotFound(storeId));
+    if (store === undefined) throw new TypedFailure(withRemedy(storeNotFound(storeId), 'see `skerry store list`'));
     return store;
   }
 

@@ -2,41 +2,29 @@ import { must } from '../base/assert.js';
 import { hashToken, newToken } from '../access/token.js';
 import {
   AdminService,
-  type ClusterEvent,
   type ClusterSetting,
   type Decision,
   type GetActivityRequest,
-  type GetActivityResponse,
-  type GetClusterStatusResponse,
-  type GetDrainResponse,
   type KeyspaceLimitsStatus,
   type ListEventsRequest,
   type ListSlowRequestsRequest,
-  type ListSlowRequestsResponse,
-  type LocateKeyResponse,
-  type Operator,
   OperatorState,
-  type RepairTimeResponse,
   type ReplicaOverride,
   type Schedule,
-  type ShardStatus,
   type StopCheck,
-  type VerifyShardResponse,
 } from '../gen/skerry/v1/admin.js';
-import type { AccessChange, AccessChangeResponse, AccessRules } from '../gen/skerry/v1/access.js';
+import type { AccessChange, AccessRules } from '../gen/skerry/v1/access.js';
 import { AccessService } from '../gen/skerry/v1/access.js';
 import { DebugService } from '../gen/skerry/v1/debug.js';
-import { MembersService, type MemberStatus } from '../gen/skerry/v1/members.js';
-import type { RecoverApplyResponse, RecoverPlanResponse, ShardRecoveryStatus } from '../gen/skerry/v1/recover.js';
+import { MembersService } from '../gen/skerry/v1/members.js';
+import type { ShardRecoveryStatus } from '../gen/skerry/v1/recover.js';
 import { PlacementService } from '../gen/skerry/v1/placement.js';
 import { RecoverService } from '../gen/skerry/v1/recover.js';
-import type { Keyspace, Store } from '../gen/skerry/v1/meta.js';
 import { AdminCaller } from './admin/admin_caller.js';
-import { checkArguments, checkCalls, takeSignal } from './admin/checked_calls.js';
+import { checkArguments, checkCalls } from './admin/checked_calls.js';
 import { planKeyspace, requestKeyspace } from './admin/keyspace_calls.js';
 import { waitForBalance } from './admin/balance_wait.js';
 import type {
-  BalanceStatus,
   AdminOptions,
   CreateKeyspaceOptions,
   DrainOptions,
@@ -44,19 +32,54 @@ import type {
   DryRun,
   KeyspaceInput,
   KeyspaceLimitsOptions,
+  OperatorFilter,
   OverrideSelection,
   PolicyEntry,
   PolicyOptions,
   PolicyResult,
-  PolicyStatus,
   ReplicaAddition,
   ReplicaChange,
   ReplicaMove,
   ReplicaPlan,
   ShardChange,
+  ShardFilter,
 } from './admin/options.js';
 import { applyPolicy, editRange, readPolicy, readPolicyStatus, waitForPolicy } from './admin/policy_calls.js';
-import { connectSignature, listShardsSignature, signatures } from './admin/signatures.js';
+import {
+  type AccessChangeResult,
+  type BalanceStatus,
+  type ClusterActivity,
+  type ClusterStatus,
+  type CreatedToken,
+  type DrainStart,
+  type DrainStatus,
+  type EventPage,
+  type KeyLocation,
+  type KeyspaceInfo,
+  type MemberInfo,
+  type OperatorInfo,
+  type PolicyStatus,
+  type RecoveryPlanInfo,
+  type RecoveryResult,
+  type ServerInspection,
+  type ShardInfo,
+  type ShardVerification,
+  type SlowRequestList,
+  type StoreInfo,
+  type TimeRepairResult,
+  toBalanceStatus,
+  toClusterStatus,
+  toDrainStatus,
+  toKeyLocation,
+  toKeyspaceInfo,
+  toMemberInfo,
+  toOperatorInfo,
+  toShardInfo,
+  toShardVerification,
+  toStoreInfo,
+} from './admin/results.js';
+import { listShards, type ShardList } from './admin/shard_list.js';
+import { connectSignature, signatures } from './admin/signatures.js';
 import { type AbortOptions, validateTimeoutMs } from './core/arguments.js';
 import { connectToPlacement } from './core/connections/cluster_options.js';
 import { invalidArgument, SkerryError } from './errors.js';
@@ -69,7 +92,7 @@ import {
   type RangeInput,
   type RangeKeys,
 } from './keyspace_policy.js';
-import { adminWaitMsMax, shardsPageMax } from './limits.js';
+import { adminWaitMsMax } from './limits.js';
 import { type Duration, isTemporalDuration, type PointInTime, readEpochMs, toMs } from './core/time_values.js';
 
 /* eslint @typescript-eslint/no-unused-vars: [error, { argsIgnorePattern: ^_options$ }] -- checkCalls() reads them */
@@ -135,8 +158,8 @@ export class AdminClient implements Disposable {
   /** The same as planKeyspace(). */
   createKeyspace(name: string, options: KeyspaceInput & DryRun): Promise<string[]>;
   /** Creates a keyspace. */
-  createKeyspace(name: string, options?: KeyspaceInput): Promise<Keyspace>;
-  createKeyspace(name: string, options?: KeyspaceInput): Promise<Keyspace | string[]> {
+  createKeyspace(name: string, options?: KeyspaceInput): Promise<KeyspaceInfo>;
+  createKeyspace(name: string, options?: KeyspaceInput): Promise<KeyspaceInfo | string[]> {
     const checked = options as Complete<CreateKeyspaceOptions>;
     return (checked.dryRun ? planKeyspace : requestKeyspace)(this.#caller, name, checked);
   }
@@ -158,58 +181,46 @@ export class AdminClient implements Disposable {
   async dropKeyspace(
     name: string,
     options?: AbortOptions & { readonly keyspaceId?: number | undefined },
-  ): Promise<Keyspace> {
+  ): Promise<KeyspaceInfo> {
     const request = { name, keyspaceId: options?.keyspaceId };
     const { keyspace, unconfirmedStoreIds } = await this.#caller.change(AdminService.dropKeyspace, request);
-    if (unconfirmedStoreIds.length === 0) return must(keyspace, 'a keyspace in the reply');
+    if (unconfirmedStoreIds.length === 0) return toKeyspaceInfo(must(keyspace, 'a keyspace in the reply'));
     const stores = unconfirmedStoreIds.join(', ');
     const problem = `keyspace ${name} is dropped, but these stores may still serve it: ${stores}`;
     throw new SkerryError('UNDETERMINED', `${problem}; start them, and finish the upgrade of placement`);
   }
 
-  async listKeyspaces(_options?: AbortOptions): Promise<Keyspace[]> {
-    return (await this.#caller.read(AdminService.listKeyspaces, {})).keyspaces;
+  async listKeyspaces(_options?: AbortOptions): Promise<KeyspaceInfo[]> {
+    return (await this.#caller.read(AdminService.listKeyspaces, {})).keyspaces.map(toKeyspaceInfo);
   }
 
-  /**
-   * Lists shards in id order, fetching them in pages. A non-empty `keyspace` selects the shards of that
-   * keyspace, and a non-zero `storeId` selects those with a replica on that store.
-   */
-  listShards(keyspace?: string, storeId?: number, options?: AbortOptions): AsyncGenerator<ShardStatus, void, undefined>;
-  listShards(keyspace: string, options: AbortOptions): AsyncGenerator<ShardStatus, void, undefined>;
-  listShards(options: AbortOptions): AsyncGenerator<ShardStatus, void, undefined>;
-  async *listShards(...args: unknown[]): AsyncGenerator<ShardStatus, void, undefined> {
-    const { signal, others } = takeSignal(args);
-    const [keyspace, storeId] = checkArguments('listShards', listShardsSignature, others) as [string, number];
-    const caller = this.#withSignal(signal).#caller;
-    let afterShardId = 0;
-    for (;;) {
-      const request = { keyspace, storeId, afterShardId, limit: shardsPageMax };
-      const page = await caller.read(AdminService.listShards, request);
-      yield* page.shards;
-      const last = page.shards.at(-1)?.route?.shard?.shardId;
-      if (!page.more || last === undefined) return;
-      afterShardId = last;
-    }
+  /** Lists shards in id order. A string selects a keyspace. */
+  listShards(filter?: ShardFilter | string, options?: AbortOptions): ShardList;
+  listShards(...args: unknown[]): ShardList {
+    return listShards(this.#caller, args);
   }
 
-  async getShard(shardId: number, _options?: AbortOptions): Promise<ShardStatus> {
-    return must((await this.#caller.read(AdminService.getShard, { shardId })).shard, 'a shard in the reply');
+  async getShard(shardId: number, _options?: AbortOptions): Promise<ShardInfo> {
+    return toShardInfo(
+      must((await this.#caller.read(AdminService.getShard, { shardId })).shard, 'a shard in the reply'),
+    );
   }
 
   /** Runs a consistency check of the shard's replicas. It reads all rows, and times out after `waitMs`. */
-  async verifyShard(shardId: number, _options?: AbortOptions): Promise<VerifyShardResponse> {
+  async verifyShard(shardId: number, _options?: AbortOptions): Promise<ShardVerification> {
     // Only the check itself may take longer than the timeout, and not the search for a placement leader.
     await this.#caller.read(AdminService.getShard, { shardId });
-    return this.#caller.call(AdminService.verifyShard, { shardId }, this.#caller.limits(true, true));
+    return toShardVerification(
+      await this.#caller.call(AdminService.verifyShard, { shardId }, this.#caller.limits(true, true)),
+    );
   }
 
-  mergeShards(request: ShardChange & { targetShardId: number }): Promise<Operator> {
+  mergeShards(request: ShardChange & { targetShardId: number }): Promise<OperatorInfo> {
     return this.#caller.operator(AdminService.mergeShards, { ...request, wait: request.wait ?? false });
   }
 
   /** Without a key, the shard is split near its middle. */
-  splitShard(request: ShardChange & { splitKey?: AdminKey | undefined }): Promise<Operator> {
+  splitShard(request: ShardChange & { splitKey?: AdminKey | undefined }): Promise<OperatorInfo> {
     return this.#caller.operator(AdminService.splitShard, {
       ...request,
       splitKey: encodeAdminKey(request.splitKey ?? ''),
@@ -219,8 +230,8 @@ export class AdminClient implements Disposable {
 
   /** The same as planReplicaChange(). */
   addReplica(request: ReplicaAddition & DryRun): Promise<ReplicaPlan>;
-  addReplica(request: ReplicaAddition): Promise<Operator>;
-  addReplica(checked: ReplicaAddition): Promise<Operator | ReplicaPlan> {
+  addReplica(request: ReplicaAddition): Promise<OperatorInfo>;
+  addReplica(checked: ReplicaAddition): Promise<OperatorInfo | ReplicaPlan> {
     const request = checked as Complete<ReplicaAddition>;
     if (!request.dryRun) return this.#caller.operator(AdminService.addReplica, request);
     const { shardId, force } = request;
@@ -229,8 +240,8 @@ export class AdminClient implements Disposable {
 
   /** The same as planReplicaChange(). */
   moveReplica(request: ReplicaMove & DryRun): Promise<ReplicaPlan>;
-  moveReplica(request: ReplicaMove): Promise<Operator>;
-  moveReplica(checked: ReplicaMove): Promise<Operator | ReplicaPlan> {
+  moveReplica(request: ReplicaMove): Promise<OperatorInfo>;
+  moveReplica(checked: ReplicaMove): Promise<OperatorInfo | ReplicaPlan> {
     const request = checked as Complete<ReplicaMove>;
     if (!request.dryRun) return this.#caller.operator(AdminService.moveReplica, request);
     const { shardId, force } = request;
@@ -244,8 +255,8 @@ export class AdminClient implements Disposable {
 
   /** The same as planReplicaChange(). */
   removeReplica(request: ReplicaChange & DryRun): Promise<ReplicaPlan>;
-  removeReplica(request: ReplicaChange): Promise<Operator>;
-  removeReplica(checked: ReplicaChange): Promise<Operator | ReplicaPlan> {
+  removeReplica(request: ReplicaChange): Promise<OperatorInfo>;
+  removeReplica(checked: ReplicaChange): Promise<OperatorInfo | ReplicaPlan> {
     const request = checked as Complete<ReplicaChange>;
     if (!request.dryRun) return this.#caller.operator(AdminService.removeReplica, request);
     const { shardId, force } = request;
@@ -271,16 +282,16 @@ export class AdminClient implements Disposable {
     return { steps, warnings };
   }
 
-  promoteLearner(request: ReplicaChange): Promise<Operator> {
+  promoteLearner(request: ReplicaChange): Promise<OperatorInfo> {
     return this.#caller.operator(AdminService.promoteLearner, { ...request, wait: request.wait ?? false });
   }
 
-  transferLeader(request: ReplicaChange): Promise<Operator> {
+  transferLeader(request: ReplicaChange): Promise<OperatorInfo> {
     return this.#caller.operator(AdminService.transferLeader, { ...request, wait: request.wait ?? false });
   }
 
   /** Lets the balancer move a shard again whose replicas or leader were placed manually. */
-  releaseShard(request: ShardChange): Promise<Operator> {
+  releaseShard(request: ShardChange): Promise<OperatorInfo> {
     return this.#caller.operator(AdminService.releaseShard, { ...request, wait: request.wait ?? false });
   }
 
@@ -306,7 +317,7 @@ export class AdminClient implements Disposable {
   async listEvents(
     filter: Partial<Omit<ListEventsRequest, 'clusterId' | 'sinceMs'>> &
       AbortOptions & { sinceMs?: number | PointInTime } = {},
-  ): Promise<{ events: ClusterEvent[]; more: boolean }> {
+  ): Promise<EventPage> {
     const { sinceMs = 0, kind = '', storeId = 0, shardId = 0, limit = 0 } = filter as Partial<ListEventsRequest>;
     const { events, more } = await this.#caller.read(AdminService.listEvents, {
       sinceMs,
@@ -322,9 +333,7 @@ export class AdminClient implements Disposable {
    * Returns the load of the stores, and the hottest shards and keys, over the last few seconds. A key is
    * hidden unless the user may read it.
    */
-  getActivity(
-    request: Partial<Omit<GetActivityRequest, 'clusterId'>> & AbortOptions = {},
-  ): Promise<GetActivityResponse> {
+  getActivity(request: Partial<Omit<GetActivityRequest, 'clusterId'>> & AbortOptions = {}): Promise<ClusterActivity> {
     const defaults = { keyspace: '', storeId: 0, shardId: 0, order: 0, limit: 0 } as const;
     return this.#caller.read(AdminService.getActivity, { ...defaults, ...request });
   }
@@ -332,13 +341,13 @@ export class AdminClient implements Disposable {
   /** Lists recent slow requests, newest first by default. A key is hidden unless the user may read it. */
   listSlowRequests(
     request: Partial<Omit<ListSlowRequestsRequest, 'clusterId'>> & AbortOptions = {},
-  ): Promise<ListSlowRequestsResponse> {
+  ): Promise<SlowRequestList> {
     const defaults = { keyspace: '', storeId: 0, shardId: 0, limit: 0, slowestFirst: false };
     return this.#caller.read(AdminService.listSlowRequests, { ...defaults, ...request });
   }
 
-  async listStores(_options?: AbortOptions): Promise<Store[]> {
-    return (await this.#caller.read(AdminService.listStores, {})).stores;
+  async listStores(_options?: AbortOptions): Promise<StoreInfo[]> {
+    return (await this.#caller.read(AdminService.listStores, {})).stores.map(toStoreInfo);
   }
 
   /** The same as planDrain(). */
@@ -353,7 +362,7 @@ export class AdminClient implements Disposable {
     cancel?: boolean | DrainOptions,
     leadersOnly?: boolean,
     options?: AbortOptions,
-  ): Promise<Store>;
+  ): Promise<StoreInfo>;
   async drainStore(
     storeId: number,
     cancel: boolean | (DrainOptions & Partial<DryRun>) = false,
@@ -373,7 +382,7 @@ export class AdminClient implements Disposable {
     const request = { storeId, cancel: options.cancel ?? false, leadersOnly: options.leadersOnly ?? false };
     const conditions = { ifSafe, stoppingWith: [...(options.stoppingWith ?? [])], storeIds: [], force };
     const { store } = await this.#caller.change(AdminService.drainStore, { ...request, ...conditions });
-    return must(store, 'a store in the reply');
+    return toStoreInfo(must(store, 'a store in the reply'));
   }
 
   /**
@@ -384,7 +393,7 @@ export class AdminClient implements Disposable {
   async drainStores(
     storeIds: number | readonly number[],
     options: Pick<DrainOptions, 'force' | 'signal'> = {},
-  ): Promise<{ warnings: string[] }> {
+  ): Promise<DrainStart> {
     const request = { ...this.#nameDrainedStores(storeIds), force: options.force ?? false };
     const { warnings } = await this.#caller.change(AdminService.drainStore, {
       ...request,
@@ -448,13 +457,13 @@ export class AdminClient implements Disposable {
    * Reports what remains on a store that is draining or in maintenance.
    * @throws SkerryError FAILED_PRECONDITION NOT_DRAINING
    */
-  getDrain(storeId: number, _options?: AbortOptions): Promise<GetDrainResponse> {
-    return this.#caller.read(AdminService.getDrain, { storeId });
+  async getDrain(storeId: number, _options?: AbortOptions): Promise<DrainStatus> {
+    return toDrainStatus(await this.#caller.read(AdminService.getDrain, { storeId }));
   }
 
   /** Reports what is left until replicas and leaders are balanced, as after adding a store, and what blocks it. */
-  getBalance(_options?: AbortOptions): Promise<BalanceStatus> {
-    return this.#caller.read(AdminService.getBalance, {});
+  async getBalance(_options?: AbortOptions): Promise<BalanceStatus> {
+    return toBalanceStatus(await this.#caller.read(AdminService.getBalance, {}));
   }
 
   /**
@@ -471,9 +480,9 @@ export class AdminClient implements Disposable {
     return (await this.#caller.read(AdminService.listSchedules, {})).schedules;
   }
 
-  /** Lists operators, including those of earlier placement leaders. A `shardId` of 0 selects all shards. */
-  async listOperators(history: Flag<'history'> = false, shardId = 0, _options?: AbortOptions): Promise<Operator[]> {
-    return (await this.#caller.read(AdminService.listOperators, { history: history === true, shardId })).operators;
+  /** Lists operators, including those of earlier placement leaders. */
+  async listOperators({ history = false, shardId = 0 }: OperatorFilter = {}): Promise<OperatorInfo[]> {
+    return (await this.#caller.read(AdminService.listOperators, { history, shardId })).operators.map(toOperatorInfo);
   }
 
   /**
@@ -482,7 +491,7 @@ export class AdminClient implements Disposable {
    * @throws SkerryError FAILED_PRECONDITION, only with `wait`: OPERATOR_SUCCESS if the change had already been
    * made, or OPERATOR_TIMEOUT if the merge target has not decided yet.
    */
-  async cancelOperator(operatorId: number, wait: Flag<'wait'> = false, _options?: AbortOptions): Promise<Operator> {
+  async cancelOperator(operatorId: number, wait: Flag<'wait'> = false, _options?: AbortOptions): Promise<OperatorInfo> {
     return this.#caller.operator(
       AdminService.cancelOperator,
       { operatorId, wait: wait === true },
@@ -495,12 +504,9 @@ export class AdminClient implements Disposable {
    * @throws SkerryError FAILED_PRECONDITION OPERATOR_CANCELED, OPERATOR_TIMEOUT or OPERATOR_REPLACED if it
    * has failed; UNDETERMINED OPERATOR_UNFINISHED after `waitMs`; OPERATOR_NOT_FOUND
    */
-  async waitOperator(operatorId: number, _options?: AbortOptions): Promise<Operator> {
-    return this.#caller.changes.waitOperator(
-      operatorId,
-      this.#caller.limits(true, true).deadlineMs,
-      OperatorState.SUCCESS,
-    );
+  async waitOperator(operatorId: number, _options?: AbortOptions): Promise<OperatorInfo> {
+    const { deadlineMs } = this.#caller.limits(true, true);
+    return toOperatorInfo(await this.#caller.changes.waitOperator(operatorId, deadlineMs, OperatorState.SUCCESS));
   }
 
   /** Explains what the placement service plans to do with a shard, and what is blocking it. */
@@ -575,8 +581,8 @@ export class AdminClient implements Disposable {
   }
 
   /** Finds the shard, the stores and the rules of a key, which need not exist. */
-  async locateKey(keyspace: string, key: AdminKey, _options?: AbortOptions): Promise<Omit<LocateKeyResponse, 'error'>> {
-    return this.#caller.read(AdminService.locateKey, { keyspace, key: encodeAdminKey(key) });
+  async locateKey(keyspace: string, key: AdminKey, _options?: AbortOptions): Promise<KeyLocation> {
+    return toKeyLocation(await this.#caller.read(AdminService.locateKey, { keyspace, key: encodeAdminKey(key) }));
   }
 
   /**
@@ -628,7 +634,7 @@ export class AdminClient implements Disposable {
     address: string,
     profile: Duration | AbortOptions = 0,
     _options?: AbortOptions,
-  ): Promise<{ metrics: string; cpuProfile: Uint8Array }> {
+  ): Promise<ServerInspection> {
     const profileMs = profile as number;
     const { placement, timeoutMs } = this.#caller.connection;
     const { metrics, cpuProfile } = await placement.members.callServer(
@@ -641,8 +647,8 @@ export class AdminClient implements Disposable {
     return { metrics, cpuProfile };
   }
 
-  clusterStatus(_options?: AbortOptions): Promise<GetClusterStatusResponse> {
-    return this.#caller.read(AdminService.getClusterStatus, {});
+  async clusterStatus(_options?: AbortOptions): Promise<ClusterStatus> {
+    return toClusterStatus(await this.#caller.read(AdminService.getClusterStatus, {}));
   }
 
   /** Returns the access rules. Token hashes are included only if `tokenHashes` is true. */
@@ -661,16 +667,12 @@ export class AdminClient implements Disposable {
   async changeAccess(
     change: NonNullable<AccessChange['change']>,
     _options?: AbortOptions,
-  ): Promise<Pick<AccessChangeResponse, 'tokenId' | 'storesBehind'>> {
+  ): Promise<AccessChangeResult> {
     return this.#caller.changeIdempotently(AccessService.change, { change: { change } }, false);
   }
 
   /** Creates a user, or replaces the roles of an existing one. */
-  async setUser(
-    name: string,
-    roles: readonly string[],
-    _options?: AbortOptions,
-  ): Promise<Pick<AccessChangeResponse, 'storesBehind'>> {
+  async setUser(name: string, roles: readonly string[], _options?: AbortOptions): Promise<AccessChangeResult> {
     return this.changeAccess({ $case: 'putUser', value: { name, roles: [...roles], number: 0 } });
   }
 
@@ -682,7 +684,7 @@ export class AdminClient implements Disposable {
     user: string,
     expiresAt?: PointInTime | AbortOptions,
     _options?: AbortOptions,
-  ): Promise<{ readonly tokenId: number; readonly token: string }> {
+  ): Promise<CreatedToken> {
     const token = newToken();
     const expiresAtMs = expiresAt === undefined ? 0 : readEpochMs(expiresAt);
     const value = { tokenId: 0, user, hash: hashToken(token), expiresAtMs, createdAtMs: 0 };
@@ -690,8 +692,8 @@ export class AdminClient implements Disposable {
     return { tokenId, token };
   }
 
-  async listMembers(_options?: AbortOptions): Promise<MemberStatus[]> {
-    return (await this.#caller.read(MembersService.list, {})).members;
+  async listMembers(_options?: AbortOptions): Promise<MemberInfo[]> {
+    return (await this.#caller.read(MembersService.list, {})).members.map(toMemberInfo);
   }
 
   /** Adds a placement member. With `wait`, resolves once it is a voter. An interrupted call is retried. */
@@ -720,10 +722,7 @@ export class AdminClient implements Disposable {
   }
 
   /** Plans the recovery of unserved keys, given the lost stores, if any. It changes nothing. */
-  async planRecovery(
-    deadStoreIds: readonly number[],
-    _options?: AbortOptions,
-  ): Promise<Omit<RecoverPlanResponse, 'error'>> {
+  async planRecovery(deadStoreIds: readonly number[], _options?: AbortOptions): Promise<RecoveryPlanInfo> {
     return this.#caller.call(
       RecoverService.plan,
       { deadStoreIds: [...deadStoreIds] },
@@ -743,7 +742,7 @@ export class AdminClient implements Disposable {
     confirmation: string,
     wait: Flag<'wait'> = false,
     _options?: AbortOptions,
-  ): Promise<Pick<RecoverApplyResponse, 'shards' | 'underWay'>> {
+  ): Promise<RecoveryResult> {
     const limits = wait === true ? this.#caller.limits(false, true) : this.#caller.planningLimits(false);
     return this.#caller.call(
       RecoverService.apply,
@@ -763,7 +762,7 @@ export class AdminClient implements Disposable {
    */
   async repairTime(
     options: AbortOptions & { readonly acceptClocks?: boolean | undefined } = {},
-  ): Promise<Omit<RepairTimeResponse, 'error'>> {
+  ): Promise<TimeRepairResult> {
     const request = { acceptClocks: options.acceptClocks ?? false };
     return this.#caller.change(AdminService.repairTime, request, this.#caller.limits(true, true));
   }

@@ -59,7 +59,6 @@
  */
 export { AdminClient } from './admin_client.js';
 export type {
-  BalanceStatus,
   AdminOptions,
   CreateKeyspaceOptions,
   DrainOptions,
@@ -67,16 +66,17 @@ export type {
   DryRun,
   KeyspaceInput,
   KeyspaceLimitsOptions,
+  OperatorFilter,
   OverrideSelection,
   PolicyEntry,
   PolicyOptions,
   PolicyResult,
-  PolicyStatus,
   ReplicaAddition,
   ReplicaChange,
   ReplicaMove,
   ReplicaPlan,
   ShardChange,
+  ShardFilter,
 } from './admin/options.js';
 export type {
   AdminKey,
@@ -88,8 +88,107 @@ export type {
   RangeKeys,
   RulesInput,
 } from './keyspace_policy.js';
-export { PolicyState } from '../gen/skerry/v1/admin.js';
-export type { StopCheck, StopObstacle } from '../gen/skerry/v1/admin.js';
+export type {
+  AccessChangeResult,
+  BalanceStatus,
+  ClusterActivity,
+  ClusterStatus,
+  CopyInfo,
+  CopyStateName,
+  CreatedToken,
+  DrainStart,
+  DrainStatus,
+  EventPage,
+  KeyLocation,
+  KeyspaceInfo,
+  KeyspaceStateName,
+  MemberInfo,
+  MemberRoleName,
+  MirrorInfo,
+  MirrorRoleName,
+  OperatorInfo,
+  OperatorStateName,
+  PartitioningName,
+  PolicyStateName,
+  PolicyStatus,
+  RangeInfo,
+  RecoveryPlanInfo,
+  RecoveryResult,
+  ReplicaCheckInfo,
+  ReplicaCheckStateName,
+  ReplicaInfo,
+  ReplicaRoleName,
+  RouteInfo,
+  RoutedShard,
+  ServerInspection,
+  ShardInfo,
+  ShardVerification,
+  SlowRequestList,
+  StoreInfo,
+  StoreStateName,
+  TimeRepairResult,
+  VerifyOutcomeName,
+} from './admin/results.js';
+export type { ShardList } from './admin/shard_list.js';
+export { Permission } from '../gen/skerry/v1/access.js';
+export type {
+  AccessRules,
+  Grant,
+  HashOwners,
+  HashedOwners,
+  Role,
+  SessionEra,
+  SessionOwnership,
+  Token,
+  User,
+} from '../gen/skerry/v1/access.js';
+export type {
+  KeyRates,
+  RequestPhases,
+  RequestRates,
+  ShardRates,
+  SlowRequest,
+  StoreRates,
+} from '../gen/skerry/v1/activity.js';
+export type {
+  ClusterEvent,
+  ClusterSetting,
+  Decision,
+  HealthWarning,
+  KeyspaceLimitsStatus,
+  LabelKeys,
+  LabelRule,
+  LearnerRule,
+  LocationRules,
+  PlacementPolicy,
+  ReplicaOverride,
+  Schedule,
+  StopCheck,
+  StopObstacle,
+  StoreSelector,
+  StoreSelectors,
+  Texts,
+} from '../gen/skerry/v1/admin.js';
+export type {
+  BoundMarks,
+  ClusterVersion,
+  DiskSpace,
+  Epoch,
+  KeyspaceLimits,
+  Label,
+  MergeState,
+  MergedShard,
+  MergingInto,
+} from '../gen/skerry/v1/meta.js';
+export type { MirrorPeer } from '../gen/skerry/v1/mirror.js';
+export type { PlacementMember, ReplicaProgress, SnapshotProgress } from '../gen/skerry/v1/placement.js';
+export type {
+  DeletedCopy,
+  RecoveredKeys,
+  ShardRecovery,
+  ShardRecoveryStatus,
+  UnrecoverableShard,
+} from '../gen/skerry/v1/recover.js';
 export type {
   AbortOptions,
   BatchWriteOptions,

@@ -17,6 +17,11 @@ function typed<Case extends Detail['$case']>(
   return { message, detail: { $case, value } as Detail };
 }
 
+/** Adds a remedy that only the caller of a constructor knows. */
+export function withRemedy(error: TypedError, remedy: string): TypedError {
+  return { ...error, message: `${error.message}: ${remedy}` };
+}
+
 /** This replica is not the leader, and nothing was proposed. A replica id of 0 means that no leader is known. */
 export function notLeader(
   shardId: number,

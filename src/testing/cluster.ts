@@ -1,4 +1,3 @@
-import { partitioningHash } from '../model/encoded_key.js';
 import { AdminClient, connect, type ConnectOptions, type Kv, type KvOptions, SkerryClient } from '../client/index.js';
 
 /** A store of a test cluster. */
@@ -67,7 +66,7 @@ export abstract class Cluster implements AsyncDisposable {
     await Promise.all(
       keyspaces.map(async ({ name, partitioning }) => {
         const client = await SkerryClient.connect({ ...this.connection, keyspace: name });
-        const deleted = partitioning === partitioningHash ? deleteEach(client) : client.deleteRange(allKeys);
+        const deleted = partitioning === 'hash' ? deleteEach(client) : client.deleteRange(allKeys);
         await deleted.finally(() => client.close());
       }),
     );

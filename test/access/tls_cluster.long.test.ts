@@ -82,11 +82,11 @@ t.test('every port of a new cluster with TLS serves only the grants of a known c
   });
   const anonymous = {
     ...{ client: 'UNAUTHENTICATED', kv: 'unauthenticated', gateway: 'UNAUTHENTICATED', debug: 'unauthenticated' },
-    ...{ admin: 'unauthenticated', placement: 'unauthenticated', redis: 'NOAUTH', deno: '401', dashboard: '401' },
+    ...{ admin: 'UNAUTHENTICATED', placement: 'unauthenticated', redis: 'NOAUTH', deno: '401', dashboard: '401' },
   };
   const denied = {
     ...{ client: 'PERMISSION_DENIED', kv: 'permissionDenied', gateway: 'PERMISSION_DENIED', debug: 'permissionDenied' },
-    ...{ admin: 'permissionDenied', placement: 'permissionDenied', redis: 'NOPERM', deno: '403', dashboard: '403' },
+    ...{ admin: 'PERMISSION_DENIED', placement: 'permissionDenied', redis: 'NOPERM', deno: '403', dashboard: '403' },
   };
   t.strictSame(await tryPorts(withoutCertificate(cluster)), anonymous, 'no credentials');
   t.strictSame(await tryPorts(await withoutName(cluster.certificates, testDirectory(t))), anonymous, 'no name');

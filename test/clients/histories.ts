@@ -2,8 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Test } from 'tap';
 import { must } from '../../src/base/assert.js';
 import { packageRoot } from '../../src/base/package_root.js';
-import { type AdminClient, connect, type Kv } from '../../src/client/index.js';
-import type { ShardStatus } from '../../src/gen/skerry/v1/admin.js';
+import { type AdminClient, connect, type Kv, type ShardInfo } from '../../src/client/index.js';
 import { freePorts } from '../../src/tools/local_cluster/free_ports.js';
 import { type StepResult, Workers } from '../cluster/scenario/workers.js';
 import { changeShard, clusterFor, eventually, shardId, shardsOf } from '../cluster/support.js';
@@ -103,7 +102,7 @@ function chooseKeys(spread: number): string[] {
   return [...new Set([choose(), choose()])];
 }
 
-const toBounds = ({ route }: ShardStatus): string[] =>
+const toBounds = ({ route }: ShardInfo): string[] =>
   [route?.shard?.startKey, route?.shard?.endKey].map((key) => Buffer.from(key ?? []).toString());
 
 async function splitOrMerge(admin: AdminClient, isSplit: boolean): Promise<void> {

@@ -1,8 +1,7 @@
 import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import { packageRoot } from '../../src/base/package_root.js';
-import type { AdminClient } from '../../src/client/index.js';
-import type { ShardStatus } from '../../src/gen/skerry/v1/admin.js';
+import type { AdminClient, ShardInfo } from '../../src/client/index.js';
 import {
   changeShard,
   clusterFor,
@@ -21,15 +20,15 @@ import { startWorkers } from './workers.js';
 const options = { skip: skipWithoutGo || skipWithoutPython };
 
 /** The range of hashes that a shard covers. */
-function hashesOf({ route }: ShardStatus): { start: number; end: number } {
+function hashesOf({ route }: ShardInfo): { start: number; end: number } {
   const read = (bound: Uint8Array | undefined, open: number): number =>
     bound === undefined || bound.length === 0 ? open : Buffer.from(bound).readUInt16BE(0);
   return { start: read(route?.shard?.startKey, 0), end: read(route?.shard?.endKey, 0x10000) };
 }
 
 async function splitWidestShard(admin: AdminClient): Promise<void> {
-  const width = (shard: ShardStatus): number => hashesOf(shard).end - hashesOf(shard).start;
-  const widest = (shards: readonly ShardStatus[]): ShardStatus | undefined =>
+  const width = (shard: ShardInfo): number => hashesOf(shard).end - hashesOf(shard).start;
+  const widest = (shards: readonly ShardInfo[]): ShardInfo | undefined =>
     shards.toSorted((a, b) => width(b) - width(a))[0];
   await changeShard(admin, 'default', widest, (shard) => {
     const splitKey = Buffer.alloc(2);
@@ -40,7 +39,7 @@ async function splitWidestShard(admin: AdminClient): Promise<void> {
 
 /** Moves the leader's replica, which is the hardest case. */
 async function moveShard(admin: AdminClient, storeIds: readonly number[], round: number): Promise<void> {
-  const select = (shards: readonly ShardStatus[]): ShardStatus | undefined => shards[round % shards.length];
+  const select = (shards: readonly ShardInfo[]): ShardInfo | undefined => shards[round % shards.length];
   await changeShard(admin, 'default', select, (shard) => {
     const toStoreId = storeIds.find((id) => !storesOf(shard).includes(id)) ?? 0;
     return admin.moveReplica({ shardId: shardId(shard), fromStoreId: leaderOf(shard), toStoreId, wait: true });

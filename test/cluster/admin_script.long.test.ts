@@ -7,7 +7,6 @@ import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import { errorMessage } from '../../src/base/thrown.js';
 import { AdminClient, connect, type Kv } from '../../src/client/index.js';
-import { OperatorState } from '../../src/gen/skerry/v1/admin.js';
 import { type LocalCluster, startLocalCluster } from '../../src/tools/local_cluster/local_cluster.js';
 
 const moves = 20;
@@ -78,10 +77,10 @@ t.test('a script with set -e reshapes a loaded cluster while the placement leade
   t.equal(script.exitCode, 0, 'the script succeeds', { output: output.slice(-1_000) });
   t.strictSame(load.failures, [], `none of ${load.calls} data calls fails`);
   t.ok(restarts >= 2, `the placement leader was restarted ${restarts} times`);
-  const requested = (await admin.listOperators(true)).filter(({ source }) => source === 'admin');
+  const requested = (await admin.listOperators({ history: true })).filter(({ source }) => source === 'admin');
   t.strictSame(
     requested.map(({ state }) => state),
-    shardIds.map(() => OperatorState.SUCCESS),
+    shardIds.map(() => 'success'),
     'each move ran once',
   );
   const stores = (await admin.listStores()).sort((a, b) => a.storeId - b.storeId);

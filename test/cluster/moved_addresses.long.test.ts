@@ -3,7 +3,6 @@ import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import { packageRoot } from '../../src/base/package_root.js';
 import { AdminClient } from '../../src/client/index.js';
-import { MemberRole } from '../../src/gen/skerry/v1/members.js';
 import { freePorts, releasePorts } from '../../src/tools/local_cluster/free_ports.js';
 import { ServerProcess } from '../../src/tools/local_cluster/server_process.js';
 import { skipWithoutGo } from '../clients/go_toolchain.js';
@@ -55,7 +54,7 @@ await t.test('all servers restart at other addresses, and running clients follow
   for (const at of [1, 2]) await admin.addMember(addressOf(at));
   await Promise.all(joiners.map((server) => server.start()));
   await eventually('the new members vote', async () =>
-    (await admin.listMembers()).every(({ role }) => role === MemberRole.VOTER),
+    (await admin.listMembers()).every(({ role }) => role === 'voter'),
   );
   // With one replica of each shard, only the right store has a key.
   await admin.createKeyspace('default', { shards: 6, replicas: 1, wait: true });

@@ -5,9 +5,7 @@ import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import { nodeRuntime } from '../../src/base/node_runtime.js';
 import { packageRoot } from '../../src/base/package_root.js';
-import { MetaClient, SkerryClient } from '../../src/client/index.js';
-import type { ShardStatus } from '../../src/gen/skerry/v1/admin.js';
-import { MemberRole } from '../../src/gen/skerry/v1/members.js';
+import { MetaClient, SkerryClient, type ShardInfo } from '../../src/client/index.js';
 import { PlacementRecoveryService } from '../../src/gen/skerry/v1/placement_recovery.js';
 import { certificatePaths } from '../../src/tools/certificates/certificates.js';
 import { ServerProcess } from '../../src/tools/local_cluster/server_process.js';
@@ -82,7 +80,7 @@ async function addMembers(machines: readonly number[], joinAt: string): Promise<
   }
   await cluster.withAdmin(async (admin) => {
     const isHealthy = async (): Promise<boolean> =>
-      (await admin.listMembers()).every(({ role }) => role === MemberRole.VOTER) &&
+      (await admin.listMembers()).every(({ role }) => role === 'voter') &&
       (await admin.clusterStatus()).findings.length === 0;
     await eventually('all members vote and the cluster is healthy', async () => (await isHealthy()) || null, 180_000);
   });
@@ -98,7 +96,7 @@ function splitAndMove(key: string): Promise<number> {
       (shards) => shards.at(-1),
       (shard) => admin.splitShard({ shardId: shardId(shard), splitKey, wait: true }),
     );
-    const isNew = ({ route }: ShardStatus): boolean => splitKey.equals(route?.shard?.startKey ?? Buffer.alloc(0));
+    const isNew = ({ route }: ShardInfo): boolean => splitKey.equals(route?.shard?.startKey ?? Buffer.alloc(0));
     return changeShard(
       admin,
       'orders',

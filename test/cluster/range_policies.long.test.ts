@@ -3,8 +3,7 @@ import { join } from 'node:path';
 import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import { packageRoot } from '../../src/base/package_root.js';
-import { AdminClient, connect } from '../../src/client/index.js';
-import type { ShardStatus } from '../../src/gen/skerry/v1/admin.js';
+import { AdminClient, connect, type ShardInfo } from '../../src/client/index.js';
 import { endOfPrefix, rangesOverlap } from '../../src/model/encoded_key.js';
 import { parseKey, parseKeyPrefix } from '../../src/model/text_form/keys.js';
 import { collect, SkerryCommand } from '../compat/support/command.js';
@@ -15,7 +14,7 @@ import { listedIssuesMax, rangesMax } from '../../placement/limits.js';
 const zones = ['us-1', 'us-2', 'us-3', 'eu-1', 'eu-2', 'eu-3', 'eu-3'];
 const prefix = Buffer.from(parseKeyPrefix('["tenant", "acme"]'));
 
-function holdsPrefix({ route }: ShardStatus): boolean {
+function holdsPrefix({ route }: ShardInfo): boolean {
   const { startKey, endKey } = must(route?.shard, 'a shard');
   return rangesOverlap(startKey, endKey, prefix, endOfPrefix(prefix));
 }
@@ -70,7 +69,7 @@ t.test("the manual's prefix moves under load, and stays through splits, a drain 
   });
 
   /** The prefix is in the three zones of eu and led in eu-1, and all other keys except billing/ are in us. */
-  const isPlaced = (shards: readonly ShardStatus[]): boolean =>
+  const isPlaced = (shards: readonly ShardInfo[]): boolean =>
     shards.length >= 5 &&
     shards.every((shard) => {
       if (!isSettled(shard)) return false;
@@ -109,7 +108,7 @@ t.test("the manual's prefix moves under load, and stays through splits, a drain 
   })();
   const split = (text: string): Promise<unknown> => {
     const splitKey = Buffer.from(parseKey(text));
-    const select = (shards: readonly ShardStatus[]): ShardStatus | undefined =>
+    const select = (shards: readonly ShardInfo[]): ShardInfo | undefined =>
       shards.find(
         ({ route }) =>
           route?.shard && rangesOverlap(route.shard.startKey, route.shard.endKey, splitKey, endOfPrefix(splitKey)),
@@ -130,7 +129,7 @@ t.test("the manual's prefix moves under load, and stays through splits, a drain 
   await must(cluster.placements[leaderId - 1], 'the placement leader').kill();
   await eventually(
     'the store is empty',
-    async () => ((await collect(admin.listShards('', drained))).length === 0 ? true : null),
+    async () => ((await collect(admin.listShards({ storeId: drained }))).length === 0 ? true : null),
     120_000,
   );
   await untilPlaced('the prefix is in place after the drain and the failover');
@@ -144,7 +143,7 @@ t.test("the manual's prefix moves under load, and stays through splits, a drain 
   for (const [at, tenant] of tenants.entries())
     t.equal((await collect(kv.list({ prefix: ['tenant', tenant] }))).length, 500 + (written[at] ?? 0));
 
-  const billing = (shards: readonly ShardStatus[]) => shards.find((shard) => storesOf(shard).length === 5);
+  const billing = (shards: readonly ShardInfo[]) => shards.find((shard) => storesOf(shard).length === 5);
   await changeShard(admin, 'orders', billing, (shard) => {
     const storeId = must(
       storesOf(shard).find((id) => id !== leaderOf(shard)),

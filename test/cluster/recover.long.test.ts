@@ -1,6 +1,5 @@
 import t from 'tap';
 import { SkerryClient, SkerryError } from '../../src/client/index.js';
-import { VerifyOutcome } from '../../src/gen/skerry/v1/admin.js';
 import { assertMatch } from '../support/assertions.js';
 import { runHosted } from '../tools/cli/support/run_hosted.js';
 import { clusterFor, eventually, shardId, shardsOf, storesOf } from './support.js';
@@ -24,9 +23,9 @@ t.test(
       for (const shard of await shardsOf(admin, keyspace)) {
         const outcome = await eventually('every replica was compared', async () => {
           const compared = await admin.verifyShard(shardId(shard));
-          return compared.outcome === VerifyOutcome.UNCHECKED ? null : compared.outcome;
+          return compared.outcome === 'unchecked' ? null : compared.outcome;
         });
-        t.equal(outcome, VerifyOutcome.CONSISTENT);
+        t.equal(outcome, 'consistent');
       }
       const [one, two] = cluster.stores;
       const dead = [one?.ready.storeId ?? 0, two?.ready.storeId ?? 0];

@@ -5,8 +5,7 @@ import {
   type LocalCluster,
   type LocalClusterOptions,
 } from '../../src/tools/local_cluster/local_cluster.js';
-import type { AdminClient, SkerryError } from '../../src/client/index.js';
-import type { ShardStatus } from '../../src/gen/skerry/v1/admin.js';
+import type { AdminClient, SkerryError, ShardInfo } from '../../src/client/index.js';
 
 /** A test that releases resources in its teardown. */
 interface Owner {
@@ -88,8 +87,8 @@ const outdatedPlan = ['JOINT', 'NO_REPLICA', 'NOT_A_VOTER', 'HOST_TAKEN', 'ALREA
 export function changeShard<T>(
   admin: AdminClient,
   keyspace: string,
-  select: (shards: readonly ShardStatus[]) => ShardStatus | undefined,
-  change: (shard: ShardStatus) => Promise<T | null>,
+  select: (shards: readonly ShardInfo[]) => ShardInfo | undefined,
+  change: (shard: ShardInfo) => Promise<T | null>,
 ): Promise<T> {
   return retryUntilDone(`a shard of ${keyspace} is changed`, async () => {
     const shard = select(await shardsOf(admin, keyspace));
@@ -105,31 +104,31 @@ export function changeShard<T>(
 }
 
 /** Whether the shard has a leader and no operator. */
-export function isSettled(shard: ShardStatus): boolean {
+export function isSettled(shard: ShardInfo): boolean {
   return leaderOf(shard) !== 0 && shard.operator === undefined;
 }
 
 /** The id of the store that leads the shard, or 0. */
-export function leaderOf(shard: ShardStatus): number {
+export function leaderOf(shard: ShardInfo): number {
   return shard.route?.leaderStoreId ?? 0;
 }
 
-export function confVerOf(shard: ShardStatus): number {
+export function confVerOf(shard: ShardInfo): number {
   return shard.route?.shard?.epoch?.confVer ?? 0;
 }
 
-export async function shardsOf(admin: AdminClient, keyspace: string): Promise<ShardStatus[]> {
-  const shards: ShardStatus[] = [];
+export async function shardsOf(admin: AdminClient, keyspace: string): Promise<ShardInfo[]> {
+  const shards: ShardInfo[] = [];
   for await (const shard of admin.listShards(keyspace)) shards.push(shard);
   return shards;
 }
 
 /** The ids of the stores that hold a replica of the shard, ascending. */
-export function storesOf(shard: ShardStatus): number[] {
+export function storesOf(shard: ShardInfo): number[] {
   return (shard.route?.shard?.replicas ?? []).map((replica) => replica.storeId).sort((a, b) => a - b);
 }
 
-export function shardId(shard: ShardStatus): number {
+export function shardId(shard: ShardInfo): number {
   return shard.route?.shard?.shardId ?? 0;
 }
 

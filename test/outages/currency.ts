@@ -1,9 +1,8 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { must } from '../../src/base/assert.js';
 import { nodeRuntime } from '../../src/base/node_runtime.js';
-import type { AdminClient } from '../../src/client/index.js';
+import type { AdminClient, RoutedShard } from '../../src/client/index.js';
 import { Consistency, KvService, RequestHeader } from '../../src/gen/skerry/v1/kv.js';
-import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import { keyAfter } from '../../src/model/encoded_key.js';
 import type { RpcChannel } from '../../src/net/rpc/channel.js';
 import { dialGrpc } from '../../src/net/rpc/grpc_channel.js';
@@ -43,7 +42,7 @@ async function findMemberLag(admin: AdminClient, memberId: number | undefined): 
 
 /** A follower read ends only when the replica has applied all that was committed at its start. */
 async function findStoreLag(admin: AdminClient, channel: RpcChannel, storeId: number): Promise<string | null> {
-  const read = ({ shardId, startKey }: Shard): Promise<string | null> => {
+  const read = ({ shardId, startKey }: RoutedShard): Promise<string | null> => {
     const { clusterId } = admin;
     const header = RequestHeader.create({ clusterId, shardId, consistency: Consistency.FOLLOWER, timeoutMs: lagMsMax });
     return channel.unary(KvService.exists, { header, key: keyAfter(startKey) }, { timeoutMs: lagMsMax }).then(

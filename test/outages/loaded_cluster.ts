@@ -4,7 +4,6 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { must } from '../../src/base/assert.js';
 import { AdminClient, connect } from '../../src/client/index.js';
-import { VerifyOutcome } from '../../src/gen/skerry/v1/admin.js';
 import { type LocalCluster, startLocalCluster } from '../../src/tools/local_cluster/local_cluster.js';
 import type { ServerProcess } from '../../src/tools/local_cluster/server_process.js';
 import { leaderOf, shardId, shardsOf } from '../cluster/support.js';
@@ -122,7 +121,7 @@ export class LoadedCluster {
     for (const { name, running } of this.servers) assert.ok(running, `${name} has exited`);
     for (const shard of await shardsOf(this.admin, '')) {
       const result = await this.admin.verifyShard(shardId(shard));
-      assert.ok(result.outcome === VerifyOutcome.CONSISTENT, `replicas are not equal: ${JSON.stringify(result)}`);
+      assert.ok(result.outcome === 'consistent', `replicas are not equal: ${JSON.stringify(result)}`);
     }
   }
 }

@@ -1,6 +1,5 @@
 import t from 'tap';
 import type { BalanceStatus } from '../../src/client/index.js';
-import { CopyState } from '../../src/gen/skerry/v1/admin.js';
 import { assertMatch, assertRejects } from '../support/assertions.js';
 import { bytesPerS, CopyingCluster, shardBytes } from './support/copying_cluster.js';
 
@@ -72,7 +71,7 @@ t.test('a drain keeps its finished copies when the placement leader changes', as
   const read = async () => (await cluster.admin.getDrain(1)).progress;
   const before = await cluster.until(read, (progress) => (progress?.copiedBytes ?? 0) > 1.3 * shardBytes);
   cluster.restartPlacement();
-  const after = await cluster.until(read, (progress) => progress?.state === CopyState.DONE);
+  const after = await cluster.until(read, (progress) => progress?.state === 'done');
   t.ok(isNear(after?.copiedBytes, 3 * shardBytes, 0.01), `copied ${after?.copiedBytes}`);
   t.equal(after?.sinceUnixMs, before?.sinceUnixMs);
 });
@@ -83,6 +82,6 @@ t.test('a policy keeps its finished copies when the placement leader changes', a
   const read = async () => (await cluster.admin.getPolicyStatus('orders')).progress;
   await cluster.until(read, (progress) => (progress?.copiedBytes ?? 0) > 1.3 * shardBytes);
   cluster.restartPlacement();
-  const after = await cluster.until(read, (progress) => progress?.state === CopyState.DONE);
+  const after = await cluster.until(read, (progress) => progress?.state === 'done');
   t.ok(isNear(after?.copiedBytes, 2 * shardBytes, 0.01), `copied ${after?.copiedBytes}`);
 });

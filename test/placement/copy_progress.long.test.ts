@@ -1,7 +1,6 @@
 import t from 'tap';
 import { plainRules } from '../../placement/planning/rules/placement_rules.js';
 import { must } from '../../src/base/assert.js';
-import { CopyState, OperatorState, PolicyState } from '../../src/gen/skerry/v1/admin.js';
 import { assertMatch } from '../support/assertions.js';
 import { bytesPerS, CopyingCluster, shardBytes } from './support/copying_cluster.js';
 
@@ -13,15 +12,15 @@ t.test('a move reports the bytes that have arrived, their rate and the time that
   const move = await cluster.move();
   const half = await cluster.until(move.progress, ({ copiedBytes }) => copiedBytes >= shardBytes / 2);
   const halfAtMs = cluster.clock.nowMs;
-  assertMatch(t, half, { state: CopyState.COPYING, restarts: 0, estimated: false });
+  assertMatch(t, half, { state: 'copying', restarts: 0, estimated: false });
   t.ok(isNear(half.totalBytes, shardBytes, 0.1), `total ${half.totalBytes}`);
   t.ok(isNear(half.bytesPerS, bytesPerS, 0.25), `rate ${half.bytesPerS}`);
   const [row] = (await cluster.movesPage()).running;
   assertMatch(t, row, { keyspace: 'orders', progress: { state: 'copying', totalBytes: half.totalBytes } });
-  const { progress, keyspace } = await cluster.until(move.read, ({ state }) => state === OperatorState.SUCCESS);
+  const { progress, keyspace } = await cluster.until(move.read, ({ state }) => state === 'success');
   t.ok(isNear(half.remainingMs, cluster.clock.nowMs - halfAtMs, 0.3), `time left ${half.remainingMs}`);
   t.equal(keyspace, 'orders');
-  assertMatch(t, progress, { state: CopyState.DONE, totalBytes: progress?.copiedBytes, estimated: false });
+  assertMatch(t, progress, { state: 'done', totalBytes: progress?.copiedBytes, estimated: false });
   t.ok(isNear(progress?.copiedBytes, shardBytes, 0.01));
 });
 
@@ -30,10 +29,10 @@ t.test('a copy that is cut off is stalled, and counts no byte twice when it resu
   const move = await cluster.move();
   await cluster.until(move.progress, ({ copiedBytes }) => copiedBytes > shardBytes / 4);
   cluster.machines.net.cut(move.sender.name, move.receiver.name);
-  const stalled = await cluster.until(move.progress, ({ state }) => state === CopyState.STALLED);
+  const stalled = await cluster.until(move.progress, ({ state }) => state === 'stalled');
   t.strictSame([stalled.bytesPerS, stalled.remainingMs], [0, undefined]);
   cluster.machines.net.healAll();
-  const done = await cluster.until(move.progress, ({ state }) => state === CopyState.DONE);
+  const done = await cluster.until(move.progress, ({ state }) => state === 'done');
   t.ok(isNear(done.copiedBytes, shardBytes, 0.01), `copied ${done.copiedBytes}`);
 });
 
@@ -45,7 +44,7 @@ for (const side of ['receiver', 'sender'] as const) {
     move[side].kill();
     move[side].boot();
     await cluster.until(move.progress, ({ copiedBytes }) => copiedBytes < shardBytes / 4);
-    const done = await cluster.until(move.progress, ({ state }) => state === CopyState.DONE);
+    const done = await cluster.until(move.progress, ({ state }) => state === 'done');
     t.equal(done.restarts, side === 'receiver' ? 1 : 0, 'only the same leader knows of the first attempt');
     t.ok(isNear(done.copiedBytes, shardBytes, 0.01), `copied ${done.copiedBytes}`);
   });
@@ -56,7 +55,7 @@ t.test('a new placement leader continues the count of a move', async (t) => {
   const move = await cluster.move();
   const before = await cluster.until(move.progress, ({ copiedBytes }) => copiedBytes > shardBytes / 4);
   cluster.restartPlacement();
-  const after = await cluster.until(move.progress, ({ state }) => state === CopyState.COPYING);
+  const after = await cluster.until(move.progress, ({ state }) => state === 'copying');
   t.ok(after.copiedBytes >= before.copiedBytes && after.remainingMs !== undefined);
 });
 
@@ -114,7 +113,7 @@ t.test('the moves of a policy wait while they are paused, and then add up', asyn
     ({ length }) => length === 0,
   );
   await cluster.setVoters(3);
-  assertMatch(t, await cluster.run(cluster.policyProgress()), { state: CopyState.DONE, totalBytes: 0 });
+  assertMatch(t, await cluster.run(cluster.policyProgress()), { state: 'done', totalBytes: 0 });
 });
 
 t.test('a policy is not met until its learner has the data', async (t) => {
@@ -122,7 +121,7 @@ t.test('a policy is not met until its learner has the data', async (t) => {
   await cluster.run(cluster.admin.setKeyspacePolicy('orders', { ...plainRules(3), learners: [{ count: 1, on: [] }] }));
   const met = await cluster.until(
     () => cluster.admin.getPolicyStatus('orders'),
-    ({ state }) => state === PolicyState.MET,
+    ({ state }) => state === 'met',
   );
   t.ok(isNear(met.progress?.copiedBytes, shardBytes, 0.01));
 });

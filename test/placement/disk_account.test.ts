@@ -1,4 +1,5 @@
 import t from 'tap';
+import { toStoreInfo } from '../../src/client/admin/results.js';
 import { must } from '../../src/base/assert.js';
 import { AdminService } from '../../src/gen/skerry/v1/admin.js';
 import { DashboardService } from '../../src/gen/skerry/v1/dashboard.js';
@@ -38,7 +39,7 @@ async function start(live: number, dead: number, pinned: number, more: Partial<S
 
 t.test('store list and the dashboard show the account, or that a store has none', async (t) => {
   const { cluster, space } = await start(400, 30, 20);
-  const views = (await cluster.call(AdminService.listStores, {})).stores.map(storeView);
+  const views = (await cluster.call(AdminService.listStores, {})).stores.map(toStoreInfo).map(storeView);
   t.strictSame(
     views.map((view) => view.space),
     [space, undefined],

@@ -170,7 +170,7 @@ t.test('drops a keyspace while its shards move, split and merge and a store is d
     'an id that may not be applied here yet does not count as dropped',
   );
   await stage.untilGone(keyspaceId);
-  t.strictSame(await clock.resolve(admin.listOperators(false, 0)), [], 'nothing is done to its shards any more');
+  t.strictSame(await clock.resolve(admin.listOperators()), [], 'nothing is done to its shards any more');
 
   disconnected.boot = boot;
   disconnected.boot();

@@ -20,7 +20,7 @@ async function setUp(t: Test, stores: number) {
   const holders = await listHolders();
   const spares = (await admin.listStores()).map(({ storeId }) => storeId).filter((id) => !holders.includes(id));
   const listDraining = async (): Promise<number[]> =>
-    (await admin.listStores()).flatMap(({ storeId, state }) => (state === StoreState.DRAINING ? storeId : []));
+    (await admin.listStores()).flatMap(({ storeId, state }) => (state === 'draining' ? storeId : []));
   return { cluster, admin, holders, spares, listHolders, listDraining };
 }
 

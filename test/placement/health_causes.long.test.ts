@@ -212,7 +212,7 @@ t.test('a new store with a wrong address gets no replica, and its clock is not b
     /^store 4 rejects writes with an expiry until it is connected to a majority/,
   ]);
   assertMatch(t, stores.at(-1), { storeId: 4, unreachable: true, replicaCount: 0 });
-  const operators = await admin((one) => one.listOperators(true));
+  const operators = await admin((one) => one.listOperators({ history: true }));
   t.notOk(operators.some(({ steps }) => steps.some((step) => step.includes('store 4'))));
   await assertRejects(
     t,

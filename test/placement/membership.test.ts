@@ -2,7 +2,6 @@ import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import { Prng } from '../../src/base/prng.js';
 import { AdminClient, MetaClient, SkerryError } from '../../src/client/index.js';
-import { MemberRole } from '../../src/gen/skerry/v1/members.js';
 import type { PlacementMachine } from '../../src/testing/machines/placement_machine.js';
 import {
   formerMemberRetentionMs,
@@ -77,7 +76,7 @@ t.test('a removed leader transfers leadership first, its process exits, and its 
   const list = await clock.resolve(admin.listMembers());
   t.strictSame(
     list.map((m) => [m.memberId, m.role, m.reachable]),
-    [...others.map((m) => m.memberId), 4].sort((a, b) => a - b).map((id) => [id, MemberRole.VOTER, true]),
+    [...others.map((m) => m.memberId), 4].sort((a, b) => a - b).map((id) => [id, 'voter', true]),
   );
 });
 
@@ -222,7 +221,7 @@ t.test('a removal that would lose the quorum waits, and reports why', async (t) 
   await clock.resolve(admin.removeMember(two.memberId));
   await clock.advance(5_000);
   const waits = (await clock.resolve(admin.listMembers())).find((m) => m.memberId === two.memberId);
-  assertMatch(t, waits, { role: MemberRole.VOTER, leaving: true, waitsFor: /only 1 of the 2 remaining voters/ });
+  assertMatch(t, waits, { role: 'voter', leaving: true, waitsFor: /only 1 of the 2 remaining voters/ });
   one.boot();
   await clock.until(() => two.wasRemoved, 'it leaves once the other is back');
   await group.untilVoters([group.leader, one]);

@@ -3,7 +3,6 @@ import { redactRequest } from '../../placement/audit_log.js';
 import { changesWaitingMax, promptChecksMax } from '../../placement/limits.js';
 import { adminMethods } from '../../placement/services/encoded_ranges.js';
 import { must } from '../../src/base/assert.js';
-import { PolicyState } from '../../src/client/index.js';
 import { AdminService, RangePolicy, SetKeyspacePolicyRequest } from '../../src/gen/skerry/v1/admin.js';
 import { Partitioning } from '../../src/gen/skerry/v1/meta.js';
 import { assertMatch, assertRejects } from '../support/assertions.js';
@@ -78,14 +77,14 @@ t.test('the result, the status, the lookup and the event follow a range', async 
     await client.setSettings({ 'pause.splits': true });
     await client.setKeyspaceRange(name, { prefix: 'acme/', on: eu });
     const { state, ranges } = await client.getPolicyStatus(name);
-    t.not(state, PolicyState.MET);
+    t.not(state, 'met');
     t.equal(ranges[0]?.approximateKeys, undefined, 'the size is unknown before the split');
     t.equal((await client.locateKey(name, 'acme/1')).rules, '1 voter on region=eu');
     await client.setSettings({ 'pause.splits': null, 'pause.policy_moves': true });
   });
   await clock.advance(3000);
   await admin(async (client) => {
-    assertMatch(t, (await client.getPolicyStatus(name)).ranges[0], { state: PolicyState.PENDING, detail: /paused/ });
+    assertMatch(t, (await client.getPolicyStatus(name)).ranges[0], { state: 'pending', detail: /paused/ });
     await client.setSettings({ 'pause.policy_moves': null });
     const { changes } = await client.setKeyspaceRange(name, { prefix: 'globex/*', on: eu }, { wait: true });
     assertMatch(t, changes.join(), /is not a wildcard/);
@@ -94,7 +93,7 @@ t.test('the result, the status, the lookup and the event follow a range', async 
       found.stores.map(({ labels }) => labels.find(({ key }) => key === 'region')?.value),
       ['eu'],
     );
-    t.strictSame([found.source, found.state], [`prefix acme/ of keyspace ${name}`, PolicyState.MET]);
+    t.strictSame([found.source, found.state], [`prefix acme/ of keyspace ${name}`, 'met']);
   });
   await clock.advance(3000);
   await admin(async (client) => {

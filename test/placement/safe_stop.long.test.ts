@@ -4,7 +4,7 @@ import { Prng } from '../../src/base/prng.js';
 import { AdminCaller } from '../../src/client/admin/admin_caller.js';
 import { connectToPlacement } from '../../src/client/core/connections/cluster_options.js';
 import { hasErrorCode } from '../../src/client/errors.js';
-import { AdminService, OperatorState } from '../../src/gen/skerry/v1/admin.js';
+import { AdminService } from '../../src/gen/skerry/v1/admin.js';
 import { stopStoresMax } from '../../src/model/stop_check.js';
 import { parsePolicy } from '../../src/tools/cli/placement_policy.js';
 import { keyspaceName } from '../sim/workload.js';
@@ -143,7 +143,7 @@ t.test('a change that makes a shard depend on a store in maintenance can be forc
   t.equal(plan.warnings.at(-1), 'the change will be rejected without --force');
 
   const forced = await admin((client) => client.removeReplica({ ...removal(0), force: true }));
-  t.equal(forced.state, OperatorState.SUCCESS);
+  t.equal(forced.state, 'success');
   t.match(forced.warnings?.values.join(), /would depend on a store that may be stopped/);
   const withoutForce = clock.resolve(caller.operator(AdminService.removeReplica, removal(1)));
   await assertRejects(t, withoutForce, { details: { reason: 'QUORUM_AT_RISK' } }, 'an absent force is false');

@@ -9,7 +9,7 @@ t.test('a new keyspace leaves a store that had just become unreachable, and an o
   const admin = await AdminClient.connect(cluster.connection);
   const countOnStore4 = async (keyspace: string): Promise<number> => {
     const shards = [];
-    for await (const shard of admin.listShards(keyspace, 4)) shards.push(shard);
+    for await (const shard of admin.listShards({ keyspace, storeId: 4 })) shards.push(shard);
     return shards.length;
   };
   for (let step = 0; step < 2; step++) await cluster.advance(5_000);
@@ -32,7 +32,7 @@ t.test('the next placement leader also knows which keyspace is new', async (t) =
   const countOnStore = async (keyspace: string): Promise<number> =>
     admin(async (client) => {
       const shards = [];
-      for await (const shard of client.listShards(keyspace, store(3).storeId)) shards.push(shard);
+      for await (const shard of client.listShards({ keyspace, storeId: store(3).storeId })) shards.push(shard);
       return shards.length;
     });
   await clock.advance(10_000);

@@ -5,7 +5,7 @@ import { Prng } from '../../src/base/prng.js';
 import type { CreateKeyspaceOptions } from '../../src/client/index.js';
 import type { AdminClient } from '../../src/client/index.js';
 import type { Replica, Shard } from '../../src/gen/skerry/v1/meta.js';
-import { ReplicaRole, StoreState } from '../../src/gen/skerry/v1/meta.js';
+import { ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
 import { RpcError } from '../../src/net/rpc/channel.js';
 import type { PlacementMember } from '../../placement/group/placement_member.js';
 import { RpcPlacementConnector } from '../../store/placement/placement_calls.js';
@@ -129,7 +129,7 @@ export class SimCluster extends MachineCluster {
   async removeLostStores(): Promise<void> {
     const admin = await this.clock.resolve(this.admin());
     for (const { storeId, state } of await this.clock.resolve(admin.listStores())) {
-      if (state !== StoreState.TOMBSTONE && !this.stores.some((machine) => machine.storeId === storeId))
+      if (state !== 'tombstone' && !this.stores.some((machine) => machine.storeId === storeId))
         await this.clock.resolve(admin.removeStore(storeId));
     }
     admin.close();

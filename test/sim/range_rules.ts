@@ -2,7 +2,7 @@ import { inspect } from 'node:util';
 import { must } from '../../src/base/assert.js';
 import { Prng } from '../../src/base/prng.js';
 import { type AdminClient, type KeyspacePolicy, type PolicyRange, SkerryError } from '../../src/client/index.js';
-import { type LabelRule, OperatorState, type ReplicaOverride } from '../../src/gen/skerry/v1/admin.js';
+import type { LabelRule, ReplicaOverride } from '../../src/gen/skerry/v1/admin.js';
 import { ReplicaRole, type Shard } from '../../src/gen/skerry/v1/meta.js';
 import { endOfPrefix, inRange } from '../../src/model/encoded_key.js';
 import { plainRules } from '../../placement/planning/rules/placement_rules.js';
@@ -179,7 +179,7 @@ export class RangeRules {
     const steps = role === undefined && !learner ? 2 : 1;
     const isExact =
       after?.epoch?.version === shard.epoch?.version && after?.epoch?.confVer === (shard.epoch?.confVer ?? 0) + steps;
-    if (operator.state !== OperatorState.SUCCESS || after === undefined || !isExact) this.#doubt(shardId, shard);
+    if (operator.state !== 'success' || after === undefined || !isExact) this.#doubt(shardId, shard);
     else if (!learner && !(isRemoval && role === ReplicaRole.LEARNER)) {
       const count = voters + (isRemoval ? -1 : 1);
       const isUsual = [this.#policy, ...this.#unanswered].some(

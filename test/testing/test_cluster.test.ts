@@ -218,7 +218,7 @@ t.test('placement replaces the replicas of a crashed store within one long advan
   const admin = await AdminClient.connect(cluster.connection);
   await cluster.stores[0]?.kill();
   await cluster.advance(3_600_000);
-  t.equal((await admin.listShards('default', 1).next()).done, true);
+  t.strictSame(await admin.listShards({ keyspace: 'default', storeId: 1 }), []);
   admin.close();
 });
 

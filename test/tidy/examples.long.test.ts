@@ -84,6 +84,16 @@ t.test('no example is in a language that nothing checks', async (t) => {
   const others = manualPages.flatMap((page) =>
     readBlocks(page).flatMap(({ language }) => (checked.includes(language) ? [] : [`${page}: ${language}`])),
   );
-  // test/packages/first_steps.ts, test/contract/nginx.ts and test/frontends/redis/redis_shake.ts read these.
-  t.strictSame([...new Set(others)], ['README.md: text', 'docs/grpc.md: nginx', 'docs/redis.md: toml']);
+  // test/packages/first_steps.ts, test/contract/nginx.ts, test/frontends/redis/redis_shake.ts and
+  // test/cluster/admin_examples.long.test.ts read these.
+  t.strictSame(
+    [...new Set(others)],
+    [
+      'README.md: text',
+      'docs/grpc.md: nginx',
+      'docs/redis.md: toml',
+      'docs/replicas.md: python',
+      'docs/replicas.md: bash',
+    ],
+  );
 });

@@ -6,6 +6,7 @@ import type { PlacementConnection } from '../core/connections/cluster_options.js
 import type { CallLimits, TypedReply } from '../core/connections/placement_members.js';
 import { invalidArgument } from '../errors.js';
 import { CallAbort } from '../core/call_abort.js';
+import { type OperatorInfo, toOperatorInfo } from './results.js';
 
 /** Sends the requests of an AdminClient, each with the time limits of its kind. */
 export class AdminCaller {
@@ -91,7 +92,8 @@ export class AdminCaller {
     method: RpcMethod<Request & { clusterId: number }, Reply>,
     request: Request,
     wanted: OperatorState = OperatorState.SUCCESS,
-  ): Promise<Operator> {
-    return this.changes.runOperator(method, this.#complete(method, request), this.limits(false, request.wait), wanted);
+  ): Promise<OperatorInfo> {
+    const limits = this.limits(false, request.wait);
+    return toOperatorInfo(await this.changes.runOperator(method, this.#complete(method, request), limits, wanted));
   }
 }

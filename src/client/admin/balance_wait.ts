@@ -2,7 +2,7 @@ import { AdminService } from '../../gen/skerry/v1/admin.js';
 import { describeImbalance } from '../../model/balance_text.js';
 import { hasErrorCode, SkerryError } from '../errors.js';
 import type { AdminCaller } from './admin_caller.js';
-import type { BalanceStatus } from './options.js';
+import { type BalanceStatus, toBalanceStatus } from './results.js';
 
 const balancePollMs = 1_000;
 
@@ -26,7 +26,7 @@ export async function waitForBalance(caller: AdminCaller, onStatus?: (status: Ba
 /** Returns null while placement is unavailable, because the moves continue afterwards. */
 async function pollBalance(caller: AdminCaller): Promise<BalanceStatus | null> {
   try {
-    return await caller.read(AdminService.getBalance, {});
+    return toBalanceStatus(await caller.read(AdminService.getBalance, {}));
   } catch (error) {
     if (hasErrorCode(error, 'PLACEMENT_UNAVAILABLE') || hasErrorCode(error, 'DEADLINE_EXCEEDED')) return null;
     throw error;

@@ -1,4 +1,4 @@
-import type { GetBalanceResponse, GetPolicyStatusResponse, ReplicaOverride } from '../../gen/skerry/v1/admin.js';
+import type { ReplicaOverride } from '../../gen/skerry/v1/admin.js';
 import type { ClusterOptions } from '../core/connections/cluster_options.js';
 import type { AdminKey, KeyspacePolicy, PolicyInput } from '../keyspace_policy.js';
 import type { Duration } from '../core/time_values.js';
@@ -135,7 +135,15 @@ export interface PolicyResult {
   readonly changes: string[];
 }
 
-export type PolicyStatus = Omit<GetPolicyStatusResponse, 'error' | 'more'>;
+/** Selects shards. An omitted field selects all. */
+export interface ShardFilter extends AbortOptions {
+  readonly keyspace?: string | undefined;
+  /** Selects the shards with a replica on this store. */
+  readonly storeId?: number | undefined;
+}
 
-/** What is left until replicas and leaders are balanced, and what blocks it. */
-export type BalanceStatus = Omit<GetBalanceResponse, 'error'>;
+export interface OperatorFilter extends AbortOptions {
+  /** If true, finished operators are included. */
+  readonly history?: boolean | undefined;
+  readonly shardId?: number | undefined;
+}

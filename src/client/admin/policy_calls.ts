@@ -1,11 +1,12 @@
 import { must } from '../../base/assert.js';
-import { AdminService, PolicyState, type SetKeyspacePolicyResponse } from '../../gen/skerry/v1/admin.js';
+import { AdminService, type SetKeyspacePolicyResponse } from '../../gen/skerry/v1/admin.js';
 import { listSelectors } from '../../model/placement_policy.js';
 import type { RpcMethod } from '../../net/rpc/channel.js';
 import { hasErrorCode, SkerryError } from '../errors.js';
 import { decodeRanges, encodeRange, encodeRanges, type KeyspacePolicy, type PolicyRange } from '../keyspace_policy.js';
 import type { AdminCaller } from './admin_caller.js';
-import type { PolicyEntry, PolicyOptions, PolicyResult, PolicyStatus } from './options.js';
+import type { PolicyEntry, PolicyOptions, PolicyResult } from './options.js';
+import { type PolicyStatus, toPolicyStatus } from './results.js';
 
 /** The calls of AdminClient that concern policies. Their arguments are already checked. */
 
@@ -68,7 +69,7 @@ export async function readPolicyStatus(caller: AdminCaller, keyspace: string): P
     status =
       page.revision === status.revision ? { ...page, ranges: [...status.ranges, ...page.ranges] } : await readPage(0);
   }
-  return status;
+  return toPolicyStatus(status);
 }
 
 export async function waitForPolicy(
@@ -83,7 +84,7 @@ export async function waitForPolicy(
   while (runtime.nowMs() < deadlineMs) {
     const status = await pollStatus(caller, keyspace);
     if (status !== null) onStatus?.(status);
-    if (status?.state === PolicyState.MET) return;
+    if (status?.state === 'met') return;
     if (status === null || status.blockedShards < status.unmetShards) unblockedAtMs = runtime.nowMs();
     else if (runtime.nowMs() - unblockedAtMs >= blockedMsMax) {
       const message = `the policy of keyspace ${keyspace} is set, but cannot be met (${status.ranges[0]?.detail ?? ''}): ${remedy}`;
@@ -98,7 +99,7 @@ export async function waitForPolicy(
 /** Returns null while placement is unavailable, because the moves continue afterwards. */
 async function pollStatus(caller: AdminCaller, keyspace: string): Promise<PolicyStatus | null> {
   try {
-    return await caller.read(AdminService.getPolicyStatus, { keyspace, offset: 0, unmetOnly: true });
+    return toPolicyStatus(await caller.read(AdminService.getPolicyStatus, { keyspace, offset: 0, unmetOnly: true }));
   } catch (error) {
     if (hasErrorCode(error, 'PLACEMENT_UNAVAILABLE') || hasErrorCode(error, 'DEADLINE_EXCEEDED')) return null;
     throw error;

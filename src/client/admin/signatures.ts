@@ -152,7 +152,10 @@ export const connectSignature: Fields = {
   }),
 };
 
-export const listShardsSignature: Fields = { keyspace: textOrAll, storeId: idOrAll };
+const shardFilter = withDefault(options({ keyspace: textOrAll, storeId: idOrAll }), {});
+export const listShardsSignature: Fields = {
+  filter: (value, at) => shardFilter(typeof value === 'string' ? { keyspace: value } : value, at),
+};
 
 /** The methods that return a promise. */
 export const signatures = {
@@ -203,7 +206,7 @@ export const signatures = {
   planReplicaChange: {
     change: options({ shardId: id, addStoreId: idOrAll, removeStoreId: idOrAll, learner: flag, force }),
   },
-  listOperators: { history: namedFlag('history'), shardId: idOrAll },
+  listOperators: { filter: withDefault(options({ history: flag, shardId: idOrAll }), {}) },
   cancelOperator: { operatorId: id, wait: namedFlag('wait') },
   waitOperator: { operatorId: integer(1) },
 

@@ -2,9 +2,8 @@ import { PeriodicTask } from '../../base/periodic_task.js';
 import { pause, type Runtime, sleep } from '../../base/runtime.js';
 import { errorMessage } from '../../base/thrown.js';
 import { hasErrorCode } from '../../client/errors.js';
-import type { AdminClient } from '../../client/index.js';
+import type { AdminClient, KeyspaceInfo } from '../../client/index.js';
 import { PlacementPolicy } from '../../gen/skerry/v1/admin.js';
-import { Partitioning, type Keyspace } from '../../gen/skerry/v1/meta.js';
 import { RateLimiter } from '../../net/transport/snapshots/rate_limiter.js';
 import type { BackupCluster } from './backup_cluster.js';
 import { BackupError, type BackupTarget } from './backup_target.js';
@@ -221,7 +220,7 @@ async function saveSettings({ admin, meta }: BackupCluster, settings: Settings, 
 }
 
 /** Returns the named keyspaces, or all if there are no names. @throws BackupError NOT_FOUND */
-export async function selectKeyspaces(admin: AdminClient, names: readonly string[]): Promise<Keyspace[]> {
+export async function selectKeyspaces(admin: AdminClient, names: readonly string[]): Promise<KeyspaceInfo[]> {
   const all = await admin.listKeyspaces();
   const unknown = names.find((name) => !all.some((one) => one.name === name));
   if (unknown !== undefined) throw new BackupError('NOT_FOUND', `there is no keyspace ${unknown}`);
@@ -282,13 +281,13 @@ export async function listExpiredBackups(
 /** Returns the definition of a keyspace, without its entries. */
 async function readDefinition(
   admin: AdminClient,
-  { name, partitioning, replicaCount, limits }: Keyspace,
+  { name, partitioning, replicaCount, limits }: KeyspaceInfo,
 ): Promise<SavedKeyspace> {
   const policy = await admin.getKeyspacePolicy(name);
   const overrides = await admin.listReplicaOverrides(name);
   return {
     name,
-    isHash: partitioning === Partitioning.HASH,
+    isHash: partitioning === 'hash',
     replicas: replicaCount,
     policy: Buffer.from(PlacementPolicy.encode(policy).finish()).toString('base64'),
     ...saveRanges(encodeRanges(policy.ranges)?.ranges ?? [], overrides),

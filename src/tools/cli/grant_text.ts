@@ -1,10 +1,10 @@
+import type { KeyspaceInfo } from '../../client/index.js';
 import { Permission, type Grant } from '../../gen/skerry/v1/access.js';
-import type { Keyspace } from '../../gen/skerry/v1/meta.js';
+import { toEnumName } from '../../model/enum_names.js';
 import { formatKey, isTupleText } from '../../model/text_form/keys.js';
 import { KeyCodec, type KeyPart } from '../../client/kv/key_codec.js';
 import { CommandError, exitCodes } from './command_errors.js';
 import { parseKeyArgument } from './key_arguments.js';
-import { enumName } from './output.js';
 
 /**
  * The text syntax of grants: `cluster`, `read:orders`, `write:orders:user/`, `write:orders:["user",7]`,
@@ -12,7 +12,7 @@ import { enumName } from './output.js';
  */
 const everyKeyspace = '*';
 
-export function grantsOf(text: string, keyspaces: readonly Keyspace[]): Grant[] {
+export function grantsOf(text: string, keyspaces: readonly Pick<KeyspaceInfo, 'keyspaceId' | 'name'>[]): Grant[] {
   const [, name = '', keyspace, prefix] = /^([^:]*)(?::([^:]*)(?::(.*))?)?$/s.exec(text) ?? [];
   const permission = Object.entries(Permission).find(([, value]) => value > 0 && permissionName(value) === name)?.[1];
   if (permission === undefined) {
@@ -37,7 +37,10 @@ export function grantsOf(text: string, keyspaces: readonly Keyspace[]): Grant[] 
 }
 
 /** Formats a grant. Returns null for the implicit grants that cover the locks of another grant's prefix. */
-export function formatGrant({ permission, keyspaceId, prefix }: Grant, keyspaces: readonly Keyspace[]): string | null {
+export function formatGrant(
+  { permission, keyspaceId, prefix }: Grant,
+  keyspaces: readonly Pick<KeyspaceInfo, 'keyspaceId' | 'name'>[],
+): string | null {
   const name = permissionName(permission);
   if (permission > Permission.ADMIN) return name;
   const found = keyspaces.find((one) => one.keyspaceId === keyspaceId);
@@ -72,7 +75,7 @@ function parseGrantPrefix(text: string): string | readonly KeyPart[] {
 }
 
 function permissionName(permission: number): string {
-  return enumName(Permission, permission);
+  return toEnumName(Permission, permission);
 }
 
 function invalidGrant(text: string, why: string): CommandError {

@@ -1,7 +1,6 @@
 import { setTimeout } from 'node:timers/promises';
 import { hasErrorCode } from '../../client/errors.js';
-import { type AdminClient, SkerryError } from '../../client/index.js';
-import type { Operator } from '../../gen/skerry/v1/admin.js';
+import { type AdminClient, SkerryError, type OperatorInfo } from '../../client/index.js';
 import { message } from './output.js';
 
 /** The cluster continues its work when a command stops waiting for it. This file tells the user what to do then. */
@@ -60,10 +59,10 @@ export async function withOperatorAdvice<T>(
   shardId: number,
   change: () => Promise<T>,
 ): Promise<T> {
-  const findOperator = async (): Promise<Operator | undefined> => {
+  const findOperator = async (): Promise<OperatorInfo | undefined> => {
     const timeout = setTimeout(lookupMs, [], { ref: false });
     // The advice is optional, and a failed lookup must not replace the command's own result.
-    const operators = await Promise.race([admin.listOperators(false, shardId).catch(() => []), timeout]);
+    const operators = await Promise.race([admin.listOperators({ shardId }).catch(() => []), timeout]);
     return operators[0];
   };
   const advise = async (): Promise<Advice> => {

@@ -1,6 +1,5 @@
 import { errorMessage } from '../../base/thrown.js';
-import type { AdminClient } from '../../client/index.js';
-import { CopyState, type Operator } from '../../gen/skerry/v1/admin.js';
+import type { AdminClient, OperatorInfo } from '../../client/index.js';
 import { CopyBar } from './copy_progress.js';
 
 /** How often the operator is polled, in milliseconds. A change that ends sooner shows no bar. */
@@ -19,11 +18,11 @@ export async function withOperatorBar<T>(
   const bar = new CopyBar();
   let shardId = 'shardId' in subject ? subject.shardId : 0;
   let isWaiting = true;
-  const isSubject = ({ operatorId, source }: Operator): boolean =>
+  const isSubject = ({ operatorId, source }: OperatorInfo): boolean =>
     'operatorId' in subject ? operatorId === subject.operatorId : source === 'admin';
   const poll = async (): Promise<void> => {
     try {
-      const operator = (await admin.listOperators(false, shardId)).find(isSubject);
+      const operator = (await admin.listOperators({ shardId })).find(isSubject);
       shardId = operator?.shardId ?? shardId;
       if (isWaiting && operator !== undefined) bar.show(operator.progress, describeStep(operator));
     } catch (error) {
@@ -42,9 +41,9 @@ export async function withOperatorBar<T>(
 }
 
 /** While data is copied, the figures need the whole line. */
-function describeStep({ steps, currentStep, progress }: Operator): string {
+function describeStep({ steps, currentStep, progress }: OperatorInfo): string {
   const step = steps[currentStep];
-  const isCopying = progress !== undefined && progress.totalBytes > 0 && progress.state !== CopyState.DONE;
+  const isCopying = progress !== undefined && progress.totalBytes > 0 && progress.state !== 'done';
   return step === undefined || isCopying
     ? ''
     : `step ${currentStep + 1} of ${steps.length}: ${step.replace(/:.*/, '')}`;

@@ -129,12 +129,6 @@ export function formatRate(perSecond: number): string {
   return perSecond >= 0.05 && perSecond < 9.95 ? perSecond.toFixed(1) : perSecond.toFixed(0);
 }
 
-/** Formats the name of a generated enum value for display: INCOMING_VOTER becomes incoming-voter. */
-export function enumName(values: Readonly<Record<string, number>>, value: number): string {
-  const name = Object.keys(values).find((key) => values[key] === value);
-  return name === undefined ? `unknown-${value}` : name.toLowerCase().replaceAll('_', '-');
-}
-
 /** Formats a duration in its two largest units, such as `45 s`, `3 min 20 s` or `2 h 5 min`. */
 export function formatDuration(ms: number): string {
   const seconds = Math.ceil(ms / 1000);

@@ -1,7 +1,6 @@
 import { must } from '../../base/assert.js';
 import type { AdminClient } from '../../client/index.js';
 import { hostLabelKey } from '../../model/store_labels.js';
-import { StoreState } from '../../gen/skerry/v1/meta.js';
 import { wholeNumber } from './command_context.js';
 import { CommandError, exitCodes } from './command_errors.js';
 
@@ -23,7 +22,7 @@ export async function resolveStoreIds(admin: Pick<AdminClient, 'listStores'>, na
       address === name || labels.some(({ key, value }) => key === hostLabelKey && value === name),
   );
   // A drained store keeps its name until it is removed, but gives way to its replacement.
-  const current = named.filter(({ state }) => state !== StoreState.TOMBSTONE);
+  const current = named.filter(({ state }) => state !== 'tombstone');
   const storeIds = (current.length > 0 ? current : named).map(({ storeId }) => storeId);
   if (storeIds.length === 0) {
     throw new CommandError(exitCodes.notFound, `no store has the address or host ${name}: see \`skerry store list\``);

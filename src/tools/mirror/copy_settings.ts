@@ -1,7 +1,6 @@
 import { adminRole, hasExpired } from '../../access/authenticator.js';
-import { type AdminClient, SkerryError } from '../../client/index.js';
+import { type AdminClient, SkerryError, type KeyspaceInfo } from '../../client/index.js';
 import { type AccessChange, type AccessRules, type Grant, Permission } from '../../gen/skerry/v1/access.js';
-import type { Keyspace } from '../../gen/skerry/v1/meta.js';
 import { atSource } from './source.js';
 
 /**
@@ -25,8 +24,8 @@ export interface Difference {
 
 interface Side extends SettingsSide {
   readonly rules: AccessRules;
-  readonly keyspace: Keyspace;
-  readonly keyspaces: readonly Keyspace[];
+  readonly keyspace: KeyspaceInfo;
+  readonly keyspaces: readonly KeyspaceInfo[];
 }
 
 /** The differences are in the order in which they must be copied. @throws SkerryError */

@@ -168,7 +168,7 @@ t.test('every method of AdminClient and MetaClient takes a signal', async (t) =>
     await assertAborted(t, method.apply(admin, args), name, false);
   }
   for (const [name, call] of Object.entries({
-    listShards: () => admin.listShards(options).next(),
+    listShards: () => admin.listShards(options),
     set: () => meta.set('k', 'v', options),
     get: () => meta.get('k', options),
     delete: () => meta.delete('k', options),

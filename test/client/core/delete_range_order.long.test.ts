@@ -3,8 +3,7 @@ import { must } from '../../../src/base/assert.js';
 import { Prng } from '../../../src/base/prng.js';
 import { KeyspaceClient } from '../../../src/client/core/keyspace_client.js';
 import { shardSilenceMs } from '../../../src/client/limits.js';
-import type { AdminClient } from '../../../src/client/index.js';
-import type { Shard } from '../../../src/gen/skerry/v1/meta.js';
+import type { AdminClient, RoutedShard } from '../../../src/client/index.js';
 import { inRange } from '../../../src/model/encoded_key.js';
 import { computeHashToken } from '../../../src/model/slot.js';
 import { MachineCluster } from '../../../src/testing/machines/machine_cluster.js';
@@ -81,7 +80,7 @@ class World {
   }
 
   /** Splits or merges a random shard of the first store, and returns the shards that a split has left. */
-  async reshape(admin: AdminClient, mayMerge: boolean): Promise<Shard[]> {
+  async reshape(admin: AdminClient, mayMerge: boolean): Promise<RoutedShard[]> {
     const shards = await listShards(admin);
     const splitKey = this.locate(pick(this.#random, keys));
     const at = shards.findIndex(({ startKey, endKey }) => inRange(splitKey, startKey, endKey));
@@ -97,17 +96,17 @@ class World {
   }
 }
 
-const isOnFirstStore = ({ replicas }: Shard): boolean => replicas.every(({ storeId }) => storeId === 1);
+const isOnFirstStore = ({ replicas }: RoutedShard): boolean => replicas.every(({ storeId }) => storeId === 1);
 
-async function listShards(admin: AdminClient): Promise<Shard[]> {
-  const shards: Shard[] = [];
+async function listShards(admin: AdminClient): Promise<RoutedShard[]> {
+  const shards: RoutedShard[] = [];
   for await (const { route } of admin.listShards('default')) shards.push(must(route?.shard, 'a shard'));
   return shards.sort((a, b) => Buffer.compare(a.startKey, b.startKey));
 }
 
 /** Moves a run of neighbours and halves of recent splits to the second store, and returns the keys of the first. */
 async function failShards(world: World, admin: AdminClient, random: Prng): Promise<Set<string>> {
-  const move = ({ shardId }: Shard): Promise<unknown> =>
+  const move = ({ shardId }: RoutedShard): Promise<unknown> =>
     world.run(admin.moveReplica({ shardId, fromStoreId: 1, toStoreId: 2, wait: true }));
   const before = await world.run(listShards(admin));
   const first = random.chance(0.4) ? 0 : random.int(0, before.length - 1);

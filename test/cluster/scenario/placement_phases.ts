@@ -2,7 +2,6 @@ import { join } from 'node:path';
 import type { Test } from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { AdminClient } from '../../../src/client/index.js';
-import { StoreState } from '../../../src/gen/skerry/v1/meta.js';
 import { certificatePaths } from '../../../src/tools/certificates/certificates.js';
 import { freePorts } from '../../../src/tools/local_cluster/free_ports.js';
 import { ServerProcess } from '../../../src/tools/local_cluster/server_process.js';
@@ -44,7 +43,7 @@ async function useNewKeyspace(t: Test, scenario: Scenario, admin: AdminClient, n
   t.equal(String(await client.get('key')), 'value', 'a new keyspace serves a new client');
   client.close();
   const stores = await admin.listStores();
-  if (stores.every(({ storeId, state }) => state === StoreState.TOMBSTONE || running.includes(storeId)))
+  if (stores.every(({ storeId, state }) => state === 'tombstone' || running.includes(storeId)))
     await admin.dropKeyspace(name);
   else await t.rejects(admin.dropKeyspace(name), /have not confirmed the drop/);
 }

@@ -3,9 +3,8 @@ import { join } from 'node:path';
 import type { Test } from 'tap';
 import { SlowDisk } from '../../../bench/support/faults/slow_disk.js';
 import { must } from '../../../src/base/assert.js';
-import { AdminClient, connect, type Kv, SkerryClient } from '../../../src/client/index.js';
+import { AdminClient, connect, type Kv, SkerryClient, type ShardInfo } from '../../../src/client/index.js';
 import { KeyCodec } from '../../../src/client/kv/key_codec.js';
-import type { ShardStatus } from '../../../src/gen/skerry/v1/admin.js';
 import type { LocalCluster } from '../../../src/tools/local_cluster/local_cluster.js';
 import type { ServerProcess } from '../../../src/tools/local_cluster/server_process.js';
 import { opTimeoutMaxMs } from '../../../store/limits.js';
@@ -129,9 +128,9 @@ export function untilShards(
   { admin, cluster }: Scenario,
   what: string,
   keyspace: string,
-  holds: (shards: readonly ShardStatus[]) => boolean,
-): Promise<ShardStatus[]> {
-  const poll = async (): Promise<ShardStatus[] | null> => {
+  holds: (shards: readonly ShardInfo[]) => boolean,
+): Promise<ShardInfo[]> {
+  const poll = async (): Promise<ShardInfo[] | null> => {
     const shards = await shardsOf(admin, keyspace);
     return holds(shards) ? shards : null;
   };
@@ -154,13 +153,13 @@ function describeStopped({ stores, placements }: LocalCluster): string[] {
 }
 
 /** Whether the shard is settled, and has this many replicas, which have all caught up. */
-export function isHealthy(shard: ShardStatus, replicas = 3): boolean {
+export function isHealthy(shard: ShardInfo, replicas = 3): boolean {
   const caughtUp = shard.progress.filter(({ down, pending }) => !down && !pending);
   return isSettled(shard) && storesOf(shard).length === replicas && caughtUp.length === replicas;
 }
 
 export async function untilHealthy(scenario: Scenario, without: readonly ServerProcess[] = []): Promise<void> {
-  const avoids = (shard: ShardStatus): boolean => without.every((store) => !storesOf(shard).includes(idOf(store)));
+  const avoids = (shard: ShardInfo): boolean => without.every((store) => !storesOf(shard).includes(idOf(store)));
   const what = `every shard is healthy${without.map(({ name }) => ` without ${name}`).join('')}`;
   await untilShards(scenario, what, '', (shards) => shards.every((shard) => isHealthy(shard) && avoids(shard)));
 }

@@ -1,7 +1,6 @@
 import type { Test } from 'tap';
 import { must } from '../../../src/base/assert.js';
-import type { AdminClient } from '../../../src/client/index.js';
-import type { Operator, ShardStatus } from '../../../src/gen/skerry/v1/admin.js';
+import type { AdminClient, OperatorInfo, ShardInfo } from '../../../src/client/index.js';
 import {
   changeShard,
   confVerOf,
@@ -17,9 +16,9 @@ import { idOf, type Scenario, shardCount, untilShards } from './scenario.js';
 
 /* The phases in which shards are split, merged and moved. */
 
-const startOf = (shard: ShardStatus): Buffer => Buffer.from(shard.route?.shard?.startKey ?? []);
-const endOf = (shard: ShardStatus): Buffer => Buffer.from(shard.route?.shard?.endKey ?? []);
-const findSettled = (shards: readonly ShardStatus[]): ShardStatus | undefined => shards.find(isSettled);
+const startOf = (shard: ShardInfo): Buffer => Buffer.from(shard.route?.shard?.startKey ?? []);
+const endOf = (shard: ShardInfo): Buffer => Buffer.from(shard.route?.shard?.endKey ?? []);
+const findSettled = (shards: readonly ShardInfo[]): ShardInfo | undefined => shards.find(isSettled);
 
 /** Placement learns of splits and merges from the leaders after a short delay. */
 async function untilCount(t: Test, scenario: Scenario, keyspace: string, count: number): Promise<void> {
@@ -29,7 +28,7 @@ async function untilCount(t: Test, scenario: Scenario, keyspace: string, count: 
 }
 
 /** Returns the slot boundary in the middle of a shard of a hash keyspace. */
-function middleSlot(shard: ShardStatus): Buffer {
+function middleSlot(shard: ShardInfo): Buffer {
   const tokenOf = (bound: Buffer, open: number): number => (bound.length === 0 ? open : bound.readUInt16BE(0));
   const key = Buffer.alloc(2);
   key.writeUInt16BE(Math.floor((tokenOf(startOf(shard), 0) + tokenOf(endOf(shard), 0x10000)) / 8) * 4);
@@ -40,7 +39,7 @@ export async function splitShards(t: Test, scenario: Scenario): Promise<void> {
   const { admin, client } = scenario;
   const keys = Array.from({ length: 500 }, (_, i) => `split/${i}`);
   await client.batchWrite(keys.map((key) => ({ type: 'set', key, value: key })));
-  const split = (shard: ShardStatus, splitKey: Buffer): Promise<Operator> =>
+  const split = (shard: ShardInfo, splitKey: Buffer): Promise<OperatorInfo> =>
     retryUntilDone('a split', () => admin.splitShard({ shardId: shardId(shard), splitKey, wait: true }));
   const before = await shardsOf(admin, 'default');
   // With an empty key, the store chooses where to split.
@@ -71,13 +70,16 @@ export async function mergeShards(t: Test, scenario: Scenario): Promise<void> {
  * Returns the shard as an operator has left it, or null if the balancer has since started another one, which
  * may have undone the change.
  */
-async function shardAfter(admin: AdminClient, { operatorId, shardId: id }: Operator): Promise<ShardStatus | null> {
+async function shardAfter(admin: AdminClient, { operatorId, shardId: id }: OperatorInfo): Promise<ShardInfo | null> {
   const shard = await admin.getShard(id);
-  const operators = [...(await admin.listOperators(false, id)), ...(await admin.listOperators(true, id))];
+  const operators = [
+    ...(await admin.listOperators({ shardId: id })),
+    ...(await admin.listOperators({ history: true, shardId: id })),
+  ];
   return operators.some((other) => other.operatorId > operatorId && other.source !== 'admin') ? null : shard;
 }
 
-function spareStore({ cluster }: Scenario, shard: ShardStatus): number {
+function spareStore({ cluster }: Scenario, shard: ShardInfo): number {
   return must(
     cluster.stores.map(idOf).find((id) => !storesOf(shard).includes(id)),
     'a store without a replica',

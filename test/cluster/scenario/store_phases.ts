@@ -1,11 +1,11 @@
 import type { Test } from 'tap';
+import type { ShardInfo } from '../../../src/client/index.js';
 import { scrape } from '../../../bench/support/prometheus_text.js';
 import { nodeRuntime } from '../../../src/base/node_runtime.js';
 import { TlsFiles } from '../../../src/net/tls/tls_files.js';
 import { must } from '../../../src/base/assert.js';
 import { Prng } from '../../../src/base/prng.js';
 import { parsePolicy } from '../../../src/tools/cli/placement_policy.js';
-import type { ShardStatus } from '../../../src/gen/skerry/v1/admin.js';
 import { eventually, readKnob, reasonOf, retryUntilDone, shardId, shardsOf, storesOf } from '../support.js';
 import { killPlacementLeader } from './placement_phases.js';
 import {
@@ -92,7 +92,7 @@ export async function addFourthStore(t: Test, scenario: Scenario): Promise<void>
   for (const shard of await shardsOf(scenario.admin, 'default'))
     await retryUntilDone('a release', () => scenario.admin.releaseShard({ shardId: shardId(shard), wait: false }));
   const fourth = idOf(await scenario.cluster.addStore());
-  const countReplicas = (shards: readonly ShardStatus[]): number[] =>
+  const countReplicas = (shards: readonly ShardInfo[]): number[] =>
     scenario.cluster.stores.map((store) => shards.filter((shard) => storesOf(shard).includes(idOf(store))).length);
   const shards = await untilShards(scenario, 'the replica counts are about equal', '', (shards) => {
     const counts = countReplicas(shards);

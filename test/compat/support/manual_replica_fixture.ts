@@ -1,11 +1,11 @@
 import { deepStrictEqual as same } from 'node:assert/strict';
+import type { ShardInfo } from '../../../src/client/index.js';
 import { must } from '../../../src/base/assert.js';
-import type { ShardStatus } from '../../../src/gen/skerry/v1/admin.js';
 import { changeShard, shardId, storesOf } from '../../cluster/support.js';
 import type { Fixture } from './cluster_user.js';
 
 const keyspace = 'manual';
-const startOf = ({ route }: ShardStatus): string => Buffer.from(route?.shard?.startKey ?? []).toString();
+const startOf = ({ route }: ShardInfo): string => Buffer.from(route?.shard?.startKey ?? []).toString();
 
 /** Below cluster version 10, placement recorded these changes as shard targets. It needs three stores. */
 export const manualReplicaFixture: Fixture = {

@@ -48,7 +48,7 @@ async function readIds(cluster: LocalCluster): Promise<ClusterIds> {
   deno?.close();
   const hex = createHash('sha256').update(`${clusterId}/${keyspaceId}`).digest('hex');
   const denoDatabaseId = hex.replace(/^(.{8})(.{4})(.{4})(.{4})(.{12}).*/, '$1-$2-$3-$4-$5');
-  const { value: status } = await cluster.withAdmin((admin) => admin.listShards('fuzz').next());
+  const [status] = await cluster.withAdmin((admin) => admin.listShards('fuzz'));
   const { shardId, epoch } = must(status?.route?.shard, 'a shard');
   return { clusterId, denoDatabaseId, shard: { shardId, ...must(epoch, 'an epoch') } };
 }

@@ -34,9 +34,9 @@ t.test('a wait outlasts an outage that is longer than the timeout of a call', as
   await restart(20_000);
   leader.ignored.clear();
   const { operatorId, state } = await clock.resolve(splitting);
-  t.equal(state, OperatorState.SUCCESS);
+  t.equal(state, 'success');
   await restart(0);
-  t.equal((await clock.resolve(admin.waitOperator(operatorId))).state, OperatorState.SUCCESS, 'from the history');
+  t.equal((await clock.resolve(admin.waitOperator(operatorId))).state, 'success', 'from the history');
 });
 
 t.test('a wait reports a running, a failed and an unknown operator', async (t) => {

@@ -3,7 +3,6 @@ import { join } from 'node:path';
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { AdminClient } from '../../../src/client/index.js';
-import { MemberRole } from '../../../src/gen/skerry/v1/members.js';
 import { freePorts } from '../../../src/tools/local_cluster/free_ports.js';
 import { furtherTest } from '../../support/rounds.js';
 import { testDirectory } from '../../support/test_directory.js';
@@ -26,9 +25,7 @@ furtherTest(t, 'the first member starts whichever changes of its group its engin
   t.teardown(() => admin.close());
   const untilVoters = (count: number): Promise<void> =>
     until(`${count} voters have caught up`, async () => {
-      return (
-        (await admin.listMembers()).filter(({ role, lag }) => role === MemberRole.VOTER && lag === 0).length === count
-      );
+      return (await admin.listMembers()).filter(({ role, lag }) => role === 'voter' && lag === 0).length === count;
     });
 
   const engine = join(root, 'member-1/engine');

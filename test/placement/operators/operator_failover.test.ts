@@ -1,9 +1,7 @@
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
-import type { AdminClient } from '../../../src/client/index.js';
+import type { AdminClient, OperatorInfo } from '../../../src/client/index.js';
 import { SkerryError } from '../../../src/client/index.js';
-import type { Operator } from '../../../src/gen/skerry/v1/admin.js';
-import { OperatorState } from '../../../src/gen/skerry/v1/admin.js';
 import type { Shard } from '../../../src/gen/skerry/v1/meta.js';
 import { SimCluster } from '../../sim/cluster.js';
 import type { PlacementMachine } from '../../../src/testing/machines/placement_machine.js';
@@ -80,12 +78,12 @@ class Stage {
     machine.kill();
   }
 
-  async operators(history = false): Promise<Operator[]> {
-    return this.clock.resolve(this.admin.listOperators(history, this.shard.shardId));
+  async operators(history = false): Promise<OperatorInfo[]> {
+    return this.clock.resolve(this.admin.listOperators({ history, shardId: this.shard.shardId }));
   }
 
   /** Waits until the operator has finished in any state, and returns its entry in the history. */
-  async ended(operatorId: number): Promise<Operator> {
+  async ended(operatorId: number): Promise<OperatorInfo> {
     for (let polls = 0; polls < 600; polls++) {
       const found = (await this.operators(true)).find((o) => o.operatorId === operatorId);
       if (found?.endedAgeMs !== undefined) return found;
@@ -124,7 +122,7 @@ t.test('a move continues under the next placement leader, and copies no data twi
   t.ok((running?.ageMs ?? 0) > begun.ageMs, 'it is as old as it is, not as the leader');
   stage.cluster.net.healAll();
   const ended = await stage.ended(begun.operatorId);
-  t.equal(ended.state, OperatorState.SUCCESS, ended.reason);
+  t.equal(ended.state, 'success', ended.reason);
   t.notOk(stage.holds(from));
   const replicas = stage.shard.replicas.filter((r) => r.storeId === target.storeId);
   t.strictSame(
@@ -146,7 +144,7 @@ t.test("canceling an operator of an earlier leader restores the shard's target",
   await stage.untilHeldBy(target.storeId);
   await stage.failOver();
   const canceled = await stage.clock.resolve(stage.admin.cancelOperator(begun.operatorId));
-  t.equal(canceled.state, OperatorState.CANCELED);
+  t.equal(canceled.state, 'canceled');
   stage.cluster.net.healAll();
   await stage.clock.until(() => !stage.holds(target.storeId), 'the learner is removed again');
   t.equal(stage.shard.replicas.length, 3);
@@ -173,15 +171,15 @@ t.test('a merge that the stores have started is rolled back when it is canceled'
   const { clock, cluster, admin } = stage;
   const { shardId, operatorId } = await halfMerged(stage);
   const canceled = await clock.resolve(admin.cancelOperator(operatorId, true));
-  assertMatch(t, canceled, { state: OperatorState.CANCELED, reason: 'canceled by request; rolled back' });
+  assertMatch(t, canceled, { state: 'canceled', reason: 'canceled by request; rolled back' });
   const shard = cluster.shards().find((s) => s.shardId === shardId);
   t.not(shard, undefined);
   t.equal(shard?.merge?.into, undefined);
-  const history = await clock.resolve(admin.listOperators(true, shardId));
+  const history = await clock.resolve(admin.listOperators({ history: true, shardId }));
   assertMatch(
     t,
     history.find((o) => o.operatorId === operatorId),
-    { state: OperatorState.CANCELED, reason: 'canceled by request; rolled back' },
+    { state: 'canceled', reason: 'canceled by request; rolled back' },
   );
   const ended = { code: 'OPERATOR_NOT_FOUND', message: /has already ended as canceled/ };
   await assertRejects(t, clock.resolve(admin.cancelOperator(operatorId)), ended);
@@ -209,5 +207,5 @@ t.test('a caller that waits during a failover gets the outcome from the next lea
   stage.cluster.net.healAll();
   t.equal(await stage.clock.resolve(outcome), 'done', 'the client retries with its request id');
   const ended = await stage.ended(must(running, 'an operator').operatorId);
-  t.equal(ended.state, OperatorState.SUCCESS, ended.reason);
+  t.equal(ended.state, 'success', ended.reason);
 });

@@ -33,14 +33,14 @@ t.test('a dry run starts from the result of a running move, at each of its steps
   await clock.advance(5_000);
   await admin(async (client) => {
     await client.createKeyspace('k', { replicas: 3, wait: true });
-    const { value: status } = await client.listShards('k').next();
+    const [status] = await client.listShards('k');
     assert(status !== undefined);
     const { shardId = 0, replicas = [] } = status.route?.shard ?? {};
     const fromStoreId = replicas[1]?.storeId ?? 0;
     const toStoreId = 1 + 2 + 3 + 4 - replicas.reduce((sum, { storeId }) => sum + storeId, 0);
     await client.moveReplica({ shardId, fromStoreId, toStoreId, wait: false });
     const previews = new Set<string>();
-    while ((await client.listOperators(false, shardId)).length > 0) {
+    while ((await client.listOperators({ shardId })).length > 0) {
       for (const voters of [3, 4])
         previews.add((await client.applyKeyspacePolicy('k', { voters }, { dryRun: true })).changes.join('; '));
     }

@@ -20,7 +20,7 @@ for (const [before, after] of [
     await clock.resolve(client.history.setRetention(before));
     // The first shard keeps its majority, because the survivor is its only voter.
     await admin(async (one) => {
-      const { value: first } = await one.listShards(keyspaceName).next();
+      const [first] = await one.listShards(keyspaceName);
       const { shardId } = must(first?.route?.shard, 'a shard');
       for (const storeId of deadIds) await one.removeReplica({ shardId, storeId, force: true, wait: true });
     });

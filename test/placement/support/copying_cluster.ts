@@ -1,8 +1,8 @@
 import type { Test } from 'tap';
+import { toCopyInfo } from '../../../src/client/admin/results.js';
 import { plainRules } from '../../../placement/planning/rules/placement_rules.js';
 import { must } from '../../../src/base/assert.js';
-import { type AdminClient, SkerryClient } from '../../../src/client/index.js';
-import { type CopyProgress, CopyState } from '../../../src/gen/skerry/v1/admin.js';
+import { type AdminClient, SkerryClient, type CopyInfo } from '../../../src/client/index.js';
 import { DashboardService, LookRequest } from '../../../src/gen/skerry/v1/dashboard.js';
 import type { Moves } from '../../../src/model/dashboard_responses.js';
 import { MachineCluster } from '../../../src/testing/machines/machine_cluster.js';
@@ -104,7 +104,7 @@ export class CopyingCluster {
     );
     const read = async () =>
       must(
-        (await admin.listOperators(true)).find((one) => one.operatorId === operatorId),
+        (await admin.listOperators({ history: true })).find((one) => one.operatorId === operatorId),
         'the operator',
       );
     return { sender, receiver, read, progress: async () => must((await read()).progress, 'progress') };
@@ -114,11 +114,10 @@ export class CopyingCluster {
     await this.run(this.admin.setKeyspacePolicy('orders', plainRules(voters)));
   }
 
-  policyProgress(): Promise<CopyProgress> {
+  policyProgress(): Promise<CopyInfo> {
     const { monitor, view } = this.#work;
-    return Promise.resolve(
-      monitor.copies.ofPolicy(must([...view.state.keyspaces.all()].at(-1), 'a keyspace').keyspaceId),
-    );
+    const { keyspaceId } = must([...view.state.keyspaces.all()].at(-1), 'a keyspace');
+    return Promise.resolve(must(toCopyInfo(monitor.copies.ofPolicy(keyspaceId)), 'progress'));
   }
 
   async movesPage(): Promise<Moves> {
@@ -144,11 +143,11 @@ export class CopyingCluster {
   }
 
   /** Returns every reading until nothing is left to copy. */
-  async record(read: () => Promise<CopyProgress>): Promise<CopyProgress[]> {
-    const seen: CopyProgress[] = [];
+  async record(read: () => Promise<CopyInfo>): Promise<CopyInfo[]> {
+    const seen: CopyInfo[] = [];
     await this.until(read, (progress) => {
       seen.push(progress);
-      return progress.state === CopyState.DONE;
+      return progress.state === 'done';
     });
     return seen;
   }

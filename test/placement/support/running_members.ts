@@ -1,8 +1,8 @@
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import type { MethodDefinition } from '@grpc/grpc-js';
-import { Client, credentials } from '@grpc/grpc-js';
+import type { MethodDefinition, ServiceError } from '@grpc/grpc-js';
+import { Client, credentials, status } from '@grpc/grpc-js';
 import { AdminService } from '../../../src/gen/skerry/v1/admin.js';
 import { PlacementService, RegisterStoreRequest } from '../../../src/gen/skerry/v1/placement.js';
 import { supportedVersions } from '../../../src/model/cluster_version.js';
@@ -112,6 +112,11 @@ export function call<Q, A>(
   });
 }
 
+function rethrowUnlessEarly(error: ServiceError): false {
+  if (![status.FAILED_PRECONDITION, status.UNAVAILABLE].includes(error.code)) throw error;
+  return false;
+}
+
 /** Registers a store and removes it again, because placement serves nothing before it has had one. */
 export async function passStoreThrough(address: string): Promise<void> {
   const client = new Client(address, credentials.createInsecure());
@@ -131,7 +136,7 @@ export async function passStoreThrough(address: string): Promise<void> {
     const { storeId } = await call(client, PlacementService.registerStore, store);
     // A new leader first waits for the store to report.
     const remove = () => call(client, AdminService.removeStore, { clusterId, storeId });
-    await until('the store is removed', async () => (await remove()).error === undefined);
+    await until('the store is removed', () => remove().then(() => true, rethrowUnlessEarly));
   } finally {
     client.close();
   }

@@ -2,7 +2,6 @@ import { assert, must } from '../../../src/base/assert.js';
 import { Prng } from '../../../src/base/prng.js';
 import { toError } from '../../../src/base/thrown.js';
 import type { Kv } from '../../../src/client/index.js';
-import { VerifyOutcome } from '../../../src/gen/skerry/v1/admin.js';
 import { ReplicaRole, type Shard } from '../../../src/gen/skerry/v1/meta.js';
 import { inRange } from '../../../src/model/encoded_key.js';
 import { replicaOn } from '../../../src/model/shard_rules.js';
@@ -364,7 +363,7 @@ class DisasterRun {
     await cluster.clock.until(isRepaired, 'every shard has three replicas', 300_000);
     for (const { shardId } of cluster.listServing()) {
       const { outcome } = await cluster.run(cluster.operator.verifyShard(shardId));
-      assert(outcome === VerifyOutcome.CONSISTENT, () => `the replicas of shard ${shardId} are equal`);
+      assert(outcome === 'consistent', () => `the replicas of shard ${shardId} are equal`);
     }
   }
 }

@@ -10,9 +10,8 @@ import { restoreKeyspace } from '../../../src/tools/backup/restore_backup.js';
 import { findWindows, planBackup, planPointInTime, type RestorePlan } from '../../../src/tools/backup/restore_plan.js';
 import { must } from '../../../src/base/assert.js';
 import { forEachBounded } from '../../../src/client/core/bounded.js';
-import { connect, type Key, SkerryError } from '../../../src/client/index.js';
+import { connect, type Key, SkerryError, type ShardInfo } from '../../../src/client/index.js';
 import { KeyCodec } from '../../../src/client/kv/key_codec.js';
-import type { ShardStatus } from '../../../src/gen/skerry/v1/admin.js';
 import { parseRevision } from '../../../src/net/wire/row_codec.js';
 import { runHosted } from '../cli/support/run_hosted.js';
 import { type Ended, ended, runSkerry, startSkerry } from '../cli/support/run_skerry.js';
@@ -95,8 +94,8 @@ async function transfer(): Promise<void> {
 
 function split(account: number): Promise<unknown> {
   const splitKey = KeyCodec.whole.encode(accountKey(account));
-  const start = (shard: ShardStatus): Uint8Array => must(shard.route?.shard, 'a shard').startKey;
-  const select = (shards: readonly ShardStatus[]): ShardStatus | undefined =>
+  const start = (shard: ShardInfo): Uint8Array => must(shard.route?.shard, 'a shard').startKey;
+  const select = (shards: readonly ShardInfo[]): ShardInfo | undefined =>
     shards
       .filter((shard) => splitKey.compare(start(shard)) > 0)
       .sort((a, b) => Buffer.compare(start(a), start(b)))
@@ -107,7 +106,7 @@ function split(account: number): Promise<unknown> {
 }
 
 function move(): Promise<unknown> {
-  const select = (shards: readonly ShardStatus[]): ShardStatus | undefined => shards[random.int(0, shards.length - 1)];
+  const select = (shards: readonly ShardInfo[]): ShardInfo | undefined => shards[random.int(0, shards.length - 1)];
   return changeShard(admin, 'bank', select, (shard) => {
     const toStoreId = must(
       [1, 2, 3, 4].find((store) => !storesOf(shard).includes(store)),

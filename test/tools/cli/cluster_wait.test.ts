@@ -1,4 +1,11 @@
 import t from 'tap';
+import {
+  toBalanceStatus,
+  toClusterStatus,
+  toMemberInfo,
+  toShardInfo,
+  toStoreInfo,
+} from '../../../src/client/admin/results.js';
 import { findReplicationProblem, watchBalance } from '../../../src/tools/cli/commands/cluster_wait.js';
 import { GetBalanceResponse, GetClusterStatusResponse, ShardStatus } from '../../../src/gen/skerry/v1/admin.js';
 import { MemberStatus } from '../../../src/gen/skerry/v1/members.js';
@@ -9,12 +16,18 @@ function find(
   member: Partial<MemberStatus> = {},
   pending = false,
 ): Promise<string | null> {
+  const shard = toShardInfo(
+    ShardStatus.create({ route: { shard: {} }, progress: [{ replicaId: 1, down: false, pending }] }),
+  );
   return findReplicationProblem({
-    listMembers: async () => [MemberStatus.create({ memberId: 2, reachable: true, ...member })],
-    clusterStatus: async () => GetClusterStatusResponse.create(status),
-    async *listShards() {
-      yield ShardStatus.create({ progress: [{ replicaId: 1, down: false, pending }] });
-    },
+    listMembers: async () => [toMemberInfo(MemberStatus.create({ memberId: 2, reachable: true, ...member }))],
+    clusterStatus: async () => toClusterStatus(GetClusterStatusResponse.create(status)),
+    listShards: () =>
+      Object.assign(Promise.resolve([shard]), {
+        async *[Symbol.asyncIterator]() {
+          yield shard;
+        },
+      }),
   });
 }
 
@@ -32,7 +45,10 @@ t.test('cluster wait --balanced waits for the stores, notices progress and names
   const states: StoreState[] = [StoreState.UP, StoreState.DISCONNECTED];
   let status = GetBalanceResponse.create({ balanced: true });
   const poll = watchBalance(
-    { listStores: async () => states.map((state) => Store.create({ state })), getBalance: async () => status },
+    {
+      listStores: async () => states.map((state) => toStoreInfo(Store.create({ state }))),
+      getBalance: async () => toBalanceStatus(status),
+    },
     2,
   );
   t.strictSame(await poll(), { problem: 'only 1 of 2 stores are up', see: 'skerry store list' });

@@ -1,23 +1,30 @@
 import { execFileSync } from 'node:child_process';
 import t from 'tap';
+import { toShardInfo } from '../../../src/client/admin/results.js';
+import type { CopyInfo } from '../../../src/client/index.js';
 import { describeLeft } from '../../../src/tools/cli/commands/store_drain.js';
-import { CopyProgress, CopyState, ShardStatus } from '../../../src/gen/skerry/v1/admin.js';
+import { CopyProgress, ShardStatus } from '../../../src/gen/skerry/v1/admin.js';
 import { compareShards, shardView } from '../../../src/tools/cli/commands/shard_view.js';
 import { CopyBar } from '../../../src/tools/cli/copy_progress.js';
 import { noTerminal, onTerminal } from './support/run_skerry.js';
 
-const copy = (part: Partial<CopyProgress>): CopyProgress =>
-  CopyProgress.create({ state: CopyState.COPYING, copiedBytes: 250, totalBytes: 1_000, ...part });
+const copy = (part: Partial<CopyInfo>): CopyInfo => ({
+  ...CopyProgress.create(),
+  state: 'copying',
+  copiedBytes: 250,
+  totalBytes: 1_000,
+  ...part,
+});
 
 t.test('the bar describes each state of a copy', async (t) => {
-  const format = (part: Partial<CopyProgress>): string => new CopyBar().format(copy(part));
+  const format = (part: Partial<CopyInfo>): string => new CopyBar().format(copy(part));
   t.equal(
     format({ bytesPerS: 10.4, remainingMs: 72_000 }),
     '[#####               ] 25%, 250 B of 1000 B, 10 B/s, 1 min 12 s left',
   );
-  t.match(format({ state: CopyState.STALLED, restarts: 2 }), /of 1000 B, stalled, 2 restarts$/);
+  t.match(format({ state: 'stalled', restarts: 2 }), /of 1000 B, stalled, 2 restarts$/);
   t.match(format({ copiedBytes: 1_000 }), /99%/, 'the total was underestimated');
-  t.match(format({ copiedBytes: 1_000, state: CopyState.INSTALLING }), /100%.*installing$/);
+  t.match(format({ copiedBytes: 1_000, state: 'installing' }), /100%.*installing$/);
   t.match(format({ copiedBytes: 0, estimated: true }), /1000 B to copy, progress not reported$/);
   t.equal(format({ copiedBytes: 0, totalBytes: 0 }), '');
   t.equal(new CopyBar().format(undefined, '2 replicas left'), '2 replicas left');
@@ -25,7 +32,7 @@ t.test('the bar describes each state of a copy', async (t) => {
 
 t.test('the bar counts the time of an installation, and drops a note that does not fit', async (t) => {
   const bar = new CopyBar();
-  const installing = copy({ copiedBytes: 1_000, state: CopyState.INSTALLING });
+  const installing = copy({ copiedBytes: 1_000, state: 'installing' });
   t.match(bar.format(installing, '1 replica', 80, 1_000), /installing; 1 replica$/);
   t.match(bar.format(installing, '1 replica', 70, 7_000), /installing \(6 s\)$/);
 });
@@ -63,7 +70,7 @@ t.test('shards are listed by keyspace and key', async (t) => {
     ['a', 'm'],
   ] as const;
   const views = starts.map(([keyspace, key], shardId) =>
-    shardView(ShardStatus.create({ keyspace, route: { shard: { shardId, startKey: Buffer.from(key) } } })),
+    shardView(toShardInfo(ShardStatus.create({ keyspace, route: { shard: { shardId, startKey: Buffer.from(key) } } }))),
   );
   t.strictSame(
     views.sort(compareShards).map(({ shardId }) => shardId),

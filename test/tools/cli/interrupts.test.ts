@@ -43,7 +43,7 @@ t.test("it names a shard's operator, or says how to find it", async (t) => {
 t.test('the rejection of a repeated move names the commands for the running operator', async (t) => {
   const { admin, store } = await startWholeCluster(t, { stores: 4, placements: 1 });
   await admin(async (client) => {
-    const { value: status } = await client.listShards().next();
+    const [status] = await client.listShards();
     const { shardId = 0, replicas = [] } = status?.route?.shard ?? {};
     const toStoreId = 1 + 2 + 3 + 4 - replicas.reduce((sum, { storeId }) => sum + storeId, 0);
     const move = { shardId, fromStoreId: replicas[1]?.storeId ?? 0, toStoreId, wait: false };

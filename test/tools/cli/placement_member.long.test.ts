@@ -3,7 +3,6 @@ import { must } from '../../../src/base/assert.js';
 import { nodeRuntime } from '../../../src/base/node_runtime.js';
 import { exitCodes } from '../../../src/tools/cli/command_errors.js';
 import { AdminClient, SkerryError } from '../../../src/client/index.js';
-import { MemberRole } from '../../../src/gen/skerry/v1/members.js';
 import { PlacementService, RegisterStoreRequest } from '../../../src/gen/skerry/v1/placement.js';
 import { dialGrpc } from '../../../src/net/rpc/grpc_channel.js';
 import { startMembers, until } from '../../placement/support/running_members.js';
@@ -37,7 +36,7 @@ t.test('skerry placement member remove names the stores that would be cut off, a
   t.teardown(() => store.disconnect());
   const admin = await AdminClient.connect({ placement: leader.server.address });
   t.teardown(() => admin.close());
-  await until('all are voters', async () => (await admin.listMembers()).every((m) => m.role === MemberRole.VOTER));
+  await until('all are voters', async () => (await admin.listMembers()).every((m) => m.role === 'voter'));
   const allReported = async (): Promise<boolean> => (await admin.listStores()).every((s) => s.lastHeartbeatAgeMs >= 0);
   await until('the store has reported', allReported);
 

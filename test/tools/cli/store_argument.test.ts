@@ -1,4 +1,5 @@
 import t from 'tap';
+import { toStoreInfo } from '../../../src/client/admin/results.js';
 import { must } from '../../../src/base/assert.js';
 import { Store, StoreState } from '../../../src/gen/skerry/v1/meta.js';
 import { exitCodes } from '../../../src/tools/cli/command_errors.js';
@@ -15,7 +16,7 @@ const stores = ['a', 'b', 'b', 'a', 'c'].map((host, at) =>
   }),
 );
 const resolve = (text: string): Promise<number> =>
-  resolveStoreId({ listStores: () => Promise.resolve(stores) }, parseStoreName(text));
+  resolveStoreId({ listStores: () => Promise.resolve(stores.map(toStoreInfo)) }, parseStoreName(text));
 
 t.test('a store is named by its id, its address or a host label that only it has', async (t) => {
   t.strictSame(await Promise.all(['7', '10.0.0.3:4100', 'a', 'c'].map(resolve)), [7, 3, 4, 5]);

@@ -1,12 +1,13 @@
 import { readFileSync } from 'node:fs';
 import t from 'tap';
+import { toClusterStatus, toShardInfo, toShardVerification } from '../../../src/client/admin/results.js';
 import { parseKey } from '../../../src/model/text_form/keys.js';
 import { textToBytes, bytesToJson, entryToJson } from '../../../src/tools/cli/byte_text.js';
 import { parseQuota } from '../../../src/tools/cli/commands/limits_command.js';
 import { clusterView, describeHealth } from '../../../src/tools/cli/commands/cluster_command.js';
 import { eventColumns, eventView } from '../../../src/tools/cli/commands/events_command.js';
 import { CommandError, errorJson, chooseExitCode, exitCodes } from '../../../src/tools/cli/command_errors.js';
-import { enumName, table } from '../../../src/tools/cli/output.js';
+import { table } from '../../../src/tools/cli/output.js';
 import { formatSize } from '../../../src/base/format_size.js';
 import { rangeText, shardView } from '../../../src/tools/cli/commands/shard_view.js';
 import { SkerryError } from '../../../src/client/index.js';
@@ -20,6 +21,7 @@ import {
   VerifyOutcome,
 } from '../../../src/gen/skerry/v1/admin.js';
 import { ReplicaRole } from '../../../src/gen/skerry/v1/meta.js';
+import { toEnumName } from '../../../src/model/enum_names.js';
 import { assertMatch, assertThrows } from '../../support/assertions.js';
 
 t.test('a range is shown as slots, keys or bytes, as appropriate', async (t) => {
@@ -36,7 +38,7 @@ t.test('a range is shown as slots, keys or bytes, as appropriate', async (t) => 
 
 t.test('cluster health is healthy ("sound"), unhealthy ("unsound") or not known yet', async (t) => {
   const healthOf = (status: Partial<GetClusterStatusResponse>): string =>
-    clusterView({ ...GetClusterStatusResponse.create({ clusterVersion: {} }), ...status }).health;
+    clusterView(toClusterStatus({ ...GetClusterStatusResponse.create({ clusterVersion: {} }), ...status })).health;
   t.equal(healthOf({}), 'sound');
   t.equal(healthOf({ findings: ['store 1 has a full disk'] }), 'unsound');
   t.strictSame([describeHealth('sound', true), describeHealth('sound', false)], ['healthy', 'sound']);
@@ -49,7 +51,7 @@ t.test('each problem of a cluster comes with its command, if it has one', async 
     ...GetClusterStatusResponse.create({ clusterVersion: {} }),
     findings: ['store 1 has a full disk', 'another'],
   };
-  t.strictSame(clusterView({ ...status, cures: ['skerry store list'] }).findings, [
+  t.strictSame(clusterView(toClusterStatus({ ...status, cures: ['skerry store list'] })).findings, [
     { problem: 'store 1 has a full disk', command: 'skerry store list' },
     { problem: 'another', command: '' },
   ]);
@@ -57,21 +59,23 @@ t.test('each problem of a cluster comes with its command, if it has one', async 
 
 t.test('a shard is shown with what is known of each replica', async (t) => {
   const view = shardView(
-    ShardStatus.fromPartial({
-      keyspace: 'default',
-      route: {
-        shard: {
-          shardId: 7,
-          epoch: { confVer: 3, version: 2 },
-          replicas: [
-            { replicaId: 71, storeId: 1, role: ReplicaRole.VOTER },
-            { replicaId: 72, storeId: 2, role: ReplicaRole.INCOMING_VOTER },
-          ],
+    toShardInfo(
+      ShardStatus.fromPartial({
+        keyspace: 'default',
+        route: {
+          shard: {
+            shardId: 7,
+            epoch: { confVer: 3, version: 2 },
+            replicas: [
+              { replicaId: 71, storeId: 1, role: ReplicaRole.VOTER },
+              { replicaId: 72, storeId: 2, role: ReplicaRole.INCOMING_VOTER },
+            ],
+          },
+          leaderStoreId: 1,
         },
-        leaderStoreId: 1,
-      },
-      progress: [{ replicaId: 72, pending: true }],
-    }),
+        progress: [{ replicaId: 72, pending: true }],
+      }),
+    ),
   );
   assertMatch(t, view, {
     shardId: 7,
@@ -83,22 +87,27 @@ t.test('a shard is shown with what is known of each replica', async (t) => {
     ],
     operator: null,
   });
-  assertMatch(t, shardView(ShardStatus.fromPartial({})), { shardId: 0, replicas: [] });
+  assertMatch(t, shardView(toShardInfo(ShardStatus.fromPartial({ route: { shard: {} } }))), {
+    shardId: 0,
+    replicas: [],
+  });
 });
 
 t.test('a consistency check lists every replica that does not agree', async (t) => {
   const { ODD, AGREES, UNCHECKED } = ReplicaCheckState;
-  const view = verifyView({
-    error: undefined,
-    shardId: 4,
-    outcome: VerifyOutcome.INCONSISTENT,
-    index: 99,
-    replicas: [
-      { replicaId: 41, storeId: 1, state: AGREES, reason: '', checksum: 0xabc, rows: 5, bytes: 50 },
-      { replicaId: 42, storeId: 2, state: ODD, reason: '', checksum: 1, rows: 4, bytes: 40 },
-      { replicaId: 43, storeId: 3, state: UNCHECKED, reason: 'its store is away', checksum: 0, rows: 0, bytes: 0 },
-    ],
-  });
+  const view = verifyView(
+    toShardVerification({
+      error: undefined,
+      shardId: 4,
+      outcome: VerifyOutcome.INCONSISTENT,
+      index: 99,
+      replicas: [
+        { replicaId: 41, storeId: 1, state: AGREES, reason: '', checksum: 0xabc, rows: 5, bytes: 50 },
+        { replicaId: 42, storeId: 2, state: ODD, reason: '', checksum: 1, rows: 4, bytes: 40 },
+        { replicaId: 43, storeId: 3, state: UNCHECKED, reason: 'its store is away', checksum: 0, rows: 0, bytes: 0 },
+      ],
+    }),
+  );
   assertMatch(t, view, {
     outcome: 'inconsistent',
     replicas: [{ checksum: '00000abc' }, { state: 'odd' }, { checksum: '' }],
@@ -113,7 +122,7 @@ t.test('sizes and unknown enum values are readable', async (t) => {
   t.equal(formatSize(512), '512 B');
   t.equal(formatSize(1536), '1.5 KiB');
   t.equal(formatSize(3 * 1024 ** 4), '3.0 TiB');
-  t.equal(enumName(ReplicaRole, 99), 'unknown-99');
+  t.equal(toEnumName(ReplicaRole, 99), 'unknown');
 });
 
 t.test('columns line up', async (t) => {

@@ -12305,6 +12305,9 @@ export const StopObstacle: MessageFns<StopObstacle> = {
 /**
  * Admin is the administration API. Every placement member serves it.
  *
+ * A rejected call has a failing status with a google.rpc.ErrorInfo. Only Skerry's own clients, which send no
+ * header `user-agent`, get the field `error` of the response instead.
+ *
  * Every call that changes something accepts an id from NewRequestId in the header `skerry-request-id`. It is
  * then applied at most once, and a retry with the same id returns the first result.
  */

@@ -13,8 +13,8 @@ export const protobufPackage = 'skerry.v1';
 export const protobufFileName = 'skerry/v1/error.proto';
 
 /**
- * Error is the typed error in every Skerry response. gRPC status codes describe only the transport. The
- * detail tells the client how to recover.
+ * Error is the typed error in every Skerry response. The detail tells the client how to recover. The services
+ * Admin, Access, Members and Recover turn it into a failing status for all but Skerry's own clients.
  */
 export interface Error {
   /** A human-readable description. Programs should use the detail instead. */

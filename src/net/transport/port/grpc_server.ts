@@ -37,6 +37,7 @@ import { addReflection } from './reflection.js';
 import { limitHealthAndReflection, limitOpenCalls, limitRequests } from './request_bounds.js';
 import { destroyWhenSilent, retireBeforeResetLimit, sessionOptions } from './session_watch.js';
 import { getCallIdentity, hashCallToken } from './tls_acceptor.js';
+import { failWithStatuses } from './typed_status.js';
 
 export interface GrpcService {
   readonly definition: ServiceDefinition;
@@ -46,6 +47,8 @@ export interface GrpcService {
   readonly callers?: CallerRules | undefined;
   /** The unary methods whose small calls bypass grpc-js (direct_calls.ts). None may be server-only. */
   readonly directMethods?: readonly string[] | undefined;
+  /** If true, a response with a typed error becomes a failing status (typed_status.ts). */
+  readonly failsWithStatus?: boolean | undefined;
 }
 
 /** The accounts of incomplete messages, of the requests of open calls, and of their unread responses. */
@@ -105,8 +108,9 @@ export async function startGrpcServer(options: GrpcServerOptions): Promise<GrpcS
   ];
   if (tls !== null) interceptors.push(denyNonServers(new Set(serverOnlyMethods)));
   const server = new Server({ ...serverOptions, interceptors });
-  for (const { definition, implementation, bounds } of services) {
-    server.addService(limitRequests(definition, bounds, memory.requests), readOnDemand(definition, implementation));
+  for (const { definition, implementation, bounds, failsWithStatus = false } of services) {
+    const handlers = failsWithStatus ? failWithStatuses(implementation) : implementation;
+    server.addService(limitRequests(definition, bounds, memory.requests), readOnDemand(definition, handlers));
   }
   const health = new HealthImplementation();
   const setServing = (serving: boolean): void => {

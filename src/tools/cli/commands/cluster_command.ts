@@ -1,5 +1,6 @@
 import type { Command } from 'commander';
-import type { GetClusterStatusResponse, HealthWarning } from '../../../gen/skerry/v1/admin.js';
+import type { ClusterStatus } from '../../../client/index.js';
+import type { HealthWarning } from '../../../gen/skerry/v1/admin.js';
 import { adminCommand, noun } from '../command_context.js';
 import { exitCodes } from '../command_errors.js';
 import { describePartitioning, keyspaceViews } from './keyspace_command.js';
@@ -33,12 +34,12 @@ export function describeHealth(health: Health, isForPeople = process.stdout.isTT
   return health === 'sound' ? 'healthy' : 'unhealthy';
 }
 
-function classifyHealth({ storesUnheard, findings }: GetClusterStatusResponse): Health {
+function classifyHealth({ storesUnheard, findings }: ClusterStatus): Health {
   if (storesUnheard) return 'not known yet';
   return findings.length === 0 ? 'sound' : 'unsound';
 }
 
-export function clusterView(status: GetClusterStatusResponse) {
+export function clusterView(status: ClusterStatus) {
   return {
     clusterId: status.clusterId,
     clusterVersion: versionView(status),

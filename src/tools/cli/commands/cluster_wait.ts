@@ -2,7 +2,6 @@ import { setTimeout } from 'node:timers/promises';
 import { type Command, Option } from 'commander';
 import { plural } from '../../../base/plural.js';
 import type { AdminClient } from '../../../client/index.js';
-import { StoreState } from '../../../gen/skerry/v1/meta.js';
 import { describeImbalance } from '../../../model/balance_text.js';
 import { CopyBar, describeCopy } from '../copy_progress.js';
 import { adminCommand, milliseconds, wholeNumber } from '../command_context.js';
@@ -47,8 +46,8 @@ export async function findHostProblem(
     throw new CommandError(exitCodes.usage, `no store has the host ${host}: see \`skerry store list\``);
   let behind = 0;
   for (const { storeId, state } of stores) {
-    if (state === StoreState.DISCONNECTED || state === StoreState.DOWN) return `store ${storeId} is not connected`;
-    for await (const { route, progress } of admin.listShards('', storeId)) {
+    if (state === 'disconnected' || state === 'down') return `store ${storeId} is not connected`;
+    for await (const { route, progress } of admin.listShards({ storeId })) {
       const own = route?.shard?.replicas.find((replica) => replica.storeId === storeId);
       const { down = false, pending = false } = progress.find(({ replicaId }) => replicaId === own?.replicaId) ?? {};
       if (route?.leaderStoreId !== 0 && (down || pending)) behind++;
@@ -76,7 +75,7 @@ export function watchBalance(
   const bar = new CopyBar();
   let last = { figures: '', printedAtMs: -Infinity };
   return async () => {
-    const up = storesMin === 0 ? 0 : (await admin.listStores()).filter(({ state }) => state === StoreState.UP).length;
+    const up = storesMin === 0 ? 0 : (await admin.listStores()).filter(({ state }) => state === 'up').length;
     if (up < storesMin) return { problem: `only ${up} of ${storesMin} stores are up`, see: 'skerry store list' };
     const status = await admin.getBalance();
     const { balanced, replicas, leaders, progress, obstacles } = status;

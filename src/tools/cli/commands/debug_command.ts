@@ -6,7 +6,6 @@ import { profileMsMax } from '../../../base/limits.js';
 import { plural } from '../../../base/plural.js';
 import { forEachBounded } from '../../../client/core/bounded.js';
 import type { AdminClient } from '../../../client/index.js';
-import { StoreState } from '../../../gen/skerry/v1/meta.js';
 import { adminCommand, noun, wholeNumber } from '../command_context.js';
 import { CommandError, describeError, exitCodes } from '../command_errors.js';
 import { inspectionsAtOnceMax } from '../limits.js';
@@ -63,14 +62,14 @@ async function fill(bundle: Bundle, admin: AdminClient, profileMs: number): Prom
     ),
     bundle.addJson(
       'operators',
-      admin.listOperators(true).then((all) => all.map(operatorView)),
+      admin.listOperators({ history: true }).then((all) => all.map(operatorView)),
     ),
     bundle.addJson('members', admin.listMembers()),
     bundle.addJson('shards', listShards(admin)),
   ]);
   if (status === null) return;
   await bundle.addJson('status', Promise.resolve(clusterView(status)));
-  const stores = status.stores.filter(({ state }) => state !== StoreState.TOMBSTONE);
+  const stores = status.stores.filter(({ state }) => state !== 'tombstone');
   const servers = [
     ...status.members.map(({ memberId, address }) => ({ name: `placement-${memberId}`, address })),
     ...stores.map(({ storeId, address }) => ({ name: `store-${storeId}`, address })),

@@ -1,11 +1,10 @@
 import { Command } from 'commander';
-import type { GetClusterStatusResponse } from '../../../gen/skerry/v1/admin.js';
-import { type Keyspace, KeyspaceState, Partitioning } from '../../../gen/skerry/v1/meta.js';
+import type { ClusterStatus, KeyspaceInfo } from '../../../client/index.js';
 import { adminCommand, noun, wholeNumber, withAdmin } from '../command_context.js';
 import { CommandError, exitCodes } from '../command_errors.js';
 import { withAdvice } from '../interrupts.js';
 import { parseKeyArgument } from '../key_arguments.js';
-import { type Column, enumName, message, printLines, printRows } from '../output.js';
+import { type Column, message, printLines, printRows } from '../output.js';
 import { historyCommand } from './history_command.js';
 import { limitsCommand } from './limits_command.js';
 import { describeMirror, mirrorView } from './mirror_view.js';
@@ -14,18 +13,18 @@ import { locateCommand } from './locate_command.js';
 import { planOption, policyCommand, rangeCommand, readPolicy } from './policy_command.js';
 
 /** A name that a restore has reserved has no partitioning, replicas, shards or keys yet. */
-function isReservation({ isRestoring, initialShards }: Keyspace): boolean {
+function isReservation({ isRestoring, initialShards }: KeyspaceInfo): boolean {
   return isRestoring === true && initialShards === 0;
 }
 
-function keyspaceView(given: Keyspace) {
+function keyspaceView(given: KeyspaceInfo) {
   const { replicaCount, isRestoring = false, ...keyspace } = given;
   const restoreState = isReservation(given) ? 'reserved' : 'restoring';
   return {
     ...keyspace,
-    partitioning: isReservation(given) ? null : enumName(Partitioning, keyspace.partitioning),
+    partitioning: isReservation(given) ? null : keyspace.partitioning,
     replicas: replicaCount,
-    state: isRestoring ? restoreState : enumName(KeyspaceState, keyspace.state),
+    state: isRestoring ? restoreState : keyspace.state,
   };
 }
 
@@ -34,11 +33,11 @@ export function describePartitioning(partitioning: string): string {
   return partitioning === 'range' ? 'ordered' : partitioning;
 }
 
-export function keyspaceViews({ keyspaces, mirrors }: Pick<GetClusterStatusResponse, 'keyspaces' | 'mirrors'>) {
+export function keyspaceViews({ keyspaces, mirrors }: Pick<ClusterStatus, 'keyspaces' | 'mirrors'>) {
   return keyspaces.map((keyspace) => ({ ...keyspaceView(keyspace), mirror: mirrorView(mirrors, keyspace.keyspaceId) }));
 }
 
-export function describeDrop(keyspace: Keyspace): string {
+export function describeDrop(keyspace: KeyspaceInfo): string {
   return isReservation(keyspace)
     ? `the reserved name ${keyspace.name} was dropped; it had no keys`
     : `keyspace ${keyspace.name} was dropped; the stores are now deleting its keys`;

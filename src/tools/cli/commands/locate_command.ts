@@ -1,11 +1,8 @@
 import type { Command } from 'commander';
-import { must } from '../../../base/assert.js';
-import { PolicyState } from '../../../gen/skerry/v1/admin.js';
-import { StoreState } from '../../../gen/skerry/v1/meta.js';
 import { formatKey } from '../../../model/text_form/keys.js';
 import { adminCommand } from '../command_context.js';
 import { parseKeyArgument, type SyntaxFlags, withLiteralOption } from '../key_arguments.js';
-import { enumName, printLines, tableLines } from '../output.js';
+import { printLines, tableLines } from '../output.js';
 import { rangeText, shardView } from './shard_view.js';
 
 export function locateCommand(): Command {
@@ -16,15 +13,14 @@ export function locateCommand(): Command {
     .run(async (admin, keyspace: string, text: string, flags: SyntaxFlags) => {
       const bytes = parseKeyArgument(text, flags);
       const found = await admin.locateKey(keyspace, bytes);
-      const { source, rules, detail } = found;
+      const { source, rules, state, detail } = found;
       const key = formatKey(bytes);
-      const state = enumName(PolicyState, found.state);
-      const shard = shardView(must(found.shard, 'a shard in the reply'));
+      const shard = shardView(found.shard);
       const stores = found.stores.map(({ storeId, address, labels, state }) => ({
         storeId,
         role:
           storeId === shard.leaderStoreId ? 'leader' : (shard.replicas.find((r) => r.storeId === storeId)?.role ?? ''),
-        state: enumName(StoreState, state),
+        state,
         address,
         labels: Object.fromEntries(labels.map(({ key, value }) => [key, value])),
       }));

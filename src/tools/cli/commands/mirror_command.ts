@@ -5,6 +5,7 @@ import { hasErrorCode } from '../../../client/errors.js';
 import { AdminClient, type ConnectOptions, MetaClient, SkerryError } from '../../../client/index.js';
 import { describePeer, isStandby } from '../../../model/mirror_state.js';
 import { type MirrorRecord, MirrorRole } from '../../../gen/skerry/v1/mirror.js';
+import { toEnumName } from '../../../model/enum_names.js';
 import { revisionText } from '../../../net/wire/row_codec.js';
 import { compareSettings, type Difference } from '../../mirror/copy_settings.js';
 import { takeoverMs } from '../../mirror/limits.js';
@@ -37,7 +38,7 @@ import {
   withCluster,
 } from '../command_context.js';
 import { chooseExitCode, CommandError, exitCodes } from '../command_errors.js';
-import { type Column, enumName, message, printLines, printOne, ProgressBar } from '../output.js';
+import { type Column, message, printLines, printOne, ProgressBar } from '../output.js';
 import { onStopSignal } from '../stop_signals.js';
 
 /** The commands of `skerry mirror`. The common options name the standby's cluster. */
@@ -125,7 +126,7 @@ function recordView(keyspace: string, record: MirrorRecord | undefined, isChecke
   const complete = role === MirrorRole.STANDBY || role === MirrorRole.PROMOTED ? record : undefined;
   return {
     keyspace,
-    role: role === MirrorRole.UNSPECIFIED ? 'ordinary' : enumName(MirrorRole, role),
+    role: role === MirrorRole.UNSPECIFIED ? 'ordinary' : toEnumName(MirrorRole, role),
     peer: record?.peer ?? null,
     completeUpTo: complete === undefined ? null : formatTime(complete.completeAtMs),
     sourceRevision: complete === undefined ? null : revisionText(complete.cursor),

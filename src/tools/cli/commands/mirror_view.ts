@@ -1,13 +1,12 @@
+import type { MirrorInfo } from '../../../client/index.js';
 import { describePeer } from '../../../model/mirror_state.js';
-import { type KeyspaceMirror, MirrorRole } from '../../../gen/skerry/v1/mirror.js';
-import { enumName } from '../output.js';
 
 /** The part that a keyspace has in mirroring, or null for an ordinary one. */
-export function mirrorView(mirrors: readonly KeyspaceMirror[], keyspaceId: number) {
+export function mirrorView(mirrors: readonly MirrorInfo[], keyspaceId: number) {
   const mirror = mirrors.find((one) => one.keyspaceId === keyspaceId);
   if (mirror === undefined) return null;
   const { role, peer = null, lagMs = null, isPartlyWritable, problem } = mirror;
-  return { role: enumName(MirrorRole, role), peer, lagMs, roleChanging: isPartlyWritable, problem: problem || null };
+  return { role, peer, lagMs, roleChanging: isPartlyWritable, problem: problem || null };
 }
 
 export function describeMirror({

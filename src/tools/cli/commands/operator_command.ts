@@ -1,7 +1,7 @@
 import type { Command } from 'commander';
-import { type Operator, OperatorState } from '../../../gen/skerry/v1/admin.js';
+import type { OperatorInfo } from '../../../client/index.js';
 import { adminCommand, noun, wholeNumber } from '../command_context.js';
-import { type Column, enumName, printRows } from '../output.js';
+import { type Column, printRows } from '../output.js';
 import { copyView, describeCopyView } from '../copy_progress.js';
 import { adviseOnOperator, withAdvice } from '../interrupts.js';
 import { withOperatorBar } from '../operator_bar.js';
@@ -9,10 +9,10 @@ import { withOperatorBar } from '../operator_bar.js';
 export type OperatorView = ReturnType<typeof operatorView>;
 
 /** An operator as the CLI prints it. `endedAgeMs` is null while it is running. */
-export function operatorView(operator: Operator) {
+export function operatorView(operator: OperatorInfo) {
   return {
     ...operator,
-    state: enumName(OperatorState, operator.state),
+    state: operator.state,
     endedAgeMs: operator.endedAgeMs ?? null,
     keyspace: operator.keyspace ?? null,
     progress: copyView(operator.progress),
@@ -44,14 +44,14 @@ export function operatorCommand(): Command {
     .description('list running operators')
     .option('--history', 'also list finished operators')
     .run(async (admin, flags: { history?: boolean }) => {
-      const operators = await admin.listOperators(flags.history ?? false);
+      const operators = await admin.listOperators({ history: flags.history });
       await printRows(operators.map(operatorView), operatorColumns);
     });
   const history = adminCommand('history')
     .description('list the most recently finished operators')
     .option('--shard <shard>', 'only operators of this shard, and merges with it', wholeNumber(1))
     .run(async (admin, flags: { shard?: number }) => {
-      const operators = (await admin.listOperators(true, flags.shard ?? 0)).map(operatorView);
+      const operators = (await admin.listOperators({ history: true, shardId: flags.shard })).map(operatorView);
       const ended = operators.filter(({ endedAgeMs }) => endedAgeMs !== null);
       await printRows(ended, historyColumns);
     });

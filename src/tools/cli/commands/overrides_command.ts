@@ -2,7 +2,6 @@ import { type Command, Option } from 'commander';
 import { plural } from '../../../base/plural.js';
 import type { AdminClient } from '../../../client/index.js';
 import type { ReplicaOverride } from '../../../gen/skerry/v1/admin.js';
-import { Partitioning } from '../../../gen/skerry/v1/meta.js';
 import { adminCommand, noun, wholeNumber } from '../command_context.js';
 import { CommandError, exitCodes } from '../command_errors.js';
 import { type Column, message, print, printRows } from '../output.js';
@@ -32,7 +31,7 @@ const columns: readonly Column<ReturnType<typeof overrideView>>[] = [
 async function listOverrides(admin: AdminClient, keyspace: string): Promise<void> {
   const overrides = await admin.listReplicaOverrides(keyspace);
   const isHash = (await admin.listKeyspaces()).some(
-    ({ name, partitioning }) => name === keyspace && partitioning === Partitioning.HASH,
+    ({ name, partitioning }) => name === keyspace && partitioning === 'hash',
   );
   await printRows(
     overrides.map((override) => overrideView(override, isHash ? 'hash' : 'range')),

@@ -1,14 +1,10 @@
 import type { Command } from 'commander';
-import { MemberRole, type MemberStatus } from '../../../gen/skerry/v1/members.js';
+import type { MemberInfo } from '../../../client/index.js';
 import { adminCommand, noun, wholeNumber } from '../command_context.js';
 import { withAdvice } from '../interrupts.js';
-import { type Column, message, enumName, printJson, printRows, wantsJson } from '../output.js';
+import { type Column, message, printJson, printRows, wantsJson } from '../output.js';
 
-function memberView(member: MemberStatus) {
-  return { ...member, role: enumName(MemberRole, member.role) };
-}
-
-const memberColumns: readonly Column<ReturnType<typeof memberView>>[] = [
+const memberColumns: readonly Column<MemberInfo>[] = [
   { title: 'MEMBER', value: (m) => m.memberId },
   { title: 'ADDRESS', value: (m) => m.address },
   { title: 'ROLE', value: (m) => (m.leader ? `${m.role}, leads` : m.role) },
@@ -24,7 +20,7 @@ export function placementCommand(): Command {
   const show = 'placement member list';
   const list = adminCommand('list')
     .description('list the members')
-    .run(async (admin) => printRows((await admin.listMembers()).map(memberView), memberColumns));
+    .run(async (admin) => printRows(await admin.listMembers(), memberColumns));
   const add = adminCommand('add')
     .description('add a member; it votes once it has caught up')
     .argument('<address>', 'host:port at which the other members reach it')

@@ -1,19 +1,18 @@
 import type { Command } from 'commander';
 import { formatSize } from '../../../base/format_size.js';
 import { plural } from '../../../base/plural.js';
-import { type AdminClient, type PolicyStatus, SkerryError } from '../../../client/index.js';
-import { CopyState, PolicyState, type RangeStatus } from '../../../gen/skerry/v1/admin.js';
+import { type AdminClient, type PolicyStatus, SkerryError, type RangeInfo } from '../../../client/index.js';
 import { adminCommand } from '../command_context.js';
 import { CopyBar, copyView, describeCopy } from '../copy_progress.js';
 import { withAdvice } from '../interrupts.js';
-import { type Column, enumName, message, printLines, tableLines } from '../output.js';
+import { type Column, message, printLines, tableLines } from '../output.js';
 
 /** Shows whether a policy is in effect, and waits for that. */
 
-function rangeView({ state, approximateBytes, approximateKeys, ...range }: RangeStatus) {
+function rangeView({ state, approximateBytes, approximateKeys, ...range }: RangeInfo) {
   return {
     ...range,
-    state: enumName(PolicyState, state),
+    state,
     approximateBytes: approximateBytes ?? null,
     approximateKeys: approximateKeys ?? null,
   };
@@ -39,13 +38,12 @@ export function statusCommand(): Command {
       const { revision, state, shards, unmetShards, blockedShards, progress } = status;
       const ranges = status.ranges.map(rangeView);
       const notes = ranges.filter(({ detail }) => detail !== '').map(({ name, detail }) => `${name}: ${detail}`);
-      const isCopying =
-        state !== PolicyState.MET && progress !== undefined && progress.totalBytes > progress.copiedBytes;
+      const isCopying = state !== 'met' && progress !== undefined && progress.totalBytes > progress.copiedBytes;
       if (isCopying) notes.push(`copied: ${describeCopy(progress)}`);
       await printLines(
         {
           revision,
-          state: enumName(PolicyState, state),
+          state,
           shards,
           unmetShards,
           blockedShards,
@@ -58,10 +56,9 @@ export function statusCommand(): Command {
 }
 
 function describeState({ state, shards, unmetShards, blockedShards, progress }: PolicyStatus): string {
-  if (state === PolicyState.MET) return 'is in effect';
-  if (state === PolicyState.BLOCKED)
-    return `cannot be met at present (${blockedShards} of ${plural(shards, 'shard')} blocked)`;
-  const pause = progress?.state === CopyState.PAUSED ? '; pause.policy_moves is set' : '';
+  if (state === 'met') return 'is in effect';
+  if (state === 'blocked') return `cannot be met at present (${blockedShards} of ${plural(shards, 'shard')} blocked)`;
+  const pause = progress?.state === 'paused' ? '; pause.policy_moves is set' : '';
   return `is not met yet (${unmetShards} of ${plural(shards, 'shard')} left${pause})`;
 }
 
@@ -77,7 +74,7 @@ export async function reportEffect(admin: AdminClient, keyspace: string): Promis
     message(`${subject} was set, but whether it is met is unknown: ${error.message}`);
     return false;
   }
-  const isMet = status.state === PolicyState.MET;
+  const isMet = status.state === 'met';
   if (isMet) message(`${subject} is now in effect`);
   else message(`${subject} was set, but ${describeState(status)}: see skerry keyspace policy status ${keyspace}`);
   return isMet;

@@ -1,6 +1,5 @@
 import type { Command } from 'commander';
-import type { AdminClient } from '../../../client/index.js';
-import { type Keyspace, Partitioning, StoreState } from '../../../gen/skerry/v1/meta.js';
+import type { AdminClient, KeyspaceInfo } from '../../../client/index.js';
 import type {
   DeletedCopy,
   ShardRecovery,
@@ -19,7 +18,7 @@ import { plural } from '../../../base/plural.js';
 /** `skerry recover` recovers shards that have permanently lost their quorum. Recovery is never automatic. */
 
 /** The columns that both tables share. Keyspaces are shown by name. */
-function shardColumns(keyspaces: readonly Keyspace[]): readonly Column<ShardRecovery | UnrecoverableShard>[] {
+function shardColumns(keyspaces: readonly KeyspaceInfo[]): readonly Column<ShardRecovery | UnrecoverableShard>[] {
   const names = new Map(keyspaces.map(({ keyspaceId, name }) => [keyspaceId, name]));
   return [
     { title: 'SHARD', value: (s) => s.shardId },
@@ -27,8 +26,8 @@ function shardColumns(keyspaces: readonly Keyspace[]): readonly Column<ShardReco
   ];
 }
 
-function keysColumn(keyspaces: readonly Keyspace[]): Column<ShardRecovery> {
-  const hashedIds = new Set(keyspaces.filter((k) => k.partitioning === Partitioning.HASH).map((k) => k.keyspaceId));
+function keysColumn(keyspaces: readonly KeyspaceInfo[]): Column<ShardRecovery> {
+  const hashedIds = new Set(keyspaces.filter((k) => k.partitioning === 'hash').map((k) => k.keyspaceId));
   const describeKeys = ({ keyspaceId, keys }: ShardRecovery): string => {
     const partitioning = hashedIds.has(keyspaceId) ? 'hash' : 'range';
     return keys.map((span) => rangeText({ ...span, partitioning })).join(', ') || '-';
@@ -80,7 +79,7 @@ const statusColumns: readonly Column<ShardRecoveryStatus>[] = [
  * A fence does not stop a shard that has a majority already.
  * A replica can have keys outside its row of the plan, so the warning names whole keyspaces.
  */
-export function listWriterWarnings(shards: readonly ShardRecovery[], keyspaces: readonly Keyspace[]): string[] {
+export function listWriterWarnings(shards: readonly ShardRecovery[], keyspaces: readonly KeyspaceInfo[]): string[] {
   const deleting = shards.filter(({ deletes }) => deletes.some(({ isRemnant }) => !isRemnant));
   return [...new Set(deleting.map(({ keyspaceId }) => keyspaceId))].map((keyspaceId) => {
     const name = keyspaces.find((keyspace) => keyspace.keyspaceId === keyspaceId)?.name ?? keyspaceId;
@@ -105,7 +104,7 @@ function resolveStoreIds(admin: AdminClient, names: readonly StoreName[] = []): 
 /** A plan without shards still removes its dead stores, unless an earlier plan has done so. */
 async function areRemoved(admin: AdminClient, storeIds: readonly number[]): Promise<boolean> {
   const stores = await admin.listStores();
-  return stores.every(({ storeId, state }) => state === StoreState.TOMBSTONE || !storeIds.includes(storeId));
+  return stores.every(({ storeId, state }) => state === 'tombstone' || !storeIds.includes(storeId));
 }
 
 export function recoverCommand(): Command {

@@ -1,6 +1,5 @@
 import { type Command, Option } from 'commander';
-import type { Operator } from '../../../gen/skerry/v1/admin.js';
-import type { AdminClient } from '../../../client/index.js';
+import type { AdminClient, OperatorInfo } from '../../../client/index.js';
 import { textToBytes } from '../byte_text.js';
 import { parseKeyArgument } from '../key_arguments.js';
 import { adminCommand, noun, wholeNumber } from '../command_context.js';
@@ -40,7 +39,7 @@ type GivenFlags = Omit<ChangeFlags, StoreFlag> & Partial<Record<StoreFlag, Store
 function operatorCommand(
   name: string,
   description: string,
-  change: (admin: AdminClient, shard: number, flags: ChangeFlags) => Promise<Operator>,
+  change: (admin: AdminClient, shard: number, flags: ChangeFlags) => Promise<OperatorInfo>,
   toDryRun?: (flags: ChangeFlags) => { addStoreId?: number; removeStoreId?: number; learner?: boolean },
 ): Command {
   const command = adminCommand(name);
@@ -91,7 +90,7 @@ function listCommand(): Command {
     .run(async (admin, flags: { keyspace?: string; store?: StoreName }) => {
       const storeId = await resolveStoreId(admin, flags.store);
       const shards = [];
-      for await (const shard of admin.listShards(flags.keyspace, storeId)) shards.push(shardView(shard));
+      for await (const shard of admin.listShards({ keyspace: flags.keyspace, storeId })) shards.push(shardView(shard));
       await printRows(shards.sort(compareShards), shardColumns);
     });
 }

@@ -1,26 +1,24 @@
 import { Command, Option } from 'commander';
-import type { AdminClient } from '../../../client/index.js';
-import type { ReplicaCheck, VerifyShardResponse } from '../../../gen/skerry/v1/admin.js';
-import { ReplicaCheckState, VerifyOutcome } from '../../../gen/skerry/v1/admin.js';
+import type { AdminClient, ReplicaCheckInfo, ShardVerification } from '../../../client/index.js';
 import { forEachBounded } from '../../../client/core/bounded.js';
 import { wholeNumber, withAdmin } from '../command_context.js';
 import { CommandError, exitCodes } from '../command_errors.js';
 import { verifyInFlightMax } from '../limits.js';
-import { type Column, message, enumName, printRows } from '../output.js';
+import { type Column, message, printRows } from '../output.js';
 
 /** `skerry shard verify`: compares the checksums of a shard's replicas at the same log index. */
 
 type VerifyView = ReturnType<typeof verifyView>;
 
-export function verifyView({ shardId, outcome, index, replicas }: VerifyShardResponse) {
-  return { shardId, outcome: enumName(VerifyOutcome, outcome), index, replicas: replicas.map(replicaView) };
+export function verifyView({ shardId, outcome, index, replicas }: ShardVerification) {
+  return { shardId, outcome, index, replicas: replicas.map(replicaView) };
 }
 
-function replicaView({ state, checksum, ...replica }: ReplicaCheck) {
+function replicaView({ state, checksum, ...replica }: ReplicaCheckInfo) {
   return {
     ...replica,
-    state: enumName(ReplicaCheckState, state),
-    checksum: state === ReplicaCheckState.UNCHECKED ? '' : checksum.toString(16).padStart(8, '0'),
+    state,
+    checksum: state === 'unchecked' ? '' : checksum.toString(16).padStart(8, '0'),
   };
 }
 

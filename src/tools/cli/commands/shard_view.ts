@@ -1,34 +1,33 @@
+import type { ShardInfo } from '../../../client/index.js';
 import { formatSpan } from '../../../model/range_policy.js';
-import type { ShardStatus } from '../../../gen/skerry/v1/admin.js';
-import { Partitioning, ReplicaRole } from '../../../gen/skerry/v1/meta.js';
 import { operatorView } from './operator_command.js';
-import { formatRate, type Column, enumName } from '../output.js';
+import { formatRate, type Column } from '../output.js';
 import { formatSize } from '../../../base/format_size.js';
 import { describeCopyView } from '../copy_progress.js';
 
 export type ShardView = ReturnType<typeof shardView>;
 
 /** A shard as the CLI prints it. Keys are in hex, and an empty end key means the end of the keyspace. */
-export function shardView(status: ShardStatus) {
-  const route = status.route;
-  const shard = route?.shard;
+export function shardView(status: ShardInfo) {
+  const { route } = status;
+  const { shard } = route;
   return {
-    shardId: shard?.shardId ?? 0,
+    shardId: status.shardId,
     keyspace: status.keyspace,
-    partitioning: enumName(Partitioning, shard?.partitioning ?? 0),
-    startKey: Buffer.from(shard?.startKey ?? []).toString('hex'),
-    endKey: Buffer.from(shard?.endKey ?? []).toString('hex'),
-    epoch: { confVer: shard?.epoch?.confVer ?? 0, version: shard?.epoch?.version ?? 0 },
+    partitioning: shard.partitioning,
+    startKey: Buffer.from(shard.startKey).toString('hex'),
+    endKey: Buffer.from(shard.endKey).toString('hex'),
+    epoch: { confVer: shard.epoch?.confVer ?? 0, version: shard.epoch?.version ?? 0 },
     // 0 if the leader is unknown.
-    leaderStoreId: route?.leaderStoreId ?? 0,
-    leaderReplicaId: route?.leaderReplicaId ?? 0,
-    term: route?.term ?? 0,
-    replicas: (shard?.replicas ?? []).map(({ replicaId, storeId, role }) => {
+    leaderStoreId: status.leaderStoreId,
+    leaderReplicaId: route.leaderReplicaId,
+    term: route.term,
+    replicas: status.replicas.map(({ replicaId, storeId, role }) => {
       const progress = status.progress.find((p) => p.replicaId === replicaId);
       return {
         replicaId,
         storeId,
-        role: enumName(ReplicaRole, role),
+        role,
         down: progress?.down ?? false,
         pending: progress?.pending ?? false,
       };
@@ -47,7 +46,7 @@ export function compareShards(a: ShardView, b: ShardView): number {
   return Number(first > second) - Number(first < second);
 }
 
-export function rangeText(view: Pick<ShardView, 'partitioning' | 'startKey' | 'endKey'>): string {
+export function rangeText(view: Record<'partitioning' | 'startKey' | 'endKey', string>): string {
   const span = { startKey: Buffer.from(view.startKey, 'hex'), endKey: Buffer.from(view.endKey, 'hex') };
   return formatSpan(span, view.partitioning === 'hash');
 }

@@ -2,25 +2,23 @@ import { setTimeout } from 'node:timers/promises';
 import { type Command, Option } from 'commander';
 import { formatSize } from '../../../base/format_size.js';
 import { plural } from '../../../base/plural.js';
-import type { AdminClient } from '../../../client/index.js';
-import { CopyState, type GetDrainResponse } from '../../../gen/skerry/v1/admin.js';
-import { StoreState } from '../../../gen/skerry/v1/meta.js';
+import type { AdminClient, DrainStatus } from '../../../client/index.js';
 import { adminCommand } from '../command_context.js';
 import { CommandError, exitCodes } from '../command_errors.js';
 import { CopyBar, copyView, describeCopy, describeCopyView } from '../copy_progress.js';
 import { drainCheckMs, drainReportMs } from '../limits.js';
 import { readThroughOutage } from '../outages.js';
-import { type Column, enumName, message, printLines, printRows } from '../output.js';
+import { type Column, message, printLines, printRows } from '../output.js';
 import { withAdvice } from '../interrupts.js';
 import { parseStoreName, resolveStoreId, resolveStoreIds, type StoreName, storeNameHelp } from '../store_argument.js';
 import { prepareStop, printStopCheck } from './store_maintenance.js';
 import { storeColumns, storeView } from './store_view.js';
 
-function drainView(drain: GetDrainResponse) {
+function drainView(drain: DrainStatus) {
   const { store, leaders, replicas, bytes, measured, replicasPerS, bytesPerS, remainingMs } = drain;
   return {
-    storeId: store?.storeId ?? 0,
-    state: enumName(StoreState, store?.state ?? StoreState.UNSPECIFIED),
+    storeId: store.storeId,
+    state: store.state,
     leaders,
     replicas,
     bytes,
@@ -73,7 +71,7 @@ async function waitUntilDrained(admin: AdminClient, storeId: number): Promise<vo
     const hasBytes = progress !== undefined && progress.totalBytes > 0;
     bar.show(progress, hasBytes ? `store ${storeId}: ${plural(replicas, 'replica')}` : left);
     if (performance.now() - reported.atMs < drainReportMs) continue;
-    const isMoving = left !== reported.left || progress?.state === CopyState.COPYING;
+    const isMoving = left !== reported.left || progress?.state === 'copying';
     const decisions = isMoving ? [] : await readThroughOutage(() => admin.whyStore(storeId));
     const reasons = decisions.filter(({ wants, heldBy }) => wants !== '' && heldBy !== '').map(({ detail }) => detail);
     const why = [...new Set(reasons)].join('; ');

@@ -1,8 +1,7 @@
 import { setTimeout } from 'node:timers/promises';
 import { plural } from '../../../base/plural.js';
 import { hasErrorCode } from '../../../client/errors.js';
-import type { AdminClient, StopCheck, StopObstacle } from '../../../client/index.js';
-import { StoreState } from '../../../gen/skerry/v1/meta.js';
+import type { AdminClient, StopCheck, StopObstacle, StoreStateName } from '../../../client/index.js';
 import { isLastingRisk } from '../../../model/stop_check.js';
 import { CommandError, exitCodes } from '../command_errors.js';
 import { drainCheckMs, drainReportMs } from '../limits.js';
@@ -113,7 +112,7 @@ function rejectStop(storeIds: readonly number[], check: StopCheck): never {
 /** Without this, a wait would never end after a cancellation, or would end without a reservation. */
 async function requireMaintenance(admin: AdminClient, storeIds: readonly number[]): Promise<void> {
   const stores = await readThroughOutage(() => admin.listStores());
-  const reserved: readonly StoreState[] = [StoreState.MAINTENANCE, StoreState.DRAINING, StoreState.TOMBSTONE];
+  const reserved: readonly StoreStateName[] = ['maintenance', 'draining', 'tombstone'];
   const returned = stores.find(({ storeId, state }) => storeIds.includes(storeId) && !reserved.includes(state));
   if (returned === undefined) return;
   const text = `the maintenance of store ${returned.storeId} was cancelled: do not stop it, or repeat the command`;

@@ -4,10 +4,11 @@ import type { LocationOptions } from '../../backup/open_target.js';
 import { serverSideEncryptions } from '../../backup/s3_target.js';
 import { nodeRuntime } from '../../../base/node_runtime.js';
 import { Partitioning } from '../../../gen/skerry/v1/meta.js';
+import { toEnumName } from '../../../model/enum_names.js';
 import type { SalvageReport } from '../../salvage/index.js';
 import { SalvageError, type SalvageErrorCode } from '../../salvage/salvage_error.js';
 import { CommandError, exitCodes } from '../command_errors.js';
-import { type Column, message, enumName, print, ProgressBar, table } from '../output.js';
+import { type Column, message, print, ProgressBar, table } from '../output.js';
 import { rangeText } from './shard_view.js';
 import { plural } from '../../../base/plural.js';
 import { listDataDirectories } from '../../../embedded/layout.js';
@@ -35,7 +36,7 @@ function salvageView({ backup, ranges, transactions, warnings }: SalvageReport) 
     entries: ranges.reduce((sum, { entries }) => sum + entries, 0),
     ranges: ranges.map((range) => ({
       ...range,
-      partitioning: enumName(Partitioning, range.partitioning),
+      partitioning: toEnumName(Partitioning, range.partitioning),
       startKey: range.startKey.toString('hex'),
       endKey: range.endKey.toString('hex'),
     })),

@@ -1,13 +1,12 @@
+import type { StoreInfo } from '../../../client/index.js';
 import { formatSize } from '../../../base/format_size.js';
-import { type Store, StoreState } from '../../../gen/skerry/v1/meta.js';
-import { type Column, enumName } from '../output.js';
+import type { Column } from '../output.js';
 
 export type StoreView = ReturnType<typeof storeView>;
 
-export function storeView({ replicaCount, leaderCount, ...store }: Store) {
+export function storeView({ replicaCount, leaderCount, ...store }: StoreInfo) {
   return {
     ...store,
-    state: enumName(StoreState, store.state),
     labels: Object.fromEntries(store.labels.map(({ key, value }) => [key, value])),
     replicas: replicaCount,
     leaders: leaderCount,

@@ -1,7 +1,7 @@
+import type { ClusterStatus } from '../../../client/index.js';
 import { must } from '../../../base/assert.js';
 import type { Command } from 'commander';
 import { supportedVersions, versionHoldKey } from '../../../model/cluster_version.js';
-import type { GetClusterStatusResponse } from '../../../gen/skerry/v1/admin.js';
 import { adminCommand, metadataCommand, withMeta } from '../command_context.js';
 import { CommandError, exitCodes } from '../command_errors.js';
 import { print, printLines } from '../output.js';
@@ -16,7 +16,7 @@ export interface VersionView {
   readonly blockers: readonly string[];
 }
 
-export function versionView(status: GetClusterStatusResponse): VersionView {
+export function versionView(status: ClusterStatus): VersionView {
   const { active, required } = must(status.clusterVersion, 'the version in the status');
   return { active, required, held: status.versionHeld, blockers: status.versionBlockers };
 }

@@ -1,6 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { type AdminClient, SkerryError } from '../../../client/index.js';
-import { type Operator, OperatorState } from '../../../gen/skerry/v1/admin.js';
+import { type AdminClient, SkerryError, type OperatorInfo } from '../../../client/index.js';
 import { CommandError, exitCodes } from '../command_errors.js';
 import type { ShardView } from '../commands/shard_view.js';
 import { write } from '../output.js';
@@ -12,7 +11,7 @@ import { readShards } from './shard_table.js';
 
 interface Change {
   readonly command: string;
-  readonly run: () => Promise<Operator>;
+  readonly run: () => Promise<OperatorInfo>;
 }
 
 export interface Move {
@@ -34,7 +33,7 @@ async function changeOneShard<Planned extends Change>(
       try {
         const { state, reason } = await change.run();
         obstacle = reason;
-        if (state !== OperatorState.SUCCESS) continue;
+        if (state !== 'success') continue;
         await write(`  ${change.command}\n`);
         return change;
       } catch (error) {

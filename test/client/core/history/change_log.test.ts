@@ -1,7 +1,6 @@
 import t from 'tap';
 import { must } from '../../../../src/base/assert.js';
 import type { Kv, LoggedChange } from '../../../../src/client/index.js';
-import { VerifyOutcome } from '../../../../src/gen/skerry/v1/admin.js';
 import { revisionText } from '../../../../src/net/wire/row_codec.js';
 import { streamRange } from '../../../../store/history/log_rows.js';
 import { holdsMax } from '../../../../store/history/limits.js';
@@ -123,18 +122,18 @@ if (hasAllRounds) {
         const own = streamRange(kv.raw.keyspaceId, { shardId, after: 0, upTo: 2 ** 52 });
         batch.deleteRange(own.start, own.end);
         await replicas.engine.write(batch);
-        t.not((await admin.verifyShard(shardId)).outcome, VerifyOutcome.CONSISTENT, 'a missing log row is detected');
+        t.not((await admin.verifyShard(shardId)).outcome, 'consistent', 'a missing log row is detected');
         replicas.reportCorruption(shardId, replicaId);
         const isRebuilt = (): boolean =>
           replicas.machine(shardId)?.phase === 'normal' && replicas.machine(shardId)?.replicaId !== replicaId;
         await until(world, () => isRebuilt() && world.cluster.convergenceProblem() === null, 120_000);
-        t.equal((await admin.verifyShard(shardId)).outcome, VerifyOutcome.CONSISTENT);
+        t.equal((await admin.verifyShard(shardId)).outcome, 'consistent');
         await admin.transferLeader({ shardId, storeId, wait: true });
         const feed = kv.changes({ prefix: 'g' }, { after: revisionText(after) });
         t.strictSame((await take(feed, 2)).changes.map(describe), ['g=1', 'g=2']);
         await feed.return?.();
         await mergeFirstTwo(world);
-        t.equal((await admin.verifyShard(must(world.shardIds()[0], 'a shard'))).outcome, VerifyOutcome.CONSISTENT);
+        t.equal((await admin.verifyShard(must(world.shardIds()[0], 'a shard'))).outcome, 'consistent');
       });
       t.equal((await readLog(kv, after)).length, 9_002);
     },
