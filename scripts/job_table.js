@@ -32,6 +32,11 @@ export const jobs = {
   long: { subject: 'The long files that no other job owns', in: ['ci', 'release'] },
 
   install: { subject: 'An installation from a git URL', in: release, command: 'node dist/test/release/git_install.js' },
+  deployment: {
+    subject: 'The deployment guide, on machines that have only the server package',
+    in: release,
+    files: ['deploy/guide.'],
+  },
   conformance: {
     subject: "The scripted cases of Raft, and Go's verification of certificates",
     in: release,

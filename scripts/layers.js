@@ -70,6 +70,7 @@ const allowedImports = {
   'src/tools/backup': [...network, 'src/storage', 'src/client'],
   'src/tools/mirror': [...network, 'src/client', 'src/tools/backup'],
   'src/tools/certificates': contract,
+  'src/tools/deploy': [...contract, 'src/tools/certificates'],
   'src/tools/local_cluster': [...contract, 'src/client', 'src/tools/certificates'],
   'src/tools/salvage': [...servers, 'src/tools/backup'],
   'src/tools/cli': [...network, 'src/consensus/log', 'src/client', 'src/embedded', 'src/tools', 'store', 'placement'],

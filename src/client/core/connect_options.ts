@@ -4,6 +4,7 @@ import type { CoreOptions } from './client_core.js';
 import { checkedOptions, type ClusterOptions } from './connections/cluster_options.js';
 import { createStoreDial, type StoreProtocol } from './connections/dialling.js';
 import { type Locality, parseLocality } from './connections/locality.js';
+import { applyProfile } from './connections/profile.js';
 import * as limits from '../limits.js';
 import type { Duration } from './time_values.js';
 
@@ -60,6 +61,7 @@ export interface ConnectOptions extends ClusterOptions {
 
 export const connectOptionNames: ReadonlySet<string> = new Set([
   'placement',
+  'profile',
   'keyspace',
   'pinKeyspace',
   'isRestore',
@@ -83,8 +85,9 @@ export const connectOptionNames: ReadonlySet<string> = new Set([
 ]);
 
 /** Validates the options and fills in the defaults. @throws SkerryError INVALID_ARGUMENT */
-export function toCoreOptions(options: ConnectOptions): CoreOptions {
-  checkOptionNames(options, connectOptionNames);
+export function toCoreOptions(given: ConnectOptions): CoreOptions {
+  checkOptionNames(given, connectOptionNames);
+  const options = applyProfile(given);
   const count = (value: number | undefined, field: string, fallback: number, max?: number): number =>
     value === undefined ? fallback : validatePositiveInteger(value, field, max);
   const listedShards =

@@ -15,8 +15,9 @@ export interface KeyspaceOptions extends ConnectOptions {
 export async function openKeyspace(options: KeyspaceOptions): Promise<KeyspaceClient> {
   const existing = await KeyspaceClient.connect(options).catch(nullOn('KEYSPACE_NOT_FOUND'));
   if (existing !== null) return existing;
-  const { placement, tls, dial, runtime, token, clusterId, keyspace, signal, connectTimeoutMs: timeoutMs } = options;
-  const admin = await AdminClient.connect({ placement, tls, dial, runtime, token, clusterId, timeoutMs, signal });
+  const { placement, profile, tls, dial, runtime, token, clusterId, keyspace, signal } = options;
+  const cluster = { placement, profile, tls, dial, runtime, token, clusterId };
+  const admin = await AdminClient.connect({ ...cluster, timeoutMs: options.connectTimeoutMs, signal });
   try {
     // ALREADY_EXISTS means that another client created it first.
     await admin.createKeyspace(keyspace, { wait: true, signal }).catch(nullOn('ALREADY_EXISTS'));

@@ -48,7 +48,7 @@ import { update, type Updater } from './update.js';
 import type { Duration } from '../core/time_values.js';
 import { CallAbort } from '../core/call_abort.js';
 
-/** Options for `connect()`. Only `placement` is required. */
+/** Options for `connect()`. Only `placement` or `profile` is required. */
 export interface KvOptions<T> extends ConnectOptions {
   /** The codec that encodes values. Default: `codecs.json`. */
   readonly codec?: Codec<T> | undefined;

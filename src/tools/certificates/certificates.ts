@@ -11,7 +11,7 @@ import { findIssueProblem, findSigningCa, type Pair, parseKey, rejectCertificate
 import { normalizeHost } from './host_names.js';
 
 /**
- * Development certificates, signed by a CA whose private key is stored in the same directory:
+ * Certificates, signed by a CA whose private key is by default stored in the same directory:
  *
  *     ca.pem, ca-key.pem          the CA
  *     store.pem, store-key.pem    shared by all stores (placement.pem: by all placement members)
@@ -25,6 +25,12 @@ export interface Certificates {
   readonly users: readonly string[];
   /** The validity period from now. Zero or less creates expired certificates. */
   readonly days: number;
+  /** The servers that get a certificate for `hosts`. Default: both. */
+  readonly roles?: readonly ('store' | 'placement')[];
+  /** The directory of the CA and of revoked.pem. Default: `directory`. */
+  readonly caDirectory?: string;
+  /** The size of the key of a new CA. */
+  readonly caKeyBits?: number;
 }
 
 /** Returns the paths of a certificate and its key. */
@@ -49,12 +55,13 @@ const commonNameLengthMax = 64;
  * Writes certificates signed by the directory's CA. An existing CA and existing keys are reused. Running servers
  * reload these files, so all of them are verified before the first one is written.
  */
-export async function writeCertificates({ directory, hosts, users, days }: Certificates): Promise<string[]> {
+export async function writeCertificates(request: Certificates): Promise<string[]> {
+  const { directory, hosts, users, days, caDirectory = directory, caKeyBits = keyBits } = request;
   const hostNames = hosts.map(toAltName);
   await mkdir(directory, { recursive: true });
   const files: NewFiles = new Map();
-  const ca = await loadOrCreateCa(directory, files);
-  const roles = hosts.length === 0 ? [] : (['store', 'placement'] as const);
+  const ca = await loadOrCreateCa(caDirectory, files, caKeyBits);
+  const roles = hosts.length === 0 ? [] : (request.roles ?? ['store', 'placement']);
   const subjects: Subject[] = [
     ...roles.map((role): Subject => ({ name: role, identity: { kind: 'server', role } })),
     ...[...new Set(users)].map((name): Subject => ({ name: `user-${name}`, identity: { kind: 'user', name } })),
@@ -80,8 +87,11 @@ export async function writeCertificates({ directory, hosts, users, days }: Certi
   }
   for (const [path, { text, options }] of files) await replaceFile(path, text, options);
   // Creates the file if it is missing, and otherwise leaves it unchanged.
-  await appendFile(revokedPath(directory), '');
-  return ['ca', ...subjects.map(({ name }) => name)].map((name) => certificatePaths(directory, name).cert);
+  await appendFile(revokedPath(caDirectory), '');
+  return [
+    certificatePaths(caDirectory, 'ca').cert,
+    ...subjects.map(({ name }) => certificatePaths(directory, name).cert),
+  ];
 }
 
 /** Returns the hosts that the directory's server certificate names, if it has one. */
@@ -105,7 +115,7 @@ function toAltName(text: string): object {
 /** The files that have yet to be written, by path. A key precedes its certificate, and the CA precedes all others. */
 type NewFiles = Map<string, { readonly text: string; readonly options: ReplaceOptions }>;
 
-async function loadOrCreateCa(directory: string, files: NewFiles): Promise<Pair> {
+async function loadOrCreateCa(directory: string, files: NewFiles, bits: number): Promise<Pair> {
   const paths = certificatePaths(directory, 'ca');
   const known = await readIfExists(paths.cert);
   if (known !== null) {
@@ -120,24 +130,24 @@ async function loadOrCreateCa(directory: string, files: NewFiles): Promise<Pair>
     rejectCertificates(`${paths.cert} is missing, although ${issued} exists`, remedy);
   }
   // A key without any certificate is the result of an interrupted first run.
-  const key = await loadOrCreateKey(paths.key, files);
+  const key = await loadOrCreateKey(paths.key, files, bits);
   const extensions = [
     { name: 'basicConstraints', cA: true, critical: true },
     { name: 'keyUsage', keyCertSign: true, cRLSign: true, critical: true },
   ];
-  const name = `Skerry development authority ${randomBytes(4).toString('hex')}`;
+  const name = `Skerry CA ${randomBytes(4).toString('hex')}`;
   const cert = await issueCertificate({ name, days: caValidityDays, extensions, key, ca: null });
   files.set(paths.cert, { text: cert, options: {} });
   return { cert, key };
 }
 
-async function loadOrCreateKey(file: string, files: NewFiles): Promise<string> {
+async function loadOrCreateKey(file: string, files: NewFiles, bits = keyBits): Promise<string> {
   const known = await readIfExists(file);
   if (known !== null) {
     parseKey(known, file);
     return known;
   }
-  const { privateKey } = await promisify(generateKeyPair)('rsa', { modulusLength: keyBits });
+  const { privateKey } = await promisify(generateKeyPair)('rsa', { modulusLength: bits });
   const key = privateKey.export({ type: 'pkcs1', format: 'pem' });
   files.set(file, { text: key, options: { mode: 0o600 } });
   return key;

@@ -21,7 +21,8 @@ import { checkPaths } from './path_arguments.js';
 
 /** The connection options that all commands share. This file also opens and closes their clients. */
 export interface CommonOptions {
-  readonly placement?: string;
+  readonly placement?: string | undefined;
+  readonly profile?: string | undefined;
   readonly database?: string;
   /** The connection to `database`, which replaces `placement` (database_option.ts). */
   readonly embedded?: EmbeddedHandle['connection'];
@@ -76,6 +77,7 @@ export function duration(text: string): number {
 
 /** The flags of a connection, each with its help and its environment variable. */
 const connectionFlags = [
+  ['--profile <file>', 'profile.json of a deployed cluster, instead of --placement and --tls-*', 'SKERRY_PROFILE'],
   ['--placement <members>', 'placement members as host:port,host:port', 'SKERRY_PLACEMENT'],
   ['--database <directory>', 'directory of an embedded database, instead of --placement', 'SKERRY_DATABASE'],
   ['--token <token>', 'access token; prefer the environment variable, which other users cannot see', 'SKERRY_TOKEN'],
@@ -116,7 +118,7 @@ function resolvePlacement(options: CommonOptions): string {
   if (options.placement === undefined || options.placement === '') {
     throw new CommandError(
       exitCodes.usage,
-      'no placement members specified: pass --placement host:port or set SKERRY_PLACEMENT',
+      'no placement members specified: pass --placement host:port or set SKERRY_PLACEMENT, or use --profile',
     );
   }
   return options.placement;
@@ -136,9 +138,11 @@ function resolveTls(options: CommonOptions): ClientTls | undefined {
 
 export function connectionOptions(
   options: CommonOptions,
-): Pick<ConnectOptions, 'placement' | 'token' | 'timeoutMs' | 'tls' | 'dial' | 'runtime'> {
-  const { token, timeout: timeoutMs, embedded } = options;
+): Pick<ConnectOptions, 'placement' | 'profile' | 'token' | 'timeoutMs' | 'tls' | 'dial' | 'runtime'> {
+  const { token, timeout: timeoutMs, embedded, profile = '' } = options;
   if (embedded !== undefined) return { ...embedded, token, timeoutMs };
+  checkPaths([profile]);
+  if (profile !== '') return { profile, token, timeoutMs };
   return { placement: resolvePlacement(options), token, timeoutMs, tls: resolveTls(options) };
 }
 
@@ -156,10 +160,13 @@ export function buildEnvironment(options: CommonOptions): Record<string, string>
   const variables = Object.entries(given).flatMap(([name, value]) =>
     value === undefined ? [] : [[`SKERRY_${name}`, value]],
   );
-  const target =
-    options.embedded === undefined
-      ? { SKERRY_PLACEMENT: resolvePlacement(options), SKERRY_DATABASE: '' }
-      : { SKERRY_PLACEMENT: '', SKERRY_DATABASE: resolve(options.database ?? '') };
+  const { placement, profile } = connectionOptions(options);
+  const isEmbedded = options.embedded !== undefined;
+  const target = {
+    SKERRY_PLACEMENT: isEmbedded ? '' : String(placement ?? ''),
+    SKERRY_PROFILE: profile === undefined ? '' : resolve(profile),
+    SKERRY_DATABASE: isEmbedded ? resolve(options.database ?? '') : '',
+  };
   return { ...target, ...(Object.fromEntries(variables) as Record<string, string>) };
 }
 

@@ -8,22 +8,33 @@ import { CommandError, exitCodes } from './command_errors.js';
 import { checkPaths } from './path_arguments.js';
 
 /** These commands use no connection, and some need the directory for themselves. */
-const standaloneCommands = /^(serve|playground|cert|store (inspect|salvage)|recover placement)( |$)/;
+const standaloneCommands = /^(serve|playground|cert|deploy|store (inspect|salvage)|recover placement)( |$)/;
 /** These commands create a missing database. For all others, its path is probably mistyped. */
 const creatingCommands = /^backup restore( |$)/;
 
+/** Keeps one of the options that say where the data is. A flag takes precedence over a variable. */
+function chooseTarget(root: Command): void {
+  const isFlag = (name: string): boolean => root.getOptionValueSource(name) === 'cli';
+  const given = ['profile', 'placement', 'database'].filter((name) => (root.getOptionValue(name) ?? '') !== '');
+  const [chosen, rival] = given.some(isFlag) ? given.filter(isFlag) : given;
+  if (rival !== undefined) {
+    throw new CommandError(exitCodes.usage, `specify either --${chosen} or --${rival}, or one of their variables`);
+  }
+  if (chosen === 'profile' && ['tlsCa', 'tlsCert', 'tlsKey', 'tlsServername'].some(isFlag)) {
+    throw new CommandError(exitCodes.usage, 'a profile replaces the --tls-* flags: omit those, or pass --placement');
+  }
+  for (const name of given) if (name !== chosen) root.setOptionValue(name, '');
+}
+
 /**
  * Attaches to the embedded database that `--database` names, as open() does, and gives its connection to the
- * commands. Returns null if the command uses a cluster. A flag takes precedence over a variable.
+ * commands. Returns null if the command uses a cluster.
  */
 export async function attachDatabase(root: Command): Promise<Pick<EmbeddedHandle, 'explain' | 'release'> | null> {
-  const { database = '', placement = '' } = root.opts<CommonOptions>();
-  if (database === '' || standaloneCommands.test(root.args.join(' '))) return null;
-  const isFlag = (name: string): boolean => root.getOptionValueSource(name) === 'cli';
-  if (placement !== '' && isFlag('placement') === isFlag('database')) {
-    throw new CommandError(exitCodes.usage, 'specify either --placement or --database, or one of their variables');
-  }
-  if (isFlag('placement') && placement !== '') return null;
+  if (standaloneCommands.test(root.args.join(' '))) return null;
+  chooseTarget(root);
+  const { database = '' } = root.opts<CommonOptions>();
+  if (database === '') return null;
   checkPaths([database]);
   if (!isDatabase(database) && !creatingCommands.test(root.args.join(' '))) {
     throw new CommandError(exitCodes.notFound, `${resolve(database)} is not an embedded database: check --database`);

@@ -14,6 +14,7 @@ import { packageVersion } from '../../base/package_root.js';
 const subcommands: ReadonlyMap<string, () => Promise<Command>> = new Map([
   ['playground', async () => (await import('./playground/command.js')).playgroundCommand()],
   ['serve', async () => (await import('./serve/command.js')).serveCommand()],
+  ['deploy', async () => (await import('./commands/deploy_command.js')).deployCommand()],
   ['kv', async () => (await import('./commands/kv_command.js')).kvCommand()],
   ['keyspace', async () => (await import('./commands/keyspace_command.js')).keyspaceCommand()],
   ['shard', async () => (await import('./commands/shard_command.js')).shardCommand()],

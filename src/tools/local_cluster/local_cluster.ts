@@ -137,7 +137,13 @@ export class LocalCluster {
   /** The connection settings as environment variables. Empty values override those of another cluster. */
   get environment(): Readonly<Record<string, string>> {
     const { ca = '', cert = '', key = '' } = this.#options.tls === true ? this.#adminFiles : {};
-    const skerry = { SKERRY_PLACEMENT: this.placement, SKERRY_TLS_CA: ca, SKERRY_TLS_CERT: cert, SKERRY_TLS_KEY: key };
+    const skerry = {
+      SKERRY_PLACEMENT: this.placement,
+      SKERRY_PROFILE: '',
+      SKERRY_TLS_CA: ca,
+      SKERRY_TLS_CERT: cert,
+      SKERRY_TLS_KEY: key,
+    };
     return this.#options.redis === true ? { ...skerry, REDIS_URL: this.redisUrls[0] ?? '' } : skerry;
   }
 

@@ -12,29 +12,36 @@ export function missingForNamespaces(): string | null {
   const missing = ['unshare', 'nsenter', 'ip', 'nft'].filter((name) => spawnSync(name, ['-V']).error !== undefined);
   if (missing.length > 0) return `it needs ${missing.join(', ')} (packages util-linux, iproute2 and nftables)`;
   const probe = 'ip link add name v0 type veth peer name v1 && nft add table ip probe';
-  const { status, stderr } = spawnSync('unshare', ['--net', 'sh', '-c', probe], { encoding: 'utf8' });
+  const { status, stderr } = spawnSync('unshare', ['--net', '--mount', 'sh', '-c', probe], { encoding: 'utf8' });
   return status === 0 ? null : `it needs network namespaces with veth and nftables: ${stderr.trim()}`;
 }
 
-/** A network namespace without a name. It disappears with its processes, however the test ends. */
-class Namespace {
+/** A network and a mount namespace without names. They disappear with their processes, however the test ends. */
+export class Namespace {
   readonly pid: number;
   readonly launcher: readonly string[];
+  /** Also enters the mount namespace, which resets the working directory. */
+  readonly mountLauncher: readonly string[];
   readonly #holder: ChildProcess;
 
   private constructor(holder: ChildProcess, pid: number) {
     this.#holder = holder;
     this.pid = pid;
     this.launcher = ['nsenter', `--net=/proc/${pid}/ns/net`];
+    this.mountLauncher = [...this.launcher, `--mount=/proc/${pid}/ns/mnt`];
   }
 
   static async create(): Promise<Namespace> {
-    const holder = spawn('unshare', ['--net', 'sh', '-c', 'echo; exec cat'], { stdio: ['pipe', 'pipe', 'inherit'] });
+    const holder = spawn('unshare', ['--net', '--mount', 'sh', '-c', 'echo; exec cat'], {
+      stdio: ['pipe', 'pipe', 'inherit'],
+    });
     await once(holder.stdout, 'readable');
     const pid = holder.pid ?? 0;
-    // No address or firewall rule may ever be added to the machine's own network.
-    if (readlinkSync(`/proc/${pid}/ns/net`) === readlinkSync('/proc/self/ns/net')) {
-      throw new Error('unshare created no network namespace');
+    // No address, firewall rule or mount may ever be added to the machine itself.
+    for (const kind of ['net', 'mnt']) {
+      if (readlinkSync(`/proc/${pid}/ns/${kind}`) === readlinkSync(`/proc/self/ns/${kind}`)) {
+        throw new Error(`unshare created no ${kind} namespace`);
+      }
     }
     return new Namespace(holder, pid);
   }

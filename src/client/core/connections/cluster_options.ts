@@ -6,6 +6,7 @@ import { invalidArgument } from '../../errors.js';
 import { timeoutMsDefault } from '../../limits.js';
 import { createDial, type DialOptions } from './dialling.js';
 import { PlacementClient, type PlacementOptions } from './placement_client.js';
+import { applyProfile } from './profile.js';
 import type { Duration } from '../time_values.js';
 import { CallAbort } from '../call_abort.js';
 
@@ -13,9 +14,11 @@ import { CallAbort } from '../call_abort.js';
 export interface ClusterOptions extends DialOptions {
   /**
    * The addresses (host:port) of placement members, as an array or a comma-separated string. One reachable
-   * member is enough, because the client discovers the others from it.
+   * member is enough, because the client discovers the others from it. Either this or `profile` is required.
    */
-  readonly placement: readonly string[] | string;
+  readonly placement?: readonly string[] | string | undefined;
+  /** The path of a `profile.json` from `skerry deploy prepare`, which replaces `placement` and `tls`. */
+  readonly profile?: string | undefined;
   /** The access token, for a cluster that requires authentication. See `skerry token create`. */
   readonly token?: string | undefined;
   /** If set, members of other clusters are skipped. By default, the first member that responds is used. */
@@ -41,14 +44,14 @@ export function checkedOptions(options: ClusterOptions): PlacementOptions & { re
   };
 }
 
-function parseAddresses(placement: ClusterOptions['placement'] | undefined): string[] {
+function parseAddresses(placement: ClusterOptions['placement']): string[] {
   const parts = typeof placement === 'string' ? placement.split(',') : (placement ?? []);
   const addresses = parts.map((p) => p.trim()).filter((p) => p !== '');
   if (addresses.length === 0) {
     throw invalidArgument(
       'placement',
       'EMPTY',
-      'placement is empty: specify the address of a member, such as 127.0.0.1:4000',
+      'placement is empty: specify the address of a member, such as 127.0.0.1:4000, or a profile',
     );
   }
   if (addresses.length > placementMembersMax) {
@@ -72,7 +75,7 @@ export interface PlacementConnection {
 
 /** @throws SkerryError PLACEMENT_UNAVAILABLE, FAILED_PRECONDITION (not bootstrapped), INVALID_ARGUMENT */
 export async function connectToPlacement(options: ClusterOptions): Promise<PlacementConnection> {
-  const checked = checkedOptions(options);
+  const checked = checkedOptions(applyProfile(options));
   const { runtime, timeoutMs } = checked;
   const placement = await PlacementClient.connect(checked, runtime.nowMs() + timeoutMs, new CallAbort(options.signal));
   return { placement, runtime, timeoutMs };

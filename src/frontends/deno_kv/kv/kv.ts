@@ -36,8 +36,8 @@ import { decodeValue } from './value_codec.js';
  * @param where the placement addresses, or any options of connect(). The default keyspace is `deno`.
  * @throws SkerryError
  */
-export async function openKv(where: ConnectOptions['placement'] | ConnectOptions): Promise<Kv> {
-  const options = typeof where === 'string' || !('placement' in where) ? { placement: where } : where;
+export async function openKv(where: readonly string[] | string | ConnectOptions): Promise<Kv> {
+  const options: ConnectOptions = typeof where === 'string' || Symbol.iterator in where ? { placement: where } : where;
   const client = await openKeyspace({ ...options, keyspace: options.keyspace ?? denoKeyspace });
   return new Kv(client, options.runtime ?? libraryRuntime());
 }

@@ -1,5 +1,5 @@
 import { existsSync } from 'node:fs';
-import { Command, InvalidArgumentError, Option } from 'commander';
+import { Command, InvalidArgumentError } from 'commander';
 import { splitList } from '../../../base/config/config_schema.js';
 import { userNamePattern } from '../../../model/identity.js';
 import {
@@ -32,18 +32,7 @@ export function certCommand(): Command {
       parseHosts,
     )
     .option('--replace-hosts', 'with --hosts: drop the hosts that the existing certificates name')
-    .addOption(
-      new Option('--users <names>', 'create certificates for these users (default on the first run: admin)').argParser(
-        (text) => {
-          const names = splitList(text);
-          const invalid = names.find((name) => !userNamePattern.test(name));
-          if (invalid === undefined) return names;
-          throw new InvalidArgumentError(
-            `"${invalid}" is not a valid user name: only letters, digits and . _ @ - are allowed.`,
-          );
-        },
-      ),
-    )
+    .option('--users <names>', 'create certificates for these users (default on the first run: admin)', parseUsers)
     .option('--days <count>', 'validity period in days', wholeNumber(1), 365)
     .action(async ({ dir, hosts, replaceHosts = false, users, days }: CertFlags) => {
       if (days > certificateDaysMax) {
@@ -66,6 +55,15 @@ export function certCommand(): Command {
       });
       await printLines({ files }, files);
     });
+}
+
+export function parseUsers(text: string): string[] {
+  const names = splitList(text);
+  const invalid = names.find((name) => !userNamePattern.test(name));
+  if (invalid === undefined) return names;
+  throw new InvalidArgumentError(
+    `"${invalid}" is not a valid user name: only letters, digits and . _ @ - are allowed.`,
+  );
 }
 
 function parseHosts(text: string): string[] {

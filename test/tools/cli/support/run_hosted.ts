@@ -27,7 +27,7 @@ function send(root: string, command: HostedCommand): Promise<Ended> {
   const child =
     hosts.get(root) ??
     fork(new URL('command_host.js', import.meta.url), [root], {
-      env: { ...process.env, SKERRY_PLACEMENT: undefined, SKERRY_KEYSPACE: undefined },
+      env: { ...process.env, SKERRY_PLACEMENT: undefined, SKERRY_PROFILE: undefined, SKERRY_KEYSPACE: undefined },
       execArgv: [],
       serialization: 'advanced',
       stdio: ['ignore', 'ignore', 'inherit', 'ipc'],

@@ -21,6 +21,7 @@ export function startSkerry(args: readonly string[], options: RunOptions = {}): 
     env: {
       ...process.env,
       SKERRY_PLACEMENT: undefined,
+      SKERRY_PROFILE: undefined,
       SKERRY_KEYSPACE: undefined,
       ...options.env,
     },
