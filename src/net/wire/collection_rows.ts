@@ -7,6 +7,10 @@ import { indexRowsSuffix, skipTuplePart, tupleTag } from '../../model/index_rows
 const nameEnd = Buffer.of(0, 1);
 /** How the key `[..., name + '#indexes', 0]` goes on after the name. */
 const definitionEnd = Buffer.concat([Buffer.from(indexRowsSuffix), nameEnd, Buffer.of(3, 0x80, 0, 0, 0, 0, 0, 0, 0)]);
+/** The part of the keys that mark the documents with a lease. */
+export const leaseMarkerPart = 'leased';
+/** What the key `[..., name + '#indexes', 'leased', id]` has between the name and the id. */
+const leaseMarkerInfix = `${indexRowsSuffix}\0\x01\x02${leaseMarkerPart}\0\x01`;
 /** The first layout whose clients mark their writes. */
 const guardedLayoutVersion = 2;
 
@@ -36,4 +40,11 @@ export function findCollectionPrefix(key: Buffer): string | null {
   let last = 1;
   for (let next = skipTuplePart(key, last) + 1; next < key.length; next = skipTuplePart(key, last) + 1) last = next;
   return last > 1 && key[last - 2] === 0 ? toMapKey(key.subarray(0, last)) : null;
+}
+
+/** Returns the key that would mark a document as leased, as toMapKey() converts it. */
+export function findLeaseMarker(key: Buffer): string | null {
+  const prefix = findCollectionPrefix(key);
+  if (prefix === null) return null;
+  return `${prefix.slice(0, -nameEnd.length)}${leaseMarkerInfix}${toMapKey(key.subarray(prefix.length))}`;
 }

@@ -186,6 +186,23 @@ for (const seed of listSeeds(2)) {
   });
 }
 
+for (const [kind, world] of Object.entries({ ordered, hashed })) {
+  await world.test(t, `a lease renews only what a collection has written, in the ${kind} keyspace`, async (t, kv) => {
+    const view = kv.at('leases');
+    const [plain, own] = [await kv.lease({ ttl: 10_000 }), await kv.lease({ ttl: 10_000 })];
+    await view.set(['users', 1], { id: 1, team: 'a' }, { lease: plain });
+    await (await view.collection('users', { key: 'id' })).set({ id: 'x\0', team: 'a' }, { lease: own });
+    const users = await view.collection('users', options);
+    await users.set({ id: 3, team: 'a' }, { lease: plain });
+    await world.pass(20_000);
+    const lists = [users.list({ fullScan: true }), users.index('byTeam').list({ fullScan: true })];
+    for (const list of lists)
+      t.strictSame(await Array.fromAsync(list, ({ value }) => value), [{ id: 'x\0', team: 'a' }]);
+    t.strictSame([plain.signal.aborted, own.signal.aborted], [true, false]);
+    await own.release();
+  });
+}
+
 await t.test('a store finds the collection of any key as the client encodes it', (t) => {
   const prng = new Prng(1);
   const parts = [

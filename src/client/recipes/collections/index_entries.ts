@@ -48,7 +48,6 @@ export async function planReplacement(
   const changes: EntryChange[] = [];
   for (const index of indexes) changes.push(await planEntry(layout, raw, index, replacement));
   const { mutations, leased } = toAtomicWrite(layout, { ...replacement, old }, changes, expiry).content;
-  if (expiry.lease !== undefined) expiry.lease.hasDocuments = true;
   return { old, content: { mutations: mutations.map((one, at) => (at === 0 ? asMaintaining(one) : one)), leased } };
 }
 

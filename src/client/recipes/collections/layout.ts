@@ -1,5 +1,6 @@
 import { expireInMsMax, transactionLifetimeMsMax } from '../../../base/limits.js';
 import { indexRowsSuffix } from '../../../model/index_rows.js';
+import { leaseMarkerPart } from '../../../net/wire/collection_rows.js';
 import type { DecodedRow } from '../../../net/wire/row_codec.js';
 import { hasErrorCode, invalidArgument, SkerryError } from '../../errors.js';
 import { decodeEntry, type Scope } from '../../kv/entry.js';
@@ -116,7 +117,7 @@ export function decodeReference({ value }: Pick<DecodedRow, 'value'>): Key {
 
 /** The key that marks a leased document, whose expiry does not say how long it will live. */
 export function leaseMarker(key: Key): KeyPart[] {
-  return ['leased', ...toParts(key)];
+  return [leaseMarkerPart, ...toParts(key)];
 }
 
 /** The key that marks a recent touch(), which changes no revision and so conflicts with no read of the document. */

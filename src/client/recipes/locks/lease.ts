@@ -1,5 +1,6 @@
 import { toMapKey } from '../../../model/encoded_key.js';
 import type { Runtime, TimerHandle } from '../../../base/runtime.js';
+import { findLeaseMarker } from '../../../net/wire/collection_rows.js';
 import type { Check } from '../../../net/wire/kv_codec.js';
 import type { DecodedRow } from '../../../net/wire/row_codec.js';
 import { type OperationOptions, validateDuration } from '../../core/arguments.js';
@@ -146,8 +147,6 @@ export interface LeaseHost {
 export class Lease implements AsyncDisposable {
   /** How many milliseconds the entries live without a renewal. */
   readonly ttl: number;
-  /** @internal True once a collection has used the lease. Its index entries then allow for the renewals. */
-  hasDocuments = false;
   readonly #host: LeaseHost;
   /** Describes the lease in error messages. */
   readonly #title: string;
@@ -415,8 +414,11 @@ export class Lease implements AsyncDisposable {
     const { client } = this.#host;
     const name = toMapKey(entry.key);
     const leftMs = this.ttl * leaseHeldShare - this.#since(entry.sent);
+    // The index entries of a document allow for renewals only if it has the marker, which a plain write does not add.
+    const marker = findLeaseMarker(entry.key);
+    const isMarked = marker !== null && this.#entries.has(marker);
     const result = await this.#send(leftMs, async (options) => {
-      const isRenewed = await renewEntry(client, entry, this.ttl, options, this.hasDocuments);
+      const isRenewed = await renewEntry(client, entry, this.ttl, options, isMarked);
       const loss = isRenewed || this.#endsWithEntry ? null : await findLoss(client, entry, this.ttl, options);
       const needsRow = !isRenewed && this.#hasUnconfirmed(name);
       const [row] = needsRow ? await client.getEntriesUrgently([entry.key], options) : [];
