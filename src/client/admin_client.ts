@@ -26,6 +26,7 @@ import { planKeyspace, requestKeyspace } from './admin/keyspace_calls.js';
 import { waitForBalance } from './admin/balance_wait.js';
 import type {
   AdminOptions,
+  ChangeOptions,
   CreateKeyspaceOptions,
   DrainOptions,
   DrainPlan,
@@ -99,9 +100,6 @@ import { type Duration, isTemporalDuration, type PointInTime, readEpochMs, toMs 
 
 /** The argument of a method after its check, which has supplied the defaults. */
 type Complete<T> = T & { wait: boolean; learner: boolean; dryRun: boolean };
-
-/** A boolean that can also be passed by name. The check turns it into the boolean. */
-type Flag<Name extends string> = boolean | (Partial<Readonly<Record<Name, boolean>>> & AbortOptions);
 
 /**
  * A typed client for the Admin service, which any placement member serves.
@@ -357,19 +355,8 @@ export class AdminClient implements Disposable {
    * moves the leaders away but keeps the replicas. A full drain in progress then continues, even if `cancel`
    * is true.
    */
-  drainStore(
-    storeId: number,
-    cancel?: boolean | DrainOptions,
-    leadersOnly?: boolean,
-    options?: AbortOptions,
-  ): Promise<StoreInfo>;
-  async drainStore(
-    storeId: number,
-    cancel: boolean | (DrainOptions & Partial<DryRun>) = false,
-    leadersOnly = false,
-    _options?: AbortOptions,
-  ): Promise<object> {
-    const options: DrainOptions & Partial<DryRun> = typeof cancel === 'object' ? cancel : { cancel, leadersOnly };
+  drainStore(storeId: number, options?: DrainOptions): Promise<StoreInfo>;
+  async drainStore(storeId: number, options: DrainOptions & Partial<DryRun> = {}): Promise<StoreInfo | DrainPlan> {
     const { ifSafe, force = false } = options;
     if (options.dryRun === true) {
       if (options.cancel !== true && options.leadersOnly !== true) return this.planDrain(storeId, { force });
@@ -491,12 +478,8 @@ export class AdminClient implements Disposable {
    * @throws SkerryError FAILED_PRECONDITION, only with `wait`: OPERATOR_SUCCESS if the change had already been
    * made, or OPERATOR_TIMEOUT if the merge target has not decided yet.
    */
-  async cancelOperator(operatorId: number, wait: Flag<'wait'> = false, _options?: AbortOptions): Promise<OperatorInfo> {
-    return this.#caller.operator(
-      AdminService.cancelOperator,
-      { operatorId, wait: wait === true },
-      OperatorState.CANCELED,
-    );
+  async cancelOperator(operatorId: number, { wait = false }: ChangeOptions = {}): Promise<OperatorInfo> {
+    return this.#caller.operator(AdminService.cancelOperator, { operatorId, wait }, OperatorState.CANCELED);
   }
 
   /**
@@ -518,15 +501,9 @@ export class AdminClient implements Disposable {
     return (await this.#caller.read(AdminService.whyStore, { storeId })).decisions;
   }
 
-  /** Like applyKeyspacePolicy(), but returns only the `changes`. `true` stands for `{ dryRun: true }`. */
-  async setKeyspacePolicy(
-    keyspace: string,
-    policy: PolicyInput,
-    options: boolean | PolicyOptions = false,
-    _options?: AbortOptions,
-  ): Promise<string[]> {
-    const named = typeof options === 'boolean' ? { dryRun: options } : options;
-    return (await applyPolicy(this.#caller, keyspace, policy as KeyspacePolicy, named)).changes;
+  /** Like applyKeyspacePolicy(), but returns only the `changes`. */
+  async setKeyspacePolicy(keyspace: string, policy: PolicyInput, options: PolicyOptions = {}): Promise<string[]> {
+    return (await applyPolicy(this.#caller, keyspace, policy as KeyspacePolicy, options)).changes;
   }
 
   /**
@@ -697,8 +674,8 @@ export class AdminClient implements Disposable {
   }
 
   /** Adds a placement member. With `wait`, resolves once it is a voter. An interrupted call is retried. */
-  async addMember(address: string, wait: Flag<'wait'> = false, _options?: AbortOptions): Promise<number> {
-    const request = { address, wait: wait === true };
+  async addMember(address: string, { wait = false }: ChangeOptions = {}): Promise<number> {
+    const request = { address, wait };
     return (await this.#caller.changeIdempotently(MembersService.add, request, request.wait)).memberId;
   }
 
@@ -709,11 +686,8 @@ export class AdminClient implements Disposable {
    */
   async removeMember(
     memberId: number,
-    wait: Flag<'wait' | 'force'> = false,
-    force = false,
-    _options?: AbortOptions,
+    { wait = false, force = false }: ChangeOptions & { readonly force?: boolean | undefined } = {},
   ): Promise<void> {
-    if (typeof wait === 'object') return this.removeMember(memberId, wait.wait, wait.force === true || force);
     // The member may be the only one that this client knows, and it may exit before it responds.
     this.#caller.connection.placement.members.learn(
       (await this.#caller.read(PlacementService.getClusterInfo, {})).memberList,
@@ -740,13 +714,12 @@ export class AdminClient implements Disposable {
     deadStoreIds: readonly number[],
     planId: string,
     confirmation: string,
-    wait: Flag<'wait'> = false,
-    _options?: AbortOptions,
+    { wait = false }: ChangeOptions = {},
   ): Promise<RecoveryResult> {
-    const limits = wait === true ? this.#caller.limits(false, true) : this.#caller.planningLimits(false);
+    const limits = wait ? this.#caller.limits(false, true) : this.#caller.planningLimits(false);
     return this.#caller.call(
       RecoverService.apply,
-      { deadStoreIds: [...deadStoreIds], planId, confirmation, wait: wait === true },
+      { deadStoreIds: [...deadStoreIds], planId, confirmation, wait },
       limits,
     );
   }

@@ -60,6 +60,7 @@
 export { AdminClient } from './admin_client.js';
 export type {
   AdminOptions,
+  ChangeOptions,
   CreateKeyspaceOptions,
   DrainOptions,
   DrainPlan,

@@ -312,7 +312,7 @@ t.test('events name the user who requested a change, and no user for what placem
   await world.resolve(admin.setKeyspaceLimits('other', { requestsPerSecond: 100 }));
   await world.resolve(admin.dropKeyspace('other'));
   await world.resolve(admin.releaseShard({ shardId: 1, wait: true }));
-  await world.resolve(admin.drainStore(1, false, true));
+  await world.resolve(admin.drainStore(1, { leadersOnly: true }));
   const { events } = await world.resolve(admin.listEvents());
   t.strictSame(
     events.slice(since.length).map(({ kind, user }) => `${kind} by ${user}`),

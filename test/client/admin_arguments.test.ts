@@ -64,7 +64,7 @@ t.test('the names of the command line, and values that convert unambiguously, me
   t.strictSame(check('getShard', 1, 0, [1]), [1], 'as a callback of map()');
   t.strictSame(check('listEvents', { sinceMs: new Date(5) }), check('listEvents', { sinceMs: 5 }));
   t.strictSame(check('planRecovery', new Set([4, 5])), [[4, 5]]);
-  t.strictSame(check('cancelOperator', 1, { wait: false }), [1, false]);
+  t.strictSame(check('cancelOperator', 1, { wait: 0 }), [1, { wait: false }]);
   t.strictSame(check('createKeyspace', 'k', { shards: null }), check('createKeyspace', 'k'));
   t.strictSame(
     readPolicy({ voters: 3, votersOn: [{ key: 'zone', values: 'a' }] }),

@@ -26,6 +26,10 @@ t.test('states and roles are names, and every list can be awaited', async (t) =>
   t.equal((await admin.listMembers())[0]?.role, 'voter');
   // @ts-expect-error Release 0.7.0 took the store by position.
   await assertRejects(t, admin.listShards('orders', storeId), { code: 'INVALID_ARGUMENT' });
+  // @ts-expect-error If this flag were ignored, maintenance would become a full drain.
+  await assertRejects(t, admin.drainStore(storeId, undefined, true), { code: 'INVALID_ARGUMENT' });
+  // @ts-expect-error Release 0.7.0 took flags by position.
+  await assertRejects(t, admin.drainStore(storeId, true), { code: 'INVALID_ARGUMENT' });
 });
 
 t.test('the package exports every type in the results of AdminClient', async (t) => {

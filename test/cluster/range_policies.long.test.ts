@@ -160,7 +160,7 @@ t.test("the manual's prefix moves under load, and stays through splits, a drain 
   const changes = await admin.setKeyspacePolicy(
     'orders',
     { ...(await admin.getKeyspacePolicy('orders')), ranges },
-    true,
+    { dryRun: true },
   );
   t.ok(changes.includes(`${2 * rangesMax - listedIssuesMax} more splits`));
 });

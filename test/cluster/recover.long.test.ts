@@ -60,7 +60,7 @@ t.test(
       assertMatch(t, unconfirmed, { code: 'INVALID_ARGUMENT' }, 'the sentence must be typed');
       const other = await admin.applyRecovery(dead, 'another', plan.confirmation).catch((error: unknown) => error);
       assertMatch(t, other, { details: { reason: 'PLAN_CHANGED' } }, 'and the plan be the one that was read');
-      t.strictSame(await admin.applyRecovery(dead, plan.planId, plan.confirmation, true), {
+      t.strictSame(await admin.applyRecovery(dead, plan.planId, plan.confirmation, { wait: true }), {
         error: undefined,
         shards: lost.length,
         underWay: 0,

@@ -62,7 +62,7 @@ t.test(`an upgrade from ${release} and its rollback finish prepared merges`, req
           await sleep(100);
         }
         // The leader has noticed the pause first, and rejects the merge.
-        await admin.cancelOperator(operatorId, true);
+        await admin.cancelOperator(operatorId, { wait: true });
         resume();
         await steps.command.waitUntilHealthy();
         return sleep(500, null);

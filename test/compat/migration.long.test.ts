@@ -4,6 +4,8 @@ import t from 'tap';
 import { packageRoot } from '../../src/base/package_root.js';
 import type { SalvageView } from '../../src/tools/cli/commands/store_salvage.js';
 import * as current from '../../src/client/index.js';
+import { Partitioning } from '../../src/gen/skerry/v1/meta.js';
+import { toEnumName } from '../../src/model/enum_names.js';
 import type { LocalCluster } from '../../src/tools/local_cluster/local_cluster.js';
 import { clusterFor, retryUntilDone, shardId, shardsOf } from '../cluster/support.js';
 import { describeFiles, type Entries, salvageAndRead } from '../tools/salvage/support/backups.js';
@@ -39,7 +41,10 @@ async function readCluster({ AdminClient, MetaClient, SkerryClient }: Library, c
     const shards = name === 'ordered' ? starts : starts.length;
     // Fields that were added later are undefined, which JSON omits.
     const policy: unknown = JSON.parse(JSON.stringify(await admin.getKeyspacePolicy(name)));
-    definitions.push({ name, partitioning, replicaCount, shards, policy });
+    // The client of the old release reports the number of the enum.
+    const given = partitioning as string | number;
+    const named = typeof given === 'number' ? toEnumName(Partitioning, given) : given;
+    definitions.push({ name, partitioning: named, replicaCount, shards, policy });
   }
   const rows = await collect(meta.list());
   const metadata = Object.fromEntries(rows.map(({ key, value }) => [key, value.toString('latin1')]));

@@ -68,7 +68,7 @@ async function prepareMerge(old: OldCluster, admin: AdminClient): Promise<true |
     await sleep(100);
   }
   // The leader has noticed the pause first, and rejects the merge.
-  await admin.cancelOperator(operatorId, true);
+  await admin.cancelOperator(operatorId, { wait: true });
   await follower?.kill('SIGCONT');
   return sleep(2_000, null);
 }

@@ -40,7 +40,8 @@ async function setUp(t: Test, regions: string, policy: string) {
         .replicas.map(({ storeId, role }) => regionOf(storeId) + (role === ReplicaRole.LEARNER ? '?' : ''))
         .sort()
         .join(' '),
-    setPolicy: (text: string, plan = false) => admin((a) => a.setKeyspacePolicy(keyspaceName, parsePolicy(text), plan)),
+    setPolicy: (text: string, plan = false) =>
+      admin((a) => a.setKeyspacePolicy(keyspaceName, parsePolicy(text), { dryRun: plan })),
   };
 }
 

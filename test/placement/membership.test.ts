@@ -63,11 +63,11 @@ t.test('a removed leader transfers leadership first, its process exits, and its 
   const old = group.leader;
   const others = group.others;
   const admin = await group.admin(must(others[0], 'another member'));
-  await clock.resolve(admin.removeMember(old.memberId, true));
+  await clock.resolve(admin.removeMember(old.memberId, { wait: true }));
   await clock.until(() => old.wasRemoved, 'it learns that it was removed');
   await group.untilLed();
   await group.untilVoters(others);
-  await clock.resolve(admin.removeMember(old.memberId, true), 1_000);
+  await clock.resolve(admin.removeMember(old.memberId, { wait: true }), 1_000);
   old.wasRemoved = false;
   old.boot();
   await clock.until(() => old.wasRemoved, 'the directory of a removed member is rejected');
@@ -85,7 +85,7 @@ t.test('a client that removes the only member that it knew continues with the ne
   const { clock, leader: first } = group;
   const admin = await group.admin(first);
   const second = await grow(group);
-  await clock.resolve(admin.removeMember(first.memberId, true));
+  await clock.resolve(admin.removeMember(first.memberId, { wait: true }));
   await clock.until(() => first.wasRemoved, 'the first member has ended');
   t.strictSame(
     (await clock.resolve(admin.listMembers())).map((member) => member.memberId),
@@ -110,9 +110,9 @@ async function missRemoval(knowsClusterId = true): Promise<{
   const [disconnected, ...known] = [...group.others, group.leader];
   await cutPower(group, disconnected, knowsClusterId);
   const admin = await group.admin(group.leader);
-  await clock.resolve(admin.removeMember(disconnected.memberId, true));
+  await clock.resolve(admin.removeMember(disconnected.memberId, { wait: true }));
   const left = await growByOne(group);
-  for (const machine of known) await clock.resolve(admin.removeMember(machine.memberId, true));
+  for (const machine of known) await clock.resolve(admin.removeMember(machine.memberId, { wait: true }));
   await clock.until(() => known.every((machine) => machine.wasRemoved), 'those that it knew have ended');
   return { group, disconnected, left };
 }
@@ -151,7 +151,7 @@ for (const outcome of ['votes', 'is removed'] as const) {
     machine.boot();
     while (machine.memberId === 0) await clock.advance(0.1);
     machine.powerCut();
-    if (outcome === 'is removed') await clock.resolve(admin.removeMember(memberId, true));
+    if (outcome === 'is removed') await clock.resolve(admin.removeMember(memberId, { wait: true }));
     machine.joinAddresses = () => ['nobody:1'];
     machine.boot();
     await clock.advance(joinAttemptsMax * (memberCallTimeoutMs + joinPauseMs) + 2 * formerMemberNoticeMs);
@@ -187,7 +187,7 @@ t.test('the address of a lost member can be added only after that member is remo
     code: 'FAILED_PRECONDITION',
     message: new RegExp(`member remove ${lost.memberId} --wait`),
   });
-  await clock.resolve(admin.removeMember(lost.memberId, true));
+  await clock.resolve(admin.removeMember(lost.memberId, { wait: true }));
   t.equal(await clock.resolve(admin.addMember(lost.name)), 4);
 });
 
@@ -239,7 +239,7 @@ for (const knowsClusterId of [true, false])
       const joined = [await growByOne(group), await growByOne(group)];
       for (const machine of replaced) {
         const admin = await group.admin(must(joined[0], 'a new member'));
-        await clock.resolve(admin.removeMember(machine.memberId, true));
+        await clock.resolve(admin.removeMember(machine.memberId, { wait: true }));
         await clock.until(() => machine.wasRemoved, 'it leaves');
         admin.close();
         await group.untilLed();

@@ -46,7 +46,8 @@ async function setUp(
         .join(' '),
     leaderAt: (key: string): string => zoneOf(view().findLeader(shardAt(key).shardId)?.leaderStoreId ?? 0),
     starts: (): string[] => cluster.shards().map(({ startKey }) => (startKey.length === 0 ? '' : formatKey(startKey))),
-    setPolicy: (text: string, plan = false) => admin((a) => a.setKeyspacePolicy(keyspaceName, parsePolicy(text), plan)),
+    setPolicy: (text: string, plan = false) =>
+      admin((a) => a.setKeyspacePolicy(keyspaceName, parsePolicy(text), { dryRun: plan })),
     health: async (): Promise<string> => {
       const { findings, warnings } = await admin((a) => a.clusterStatus());
       return [...findings, ...warnings.map(({ problem }) => problem)].join('\n');
@@ -182,7 +183,9 @@ t.test('mistakes in ranges are rejected with their cause', async (t) => {
   );
   const many = Array.from({ length: rangesMax + 1 }, (_, at) => ({ prefix: ['tenant', at], voters: 5 }));
   await assertRejects(t, create({ policy: { ...policy, ranges: many } }), { details: { reason: 'TOO_MANY_RANGES' } });
-  const plan = await admin((a) => a.setKeyspacePolicy(keyspaceName, { ...policy, ranges: many.slice(1) }, true));
+  const plan = await admin((a) =>
+    a.setKeyspacePolicy(keyspaceName, { ...policy, ranges: many.slice(1) }, { dryRun: true }),
+  );
   t.ok(plan.includes(`${2 * rangesMax - 5} more splits`));
   for (const [range, message] of [
     ['{ voters: 5 }', /line 1: ranges.0: needs either a prefix/],

@@ -27,7 +27,7 @@ async function setUp(t: Test) {
   const admin = await clock.resolve(AdminClient.connect({ placement, runtime, dial: faultyDial, timeoutMs: 5_000 }));
   t.teardown(() => admin.close());
   const policy = await clock.resolve(admin.getKeyspacePolicy(keyspaceName));
-  const setPolicy = (plan: boolean) => clock.resolve(admin.setKeyspacePolicy(keyspaceName, policy, plan));
+  const setPolicy = (plan: boolean) => clock.resolve(admin.setKeyspacePolicy(keyspaceName, policy, { dryRun: plan }));
   return { faults, setPolicy, planKeyspace: () => clock.resolve(admin.planKeyspace('other', { policy })) };
 }
 

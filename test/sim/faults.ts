@@ -423,7 +423,7 @@ export class Faults {
     this.#givenUp.add(operatorId);
     const cancel = (): void =>
       this.#ask(`end of operator ${operatorId}, the merge of shard ${plan.shardId}`, (admin) =>
-        admin.cancelOperator(operatorId, false),
+        admin.cancelOperator(operatorId),
       );
     const delayMs = this.#cancelPrng.int(0, 120);
     if (this.#cancelPrng.chance(0.3)) this.#later(delayMs, cancel);
@@ -460,7 +460,7 @@ export class Faults {
     if (storeId === 0 || this.#cluster.stores.length < 4) return false;
     this.#ask(`drain of store ${storeId}`, (admin) => admin.drainStore(storeId));
     this.#later(this.#prng.int(2_000, 8_000), () => {
-      this.#ask(`end of the drain of store ${storeId}`, (admin) => admin.drainStore(storeId, true));
+      this.#ask(`end of the drain of store ${storeId}`, (admin) => admin.drainStore(storeId, { cancel: true }));
     });
     return true;
   }
@@ -469,7 +469,9 @@ export class Faults {
     const until = this.#cluster.clock.nowMs + 60_000;
     for (;;) {
       try {
-        await this.#cluster.clock.resolve(this.#connected().then((admin) => admin.drainStore(storeId, true)));
+        await this.#cluster.clock.resolve(
+          this.#connected().then((admin) => admin.drainStore(storeId, { cancel: true })),
+        );
         return;
       } catch (error) {
         // A completed drain has removed the store, so placement rejects the cancellation.

@@ -1,5 +1,5 @@
 import { invalidArgument } from '../errors.js';
-import { checkEach, descend, type Fields, isRecord, type Position, record, ShapeError } from './shapes.js';
+import { checkEach, descend, type Fields, isRecord, type Position, record, rejectType, ShapeError } from './shapes.js';
 import { isPlainObject, validateSignal } from '../core/arguments.js';
 
 /** Applies the shapes of a method's parameters to its arguments. */
@@ -12,7 +12,8 @@ export function checkArguments(method: string, parameters: Fields, args: readonl
   const shapes = Object.entries(parameters);
   try {
     const checked = checkEach(shapes, ([name, shape], index) => shape(args[index], descend(at, name)));
-    // Callbacks get surplus arguments all the time, but an object is meant as options.
+    // Callbacks get surplus arguments all the time, but an object or a boolean is meant as options.
+    if (args.slice(shapes.length).includes(true)) rejectType(true, descend(at, 'options'), 'an object of options');
     for (const surplus of args.slice(shapes.length).filter(isRecord)) surplusOptions(surplus, descend(at, 'options'));
     return checked;
   } catch (error) {

@@ -85,10 +85,13 @@ export interface DryRun {
   readonly dryRun: true;
 }
 
-export interface ShardChange extends AbortOptions {
-  shardId: number;
+export interface ChangeOptions extends AbortOptions {
   /** If true, the call resolves only when the change is complete. */
   wait?: boolean | undefined;
+}
+
+export interface ShardChange extends ChangeOptions {
+  shardId: number;
 }
 
 export interface ReplicaChange extends ShardChange {

@@ -45,15 +45,9 @@ function options(fields: Fields): Shape<unknown> {
   return record(fields, { aliases });
 }
 
-/** A boolean parameter, which can also be passed by name, as in `{ wait: true }`. */
-function namedFlag(name: string): Shape<unknown> {
-  const named = record({ [name]: flag });
-  return (value, at) => (isRecord(value) ? named(value, at)[name] : flag(value, at));
-}
-
-/** Options that have replaced a boolean parameter. */
-function flagOr(shape: Shape<unknown>): Shape<unknown> {
-  return (value, at) => (isRecord(value) ? shape : flag)(value, at);
+/** The last parameter of a method, which may be omitted. */
+function lastOptions(fields: Fields): Shape<unknown> {
+  return withDefault(options(fields), {});
 }
 
 const id = integer();
@@ -142,7 +136,7 @@ const force = flag;
 const onStore = { shardId: id, storeId: id, wait: flag, force };
 const filter = { keyspace: textOrAll, storeId: idOrAll, shardId: idOrAll, limit };
 const onStatus = optional((value, at) => (typeof value === 'function' ? value : rejectType(value, at, 'a function')));
-const policyOptions = withDefault(options({ dryRun: flag, expectedRevision: optional(text), wait: flag }), {});
+const policyOptions = lastOptions({ dryRun: flag, expectedRevision: optional(text), wait: flag });
 
 /** Programs share one object between all clients. connectToPlacement() checks the other values. */
 export const connectSignature: Fields = {
@@ -152,7 +146,7 @@ export const connectSignature: Fields = {
   }),
 };
 
-const shardFilter = withDefault(options({ keyspace: textOrAll, storeId: idOrAll }), {});
+const shardFilter = lastOptions({ keyspace: textOrAll, storeId: idOrAll });
 export const listShardsSignature: Fields = {
   filter: (value, at) => shardFilter(typeof value === 'string' ? { keyspace: value } : value, at),
 };
@@ -169,7 +163,7 @@ export const signatures = {
   },
   getKeyspaceLimits: { keyspace: text },
 
-  setKeyspacePolicy: { keyspace: text, policy: policyShape, options: flagOr(policyOptions) },
+  setKeyspacePolicy: { keyspace: text, policy: policyShape, options: policyOptions },
   applyKeyspacePolicy: { keyspace: text, policy: policyShape, options: policyOptions },
   setKeyspaceRange: { keyspace: text, range: rangeShape, options: policyOptions },
   removeKeyspaceRange: { keyspace: text, range: rangeShape, options: policyOptions },
@@ -206,27 +200,24 @@ export const signatures = {
   planReplicaChange: {
     change: options({ shardId: id, addStoreId: idOrAll, removeStoreId: idOrAll, learner: flag, force }),
   },
-  listOperators: { filter: withDefault(options({ history: flag, shardId: idOrAll }), {}) },
-  cancelOperator: { operatorId: id, wait: namedFlag('wait') },
+  listOperators: { filter: lastOptions({ history: flag, shardId: idOrAll }) },
+  cancelOperator: { operatorId: id, options: lastOptions({ wait: flag }) },
   waitOperator: { operatorId: integer(1) },
 
   listStores: {},
   drainStore: {
     storeId: id,
-    options: flagOr(
-      options({
-        cancel: flag,
-        leadersOnly: flag,
-        ifSafe: flag,
-        stoppingWith: optional(listOf(id)),
-        force,
-        dryRun: flag,
-      }),
-    ),
-    leadersOnly: namedFlag('leadersOnly'),
+    options: lastOptions({
+      cancel: flag,
+      leadersOnly: flag,
+      ifSafe: flag,
+      stoppingWith: optional(listOf(id)),
+      force,
+      dryRun: flag,
+    }),
   },
-  drainStores: { storeIds: oneOrMore(id), options: withDefault(options({ force }), {}) },
-  planDrain: { storeId: oneOrMore(id), options: withDefault(options({ force }), {}) },
+  drainStores: { storeIds: oneOrMore(id), options: lastOptions({ force }) },
+  planDrain: { storeId: oneOrMore(id), options: lastOptions({ force }) },
   checkStop: { storeIds: oneOrMore(id) },
   getDrain: { storeId: id },
   getBalance: {},
@@ -239,10 +230,10 @@ export const signatures = {
   setSettings: { changes: settings },
   listSchedules: {},
   listEvents: {
-    filter: withDefault(options({ sinceMs: timeMs, kind: textOrAll, storeId: idOrAll, shardId: idOrAll, limit }), {}),
+    filter: lastOptions({ sinceMs: timeMs, kind: textOrAll, storeId: idOrAll, shardId: idOrAll, limit }),
   },
-  getActivity: { request: withDefault(options({ ...filter, order }), {}) },
-  listSlowRequests: { request: withDefault(options({ ...filter, slowestFirst: flag }), {}) },
+  getActivity: { request: lastOptions({ ...filter, order }) },
+  listSlowRequests: { request: lastOptions({ ...filter, slowestFirst: flag }) },
   inspectServer: { address: text, profileMs: optional(profileMs) },
   repairTime: { options: optional(options({ acceptClocks: flag })) },
 
@@ -252,9 +243,9 @@ export const signatures = {
   createToken: { user: text, expiresAt: optional((value, at) => new Date(date(value, at))) },
 
   listMembers: {},
-  addMember: { address: text, wait: namedFlag('wait') },
-  removeMember: { memberId: id, wait: flagOr(options({ wait: flag, force: flag })), force: namedFlag('force') },
+  addMember: { address: text, options: lastOptions({ wait: flag }) },
+  removeMember: { memberId: id, options: lastOptions({ wait: flag, force: flag }) },
   planRecovery: { deadStoreIds: listOf(id) },
-  applyRecovery: { deadStoreIds: listOf(id), planId: text, confirmation: text, wait: namedFlag('wait') },
+  applyRecovery: { deadStoreIds: listOf(id), planId: text, confirmation: text, options: lastOptions({ wait: flag }) },
   recoveryStatus: {},
 } satisfies Record<string, Fields>;

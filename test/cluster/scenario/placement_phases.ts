@@ -73,7 +73,7 @@ export async function killAllMembers(t: Test, scenario: Scenario, flags: readonl
 
 async function removeMember(t: Test, admin: AdminClient, member: ServerProcess): Promise<void> {
   const remove = (): Promise<true | null> =>
-    admin.removeMember(memberIdOf(member), true).then(
+    admin.removeMember(memberIdOf(member), { wait: true }).then(
       () => true,
       (error: unknown) => {
         if (reasonOf(error) === 'STORES_NOT_TOLD') return null;
@@ -111,7 +111,7 @@ export async function replacePlacement(t: Test, scenario: Scenario): Promise<str
   cluster.placements.push(joining);
   await joining.start();
   t.equal(joining.ready.memberId, memberId);
-  await admin.addMember(address, true);
+  await admin.addMember(address, { wait: true });
   await removeMember(t, admin, last);
   await registers.advance();
 

@@ -123,9 +123,9 @@ export async function changeReplicationFactor(t: Test, scenario: Scenario): Prom
   const first = storeOf(scenario, 1);
   await first.start();
   await cluster.addStore();
-  await admin.drainStore(idOf(first), true);
+  await admin.drainStore(idOf(first), { cancel: true });
   for (const voters of [5, 3]) {
-    await admin.setKeyspacePolicy('default', parsePolicy(`voters: ${voters}`), false);
+    await admin.setKeyspacePolicy('default', parsePolicy(`voters: ${voters}`));
     const what = `every shard has ${voters} replicas`;
     await untilShards(scenario, what, 'default', (shards) => shards.every((shard) => isHealthy(shard, voters)));
     t.pass(what);

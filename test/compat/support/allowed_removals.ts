@@ -14,6 +14,11 @@ export const allowedRemovals: readonly RegExp[] = [
   /^\. KeyspaceHistory\.(spanFor|openSnapshot|openFeed|closeSnapshots)$/,
   / (SkerryLevel|RateLimiterSkerry)\._\w+$/,
   /^\. SkerryClient[.#](getLocked|getEntryNow|scanPages|copyPage|shardOf|leaderOf|track)$/,
+  /^\. PolicyState$/,
+  /^\. AdminClient\.\w+\(\)\.error$/,
+  // These methods take their filters and flags only in an object.
+  /^\. AdminClient\.(listShards|listOperators|cancelOperator|drainStore|setKeyspacePolicy)\([1-3]\)( = \w+)?$/,
+  /^\. AdminClient\.(addMember|removeMember|applyRecovery)\([2-4]\)( = \w+)?$/,
   /^skerry (keyspace create --range|meta del)$/,
   /\bunconfirmedStoreIds\b/,
   /\bskerry_(raftlog_batches_total|certificate_expires_seconds|placement_last_backup_seconds)\b/,

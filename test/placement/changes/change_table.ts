@@ -99,7 +99,7 @@ export const changes: Partial<Record<keyof typeof AdminService, Change>> = {
       return s.admin.addReplica({ ...target(s, 3), learner: true, wait: false });
     },
     call: ({ admin, state }) =>
-      admin.cancelOperator(must(state().operators.running()[0], 'an operator').operatorId, wait),
+      admin.cancelOperator(must(state().operators.running()[0], 'an operator').operatorId, { wait }),
     isApplied: ({ state }) =>
       state()
         .operators.ended()

@@ -103,7 +103,7 @@ t.test('a member that has missed its removal learns of it at a new address', asy
   await clock.advance(2_000);
   const machines = [...cluster.placements];
   member(2).kill();
-  await admin((a) => a.removeMember(3, true));
+  await admin((a) => a.removeMember(3, { wait: true }));
   restartAt(machines, ['new-1:1', 'new-2:1', member(0).address]);
   for (const machine of machines) machine.kill();
   member(1).joinAddresses = () => ['new-1:1'];

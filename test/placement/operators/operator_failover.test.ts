@@ -170,7 +170,7 @@ t.test('a merge that the stores have started is rolled back when it is canceled'
   const stage = await Stage.begin();
   const { clock, cluster, admin } = stage;
   const { shardId, operatorId } = await halfMerged(stage);
-  const canceled = await clock.resolve(admin.cancelOperator(operatorId, true));
+  const canceled = await clock.resolve(admin.cancelOperator(operatorId, { wait: true }));
   assertMatch(t, canceled, { state: 'canceled', reason: 'canceled by request; rolled back' });
   const shard = cluster.shards().find((s) => s.shardId === shardId);
   t.not(shard, undefined);

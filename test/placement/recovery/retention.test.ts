@@ -34,7 +34,7 @@ for (const [before, after] of [
     await clock.advance(20_000);
     const confirmation = 'I accept that acknowledged writes may be lost';
     await admin(async (one) =>
-      one.applyRecovery(deadIds, (await one.planRecovery(deadIds)).planId, confirmation, true),
+      one.applyRecovery(deadIds, (await one.planRecovery(deadIds)).planId, confirmation, { wait: true }),
     );
     const expected = { retainMs: after, shards: 2, loggingShards: after === 0 ? 0 : 2 };
     assertMatch(t, await clock.resolve(client.history.status()), expected);

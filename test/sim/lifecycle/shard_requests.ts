@@ -68,7 +68,7 @@ export async function sendShardRequest(
       await admin.transferLeader({ ...request, storeId });
       return;
     case 'cancel':
-      if (operator !== undefined) await admin.cancelOperator(operator.operatorId, false);
+      if (operator !== undefined) await admin.cancelOperator(operator.operatorId);
   }
 }
 

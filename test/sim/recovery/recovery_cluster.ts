@@ -135,7 +135,7 @@ export class RecoveryCluster extends MachineCluster {
   /** Creates and applies one plan, and waits for its steps. */
   async recover(deadStoreIds: readonly number[]): Promise<Plan> {
     const plan = await this.plan(deadStoreIds);
-    await this.run(this.operator.applyRecovery(deadStoreIds, plan.planId, plan.confirmation, true));
+    await this.run(this.operator.applyRecovery(deadStoreIds, plan.planId, plan.confirmation, { wait: true }));
     return plan;
   }
 

@@ -68,7 +68,7 @@ export async function randomAdminRequests({ cluster, admin, kv, shard, seed }: S
       );
     }
     for (const machine of down) machine.boot();
-    for (const { storeId } of stores) await clock.resolve(orNull(admin.drainStore(storeId, true)));
+    for (const { storeId } of stores) await clock.resolve(orNull(admin.drainStore(storeId, { cancel: true })));
     await expectRecovery(
       cluster,
       () => (cluster.placementLeader()?.leading?.planner.table.onShard(shardId) ? 'an operator runs' : null),

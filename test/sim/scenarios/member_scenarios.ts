@@ -50,7 +50,7 @@ export async function joinerIsCutOff({ cluster, client, shard, leader }: Stage):
 export async function joinerIsRemoved({ cluster }: Stage): Promise<void> {
   const joiner = await startJoining(cluster);
   joiner.powerCut();
-  await administer(cluster, (admin) => admin.removeMember(joiner.memberId, true));
+  await administer(cluster, (admin) => admin.removeMember(joiner.memberId, { wait: true }));
   await expectExit(cluster, joiner);
 }
 
@@ -60,7 +60,7 @@ export async function memberMissesRemoval({ cluster }: Stage): Promise<void> {
   const [first, ...known] = cluster.placementMachines();
   const absent = must(first, 'a member');
   absent.powerCut();
-  await administer(cluster, (admin) => admin.removeMember(absent.memberId, true));
+  await administer(cluster, (admin) => admin.removeMember(absent.memberId, { wait: true }));
   await replaceMembers(cluster, known);
   await expectExit(cluster, absent);
 }
@@ -101,7 +101,7 @@ export async function addMember(cluster: SimCluster): Promise<PlacementMachine> 
 async function replaceMembers(cluster: SimCluster, old: readonly PlacementMachine[]): Promise<PlacementMachine> {
   const successor = await addMember(cluster);
   for (const machine of old) {
-    await administer(cluster, (admin) => admin.removeMember(machine.memberId, true));
+    await administer(cluster, (admin) => admin.removeMember(machine.memberId, { wait: true }));
     await expectRecovery(cluster, () => (machine.wasRemoved ? null : `${machine.name} has not exited`));
   }
   return successor;

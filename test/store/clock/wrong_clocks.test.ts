@@ -152,7 +152,7 @@ for (const withRestart of variants([false, true])) {
     await admin.mergeShards({ shardId, targetShardId, wait: false });
     await world.pass(3_000);
     t.equal(world.shardIds().length, 2, 'a merge does not spread the wrong time');
-    for (const { operatorId } of await admin.listOperators()) await admin.cancelOperator(operatorId, true);
+    for (const { operatorId } of await admin.listOperators()) await admin.cancelOperator(operatorId, { wait: true });
     admin.close();
 
     // Transactions keep taking locks in the shard during the repair.

@@ -111,7 +111,7 @@ t.test('a standby that went through an unsafe recovery is not trusted', async (t
   await pair.advance(120_000);
   const deadIds = dead.map(({ id }) => id);
   const plan = await saved.admin.planRecovery(deadIds);
-  await saved.admin.applyRecovery(deadIds, plan.planId, plan.confirmation, true);
+  await saved.admin.applyRecovery(deadIds, plan.planId, plan.confirmation, { wait: true });
   await assertRejects(t, pair.start().ended, withReason('STANDBY_DAMAGED'));
   await assertRejects(t, switchOver(pair.options()), withReason('STANDBY_DAMAGED'));
   t.equal((await forcePromotion(pair.options())).isDamaged, true, 'a forced promotion says so');
@@ -152,7 +152,7 @@ for (const isLate of [false, true]) {
     await pair.advance(120_000);
     const deadIds = dead.map(({ id }) => id);
     const plan = await admin.planRecovery(deadIds);
-    await admin.applyRecovery(deadIds, plan.planId, plan.confirmation, true);
+    await admin.applyRecovery(deadIds, plan.planId, plan.confirmation, { wait: true });
     t.strictSame(await pair.entries(source), []);
     const expireCursor = async (): Promise<void> => {
       const revision = await pair.with(source, (client) => client.history.closeRevision());

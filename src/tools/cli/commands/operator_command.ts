@@ -62,7 +62,7 @@ export function operatorCommand(): Command {
     .run(async (admin, operatorId: number, flags: { wait: boolean }) => {
       const operator = await withAdvice(
         { work: `the rollback of operator ${operatorId}`, show: 'operator list --history' },
-        () => admin.cancelOperator(operatorId, flags.wait),
+        () => admin.cancelOperator(operatorId, { wait: flags.wait }),
       );
       await printRows([operatorView(operator)], operatorColumns);
     });

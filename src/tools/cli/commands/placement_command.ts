@@ -28,7 +28,7 @@ export function placementCommand(): Command {
     .run(async (admin, address: string, flags: { wait?: boolean }) => {
       const wait = flags.wait ?? false;
       const advice = { work: `the addition of ${address}`, show, cancel: 'placement member remove MEMBER' };
-      const memberId = await withAdvice(advice, () => admin.addMember(address, wait));
+      const memberId = await withAdvice(advice, () => admin.addMember(address, { wait }));
       if (wantsJson()) await printJson({ memberId, address });
       if (wait) message(`placement member ${memberId} is now a voter`);
       else
@@ -45,7 +45,7 @@ export function placementCommand(): Command {
     .run(async (admin, memberId: number, flags: { wait?: boolean; force?: boolean }) => {
       const { wait = false, force = false } = flags;
       const advice = { work: `the removal of placement member ${memberId}`, show };
-      await withAdvice(advice, () => admin.removeMember(memberId, wait, force));
+      await withAdvice(advice, () => admin.removeMember(memberId, { wait, force }));
       message(wait ? `placement member ${memberId} is removed` : `placement member ${memberId} is being removed`);
     });
   const member = noun('member', 'list, add and remove placement members', [list, add, remove]);

@@ -149,7 +149,7 @@ export function recoverCommand(): Command {
       const { plan: planId, confirm, wait = false } = flags;
       const deadStores = await resolveStoreIds(admin, flags.deadStores);
       const { shards, underWay } = await withAdvice({ work: 'the recovery', show: 'recover status' }, () =>
-        admin.applyRecovery(deadStores, planId, confirm, wait),
+        admin.applyRecovery(deadStores, planId, confirm, { wait }),
       );
       if (wantsJson()) await printJson({ shards, underWay });
       message(`recovering ${plural(shards, 'shard')}, ${underWay} of them not finished: see skerry recover status`);

@@ -190,7 +190,7 @@ t.test('a shard recovery starts a timeline', (t) =>
     const dead = stores.slice(1).map((machine) => (machine.kill(), machine.storeId));
     await world.pass(60_000);
     await withAdmin(world, async (admin) =>
-      admin.applyRecovery(dead, (await admin.planRecovery(dead)).planId, recoveryConfirmation, true),
+      admin.applyRecovery(dead, (await admin.planRecovery(dead)).planId, recoveryConfirmation, { wait: true }),
     );
     await assertRejects(t, follow(cursor, 'b'), expired);
     t.not(await timeline(), 0);
