@@ -39,14 +39,14 @@ export type ReplicaCheckInfo = With<wire.ReplicaCheck, { state: ReplicaCheckStat
 
 /** The bounds and the epoch by which clients route requests to a shard. */
 export type RoutedShard = With<meta.Shard, { partitioning: PartitioningName; replicas: ReplicaInfo[] }>;
-export type RouteInfo = With<meta.ShardRoute, { shard: RoutedShard }>;
+export type RouteInfo = With<meta.ShardRoute, { shard: RoutedShard | undefined }>;
 
 export interface ShardInfo extends Omit<wire.ShardStatus, 'route' | 'operator'> {
   shardId: number;
   /** It is 0 if no leader is known. */
   leaderStoreId: number;
   replicas: ReplicaInfo[];
-  route: RouteInfo;
+  route: RouteInfo | undefined;
   /** The operator that is changing the shard. */
   operator: OperatorInfo | undefined;
 }

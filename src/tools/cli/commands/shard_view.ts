@@ -1,4 +1,5 @@
 import type { ShardInfo } from '../../../client/index.js';
+import { must } from '../../../base/assert.js';
 import { formatSpan } from '../../../model/range_policy.js';
 import { operatorView } from './operator_command.js';
 import { formatRate, type Column } from '../output.js';
@@ -9,8 +10,8 @@ export type ShardView = ReturnType<typeof shardView>;
 
 /** A shard as the CLI prints it. Keys are in hex, and an empty end key means the end of the keyspace. */
 export function shardView(status: ShardInfo) {
-  const { route } = status;
-  const { shard } = route;
+  const route = must(status.route, 'a route');
+  const shard = must(route.shard, 'a shard');
   return {
     shardId: status.shardId,
     keyspace: status.keyspace,
