@@ -171,14 +171,14 @@ function limitMetrics({ gauge }: Meter, member: PlacementMember): void {
   limitGauge('keyspace_rate_used', 'Requests per second that count towards the limit.', rate, 'admittedPerSecond');
 }
 
-function replicasByStore({ state, leaders }: PlacementMember): LabelledValues {
+function replicasByStore({ state, leaders, leading }: PlacementMember): LabelledValues {
   return [...state.stores.all()].flatMap(({ storeId }): LabelledValues => {
     const learners = state.shards.countLearners(storeId);
     const store = String(storeId);
     return [
       [{ store, role: 'learner' }, learners],
       [{ store, role: 'voter' }, state.shards.idsOn(storeId).size - learners],
-      [{ store, role: 'leader' }, leaders.countOn(storeId)],
+      [{ store, role: 'leader' }, leading?.view.countShownLeaders(storeId) ?? leaders.countOn(storeId)],
     ];
   });
 }

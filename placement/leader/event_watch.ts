@@ -9,7 +9,7 @@ import { describeLabelChange } from './label_changes.js';
 const stateTexts: Readonly<Partial<Record<StoreState, string>>> = {
   [StoreState.UP]: 'is up',
   [StoreState.DISCONNECTED]: 'is disconnected',
-  [StoreState.DOWN]: 'is down, and its replicas are rebuilt elsewhere',
+  [StoreState.DOWN]: 'is down',
   [StoreState.MAINTENANCE]: 'is in maintenance',
   [StoreState.DRAINING]: 'is being drained',
   [StoreState.TOMBSTONE]: 'has left the cluster',
@@ -32,6 +32,7 @@ export class EventWatch {
   readonly #view: ClusterView;
   readonly #log: EventLog;
   readonly #stores = new Map<number, { readonly state: StoreState; readonly record: StoreRecord }>();
+  readonly #drained = new Set<number>();
   readonly #unreachable = new Set<number>();
   readonly #keyspaces = new Map<number, string>();
   /** The requests whose commands are being proposed, in the order in which these will be applied. */
@@ -42,7 +43,10 @@ export class EventWatch {
     this.#view = view;
     this.#log = log;
     const { stores, keyspaces } = view.state;
-    for (const store of stores.all()) this.#remember(store);
+    for (const store of stores.all()) {
+      this.#remember(store);
+      if (view.isDrained(store.storeId)) this.#drained.add(store.storeId);
+    }
     for (const { keyspaceId, name, phase, isDropped } of keyspaces.all())
       if (phase !== 'planning' || isDropped === true) this.#keyspaces.set(keyspaceId, name);
     this.#activeVersion = findActiveVersion(view);
@@ -64,6 +68,7 @@ export class EventWatch {
     for (const store of this.#view.state.stores.all()) {
       this.#checkStore(store);
       this.#checkLinks(store.storeId);
+      this.#checkDrain(store.storeId);
     }
   }
 
@@ -151,6 +156,14 @@ export class EventWatch {
     if (before.record.version !== version) add('upgrade', `runs ${version} instead of ${before.record.version}`);
     const labelChange = describeLabelChange(before.record, store);
     if (labelChange !== null) this.#log.add('store', labelChange, { storeIds: [storeId] });
+  }
+
+  #checkDrain(storeId: number): void {
+    if (!this.#view.isDrained(storeId)) this.#drained.delete(storeId);
+    else if (!this.#drained.has(storeId)) {
+      this.#drained.add(storeId);
+      this.#log.add('store', `store ${storeId} is drained`, { storeIds: [storeId] });
+    }
   }
 
   #checkLinks(storeId: number): void {

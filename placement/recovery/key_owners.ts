@@ -1,11 +1,12 @@
 import { initialPosition } from '../../src/model/initial_position.js';
 import { displacedAdmits, isPastEpoch, provesAbort } from '../../src/model/shard_lifecycle.js';
+import { hasMajority } from '../../src/model/shard_rules.js';
 import { mapInSteps, type Steps } from '../paced_work.js';
 import { type HexSpan, toHexSpan, wholeKeyspace } from '../state/hex_spans.js';
 import type { ShardRecord } from '../state/state_records.js';
 import { isRemnant } from './copy_order.js';
 import { joinSpans, KeySegments } from './key_segments.js';
-import { type Copy, hasMajority, isAmong, isQuarantined, listVoters, type SurveyedGroup } from './shard_groups.js';
+import { type Copy, isAmong, isQuarantined, listVoters, type SurveyedGroup } from './shard_groups.js';
 
 interface Segment extends HexSpan {
   /** Every known descriptor with these keys. */

@@ -3,6 +3,7 @@ import { recoveryTermIncrement } from '../../src/base/limits.js';
 import { appendTo } from '../../src/base/maps.js';
 import type { BoundMarks } from '../../src/gen/skerry/v1/meta.js';
 import { getMarks, mergeVersion, provesAbort } from '../../src/model/shard_lifecycle.js';
+import { hasMajority } from '../../src/model/shard_rules.js';
 import { mapInSteps, type Steps } from '../paced_work.js';
 import type { GapTable } from '../state/gap_table.js';
 import { type HexSpan, toHexSpan, toKeySpan } from '../state/hex_spans.js';
@@ -18,7 +19,6 @@ import {
   findGroups,
   findRemnants,
   type GroupFacts,
-  hasMajority,
   isQuarantined,
   printMembers,
   type SurveyedGroup,

@@ -1,6 +1,7 @@
 import { appendTo } from '../../src/base/maps.js';
 import { type Replica, ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
 import type { SurveyedReplica } from '../../src/gen/skerry/v1/placement.js';
+import { hasMajority } from '../../src/model/shard_rules.js';
 import { mapInSteps, type Steps } from '../paced_work.js';
 import { epochIsNewer, type ShardRecord, toShardRecord } from '../state/state_records.js';
 
@@ -196,19 +197,6 @@ function findNewest(descriptors: readonly ShardRecord[]): ShardRecord | undefine
   let newest: ShardRecord | undefined;
   for (const shard of descriptors) if (newest === undefined || epochIsNewer(shard.epoch, newest.epoch)) newest = shard;
   return newest;
-}
-
-/** In a joint configuration, both halves need a majority. */
-export function hasMajority({ replicas }: ShardRecord, isSurviving: (r: Replica) => boolean): boolean {
-  const { VOTER, INCOMING_VOTER, OUTGOING_VOTER, DEMOTING_VOTER } = ReplicaRole;
-  const halves = [
-    [VOTER, INCOMING_VOTER],
-    [VOTER, OUTGOING_VOTER, DEMOTING_VOTER],
-  ] as const;
-  return halves.every((roles) => {
-    const voters = replicas.filter((r) => roles.some((role) => role === r.role));
-    return voters.length === 0 || 2 * voters.filter(isSurviving).length > voters.length;
-  });
 }
 
 /**

@@ -115,7 +115,7 @@ function describeStore(
     storeId,
     address,
     connected: summary !== null || view.isPresent(storeId),
-    leaders: view.leaders.countOn(storeId),
+    leaders: view.countShownLeaders(storeId),
     rates: toRates(summary?.perSecond ?? zeroCounts()),
     errorsPerS: summary?.errorsPerS ?? 0,
     slowRequestsPerS: summary?.slowPerS ?? 0,

@@ -1,17 +1,15 @@
+import { formatDuration } from '../../src/base/duration_text.js';
 import { plural } from '../../src/base/plural.js';
 import type { GetClusterStatusResponse, HealthWarning } from '../../src/gen/skerry/v1/admin.js';
-import { ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
-import { replicaOn } from '../../src/model/shard_rules.js';
 import { findSingleCopyWarnings } from '../leader/growth.js';
 import type { LeaderWork } from '../leader/leader_work.js';
-import { listedIssuesMax, sliceWorkMax } from '../limits.js';
+import { listedIssuesMax } from '../limits.js';
 import type { Steps } from '../paced_work.js';
 import type { PlacementMember } from '../group/placement_member.js';
 import { differenceLine } from '../scrub/verdict.js';
 import { describeSlowMark, type SlowMark } from '../state/slow_marks.js';
 import { backupReports } from '../view/backup_reports.js';
 import { findDependentMachines, findSharedMachine } from '../view/failure_domains.js';
-import { hasLiveMajority } from '../view/live_majority.js';
 import { findFrozenIssues, findMirrorWarnings, listMirrors, type NamedMirror } from '../view/mirror_reports.js';
 import type { UnhealthyShards } from '../view/shard_census.js';
 import { keyspaceToWire, storeToWire } from './convert.js';
@@ -22,6 +20,13 @@ import { findLinkIssues } from './link_issues.js';
 import { findMachineWarnings } from './machine_warnings.js';
 import { findFailingOperators, findHangingOperators } from './operator_issues.js';
 import type { ClockReport, LinkReport } from '../../src/gen/skerry/v1/placement.js';
+import {
+  describeRepairs,
+  findDrainedWarnings,
+  forecastRepairs,
+  type RepairOutlook,
+  shortenList,
+} from './repair_outlook.js';
 import { findPauseWarnings } from './settings_service.js';
 import { findZoneWarnings } from './zone_warnings.js';
 import { findLabelWarnings } from '../leader/label_changes.js';
@@ -105,16 +110,18 @@ function judgeHealth(
 ): HealthSummary {
   const { state, options } = member;
   const mirrors = listMirrors(state, work?.view ?? null, options.runtime.wallMs());
+  const outlook = work && forecastRepairs(work);
   const warnings = [
     ...findSingleCopyWarnings(state, () => member.groupStatus().confState.voters.length),
     ...findMachineWarnings(state, dependents),
     ...findMirrorWarnings(mirrors),
     ...findReservationWarnings(member),
-    ...(work === null
+    ...(work === null || outlook === null
       ? []
       : [
           ...member.upgradeWarnings,
           ...findPauseWarnings(work),
+          ...findDrainedWarnings(work.view, outlook),
           ...findSlowStoreWarnings(work),
           ...findLabelWarnings(work.events, state, options.runtime.wallMs()),
           ...findZoneWarnings(work.view),
@@ -126,7 +133,7 @@ function judgeHealth(
           ...findFailingOperators(work.planner.table, work.view.nowMs, (id) => state.shards.get(id) !== undefined),
         ]),
   ];
-  const issues = findHealthIssues(member, work, unhealthy, mirrors);
+  const issues = findHealthIssues(member, work, { ...unhealthy, outlook }, mirrors);
   return { ...unhealthy, isKnown: work?.view.isHealthKnown() ?? true, issues, warnings, mirrors };
 }
 
@@ -176,10 +183,8 @@ function findCapacityWarnings(view: LeaderWork['view']): HealthWarning[] {
 function findOrphanWarnings({ orphans, view }: LeaderWork): HealthWarning[] {
   const { keyspaceIds, storeIds } = orphans.list(view.state);
   if (keyspaceIds.length === 0) return [];
-  const list = (ids: readonly number[]): string =>
-    ids.slice(0, listedIssuesMax).join(', ') + (ids.length > listedIssuesMax ? ', ...' : '');
   const problem =
-    `orphaned replicas on store ${list(storeIds)} belong to keyspace ${list(keyspaceIds)}, which the recovery ` +
+    `orphaned replicas on store ${shortenList(storeIds)} belong to keyspace ${shortenList(keyspaceIds)}, which the recovery ` +
     'of placement did not find: to read their entries, stop placement and recover it again with all stores running';
   return [{ problem, command: 'skerry recover placement plan --config placement.yaml' }];
 }
@@ -187,7 +192,7 @@ function findOrphanWarnings({ orphans, view }: LeaderWork): HealthWarning[] {
 function findHealthIssues(
   member: PlacementMember,
   work: LeaderWork | null,
-  counts: UnhealthyShards,
+  counts: UnhealthyShards & { readonly outlook: RepairOutlook | null },
   mirrors: readonly NamedMirror[],
 ): HealthWarning[] {
   const { state } = member;
@@ -215,36 +220,20 @@ function findHealthIssues(
   if (counts.withoutLeader > 0) {
     add(`${shards(counts.withoutLeader)} no reachable leader`, 'skerry store list');
   }
-  if (counts.underReplicated > 0) found.push(describeUnderReplication(counts.underReplicated, work));
+  if (counts.underReplicated > 0) found.push(describeUnderReplication(counts.underReplicated, work, counts.outlook));
   return work === null ? found : [...found, ...findShardIssues(work)];
 }
 
-/** A silent store may only be restarting, so no operator replaces its replicas until it counts as down. */
-function describeUnderReplication(count: number, work: LeaderWork | null): HealthWarning {
+function describeUnderReplication(
+  count: number,
+  work: LeaderWork | null,
+  outlook: RepairOutlook | null,
+): HealthWarning {
   const problem = `${shards(count)} fewer healthy voters than required`;
-  if (work === null) return { problem, command: 'skerry store list' };
-  const { view } = work;
-  const { shards: records, stores: known } = view.state;
-  const awaited = known
-    .withoutTombstones()
-    .filter(({ state }) => state !== 'draining')
-    .map(({ storeId }) => storeId)
-    .filter((storeId) => view.isWarmedUp() && !view.isReachable(storeId) && !view.isDown(storeId));
-  // A sample suffices, and keeps an outage of all stores from costing a pass over all shards.
-  const silent = awaited.filter((storeId) =>
-    records
-      .idsOn(storeId)
-      .values()
-      .take(Math.ceil(sliceWorkMax / awaited.length))
-      .map((id) => records.find(id))
-      .some((shard) => replicaOn(shard, storeId)?.role !== ReplicaRole.LEARNER && hasLiveMajority(view, shard)),
-  );
-  if (silent.length === 0) return { problem, command: suggestRepairCommand(work, view.census.firstUnderReplicated) };
-  const seconds = Math.ceil(Math.min(...silent.map((storeId) => view.msUntilDown(storeId))) / 1_000);
-  const delay = seconds < 120 ? `${seconds} s` : `${Math.ceil(seconds / 60)} min`;
-  const named = silent.slice(0, listedIssuesMax).join(', ') + (silent.length > listedIssuesMax ? ', ...' : '');
-  const stores = silent.length === 1 ? `store ${named} returns` : `stores ${named} return`;
-  return { problem: `${problem}: the repair starts in ${delay}, unless ${stores}`, command: 'skerry store list' };
+  if (work === null || outlook === null) return { problem, command: 'skerry store list' };
+  const repairs = describeRepairs(work.view, outlook, count);
+  if (repairs !== null) return { ...repairs, problem: `${problem}: ${repairs.problem}` };
+  return { problem, command: suggestRepairCommand(work, work.view.census.firstUnderReplicated) };
 }
 
 /** Suggests a command that shows the repair of this shard. Other shards may be blocked or moving too. */
@@ -261,19 +250,13 @@ function findShardIssues({
 }: LeaderWork): HealthWarning[] {
   const found: HealthWarning[] = [];
   const add = (problem: string, command: string): void => void found.push({ problem, command });
-  for (const verdict of takeListed(inconsistent.values()))
+  for (const verdict of inconsistent.values().take(listedIssuesMax))
     add(differenceLine(verdict), `skerry shard verify ${verdict.shardId}`);
   if (inconsistent.size > listedIssuesMax) {
     const more = plural(inconsistent.size - listedIssuesMax, 'more shard has', 'more shards have');
     add(`${more} replicas that differ`, 'skerry shard verify --all');
   }
   return [...found, ...findBlockedIssues(view, blocked), ...findHangingOperators(table, view.nowMs)];
-}
-
-function takeListed<T>(items: Iterable<T>): T[] {
-  const taken: T[] = [];
-  for (const item of items) if (taken.push(item) === listedIssuesMax) break;
-  return taken;
 }
 
 function shards(count: number): string {
@@ -346,8 +329,8 @@ function findSilentStoreIssues({ view }: LeaderWork): HealthWarning[] {
     const isEmptyAndLeaving = state.shards.idsOn(storeId).size === 0 && (phase === 'draining' || view.isDown(storeId));
     if (!isEmptyAndLeaving && view.isWarmedUp() && !view.isReachable(storeId)) {
       const age = view.heartbeatAgeMs(storeId);
-      const since = age < 0 ? 'not reported yet' : `not reported for ${Math.round(age / 1_000)} s`;
-      const down = view.isDown(storeId) ? ', and is being replaced' : '';
+      const since = age < 0 ? 'not reported yet' : `not reported for ${formatDuration(age)}`;
+      const down = view.isDown(storeId) ? ', and counts as down' : '';
       if (address === '') {
         // A store loses its address when one with another data directory registers there.
         const remedy = 'if its data is lost, drain it to rebuild its replicas now';

@@ -42,7 +42,7 @@ export function storeToWire(store: StoreRecord, state: ClusterState, view: Clust
     capacityBytes: report?.capacityBytes ?? 0,
     usedBytes: report?.usedBytes ?? 0,
     replicaCount: state.shards.idsOn(store.storeId).size,
-    leaderCount: view?.leaders.countOn(store.storeId) ?? 0,
+    leaderCount: view?.countShownLeaders(store.storeId) ?? 0,
     version: store.version,
     engine: store.engine,
     lastHeartbeatAgeMs: Math.round(view?.heartbeatAgeMs(store.storeId) ?? -1),

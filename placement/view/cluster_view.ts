@@ -448,7 +448,21 @@ export class ClusterView {
 
   /** The leader to show to an administrator. A new placement leader cannot tell yet whether its store is dead. */
   findShownLeader(shardId: number): ShardLeader | undefined {
-    return this.findLiveLeader(shardId) ?? (this.isWarmedUp() ? undefined : this.findLeader(shardId));
+    const leader = this.findLeader(shardId);
+    return leader !== undefined && this.#showsLeaders(leader.leaderStoreId) ? leader : undefined;
+  }
+
+  /** Counts the shards for which findShownLeader() names this store. */
+  countShownLeaders(storeId: number): number {
+    return this.#showsLeaders(storeId) ? this.leaders.countOn(storeId) : 0;
+  }
+
+  #showsLeaders(storeId: number): boolean {
+    return this.isReachable(storeId) || !this.isWarmedUp();
+  }
+
+  isDrained(storeId: number): boolean {
+    return this.state.stores.get(storeId)?.state === 'draining' && this.state.shards.idsOn(storeId).size === 0;
   }
 
   status(shardId: number): ShardStatus | undefined {

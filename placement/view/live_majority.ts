@@ -1,4 +1,5 @@
 import { type Replica, ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
+import { hasMajority } from '../../src/model/shard_rules.js';
 import type { ShardRecord } from '../state/state_records.js';
 import type { ClusterView } from './cluster_view.js';
 
@@ -16,13 +17,6 @@ export function findRemovedMajority({ state }: ClusterView, shard: ShardRecord):
 /** Returns the stores of the voters that are unreachable or quarantined. */
 export function listMissingVoters(view: ClusterView, shard: ShardRecord): number[] {
   return listVotersExcept(shard, (voter) => canVote(view, voter));
-}
-
-function hasMajority({ replicas }: ShardRecord, counts: (voter: Replica) => boolean): boolean {
-  return [ReplicaRole.INCOMING_VOTER, ReplicaRole.OUTGOING_VOTER].every((jointRole) => {
-    const voters = replicas.filter(({ role }) => role === ReplicaRole.VOTER || role === jointRole);
-    return 2 * voters.filter(counts).length > voters.length;
-  });
 }
 
 function listVotersExcept({ replicas }: ShardRecord, counts: (voter: Replica) => boolean): number[] {

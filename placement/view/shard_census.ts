@@ -27,6 +27,7 @@ interface CountedView {
   status(shardId: number): CountedStatus | undefined;
   findLeader(shardId: number): ShardLeader | undefined;
   isConnected(storeId: number): boolean;
+  isReachable(storeId: number): boolean;
   isQuarantined(replicaId: number): boolean;
   keyspacePolicy(keyspaceId: number): ResolvedPolicy;
   policyOf(shard: ShardRecord): ShardPolicy;
@@ -78,7 +79,8 @@ interface Entry {
   readonly status: CountedStatus | undefined;
   readonly leaderStoreId: number;
   readonly isWithoutLeader: boolean;
-  readonly isUnderReplicated: boolean;
+  /** If it lacks a healthy voter: a name for all shards whose repair has the same outlook. */
+  readonly lackingIn: string | null;
   readonly isExposed: boolean;
   readonly isLowered: boolean;
   readonly missingCopies: number;
@@ -93,6 +95,7 @@ interface Entry {
 interface StoreFacts {
   readonly record: StoreRecord;
   readonly isConnected: boolean;
+  readonly isReachable: boolean;
   readonly machine: string | null;
 }
 
@@ -108,6 +111,7 @@ export class ShardCensus {
   readonly #unhealthy: UnhealthyShards = { withoutLeader: 0, underReplicated: 0 };
   /** A shard keeps its position, so that health names the same one each time. */
   readonly #underReplicated = new Set<number>();
+  readonly #layouts = new Map<string, Set<number>>();
   readonly #machines = new Map<string, number>();
   readonly #stores = new Map<number, StoreFacts>();
   readonly #keyspaces = new Map<number, KeyspaceTotals>();
@@ -137,6 +141,11 @@ export class ShardCensus {
   /** The shard that has lacked a healthy voter for the longest time. */
   get firstUnderReplicated(): number | undefined {
     return this.#underReplicated.values().next().value;
+  }
+
+  /** The shards that lack a healthy voter, in groups with the same rules, stores and quarantines. */
+  get underReplicatedLayouts(): MapIterator<ReadonlySet<number>> {
+    return this.#layouts.values();
   }
 
   /** The number of shards whose leader has reported to this view. */
@@ -172,7 +181,7 @@ export class ShardCensus {
     const entry = this.#examine(shard);
     this.#entries.set(shardId, entry);
     this.#add(shardId, entry, 1);
-    mark(this.#underReplicated, shardId, entry.isUnderReplicated ? 1 : -1);
+    mark(this.#underReplicated, shardId, entry.lackingIn === null ? -1 : 1);
   }
 
   /** Counts all shards of a keyspace again, in slices. */
@@ -205,10 +214,11 @@ export class ShardCensus {
     for (const record of stores.all()) {
       const { storeId } = record;
       const before = this.#stores.get(storeId);
-      const isConnected = view.isConnected(storeId);
-      if (before?.record === record && before.isConnected === isConnected) continue;
+      const [isConnected, isReachable] = [view.isConnected(storeId), view.isReachable(storeId)];
+      if (before?.record === record && before.isConnected === isConnected && before.isReachable === isReachable)
+        continue;
       hasNewRecords ||= before?.record !== record;
-      this.#stores.set(storeId, { record, isConnected, machine: findSharedMachine(record) });
+      this.#stores.set(storeId, { record, isConnected, isReachable, machine: findSharedMachine(record) });
       changed.push(storeId);
     }
     for (const storeId of this.#stores.size > stores.size ? this.#stores.keys() : []) {
@@ -319,8 +329,8 @@ export class ShardCensus {
       totals,
       status,
       leaderStoreId,
-      isWithoutLeader: this.#stores.get(leaderStoreId)?.isConnected !== true,
-      isUnderReplicated: healthy < required,
+      isWithoutLeader: this.#stores.get(leaderStoreId)?.isReachable !== true,
+      lackingIn: healthy < required ? this.#nameLayout(shard, policy) : null,
       isExposed: spreadLabel !== null && dependsOnOneZone(voters, spreadLabel),
       missingCopies: countMissingCopies(view.state, shard, policy),
       isLowered: rules.voters < policy.policyVoters,
@@ -328,6 +338,13 @@ export class ShardCensus {
       machines: findDependentMachines(shard, this.#machineOf),
       range: hasRanges ? { rangeId: toRangeId(range), rules, replicas: shard.replicas } : null,
     };
+  }
+
+  #nameLayout({ shardId, keyspaceId, replicas }: ShardRecord, { range, override }: ShardPolicy): string {
+    const places = replicas.map(
+      ({ storeId, role, replicaId }) => `${storeId} ${role} ${this.#view.isQuarantined(replicaId)}`,
+    );
+    return `${keyspaceId} ${override === undefined ? toRangeId(range) : shardId} ${places.sort().join()}`;
   }
 
   readonly #machineOf = (storeId: number): string | null => this.#stores.get(storeId)?.machine ?? null;
@@ -346,7 +363,10 @@ export class ShardCensus {
     totals.changes++;
     if (entry.range !== null) totals.ranges[by === 1 ? 'add' : 'remove'](entry.range);
     if (entry.isWithoutLeader) this.#unhealthy.withoutLeader += by;
-    if (entry.isUnderReplicated) this.#unhealthy.underReplicated += by;
+    if (entry.lackingIn !== null) {
+      this.#unhealthy.underReplicated += by;
+      markIn(this.#layouts, entry.lackingIn, shardId, by);
+    }
     if (entry.isExposed) mark(totals.exposed, shardId, by);
     if (entry.isLowered) totals.lowered += by;
     totals.missingCopies += by * entry.missingCopies;

@@ -13,3 +13,11 @@ export function parseMilliseconds(text: string): number | null {
   const value = count === undefined ? parseDuration(text) : Number(count) * (unit === 's' ? 1_000 : 1);
   return Number.isSafeInteger(value) ? value : null;
 }
+
+/** Formats a duration in its two largest units, such as `45 s`, `3 min 20 s` or `2 h 5 min`. */
+export function formatDuration(ms: number): string {
+  const seconds = Math.ceil(ms / 1000);
+  if (seconds < 60) return `${seconds} s`;
+  const minutes = Math.floor(seconds / 60);
+  return minutes < 60 ? `${minutes} min ${seconds % 60} s` : `${Math.floor(minutes / 60)} h ${minutes % 60} min`;
+}

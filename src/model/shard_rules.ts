@@ -16,6 +16,19 @@ export function isJointShard(shard: Shard): boolean {
   return shard.replicas.some((r) => r.role !== ReplicaRole.VOTER && r.role !== ReplicaRole.LEARNER);
 }
 
+/** Whether the voters that count are a majority. In a joint configuration, both halves need one (Raft §6). */
+export function hasMajority({ replicas }: Pick<Shard, 'replicas'>, counts: (voter: Replica) => boolean): boolean {
+  const { VOTER, INCOMING_VOTER, OUTGOING_VOTER, DEMOTING_VOTER } = ReplicaRole;
+  const halves: readonly (readonly ReplicaRole[])[] = [
+    [VOTER, INCOMING_VOTER],
+    [VOTER, OUTGOING_VOTER, DEMOTING_VOTER],
+  ];
+  return halves.every((roles) => {
+    const voters = replicas.filter(({ role }) => roles.includes(role));
+    return voters.length === 0 || 2 * voters.filter(counts).length > voters.length;
+  });
+}
+
 /** Whether a replica is the only voter of its shard, so that nothing can replace it if it is damaged. */
 export function isOnlyCopy({ replicas }: Shard, replicaId: number): boolean {
   const voters = replicas.filter((r) => r.role !== ReplicaRole.LEARNER);

@@ -9,17 +9,54 @@ import { SingleCopy } from './support/single_copy.js';
 import { startWholeCluster } from './support/whole_cluster.js';
 
 t.test('a new cluster lists no upgrade, and health says when the repair of a stopped store starts', async (t) => {
-  const { cluster, clock } = await startWholeCluster(t, { stores: 3, placements: 1 }, { splitKeys: [] });
+  const { cluster, clock } = await startWholeCluster(t, { stores: 4, placements: 1 }, { splitKeys: [] });
   const admin = await clock.resolve(cluster.admin());
   await clock.resolve(admin.setSettings({ store_down_ms: 1_800_000 }));
   await clock.advance(10_000);
   t.equal((await clock.resolve(admin.clusterStatus())).clusterVersion?.active, supportedVersions.max);
   t.strictSame((await clock.resolve(admin.listEvents({ kind: 'upgrade' }))).events, []);
-  cluster.stores.find(({ storeId }) => storeId === 3)?.kill();
+  const stopped = must(cluster.shards()[0]?.replicas[0], 'a replica').storeId;
+  cluster.stores.find(({ storeId }) => storeId === stopped)?.kill();
   await clock.advance(70_000);
   const { findings, cures } = await clock.resolve(admin.clusterStatus());
-  t.match(findings.at(-1), /than required: the repair starts in 29 min, unless store 3 returns$/);
+  t.match(findings.at(-1), new RegExp(`than required: the repair starts in 29 min, unless store ${stopped} returns$`));
   t.equal(cures.at(-1), 'skerry store list');
+});
+
+t.test('health names the next step after a drain, unless a repair needs the store', async (t) => {
+  const { cluster, clock, admin } = await startWholeCluster(t, { stores: 4, placements: 1 });
+  const machine = (id: number) =>
+    must(
+      cluster.stores.find(({ storeId }) => storeId === id),
+      'a store',
+    );
+  const readAfter = async (ms: number): Promise<string[]> => {
+    await clock.advance(ms);
+    const { findings, cures, warnings } = await admin((client) => client.clusterStatus());
+    return [...findings.map((problem, at) => ({ problem, command: cures[at] })), ...warnings].map(
+      ({ problem, command }) => `${problem} | ${command}`,
+    );
+  };
+  await admin((client) => client.setSettings({ store_down_ms: 1_800_000 }).then(() => client.drainStore(4)));
+  t.ok((await readAfter(30_000)).includes('store 4 is drained: stop it, then remove it | skerry store remove 4'));
+  const { events } = await admin((client) => client.listEvents({ kind: 'store' }));
+  t.equal(events.filter(({ text }) => text === 'store 4 is drained').length, 1);
+
+  machine(2).kill();
+  const advice =
+    '2 shards have fewer healthy voters than required: no store can take the replicas from store 2: ' +
+    'cancel the drain of store 4, or add a store | skerry store drain 4 --cancel';
+  const waiting = await readAfter(70_000);
+  await admin((client) => client.setSettings({ store_down_ms: 30_000 }));
+  for (const lines of [waiting, await readAfter(10_000)]) {
+    t.ok(lines.includes(advice), lines.join('\n'));
+    t.match(lines[0], /has not reported for 1 min \d+ s/);
+    t.notMatch(lines.join('\n'), /repair starts|being replaced|is drained/);
+  }
+  await admin((client) => client.setSettings({ store_down_ms: 1_800_000 }));
+  machine(2).boot();
+  machine(4).kill();
+  t.ok((await readAfter(30_000)).includes('store 4 is drained: remove it | skerry store remove 4'));
 });
 
 t.test('health promises no repair for a stopped store that has only learners', async (t) => {

@@ -18,7 +18,7 @@ interface Fault {
 
 /** Effects of many faults, which name no cause. */
 const effects = [
-  /^\d+ shards? ha(s|ve) (no reachable leader|fewer healthy voters than required(: the repair starts in .*)?)$/,
+  /^\d+ shards? ha(s|ve) (no reachable leader|fewer healthy voters than required(: no store can take .*)?)$/,
   /^shard \d+: .*; the shard has no reachable leader(, and has lost its majority, because the voters? on .*)?$/,
 ];
 const keys = ['a', 'h', 'p', 'x'];

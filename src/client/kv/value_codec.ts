@@ -256,11 +256,11 @@ export class ValueCodec {
       const message = `the codec cannot read a value with the tag ${tag}: ${String(cause)}`;
       throw new SkerryError('UNREADABLE', message, { cause, details });
     }
-    return this.parse(decoded, tag);
+    return this.parse({ decoded, tag });
   }
 
   /** Returns what a read makes of a decoded value. @throws SkerryError UNREADABLE */
-  parse(decoded: unknown, _tag: number): unknown {
+  parse({ decoded }: { readonly decoded: unknown; readonly tag: number }): unknown {
     return this.#check(decoded, 'UNREADABLE');
   }
 

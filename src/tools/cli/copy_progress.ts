@@ -1,9 +1,10 @@
 import type { CopyInfo } from '../../client/index.js';
+import { formatDuration } from '../../base/duration_text.js';
 import { formatSize } from '../../base/format_size.js';
 import { plural } from '../../base/plural.js';
 import { toCopyView } from '../../model/copy_view.js';
 import type { CopyView } from '../../model/dashboard_responses.js';
-import { clearLiveLine, drawLiveLine, formatBar, formatDuration } from './output.js';
+import { clearLiveLine, drawLiveLine, formatBar } from './output.js';
 
 /** The progress of copies as the CLI prints it in JSON. */
 export function copyView(progress: CopyInfo | undefined): CopyView | null {

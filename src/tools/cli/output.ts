@@ -1,3 +1,4 @@
+import { formatDuration } from '../../base/duration_text.js';
 import { escapeUnprintable } from '../../model/text_form/literals.js';
 
 /**
@@ -127,14 +128,6 @@ export function tableLines<Row>(rows: readonly Row[], columns: readonly Column<R
 /** Formats events per second. A decimal keeps a low rate from looking like none. */
 export function formatRate(perSecond: number): string {
   return perSecond >= 0.05 && perSecond < 9.95 ? perSecond.toFixed(1) : perSecond.toFixed(0);
-}
-
-/** Formats a duration in its two largest units, such as `45 s`, `3 min 20 s` or `2 h 5 min`. */
-export function formatDuration(ms: number): string {
-  const seconds = Math.ceil(ms / 1000);
-  if (seconds < 60) return `${seconds} s`;
-  const minutes = Math.floor(seconds / 60);
-  return minutes < 60 ? `${minutes} min ${seconds % 60} s` : `${Math.floor(minutes / 60)} h ${minutes % 60} min`;
 }
 
 const redrawMs = 100;

@@ -92,7 +92,7 @@ function balanceText({ replicas, leaders, remainingMs, obstacles: [obstacle] }: 
 function drainText({ state, leaders, replicas, remainingMs }: Drain): string {
   const isDrained = state === 'draining';
   const left = isDrained ? replicas : leaders;
-  if (left === 0) return isDrained ? 'is drained and can be stopped.' : 'is in maintenance and leads no shards.';
+  if (left === 0) return 'is in maintenance and leads no shards.';
   const leaves = isDrained ? plural(left, 'replica') : plural(left, 'leader');
   const takes = remainingMs === null ? '' : `, about ${duration(remainingMs)}`;
   return `${isDrained ? 'is being drained' : 'is in maintenance'}: ${leaves} left${takes}.`;

@@ -142,7 +142,7 @@ await world.test(
 
 await world.test(t, 'a schema that does not accept its own output cannot write an indexed field', async (t, kv) => {
   for (const cents of [z.number().transform((units) => units * 100), z.string().transform(Number)]) {
-    const prices = await open(kv, 'twice', z.object({ id: z.number(), cents }) as unknown as Schema<Item>);
+    const prices = await open(kv, 'twice', z.object({ id: z.number(), cents }));
     await assertRejects(t, prices.set({ id: 1, cents: cents.safeParse(1).success ? 1 : '1' }), changed);
     t.equal(await prices.count(), 0);
   }
@@ -215,7 +215,7 @@ await world.test(t, 'a value is refused if its text has another order', async (t
     );
   }
   const schema = z.object({ id: z.number(), at: z.string().transform((text) => Temporal.Instant.from(text)) });
-  const typed = await kv.collection('times', { schema: schema as unknown as Schema<Item>, key: 'id', indexes: byTime });
+  const typed = await kv.collection<Item>('times', { schema: schema as unknown as Schema<Item>, key: 'id', indexes: byTime });
   await assertRejects(t, typed.set({ id: 1, at: '2027-02-01T10:00:00Z' }), refusal);
   const times = [1_000, 123, 120, 0].map((milliseconds) => date.toPlainDateTime().add({ milliseconds }));
   for (const [id, at] of times.entries()) await events.set({ id, at, other: instant });

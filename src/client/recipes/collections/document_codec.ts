@@ -56,8 +56,8 @@ export class DocumentCodec extends ValueCodec {
   }
 
   /** @throws SkerryError FAILED_PRECONDITION if the schema changes an indexed value */
-  override parse(decoded: unknown, tag: number): unknown {
-    const read = super.parse(decoded, tag);
+  override parse({ decoded, tag }: Parameters<ValueCodec['parse']>[0]): unknown {
+    const read = super.parse({ decoded, tag });
     const [changed] = this.listChanges(decoded, read);
     if (changed !== undefined) throw this.#refuse(changed[0], readField(decoded, this.#rules.keyField));
     for (const [field, encoded] of this.storedDefaults) {

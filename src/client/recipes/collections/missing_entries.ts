@@ -4,7 +4,7 @@ import type { OperationOptions } from '../../core/arguments.js';
 import type { ClientMutation } from '../../core/mutations.js';
 import type { KeyEntry } from '../../core/raw_types.js';
 import type { RawTransaction } from '../../core/transactions/raw_transaction.js';
-import { hasErrorCode, nullOn } from '../../errors.js';
+import { hasErrorCode } from '../../errors.js';
 import { toExpiryOptions } from '../../kv/atomic.js';
 import type { Key } from '../../kv/key_codec.js';
 import { retryBatch } from './batches.js';
@@ -111,7 +111,8 @@ export function listSchemaChanges(
     return values.schema === null ? [] : values.listChanges(layout.decode(key, row), values.plain.decode(row));
   } catch (error) {
     // The document may be that of a newer schema, and its reader gets the error.
-    return nullOn('UNREADABLE')(error) ?? [];
+    if (!hasErrorCode(error, 'UNREADABLE')) throw error;
+    return [];
   }
 }
 

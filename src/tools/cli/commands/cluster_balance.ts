@@ -1,9 +1,10 @@
 import type { Command } from 'commander';
+import { formatDuration } from '../../../base/duration_text.js';
 import { formatSize } from '../../../base/format_size.js';
 import type { BalanceStatus } from '../../../client/index.js';
 import { adminCommand } from '../command_context.js';
 import { copyView, describeCopyView } from '../copy_progress.js';
-import { type Column, formatDuration, printLines, tableLines } from '../output.js';
+import { type Column, printLines, tableLines } from '../output.js';
 
 function balanceView({ balanced, replicas, leaders, bytes, remainingMs, progress, obstacles }: BalanceStatus) {
   return {

@@ -1,4 +1,5 @@
 import type { Command } from 'commander';
+import { formatDuration } from '../../../base/duration_text.js';
 import { plural } from '../../../base/plural.js';
 import type { Kv, Queue } from '../../../client/index.js';
 import { KeyCodec, type KeyPart } from '../../../client/kv/key_codec.js';
@@ -6,7 +7,7 @@ import { formatKey } from '../../../model/text_form/keys.js';
 import { ClientCommand, keyspaceOption, noun, wholeNumber, withKv } from '../command_context.js';
 import { CommandError, exitCodes } from '../command_errors.js';
 import { parseKeyArgument } from '../key_arguments.js';
-import { type Column, formatDuration, message, printJson, printRows, wantsJson } from '../output.js';
+import { type Column, message, printJson, printRows, wantsJson } from '../output.js';
 import { codecName, formatStoredValue } from '../value_codecs.js';
 
 interface SelectionFlags {

@@ -13,16 +13,16 @@ export function storeView({ replicaCount, leaderCount, ...store }: StoreInfo) {
   };
 }
 
+function describeState(store: StoreView): string {
+  const state = store.state === 'draining' && store.replicas === 0 ? 'drained' : store.state;
+  const slow = store.slowCause && `slow (${store.slowCause})`;
+  return [state, store.unreachable && 'unreachable', store.diskFull && 'disk full', slow].filter(Boolean).join(', ');
+}
+
 const leadingColumns: readonly Column<StoreView>[] = [
   { title: 'STORE', value: (s) => s.storeId },
   { title: 'ADDRESS', value: (s) => s.address },
-  {
-    title: 'STATE',
-    value: (s) =>
-      [s.state, s.unreachable && 'unreachable', s.diskFull && 'disk full', s.slowCause && `slow (${s.slowCause})`]
-        .filter(Boolean)
-        .join(', '),
-  },
+  { title: 'STATE', value: describeState },
   { title: 'LEADERS', value: (s) => s.leaders },
   { title: 'REPLICAS', value: (s) => s.replicas },
   { title: 'USED', value: (s) => formatSize(s.usedBytes) },
