@@ -1,3 +1,4 @@
+import { retainBytes } from '../../src/base/retain_bytes.js';
 import { adminRole, firstAdmin, hasExpired } from '../../src/access/authenticator.js';
 import { userNamePattern } from '../../src/model/identity.js';
 import { alreadyExists, failedPrecondition, keyspaceNotFound } from '../../src/model/wire_errors.js';
@@ -137,7 +138,7 @@ export class AccessTable {
     if (known !== undefined && known.user !== user) throw new TypedFailure(alreadyExists('this token'));
     if (known !== undefined) return { rules, value: known.tokenId };
     const tokenId = rules.lastTokenId + 1;
-    const token = { tokenId, user, hash: Buffer.from(hash), expiresAtMs, createdAtMs: nowMs };
+    const token = { tokenId, user, hash: retainBytes(hash), expiresAtMs, createdAtMs: nowMs };
     // Expired tokens are purged whenever a token is added.
     const tokens = rules.tokens.filter((one) => !hasExpired(one, nowMs));
     return { rules: { ...rules, tokens: [...tokens, token], lastTokenId: tokenId }, value: tokenId };

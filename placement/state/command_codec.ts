@@ -1,4 +1,5 @@
 import { assert, must } from '../../src/base/assert.js';
+import { retainBytes } from '../../src/base/retain_bytes.js';
 import { AccessChange } from '../../src/gen/skerry/v1/access.js';
 import { ReplicaRole, Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { PlacementCommand, ShardPlan } from './commands.js';
@@ -84,8 +85,8 @@ function planToShard(plan: ShardPlan): Shard {
 
 function shardToPlan(shard: Shard): ShardPlan {
   return {
-    startKey: Buffer.from(shard.startKey),
-    endKey: Buffer.from(shard.endKey),
+    startKey: retainBytes(shard.startKey),
+    endKey: retainBytes(shard.endKey),
     storeIds: shard.replicas.map((r) => r.storeId),
   };
 }

@@ -1,3 +1,4 @@
+import { retainBytes } from '../../src/base/retain_bytes.js';
 import { type ClusterVersion, initialClusterVersion } from '../../src/model/cluster_version.js';
 import type { BoundMarks, Epoch, KeyspaceLimits, Label, Partitioning, Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { PlacementRules } from '../planning/rules/placement_rules.js';
@@ -250,8 +251,8 @@ export function toShardRecord(shard: Shard): ShardRecord | null {
     shardId: shard.shardId,
     keyspaceId: shard.keyspaceId,
     partitioning: shard.partitioning,
-    startKey: Buffer.from(shard.startKey),
-    endKey: Buffer.from(shard.endKey),
+    startKey: retainBytes(shard.startKey),
+    endKey: retainBytes(shard.endKey),
     epoch: { confVer: shard.epoch.confVer, version: shard.epoch.version },
     replicas: shard.replicas.map((r) => ({ replicaId: r.replicaId, storeId: r.storeId, role: r.role })),
     // This field contains only numbers, so it shares no memory with the frame.

@@ -1,3 +1,4 @@
+import { retainBytes } from '../../src/base/retain_bytes.js';
 import { findLongestPhase, noPhases, sumPhasesUs } from '../../src/model/request_phases.js';
 import type { SlowRequest } from '../../src/gen/skerry/v1/activity.js';
 import { ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
@@ -38,7 +39,7 @@ export class SlowRequests {
       log.lastSequence = request.sequence;
       const keyspace = this.#view.state.keyspaces.get(request.keyspaceId)?.name ?? '';
       // The key is copied, because it is a view of the whole frame.
-      const key = Buffer.from(request.key);
+      const key = retainBytes(request.key);
       log.requests.push({ ...request, storeId, keyspace, key, cause: this.#explain(storeId, request) });
     }
     log.requests = log.requests.slice(-slowRequestsPerStoreMax);

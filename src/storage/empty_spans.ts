@@ -2,6 +2,7 @@ import { BoundedMap } from '../base/bounded_map.js';
 import { must } from '../base/assert.js';
 import { firstIndex } from '../base/first_index.js';
 import { Prng } from '../base/prng.js';
+import { retainBytes } from '../base/retain_bytes.js';
 import { emptySpansMax, scanCheckpointsMax, scanCheckpointStride, slowStepMs, slowStepsMax } from './limits.js';
 import { firstKey, afterAllKeys, type RowRange } from './keys.js';
 import { keyAfter } from '../model/encoded_key.js';
@@ -78,10 +79,10 @@ export class EmptySpans {
       return;
     }
     const benefit = span.benefit >> 1;
-    const copied = Buffer.from(key);
+    const copied = retainBytes(key);
     const parts = [
       { start: span.start, end: copied, benefit },
-      { start: keyAfter(copied), end: span.end, benefit },
+      { start: retainBytes(keyAfter(key)), end: span.end, benefit },
     ];
     this.#spans.splice(at, 1, ...parts.filter((part) => this.#isWorthKeeping(part)));
     this.#bound();
@@ -94,8 +95,8 @@ export class EmptySpans {
       Buffer.compare(span.end, start) <= 0 || Buffer.compare(end, span.start) <= 0
         ? [span]
         : [
-            { ...span, end: start },
-            { ...span, start: end },
+            { ...span, end: retainBytes(start) },
+            { ...span, start: retainBytes(end) },
           ].filter((part) => this.#isWorthKeeping(part)),
     );
     this.#bound();
@@ -121,7 +122,7 @@ export class EmptySpans {
     this.#untilCheckpoint = this.#prng.int(1, 2 * scanCheckpointStride - 1);
     const at = countUpTo(this.#checkpoints, key, identity);
     if (this.#checkpoints[at - 1]?.equals(key) === true) return;
-    this.#checkpoints.splice(at, 0, Buffer.from(key));
+    this.#checkpoints.splice(at, 0, retainBytes(key));
     if (this.#checkpoints.length > scanCheckpointsMax)
       this.#checkpoints = this.#checkpoints.filter((_, i) => i % 2 === 0);
   }
@@ -180,8 +181,8 @@ export class EmptySpans {
     const low = touched[0]?.start ?? start;
     const high = touched.at(-1)?.end ?? end;
     this.#spans.splice(first, touched.length, {
-      start: Buffer.compare(low, start) < 0 ? low : Buffer.from(start),
-      end: Buffer.compare(high, end) > 0 ? high : Buffer.from(end),
+      start: Buffer.compare(low, start) < 0 ? low : retainBytes(start),
+      end: Buffer.compare(high, end) > 0 ? high : retainBytes(end),
       benefit,
     });
     this.#bound();

@@ -1,6 +1,7 @@
 import { assert, must } from '../base/assert.js';
 import { firstIndex } from '../base/first_index.js';
 import { Prng } from '../base/prng.js';
+import { retainBytes } from '../base/retain_bytes.js';
 import type { RangeSize } from './engine.js';
 import {
   blobBytesMinLowest,
@@ -411,7 +412,7 @@ export class SizeMap {
     const bucket = must(this.#buckets[at], 'a bucket');
     if (bucket.start.equals(key)) return at;
     const accuracy = worseOf(bucket.accuracy, 'guessed');
-    const right = emptyBucket(Buffer.from(key), accuracy);
+    const right = emptyBucket(retainBytes(key), accuracy);
     for (const field of totals) {
       right[field] = bucket[field] / 2;
       bucket[field] /= 2;

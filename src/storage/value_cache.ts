@@ -1,4 +1,5 @@
 import { assert, must } from '../base/assert.js';
+import { retainBytes } from '../base/retain_bytes.js';
 import { inRange } from '../model/encoded_key.js';
 import type { RowRange } from './keys.js';
 import {
@@ -155,7 +156,7 @@ export class ValueCache {
   /** Invalidates all keys in [start, end). An empty `end` means unbounded. */
   dropRange(start: Buffer, end: Buffer): void {
     this.#lastRangeSequence = ++this.stamp;
-    this.#ranges.push({ start: Buffer.from(start), end: Buffer.from(end), epoch: ++this.#epoch });
+    this.#ranges.push({ start: retainBytes(start), end: retainBytes(end), epoch: ++this.#epoch });
     if (this.#ranges.length > cachedRangesMax) this.#oldestEpoch = must(this.#ranges.shift(), 'a range').epoch;
   }
 

@@ -1,3 +1,4 @@
+import { retainBytes } from '../../src/base/retain_bytes.js';
 import { getMarks, markMerge, mergeVersion, provesAbort } from '../../src/model/shard_lifecycle.js';
 import { isLeftNeighbour, type MergePrecondition, unmetMergePrecondition } from '../../src/model/shard_rules.js';
 import type { CommitMergeCommand, PrepareMergeCommand } from '../../src/gen/skerry/v1/kv.js';
@@ -118,8 +119,8 @@ export function commitMerge(
   const merged = [...mergedShards(source), ...mergedShards(target), { shardId: source.shardId, version }];
   const shard: Shard = {
     ...target,
-    startKey: Buffer.from(left.startKey),
-    endKey: Buffer.from(right.endKey),
+    startKey: retainBytes(left.startKey),
+    endKey: retainBytes(right.endKey),
     epoch: { confVer: getEpoch(target).confVer, version },
     merge: {
       into: undefined,

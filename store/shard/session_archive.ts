@@ -1,6 +1,7 @@
 import { createHash } from 'node:crypto';
 import { findIdSeries, findSessionOwner } from '../../src/access/session_owner.js';
 import { writeU64 } from '../../src/base/uint64.js';
+import { retainBytes } from '../../src/base/retain_bytes.js';
 import type { OwnerBytes, SessionStride } from '../../src/gen/skerry/v1/kv.js';
 import { SessionArchive as ArchiveSummary, SessionRecord } from '../../src/gen/skerry/v1/kv.js';
 import {
@@ -62,9 +63,9 @@ export class SessionArchive {
   constructor(rowId: number, lastIndex: number, summary: ArchiveSummary) {
     this.rowId = rowId;
     this.lastIndex = lastIndex;
-    this.location = copyBytes(summary.location);
+    this.location = retainBytes(summary.location);
     const { startKey, endKey, digest } = summary;
-    const bytes = { startKey: copyBytes(startKey), endKey: copyBytes(endKey), digest: copyBytes(digest) };
+    const bytes = { startKey: retainBytes(startKey), endKey: retainBytes(endKey), digest: retainBytes(digest) };
     this.summary = { ...summary, ...bytes, location: this.location };
     this.#highestIds = new Map(summary.highestIds.map((id) => [findIdSeries(id), id]));
   }
@@ -211,11 +212,4 @@ function toCopy(record: SessionRecord): SessionRecord {
   const expiredBefore = record.expiredBefore === true || record.droppedBefore || undefined;
   const unused = { droppedIndex: undefined, droppedBound: undefined, idleRank: undefined };
   return { ...record, ...unused, lastIndex: 0, droppedBefore: false, expiredBefore };
-}
-
-/** Unlike Buffer.from(), it keeps no shared pool in memory for minutes. */
-function copyBytes(bytes: Uint8Array): Buffer {
-  const copy = Buffer.alloc(bytes.length);
-  copy.set(bytes);
-  return copy;
 }

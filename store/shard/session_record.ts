@@ -1,6 +1,7 @@
 import { must } from '../../src/base/assert.js';
 import { countLeading } from '../../src/base/first_index.js';
 import { appendCompact } from '../../src/base/short_list.js';
+import { retainBytes } from '../../src/base/retain_bytes.js';
 import { type EvictionBound, type Finding as StoredFinding, SessionRecord } from '../../src/gen/skerry/v1/kv.js';
 import type { MutationResult } from '../../src/net/wire/kv_codec.js';
 import { sessionResultsMax } from '../limits.js';
@@ -60,7 +61,7 @@ export function toActiveSession(record: SessionRecord): ActiveSession {
     keyWatermarks:
       keyWatermarks.length === 0
         ? emptyRecord.keyWatermarks
-        : keyWatermarks.map((one) => ({ ...one, startKey: Buffer.from(one.startKey) })),
+        : keyWatermarks.map((one) => ({ ...one, startKey: retainBytes(one.startKey) })),
   };
 }
 
@@ -97,14 +98,14 @@ export function toSessionRecord(session: ActiveSession): SessionRecord {
 /** Copies, because a counter may be a view of its log entry or row and would keep that in memory. */
 function copyResults(findings: readonly StoredFinding[]): MutationResult[] {
   return findings.map(({ found, counter, expiresAtMs }) => {
-    const copy = { found, counter: Buffer.from(counter) };
+    const copy = { found, counter: retainBytes(counter) };
     return expiresAtMs === undefined ? copy : { ...copy, expiresAtMs };
   });
 }
 
 /** Copies the keys, because they may be views of a row. */
 export function copyBound(bound: EvictionBound | undefined): EvictionBound | undefined {
-  return bound && { watermarks: bound.watermarks.map((one) => ({ ...one, startKey: Buffer.from(one.startKey) })) };
+  return bound && { watermarks: bound.watermarks.map((one) => ({ ...one, startKey: retainBytes(one.startKey) })) };
 }
 
 /** Sorts the least recently used session first. */

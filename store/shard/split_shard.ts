@@ -1,3 +1,4 @@
+import { retainBytes } from '../../src/base/retain_bytes.js';
 import { inRange, partitioningHash, tokenBytes } from '../../src/model/encoded_key.js';
 import { markSplit } from '../../src/model/shard_lifecycle.js';
 import { isJointShard } from '../../src/model/shard_rules.js';
@@ -21,7 +22,7 @@ export function splitShard(shard: Shard, command: SplitCommand): Extract<WriteOu
   if (isJointShard(shard)) return { kind: 'refused', reason: 'joint' };
   if (shard.merge?.into !== undefined) return { kind: 'refused', reason: 'merging' };
   // Copy the key, because it is a view that would keep the whole log entry in memory.
-  const splitKey = Buffer.from(command.splitKey);
+  const splitKey = retainBytes(command.splitKey);
   if (!isInside(shard, splitKey)) return { kind: 'refused', reason: 'splitKey' };
   const named = command.newShard;
   const { confVer, version } = getEpoch(shard);

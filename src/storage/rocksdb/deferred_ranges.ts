@@ -1,5 +1,6 @@
 import { must } from '../../base/assert.js';
 import { firstIndex } from '../../base/first_index.js';
+import { retainBytes } from '../../base/retain_bytes.js';
 import type { Row } from '../engine.js';
 import type { RowRange } from '../keys.js';
 import { keyAfter } from '../../model/encoded_key.js';
@@ -74,7 +75,7 @@ export class DeferredRanges {
     const ranges = this.#ranges;
     const from = firstEndingAfter(ranges, start);
     const to = firstIndex(ranges.length, (i) => !isBefore(rangeAt(ranges, i).start, end));
-    const merged: { start: Buffer; end: Buffer } = { start: Buffer.from(start), end: Buffer.from(end) };
+    const merged: { start: Buffer; end: Buffer } = { start: retainBytes(start), end: retainBytes(end) };
     for (const other of ranges.slice(from, to)) {
       if (isBefore(other.start, merged.start)) merged.start = other.start;
       if (isBefore(merged.end, other.end)) merged.end = other.end;
@@ -115,7 +116,7 @@ export class DeferredRanges {
     for (const key of keys) {
       if (!isBefore(key, cleared)) cleared = clearFrom(cleared);
       if (isBefore(key, cleared)) continue;
-      kept.push({ start: cleared, end: Buffer.from(key) });
+      kept.push({ start: cleared, end: retainBytes(key) });
       cleared = clearFrom(key);
     }
     this.#replace(at, at + 1, [...kept, { start: end, end: range.end }], deletes);

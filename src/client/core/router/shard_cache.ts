@@ -1,5 +1,6 @@
 import { assert } from '../../../base/assert.js';
 import { appendTo } from '../../../base/maps.js';
+import { retainBytes } from '../../../base/retain_bytes.js';
 import { isBelow, rangesOverlap } from '../../../model/encoded_key.js';
 import { ReplicaRole, type Shard, type ShardRoute } from '../../../gen/skerry/v1/meta.js';
 import { routeDisputeMs } from '../../limits.js';
@@ -324,8 +325,8 @@ function toCachedShard(
   return {
     shardId: shard.shardId,
     // The keys are copied, because a view would keep the whole frame in memory while the route is cached.
-    startKey: Buffer.from(shard.startKey),
-    endKey: Buffer.from(shard.endKey),
+    startKey: retainBytes(shard.startKey),
+    endKey: retainBytes(shard.endKey),
     confVer: shard.epoch?.confVer ?? 0,
     version: shard.epoch?.version ?? 0,
     replicas,

@@ -1,5 +1,6 @@
 import { createHash } from 'node:crypto';
 import { retryHoldMsMax } from '../../../base/limits.js';
+import { retainBytes } from '../../../base/retain_bytes.js';
 import {
   listAbsences,
   type OpenTransaction,
@@ -67,7 +68,7 @@ async function watch(session: RedisSession, keys: Request): Promise<Reply> {
     for (const key of keys) {
       const name = watchName(key);
       if (!session.watched.has(name)) {
-        session.watched.set(name, { database, key: Buffer.from(key), revision: await keyAccess.revision(key) });
+        session.watched.set(name, { database, key: retainBytes(key), revision: await keyAccess.revision(key) });
       }
     }
     return ok;

@@ -3,6 +3,7 @@ import { ServerInterceptingCall, type ServerInterceptor } from '@grpc/grpc-js';
 import { Fifo } from '../../../base/fifo.js';
 import type { MemoryAccount } from '../../../base/memory_account.js';
 import { realTimers } from '../../../base/real_time.js';
+import { retainBytes } from '../../../base/retain_bytes.js';
 import { streamRequestLimits as limits } from '../limits.js';
 import { DeferredRequest, UndecodableRequest } from './deferred_request.js';
 import { findStream } from './http2_sessions.js';
@@ -199,7 +200,5 @@ class HeldRequests implements RequestHolder {
 function detach(chunk: Buffer): Buffer {
   if (2 * chunk.length >= chunk.buffer.byteLength || chunk.buffer.byteLength <= limits.bufferOverheadBytes)
     return chunk;
-  const copy = Buffer.allocUnsafeSlow(chunk.length);
-  chunk.copy(copy);
-  return copy;
+  return retainBytes(chunk);
 }
