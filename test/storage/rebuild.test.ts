@@ -44,7 +44,7 @@ t.test('the record of lost rows, and its name, are synced before the new databas
 t.test('a rebuild keeps the rows between corrupt places', async (t) => {
   const path = join(testDirectory(t, { engine: {} }), 'engine');
   const { binding } = await loadTestedBinding();
-  const open = (at: string) => binding.open({ path: at, compression: false });
+  const open = (at: string, isReadOnly?: boolean) => binding.open({ path: at, isReadOnly });
   const keys = Array.from({ length: 3_000 }, (_, i) => dataKey(1 + (i % 2), Buffer.from(`key${i}`)));
   let db = await open(path);
   const batch = db.newBatch();
@@ -88,7 +88,7 @@ t.test('a rebuild keeps the rows between corrupt places', async (t) => {
 
 t.test('a gap among deleted rows covers only the kinds of rows in the corrupt block', async (t) => {
   const { binding } = await loadTestedBinding();
-  const open = (path: string) => binding.open({ path, compression: false });
+  const open = (path: string, isReadOnly?: boolean) => binding.open({ path, isReadOnly });
   const deleted = Array.from({ length: 100 }, (_, i) => Buffer.from(`e${100 + i}`));
   const others = [Buffer.from('d1'), Buffer.from('m1')];
   for (const [victim, kinds] of Object.entries({ e150: 'e', d1: 'de', m1: 'em' })) {
@@ -121,4 +121,32 @@ t.test('a gap among deleted rows covers only the kinds of rows in the corrupt bl
     const hasLost = (kind: string): boolean => isLost({ start: Buffer.from(kind), end: Buffer.from(`${kind}~`) }, lost);
     t.equal(['d', 'e', 'm'].filter(hasLost).join(''), kinds);
   }
+});
+
+t.test('a rebuild ends although a compaction of the corrupt file is due', async (t) => {
+  const directory = testDirectory(t, { engine: {} });
+  const [path, crashed] = [join(directory, 'engine'), join(directory, 'crashed')];
+  const { binding } = await loadTestedBinding();
+  const open = (at: string, isReadOnly?: boolean) => binding.open({ path: at, isReadOnly });
+  const keys = Array.from({ length: 30_000 }, (_, i) => dataKey(1, Buffer.from(`key${100_000 + i}`)));
+  const ends = [must(keys[0], 'a key'), must(keys.at(-1), 'a key')];
+  // Three files in level 0, and a fourth from the log at the next start, are due for a compaction.
+  for (const [round, written] of [keys, ends, ends, ends].entries()) {
+    const db = await open(path);
+    const batch = db.newBatch();
+    for (const key of written) batch.put(key, Buffer.alloc(500, key));
+    batch.write(true);
+    if (round === 3) fs.cpSync(path, crashed, { recursive: true });
+    await db.close();
+  }
+  const table = must(fs.globSync(`${crashed}/*.sst`).sort()[0], 'a table file');
+  const content = fs.readFileSync(table);
+  content.write('corruption', content.length >> 4);
+  fs.writeFileSync(table, content);
+  markCorrupt(crashed);
+  await rebuildIfCorrupt(crashed, open);
+  const db = await open(crashed);
+  const missing = db.getMany(keys).filter((value) => value === undefined).length;
+  await db.close();
+  t.ok(missing > 0 && missing < 100, `${missing} rows are lost`);
 });

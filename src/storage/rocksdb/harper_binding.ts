@@ -68,6 +68,8 @@ export function harperBinding(harper: HarperModule): RocksdbBinding {
 const multiGetKeyBytesMax = 4_096;
 /** The deleted keys between two written ones that a write removes itself: tens of microseconds each time. */
 const gapKeys = 32;
+/** Compactions copy smaller values with their keys. The estimates of disk space assume this size. */
+const blobBytesMin = 2_048;
 const infoLogLevelWarn = 2;
 const lowestKey = Buffer.from([0]);
 const noBytes = Buffer.alloc(0);
@@ -106,6 +108,8 @@ function connect(harper: HarperModule, settings: StorageSettings): HarperDatabas
     encoding: 'binary',
     keyEncoding: 'binary',
     compression: compression ? 'zstd' : 'none',
+    minBlobSize: blobBytesMin,
+    readOnly: settings.isReadOnly === true,
     // There is one writer. Its locks never wait, whereas optimistic commits search the write buffer.
     pessimistic: true,
     writeBufferSize: toCompactionOptions(settings).writeBufferBytes,
@@ -148,7 +152,7 @@ class Connection implements Database {
     this.#release = release;
     const limits = { sliceKeys: harperDeleteSliceKeys, gapKeys, rangesMax: harperDeferredRangesMax };
     this.#deferred = new DeferredRanges(this.#storedRows(database), limits);
-    this.#planStep();
+    if (settings.isReadOnly !== true) this.#planStep();
   }
 
   async close(): Promise<void> {

@@ -75,7 +75,7 @@ export function forgetLostRows(directory: string, kept: readonly RowRange[] = []
 /** Rebuilds the database if it is marked as corrupt. It must not be open. */
 export async function rebuildIfCorrupt(
   directory: string,
-  open: (path: string) => Promise<Database>,
+  open: (path: string, isReadOnly?: boolean) => Promise<Database>,
   getFreeBytes = freeBytes,
 ): Promise<void> {
   const [fresh, old] = [`${directory}.new`, `${directory}.old`];
@@ -84,7 +84,7 @@ export async function rebuildIfCorrupt(
   rmSync(old, { recursive: true, force: true });
   rmSync(fresh, { recursive: true, force: true });
   if (!existsSync(`${directory}/${markerName}`) || getFreeBytes(directory) < directoryBytes(directory)) return;
-  const from = await open(directory);
+  const from = await open(directory, true);
   const to = await open(fresh);
   const unreadable = copyReadableRows(from, to);
   for (const db of [from, to]) await db.close();

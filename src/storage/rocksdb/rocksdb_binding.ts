@@ -117,6 +117,8 @@ export interface StorageSettings {
   readonly accelerator?: boolean | undefined;
   /** With the accelerator, no compaction starts until its BlobStore resumes them. Default false. */
   readonly pausesCompactions?: boolean;
+  /** The caller will not write. `harper` then starts no compaction, whose failure would make close() fail. */
+  readonly isReadOnly?: boolean | undefined;
   /** Syncs and reads views on the storage thread, instead of in libuv's pool. Default false. */
   readonly avoidsPool?: boolean | undefined;
 }

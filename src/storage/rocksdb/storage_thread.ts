@@ -598,7 +598,7 @@ class Storage {
 async function open(): Promise<Storage> {
   const settings = workerData as ThreadSettings;
   const { name, binding } = await loadBinding(settings.binding === undefined ? bindingNames : [settings.binding]);
-  await rebuildIfCorrupt(settings.path, (path) => binding.open({ ...settings, path }));
+  await rebuildIfCorrupt(settings.path, (path, isReadOnly) => binding.open({ ...settings, path, isReadOnly }));
   mkdirSync(settings.path, { recursive: true });
   const isNew = !existsSync(`${settings.path}/CURRENT`);
   const db = await binding.open({ ...settings, pausesCompactions: !isNew });
