@@ -24,8 +24,8 @@ export function newestCopyFirst(a: Copy, b: Copy): number {
   );
 }
 
-/** Sorts all copies of a keyspace, the newest first. The result does not depend on their initial order. */
-export function sortCopies(copies: readonly Copy[]): Copy[] {
+/** Sorts all copies of a keyspace for a recovery or a salvage, the newest first, whatever their initial order. */
+export function sortCopies<T extends Copy>(copies: readonly T[]): T[] {
   const abandoned = findAbandonedHalves(copies);
   return copies.toSorted(
     (a, b) =>

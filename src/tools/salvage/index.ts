@@ -18,7 +18,6 @@
 import { mkdir, mkdtemp, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { ClusterState } from '../../../placement/state/cluster_state.js';
-import { getEpoch } from '../../../store/shard/descriptor.js';
 import { storeMigration } from '../../migration/shards/index.js';
 import { backupNames, newBackupName, type SavedKeyspace, writeManifest } from '../backup/manifest.js';
 import { type LocationOptions, openLocation } from '../backup/open_target.js';
@@ -30,7 +29,8 @@ import { oldDirectories } from '../../migration/format1/index.js';
 import { describeProblem } from '../../model/only_copy.js';
 import { findLatestCatalog, listKeyspaces } from './catalog.js';
 import { deriveIdentity } from './lost_identity.js';
-import { byProgress, type ReplayedReplica, replayShards } from './replay_shards.js';
+import { sortByPreference } from './range_plan.js';
+import { type ReplayedReplica, replayShards } from './replay_shards.js';
 import type { TransactionCounts } from './resolve_transactions.js';
 import { SalvageError } from './salvage_error.js';
 import { type SalvagedRange, saveKeyspace } from './save_keyspace.js';
@@ -146,7 +146,7 @@ class SalvageRun {
     const replayed = await this.#replay(placement?.state);
     const latest = await findLatestCatalog(placement, this.#stores, this.#warn);
     const remnants = await Promise.all(this.#stores.map((store) => loadRemnants(store, this.#warn)));
-    const replicas = sortByPreference([...replayed, ...remnants.flat()], latest);
+    const replicas = [...replayed, ...remnants.flat()];
     const shards = replicas.map(({ machine }) => machine.shard);
     const catalog = listKeyspaces(latest, shards, this.#warn);
     const keyspaces: SavedKeyspace[] = [];
@@ -154,7 +154,7 @@ class SalvageRun {
     const transactions = { committed: 0, rolledBack: 0, undetermined: 0 };
     for (const keyspace of catalog) {
       const own = replicas.filter(({ machine }) => machine.shard.keyspaceId === keyspace.keyspaceId);
-      const result = await saveKeyspace(target, keyspace, own, progress);
+      const result = await saveKeyspace(target, keyspace, sortByPreference(own, latest), progress);
       keyspaces.push(result.saved);
       ranges = ranges.concat(result.ranges);
       for (const outcome of ['committed', 'rolledBack', 'undetermined'] as const)
@@ -229,25 +229,4 @@ class SalvageRun {
       if (!hasFailed) return replicas;
     }
   }
-}
-
-/**
- * Prefers intact replicas, and among those the most advanced. A store that was removed from the cluster comes
- * last, because `skerry recover` may have replaced the history of its shards. For the same reason, no remnant of
- * the same version wins against a replica that has all acknowledged writes.
- */
-function sortByPreference(replicas: readonly ReplayedReplica[], placement: ClusterState | null): ReplayedReplica[] {
-  const isRemoved = ({ store }: ReplayedReplica): boolean => placement?.wasRemoved(store.source.id) === true;
-  const rank = (replica: ReplayedReplica): number =>
-    (replica.corruption === null ? 0 : 2) + (isRemoved(replica) ? 1 : 0);
-  const removed = 'its store was removed from the cluster';
-  return replicas
-    .map((replica) => (isRemoved(replica) && replica.isRemnant !== true ? { ...replica, lag: removed } : replica))
-    .sort(
-      (a, b) =>
-        rank(a) - rank(b) ||
-        getEpoch(b.machine.shard).version - getEpoch(a.machine.shard).version ||
-        Number(a.lag !== null) - Number(b.lag !== null) ||
-        byProgress(a, b),
-    );
 }

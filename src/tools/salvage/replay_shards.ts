@@ -12,8 +12,8 @@ export interface ReplayedReplica extends StoppedReplica {
   readonly isRemnant?: true;
 }
 
-/** Orders replicas with overlapping ranges, the most advanced first. Epochs order those of different shards. */
-export function byProgress({ machine: a }: StoppedReplica, { machine: b }: StoppedReplica): number {
+/** Orders the replicas of a shard by what they have applied, the most advanced first. */
+function byProgress({ machine: a }: StoppedReplica, { machine: b }: StoppedReplica): number {
   const [first, second] = [getEpoch(a.shard), getEpoch(b.shard)];
   const byEpoch = second.version - first.version || second.confVer - first.confVer;
   return byEpoch || b.applied.term - a.applied.term || b.applied.index - a.applied.index;
