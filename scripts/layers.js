@@ -42,7 +42,13 @@ const allowedImports = {
   'store/store_server.ts': [...server, 'store', ...frontends, 'src/frontends/shared'],
   placement: server,
   'placement/state': [...placementCore, 'placement/planning/rules/placement_rules.js', 'placement/scrub/verdict.js'],
-  'placement/planning': [...placementCore, 'placement/view', 'placement/operators', 'placement/paced_work.js'],
+  'placement/planning': [
+    ...placementCore,
+    'placement/view',
+    'placement/operators',
+    'placement/paced_work.js',
+    'placement/list_text.js',
+  ],
   'src/client': network,
   // Flow control sees requests through its own interface, and knows nothing of the router.
   'src/client/core/load': [

@@ -10,6 +10,7 @@ import {
 import type { PlacementCommand } from '../state/commands.js';
 import { deleteDrop, type DropRecord, listDrops, putDrop } from '../state/drop_records.js';
 import type { ClusterView } from '../view/cluster_view.js';
+import { shortenList } from '../list_text.js';
 
 interface DropConfirmationsOptions {
   readonly view: Pick<ClusterView, 'state' | 'nowMs' | 'isWarmedUp' | 'isConnected'>;
@@ -54,10 +55,9 @@ export class DropConfirmations {
   describeWait({ keyspaceId, name }: DropRecord['keyspace']): string {
     const storeIds = this.listUnconfirmed(keyspaceId);
     if (storeIds.length === 0) return `the drop of keyspace ${name} is not complete yet`;
-    const more = storeIds.length > storesNamedMax ? ` and ${storeIds.length - storesNamedMax} more` : '';
     return (
       `these stores have not confirmed the drop of keyspace ${name}, and may still serve it: ` +
-      `${storeIds.slice(0, storesNamedMax).join(', ')}${more}; start them, or drain and remove them if they are lost`
+      `${shortenList(storeIds, storesNamedMax)}; start them, or drain and remove them if they are lost`
     );
   }
 

@@ -7,7 +7,7 @@
  */
 import { plural } from '../../src/base/plural.js';
 import type { HealthWarning } from '../../src/gen/skerry/v1/admin.js';
-import { grownKeyspacesPerTickMax, listedIssuesMax, replicaCountDefault } from '../limits.js';
+import { grownKeyspacesPerTickMax, replicaCountDefault } from '../limits.js';
 import { distinctHosts } from '../planning/isolation.js';
 import { plainRules } from '../planning/rules/placement_rules.js';
 import type { ClusterState } from '../state/cluster_state.js';
@@ -15,6 +15,7 @@ import type { PlacementCommand } from '../state/commands.js';
 import { readGrowthPhase, setGrowthPhase } from '../state/growth_phase.js';
 import type { ClusterView } from '../view/cluster_view.js';
 import type { StoreLoad } from '../view/store_loads.js';
+import { shortenList } from '../list_text.js';
 
 /** Returns the command that marks a new cluster, or null if it is marked or has had a store. */
 export function planSingleStart(state: ClusterState): PlacementCommand | null {
@@ -59,8 +60,7 @@ export function findSingleCopyWarnings(state: ClusterState, countMembers: () => 
     .filter(({ replicaCount, isDropped }) => replicaCount === 1 && isDropped !== true)
     .map(({ name }) => name);
   if (names.length > 0) {
-    const listed = names.slice(0, listedIssuesMax).join(', ') + (names.length > listedIssuesMax ? ', ...' : '');
-    const risk = `${plural(names.length, 'keyspace has', 'keyspaces have')} a single copy (${listed})`;
+    const risk = `${plural(names.length, 'keyspace has', 'keyspaces have')} a single copy (${shortenList(names)})`;
     warnings.push(
       phase === 'single'
         ? { problem: `${risk}: run stores on three hosts`, command: 'skerry-store --config store.yaml' }

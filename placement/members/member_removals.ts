@@ -4,6 +4,7 @@ import { storesNamedMax } from '../limits.js';
 import type { PlacementCommand } from '../state/commands.js';
 import type { MemberRecord } from '../state/member_table.js';
 import { TypedFailure } from '../typed_failure.js';
+import { shortenList } from '../list_text.js';
 
 /**
  * Removes placement members on the leader. A member may be removed only when every store knows a remaining
@@ -55,11 +56,9 @@ export class MemberRemovals {
 }
 
 function storesNotNotified(memberId: number, storeIds: readonly number[]): TypedError {
-  const named = storeIds.slice(0, storesNamedMax).join(', ');
-  const more = storeIds.length > storesNamedMax ? ` and ${storeIds.length - storesNamedMax} more` : '';
   const message =
     `placement member ${memberId} cannot be removed until these ` +
-    `stores know the address of a remaining voter: ${named}${more}`;
+    `stores know the address of a remaining voter: ${shortenList(storeIds, storesNamedMax)}`;
   return failedPrecondition('STORES_NOT_TOLD', message, storeIds);
 }
 

@@ -1,5 +1,6 @@
 import { snakeCase } from '../../src/base/config/config_schema.js';
 import type { MoveLimits } from './planning_settings.js';
+import { shortenList } from '../list_text.js';
 
 /** The blocking reasons that have no parameters. */
 const plainTexts = {
@@ -186,9 +187,10 @@ function describeNeighbours(rejected: readonly NeighbourRejection[]): string {
 
 /** Describes the first few stores individually, and counts the rest. */
 export function describeRejections(rejected: readonly Rejection[]): string {
-  const named = rejected.slice(0, namedStoresMax).map((r) => `store ${r.storeId} ${rejectionTexts[r.kind]}`);
-  const rest = rejected.length - named.length;
-  return `${named.join(', ')}${rest > 0 ? `, and ${rest} more` : ''}`;
+  return shortenList(
+    rejected.map((r) => `store ${r.storeId} ${rejectionTexts[r.kind]}`),
+    namedStoresMax,
+  );
 }
 
 function formatScore(value: number): string {

@@ -3,7 +3,6 @@ import { plural } from '../../src/base/plural.js';
 import { ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
 import { replicaOn } from '../../src/model/shard_rules.js';
 import { failedPrecondition, type TypedError } from '../../src/model/wire_errors.js';
-import { listedIssuesMax } from '../limits.js';
 import { computePlanEffect, type OperatorPlan } from '../operators/operator.js';
 import { previewSteps } from '../operators/plans.js';
 import { findQuorumLoss } from '../operators/quorum_check.js';
@@ -22,6 +21,7 @@ import { listFutureParts } from './rules/shard_parts.js';
 import { namePolicy } from './rules/shard_policy.js';
 import { type NewReplica, ShardLayout } from './shard_layout.js';
 import { type ForecastCopy, SpaceMargin, sumPendingBytes } from './space_margin.js';
+import { nameStores } from '../list_text.js';
 
 /*
  * Forecasts the requested drains together with the running ones. It runs the planner's own checkers on each shard
@@ -87,12 +87,6 @@ export function* forecastDrains(context: PlanningContext, request: DrainRequest)
     }
   }
   return yield* forecast.summarize();
-}
-
-export function nameStores(storeIds: readonly number[]): string {
-  const named = storeIds.slice(0, listedIssuesMax).join(', ');
-  const rest = storeIds.length > listedIssuesMax ? ` and ${storeIds.length - listedIssuesMax} more` : '';
-  return `${storeIds.length === 1 ? 'store' : 'stores'} ${named}${rest}`;
 }
 
 class Forecast {

@@ -2,16 +2,14 @@ import { plural } from '../../src/base/plural.js';
 import type { HealthWarning } from '../../src/gen/skerry/v1/admin.js';
 import { listedIssuesMax } from '../limits.js';
 import type { ClusterView } from '../view/cluster_view.js';
+import { nameStores } from '../list_text.js';
 
 /** Names the links between running stores that fail. A store that most others cannot reach comes first. */
 export function findLinkIssues({ links, state }: ClusterView): HealthWarning[] {
   const issues = [...links.broken]
     .sort(([a, toA], [b, toB]) => toB.length - toA.length || a - b)
     .map(([storeId, broken]): HealthWarning => {
-      const sources = broken.map(({ fromStoreId }) => fromStoreId).sort((a, b) => a - b);
-      const named = sources.slice(0, listedIssuesMax).join(', ');
-      const rest = sources.length > listedIssuesMax ? ` and ${sources.length - listedIssuesMax} more` : '';
-      const from = `${sources.length === 1 ? 'store' : 'stores'} ${named}${rest}`;
+      const from = nameStores(broken.map(({ fromStoreId }) => fromStoreId));
       const reason = broken.find((link) => link.reason !== '')?.reason;
       const cause = reason === undefined ? '' : ` (${reason})`;
       const target = `store ${storeId} at ${state.stores.get(storeId)?.address ?? ''}`;

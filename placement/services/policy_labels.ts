@@ -13,6 +13,7 @@ import {
 import type { StoreRecord } from '../state/state_records.js';
 import { rejectPrecondition } from '../typed_failure.js';
 import { compileSlots, mayHold } from '../planning/rules/slots.js';
+import { shortenList } from '../list_text.js';
 
 /*
  * Checks a policy against the labels of the stores. A mistake in these rules would otherwise go unnoticed
@@ -82,6 +83,5 @@ function listKeys(stores: readonly StoreRecord[]): string {
 }
 
 function list(names: ReadonlySet<string>): string {
-  const rest = names.size - labelValuesListedMax;
-  return [...names].sort().slice(0, labelValuesListedMax).join(', ') + (rest > 0 ? `, and ${rest} more` : '');
+  return shortenList([...names].sort(), labelValuesListedMax);
 }

@@ -10,6 +10,7 @@ import type { PlanningContext } from '../planning/planning_context.js';
 import { ShardLayout } from '../planning/shard_layout.js';
 import type { ClusterView } from '../view/cluster_view.js';
 import { hasLiveMajority } from '../view/live_majority.js';
+import { nameStores } from '../list_text.js';
 
 /** A plan is made for each layout. Health claims nothing about the shards of further ones. */
 const plannedLayoutsMax = 64;
@@ -23,10 +24,6 @@ class Outlook {
     if (storeIds.length > 0) this.shards += shards;
     for (const storeId of storeIds) this.storeIds.add(storeId);
   }
-
-  nameStores(): string {
-    return `${this.storeIds.size === 1 ? 'store' : 'stores'} ${shortenList([...this.storeIds].sort((a, b) => a - b))}`;
-  }
 }
 
 /** What will become of the shards that lack a voter because of silent stores. */
@@ -37,10 +34,6 @@ export interface RepairOutlook {
   readonly stranded: Outlook;
   /** The drained stores that could take the stranded replicas if their drains were canceled. */
   readonly neededStoreIds: readonly number[];
-}
-
-export function shortenList(items: readonly (number | string)[]): string {
-  return items.slice(0, listedIssuesMax).join(', ') + (items.length > listedIssuesMax ? ', ...' : '');
 }
 
 function canReplace(layout: ShardLayout, from: number): boolean {
@@ -86,13 +79,13 @@ export function describeRepairs(view: ClusterView, outlook: RepairOutlook, count
   if (waiting.shards > 0) {
     const delayMs = Math.min(...waiting.storeIds.values().map((storeId) => view.msUntilDown(storeId)));
     const delay = delayMs < 120_000 ? formatDuration(delayMs) : `${Math.ceil(delayMs / 60_000)} min`;
-    const returns = `${waiting.nameStores()} ${waiting.storeIds.size === 1 ? 'returns' : 'return'}`;
+    const returns = `${nameStores(waiting.storeIds)} ${waiting.storeIds.size === 1 ? 'returns' : 'return'}`;
     parts.push(`the repair${ofPart(waiting)} starts in ${delay}, unless ${returns}`);
   }
   const [needed] = neededStoreIds;
   if (stranded.shards > 0) {
     const remedy = needed === undefined ? 'add a store' : `cancel the drain of store ${needed}, or add a store`;
-    parts.push(`no store can take the replicas${ofPart(stranded)} from ${stranded.nameStores()}: ${remedy}`);
+    parts.push(`no store can take the replicas${ofPart(stranded)} from ${nameStores(stranded.storeIds)}: ${remedy}`);
   }
   if (parts.length === 0) return null;
   const command = needed === undefined ? 'skerry store list' : `skerry store drain ${needed} --cancel`;

@@ -120,7 +120,8 @@ const faults: Readonly<Record<string, Fault>> = {
   'a lost disk': {
     inject: (whole) => storeWithId(whole, 2).retire(),
     cause: /^store 2 has not reported for \d+ s, and another store has its address/,
-    alsoTrue: [stopped],
+    // The new store can take the replicas.
+    alsoTrue: [stopped, /^\d+ shards? .* than required: the repair starts in .*, unless store 2 returns$/],
   },
   'a clock that jumps': {
     inject: (whole) => storeWithId(whole, 2).setClockError(3_600_000),

@@ -215,7 +215,11 @@ await world.test(t, 'a value is refused if its text has another order', async (t
     );
   }
   const schema = z.object({ id: z.number(), at: z.string().transform((text) => Temporal.Instant.from(text)) });
-  const typed = await kv.collection<Item>('times', { schema: schema as unknown as Schema<Item>, key: 'id', indexes: byTime });
+  const typed = await kv.collection<Item>('times', {
+    schema: schema as unknown as Schema<Item>,
+    key: 'id',
+    indexes: byTime,
+  });
   await assertRejects(t, typed.set({ id: 1, at: '2027-02-01T10:00:00Z' }), refusal);
   const times = [1_000, 123, 120, 0].map((milliseconds) => date.toPlainDateTime().add({ milliseconds }));
   for (const [id, at] of times.entries()) await events.set({ id, at, other: instant });

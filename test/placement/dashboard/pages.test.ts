@@ -92,9 +92,9 @@ t.test('a drain is not a health issue unless it is blocked', async (t) => {
   const begun = await look(cluster, 'overview');
   assertMatch(t, begun.drains, [{ storeId, state: 'draining' }]);
   await cluster.until('it is empty', async () => {
-    const { health, problems, drains } = await look(cluster, 'overview');
+    const { health, problems, warnings } = await look(cluster, 'overview');
     if (health !== 'sound') t.fail(problems.map(({ text }) => text).join('\n'));
-    return drains[0]?.replicas === 0;
+    return warnings.some(({ text }) => text === `store ${storeId} is drained: stop it, then remove it`);
   });
   must(second, 'another store').disconnect();
   await cluster.until('no store can replace it', async () => {
