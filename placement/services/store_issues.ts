@@ -12,13 +12,12 @@ import { describeFullDisk } from './disk_health.js';
 export function findSilentStoreIssues({ view }: LeaderWork): HealthWarning[] {
   const { state } = view;
   const found: HealthWarning[] = [];
-  for (const { storeId, address, state: phase } of state.stores.all()) {
-    if (phase === 'tombstone') continue;
+  for (const { storeId, address, state: phase } of view.isWarmedUp() ? state.stores.withoutTombstones() : []) {
     const add = (text: string, command: string): void =>
       void found.push({ problem: `store ${storeId} ${text}`, command });
     // A disconnected store is not an issue if it holds no replicas and is being drained or is down.
     const isEmptyAndLeaving = state.shards.idsOn(storeId).size === 0 && (phase === 'draining' || view.isDown(storeId));
-    if (!isEmptyAndLeaving && view.isWarmedUp() && !view.isReachable(storeId)) {
+    if (!isEmptyAndLeaving && !view.isReachable(storeId)) {
       const age = view.heartbeatAgeMs(storeId);
       const since = age < 0 ? 'not reported yet' : `not reported for ${formatDuration(age)}`;
       const down = view.isDown(storeId) ? ', and counts as down' : '';
