@@ -4,7 +4,7 @@ import { findOwnId, sessionIdFor } from '../../src/access/session_owner.js';
 import type { AccessRules } from '../../src/gen/skerry/v1/access.js';
 import { membersMax, reportedIdMax, inconsistenciesMax } from '../limits.js';
 import type { ScrubVerdict } from '../scrub/verdict.js';
-import { alreadyExists, withRemedy } from '../../src/model/wire_errors.js';
+import { keyspaceExists } from '../../src/model/wire_errors.js';
 import { ReplicaRole, type Shard } from '../../src/gen/skerry/v1/meta.js';
 import { restoreMarkerPrefix } from '../../src/model/backup_report.js';
 import { AccessTable } from './access_table.js';
@@ -343,9 +343,7 @@ export class ClusterState {
   #createKeyspace(command: StateCommand<'createKeyspace'>): number {
     const { name, partitioning, replicaCount, initialShards, rules, ranges, overrides, placedAtMs } = command;
     if (this.keyspaces.named(name) !== undefined) {
-      throw new TypedFailure(
-        withRemedy(alreadyExists(`keyspace ${JSON.stringify(name)}`), 'choose another name, or drop it first'),
-      );
+      throw new TypedFailure(keyspaceExists(name));
     }
     const isRestoring = this.#rules.admitCreation(this, name, command.isRestore === true);
     const requested = {

@@ -1,7 +1,7 @@
 import { keyspaceNameBytesMax } from '../../src/base/limits.js';
 import { Partitioning } from '../../src/gen/skerry/v1/meta.js';
 import { marksIncompleteRestore, parseFields, restoreMarkerPrefix } from '../../src/model/backup_report.js';
-import { alreadyExists, failedPrecondition, type TypedError, withRemedy } from '../../src/model/wire_errors.js';
+import { failedPrecondition, type TypedError, keyspaceExists } from '../../src/model/wire_errors.js';
 import { keyspacesMax } from '../limits.js';
 import { rejectPrecondition, TypedFailure } from '../typed_failure.js';
 import type { KeyspaceTable } from './keyspace_table.js';
@@ -71,9 +71,7 @@ export class RestorePhase {
     if (keyspace !== undefined) {
       if (marks(keyspace.keyspaceId) === (keyspace.isRestoring === true)) return false;
       if (keyspace.isRestoring !== true && value !== null && parseFields(value)['keyspaceId'] === 0)
-        throw new TypedFailure(
-          withRemedy(alreadyExists(`keyspace ${JSON.stringify(name)}`), 'choose another name, or drop it first'),
-        );
+        throw new TypedFailure(keyspaceExists(name));
       this.#put({ ...keyspace, isRestoring: keyspace.isRestoring === true ? undefined : true });
       return true;
     }

@@ -89,6 +89,10 @@ export function alreadyExists(resource: string): TypedError {
   return typed('alreadyExists', { resource }, `${resource} already exists`);
 }
 
+export function keyspaceExists(name: string): TypedError {
+  return withRemedy(alreadyExists(`keyspace ${JSON.stringify(name)}`), 'choose another name, or drop it first');
+}
+
 /** `reason` is a stable upper-case code, such as NOT_BOOTSTRAPPED. `storeIds` lists the stores that cause it. */
 export function failedPrecondition(reason: string, message?: string, storeIds: readonly number[] = []): TypedError {
   return typed('failedPrecondition', { reason, storeIds: [...storeIds] }, message ?? reason);

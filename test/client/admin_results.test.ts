@@ -44,12 +44,12 @@ t.test('the package exports every type in the results of AdminClient', async (t)
   const visit = (type: ts.Type, where: string): void => {
     if (visited.has(type)) return;
     visited.add(type);
-    const file = type.symbol?.declarations?.[0]?.getSourceFile();
+    const file = type.getSymbol()?.declarations?.[0]?.getSourceFile();
     if (type.isUnion()) for (const member of type.types) visit(member, where);
     else if (checker.isArrayType(type)) visit(must(type.getNumberIndexType(), 'an element'), where);
     else if (type.flags & (ts.TypeFlags.Object | ts.TypeFlags.Intersection)) {
       if (type.isClassOrInterface() && file !== undefined && program.isSourceFileDefaultLibrary(file)) return;
-      if (type.symbol?.name === 'Uint8Array' || type.getStringIndexType() || type.getNumberIndexType()) return;
+      if (type.getSymbol()?.name === 'Uint8Array' || type.getStringIndexType() || type.getNumberIndexType()) return;
       if (!exported.has(type)) missing.add(`${checker.typeToString(type)} of ${file?.fileName ?? where}`);
       for (const field of type.getProperties()) visit(checker.getTypeOfSymbol(field), where);
     }
