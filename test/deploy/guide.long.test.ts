@@ -6,7 +6,7 @@ import { packageRoot } from '../../src/base/package_root.js';
 import { missingForNamespaces } from '../cluster/faults/namespace_network.js';
 import { eventually } from '../cluster/support.js';
 import { Projects } from '../packages/projects.js';
-import { readBlocks } from '../support/pages.js';
+import { blocks, readBlocks } from '../support/pages.js';
 import { runSetupCommand } from '../support/setup_command.js';
 import { Machines, workstation } from './machines.js';
 
@@ -17,10 +17,11 @@ const steps = guide.slice(
   0,
   guide.findIndex(({ code }) => code.includes('docker compose')),
 );
+const findCode = (words: string): string => must(guide.find(({ code }) => code.includes(words)), words).code;
 const missing = missingForNamespaces();
 
 t.test('the deployment guide', { skip: missing === null ? false : `NOT TESTED: ${missing}` }, async (t) => {
-  const machines = new Machines();
+  let machines = new Machines();
   const projects = new Projects();
   t.teardown(async () => {
     await machines.close();
@@ -83,18 +84,24 @@ t.test('the deployment guide', { skip: missing === null ? false : `NOT TESTED: $
   t.match(await run('node app.mjs'), /item: 'tea'/);
 
   await follow('--stores 4');
+  for (const [language, file] of Object.entries({ ts: 'move.mts', python: 'move.py', bash: 'move.sh' })) {
+    writeFileSync(join(home, file), must(blocks('docs/replicas.md', language)[0], 'an example'));
+  }
+  const tools = join(packageRoot, '.build/tools');
+  const moves = await run(`PATH=$PATH:${tools}/bin; PATH=${tools}/python/bin:$PATH\n${takeStep('move.mts')}`);
+  t.match(moves, /^(moved shard 1 from store \d to store \d\n){3}$/);
 
   await follow('backup create');
   await run('skerry kv set --keyspace orders greeting changed');
   t.match(await follow('--as orders_check'), /^hello/m);
+  t.match(await follow('keyspace drop orders --confirm'), /^hello/m);
 
   const readSerial = (): Promise<string> =>
     run(`cd cluster/users/admin
       openssl s_client -connect 10.0.0.4:4100 -CAfile ca.pem -cert user-admin.pem -key user-admin-key.pem < /dev/null |
         openssl x509 -noout -serial`);
   const oldSerial = await readSerial();
-  // The guide's steps for a leaked key. The restore follows below, after the loss of a machine.
-  const restore = takeStep('keyspace drop orders --confirm');
+  // The guide's steps for a leaked key.
   await run(`cp -r cluster/users/web leaked
     cat cluster/users/web/user-web.pem >> cluster/ca/revoked.pem; rm cluster/users/web/user-web-key.pem`);
   await follow('--renew');
@@ -104,12 +111,30 @@ t.test('the deployment guide', { skip: missing === null ? false : `NOT TESTED: $
 
   await machines.kill('10.0.0.3');
   t.match(await run('node app.mjs'), /item: 'tea'/, 'the cluster serves without one machine');
-  t.match(await run(restore), /^hello/m);
-  t.match(await run('node app.mjs'), /item: 'tea'/, 'the application can use the restored keyspace');
-
+  const waitForNewMember = (): Promise<true> =>
+    eventually('the new member', async () =>
+      /10\.0\.0\.5:4000 +voter/.test(await run('skerry placement member list')) ? true : null,
+    );
   await follow('--replace');
-  await eventually('the new member', async () =>
-    /10\.0\.0\.5:4000 +voter/.test(await run('skerry placement member list')) ? true : null,
-  );
+  await waitForNewMember();
+  await follow('store remove');
+  await run('skerry kv set --keyspace orders greeting changed');
+  t.match(await run(findCode('keyspace drop orders --confirm')), /^hello/m);
+  t.match(await run('node app.mjs'), /item: 'tea'/, 'the application can use the restored keyspace');
   t.strictSame(steps, [], 'every code block has run');
+
+  // The whole cluster is lost. In the new one, 10.0.0.3 is a mistake for 10.0.0.5.
+  const saved = join(projects.root, 'saved');
+  await run(`mkdir ${saved}; cp -r backups backup.key skerry-server-*.tar.gz ${saved}`);
+  await machines.close();
+  machines = new Machines();
+  for (const address of [workstation, '10.0.0.1', '10.0.0.2', '10.0.0.5']) await machines.add(address);
+  await run(`cp -r ${saved}/* .\n${findCode('tar -xf')}${findCode('deploy prepare')}`);
+  await t.rejects(run(findCode('deploy install')), /10\.0\.0\.2 is installed/);
+  await run(findCode('--replace'));
+  await waitForNewMember();
+  await run('skerry cluster wait --stores 3');
+  await run('skerry backup restore --from backups --encryption-key-file backup.key --access');
+  await run('skerry deploy prepare --users web');
+  t.equal(await run('skerry --profile cluster/users/web/profile.json kv get --keyspace orders greeting'), 'hello');
 });
