@@ -17,7 +17,11 @@ const steps = guide.slice(
   0,
   guide.findIndex(({ code }) => code.includes('docker compose')),
 );
-const findCode = (words: string): string => must(guide.find(({ code }) => code.includes(words)), words).code;
+const findCode = (words: string): string =>
+  must(
+    guide.find(({ code }) => code.includes(words)),
+    words,
+  ).code;
 const missing = missingForNamespaces();
 
 t.test('the deployment guide', { skip: missing === null ? false : `NOT TESTED: ${missing}` }, async (t) => {

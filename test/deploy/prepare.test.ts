@@ -7,6 +7,7 @@ import { loadConfig } from '../../src/base/config/load_config.js';
 import { applyProfile } from '../../src/client/core/connections/profile.js';
 import { AdminClient, connect, MetaClient } from '../../src/client/index.js';
 import { storeConfigSchema } from '../../store/store_config.js';
+import { assertMatch, assertRejects } from '../support/assertions.js';
 import { testDirectory } from '../support/test_directory.js';
 import { runHosted } from '../tools/cli/support/run_hosted.js';
 
@@ -101,7 +102,7 @@ t.test('a mistake is rejected and changes nothing', async (t) => {
   ] as const) {
     const { code, stderr } = await prepare(directory, ...args);
     t.equal(code, 2, args.join(' '));
-    t.match(stderr, problem);
+    assertMatch(t, stderr, problem);
   }
   t.strictSame(readFiles(directory), readFiles(original));
   t.match((await prepare(join(root, 'typo'), '127.0.0.14')).stderr, /typo has no cluster/);
@@ -129,7 +130,7 @@ t.test('a profile replaces placement and tls', async (t) => {
     [{ profile: join(root, 'no_tls.json') }, /has no tls\.ca/],
   ] as const) {
     for (const client of [{ connect }, AdminClient, MetaClient])
-      await t.rejects<unknown>(client.connect(options), problem);
+      await assertRejects(t, client.connect(options), { message: problem });
   }
   const none = join(root, 'none.json');
   for (const [flags, env, problem] of [
@@ -138,6 +139,6 @@ t.test('a profile replaces placement and tls', async (t) => {
     [[], { SKERRY_PROFILE: none, SKERRY_PLACEMENT: '127.0.0.1:1' }, /either --profile or --placement/],
     [['--tls-ca', 'other.pem'], { SKERRY_PROFILE: none }, /replaces the --tls-\* flags/],
   ] as const) {
-    t.match((await runHosted(['store', 'list', ...flags], { env })).stderr, problem);
+    assertMatch(t, (await runHosted(['store', 'list', ...flags], { env })).stderr, problem);
   }
 });
