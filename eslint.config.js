@@ -83,7 +83,7 @@ const ownProcessFiles = [
 ];
 
 const native = ['^@nxtedition/rocksdb', '^rocksdb$'];
-const io = ['^node:', '^@grpc/', '^pino', '^prom-client', ...native];
+const io = ['^node:', '^@grpc/', '^pino', '^@prometheus-io/', ...native];
 const grpc = ['^@grpc/'];
 /**
  * The packages that each directory must not import. ESLint applies only the last entry that matches a file,

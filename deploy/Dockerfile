@@ -4,7 +4,7 @@
 # The base is Debian because no RocksDB binding runs on Alpine (docs/platforms.md).
 
 # JavaScript is the same for every architecture, so it is compiled once, without emulation.
-FROM --platform=$BUILDPLATFORM node:26-bookworm-slim AS build
+FROM --platform=$BUILDPLATFORM node:26-trixie-slim AS build
 WORKDIR /app
 COPY package.json package-lock.json .npmrc ./
 RUN npm ci --ignore-scripts
@@ -12,13 +12,13 @@ COPY . .
 RUN npm run build:product
 
 # npm selects the binaries of the target architecture. All are prebuilt, so no install script has to run.
-FROM node:26-bookworm-slim AS dependencies
+FROM node:26-trixie-slim AS dependencies
 WORKDIR /app
 COPY package.json package-lock.json .npmrc ./
 RUN npm ci --omit=dev --ignore-scripts
 
 # This image has a compiler and the headers of Node.js. On arm64 the script leaves an empty directory.
-FROM node:26-bookworm AS accelerator
+FROM node:26-trixie AS accelerator
 WORKDIR /app
 COPY --from=dependencies /app/node_modules ./node_modules
 COPY package.json ./
@@ -26,7 +26,7 @@ COPY scripts/accelerator_compiler.js scripts/build_accelerator.js ./scripts/
 COPY src/storage/accelerator/addon.cc src/storage/accelerator/*.h ./src/storage/accelerator/
 RUN node scripts/build_accelerator.js
 
-FROM node:26-bookworm-slim
+FROM node:26-trixie-slim
 WORKDIR /app
 COPY --from=dependencies /app/node_modules ./node_modules
 COPY --from=build /app/package.json /app/LICENSE ./

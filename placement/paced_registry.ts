@@ -1,4 +1,4 @@
-import { type MetricObjectWithValues, type MetricValueWithName, Registry } from 'prom-client';
+import { type MetricObjectWithValues, type MetricValueWithName, Registry } from '@prometheus-io/client';
 import { must } from '../src/base/assert.js';
 import { inOneStep, type PacedWork, type Steps } from './paced_work.js';
 
@@ -32,7 +32,8 @@ function* formatMetric({
 }: MetricObjectWithValues<MetricValueWithName<string>>): Steps<string> {
   let text = `# HELP ${name} ${escapeText(help)}\n# TYPE ${name} ${type}\n`;
   for (const { metricName = name, labels, value } of values) {
-    const pairs = Object.entries(labels).map(
+    // Despite their type, the sum and the count of a summary have no labels.
+    const pairs = Object.entries({ ...labels }).map(
       ([key, label]) => `${key}="${escapeText(String(label)).replaceAll('"', '\\"')}"`,
     );
     text += `${metricName}${pairs.length > 0 ? `{${pairs.join()}}` : ''} ${formatValue(value)}\n`;

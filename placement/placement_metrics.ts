@@ -1,4 +1,4 @@
-import type { Registry } from 'prom-client';
+import type { Registry } from '@prometheus-io/client';
 import type { BackupReport } from '../src/model/backup_report.js';
 import type { RequestCounts } from '../src/gen/skerry/v1/activity.js';
 import type { KeyspaceLimitsStatus } from '../src/gen/skerry/v1/admin.js';

@@ -1,4 +1,4 @@
-import type { Registry } from 'prom-client';
+import type { Registry } from '@prometheus-io/client';
 import { authorizeCall, callRequirements } from '../src/access/call_requirements.js';
 import { type DebugServer, DebugService, InspectResponse } from '../src/gen/skerry/v1/debug.js';
 import type { GrpcService } from '../src/net/transport/port/grpc_server.js';

@@ -1,4 +1,4 @@
-import { Registry } from 'prom-client';
+import { Registry } from '@prometheus-io/client';
 import type { BucketCounts } from '../src/base/bucket_counts.js';
 import { realNowMs } from '../src/base/real_time.js';
 import { cacheOf } from '../src/storage/cached_engine.js';

@@ -1,5 +1,5 @@
 import { uptime } from 'node:os';
-import type { Registry } from 'prom-client';
+import type { Registry } from '@prometheus-io/client';
 import { realEventLoopMs, realWallMs } from '../src/base/real_time.js';
 import { initialClusterVersion } from '../src/model/cluster_version.js';
 import { DirectoryFault } from '../src/model/only_copy.js';

@@ -15,7 +15,7 @@ concurrency:
 jobs:
   full:
     name: .ci/run
-    runs-on: ubuntu-24.04
+    runs-on: ubuntu-26.04
     timeout-minutes: 60
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
@@ -36,9 +36,9 @@ jobs:
       fail-fast: false
       matrix:
         include:
-          - { name: the oldest Node.js, runner: ubuntu-24.04, node: '26.0' }
-          - { name: arm64, runner: ubuntu-24.04-arm, node: '26' }
-          - { name: macOS, runner: macos-15, node: '26' }
+          - { name: the oldest Node.js, runner: ubuntu-26.04, node: '26.0' }
+          - { name: arm64, runner: ubuntu-26.04-arm, node: '26' }
+          - { name: macOS, runner: macos-26, node: '26' }
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
       - uses: actions/setup-node@820762786026740c76f36085b0efc47a31fe5020 # v7.0.0

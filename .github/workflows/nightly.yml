@@ -14,7 +14,7 @@ permissions:
 
 jobs:
   list:
-    runs-on: ubuntu-24.04
+    runs-on: ubuntu-26.04
     outputs:
       names: ${{ steps.list.outputs.names }}
     steps:
@@ -25,7 +25,7 @@ jobs:
   job:
     name: ${{ matrix.job }}
     needs: list
-    runs-on: ubuntu-24.04
+    runs-on: ubuntu-26.04
     timeout-minutes: 130
     strategy:
       fail-fast: false

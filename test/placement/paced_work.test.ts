@@ -1,4 +1,4 @@
-import { Registry } from 'prom-client';
+import { Registry } from '@prometheus-io/client';
 import t from 'tap';
 import { nodeRuntime } from '../../src/base/node_runtime.js';
 import type { Runtime } from '../../src/base/runtime.js';

@@ -52,7 +52,7 @@ const forbiddenPackages: Readonly<Record<string, readonly string[]>> = {
   store: ['@nxtedition/rocksdb'],
   placement: ['@nxtedition/rocksdb'],
   'placement/state': ['node:fs', '@grpc/grpc-js'],
-  'placement/planning': ['node:fs', 'prom-client'],
+  'placement/planning': ['node:fs', '@prometheus-io/client'],
 };
 
 const aboveKernel = [

@@ -1,5 +1,4 @@
 import * as suites from '@keyv/test-suite';
-import { createCache } from 'cache-manager';
 import { Keyv } from 'keyv5';
 import t, { type Test } from 'tap';
 import { KeyvSkerry } from '../../../src/client/adapters/keyv.js';
@@ -8,8 +7,8 @@ import { kvFor } from './support.js';
 
 /**
  * Runs the conformance suite of Keyv against real servers. The suite depends on large packages that it does not
- * use, so the `overrides` in package.json replace them with a tiny placeholder package. The suite and cache-manager
- * exist only for Keyv 5, which is installed as `keyv5`. keyv6.test.ts covers Keyv 6.
+ * use, so the `overrides` in package.json replace them with a tiny placeholder package. The suite exists
+ * only for Keyv 5, which is installed as `keyv5`. keyv6.test.ts covers Keyv 6.
  */
 
 const kv = await kvFor(t);
@@ -58,23 +57,6 @@ for (const [name, suite] of Object.entries({
     suite(vitestFor(t) as Parameters<typeof suite>[0], Keyv as unknown as Parameters<typeof suite>[1], store);
   });
 }
-
-t.test('cache-manager stores entries with their TTL', async (t) => {
-  const entries = kv.at('cache');
-  const cache = createCache({ stores: [new Keyv({ store: new KeyvSkerry(entries), throwOnErrors: true })] });
-  let calls = 0;
-  const load = (): Promise<{ n: number }> => cache.wrap('a', async () => ({ n: ++calls }), 60_000);
-  t.strictSame([await load(), await load()], [{ n: 1 }, { n: 1 }], 'the second time from the cache');
-  const { expiresAt } = await entries.get('keyv:a');
-  t.ok((expiresAt ?? 0) > Date.now());
-  await cache.mset([
-    { key: 'b', value: 1 },
-    { key: 'c', value: 2 },
-  ]);
-  t.strictSame(await cache.mget(['b', 'c', 'd']), [1, 2, undefined]);
-  await cache.clear();
-  t.equal(await cache.get('b'), undefined);
-});
 
 t.test('with throwOnErrors, an error is not reported as a miss', async (t) => {
   const cache = new Keyv({ store: store(), throwOnErrors: true });

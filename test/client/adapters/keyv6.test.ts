@@ -1,3 +1,4 @@
+import { createCache } from 'cache-manager';
 import { Keyv } from 'keyv';
 import t from 'tap';
 import { KeyvSkerry } from '../../../src/client/adapters/keyv.js';
@@ -18,6 +19,23 @@ await world.test(t, 'entries are written, read, listed and deleted', async (t, k
   t.strictSame(await Array.fromAsync(cache.iterator()), [['a', { deep: [1] }]]);
   await cache.clear();
   t.equal(await kv.at('plain').count({}), 0);
+});
+
+await world.test(t, 'cache-manager stores entries with their TTL', async (t, kv) => {
+  const entries = kv.at('cache');
+  const cache = createCache({ stores: [new Keyv({ store: new KeyvSkerry(entries) })] });
+  let calls = 0;
+  const load = (): Promise<{ n: number }> => cache.wrap('a', async () => ({ n: ++calls }), 60_000);
+  t.strictSame([await load(), await load()], [{ n: 1 }, { n: 1 }], 'the second time from the cache');
+  const { expiresAt } = await entries.get('a');
+  t.type(expiresAt, 'number');
+  await cache.mset([
+    { key: 'b', value: 1 },
+    { key: 'c', value: 2 },
+  ]);
+  t.strictSame(await cache.mget(['b', 'c', 'd']), [1, 2, undefined]);
+  await cache.clear();
+  t.equal(await cache.get('b'), undefined);
 });
 
 await world.test(t, 'a TTL reaches the store as a duration', async (t, kv) => {

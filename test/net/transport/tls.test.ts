@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { TLSSocket } from 'node:tls';
 import type { handleUnaryCall } from '@grpc/grpc-js';
-import { Registry } from 'prom-client';
+import { Registry } from '@prometheus-io/client';
 import t from 'tap';
 import { identityUri, type Identity } from '../../../src/model/identity.js';
 import { silentLogger } from '../../../src/base/logger.js';

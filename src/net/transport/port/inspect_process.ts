@@ -1,6 +1,6 @@
 import { promisify } from 'node:util';
 import { gzip } from 'node:zlib';
-import type { Registry } from 'prom-client';
+import type { Registry } from '@prometheus-io/client';
 import { profileMsMax } from '../../../base/limits.js';
 import { realTimers } from '../../../base/real_time.js';
 import { errorMessage } from '../../../base/thrown.js';

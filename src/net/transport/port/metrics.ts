@@ -6,7 +6,7 @@ import {
   type GaugeConfiguration,
   Histogram,
   type Registry,
-} from 'prom-client';
+} from '@prometheus-io/client';
 import type { BucketCounts } from '../../../base/bucket_counts.js';
 import type { Logger } from '../../../base/logger.js';
 import { packageVersion } from '../../../base/package_root.js';
@@ -33,7 +33,7 @@ export type Meter = ReturnType<typeof createMeter>;
 /** Returns functions that register metrics whose names start with the prefix. */
 export function createMeter(registry: Registry, prefix = 'skerry') {
   type Config = CounterConfiguration<string> & GaugeConfiguration<string>;
-  const adder = (make: (config: Config) => Pick<Gauge, 'inc' | 'reset'>): AddMetric => {
+  const adder = (make: (config: Config) => Pick<Gauge<string>, 'inc' | 'reset'>): AddMetric => {
     return (name, help, read, labelNames = []) => {
       const collect = (): void => {
         metric.reset();
@@ -55,8 +55,8 @@ export function createMeter(registry: Registry, prefix = 'skerry') {
 /** Adds a histogram whose counts are kept elsewhere. */
 function addHistogram(registry: Registry, name: string, help: string, read: () => HistogramCounts): void {
   /** An unregistered histogram that supplies the metadata, without any values. */
-  const empty = new Histogram({ name, help, registers: [] });
-  const get: Histogram['get'] = async () => {
+  const empty = new Histogram<string>({ name, help, registers: [] });
+  const get: Histogram<string>['get'] = async () => {
     const { bounds, cumulative, sum } = read();
     const values = [
       ...cumulative.map((value, i) => ({ metricName: `${name}_bucket`, labels: { le: bounds[i] ?? '+Inf' }, value })),
