@@ -67,7 +67,7 @@ export class MemberTable {
     if (member === undefined)
       return failedPrecondition(
         'MEMBER_NOT_FOUND',
-        `there is no placement member ${memberId}: see \`skerry placement list\``,
+        `there is no placement member ${memberId}: see \`skerry placement member list\``,
       );
     const remaining = this.all().filter((m) => !m.leaving && m.memberId !== memberId);
     if (remaining.length > 0) return null;
@@ -113,7 +113,10 @@ export class MemberTable {
     if (memberId === 0 && holder !== undefined && !holder.leaving) return holder.memberId;
     if (holder !== undefined && holder.memberId !== memberId) {
       throw new TypedFailure(
-        withRemedy(alreadyExists(`placement member ${holder.memberId} at ${address}`), 'see `skerry placement list`'),
+        withRemedy(
+          alreadyExists(`placement member ${holder.memberId} at ${address}`),
+          'see `skerry placement member list`',
+        ),
       );
     }
     if (this.#byId.has(memberId)) return memberId;

@@ -110,7 +110,7 @@ t.test('the deployment guide', { skip: missing === null ? false : `NOT TESTED: $
     cat cluster/users/web/user-web.pem >> cluster/ca/revoked.pem; rm cluster/users/web/user-web-key.pem`);
   await follow('--renew');
   await eventually('the renewed certificate', async () => ((await readSerial()) === oldSerial ? null : true));
-  const withLeakedKey = 'skerry --profile leaked/profile.json --timeout 3s kv get --keyspace orders greeting';
+  const withLeakedKey = 'skerry --profile-file leaked/profile.json --timeout 3s kv get --keyspace orders greeting';
   await eventually('the revocation', async () => ((await run(`${withLeakedKey} || true`)) === '' ? true : null));
 
   await machines.kill('10.0.0.3');
@@ -140,5 +140,5 @@ t.test('the deployment guide', { skip: missing === null ? false : `NOT TESTED: $
   await run('skerry cluster wait --stores 3');
   await run('skerry backup restore --from backups --encryption-key-file backup.key --access');
   await run('skerry deploy prepare --users web');
-  t.equal(await run('skerry --profile cluster/users/web/profile.json kv get --keyspace orders greeting'), 'hello');
+  t.equal(await run('skerry --profile-file cluster/users/web/profile.json kv get --keyspace orders greeting'), 'hello');
 });

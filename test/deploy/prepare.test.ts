@@ -134,9 +134,9 @@ t.test('a profile replaces placement and tls', async (t) => {
   }
   const none = join(root, 'none.json');
   for (const [flags, env, problem] of [
-    [['--profile', none], { SKERRY_PLACEMENT: '127.0.0.1:1', SKERRY_TLS_CA: 'other.pem' }, /none\.json/],
+    [['--profile-file', none], { SKERRY_PLACEMENT: '127.0.0.1:1', SKERRY_TLS_CA: 'other.pem' }, /none\.json/],
     [['--placement', 'no port'], { SKERRY_PROFILE: none }, /is not host:port/],
-    [[], { SKERRY_PROFILE: none, SKERRY_PLACEMENT: '127.0.0.1:1' }, /either --profile or --placement/],
+    [[], { SKERRY_PROFILE: none, SKERRY_PLACEMENT: '127.0.0.1:1' }, /either --profile-file or --placement/],
     [['--tls-ca', 'other.pem'], { SKERRY_PROFILE: none }, /replaces the --tls-\* flags/],
   ] as const) {
     assertMatch(t, (await runHosted(['store', 'list', ...flags], { env })).stderr, problem);

@@ -116,7 +116,7 @@ const cases = [
         request: { memberId: 999 },
         code: status.FAILED_PRECONDITION,
         reason: 'FAILED_PRECONDITION',
-        remedy: /skerry placement list/,
+        remedy: /skerry placement member list/,
       },
     },
   ),

@@ -22,7 +22,7 @@ import { checkPaths } from './path_arguments.js';
 /** The connection options that all commands share. This file also opens and closes their clients. */
 export interface CommonOptions {
   readonly placement?: string | undefined;
-  readonly profile?: string | undefined;
+  readonly profileFile?: string | undefined;
   readonly database?: string;
   /** The connection to `database`, which replaces `placement` (database_option.ts). */
   readonly embedded?: EmbeddedHandle['connection'];
@@ -77,7 +77,7 @@ export function duration(text: string): number {
 
 /** The flags of a connection, each with its help and its environment variable. */
 const connectionFlags = [
-  ['--profile <file>', 'profile.json of a deployed cluster, instead of --placement and --tls-*', 'SKERRY_PROFILE'],
+  ['--profile-file <file>', 'profile.json of a deployed cluster, instead of --placement and --tls-*', 'SKERRY_PROFILE'],
   ['--placement <members>', 'placement members as host:port,host:port', 'SKERRY_PLACEMENT'],
   ['--database <directory>', 'directory of an embedded database, instead of --placement', 'SKERRY_DATABASE'],
   ['--token <token>', 'access token; prefer the environment variable, which other users cannot see', 'SKERRY_TOKEN'],
@@ -118,7 +118,7 @@ function resolvePlacement(options: CommonOptions): string {
   if (options.placement === undefined || options.placement === '') {
     throw new CommandError(
       exitCodes.usage,
-      'no placement members specified: pass --placement host:port or set SKERRY_PLACEMENT, or use --profile',
+      'no placement members specified: pass --placement host:port or set SKERRY_PLACEMENT, or use --profile-file',
     );
   }
   return options.placement;
@@ -139,7 +139,7 @@ function resolveTls(options: CommonOptions): ClientTls | undefined {
 export function connectionOptions(
   options: CommonOptions,
 ): Pick<ConnectOptions, 'placement' | 'profile' | 'token' | 'timeoutMs' | 'tls' | 'dial' | 'runtime'> {
-  const { token, timeout: timeoutMs, embedded, profile = '' } = options;
+  const { token, timeout: timeoutMs, embedded, profileFile: profile = '' } = options;
   if (embedded !== undefined) return { ...embedded, token, timeoutMs };
   checkPaths([profile]);
   if (profile !== '') return { profile, token, timeoutMs };

@@ -15,12 +15,13 @@ const creatingCommands = /^backup restore( |$)/;
 /** Keeps one of the options that say where the data is. A flag takes precedence over a variable. */
 function chooseTarget(root: Command): void {
   const isFlag = (name: string): boolean => root.getOptionValueSource(name) === 'cli';
-  const given = ['profile', 'placement', 'database'].filter((name) => (root.getOptionValue(name) ?? '') !== '');
+  const given = ['profileFile', 'placement', 'database'].filter((name) => (root.getOptionValue(name) ?? '') !== '');
   const [chosen, rival] = given.some(isFlag) ? given.filter(isFlag) : given;
   if (rival !== undefined) {
-    throw new CommandError(exitCodes.usage, `specify either --${chosen} or --${rival}, or one of their variables`);
+    const flags = `--${chosen} or --${rival}`.replace('profileFile', 'profile-file');
+    throw new CommandError(exitCodes.usage, `specify either ${flags}, or one of their variables`);
   }
-  if (chosen === 'profile' && ['tlsCa', 'tlsCert', 'tlsKey', 'tlsServername'].some(isFlag)) {
+  if (chosen === 'profileFile' && ['tlsCa', 'tlsCert', 'tlsKey', 'tlsServername'].some(isFlag)) {
     throw new CommandError(exitCodes.usage, 'a profile replaces the --tls-* flags: omit those, or pass --placement');
   }
   for (const name of given) if (name !== chosen) root.setOptionValue(name, '');
