@@ -58,7 +58,7 @@ export function startDashboardServer(options: DashboardServerOptions): Promise<S
       return [405, 'the dashboard is read-only: use the skerry command'];
     return isApiRequest && isCrossSite(request) ? [403, 'cross-site requests are not allowed'] : null;
   };
-  const handleRequest = (request: IncomingMessage, response: ServerResponse): void => {
+  const onRequest = (request: IncomingMessage, response: ServerResponse): void => {
     for (const [name, value] of Object.entries(headers)) response.setHeader(name, value);
     const reject = (status: number, reason: string): void =>
       void response.writeHead(status, { 'content-type': 'application/json' }).end(JSON.stringify({ error: reason }));
@@ -92,14 +92,7 @@ export function startDashboardServer(options: DashboardServerOptions): Promise<S
   };
   const { logger } = member.options;
   const connectionsMax = browserConnectionsMax;
-  return startHttpServer({
-    address,
-    tls,
-    logger,
-    onRequest: handleRequest,
-    verifiesCertificates: true,
-    connectionsMax,
-  });
+  return startHttpServer({ address, tls, logger, onRequest, verifiesCertificates: true, connectionsMax });
 }
 
 const headers: Readonly<Record<string, string>> = {

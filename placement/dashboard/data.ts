@@ -10,9 +10,9 @@ import { revisionText } from '../../src/net/wire/row_codec.js';
 import { rowsShownMax, shardsReadMax, valueBytesShownMax } from '../limits.js';
 import type { LeaderContext } from '../services/unary.js';
 import type { KeyspaceRecord, ShardRecord } from '../state/state_records.js';
-import { rejectArgument, TypedFailure } from '../typed_failure.js';
+import { TypedFailure } from '../typed_failure.js';
 import { chooseKeyspace, toKeyText } from './key_map.js';
-import type { PageQuery } from './page_query.js';
+import { type PageQuery, parseHexParameter } from './page_query.js';
 import { type KeyScanner, readTupleNode } from './tuple_tree.js';
 
 /** A range of a keyspace. The bounds are encoded keys, and the prefix applies to user keys. */
@@ -104,13 +104,6 @@ async function readEntries(
     if (isEnd) return { entries, next: '' };
   }
   return { entries, next: start.toString('hex') };
-}
-
-function parseHexParameter(query: PageQuery, name: string): Buffer {
-  const hex = query[name] ?? '';
-  const bytes = Buffer.from(hex, 'hex');
-  if (bytes.length * 2 === hex.length) return bytes;
-  return rejectArgument(name, 'MALFORMED', `${name} is not a hexadecimal string`);
 }
 
 function toScanRange({ partitioning }: KeyspaceRecord, prefix: Buffer, from: Buffer): ScanRange {

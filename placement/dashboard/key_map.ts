@@ -1,6 +1,6 @@
 import { noKey } from '../../src/model/encoded_key.js';
 import { keyspaceNotFound } from '../../src/model/wire_errors.js';
-import type { KeyMap, KeyListRow, KeyspaceChoice, KeyText, ShardRow } from '../../src/model/dashboard_responses.js';
+import type { KeyMap, KeyspaceChoice, KeyText, ShardListing, ShardRow } from '../../src/model/dashboard_responses.js';
 import { Partitioning } from '../../src/gen/skerry/v1/meta.js';
 import { keyBytesShownMax, keyRowsShownMax, rowsShownMax, hottestListedDefault } from '../limits.js';
 import type { ClusterMonitor } from '../leader/cluster_monitor.js';
@@ -10,6 +10,7 @@ import type { KeyspaceRecord, ShardRecord } from '../state/state_records.js';
 import { rejectArgument, TypedFailure } from '../typed_failure.js';
 import type { ClusterView } from '../view/cluster_view.js';
 import { type FindLoad, type KeyMeasure, measures, project } from '../view/key_columns.js';
+import { type PageQuery, parseHexParameter } from './page_query.js';
 
 type Observed = Pick<ClusterMonitor, 'view' | 'history' | 'activity'>;
 
@@ -18,19 +19,22 @@ type Observed = Pick<ClusterMonitor, 'view' | 'history' | 'activity'>;
  * several shards per row if there are many. Columns recorded before a split or merge are projected onto these
  * rows.
  */
-export function* buildKeyMap(
-  monitor: Observed,
-  { keyspace: requested = '', by = 'writes' }: Readonly<Record<string, string>>,
-): Steps<KeyMap> {
-  const { state } = monitor.view;
+export function* buildKeyMap(monitor: Observed, { keyspace = '', by = 'writes' }: PageQuery): Steps<KeyMap> {
   const measure = measures.find((known) => known === by);
   if (measure === undefined) return rejectArgument('by', 'UNKNOWN', `unknown metric: ${by}`);
-  const { shown, ...choice } = chooseKeyspace(state, requested);
-  return {
-    ...choice,
-    measure,
-    ...(shown === undefined ? { columnsAtS: [], rows: [], hottest: [] } : yield* buildHeatMap(monitor, shown, measure)),
-  };
+  const { shown, ...choice } = chooseKeyspace(monitor.view.state, keyspace);
+  if (shown === undefined) return { ...choice, measure, columnsAtS: [], rows: [], hottest: [] };
+  return { ...choice, measure, ...(yield* buildHeatMap(monitor, shown, measure)) };
+}
+
+/** Lists the shards of one keyspace in key order, beginning with the one that holds the encoded key `from`. */
+export function* buildShardList({ view, activity }: Observed, query: PageQuery): Steps<ShardListing> {
+  const findLoad = yield* activity.measureShards();
+  const { shown, ...choice } = chooseKeyspace(view.state, query['keyspace'] ?? '');
+  const all = shown === undefined ? [] : view.state.shards.in(shown.keyspaceId, parseHexParameter(query, 'from'));
+  const listed = Iterator.from(all).take(rowsShownMax).toArray();
+  const shards = listed.map((shard) => buildShardRow(view, findLoad, shard));
+  return { ...choice, shards, next: listed.at(-1)?.endKey.toString('hex') ?? '' };
 }
 
 /** Selects the keyspace with this name, or the one with the most shards if the name is empty. */
@@ -59,7 +63,7 @@ function* buildHeatMap(
   const findLoad = yield* activity.measureShards();
   const shardsPerRow = Math.ceil(state.shards.countShards(keyspaceId) / keyRowsShownMax);
   const starts: Buffer[] = [];
-  const rows: Pick<KeyListRow, 'shards' | 'hottestShardId'>[] = [];
+  const rows: { shards: number; hottestShardId: number }[] = [];
   const hottest: { readonly shard: ShardRecord; readonly value: number }[] = [];
   let row = { shards: 0, hottestShardId: 0 };
   let most = -1;
@@ -78,7 +82,7 @@ function* buildHeatMap(
       most = value;
       row.hottestShardId = shard.shardId;
     }
-    keepLargest(hottest, { shard, value });
+    keepFirst(hottest, { shard, value }, hottestListedDefault, (a, b) => b.value - a.value);
     yield 1;
   }
   const columns: { readonly atWallMs: number; readonly values: number[] }[] = [];
@@ -99,12 +103,10 @@ function* buildHeatMap(
   };
 }
 
-/** Inserts an item into a bounded list that is sorted in descending order. */
-function keepLargest<T extends { readonly value: number }>(list: T[], item: T): void {
-  if (list.length === hottestListedDefault && item.value <= (list.at(-1)?.value ?? 0)) return;
-  const at = list.findIndex(({ value }) => value < item.value);
-  list.splice(at === -1 ? list.length : at, 0, item);
-  if (list.length > hottestListedDefault) list.pop();
+/** Inserts an item into a sorted list, of which only the first items are kept. */
+export function keepFirst<T>(list: T[], item: T, lengthMax: number, compare: (a: T, b: T) => number): void {
+  list.splice(list.findLastIndex((other) => compare(other, item) <= 0) + 1, 0, item);
+  if (list.length > lengthMax) list.pop();
 }
 
 export function toKeyText(key: Buffer, bytesMax = keyBytesShownMax): KeyText {

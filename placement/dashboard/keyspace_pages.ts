@@ -11,7 +11,7 @@ import { rowsShownMax } from '../limits.js';
 import type { Steps } from '../paced_work.js';
 import type { KeyspaceRecord } from '../state/state_records.js';
 import { findMirror, findMirrorWarnings, isFrozen, type NamedMirror } from '../view/mirror_reports.js';
-import type { PageContext, PageQuery } from './page_query.js';
+import { enumName, type PageContext, type PageQuery } from './page_query.js';
 import { buildPolicyRows } from './policy_rows.js';
 
 export function buildKeyspaceList(context: PageContext): KeyspaceList {
@@ -69,10 +69,7 @@ function summarizer({
 function summarizeMirror(mirror: NamedMirror | null): MirrorSummary | null {
   if (mirror === null) return null;
   return {
-    role:
-      Object.entries(MirrorRole)
-        .find(([, role]) => role === mirror.role)?.[0]
-        .toLowerCase() ?? 'unknown',
+    role: enumName(MirrorRole, mirror.role),
     isFrozen: isFrozen(mirror),
     peer: mirror.peer === undefined ? null : locatePeer(mirror.peer),
     lagMs: mirror.lagMs ?? null,

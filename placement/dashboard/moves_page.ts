@@ -55,11 +55,11 @@ export function buildOperatorRow(operator: Operator, view: ClusterView): Operato
 
 export function listDrains({ member, work: { monitor } }: PageContext, limit: number): Drain[] {
   const rows: Drain[] = [];
-  for (const { storeId, state } of member.state.stores.withoutTombstones()) {
+  for (const { storeId, state: recorded } of member.state.stores.withoutTombstones()) {
     const drain = monitor.measureDrain(storeId);
     if (drain === null) continue;
-    const { copies } = drain;
-    const progress = copies === undefined ? null : toCopyView(copies);
+    const state = monitor.view.isDrained(storeId) ? 'drained' : recorded;
+    const progress = drain.copies === undefined ? null : toCopyView(drain.copies);
     if (rows.push({ storeId, state, ...drain.left, remainingMs: drain.remainingMs, progress }) === limit) break;
   }
   return rows;

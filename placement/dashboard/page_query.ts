@@ -13,6 +13,13 @@ export function parseIdParameter(query: PageQuery, name: string): number {
   return /^\d{0,15}$/.test(text) ? Number(text) : rejectArgument(name, 'MALFORMED', `${name} is not an id`);
 }
 
+export function parseHexParameter(query: PageQuery, name: string): Buffer {
+  const hex = query[name] ?? '';
+  const bytes = Buffer.from(hex, 'hex');
+  if (bytes.length * 2 === hex.length) return bytes;
+  return rejectArgument(name, 'MALFORMED', `${name} is not a hexadecimal string`);
+}
+
 /** Returns the samples of the time range that the query names in minutes. @throws TypedFailure */
 export function selectSamples(series: LoadSeries | undefined, { minutes = '15' }: PageQuery): Sample[] {
   const range = rangeMinutes.find((known) => String(known) === minutes);
@@ -23,4 +30,10 @@ export function selectSamples(series: LoadSeries | undefined, { minutes = '15' }
     ...load,
     atS: Math.round(atWallMs / 1_000),
   }));
+}
+
+/** Returns the display name of a protobuf enum value. */
+export function enumName(values: Readonly<Record<string, number>>, value: number): string {
+  const found = Object.entries(values).find(([, known]) => known === value);
+  return (found?.[0] ?? 'unknown').toLowerCase().replaceAll('_', ' ');
 }

@@ -1,3 +1,4 @@
+import { formatDuration } from '../../src/base/duration_text.js';
 import { plural } from '../../src/base/plural.js';
 import { delayAtQuantile } from '../../src/model/delay_buckets.js';
 import type {
@@ -22,22 +23,26 @@ import type { ShardRecord, StoreRecord } from '../state/state_records.js';
 import { rejectArgument } from '../typed_failure.js';
 import { buildHotKeys, buildSlowList } from './activity_pages.js';
 import { buildBackupList } from './backup_page.js';
-import { buildKeyMap, buildShardRow } from './key_map.js';
+import { buildKeyMap, buildShardList, buildShardRow, keepFirst } from './key_map.js';
 import { buildKeyspaceDetail, buildKeyspaceList } from './keyspace_pages.js';
 import { buildBalance, buildMovesPage, buildOperatorRow, listDrains, listPendingChanges } from './moves_page.js';
 import { buildPlacementPage } from './placement_page.js';
-import { type PageContext, type PageQuery, parseIdParameter, selectSamples } from './page_query.js';
+import { enumName, type PageContext, type PageQuery, parseIdParameter, selectSamples } from './page_query.js';
 
 /** The pages that placement builds without asking a store. */
 type ViewPage = Exclude<Page, 'data'>;
 
-/** The pages that visit many shards, and are therefore built in steps. */
-type SteppedPage = 'overview' | 'moves' | 'store' | 'shard' | 'keys' | 'keyspace';
+/** A page that visits many shards is built in steps. */
+type PageBuilder<Response> = (context: PageContext, query: PageQuery) => Response | Steps<Response>;
 
-/** The handlers of the other pages. They only read the leader's state and view. */
-const pages: {
-  readonly [P in Exclude<ViewPage, SteppedPage>]: (context: PageContext, query: PageQuery) => PageResponses[P];
-} = {
+const pages: { readonly [P in ViewPage]: PageBuilder<PageResponses[P]> } = {
+  overview: buildOverview,
+  moves: buildMovesPage,
+  store: buildStoreDetail,
+  shard: buildShardDetail,
+  keyspace: buildKeyspaceDetail,
+  keys: ({ work }, query) => buildKeyMap(work.monitor, query),
+  shards: ({ work }, query) => buildShardList(work.monitor, query),
   stores: buildStoreList,
   keyspaces: buildKeyspaceList,
   hot: buildHotKeys,
@@ -49,14 +54,9 @@ const pages: {
 
 /** @throws TypedFailure */
 export function* buildPage(context: PageContext, page: string, query: PageQuery): Steps<PageResponses[ViewPage]> {
-  if (page === 'overview') return yield* buildOverview(context, query);
-  if (page === 'moves') return yield* buildMovesPage(context);
-  if (page === 'store') return yield* buildStoreDetail(context, query);
-  if (page === 'shard') return yield* buildShardDetail(context, query);
-  if (page === 'keyspace') return yield* buildKeyspaceDetail(context, query);
-  if (page === 'keys') return yield* buildKeyMap(context.work.monitor, query);
   if (!Object.hasOwn(pages, page)) rejectArgument('page', 'UNKNOWN', `unknown page: ${page}`);
-  return pages[page as keyof typeof pages](context, query);
+  const built = pages[page as ViewPage](context, query);
+  return Symbol.iterator in built ? yield* built : built;
 }
 
 function* buildOverview(context: PageContext, query: PageQuery): Steps<Overview> {
@@ -98,9 +98,12 @@ const drainsShownMax = 10;
 
 function buildStoreList({ member, work }: PageContext, { find = '' }: PageQuery): StoreList {
   const rows = member.state.stores.withoutTombstones().map((store) => buildStoreRow(work, store));
-  const matches = ({ storeId, address, labels, state }: StoreRow): boolean =>
-    [`store ${storeId}`, address, labels, state].some((text) => text.includes(find));
-  const matching = rows.filter(matches);
+  const wanted = find.trim().toLowerCase();
+  const matching = rows.filter(({ storeId, address, labels, state, remarks }) => {
+    // People call a dead store down long before it has that state, and also while it is draining.
+    const down = work.view.isReachable(storeId) ? '' : 'down';
+    return [`store ${storeId}`, address, labels, state, down, ...remarks].join('\n').toLowerCase().includes(wanted);
+  });
   matching.sort((a, b) => b.remarks.length - a.remarks.length || a.storeId - b.storeId);
   return { stores: matching.slice(0, rowsShownMax), matching: matching.length };
 }
@@ -153,7 +156,7 @@ function buildStoreRow({ view, monitor: { activity } }: PageContext['work'], sto
 /** The age is negative if the store has never reported to this placement leader. */
 function describeSilence(heartbeatAgeMs: number): string {
   if (heartbeatAgeMs < 0) return 'no heartbeat since this placement leader started';
-  return `no heartbeat for ${Math.round(heartbeatAgeMs / 1_000)} s`;
+  return `no heartbeat for ${formatDuration(heartbeatAgeMs)}`;
 }
 
 function* buildStoreDetail({ member, work }: PageContext, query: PageQuery): Steps<StoreDetail> {
@@ -163,7 +166,8 @@ function* buildStoreDetail({ member, work }: PageContext, query: PageQuery): Ste
   return {
     store: buildStoreRow(work, store),
     version,
-    engine: work.view.report(storeId)?.accelerated === true ? `accelerated ${engine}` : engine,
+    engine,
+    isAccelerated: work.view.report(storeId)?.accelerated === true,
     uptimeMs: activity?.uptimeMs ?? null,
     residentBytes: activity?.residentBytes ?? null,
     samples: selectSamples(work.monitor.history.stores.get(storeId), query),
@@ -173,24 +177,22 @@ function* buildStoreDetail({ member, work }: PageContext, query: PageQuery): Ste
   };
 }
 
+type Rank = Readonly<Record<'busy' | 'size' | 'shardId', number>>;
+const byLoad = (a: Rank, b: Rank): number => b.busy - a.busy || b.size - a.size || a.shardId - b.shardId;
+
 /** Lists the busiest shards of a store. Among equally busy ones, the largest come first. */
 function* listHostedShards({ view, monitor }: PageContext['work'], storeId: number): Steps<HostedShard[]> {
   const { shards, keyspaces } = view.state;
   const findLoad = yield* monitor.activity.measureShards();
-  const ranked: { readonly shard: ShardRecord; readonly busy: number; readonly size: number }[] = [];
-  const keepFirst = (): void =>
-    void ranked
-      .sort((a, b) => b.busy - a.busy || b.size - a.size || a.shard.shardId - b.shard.shardId)
-      .splice(rowsShownMax);
+  const ranked: (Rank & { readonly shard: ShardRecord })[] = [];
   for (const shardId of [...shards.idsOn(storeId)]) {
     const shard = shards.get(shardId);
     if (shard === undefined) continue;
     const { reads, writes } = findLoad(shardId);
-    const size = view.status(shardId)?.approximateBytes ?? 0;
-    if (ranked.push({ shard, busy: reads + writes, size }) === 2 * rowsShownMax) keepFirst();
+    const item = { shard, shardId, busy: reads + writes, size: view.status(shardId)?.approximateBytes ?? 0 };
+    keepFirst(ranked, item, rowsShownMax, byLoad);
     yield 1;
   }
-  keepFirst();
   return ranked.map(({ shard }) => {
     const { shardId } = shard;
     const role = shard.replicas.find((replica) => replica.storeId === storeId)?.role ?? ReplicaRole.UNSPECIFIED;
@@ -231,10 +233,4 @@ function* buildShardDetail({ member, work }: PageContext, query: PageQuery): Ste
 function buildEventList({ work }: PageContext): PageResponses['events'] {
   const { events, more } = work.events.list({ limit: rowsShownMax });
   return { events: events.reverse(), more };
-}
-
-/** Returns the display name of a protobuf enum value. */
-function enumName(values: Readonly<Record<string, number>>, value: number): string {
-  const found = Object.entries(values).find(([, known]) => known === value);
-  return (found?.[0] ?? 'unknown').toLowerCase().replaceAll('_', ' ');
 }

@@ -1,7 +1,7 @@
 import type { PlacementDetail } from '../../src/model/dashboard_responses.js';
 import { MemberRole } from '../../src/gen/skerry/v1/members.js';
 import { listMemberStatuses } from '../services/members_service.js';
-import type { PageContext } from './page_query.js';
+import { enumName, type PageContext } from './page_query.js';
 
 export function buildPlacementPage({ member, work }: PageContext): PlacementDetail {
   return {
@@ -9,13 +9,7 @@ export function buildPlacementPage({ member, work }: PageContext): PlacementDeta
     members: listMemberStatuses(member).map(({ memberId, address, role, leader, leaving, reachable, lag }) => ({
       memberId,
       address,
-      role: leader
-        ? 'leader'
-        : role === MemberRole.VOTER
-          ? 'voter'
-          : role === MemberRole.LEARNER
-            ? 'learner'
-            : 'joining',
+      role: leader ? 'leader' : enumName(MemberRole, role),
       leaving,
       reachable,
       lag,

@@ -56,6 +56,7 @@ export class ClusterMonitor {
   frame(storeId: number, { activity, store }: StoreSessionRequest): void {
     if (activity === undefined) return;
     this.activity.record(storeId, activity, store?.load);
+    this.history.keys.record(storeId, activity);
     this.slowRequests.record(storeId, store?.incarnation ?? 0, activity.slowRequests);
   }
 

@@ -1,8 +1,9 @@
+import type { StoreActivity } from '../../src/gen/skerry/v1/activity.js';
 import { noKey } from '../../src/model/encoded_key.js';
 import { keyBandsMax, keyColumnsMax, mappedShardsPerSample, samplesPerColumn } from '../limits.js';
 import type { Steps } from '../paced_work.js';
 import type { ClusterView } from './cluster_view.js';
-import type { RecentActivity, ShardLoad } from './recent_activity.js';
+import { RecentActivity, type ShardLoad } from './recent_activity.js';
 
 export type FindLoad = (shardId: number) => ShardLoad;
 
@@ -20,17 +21,25 @@ export interface KeyColumn {
   readonly keyspaces: ReadonlyMap<number, Bands>;
 }
 
+/** Limits the reports that a column keeps. Only a very large cluster has longer columns. */
+const columnWindowMs = 30_000;
+
 /** The recent load by key range and time. Its size is bounded regardless of the number of shards. */
 export class KeyColumns {
   /** Oldest first. */
   readonly all: KeyColumn[] = [];
   readonly #view: ClusterView;
-  readonly #activity: RecentActivity;
+  /** The reports since the last column, so that each request counts in exactly one. */
+  #activity: RecentActivity;
   #samplesUntilColumn = 0;
 
-  constructor(view: ClusterView, activity: RecentActivity) {
+  constructor(view: ClusterView) {
     this.#view = view;
-    this.#activity = activity;
+    this.#activity = new RecentActivity(view, columnWindowMs);
+  }
+
+  record(storeId: number, activity: StoreActivity): void {
+    this.#activity.record(storeId, { ...activity, keyspaces: [], keys: [] }, undefined);
   }
 
   /** Adds a column if one is due. Call it every loadSampleMs. */
@@ -39,7 +48,9 @@ export class KeyColumns {
     const view = this.#view;
     const { state } = view;
     this.#samplesUntilColumn = Math.max(samplesPerColumn, state.shards.size / mappedShardsPerSample);
-    const findLoad = yield* this.#activity.measureShards();
+    const activity = this.#activity;
+    this.#activity = new RecentActivity(view, columnWindowMs);
+    const findLoad = yield* activity.measureShards();
     const shardsPerBand = Math.max(1, Math.ceil(state.shards.size / keyBandsMax));
     const before = this.all.at(-1)?.keyspaces;
     const keyspaces = new Map<number, Bands>();
@@ -47,10 +58,8 @@ export class KeyColumns {
       const count = Math.ceil(state.shards.countShards(keyspaceId) / shardsPerBand);
       // Limit the number of keyspaces. In a cluster with very many, most have no load to show.
       if (count === 0 || keyspaces.size === keyBandsMax) continue;
-      keyspaces.set(
-        keyspaceId,
-        yield* computeBands(view, findLoad, keyspaceId, count, shardsPerBand, before?.get(keyspaceId)),
-      );
+      const bands = yield* computeBands(view, findLoad, keyspaceId, count, shardsPerBand, before?.get(keyspaceId));
+      keyspaces.set(keyspaceId, bands);
     }
     this.all.push({ atWallMs, keyspaces });
     if (this.all.length > keyColumnsMax) this.all.shift();

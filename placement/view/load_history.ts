@@ -27,7 +27,7 @@ export class LoadHistory {
   constructor(view: ClusterView, activity: RecentActivity) {
     this.#view = view;
     this.#activity = activity;
-    this.keys = new KeyColumns(view, activity);
+    this.keys = new KeyColumns(view);
     const { metadata } = view.state;
     this.cluster.restore((range) => parseRecord(metadata.get(`${clusterRecordPrefix}load/${range}`), savedSchema));
   }

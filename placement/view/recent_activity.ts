@@ -50,19 +50,21 @@ export class RecentActivity {
   /** The failed requests since this view started, by the kind of the error. */
   readonly errorTotals = new Map<string, { readonly count: number; readonly lastAtMs: number }>();
   readonly #view: ClusterView;
+  readonly #windowMs: number;
   /** By store, oldest first. */
   readonly #intervals = new Map<number, Interval[]>();
 
-  constructor(view: ClusterView) {
+  constructor(view: ClusterView, windowMs = activityWindowMs) {
     this.#view = view;
+    this.#windowMs = windowMs;
   }
 
   record(storeId: number, activity: StoreActivity, load: StoreLoad | undefined): void {
     const { nowMs, state } = this.#view;
-    const recent = (this.#intervals.get(storeId) ?? []).filter(({ atMs }) => nowMs - atMs < activityWindowMs);
+    const recent = (this.#intervals.get(storeId) ?? []).filter(({ atMs }) => nowMs - atMs < this.#windowMs);
     recent.push({ atMs: nowMs, activity: { ...activity, slowRequests: [] }, load });
     // Reports that have waited for the leader arrive together, and may cover far more than the window.
-    while (1_000 * sumSeconds(recent.slice(1)) >= activityWindowMs) recent.shift();
+    while (1_000 * sumSeconds(recent.slice(1)) >= this.#windowMs) recent.shift();
     this.#intervals.set(storeId, recent);
     for (const [kind, count] of Object.entries(activity.errorCounts?.byKind ?? {})) {
       this.errorTotals.set(kind, { count: count + (this.errorTotals.get(kind)?.count ?? 0), lastAtMs: nowMs });
@@ -175,7 +177,7 @@ export class RecentActivity {
   #window(storeId: number): readonly Interval[] {
     const intervals = this.#intervals.get(storeId) ?? [];
     const last = intervals.at(-1);
-    const isCurrent = last !== undefined && this.#view.nowMs - last.atMs < activityWindowMs + last.activity.intervalMs;
+    const isCurrent = last !== undefined && this.#view.nowMs - last.atMs < this.#windowMs + last.activity.intervalMs;
     return isCurrent && this.#view.isConnected(storeId) ? intervals : [];
   }
 }

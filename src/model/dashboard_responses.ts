@@ -8,6 +8,7 @@ export interface PageResponses {
   readonly store: StoreDetail;
   readonly keyspaces: KeyspaceList;
   readonly keyspace: KeyspaceDetail;
+  readonly shards: ShardListing;
   readonly keys: KeyMap;
   readonly hot: HotKeys;
   readonly slow: SlowList;
@@ -163,7 +164,9 @@ export interface PendingChange {
 export interface StoreDetail {
   readonly store: StoreRow;
   readonly version: string;
+  /** The store's setting `engine.kind`. */
   readonly engine: string;
+  readonly isAccelerated: boolean;
   readonly uptimeMs: number | null;
   readonly residentBytes: number | null;
   readonly samples: readonly Sample[];
@@ -332,6 +335,13 @@ export interface KeyMap extends KeyspaceChoice {
   readonly rows: readonly KeyListRow[];
   /** The shards with the highest current value of the measure. */
   readonly hottest: readonly ShardRow[];
+}
+
+export interface ShardListing extends KeyspaceChoice {
+  /** In key order. */
+  readonly shards: readonly ShardRow[];
+  /** The encoded start key of the next page in hex, or an empty string after the last page. */
+  readonly next: string;
 }
 
 export interface KeyspaceRow {

@@ -11,6 +11,7 @@ export const events: View<'events'> = {
     <>
       <Table
         label="Events"
+        wraps
         rows={rows.map((event, at) => ({ ...event, at }))}
         keyOf={({ at }) => at}
         none="Nothing has happened yet."
@@ -18,7 +19,7 @@ export const events: View<'events'> = {
           { title: 'Time', cell: ({ timeMs }) => dateTime(timeMs) },
           { title: 'Kind', cell: ({ kind }) => kind },
           { title: 'User', cell: ({ user = '' }) => user },
-          { title: 'Event', cell: ({ text }) => text },
+          { title: 'Event', cell: ({ text }) => <bdi class="message">{text}</bdi> },
         ]}
       />
       {more && (

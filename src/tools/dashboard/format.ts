@@ -4,6 +4,11 @@ export function count(value: number): string {
   return Math.round(value).toLocaleString('en');
 }
 
+/** Formats an estimate, without the digits that would make it look exact. */
+export function estimate(value: number): string {
+  return `≈ ${Math.round(value).toLocaleString('en', { maximumSignificantDigits: 2 })}`;
+}
+
 /** Formats events per second. A decimal keeps a low rate from looking like none. */
 export function rate(value: number | null): string {
   if (value === null) return '–';

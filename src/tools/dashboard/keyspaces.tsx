@@ -1,6 +1,6 @@
 import type { KeyspaceSummary, PolicyRow } from '../../model/dashboard_responses.js';
 import { Chart } from './chart.js';
-import { bytes, count, duration, plural, rate } from './format.js';
+import { bytes, count, duration, estimate, plural, rate } from './format.js';
 import { Mirrors } from './mirrors.js';
 import { type Figure, Figures, KeyspaceLink, State, Table } from './parts.js';
 import { type ComponentChildren, Fragment, h } from './vendor/preact.js';
@@ -21,7 +21,7 @@ export const keyspaces: View<'keyspaces'> = {
           { title: 'Keyspace', cell: ({ name }) => <KeyspaceLink name={name} /> },
           { title: 'Size', isNumber: true, cell: (row) => bytes(row.bytes) },
           { title: 'Quota', isNumber: true, cell: showQuota },
-          { title: 'Keys', isNumber: true, cell: ({ keys }) => count(keys) },
+          { title: 'Keys', isNumber: true, cell: ({ keys }) => estimate(keys) },
           { title: 'Reads/s', isNumber: true, cell: ({ readsPerS }) => rate(readsPerS) },
           { title: 'Writes/s', isNumber: true, cell: ({ writesPerS }) => rate(writesPerS) },
           { title: 'Rate limit', isNumber: true, cell: describeRateLimit },
@@ -65,7 +65,7 @@ export const keyspace: View<'keyspace'> = {
             columns={[
               { title: 'Keys', cell: ({ keys }) => keys },
               { title: 'Rules', cell: ({ rules }) => rules },
-              { title: 'Size', cell: ({ size }) => (size ? `${bytes(size.bytes)}, ${plural(size.keys, 'key')}` : '') },
+              { title: 'Size', cell: ({ size }) => (size ? `${bytes(size.bytes)}, ${estimate(size.keys)} keys` : '') },
               { title: 'State', cell: showPolicyState },
               { title: 'Detail', cell: ({ detail }) => detail },
             ]}
@@ -112,7 +112,7 @@ function listFigures(row: KeyspaceSummary): Figure[] {
   const { quotaBytes, rateLimit } = row;
   return [
     ['Size', quotaBytes === 0 ? 'no quota' : `of a quota of ${bytes(quotaBytes)}`, bytes(row.bytes)],
-    ['Keys', 'estimated', count(row.keys)],
+    ['Keys', 'estimated', estimate(row.keys)],
     [
       'Requests',
       rateLimit === 0 ? 'per second' : `of ${count(rateLimit)} per second`,

@@ -9,11 +9,13 @@ import { keyspace, keyspaces } from './keyspaces.js';
 import { moves } from './moves.js';
 import { overview } from './overview.js';
 import { placement } from './placement.js';
+import { Positions } from './position.js';
 import { shard } from './shard.js';
+import { shards } from './shards.js';
 import { slow } from './slow.js';
 import { store } from './store.js';
 import { stores } from './stores.js';
-import { Component, type ComponentChildren, Fragment, h, render, type VNode } from './vendor/preact.js';
+import { Component, Fragment, h, render, type VNode } from './vendor/preact.js';
 import { linkTo, type View } from './view.js';
 
 /**
@@ -29,6 +31,7 @@ const views: { readonly [P in Page]: View<P> } = {
   store,
   keyspaces,
   keyspace,
+  shards,
   keys,
   hot,
   slow,
@@ -43,6 +46,7 @@ const listed: readonly Page[] = [
   'overview',
   'stores',
   'keyspaces',
+  'shards',
   'keys',
   'hot',
   'slow',
@@ -52,101 +56,130 @@ const listed: readonly Page[] = [
   'backups',
   'placement',
 ];
-/** The navigation entry that each detail page belongs to. */
-const parents: Partial<Record<Page, Page>> = { store: 'stores', keyspace: 'keyspaces', shard: 'keys' };
+/** The navigation entry of each detail page. The parameter with the page's name selects what it shows. */
+const parents: Partial<Record<Page, Page>> = { store: 'stores', keyspace: 'keyspaces', shard: 'shards' };
 const tokenKey = 'skerry-token';
+/** A request that takes this long is reported. It still gets its response. */
+const lateMs = 3_000;
+/** A request is repeated after this time. It exceeds placement's own timeout, whose error says more. */
+const timeoutMs = 15_000;
 
-/** Parses a URL fragment of the form `#page?name=value`. */
-function parseFragment(hash: string): { page: Page; params: URLSearchParams } {
-  const [name = '', query = ''] = hash.slice(1).split('?');
-  const page = Object.keys(views).find((known): known is Page => known === name) ?? 'overview';
-  return { page, params: new URLSearchParams(query) };
-}
-
-/** A response and the page that it belongs to. */
-interface LoadedPage {
+/** What a URL fragment of the form `#page?name=value` selects. */
+interface Route {
+  readonly hash: string;
   readonly page: Page;
   readonly params: URLSearchParams;
+}
+
+function parseFragment(hash: string): Route {
+  const [name = '', ...query] = hash.slice(1).split('?');
+  const page = Object.keys(views).find((known): known is Page => known === name) ?? 'overview';
+  return { hash, page, params: new URLSearchParams(query.join('?')) };
+}
+
+/** A response and the route that it belongs to. */
+interface LoadedPage extends Route {
   readonly response: PageResponses[Page] & ClusterNamed;
+  readonly atS: number;
 }
 
 interface State {
-  readonly hash: string;
-  readonly shown: LoadedPage | null;
-  readonly shownAtS: number;
-  /** The error of the last request, or an empty string if it succeeded. */
-  readonly trouble: string;
-  /** True if the user is not authenticated or lacks permission for this page. */
-  readonly wantsToken: boolean;
+  readonly route: Route;
+  /** The last successful response, which may be for an earlier route. */
+  readonly loaded: LoadedPage | null;
+  /** Placement's error in the last response for this route. */
+  readonly rejection: { readonly status: number; readonly message: string } | null;
+  /** Says why responses are missing, or is empty. It outlasts a navigation, because it affects every page. */
+  readonly outage: string;
 }
 
 class Dashboard extends Component<object, State> {
-  override state: State = { hash: location.hash, shown: null, shownAtS: 0, trouble: '', wantsToken: false };
+  override state: State = { route: parseFragment(location.hash), loaded: null, rejection: null, outage: '' };
   #timer = 0;
   /** Aborts a request whose response is no longer needed. */
   #asking = new AbortController();
+  readonly #positions = new Positions();
+  /** True from a navigation until its first response is shown. */
+  #isArriving = false;
 
   override componentDidMount(): void {
-    addEventListener('hashchange', () => this.#go());
+    addEventListener('hashchange', () => this.#navigate());
     // A hidden tab does not poll.
-    document.addEventListener('visibilitychange', () => this.#go());
-    this.#go();
+    document.addEventListener('visibilitychange', this.#poll);
+    this.#poll();
   }
 
   override componentDidUpdate(): void {
-    const { hash, shown } = this.state;
-    const names = [views[parseFragment(hash).page].title, shown?.response.clusterName, 'Skerry'];
+    const { route, loaded, rejection } = this.state;
+    const names = [views[route.page].title, loaded?.response.clusterName, 'Skerry'];
     document.title = names.filter((name) => name !== undefined).join(' – ');
+    if (!this.#isArriving || (loaded?.hash !== route.hash && rejection === null)) return;
+    this.#isArriving = false;
+    this.#positions.restore();
   }
 
-  readonly #go = (): void => {
-    const { hash } = location;
-    const { page } = parseFragment(hash);
-    if (page !== parseFragment(this.state.hash).page) scrollTo(0, 0);
-    this.setState({ hash });
+  #navigate(): void {
+    const route = parseFragment(location.hash);
+    const before = this.state.route;
+    const isReturn = this.#positions.switchEntry();
+    const isOtherList = route.params.get('from') !== before.params.get('from');
+    if (!isReturn && (isOtherList || !hasSameSubject(route, before))) scrollTo(0, 0);
+    this.#isArriving = true;
+    this.setState({ route, rejection: null });
+    this.#poll();
+  }
+
+  readonly #poll = (): void => {
     this.#asking.abort();
     clearTimeout(this.#timer);
     if (document.hidden) return;
     this.#asking = new AbortController();
-    void this.#fetchPage(hash, this.#asking.signal);
+    void this.#fetchPage(parseFragment(location.hash), this.#asking.signal);
   };
 
-  async #fetchPage(hash: string, signal: AbortSignal): Promise<void> {
-    const { page, params } = parseFragment(hash);
+  async #fetchPage(route: Route, signal: AbortSignal): Promise<void> {
+    const { everyMs, toQuery } = views[route.page];
+    const query = toQuery?.(route.params) ?? route.params;
     const token = sessionStorage.getItem(tokenKey);
+    const lateTimer = setTimeout(() => this.setState({ outage: 'Placement is not responding.' }), lateMs);
+    this.#timer = setTimeout(this.#poll, timeoutMs);
     try {
-      const reply = await fetch(`/api/${page}?${params.toString()}`, {
+      const reply = await fetch(`/api/${route.page}?${query.toString()}`, {
         headers: token === null ? {} : { authorization: `Bearer ${token}` },
         signal,
       });
       const response = (await reply.json()) as LoadedPage['response'] & { readonly error?: string };
       if (signal.aborted) return;
-      const { error = '' } = response;
-      const wantsToken = reply.status === 401 || reply.status === 403;
-      if (reply.ok) this.setState({ shown: { page, params, response }, shownAtS: Date.now() / 1_000 });
-      this.setState({ trouble: error, wantsToken });
-    } catch (error) {
+      if (reply.ok) this.setState({ loaded: { ...route, response, atS: Date.now() / 1_000 } });
+      const rejection = reply.ok ? null : { status: reply.status, message: toSentence(response.error ?? '') };
+      this.setState({ rejection, outage: '' });
+    } catch {
       if (signal.aborted) return;
-      this.setState({ trouble: `No response from placement (${String(error)}).`, wantsToken: false });
+      // Browsers do not tell a page why its request has failed.
+      this.setState({ outage: `Placement cannot be reached at ${location.host}. Check that this member is running.` });
+    } finally {
+      clearTimeout(lateTimer);
     }
-    this.#timer = setTimeout(this.#go, views[page].everyMs);
+    clearTimeout(this.#timer);
+    this.#timer = setTimeout(this.#poll, everyMs);
   }
 
   readonly #signIn = (event: SubmitEvent): void => {
     event.preventDefault();
     const provided = new FormData(event.currentTarget as HTMLFormElement).get('token');
     if (typeof provided === 'string') sessionStorage.setItem(tokenKey, provided.trim());
-    this.#go();
+    this.#poll();
   };
 
   readonly #signOut = (): void => {
     sessionStorage.removeItem(tokenKey);
-    this.setState({ shown: null });
-    this.#go();
+    this.setState({ loaded: null });
+    this.#poll();
   };
 
-  override render(_props: object, { hash, shown, shownAtS, trouble, wantsToken }: State): VNode {
-    const { page } = parseFragment(hash);
+  override render(_props: object, state: State): VNode {
+    const { page } = state.route;
+    const { loaded } = state;
     const current = parents[page] ?? page;
     return (
       <div class="frame">
@@ -155,7 +188,7 @@ class Dashboard extends Component<object, State> {
             Skip to the content
           </a>
           <strong>Skerry</strong>
-          {shown !== null && <bdi class="cluster">{shown.response.clusterName}</bdi>}
+          {loaded !== null && <bdi class="cluster">{loaded.response.clusterName}</bdi>}
           <nav aria-label="Pages">
             {listed.map((name) => (
               <a key={name} href={linkTo(name)} aria-current={name === current ? 'page' : undefined}>
@@ -171,24 +204,52 @@ class Dashboard extends Component<object, State> {
         </header>
         <main id="main" tabIndex={-1}>
           <h1>{views[page].title}</h1>
-          {trouble !== '' && (
-            <p class="trouble" role="alert">
-              {trouble}
-              {shown?.page === page && !wantsToken && ` The data below is from ${timeOfDay(shownAtS)}.`}
-            </p>
-          )}
-          {wantsToken ? <SignIn signIn={this.#signIn} /> : shown?.page === page && renderPage(shown)}
+          {/* The key keeps the components of one page, such as its charts, from being reused for the next. */}
+          <Content key={page} {...state} signIn={this.#signIn} />
         </main>
       </div>
     );
   }
 }
 
-/** Renders a page. The cast is needed because the compiler cannot correlate the page and its response. */
-function renderPage({ page, response, params }: LoadedPage): ComponentChildren {
-  const { show } = views[page] as View<Page>;
-  // The key keeps the components of one page, such as its charts, from being reused for the next.
-  return <Fragment key={page}>{show(response, params)}</Fragment>;
+function Content({ route, loaded, rejection, outage, signIn }: State & Parameters<typeof SignIn>[0]): VNode {
+  // The cast is needed because the compiler cannot correlate the page and its response.
+  const { controls, show } = views[route.page] as View<Page>;
+  const trouble = outage !== '' ? outage : (rejection?.message ?? '');
+  const wantsToken = rejection?.status === 401 || rejection?.status === 403;
+  const last = loaded !== null && hasSameSubject(loaded, route) ? loaded : null;
+  const isCurrent = last?.hash === route.hash;
+  // The data for other parameters stays only while the new data loads, which keeps the focus and the position.
+  const shown = !wantsToken && (isCurrent || trouble === '') ? last : null;
+  // The URL changes before the route does, and a form must not fall behind the user's typing.
+  const { params } = parseFragment(location.hash);
+  return (
+    <>
+      {trouble !== '' && (
+        <p class="trouble" role="alert">
+          {trouble}
+          {shown !== null && ` The data below is from ${timeOfDay(shown.atS)}.`}
+        </p>
+      )}
+      {wantsToken && <SignIn signIn={signIn} />}
+      {rejection?.status !== 401 && controls?.(last?.response ?? null, params)}
+      {shown === null && trouble === '' && <p class="none loading">Loading…</p>}
+      {shown !== null && (
+        <div class={isCurrent && trouble === '' ? 'data' : 'data stale'} aria-busy={!isCurrent}>
+          {show(shown.response, shown.params)}
+        </div>
+      )}
+    </>
+  );
+}
+
+/** Whether both routes show the same page and, on a detail page, the same store, keyspace or shard. */
+function hasSameSubject(a: Route, b: Route): boolean {
+  return a.page === b.page && (parents[a.page] === undefined || a.params.get(a.page) === b.params.get(a.page));
+}
+
+function toSentence(message: string): string {
+  return `${message.charAt(0).toUpperCase()}${message.slice(1)}${message.endsWith('.') ? '' : '.'}`;
 }
 
 /** Focuses the content directly, because the URL fragment selects the page and cannot be an anchor. */

@@ -20,6 +20,7 @@ export const moves: View<'moves'> = {
           <h2>Stores being drained</h2>
           <Table
             label="Stores being drained"
+            wraps
             rows={drains}
             keyOf={({ storeId }) => storeId}
             none=""
@@ -44,6 +45,7 @@ export const moves: View<'moves'> = {
           <h2>Policies being applied</h2>
           <Table
             label="Policies being applied"
+            wraps
             rows={policies}
             keyOf={({ keyspace }) => keyspace}
             none=""
@@ -66,6 +68,7 @@ function Balancing({ balance }: { balance: Balance }): VNode {
       <h2>Balancing</h2>
       <Table
         label="Balancing"
+        wraps
         rows={[balance]}
         keyOf={() => 0}
         none=""

@@ -83,9 +83,12 @@ function Health({ health, problems, problemsLeftOut, warnings, drains, balance, 
 }
 
 function balanceText({ replicas, leaders, remainingMs, obstacles: [obstacle] }: Balance): string {
-  const left = `about ${plural(replicas, 'replica')} and ${plural(leaders, 'leader')} left`;
-  if (obstacle !== undefined) return `Balancing waits with ${left}. It cannot ${obstacle.wants}: ${obstacle.heldBy}.`;
-  return `The stores are being balanced: ${left}${remainingMs === null ? '' : `, about ${duration(remainingMs)}`}.`;
+  const moves = Object.entries({ replica: replicas, leader: leaders }).filter(([, number]) => number > 0);
+  const names = moves.map(([noun, number]) => plural(number, noun)).join(' and ');
+  const left = moves.length === 0 ? '' : `, with about ${names} left to move`;
+  if (obstacle !== undefined) return `Balancing is waiting${left}. It cannot ${obstacle.wants}: ${obstacle.heldBy}.`;
+  const takes = remainingMs === null || moves.length === 0 ? '' : ` That takes about ${duration(remainingMs)}.`;
+  return `The stores are being balanced${left}.${takes}`;
 }
 
 /** Maintenance moves only leaders off a store. A drain also moves its replicas. */
@@ -114,7 +117,7 @@ function listFigures({
     ['Write latency', '99th percentile', milliseconds(now?.writeP99Ms ?? null)],
     ['Errors', 'per second', rate(now?.errorsPerS ?? null)],
     ['Stores up', `of ${count(stores)}`, <a href={linkTo('stores')}>{count(storesUp)}</a>],
-    ['Shards', `${count(operatorsRunning)} moving`, <a href={linkTo('keys')}>{count(shards)}</a>],
+    ['Shards', `${count(operatorsRunning)} moving`, <a href={linkTo('shards')}>{count(shards)}</a>],
     ['Disk used', `of ${bytes(capacityBytes)}`, bytes(usedBytes)],
   ];
 }

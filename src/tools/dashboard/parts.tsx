@@ -1,7 +1,7 @@
-import type { KeyspaceChoice, OperatorRow, StoreRow, PendingChange } from '../../model/dashboard_responses.js';
+import type { OperatorRow, StoreRow, PendingChange } from '../../model/dashboard_responses.js';
 import { Copied } from './copies.js';
-import { count, duration } from './format.js';
-import { type ComponentChildren, Fragment, h, type VNode } from './vendor/preact.js';
+import { duration } from './format.js';
+import { type ComponentChildren, h, type VNode } from './vendor/preact.js';
 import { linkTo } from './view.js';
 
 /** Components that several pages share. */
@@ -20,13 +20,15 @@ interface TableProps<Row> {
   readonly keyOf: (row: Row) => string | number;
   /** The text to show if there are no rows. */
   readonly none: string;
+  /** If true, a narrow screen shows each row as a block, so that no cell is out of sight. */
+  readonly wraps?: boolean;
 }
 
 /** The first column is the row header. On a narrow screen the table scrolls independently of the page. */
-export function Table<Row>({ label, columns, rows, keyOf, none }: TableProps<Row>): VNode {
+export function Table<Row>({ label, columns, rows, keyOf, none, wraps = false }: TableProps<Row>): VNode {
   if (rows.length === 0) return <p class="none">{none}</p>;
   return (
-    <div class="scroll" role="region" aria-label={label} tabIndex={0}>
+    <div class={wraps ? 'scroll wraps' : 'scroll'} role="region" aria-label={label} tabIndex={0}>
       <table>
         <thead>
           <tr>
@@ -46,7 +48,7 @@ export function Table<Row>({ label, columns, rows, keyOf, none }: TableProps<Row
                     {cell(row)}
                   </th>
                 ) : (
-                  <td key={title} class={isNumber ? 'number' : ''}>
+                  <td key={title} data-title={title} class={isNumber ? 'number' : ''}>
                     {cell(row)}
                   </td>
                 ),
@@ -116,25 +118,6 @@ export function Choice({ label, options, chosen, link }: ChoiceProps): VNode {
   );
 }
 
-export function KeyspaceSelect(props: { choice: KeyspaceChoice; choose: (keyspace: string) => void }): VNode {
-  const { keyspaces, keyspacesLeftOut, keyspace } = props.choice;
-  const isListed = keyspaces.some(({ name }) => name === keyspace);
-  return (
-    <>
-      <label>
-        {'Keyspace '}
-        <select name="keyspace" value={keyspace} onChange={({ currentTarget }) => props.choose(currentTarget.value)}>
-          {!isListed && keyspace !== '' && <option value={keyspace}>{keyspace}</option>}
-          {keyspaces.map(({ name, shards }) => (
-            <option key={name} value={name}>{`${name} (${count(shards)})`}</option>
-          ))}
-        </select>
-      </label>
-      {keyspacesLeftOut > 0 && <p>{`and ${count(keyspacesLeftOut)} smaller keyspaces`}</p>}
-    </>
-  );
-}
-
 export function StoreLink({ id }: { id: number }): VNode {
   return <a href={linkTo('store', { store: id })}>{`store ${id}`}</a>;
 }
@@ -151,6 +134,7 @@ export function PendingChanges({ wishes }: { wishes: readonly PendingChange[] })
   return (
     <Table
       label="Scheduling decisions"
+      wraps
       rows={wishes}
       keyOf={({ by, wants }) => `${by} ${wants}`}
       none="Placement has nothing to schedule."
@@ -167,6 +151,7 @@ export function Operators(props: { label: string; operators: readonly OperatorRo
   return (
     <Table
       label={props.label}
+      wraps
       rows={props.operators}
       keyOf={({ operatorId }) => operatorId}
       none={props.none}

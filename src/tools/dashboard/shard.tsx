@@ -1,4 +1,4 @@
-import { bytes, count } from './format.js';
+import { bytes, count, estimate } from './format.js';
 import { keyText } from './key_text.js';
 import { KeyspaceLink, Operators, State, StoreLink, Table, PendingChanges } from './parts.js';
 import { Fragment, h } from './vendor/preact.js';
@@ -18,7 +18,7 @@ export const shard: View<'shard'> = {
         <bdi>{keyText(start, isHash)}</bdi>
         {' up to '}
         <bdi>{end.hex === '' ? 'the end of the keyspace' : keyText(end, isHash)}</bdi>
-        {`. ${count(load.keys)} keys, ${bytes(load.bytes)}, `}
+        {`. ${estimate(load.keys)} keys, ${bytes(load.bytes)}, `}
         {`${count(load.readsPerS)} reads/s, ${count(load.writesPerS)} writes/s.`}
       </p>
       <p class="summary">

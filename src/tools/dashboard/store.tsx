@@ -1,5 +1,5 @@
 import type { StoreDetail } from '../../model/dashboard_responses.js';
-import { bytes, count, duration, milliseconds, percent, plural, rate } from './format.js';
+import { bytes, count, duration, estimate, milliseconds, percent, plural, rate } from './format.js';
 import { keyText } from './key_text.js';
 import { LoadCharts } from './load_charts.js';
 import {
@@ -51,9 +51,16 @@ export const store: View<'store'> = {
   },
 };
 
-function listFigures({ store: row, version, engine, uptimeMs, residentBytes }: StoreDetail): Figure[] {
+/** The values of `engine.kind`. */
+const engines: Readonly<Record<string, string>> = {
+  rocksdb: 'on RocksDB',
+  'rocksdb-dev': 'on the development engine',
+  any: 'on the first engine that loads',
+};
+
+function listFigures({ store: row, version, engine, isAccelerated, uptimeMs, residentBytes }: StoreDetail): Figure[] {
   return [
-    ['Version', `${engine} engine`, version],
+    ['Version', isAccelerated ? 'on RocksDB with the accelerator' : (engines[engine] ?? engine), version],
     ['Uptime', 'since the last start', uptimeMs === null ? '–' : duration(uptimeMs)],
     ['CPU', 'of one core', percent(row.cpuCores)],
     ['Memory', 'resident', residentBytes === null ? '–' : bytes(residentBytes)],
@@ -110,7 +117,7 @@ function Shards({ store: { replicas, leaders }, shards }: StoreDetail): VNode {
           { title: 'Reads/s', isNumber: true, cell: ({ readsPerS }) => rate(readsPerS) },
           { title: 'Writes/s', isNumber: true, cell: ({ writesPerS }) => rate(writesPerS) },
           { title: 'Size', isNumber: true, cell: (shard) => bytes(shard.bytes) },
-          { title: 'Keys', isNumber: true, cell: ({ keys }) => count(keys) },
+          { title: 'Keys', isNumber: true, cell: ({ keys }) => estimate(keys) },
         ]}
       />
       {shards.length < replicas && <p class="none">{`These are the ${shards.length} busiest shards.`}</p>}

@@ -9,6 +9,13 @@ export interface View<P extends Page> {
   readonly title: string;
   /** The delay between a response and the next request, in milliseconds. */
   readonly everyMs: number;
+  /** Derives the parameters of the request from those of the URL. By default, they are the same. */
+  readonly toQuery?: (params: URLSearchParams) => URLSearchParams;
+  /**
+   * The form that selects what the page shows. It stays usable while a request is slow or fails, so it gets the
+   * parameters of the current URL, and the page's last response, which may be for other ones.
+   */
+  readonly controls?: (response: PageResponses[P] | null, params: URLSearchParams) => ComponentChildren;
   readonly show: (response: PageResponses[P], params: URLSearchParams) => ComponentChildren;
 }
 

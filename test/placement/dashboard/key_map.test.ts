@@ -1,8 +1,15 @@
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
+import { StoreActivity } from '../../../src/gen/skerry/v1/activity.js';
 import { Partitioning } from '../../../src/gen/skerry/v1/meta.js';
 import { buildKeyMap } from '../../../placement/dashboard/key_map.js';
-import { keyBandsMax, keyColumnsMax, keyRowsShownMax, loadSamplesMax } from '../../../placement/limits.js';
+import {
+  keyBandsMax,
+  keyColumnsMax,
+  keyRowsShownMax,
+  loadSampleMs,
+  loadSamplesMax,
+} from '../../../placement/limits.js';
 import { finish } from '../../../placement/paced_work.js';
 import { ClusterState } from '../../../placement/state/cluster_state.js';
 import { ClusterView } from '../../../placement/view/cluster_view.js';
@@ -63,6 +70,23 @@ t.test('lists the hottest shard first, and names it in its row', async (t) => {
   t.equal(finish(buildKeyMap({ view, history, activity }, {})).keyspace, 'ks1', 'the largest keyspace comes first');
   t.throws(() => finish(buildKeyMap({ view, history, activity }, { keyspace: 'other' })), /other/);
   t.throws(() => finish(buildKeyMap({ view, history, activity }, { by: 'constructor' })), /constructor/);
+});
+
+t.test('a burst of writes counts in one column, whenever it happens', async (t) => {
+  const { view } = fixedView({ stores: [{}, {}, {}], shards: [{ replicas }] });
+  const activity = new RecentActivity(view);
+  for (let burstS = 1; burstS <= 10; burstS++) {
+    const history = new LoadHistory(view, activity);
+    for (let second = 0; second <= 20; second++) {
+      const counts = { writes: second === burstS ? 600 : 0 };
+      const shards = [{ keyspaceId: 1, shardId: 1, counts }];
+      const report = StoreActivity.fromPartial({ intervalMs: 1_000, total: counts, shards });
+      activity.record(1, report, undefined);
+      history.keys.record(1, report);
+      if ((second * 1_000) % loadSampleMs === 0) finish(history.keys.sample(second * 1_000));
+    }
+    t.strictSame(finish(buildKeyMap({ view, history, activity }, {})).rows[0]?.values, [0, 60, 0], `at ${burstS} s`);
+  }
 });
 
 t.test('the load history is bounded regardless of how long the leader runs', async (t) => {

@@ -40,6 +40,9 @@ t.test('a long store list shows stores with problems first, and counts the omitt
     found.stores.map(({ storeId }) => storeId),
     [last],
   );
+  for (const find of ['down', ' Down', 'DISCONNECTED', 'no heartbeat']) {
+    t.equal((await look(cluster, 'stores', { find })).matching, silent.length, find);
+  }
   const { problems, problemsLeftOut, storesUp } = await look(cluster, 'overview');
   t.equal(problems.length + problemsLeftOut, silent.length);
   t.ok(problemsLeftOut > 0);
@@ -62,6 +65,18 @@ t.test('the overview shows the warnings of the cluster status', async (t) => {
   await cluster.createKeyspace('orders');
   const { warnings } = await look(cluster, 'overview');
   assertMatch(t, warnings, [{ text: /^stores 1, 2, 3 run on one machine/, cure: 'skerry store list' }]);
+});
+
+t.test('lists all shards of a keyspace in key order, with their leaders', async (t) => {
+  const cluster = await ScriptedCluster.start(3);
+  t.strictSame((await look(cluster, 'shards')).shards, [], 'there is no keyspace yet');
+  await cluster.createKeyspace('orders', { shards: rowsShownMax + 5 });
+  const first = await look(cluster, 'shards', { keyspace: 'orders' });
+  const second = await look(cluster, 'shards', { keyspace: 'orders', from: first.next });
+  t.strictSame([first.shards.length, second.shards.length, second.next], [rowsShownMax, 5, '']);
+  const all = [...first.shards, ...second.shards];
+  t.strictSame([...all.map(({ start }) => start.hex), ''], ['', ...all.map(({ end }) => end.hex)]);
+  t.ok(all.every(({ leaderStoreId }) => leaderStoreId > 0));
 });
 
 t.test('the shard page rejects an id that is not a number', async (t) => {
@@ -110,6 +125,7 @@ t.test('rejects malformed parameters with their name', async (t) => {
     ['store', 'store', 'one'],
     ['hot', 'by', 'toString'],
     ['slow', 'shard', '-1'],
+    ['constructor', 'page', ''],
   ] as const) {
     const { error } = await cluster.call(DashboardService.look, { page, about: { [name]: value } });
     assertMatch(t, error?.detail, { $case: 'invalidArgument', value: { field: name } });

@@ -66,14 +66,14 @@ const publishedPictures: Partial<Record<Scene, readonly Picture[]>> = {
   ],
 };
 const pictures: readonly Picture[] = [
-  ...['overview', 'stores', 'keyspaces', 'keys', 'hot', 'slow', 'moves', 'events', 'backups'].map((page) => ({
+  ...['overview', 'stores', 'keyspaces', 'shards', 'keys', 'hot', 'slow', 'moves', 'events', 'backups'].map((page) => ({
     name: page,
     page,
   })),
   { name: 'store', page: 'store?store=2' },
   { name: 'keyspace', page: 'keyspace?keyspace=shop' },
   { name: 'shard', page: 'shard?shard=1' },
-  { name: 'data', page: 'data?keyspace=shop&values=yes&find=["order"]&prefix=f9026f7264657200' },
+  { name: 'data', page: 'data?keyspace=shop&values=yes&find=["order"]' },
   { name: 'overview_dark', page: 'overview', options: { colorScheme: 'dark' } },
   { name: 'store_phone', page: 'store?store=2', options: phone },
 ];
@@ -84,7 +84,7 @@ async function takePictures(browser: Browser, scene: Scene): Promise<void> {
   for (const { name, page: address, options } of isPublished ? (publishedPictures[scene] ?? []) : pictures) {
     const page = options === undefined ? shared : await browser.newPage(options);
     await page.goto(`${cluster.dashboard}#${address}`);
-    await page.locator('main > :nth-child(2)').waitFor();
+    await page.locator('.data:not(.stale)').waitFor();
     const file = isPublished ? `${name}.png` : `${scene}_${name}.png`;
     await page.screenshot({ path: join(directory, file), fullPage: !isPublished || options === undefined });
     if (page !== shared) await page.close();
