@@ -20,7 +20,10 @@
  * - operators/: step-by-step execution of a planned change
  * - group/, members/: a member of the Raft group, and changes of the group's membership
  * - leader/: tasks that only the leader runs
- * - services/: the gRPC services
+ * - monitor/: the leader's event log, and its measurement of drains, copies and balancing
+ * - services/, policies/: the gRPC services, and the calls that check and change placement policies
+ * - calls/: what all calls share, such as access, forwarding, request ids and waiting
+ * - reports/: health, warnings and the status of policies
  * - dashboard/: the HTTP server and the data of the web dashboard
  * - rebuild/: recovery of the placement service itself, after the loss of its majority
  * - recovery/, scrub/, clock/: unsafe recovery, consistency checks, and cron schedules
@@ -67,7 +70,7 @@
  * A balancer decides each change in one function, which returns a plan, an obstacle, or why the change is not
  * wanted (planning/schedulers/balancer.ts). Every scheduler explains itself with the functions that decide
  * (planning/schedulers/scheduler.ts). The cluster is balanced if a survey of the verdicts of balancing and
- * scattering finds neither a plan nor an obstacle (leader/balance_watch.ts).
+ * scattering finds neither a plan nor an obstacle (monitor/balance_watch.ts).
  *
  * One matcher rates the layout of a shard against its rules (planning/rules/fit.ts). Creation, checkers,
  * schedulers, drains and manual changes all ask it, and a change that is blocked holds back no other one.
@@ -90,7 +93,7 @@
  *
  * test/placement/planning/planner_sim.test.ts verifies this over 1,000 rounds.
  *
- * A new keyspace passes through three phases (state/keyspace_table.ts). In `planning`, its shards are written
+ * A new keyspace passes through three phases (state/tables/keyspace_table.ts). In `planning`, its shards are written
  * to the log in chunks. In `creating`, the stores create them. Then it is `ready`. A new leader removes
  * keyspaces that are still in `planning`, which is safe because no store knows about them yet, or because
  * they were being dropped.
@@ -116,7 +119,7 @@
  *
  * Shards come and go, so what an administrator wants is stored by keys. A policy can have ranges with rules
  * of their own (planning/rules/resolved_policy.ts). The manual addition or removal of a replica is recorded
- * as an override of the shard's keys (state/override_table.ts), because the replica checker would otherwise
+ * as an override of the shard's keys (state/tables/override_table.ts), because the replica checker would otherwise
  * undo it. ClusterView.policyOf() combines them for one shard. A shard that contains a boundary is split
  * there before anything else, and no merge crosses one.
  *

@@ -7,8 +7,8 @@ import { MirrorRole } from '../src/gen/skerry/v1/mirror.js';
 import type { PlacementMember } from './group/placement_member.js';
 import type { LeaderWork } from './leader/leader_work.js';
 import { PacedRegistry } from './paced_registry.js';
-import { archiveReports, backupReports } from './view/backup_reports.js';
-import { isFrozen, listMirrors, type NamedMirror } from './view/mirror_reports.js';
+import { archiveReports, backupReports } from './reports/backup_reports.js';
+import { isFrozen, listMirrors, type NamedMirror } from './reports/mirror_reports.js';
 
 /** Creates the member's metrics. Their values are computed at scrape time. */
 export function placementRegistry(member: PlacementMember): Registry {

@@ -59,7 +59,7 @@ import type { SocketServer } from '../src/net/transport/port/socket_server.js';
 import { DebugService } from '../src/gen/skerry/v1/debug.js';
 import { inspectProcess } from '../src/net/transport/port/inspect_process.js';
 import { supportedVersions } from '../src/model/cluster_version.js';
-import { local } from './services/unary.js';
+import { local } from './calls/unary.js';
 import { listenAddress, ownAddress, type PlacementConfig, placementConfigProblems } from './placement_config.js';
 import { PlacementMember, type PlacementMigration } from './group/placement_member.js';
 import { Schedules } from './clock/schedules.js';
@@ -71,7 +71,7 @@ import { membersService } from './services/members_service.js';
 import { recoverService } from './services/recover_service.js';
 import { metadataService } from './services/metadata_service.js';
 import { placementService } from './services/placement_service.js';
-import { adminMethods } from './services/encoded_ranges.js';
+import { adminMethods } from './policies/encoded_ranges.js';
 
 export interface PlacementServerOptions extends ServerHost {
   readonly config: PlacementConfig;

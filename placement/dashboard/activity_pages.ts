@@ -4,7 +4,7 @@ import { noPhases, phasesInMs } from '../../src/model/request_phases.js';
 import type { HotKeys, KeyText, RequestFilter, SlowList } from '../../src/model/dashboard_responses.js';
 import { RequestRates } from '../../src/gen/skerry/v1/activity.js';
 import { hotKeysShownMax, rowsShownMax } from '../limits.js';
-import { findSlowCauses } from '../services/activity_findings.js';
+import { findSlowCauses } from '../reports/activity_findings.js';
 import { listHottest, listSlowRequests } from '../services/activity_service.js';
 import { rejectArgument } from '../typed_failure.js';
 import { toKeyText } from './key_map.js';

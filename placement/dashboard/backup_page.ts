@@ -1,6 +1,6 @@
 import type { BackupList, BackupRow } from '../../src/model/dashboard_responses.js';
 import { rowsShownMax } from '../limits.js';
-import { archiveReports, backupReports } from '../view/backup_reports.js';
+import { archiveReports, backupReports } from '../reports/backup_reports.js';
 import type { PageContext } from './page_query.js';
 
 /** Lists what the backup jobs have reported. Placement has no access to the destinations themselves. */

@@ -6,7 +6,7 @@ import type { Dial } from '../../src/net/rpc/channel.js';
 import type { PlacementMember } from '../group/placement_member.js';
 import type { LeaderWork } from '../leader/leader_work.js';
 import { responseCacheMs, cachedResponsesMax, responseTimeShare } from '../limits.js';
-import { atLeader, type UnaryHandler } from '../services/unary.js';
+import { atLeader, type UnaryHandler } from '../calls/unary.js';
 import { readDataPage } from './data.js';
 import { buildPage } from './pages.js';
 

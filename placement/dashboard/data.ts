@@ -8,7 +8,7 @@ import { Partitioning } from '../../src/gen/skerry/v1/meta.js';
 import { type Dial, type RpcChannel, RpcError } from '../../src/net/rpc/channel.js';
 import { revisionText } from '../../src/net/wire/row_codec.js';
 import { rowsShownMax, shardsReadMax, valueBytesShownMax } from '../limits.js';
-import type { LeaderContext } from '../services/unary.js';
+import type { LeaderContext } from '../calls/unary.js';
 import type { KeyspaceRecord, ShardRecord } from '../state/state_records.js';
 import { TypedFailure } from '../typed_failure.js';
 import { chooseKeyspace, toKeyText } from './key_map.js';

@@ -3,13 +3,13 @@ import { keyspaceNotFound } from '../../src/model/wire_errors.js';
 import type { KeyMap, KeyspaceChoice, KeyText, ShardListing, ShardRow } from '../../src/model/dashboard_responses.js';
 import { Partitioning } from '../../src/gen/skerry/v1/meta.js';
 import { keyBytesShownMax, keyRowsShownMax, rowsShownMax, hottestListedDefault } from '../limits.js';
-import type { ClusterMonitor } from '../leader/cluster_monitor.js';
+import type { ClusterMonitor } from '../monitor/cluster_monitor.js';
 import type { Steps } from '../paced_work.js';
 import type { ClusterState } from '../state/cluster_state.js';
 import type { KeyspaceRecord, ShardRecord } from '../state/state_records.js';
 import { rejectArgument, TypedFailure } from '../typed_failure.js';
 import type { ClusterView } from '../view/cluster_view.js';
-import { type FindLoad, type KeyMeasure, measures, project } from '../view/key_columns.js';
+import { type FindLoad, type KeyMeasure, measures, project } from '../view/activity/key_columns.js';
 import { type PageQuery, parseHexParameter } from './page_query.js';
 
 type Observed = Pick<ClusterMonitor, 'view' | 'history' | 'activity'>;

@@ -10,7 +10,7 @@ import { MirrorRole } from '../../src/gen/skerry/v1/mirror.js';
 import { rowsShownMax } from '../limits.js';
 import type { Steps } from '../paced_work.js';
 import type { KeyspaceRecord } from '../state/state_records.js';
-import { findMirror, findMirrorWarnings, isFrozen, type NamedMirror } from '../view/mirror_reports.js';
+import { findMirror, findMirrorWarnings, isFrozen, type NamedMirror } from '../reports/mirror_reports.js';
 import { enumName, type PageContext, type PageQuery } from './page_query.js';
 import { buildPolicyRows } from './policy_rows.js';
 

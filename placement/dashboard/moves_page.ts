@@ -7,7 +7,7 @@ import { describeStep } from '../operators/step.js';
 import type { Steps } from '../paced_work.js';
 import { describeBlockingReason } from '../planning/blocking_reason.js';
 import type { Decision } from '../planning/explain.js';
-import { findKeyspaceName } from '../services/convert.js';
+import { findKeyspaceName } from '../calls/convert.js';
 import type { ClusterView } from '../view/cluster_view.js';
 import type { PageContext } from './page_query.js';
 

@@ -1,7 +1,7 @@
 import type { Sample } from '../../src/model/dashboard_responses.js';
-import type { LeaderContext } from '../services/unary.js';
+import type { LeaderContext } from '../calls/unary.js';
 import { rejectArgument } from '../typed_failure.js';
-import { type LoadSeries, rangeMinutes } from '../view/load_series.js';
+import { type LoadSeries, rangeMinutes } from '../view/activity/load_series.js';
 
 /** The query parameters of a page, as the browser sent them. */
 export type PageQuery = Readonly<Record<string, string>>;

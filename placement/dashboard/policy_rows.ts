@@ -6,7 +6,7 @@ import { formatSpan } from '../../src/model/range_policy.js';
 import { rowsShownMax } from '../limits.js';
 import type { LeaderWork } from '../leader/leader_work.js';
 import type { Steps } from '../paced_work.js';
-import { PolicySurvey } from '../services/policy_status.js';
+import { PolicySurvey } from '../reports/policy_status.js';
 import { toKeySpan } from '../state/hex_spans.js';
 import type { KeyspaceRecord, RangeRecord } from '../state/state_records.js';
 

@@ -1,10 +1,10 @@
 import { formatSize } from '../../src/base/format_size.js';
 import { AccessChange } from '../../src/gen/skerry/v1/access.js';
 import { catalogBytesMax, catalogFrameBytesMax, keyspaceRowBytesMax, restoreMarginBytes } from '../limits.js';
-import { checkAccessBytes } from '../state/access_table.js';
+import { checkAccessBytes } from '../state/tables/access_table.js';
 import type { ClusterState } from '../state/cluster_state.js';
 import type { PlacementCommand } from '../state/commands.js';
-import { withRules } from '../state/keyspace_table.js';
+import { withRules } from '../state/tables/keyspace_table.js';
 import { findRestoredName, toReservation } from '../state/restore_phase.js';
 import { measureRecord } from '../state/row_sizes.js';
 import { rejectArgument, rejectPrecondition } from '../typed_failure.js';

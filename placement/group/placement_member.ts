@@ -50,7 +50,7 @@ import type { StateChanges } from '../state/state_changes.js';
 import { Waiters } from './waiters.js';
 import { TypedFailure } from '../typed_failure.js';
 import type { StateMigration } from '../state/apply_rules.js';
-import { hasAdministrator } from '../state/access_table.js';
+import { hasAdministrator } from '../state/tables/access_table.js';
 
 /** The only group of a placement host. */
 export const placementGroupId = 1;

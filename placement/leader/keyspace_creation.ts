@@ -35,7 +35,7 @@ import {
   type OverrideSpan,
   type StoreRecord,
 } from '../state/state_records.js';
-import type { LeaderContext } from '../services/unary.js';
+import type { LeaderContext } from '../calls/unary.js';
 import { storeLoads } from '../view/store_loads.js';
 import { rejectArgument, rejectPrecondition, TypedFailure } from '../typed_failure.js';
 import { plural } from '../../src/base/plural.js';

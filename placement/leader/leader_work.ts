@@ -27,12 +27,12 @@ import {
   slowCheckMs,
 } from '../limits.js';
 import { CatalogFeed, type LogPosition } from './catalog_feed.js';
-import { ClusterMonitor } from './cluster_monitor.js';
+import { ClusterMonitor } from '../monitor/cluster_monitor.js';
 import { ClusterSettings, settingsKey } from './cluster_settings.js';
-import type { TallyLog } from './copy_tallies.js';
+import type { TallyLog } from '../monitor/copy_tallies.js';
 import { DropConfirmations } from './drop_confirmations.js';
-import { EventLog } from './event_log.js';
-import { EventWatch } from './event_watch.js';
+import { EventLog } from '../monitor/event_log.js';
+import { EventWatch } from '../monitor/event_watch.js';
 import { planGrowth } from './growth.js';
 import { KeyspaceAllowances } from './keyspace_allowances.js';
 import { KeyspaceDrops } from './keyspace_drops.js';
@@ -62,7 +62,7 @@ import type { OperatorRecord } from '../state/operator_records.js';
 import { epochIsNewer } from '../state/state_records.js';
 import { Scrubber } from '../scrub/scrubber.js';
 import { ReplicaJudge } from './replica_judge.js';
-import { SlowStoreWatch } from './slow_store_watch.js';
+import { SlowStoreWatch } from '../monitor/slow_store_watch.js';
 import { StoreAudit } from './store_audit.js';
 import { type SessionSink, type SessionStart, type StoreSession, StoreSessions } from './store_sessions.js';
 import { TypedFailure } from '../typed_failure.js';

@@ -4,7 +4,7 @@ import type { Logger } from '../../src/base/logger.js';
 import type { Proposer } from '../group/proposer.js';
 import { requestWindowMs } from '../limits.js';
 import type { ClusterState } from '../state/cluster_state.js';
-import { isBlankRecord } from '../state/request_table.js';
+import { isBlankRecord } from '../state/tables/request_table.js';
 import { TypedFailure } from '../typed_failure.js';
 
 const checkMs = 30_000;
@@ -22,7 +22,7 @@ export interface RequestExpiryOptions {
 /**
  * Removes the records of administrative requests that are older than the retry window, on the placement leader.
  * It uses wall clocks, because an embedded database may never run for that long. A wrong clock can expire an id
- * early, which is safe (state/request_table.ts).
+ * early, which is safe (state/tables/request_table.ts).
  */
 export class RequestExpiry {
   readonly #options: RequestExpiryOptions;

@@ -5,7 +5,7 @@ import type { WatchRoutesResponse } from '../../src/gen/skerry/v1/placement.js';
 import type { LeaderTable } from '../view/leader_table.js';
 import * as limits from '../limits.js';
 import type { PacedWork, Steps } from '../paced_work.js';
-import { buildRoute, storeToWire } from '../services/convert.js';
+import { buildRoute, storeToWire } from '../calls/convert.js';
 import type { ClusterState } from '../state/cluster_state.js';
 import type { ShardRecord } from '../state/state_records.js';
 import { ListingPage } from './route_listing.js';

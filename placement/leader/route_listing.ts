@@ -1,7 +1,7 @@
 import type { ShardRoute } from '../../src/gen/skerry/v1/meta.js';
 import { PlacementService, type WatchRoutesResponse } from '../../src/gen/skerry/v1/placement.js';
 import { routesPerFrameMax } from '../limits.js';
-import type { ShardTable } from '../state/shard_table.js';
+import type { ShardTable } from '../state/tables/shard_table.js';
 import type { ShardRecord } from '../state/state_records.js';
 
 /** The encoding of each page's frame, or null until the frame is first sent. */

@@ -5,7 +5,7 @@ import type { RangeDeleteRecords } from '../../src/gen/skerry/v1/placement.js';
 import { type Audit, toAuditEntry } from '../audit_log.js';
 import { roleChangesRememberedMax } from '../limits.js';
 import type { ClusterState } from '../state/cluster_state.js';
-import type { EventLog } from './event_log.js';
+import type { EventLog } from '../monitor/event_log.js';
 
 const eventTexts: Readonly<Record<string, (peer: string) => string>> = {
   Adopt: (peer) => `became a standby of ${peer}`,

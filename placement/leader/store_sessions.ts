@@ -13,7 +13,7 @@ import type { AllowanceChanges, KeyspaceAllowances } from './keyspace_allowances
 import { buildLeaderRankings } from './leader_rankings.js';
 import { changedAllowancesMax, commandsPerFrameMax, sessionBacklogMax } from '../limits.js';
 import type { PacedWork, Steps } from '../paced_work.js';
-import { storeToWire } from '../services/convert.js';
+import { storeToWire } from '../calls/convert.js';
 import type { ClusterState } from '../state/cluster_state.js';
 import type { StoreRecord } from '../state/state_records.js';
 

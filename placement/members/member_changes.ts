@@ -1,6 +1,6 @@
 import type { GroupStatus } from '../../src/consensus/host/host.js';
 import { memberLagMax } from '../limits.js';
-import type { MemberRecord } from '../state/member_table.js';
+import type { MemberRecord } from '../state/tables/member_table.js';
 import { plural } from '../../src/base/plural.js';
 
 /** The next change that brings the Raft configuration closer to the desired members. */

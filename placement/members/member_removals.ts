@@ -2,7 +2,7 @@ import { failedPrecondition, type TypedError } from '../../src/model/wire_errors
 import type { ClusterView } from '../view/cluster_view.js';
 import { storesNamedMax } from '../limits.js';
 import type { PlacementCommand } from '../state/commands.js';
-import type { MemberRecord } from '../state/member_table.js';
+import type { MemberRecord } from '../state/tables/member_table.js';
 import { TypedFailure } from '../typed_failure.js';
 import { shortenList } from '../list_text.js';
 

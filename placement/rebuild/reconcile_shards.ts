@@ -2,7 +2,7 @@ import { must } from '../../src/base/assert.js';
 import { appendTo } from '../../src/base/maps.js';
 import { ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
 import type { KeySpan } from '../../src/model/encoded_key.js';
-import { ShardTable } from '../state/shard_table.js';
+import { ShardTable } from '../state/tables/shard_table.js';
 import type { ShardRecord } from '../state/state_records.js';
 
 /** A descriptor of a shard, and the store whose replica has it. The store id is 0 for a placement record. */

@@ -5,7 +5,7 @@ import type { BoundMarks } from '../../src/gen/skerry/v1/meta.js';
 import { getMarks, mergeVersion, provesAbort } from '../../src/model/shard_lifecycle.js';
 import { hasMajority } from '../../src/model/shard_rules.js';
 import { mapInSteps, type Steps } from '../paced_work.js';
-import type { GapTable } from '../state/gap_table.js';
+import type { GapTable } from '../state/tables/gap_table.js';
 import { type HexSpan, toHexSpan, toKeySpan } from '../state/hex_spans.js';
 import { epochIsNewer } from '../state/state_records.js';
 import type { KeyspaceRecord, RangeRecovery, RecoveryRecord, ShardRecord } from '../state/state_records.js';

@@ -2,7 +2,7 @@ import { AccessService, type AccessServer } from '../../src/gen/skerry/v1/access
 import type { PlacementMember } from '../group/placement_member.js';
 import { accessWaitMs } from '../limits.js';
 import { rejectArgument, rejectPrecondition } from '../typed_failure.js';
-import { atLeader, type LeaderContext } from './unary.js';
+import { atLeader, type LeaderContext } from '../calls/unary.js';
 
 /** Manages users, roles and tokens. The state rejects changes that would cause a lockout (INV-56). */
 export function accessService(member: PlacementMember): AccessServer {

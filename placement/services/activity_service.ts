@@ -17,10 +17,10 @@ import type {
 import { hottestListedDefault, hottestListedMax, slowRequestsListedDefault, slowRequestsListedMax } from '../limits.js';
 import type { StoreRecord } from '../state/state_records.js';
 import { rejectArgument } from '../typed_failure.js';
-import type { ScopedLoad } from '../view/recent_activity.js';
-import { findSlowCauses } from './activity_findings.js';
-import { revealKey } from './key_visibility.js';
-import type { LeaderContext } from './unary.js';
+import type { ScopedLoad } from '../view/activity/recent_activity.js';
+import { findSlowCauses } from '../reports/activity_findings.js';
+import { revealKey } from '../calls/key_visibility.js';
+import type { LeaderContext } from '../calls/unary.js';
 
 /** Serves `skerry top`, `skerry slow` and the corresponding pages of the dashboard. */
 

@@ -10,9 +10,9 @@ import { patrolPerTickMax } from '../limits.js';
 import { allSchedulers } from '../planning/schedulers/all_schedulers.js';
 import type { Decision } from '../planning/explain.js';
 import { timeoutError } from '../leader/leader_call.js';
-import { catchUp, type LeaderContext } from './unary.js';
+import { catchUp, type LeaderContext } from '../calls/unary.js';
 import { rejectPrecondition, TypedFailure } from '../typed_failure.js';
-import { storeToWire } from './convert.js';
+import { storeToWire } from '../calls/convert.js';
 import { serverIsBusy } from '../../src/model/wire_errors.js';
 import type { ReplicaVerdict, ScrubVerdict } from '../scrub/verdict.js';
 

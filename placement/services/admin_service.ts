@@ -28,25 +28,25 @@ import {
   waitForHeartbeat,
 } from './admin_operators.js';
 import { getActivity, listSlowRequests } from './activity_service.js';
-import { clusterStatus, examineCluster, examineWithoutLeader } from './cluster_status.js';
-import { keyspaceToWire, operatorToWire, shardStatusToWire, storeToWire } from './convert.js';
+import { clusterStatus, examineCluster, examineWithoutLeader } from '../reports/cluster_status.js';
+import { keyspaceToWire, operatorToWire, shardStatusToWire, storeToWire } from '../calls/convert.js';
 import { timeoutError } from '../leader/leader_call.js';
-import { atLeader, type LeaderContext, local, type ResponseBody } from './unary.js';
-import { type ChangeContext, type CommittedChange, hasRequestId, newRequestId, serveChange } from './changes.js';
-import { awaitOutcome, waitOperator } from './operator_waits.js';
+import { atLeader, type LeaderContext, local, type ResponseBody } from '../calls/unary.js';
+import { type ChangeContext, type CommittedChange, hasRequestId, newRequestId, serveChange } from '../calls/changes.js';
+import { awaitOutcome, waitOperator } from '../calls/operator_waits.js';
 import { getLimits, setLimits } from './limits_service.js';
 import { replicaRemoval } from './replica_removal.js';
-import { checkPolicy, checkPolicyFits, checkRangeRules, findNewContradiction } from './rule_checks.js';
-import { getPolicy } from './policy_service.js';
-import { removeRange, setPolicy, setRange } from './policy_edits.js';
-import { getPolicyStatus, locateKey } from './policy_status.js';
+import { checkPolicy, checkPolicyFits, checkRangeRules, findNewContradiction } from '../policies/rule_checks.js';
+import { getPolicy } from '../policies/policy_service.js';
+import { removeRange, setPolicy, setRange } from '../policies/policy_edits.js';
+import { getPolicyStatus, locateKey } from '../reports/policy_status.js';
 import { balanceStatus, decisionsToWire, verifyShard } from './admin_responses.js';
 import { explainShard, explainStore } from '../planning/explain.js';
 import { setSettings } from './settings_service.js';
 import { repairTime } from './time_service.js';
-import { getOverrides, removeOverrides } from './override_service.js';
-import { checkOverrides, checkRanges } from './range_checks.js';
-import { adminMethods, readRanges } from './encoded_ranges.js';
+import { getOverrides, removeOverrides } from '../policies/override_service.js';
+import { checkOverrides, checkRanges } from '../policies/range_checks.js';
+import { adminMethods, readRanges } from '../policies/encoded_ranges.js';
 import { checkStoreRemoval } from './store_removal.js';
 import { drainCalls } from './drain_service.js';
 

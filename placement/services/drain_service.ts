@@ -12,17 +12,17 @@ import type { PlacementMember } from '../group/placement_member.js';
 import { type DrainForecast, forecastDrains } from '../planning/drain_forecast.js';
 import { examineStop } from '../planning/examine_stop.js';
 import type { PlacementCommand } from '../state/commands.js';
-import { storeRemoved } from '../state/store_table.js';
+import { storeRemoved } from '../state/tables/store_table.js';
 import { rejectArgument, rejectPrecondition, TypedFailure } from '../typed_failure.js';
 import { drainStatus } from './admin_responses.js';
-import { ChangeQueues } from './change_queues.js';
-import { type ChangeContext, serveChange } from './changes.js';
-import { storeToWire } from './convert.js';
-import { adminMethods } from './encoded_ranges.js';
+import { ChangeQueues } from '../calls/change_queues.js';
+import { type ChangeContext, serveChange } from '../calls/changes.js';
+import { storeToWire } from '../calls/convert.js';
+import { adminMethods } from '../policies/encoded_ranges.js';
 import { waitForLeaderCount, waitForShardReports, waitForStoreReports } from './first_reports.js';
 import { timeoutError } from '../leader/leader_call.js';
-import { atLeader, catchUp, type LeaderContext, type ResponseBody } from './unary.js';
-import { findDrainWarnings } from './zone_warnings.js';
+import { atLeader, catchUp, type LeaderContext, type ResponseBody } from '../calls/unary.js';
+import { findDrainWarnings } from '../reports/zone_warnings.js';
 
 type DrainCall = 'drainStore' | 'planDrain' | 'getDrain' | 'checkStop';
 

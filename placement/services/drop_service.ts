@@ -7,10 +7,10 @@ import { timeoutError } from '../leader/leader_call.js';
 import { deleteDrop, type DropRecord, findDrop, findRepeatedDrop, putDrop } from '../state/drop_records.js';
 import type { KeyspaceRecord } from '../state/state_records.js';
 import { TypedFailure } from '../typed_failure.js';
-import { authorizeRequest } from './call_guard.js';
-import { type ChangeContext, type CommittedChange, serveChange } from './changes.js';
-import { keyspaceToWire } from './convert.js';
-import type { LeaderContext, ResponseBody, UnaryHandler } from './unary.js';
+import { authorizeRequest } from '../calls/call_guard.js';
+import { type ChangeContext, type CommittedChange, serveChange } from '../calls/changes.js';
+import { keyspaceToWire } from '../calls/convert.js';
+import type { LeaderContext, ResponseBody, UnaryHandler } from '../calls/unary.js';
 
 type DroppedKeyspace = ResponseBody<DropKeyspaceResponse>;
 

@@ -1,6 +1,6 @@
 import { leaderWaitMs } from '../limits.js';
 import { timeoutError } from '../leader/leader_call.js';
-import type { LeaderContext } from './unary.js';
+import type { LeaderContext } from '../calls/unary.js';
 
 /* A new leader has no reports yet. These waits keep it from treating what it does not know as a fact. */
 

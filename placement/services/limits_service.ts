@@ -2,8 +2,8 @@ import { must } from '../../src/base/assert.js';
 import type { HealthWarning, KeyspaceLimitsStatus, SetKeyspaceLimitsRequest } from '../../src/gen/skerry/v1/admin.js';
 import type { LeaderWork } from '../leader/leader_work.js';
 import { quotaWarningShare } from '../limits.js';
-import type { ChangeContext } from './changes.js';
-import type { LeaderContext } from './unary.js';
+import type { ChangeContext } from '../calls/changes.js';
+import type { LeaderContext } from '../calls/unary.js';
 
 export async function setLimits(
   ctx: ChangeContext<{ status: KeyspaceLimitsStatus }>,

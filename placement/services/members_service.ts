@@ -7,9 +7,9 @@ import { addressBytesMax, memberCallTimeoutMs } from '../limits.js';
 import { describeLag } from '../members/member_changes.js';
 import type { PlacementMember } from '../group/placement_member.js';
 import { rejectArgument, rejectPrecondition, TypedFailure } from '../typed_failure.js';
-import { checkCharacters } from './text_checks.js';
+import { checkCharacters } from '../calls/text_checks.js';
 import { timeoutError } from '../leader/leader_call.js';
-import { atLeader, findClusterError, type LeaderContext, local, serve } from './unary.js';
+import { atLeader, findClusterError, type LeaderContext, local, serve } from '../calls/unary.js';
 
 /** Requests about the placement group's members. The leader's Membership class carries out the changes. */
 export function membersService(member: PlacementMember): MembersServer {

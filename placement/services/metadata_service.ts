@@ -15,10 +15,10 @@ import {
 } from '../limits.js';
 import type { PlacementMember } from '../group/placement_member.js';
 import { clusterRecordPrefix } from '../state/cluster_records.js';
-import type { MetadataEntry, MetadataTable } from '../state/metadata_table.js';
+import type { MetadataEntry, MetadataTable } from '../state/tables/metadata_table.js';
 import { findRestoredName } from '../state/restore_phase.js';
 import { rejectArgument, TypedFailure } from '../typed_failure.js';
-import { atLeader, catchUp, type LeaderContext, local, type UnaryContext } from './unary.js';
+import { atLeader, catchUp, type LeaderContext, local, type UnaryContext } from '../calls/unary.js';
 
 /** Small values for configuration and service discovery. The leader serves writes, and any member reads. */
 export function metadataService(member: PlacementMember): MetadataServer {

@@ -16,8 +16,14 @@ import { discardsIn } from '../recovery/range_records.js';
 import { defaultKeyspaceName, type KeyspaceRecord } from '../state/state_records.js';
 import type { WatchSink } from '../leader/route_feed.js';
 import { rejectArgument, TypedFailure } from '../typed_failure.js';
-import { keyspaceToWire, buildRoute } from './convert.js';
-import { identifyCaller, isForwarded, authorizeRequest, callerGeneration, findGenerationError } from './call_guard.js';
+import { keyspaceToWire, buildRoute } from '../calls/convert.js';
+import {
+  identifyCaller,
+  isForwarded,
+  authorizeRequest,
+  callerGeneration,
+  findGenerationError,
+} from '../calls/call_guard.js';
 import { keyspaceRestoring } from '../state/restore_phase.js';
 import { checkGeneration, checkOwner, checkRegistration, findTimingError, findVersionError } from './store_checks.js';
 import { checkRegisteringDirectory, mayReclaimAddress } from './directory_checks.js';
@@ -26,7 +32,7 @@ import { listRoutes, listStores } from './route_pages.js';
 import { allocateSession } from './session_ids.js';
 import { StoreFrameQueue } from './store_frame_queue.js';
 import { StoreSessionCall } from './store_session.js';
-import { atLeader, catchUp, findClusterError, local, type UnaryContext } from './unary.js';
+import { atLeader, catchUp, findClusterError, local, type UnaryContext } from '../calls/unary.js';
 
 /** The service for stores and routing clients. */
 export function placementService(member: PlacementMember): PlacementServer {

@@ -3,7 +3,7 @@ import { RecoverService } from '../../src/gen/skerry/v1/recover.js';
 import type { PlacementMember } from '../group/placement_member.js';
 import { rejectPrecondition, rejectArgument } from '../typed_failure.js';
 import { applyPlan, makePlan } from './recovery_steps.js';
-import { atLeader } from './unary.js';
+import { atLeader } from '../calls/unary.js';
 
 /** The confirmation that an administrator must type to apply a plan. */
 const recoverConfirmation = 'I accept that acknowledged writes may be lost';

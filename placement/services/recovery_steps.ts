@@ -11,7 +11,7 @@ import { assignIds, countNewIds, describeRecovery } from '../recovery/range_reco
 import type { RecoveryPlan, ShardRecovery } from '../recovery/recovery_plan.js';
 import { addRetentions } from '../recovery/retentions.js';
 import type { Copy, SurvivingReplica } from '../recovery/shard_groups.js';
-import { GapTable } from '../state/gap_table.js';
+import { GapTable } from '../state/tables/gap_table.js';
 import type { RecoveryRecord } from '../state/state_records.js';
 import { rejectPrecondition, TypedFailure } from '../typed_failure.js';
 

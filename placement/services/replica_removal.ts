@@ -1,10 +1,10 @@
 import { Operator, OperatorState, type RemoveReplicaRequest } from '../../src/gen/skerry/v1/admin.js';
 import type { HeldReplica } from '../../src/gen/skerry/v1/placement.js';
 import { removeReplica, startOperator } from './admin_operators.js';
-import type { ChangeContext, ChangeHandler } from './changes.js';
-import { awaitOutcome, type OperatorResponse } from './operator_waits.js';
+import type { ChangeContext, ChangeHandler } from '../calls/changes.js';
+import { awaitOutcome, type OperatorResponse } from '../calls/operator_waits.js';
 import { rejectPrecondition } from '../typed_failure.js';
-import type { LeaderContext } from './unary.js';
+import type { LeaderContext } from '../calls/unary.js';
 
 /**
  * Serves `shard remove-replica`. A store keeps a contradicted replica even after its removal from the shard

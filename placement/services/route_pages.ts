@@ -2,11 +2,11 @@ import type { ShardRoute, Store } from '../../src/gen/skerry/v1/meta.js';
 import type { ListRoutesRequest } from '../../src/gen/skerry/v1/placement.js';
 import { shardsPerPageDefault, shardsPerPageMax } from '../limits.js';
 import type { ClusterState } from '../state/cluster_state.js';
-import type { ShardTable } from '../state/shard_table.js';
+import type { ShardTable } from '../state/tables/shard_table.js';
 import type { ShardRecord } from '../state/state_records.js';
 import { rejectArgument } from '../typed_failure.js';
 import type { LeaderTable } from '../view/leader_table.js';
-import { buildRoute, storeToWire } from './convert.js';
+import { buildRoute, storeToWire } from '../calls/convert.js';
 
 /** Returns one page of ListRoutes. @throws TypedFailure */
 export function listRoutes(

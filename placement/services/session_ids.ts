@@ -3,7 +3,7 @@ import { permissionDenied, requirements } from '../../src/model/wire_errors.js';
 import type { PlacementMember } from '../group/placement_member.js';
 import { lowestSessionId } from '../state/user_sessions.js';
 import { TypedFailure } from '../typed_failure.js';
-import type { KnownCaller } from './call_guard.js';
+import type { KnownCaller } from '../calls/call_guard.js';
 
 /**
  * Allocates the id of a client's session. The stores would drop the writes of a second client with that id as

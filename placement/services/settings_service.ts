@@ -2,7 +2,7 @@ import type { ClusterSetting, HealthWarning, SetSettingsRequest } from '../../sr
 import type { LeaderWork } from '../leader/leader_work.js';
 import { settingsAttemptsMax } from '../limits.js';
 import { TypedFailure } from '../typed_failure.js';
-import type { ChangeContext } from './changes.js';
+import type { ChangeContext } from '../calls/changes.js';
 
 export async function setSettings(
   { work, caller, commit }: ChangeContext<{ settings: ClusterSetting[] }>,

@@ -8,10 +8,10 @@ import { isWildcard, wildcardProblem } from '../../src/net/transport/port/host_p
 import { addressBytesMax, labelBytesMax, labelsPerStoreMax } from '../limits.js';
 import type { LeaderWork } from '../leader/leader_work.js';
 import type { PlacementMember } from '../group/placement_member.js';
-import { storeRemoved } from '../state/store_table.js';
+import { storeRemoved } from '../state/tables/store_table.js';
 import { rejectPrecondition, rejectArgument, TypedFailure } from '../typed_failure.js';
-import { findGenerationError } from './call_guard.js';
-import { checkStoreTexts } from './text_checks.js';
+import { findGenerationError } from '../calls/call_guard.js';
+import { checkStoreTexts } from '../calls/text_checks.js';
 
 /* The checks that a store must pass to register or to open a session. */
 

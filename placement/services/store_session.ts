@@ -12,11 +12,11 @@ import { closingFrame, redirect, type StoreSession } from '../leader/store_sessi
 import { largeFrameWork, waitingFramesMax } from '../limits.js';
 import type { Steps } from '../paced_work.js';
 import { MemberPositions } from '../members/member_positions.js';
-import { authorizeRequest, findGenerationError, identifyCaller } from './call_guard.js';
+import { authorizeRequest, findGenerationError, identifyCaller } from '../calls/call_guard.js';
 import { checkSessionDirectory } from './directory_checks.js';
 import type { StoreFrameQueue } from './store_frame_queue.js';
 import { findStoreError, findTimingError, findVersionError, noteForeignStore } from './store_checks.js';
-import { findClusterError } from './unary.js';
+import { findClusterError } from '../calls/unary.js';
 
 type SessionStream = ServerDuplexStream<StoreSessionRequest, StoreSessionResponse>;
 type WaitingFrame = StoreSessionRequest | DeferredRequest<StoreSessionRequest>;

@@ -2,7 +2,7 @@ import { markReached } from '../../src/base/coverage_marks.js';
 import type { RepairTimeResponse } from '../../src/gen/skerry/v1/admin.js';
 import type { ClockReport } from '../../src/gen/skerry/v1/placement.js';
 import { timeRepairWaitMs } from '../limits.js';
-import type { LeaderContext } from './unary.js';
+import type { LeaderContext } from '../calls/unary.js';
 
 /** Tells every connected store to repair the time of the shards that it leads, and waits for the reports. */
 export async function repairTime(ctx: LeaderContext, acceptClock: boolean): Promise<Omit<RepairTimeResponse, 'error'>> {

@@ -2,16 +2,16 @@ import { must } from '../../src/base/assert.js';
 import type { AccessRules } from '../../src/gen/skerry/v1/access.js';
 import type { StoreCommand } from '../../src/gen/skerry/v1/placement.js';
 import { type ClusterVersion, supportedVersions } from '../../src/model/cluster_version.js';
-import type { AccessTable } from './access_table.js';
+import type { AccessTable } from './tables/access_table.js';
 import type { PlacementCommand } from './commands.js';
-import type { KeyspaceTable } from './keyspace_table.js';
-import type { MetadataTable } from './metadata_table.js';
+import type { KeyspaceTable } from './tables/keyspace_table.js';
+import type { MetadataTable } from './tables/metadata_table.js';
 import type { OperatorRecord, OperatorRecords } from './operator_records.js';
-import type { OverrideTable } from './override_table.js';
-import type { ShardRecords } from './record_table.js';
-import type { RequestTable } from './request_table.js';
+import type { OverrideTable } from './tables/override_table.js';
+import type { ShardRecords } from './tables/record_table.js';
+import type { RequestTable } from './tables/request_table.js';
 import type { RestorePhase } from './restore_phase.js';
-import type { ShardTable } from './shard_table.js';
+import type { ShardTable } from './tables/shard_table.js';
 import type { StateChanges } from './state_changes.js';
 import type {
   DesiredReplicas,
@@ -23,7 +23,7 @@ import type {
   ShardTarget,
   StoreRecord,
 } from './state_records.js';
-import type { StoreTable } from './store_table.js';
+import type { StoreTable } from './tables/store_table.js';
 import { admitUser, type AdmitUser, expectUser, widenStride } from './user_sessions.js';
 
 /** The parts of ClusterState that rules use. */

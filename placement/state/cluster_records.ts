@@ -1,7 +1,7 @@
 import type { z } from 'zod';
 import { parseJson } from '../../src/model/text_form/literals.js';
 import type { PlacementCommand } from './commands.js';
-import type { MetadataEntry } from './metadata_table.js';
+import type { MetadataEntry } from './tables/metadata_table.js';
 
 /**
  * Placement keeps its settings, events and load history as JSON in the metadata table, under this prefix. The

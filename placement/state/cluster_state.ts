@@ -7,17 +7,17 @@ import type { ScrubVerdict } from '../scrub/verdict.js';
 import { keyspaceExists } from '../../src/model/wire_errors.js';
 import { ReplicaRole, type Shard } from '../../src/gen/skerry/v1/meta.js';
 import { restoreMarkerPrefix } from '../../src/model/backup_report.js';
-import { AccessTable } from './access_table.js';
+import { AccessTable } from './tables/access_table.js';
 import type { CommandOutcome, PlacementCommand, ScrubResult, ShardPlan } from './commands.js';
-import { GapTable } from './gap_table.js';
+import { GapTable } from './tables/gap_table.js';
 import { wholeKeyspace } from './hex_spans.js';
 import { containsId, excludeId } from './id_ranges.js';
-import { KeyspaceTable, withRules } from './keyspace_table.js';
-import { type MemberCommand, MemberTable } from './member_table.js';
-import { MetadataTable } from './metadata_table.js';
+import { KeyspaceTable, withRules } from './tables/keyspace_table.js';
+import { type MemberCommand, MemberTable } from './tables/member_table.js';
+import { MetadataTable } from './tables/metadata_table.js';
 import { OperatorRecords } from './operator_records.js';
 import { OverrideCommands } from './override_commands.js';
-import { OverrideTable } from './override_table.js';
+import { OverrideTable } from './tables/override_table.js';
 import type {
   KeyspaceRecord,
   MetaRecord,
@@ -34,14 +34,14 @@ import {
   toShardRecord,
   updatesRecord,
 } from './state_records.js';
-import { ShardRecords } from './record_table.js';
-import { type RequestClaim, RequestTable } from './request_table.js';
+import { ShardRecords } from './tables/record_table.js';
+import { type RequestClaim, RequestTable } from './tables/request_table.js';
 import { RestorePhase } from './restore_phase.js';
 import { checkRowFits } from './row_sizes.js';
-import { ShardTable } from './shard_table.js';
+import { ShardTable } from './tables/shard_table.js';
 import { skipAccessCounters, skipCounters } from './skipped_ids.js';
 import { StateChanges } from './state_changes.js';
-import { storeRemoved, StoreTable } from './store_table.js';
+import { storeRemoved, StoreTable } from './tables/store_table.js';
 import { rejectPrecondition, TypedFailure } from '../typed_failure.js';
 import { findStride, findUserNumber, lowestSessionId } from './user_sessions.js';
 import {

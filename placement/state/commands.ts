@@ -5,7 +5,7 @@ import type { Label, Partitioning, Shard } from '../../src/gen/skerry/v1/meta.js
 import type { PlacementRules } from '../planning/rules/placement_rules.js';
 import type { ScrubVerdict } from '../scrub/verdict.js';
 import type { OperatorRecord } from './operator_records.js';
-import type { RequestClaim } from './request_table.js';
+import type { RequestClaim } from './tables/request_table.js';
 import type {
   AccessAuthor,
   SessionKind,

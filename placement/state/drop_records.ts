@@ -3,7 +3,7 @@ import { Partitioning } from '../../src/gen/skerry/v1/meta.js';
 import { clusterRecordPrefix, parseRecord, setRecord } from './cluster_records.js';
 import type { ClusterState } from './cluster_state.js';
 import type { PlacementCommand } from './commands.js';
-import type { MetadataEntry } from './metadata_table.js';
+import type { MetadataEntry } from './tables/metadata_table.js';
 
 const namePrefix = 'drops/';
 

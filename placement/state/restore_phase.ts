@@ -4,8 +4,8 @@ import { marksIncompleteRestore, parseFields, restoreMarkerPrefix } from '../../
 import { failedPrecondition, type TypedError, keyspaceExists } from '../../src/model/wire_errors.js';
 import { keyspacesMax } from '../limits.js';
 import { rejectPrecondition, TypedFailure } from '../typed_failure.js';
-import type { KeyspaceTable } from './keyspace_table.js';
-import type { MetadataTable } from './metadata_table.js';
+import type { KeyspaceTable } from './tables/keyspace_table.js';
+import type { MetadataTable } from './tables/metadata_table.js';
 import { keyspaceNamePattern, type KeyspaceRecord } from './state_records.js';
 
 export interface RestoreTables {

@@ -1,7 +1,7 @@
 import { z } from 'zod';
 import { clusterRecordPrefix, parseRecord, setRecord } from './cluster_records.js';
 import type { PlacementCommand } from './commands.js';
-import type { MetadataTable } from './metadata_table.js';
+import type { MetadataTable } from './tables/metadata_table.js';
 
 const recordName = 'slow-stores';
 export const slowMarksKey = clusterRecordPrefix + recordName;

@@ -2,7 +2,7 @@ import { crc32 } from 'node:zlib';
 import t from 'tap';
 import type { PlacementMember } from '../../placement/group/placement_member.js';
 import { accessBytesMax } from '../../placement/limits.js';
-import type { KnownCaller } from '../../placement/services/call_guard.js';
+import type { KnownCaller } from '../../placement/calls/call_guard.js';
 import { allocateSession } from '../../placement/services/session_ids.js';
 import { ClusterState } from '../../placement/state/cluster_state.js';
 import type { PlacementCommand } from '../../placement/state/commands.js';

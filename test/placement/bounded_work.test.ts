@@ -11,7 +11,7 @@ import { LeaderWork } from '../../placement/leader/leader_work.js';
 import { activityWindowMs, checksPerTickMax, loadSampleMs, sliceWorkMax } from '../../placement/limits.js';
 import { finish } from '../../placement/paced_work.js';
 import { placementRegistry } from '../../placement/placement_metrics.js';
-import { examineWithoutLeader } from '../../placement/services/cluster_status.js';
+import { examineWithoutLeader } from '../../placement/reports/cluster_status.js';
 import { furtherTest } from '../support/rounds.js';
 import { SeededCluster, reportFrames } from './support/seeded_cluster.js';
 

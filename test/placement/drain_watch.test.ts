@@ -1,5 +1,5 @@
 import t from 'tap';
-import { DrainWatch } from '../../placement/leader/drain_watch.js';
+import { DrainWatch } from '../../placement/monitor/drain_watch.js';
 import { drainMeasureMs, drainSampleMs, drainWindowMs } from '../../placement/limits.js';
 import { assertMatch } from '../support/assertions.js';
 import type { FixedView } from './support/fixed_view.js';

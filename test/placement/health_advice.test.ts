@@ -1,6 +1,6 @@
 import t from 'tap';
-import { EventLog } from '../../placement/leader/event_log.js';
-import { EventWatch } from '../../placement/leader/event_watch.js';
+import { EventLog } from '../../placement/monitor/event_log.js';
+import { EventWatch } from '../../placement/monitor/event_watch.js';
 import { must } from '../../src/base/assert.js';
 import { ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
 import { supportedVersions } from '../../src/model/cluster_version.js';

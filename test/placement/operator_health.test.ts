@@ -2,7 +2,7 @@ import t from 'tap';
 import { operatorFailuresMin, operatorFailureWindowMs, stepOverdueMs } from '../../placement/limits.js';
 import { newOperator, type OperatorPlan, type OperatorState, transition } from '../../placement/operators/operator.js';
 import { OperatorTable } from '../../placement/operators/operator_table.js';
-import { findFailingOperators } from '../../placement/services/operator_issues.js';
+import { findFailingOperators } from '../../placement/reports/operator_issues.js';
 import { must } from '../../src/base/assert.js';
 import { startWholeCluster } from './support/whole_cluster.js';
 import { furtherTest } from '../support/rounds.js';

@@ -1,7 +1,7 @@
 import t, { type Test } from 'tap';
 import { redactRequest } from '../../placement/audit_log.js';
 import { changesWaitingMax, promptChecksMax } from '../../placement/limits.js';
-import { adminMethods } from '../../placement/services/encoded_ranges.js';
+import { adminMethods } from '../../placement/policies/encoded_ranges.js';
 import { must } from '../../src/base/assert.js';
 import { AdminService, RangePolicy, SetKeyspacePolicyRequest } from '../../src/gen/skerry/v1/admin.js';
 import { Partitioning } from '../../src/gen/skerry/v1/meta.js';

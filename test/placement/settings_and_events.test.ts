@@ -1,9 +1,9 @@
 import { setImmediate } from 'node:timers/promises';
 import t, { type Test } from 'tap';
-import { EventLog } from '../../placement/leader/event_log.js';
+import { EventLog } from '../../placement/monitor/event_log.js';
 import { eventPagesMax } from '../../placement/limits.js';
 import type { PlacementCommand } from '../../placement/state/commands.js';
-import { MetadataTable } from '../../placement/state/metadata_table.js';
+import { MetadataTable } from '../../placement/state/tables/metadata_table.js';
 import { must } from '../../src/base/assert.js';
 import { AdminClient, MetaClient } from '../../src/client/index.js';
 import { AdminService } from '../../src/gen/skerry/v1/admin.js';

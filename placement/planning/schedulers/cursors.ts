@@ -1,7 +1,7 @@
 import { getOrInsert } from '../../../src/base/maps.js';
 import { Prng } from '../../../src/base/prng.js';
 import { candidatesPerRoundMax } from '../../limits.js';
-import type { KeyspaceTable } from '../../state/keyspace_table.js';
+import type { KeyspaceTable } from '../../state/tables/keyspace_table.js';
 import type { KeyspaceRecord } from '../../state/state_records.js';
 import type { StoreLoad } from '../../view/store_loads.js';
 

@@ -1,4 +1,4 @@
-import type { RequestTable } from '../../../placement/state/request_table.js';
+import type { RequestTable } from '../../../placement/state/tables/request_table.js';
 
 /* Below version 13, the table kept a number of results, whatever their age and their users. */
 

@@ -24,7 +24,7 @@ import { placementService } from '../../../placement/services/placement_service.
 import { recoverService } from '../../../placement/services/recover_service.js';
 import type { VirtualRuntime } from '../simulated/virtual_runtime.js';
 import { logDirectory, Machine } from './machine.js';
-import { adminMethods } from '../../../placement/services/encoded_ranges.js';
+import { adminMethods } from '../../../placement/policies/encoded_ranges.js';
 import { placementMigration } from '../../migration/placement/index.js';
 
 const firstTransportId = 4_711;

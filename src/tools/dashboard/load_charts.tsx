@@ -56,7 +56,7 @@ const charts = {
   memory: { title: 'Memory', format: bytes, lines: { Resident: (s) => s.residentBytes } },
 } satisfies Record<string, ChartSpec>;
 
-/** The time ranges by their length in minutes, as in placement/view/load_series.ts. */
+/** The time ranges by their length in minutes, as in placement/view/activity/load_series.ts. */
 const ranges = { 15: '15 minutes', 60: '1 hour', 360: '6 hours', 1440: '24 hours' };
 
 interface LoadChartsProps {

@@ -1,7 +1,7 @@
 import type { ClusterState } from '../../../placement/state/cluster_state.js';
 import { decodeCommand, encodeCommand } from '../../../placement/state/command_codec.js';
 import type { PlacementCommand } from '../../../placement/state/commands.js';
-import type { RequestClaim } from '../../../placement/state/request_table.js';
+import type { RequestClaim } from '../../../placement/state/tables/request_table.js';
 import { AccessChange } from '../../../src/gen/skerry/v1/access.js';
 
 /** Writes a log. It applies each command to the state of the release, so that a scenario can build on the result. */

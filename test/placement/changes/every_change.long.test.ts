@@ -6,7 +6,7 @@ import { type Dial, RpcError } from '../../../src/net/rpc/channel.js';
 import { requestIdKey } from '../../../src/net/rpc/member_rotation.js';
 import type { PlacementMachine } from '../../../src/testing/machines/placement_machine.js';
 import type { CommandOutcome } from '../../../placement/state/commands.js';
-import type { UnaryReply } from '../../../placement/services/unary.js';
+import type { UnaryReply } from '../../../placement/calls/unary.js';
 import { keyspaceName } from '../../sim/workload.js';
 import { reasonOf } from '../support/scripted_cluster.js';
 import { startWholeCluster, type WholeCluster } from '../support/whole_cluster.js';

@@ -19,8 +19,8 @@ import {
   type RequestRecord,
   RequestTable,
   toRequestKey,
-} from '../../../placement/state/request_table.js';
-import { findMentionedKeyspaces } from '../../../placement/services/request_keyspaces.js';
+} from '../../../placement/state/tables/request_table.js';
+import { findMentionedKeyspaces } from '../../../placement/calls/request_keyspaces.js';
 import { Partitioning } from '../../../src/gen/skerry/v1/meta.js';
 import { changedRows, restoreRow } from '../../../placement/state/rows.js';
 import type { VirtualClock } from '../../../src/testing/simulated/virtual_runtime.js';

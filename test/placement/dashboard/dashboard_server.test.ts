@@ -15,7 +15,7 @@ import { loadServerTls } from '../../../src/server/tls_settings.js';
 import { certificatePaths, writeCertificates } from '../../../src/tools/certificates/certificates.js';
 import { startDashboardServer } from '../../../placement/dashboard/dashboard_server.js';
 import { dashboardService } from '../../../placement/dashboard/dashboard_service.js';
-import { local, type UnaryContext } from '../../../placement/services/unary.js';
+import { local, type UnaryContext } from '../../../placement/calls/unary.js';
 import { GuardedWorld } from '../../access/support/guarded_world.js';
 import { testDirectory } from '../../support/test_directory.js';
 

@@ -13,10 +13,10 @@ import {
 import { finish } from '../../../placement/paced_work.js';
 import { ClusterState } from '../../../placement/state/cluster_state.js';
 import { ClusterView } from '../../../placement/view/cluster_view.js';
-import { type Bands, project } from '../../../placement/view/key_columns.js';
+import { type Bands, project } from '../../../placement/view/activity/key_columns.js';
 import { LeaderTable } from '../../../placement/view/leader_table.js';
-import { LoadHistory } from '../../../placement/view/load_history.js';
-import { RecentActivity } from '../../../placement/view/recent_activity.js';
+import { LoadHistory } from '../../../placement/view/activity/load_history.js';
+import { RecentActivity } from '../../../placement/view/activity/recent_activity.js';
 import { fixedView } from '../support/fixed_view.js';
 import { furtherTest } from '../../support/rounds.js';
 

@@ -1,6 +1,6 @@
 import t from 'tap';
 import { loadSampleMs, loadSamplesMax } from '../../../placement/limits.js';
-import { type LoadPoint, LoadSeries, rangeMinutes } from '../../../placement/view/load_series.js';
+import { type LoadPoint, LoadSeries, rangeMinutes } from '../../../placement/view/activity/load_series.js';
 import { assertMatch } from '../../support/assertions.js';
 
 function point(readsPerS: number, readBuckets: readonly number[]): LoadPoint {

@@ -3,7 +3,7 @@ import { must } from '../../../src/base/assert.js';
 import { repairsPerStoreDefault } from '../../../placement/limits.js';
 import { layoutSteps } from '../../../placement/operators/plans.js';
 import { describePlannedSteps } from '../../../placement/operators/step.js';
-import { operatorToWire } from '../../../placement/services/convert.js';
+import { operatorToWire } from '../../../placement/calls/convert.js';
 import { plainRules } from '../../../placement/planning/rules/placement_rules.js';
 import { finish } from '../../../placement/paced_work.js';
 import { planPolicy } from '../../../placement/planning/rules/policy_plan.js';

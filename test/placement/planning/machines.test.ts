@@ -1,6 +1,6 @@
 import t from 'tap';
 import { SimCluster } from '../../../bench/support/placement_model/sim_cluster.js';
-import { findMachineWarnings } from '../../../placement/services/machine_warnings.js';
+import { findMachineWarnings } from '../../../placement/reports/machine_warnings.js';
 import { assertMatch } from '../../support/assertions.js';
 
 /** Adds one store without a host label for each letter, which names its machine. */

@@ -1,7 +1,7 @@
 import t from 'tap';
 import { SimCluster } from '../../../bench/support/placement_model/sim_cluster.js';
 import { toKey } from '../../../bench/support/placement_model/sim_traffic.js';
-import { listWanted } from '../../../placement/leader/balance_watch.js';
+import { listWanted } from '../../../placement/monitor/balance_watch.js';
 import { candidatesPerRoundMax, moveCooldownMs } from '../../../placement/limits.js';
 import { finish } from '../../../placement/paced_work.js';
 import { type Decision, explainShard, explainStore } from '../../../placement/planning/explain.js';

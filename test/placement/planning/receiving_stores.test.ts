@@ -1,6 +1,6 @@
 import t from 'tap';
-import { EventLog } from '../../../placement/leader/event_log.js';
-import { SlowStoreWatch } from '../../../placement/leader/slow_store_watch.js';
+import { EventLog } from '../../../placement/monitor/event_log.js';
+import { SlowStoreWatch } from '../../../placement/monitor/slow_store_watch.js';
 import { newOperator } from '../../../placement/operators/operator.js';
 import { balanceLeaders } from '../../../placement/planning/schedulers/balance_leaders.js';
 import { ShardReport } from '../../../src/gen/skerry/v1/placement.js';

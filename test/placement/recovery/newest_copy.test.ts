@@ -4,7 +4,7 @@ import { findUnconfirmed } from '../../../placement/recovery/confirmed_plan.js';
 import { planRanges, type RangePlan } from '../../../placement/recovery/range_plan.js';
 import { assignIds, mustWaitFor } from '../../../placement/recovery/range_records.js';
 import type { SurvivingReplica } from '../../../placement/recovery/shard_groups.js';
-import { GapTable } from '../../../placement/state/gap_table.js';
+import { GapTable } from '../../../placement/state/tables/gap_table.js';
 import { toKeySpan } from '../../../placement/state/hex_spans.js';
 import { assert, must } from '../../../src/base/assert.js';
 import type { Prng } from '../../../src/base/prng.js';

@@ -1,6 +1,6 @@
 import t from 'tap';
 import { finish } from '../../../placement/paced_work.js';
-import { GapTable } from '../../../placement/state/gap_table.js';
+import { GapTable } from '../../../placement/state/tables/gap_table.js';
 import { findUnconfirmed } from '../../../placement/recovery/confirmed_plan.js';
 import { type RangePlan } from '../../../placement/recovery/range_plan.js';
 import { listLeavingIds } from '../../../placement/recovery/range_records.js';

@@ -1,5 +1,5 @@
 import { finish } from '../../../placement/paced_work.js';
-import { GapTable } from '../../../placement/state/gap_table.js';
+import { GapTable } from '../../../placement/state/tables/gap_table.js';
 import { planRanges, type RangeFacts, type RangePlan } from '../../../placement/recovery/range_plan.js';
 import { type SurvivingReplica } from '../../../placement/recovery/shard_groups.js';
 import { type ShardRecord, toShardRecord } from '../../../placement/state/state_records.js';

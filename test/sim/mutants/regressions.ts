@@ -61,7 +61,7 @@ export const regressions: readonly Regression[] = [
   {
     name: 'joiner-denies-bootstrap',
     area: 'membership',
-    file: 'placement/services/unary.js',
+    file: 'placement/calls/unary.js',
     find: 'await catchUp(ctx);',
     replace: 'await catchUp(ctx).catch(() => {});',
     about: 'a new placement member reports that its cluster is not bootstrapped',

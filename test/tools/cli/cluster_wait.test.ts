@@ -58,7 +58,7 @@ t.test('cluster wait --balanced waits for the stores, notices progress and names
   t.strictSame([(await poll())?.hasAdvanced, (await poll())?.hasAdvanced], [true, false]);
   status = GetBalanceResponse.create({ replicas: 1, obstacles: [{ wants: 'move it', detail: 'it is paused' }] });
   const blocked = await poll();
-  t.equal(blocked?.problem, 'about 1 replica and 0 leaders are left to move; cannot move it: it is paused');
+  t.equal(blocked?.problem, 'about 1 replica is left to move; cannot move it: it is paused');
   t.equal(blocked?.hasAdvanced, false);
   const waitFor = async (operatorId: number): Promise<boolean | undefined> => {
     const detail = `operator ${operatorId} is running on it`;
