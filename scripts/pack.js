@@ -32,8 +32,8 @@ const rewrite = (text, change) =>
   text.replace(specifiers, (match, before, quote, name) => `${before}${quote}${change(name) ?? name}${quote}`);
 const typesOf = (path) => path.replace(/\.js$/, '.d.ts');
 
-/** Returns the modules that the entry points import transitively, by default in their code or their types. */
-function closure(entries, filesOf = (path) => [path, typesOf(path)]) {
+/** Returns the modules that the entry points import transitively, in the files that `filesOf` names for each. */
+function closure(entries, filesOf) {
   const found = new Set();
   const visit = (path) => {
     if (found.has(path)) return;
@@ -89,14 +89,12 @@ const toRelative = (from, to) => {
 
 const clientExports = exported.filter(([name]) => isOfClient(name));
 const clientEntries = clientExports.map(([, target]) => unbundledEntryOf(target));
-const clientFiles = closure(clientEntries);
 const publicDeclarations = new Set([...closure(clientEntries, (path) => [typesOf(path)])].map(typesOf));
 
 /** Keeps one copy of each documentation comment: in a public declaration, where editors show it, or else in the code. */
 function withoutRepeatedComments(file, text) {
   const comments = /^ *\/\*\*[^]*?\*\/\n/gm;
-  if (file.endsWith('.d.ts')) return publicDeclarations.has(file) ? text : text.replace(comments, '');
-  if (!publicDeclarations.has(typesOf(file))) return text;
+  if (file.endsWith('.d.ts') || !publicDeclarations.has(typesOf(file))) return text;
   const declared = new Set(readClean(typesOf(file)).match(comments));
   return text.replace(/^ *\/\*\*(?:(?!\*\/)[^])*\*\/\n/gm, (comment) => (declared.has(comment) ? '' : comment));
 }
@@ -119,18 +117,10 @@ ${whole.license}. \`${wireCopy}\` is a part of \`@bufbuild/protobuf\`: Apache-2.
 const withoutDevEngine = (peers) => Object.fromEntries(Object.entries(peers).filter(([name]) => name !== 'rocksdb'));
 
 function makeClient(directory) {
-  for (const path of clientFiles) {
-    for (const file of [path, typesOf(path)]) {
-      const own = toRelative(file, `${wireCopy}/wire/binary-encoding.js`);
-      write(
-        directory,
-        file,
-        compact(
-          file,
-          rewrite(withoutRepeatedComments(file, readClean(file)), (name) => (name === wire ? own : undefined)),
-        ),
-      );
-    }
+  for (const file of [...closure(clientEntries, (path) => [path]), ...publicDeclarations]) {
+    const own = toRelative(file, `${wireCopy}/wire/binary-encoding.js`);
+    const text = rewrite(withoutRepeatedComments(file, readClean(file)), (name) => (name === wire ? own : undefined));
+    write(directory, file, compact(file, text));
   }
   for (const name of ['wire/binary-encoding', 'wire/varint', 'wire/text-encoding', 'proto-int64']) {
     for (const end of ['.js', '.d.ts']) cpSync(`${wireSource}/${name}${end}`, `${directory}/${wireCopy}/${name}${end}`);
@@ -147,8 +137,6 @@ function makeClient(directory) {
       ...Object.fromEntries(
         clientExports.map(([name, target]) => [name, { ...target, default: `./${unbundledEntryOf(target)}` }]),
       ),
-      // Early releases of the skerry package import these paths.
-      './internal/*': { types: './dist/*.d.ts', default: './dist/*.js' },
       './package.json': './package.json',
     },
     peerDependencies: withoutDevEngine(whole.peerDependencies),
