@@ -113,6 +113,17 @@ t.test('a mistake is rejected and changes nothing', async (t) => {
   }
 });
 
+t.test('files that an editor has saved with a byte order mark and CRLF still work', async (t) => {
+  const directory = copyCluster(t);
+  const profile = join(directory, 'users/admin/profile.json');
+  const expected = applyProfile({ profile });
+  for (const path of [profile, join(directory, 'cluster.json')]) {
+    writeFileSync(path, `\ufeff${readFileSync(path, 'utf8').replaceAll('\n', '\r\n')}`);
+  }
+  t.strictSame(applyProfile({ profile }), expected);
+  t.equal((await prepare(directory, ...hosts)).code, 0);
+});
+
 t.test('a profile replaces placement and tls', async (t) => {
   const user = join(original, 'users/admin');
   const profile = join(user, 'profile.json');

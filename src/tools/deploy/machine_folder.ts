@@ -38,7 +38,7 @@ export function readText(path: string): Promise<string | undefined> {
 export async function readJson<T>(path: string): Promise<T | undefined> {
   const text = await readText(path);
   try {
-    return text === undefined ? undefined : (JSON.parse(text) as T);
+    return text === undefined ? undefined : (JSON.parse(text.replace(/^\ufeff/, '')) as T);
   } catch (cause) {
     throw new Error(`${path} is not valid JSON, so no file was changed: put back a copy`, { cause });
   }

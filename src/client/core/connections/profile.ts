@@ -25,7 +25,8 @@ function readProfile(path: unknown): Profile {
   if (typeof path !== 'string' || !path.endsWith('.json')) throw reject('profile is not the path of a .json file');
   let content: { placement?: unknown; tls?: Record<string, unknown> } | null;
   try {
-    content = JSON.parse(readFileSync(path, 'utf8')) as typeof content;
+    // Some editors add a byte order mark.
+    content = JSON.parse(readFileSync(path, 'utf8').replace(/^\ufeff/, '')) as typeof content;
   } catch (error) {
     // The message of a syntax error quotes the file, which may be a secret.
     throw reject(`cannot read the profile ${path} (${(error as NodeJS.ErrnoException).code ?? 'invalid JSON'})`);
