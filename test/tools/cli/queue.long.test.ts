@@ -12,6 +12,13 @@ t.test('skerry queue', async (t) => {
   const run = (...args: string[]) => runHosted(['queue', ...args], { env: { SKERRY_PLACEMENT: cluster.placement } });
   const json = async (...args: string[]): Promise<unknown> =>
     JSON.parse(String((await run(...args, '--output', 'json')).stdout));
+  assertMatch(t, await run('list'), { code: 0, stderr: /no queue of keyspace default has messages.*--keyspace/ });
+  for (const args of [['show'], ['retry', '--all'], ['delete', '--all']]) {
+    assertMatch(t, await run(...args, 'emials'), {
+      code: 0,
+      stderr: /has no messages in keyspace default.*queue list/,
+    });
+  }
   const emails = kv.queue('emails');
   const first = await emails.enqueue({ to: 'ada' });
   const delayed = await emails.enqueue('later', { delay: 3_600_000 });

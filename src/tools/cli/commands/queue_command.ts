@@ -11,6 +11,7 @@ import { type Column, message, printJson, printRows, wantsJson } from '../output
 import { codecName, formatStoredValue } from '../value_codecs.js';
 
 interface SelectionFlags {
+  readonly keyspace: string;
   readonly all?: boolean;
   readonly dead?: boolean;
   readonly from?: string;
@@ -49,7 +50,7 @@ function formatName(name: readonly KeyPart[]): string {
   );
 }
 
-function findQueue(kv: Kv, name: string, { dead = false }: SelectionFlags = {}): Queue {
+function findQueue(kv: Kv, name: string, { dead = false }: Partial<SelectionFlags> = {}): Queue {
   const queue = kv.queue(KeyCodec.whole.decode(parseKeyArgument(name)));
   return dead ? queue.deadLetters : queue;
 }
@@ -66,13 +67,20 @@ async function describeQueue(kv: Kv, queue: Queue): Promise<QueueRow> {
   return { name: formatName(queue.name), messages, oldest, deadLetters };
 }
 
-async function listQueues(kv: Kv): Promise<void> {
+/** A queue exists only through its messages, so a mistyped name or keyspace looks like an empty queue. */
+async function explainIfEmpty(queue: Queue, keyspace: string): Promise<void> {
+  if ((await Array.fromAsync(queue.listStored({ limit: 1 }))).length > 0) return;
+  message(`${formatName(queue.name)} has no messages in keyspace ${keyspace}: see \`skerry queue list\``);
+}
+
+async function listQueues(kv: Kv, { keyspace }: SelectionFlags): Promise<void> {
   const rows = new Map<string, QueueRow>();
   for await (const { name } of kv.queues()) {
     const own = name.length > 1 && name.at(-1) === 'dead' ? name.slice(0, -1) : name;
     if (!rows.has(formatName(own))) rows.set(formatName(own), await describeQueue(kv, kv.queue(own)));
   }
   await printRows([...rows.values()], queueColumns);
+  if (rows.size === 0) message(`no queue of keyspace ${keyspace} has messages: pass --keyspace for another one`);
 }
 
 async function showMessages(kv: Kv, name: string, flags: SelectionFlags & { readonly limit: number }): Promise<void> {
@@ -84,6 +92,7 @@ async function showMessages(kv: Kv, name: string, flags: SelectionFlags & { read
     return { id, state, attempt, ...times, lastError, value: formatStoredValue(stored), codec: codecName(stored.tag) };
   });
   await printRows(rows, messageColumns);
+  if (rows.length === 0) await explainIfEmpty(queue, flags.keyspace);
   const total = rows.length < flags.limit ? rows.length : await queue.count();
   if (total > rows.length) message(`these are the first ${rows.length} of ${total} messages: raise --limit for more`);
 }
@@ -91,7 +100,7 @@ async function showMessages(kv: Kv, name: string, flags: SelectionFlags & { read
 /** Runs a change of the selected messages, and fails if a named one was not changed. */
 async function changeMessages(
   queue: Queue,
-  { ids, all = false }: SelectionFlags & { readonly ids: readonly string[] },
+  { ids, keyspace, all = false }: SelectionFlags & { readonly ids: readonly string[] },
   verb: string,
   change: (ids: readonly string[] | undefined) => Promise<number>,
 ): Promise<void> {
@@ -99,6 +108,7 @@ async function changeMessages(
   const count = await change(all ? undefined : ids);
   if (wantsJson()) await printJson({ [verb]: count });
   else message(`${verb} ${plural(count, 'message')} of ${formatName(queue.name)}`);
+  if (count === 0) await explainIfEmpty(queue, keyspace);
   const missed = all ? 0 : new Set(ids).size - count;
   if (missed === 0) return;
   const causes = 'a consumer is handling such a message, or it is in another queue, such as that of the dead letters';
