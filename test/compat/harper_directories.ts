@@ -1,14 +1,10 @@
-import { cpSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
 import t from 'tap';
 import { packageRoot } from '../../src/base/package_root.js';
-import { buildOnce } from '../support/build_once.js';
-import { npmInstall } from '../support/setup_command.js';
 import { crashFixtures } from './support/crash_fixtures.js';
 import { entryFixtures } from './support/entry_fixtures.js';
 import { historyFixture } from './support/history_fixtures.js';
 import { ReleasedCluster } from './support/released_cluster.js';
-import { buildRelease, requiresRelease } from './support/releases.js';
+import { requiresRelease } from './support/releases.js';
 
 /*
  * The directories that 317fdd80 wrote with the second binding. harper_binding.long.test.ts runs this file.
@@ -19,14 +15,6 @@ import { buildRelease, requiresRelease } from './support/releases.js';
 t.setTimeout(570_000);
 
 void t.test('the harper directories of 317fdd80 stay readable', requiresRelease('317fdd80'), async (t) => {
-  // A release otherwise finds the binding of this checkout, which is newer than the one that wrote users' data.
-  const released = '@harperfast/rocksdb-js@2.15.0';
-  const installed = await buildOnce('releases/harper', [released], (cwd) => {
-    writeFileSync(join(cwd, 'package.json'), '{}');
-    return npmInstall(cwd, [released]);
-  });
-  const target = join(await buildRelease('317fdd80'), 'node_modules');
-  cpSync(join(installed, 'node_modules'), target, { recursive: true, force: false, verbatimSymlinks: true });
   const source = await ReleasedCluster.start(t, '317fdd80', { stores: 1 });
   t.strictSame(source.readBindings(), ['harper', 'harper']);
   await source.create(entryFixtures);

@@ -68,8 +68,6 @@ export function harperBinding(harper: HarperModule): RocksdbBinding {
 const multiGetKeyBytesMax = 4_096;
 /** The deleted keys between two written ones that a write removes itself: tens of microseconds each time. */
 const gapKeys = 32;
-/** Compactions copy smaller values with their keys. The estimates of disk space assume this size. */
-const blobBytesMin = 2_048;
 const infoLogLevelWarn = 2;
 const lowestKey = Buffer.from([0]);
 const noBytes = Buffer.alloc(0);
@@ -108,7 +106,6 @@ function connect(harper: HarperModule, settings: StorageSettings): HarperDatabas
     encoding: 'binary',
     keyEncoding: 'binary',
     compression: compression ? 'zstd' : 'none',
-    minBlobSize: blobBytesMin,
     readOnly: settings.isReadOnly === true,
     // There is one writer. Its locks never wait, whereas optimistic commits search the write buffer.
     pessimistic: true,

@@ -1,10 +1,11 @@
 import { createRequire } from 'node:module';
 
 /**
- * The part of @harperfast/rocksdb-js 2.18.0 that harper_binding.ts uses. The package's own types cannot be
+ * The part of @harperfast/rocksdb-js 2.15.0 that harper_binding.ts uses. The package's own types cannot be
  * imported, because it is an optional dependency. Fields marked "internal" are not documented by
  * the package, which is why its version is pinned. If a close cannot flush, as after corruption or on a full disk,
- * the same process can never open that directory again.
+ * the same process can never open that directory again. Version 2.18.0 also fails to close once a deletion has met
+ * a corrupt block, so an embedded database could not be opened again. It also needs `minBlobSize: 2048`.
  */
 export interface HarperModule {
   readonly RocksDatabase: {
@@ -22,7 +23,6 @@ interface HarperOpenOptions {
   readonly encoding: 'binary';
   readonly keyEncoding: 'binary';
   readonly compression: 'zstd' | 'none';
-  readonly minBlobSize: number;
   readonly readOnly: boolean;
   readonly pessimistic: boolean;
   readonly writeBufferSize: number;
