@@ -2,6 +2,7 @@ import { inRange } from '../../src/model/encoded_key.js';
 import { keyBytesMax } from '../../src/base/limits.js';
 import { alreadyExists, failedPrecondition, operatorNotFound, withRemedy } from '../../src/model/wire_errors.js';
 import { isJointShard, replicaOn } from '../../src/model/shard_rules.js';
+import { nameStores } from '../list_text.js';
 import type { PlanReplicaChangeRequest } from '../../src/gen/skerry/v1/admin.js';
 import { Partitioning, type Replica, ReplicaRole, StoreState } from '../../src/gen/skerry/v1/meta.js';
 import { rejectionTexts } from '../planning/blocking_reason.js';
@@ -270,7 +271,7 @@ async function waitUntilFree({ work, until }: LeaderContext, shardId: number): P
   const holder = table.onShard(shardId);
   if (holder === undefined) return;
   const message = `operator ${holder.operatorId} (${holder.plan.kind}) is running on shard ${shardId}`;
-  rejectPrecondition('OPERATOR_RUNNING', message);
+  rejectPrecondition('OPERATOR_RUNNING', `${message}: wait for it, or cancel it with \`skerry operator cancel\``);
 }
 
 /** The override records no number of voters that equals the policy's. */
@@ -316,7 +317,8 @@ function presentOn({ member }: LeaderContext, shard: ShardRecord, storeId: numbe
   member.state.stores.find(storeId);
   const replica = replicaOn(shard, storeId);
   if (replica !== undefined) return replica;
-  rejectPrecondition('NO_REPLICA', `shard ${shard.shardId} has no replica on store ${storeId}`);
+  const remedy = `its replicas are on ${nameStores(shard.replicas.map((one) => one.storeId))}`;
+  rejectPrecondition('NO_REPLICA', `shard ${shard.shardId} has no replica on store ${storeId}: ${remedy}`);
 }
 
 function countVoters(shard: ShardRecord): number {

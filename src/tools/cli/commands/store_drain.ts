@@ -32,7 +32,7 @@ function drainView(drain: DrainStatus) {
 
 const drainColumns: readonly Column<ReturnType<typeof drainView>>[] = [
   { title: 'STORE', value: (d) => d.storeId },
-  { title: 'STATE', value: (d) => d.state },
+  { title: 'STATE', value: (d) => (d.state === 'draining' && d.replicas === 0 ? 'drained' : d.state) },
   { title: 'LEADERS', value: (d) => d.leaders },
   { title: 'REPLICAS', value: (d) => d.replicas },
   { title: 'BYTES', value: (d) => formatSize(d.bytes) },
