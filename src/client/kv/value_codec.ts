@@ -260,8 +260,8 @@ export class ValueCodec {
   }
 
   /** Returns what a read makes of a decoded value. @throws SkerryError UNREADABLE */
-  parse({ decoded }: { readonly decoded: unknown; readonly tag: number }): unknown {
-    return this.#check(decoded, 'UNREADABLE');
+  parse(stored: { readonly decoded: unknown; readonly tag: number }): unknown {
+    return this.#check(stored.decoded, 'UNREADABLE');
   }
 
   #check(value: unknown, code: 'INVALID_ARGUMENT' | 'UNREADABLE'): unknown {

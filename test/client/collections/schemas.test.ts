@@ -216,7 +216,7 @@ await world.test(t, 'a value is refused if its text has another order', async (t
   }
   const schema = z.object({ id: z.number(), at: z.string().transform((text) => Temporal.Instant.from(text)) });
   const typed = await kv.collection<Item>('times', {
-    schema: schema as unknown as Schema<Item>,
+    schema,
     key: 'id',
     indexes: byTime,
   });
