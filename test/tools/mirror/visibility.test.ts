@@ -1,7 +1,6 @@
 import t from 'tap';
 import { placementRegistry } from '../../../placement/placement_metrics.js';
 import { must } from '../../../src/base/assert.js';
-import { MirrorRole } from '../../../src/gen/skerry/v1/mirror.js';
 import { assertMatch, assertRejects } from '../../support/assertions.js';
 import { MirrorModel } from './support/mirror_model.js';
 
@@ -19,15 +18,15 @@ t.test('an interrupted switchover shows in both clusters, and every change of a 
   await model.run(['mirror', 1, 0], settle, ['switch', 1, 0, 4], settle);
   assertMatch(t, await status(a), {
     findings: [/^keyspace orders rejects writes until its switchover to keyspace orders of cluster \d+ has finished/],
-    mirrors: [{ role: MirrorRole.FROZEN, isPartlyWritable: true }],
+    mirrors: [{ role: 'frozen', isPartlyWritable: true }],
   });
   t.ok(frozenSample.test(await metrics()));
   await model.run(['wait', 8_000]);
   t.ok((await status(b)).warnings.some(({ problem }) => problem.includes('a switchover has not finished')));
 
   await model.run(['force', 0], ['switch', 1, 0], settle);
-  assertMatch(t, await status(a), { findings: [], mirrors: [{ role: MirrorRole.STANDBY }] });
-  assertMatch(t, await status(b), { findings: [], mirrors: [{ role: MirrorRole.PROMOTED }] });
+  assertMatch(t, await status(a), { findings: [], mirrors: [{ role: 'standby' }] });
+  assertMatch(t, await status(b), { findings: [], mirrors: [{ role: 'promoted' }] });
   t.notOk(frozenSample.test(await metrics()));
   const moved = new RegExp(
     `write to its source, keyspace orders of cluster ${b.cluster.admin.clusterId} at placement-1`,
