@@ -20,6 +20,7 @@
  * - access/: authentication and authorization
  * - shard/: the replicated state of one shard, including splits, merges and checksums (shard_state.ts)
  * - transactions/: locks and commit records of two-phase commit (lock_table.ts, apply_step.ts)
+ * - collections/: the guards that reject writes which would bypass an index (guard_table.ts)
  * - watches/: change notifications for clients (watches.ts)
  * - history/: closed revisions, the change log and read snapshots (shard_history.ts)
  * - replicas/: the lifecycle of the store's replicas

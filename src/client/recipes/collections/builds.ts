@@ -57,7 +57,7 @@ export async function buildIndexes(
   let failure: SkerryError | undefined;
   for (const name of names) {
     try {
-      // Another process may finish the pass, or start it anew.
+      // Another process may finish the pass, or restart it.
       for (let known = definition; catalog.find(known, name).pass !== undefined;) {
         await runPass(catalog, known, catalog.find(known, name), options);
         known = await catalog.readStored(options);

@@ -86,7 +86,7 @@ export function replaceIndex(old: CollectionDefinition, id: number, next: Stored
   return { ...old, indexes, dropped, isGuarded: indexes.length > 0 && old.isGuarded };
 }
 
-/** Starts the pass of an index anew. */
+/** Restarts the pass of an index. */
 function withPass(old: CollectionDefinition, index: StoredIndex, defaults: FieldDefaults): CollectionDefinition {
   return { ...replaceIndex(old, index.id, { ...index, pass: { id: old.nextId, defaults } }), nextId: old.nextId + 1 };
 }
